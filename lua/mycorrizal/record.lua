@@ -12,6 +12,12 @@ local record = {}
 ---@return myco.record.engine
 function record.engine(limits) end
 
+--- For many records into a file: whole blocks go to the disk without a copy in the system's memory.
+---@param fd integer opened to write at its end
+---@param size integer that it has
+---@return myco.record.bulk?, string? message, string? code
+function record.bulk(fd, size) end
+
 ---@class myco.record.engine
 local engine = {}
 
@@ -105,6 +111,11 @@ function steps:run(batch, first, last) end
 function steps:counts() end
 
 ---@class myco.record.writer
+local of_table = {}
+
+--- The names of a table's columns, once they are known.
+---@return string[]
+function of_table:columns() end
 
 ---@class myco.record.parser
 local parser = {}
@@ -125,6 +136,14 @@ function batch:turn() end
 
 --- The same, and gives back the memory that they took.
 function batch:shrink() end
+
+--- Forgets the records, and lends the memory that they took to a spare batch, for who gets input next.
+---@param spare myco.record.batch that is used for nothing else
+function batch:lend(spare) end
+
+--- Takes what others have lent, before it gets input.
+---@param spare myco.record.batch
+function batch:borrow(spare) end
 
 --- The next input lies there.
 ---@param begin integer bytes before it
@@ -225,6 +244,30 @@ function batch:write_fd(fd, writer, callback) end
 ---@param writer? myco.record.writer|string
 ---@return integer? size, string? message, string? code
 function batch:write_now(fd, writer) end
+
+--- Takes the records, and begins to write them into a file in bulk: only when that is ready.
+---@param bulk myco.record.bulk
+---@param writer? myco.record.writer|string
+---@return integer size
+function batch:write_bulk(bulk, writer) end
+
+---@class myco.record.bulk
+local bulk <const> = {}
+
+--- Whether all that was given is in the file, but for a part of a block.
+---@return boolean
+function bulk:is_ready() end
+
+--- Waits until then; what could not be written is tried again by the next call.
+---@param callback fun(ok?: true, message?: string, code?: string)
+---@return true
+function bulk:wait(callback) end
+
+--- Begins to write that part, too: wait() for it.
+function bulk:finish() end
+
+--- Nobody writes into the file any more, and what is not there yet is gone.
+function bulk:close() end
 
 ---@class myco.record.failure
 ---@field line string as it came

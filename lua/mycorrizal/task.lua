@@ -197,7 +197,8 @@ local function note_overrun(task)
 end
 
 local function take_outcome(task, results)
-  local raised = not results[1] and results[2]
+  local raised = not results[1] and results[2] ---@type any
+  if type(raised) == "string" then raised = { message = raised } end -- no memory was left for on_raised()
   local failure = task.failure
   if failure then
     task.status, task.error, task.traceback = "failed", failure.error, failure.traceback

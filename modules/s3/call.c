@@ -36,7 +36,8 @@ struct s3_call {
     size_t query_count;
     struct myco_http_header headers[S3_HEADERS_MAX];
     size_t header_count;
-    struct myco_buf body;
+    struct myco_slice body; /* lent, or the copy */
+    struct myco_buf copy;
     char hash[MYCO_S3_HASH_SIZE];
     size_t answer_max;
     s3_call_cb cb;
@@ -59,7 +60,7 @@ static void free_call(struct s3_call *call)
     for (size_t i = 0; i < call->query_count; i++) myco_free((void *)call->query[i].value);
     for (size_t i = 0; i < call->header_count; i++) myco_free((void *)call->headers[i].value);
     myco_free(call->key);
-    myco_buf_free(&call->body);
+    myco_buf_free(&call->copy);
     myco_free(call);
 }
 
@@ -318,7 +319,7 @@ static void send_signed(struct s3_call *call, const char *path, const char *url)
         .url = url,
         .headers = headers,
         .header_count = count,
-        .body = myco_buf_as_slice(&call->body),
+        .body = call->body,
         .timeout_ms = store->options.timeout_ms ? store->options.timeout_ms : TIMEOUT_MS,
         .answer_max = call->answer_max};
     call->http = store->options.http->ops->send(store->options.http, &request, on_answer, call);
@@ -373,7 +374,8 @@ struct s3_call *myco__s3_send(
         call->headers[i].value = myco_strdup(request->headers[i].value);
     }
     call->header_count = request->header_count;
-    myco_buf_bytes(&call->body, request->body.data, request->body.size);
+    if (!request->is_lent) myco_buf_bytes(&call->copy, request->body.data, request->body.size);
+    call->body = request->is_lent ? request->body : myco_buf_as_slice(&call->copy);
     myco_s3_hash(request->body, call->hash);
     if (strcmp(call->method, "PUT") == 0 && call->dialect == &myco_s3_amazon) add_checksum(call);
     myco_timer_init(&call->timer, store->base.env, attempt, call);

@@ -25,7 +25,7 @@ struct s3_store {
     size_t task_count;
 };
 
-/* One request. `key` NULL: the bucket itself. Everything is copied. */
+/* One request. `key` NULL: the bucket itself. Everything is copied, but for a body that is lent. */
 struct s3_request {
     const char *method, *key;
     const struct myco_s3_dialect *dialect;        /* NULL: Amazon's */
@@ -34,6 +34,7 @@ struct s3_request {
     struct myco_http_header headers[S3_HEADERS_MAX]; /* signed; lower case */
     size_t header_count;
     struct myco_slice body;
+    bool is_lent; /* the body stays as it is until the callback, or until it is cancelled */
     size_t answer_max;
 };
 

@@ -43,13 +43,18 @@ void rec_batch_init(struct rec_batch *batch, struct rec_keys *keys, uint32_t siz
     batch->size_max = size_max ? size_max : SIZE_MAX_DEFAULT;
 }
 
-void rec_batch_free(struct rec_batch *batch)
+static void free_memory(struct rec_batch *batch)
 {
-    myco_free((void *)batch->name.data);
     myco_free(batch->data);
     myco_free(batch->cells);
     myco_free(batch->rows);
     myco_free(batch->failures);
+}
+
+void rec_batch_free(struct rec_batch *batch)
+{
+    myco_free((void *)batch->name.data);
+    free_memory(batch);
     memset(batch, 0, sizeof *batch);
 }
 
@@ -186,6 +191,49 @@ void rec_batch_shrink(struct rec_batch *batch)
     batch->rows = NULL;
     batch->failures = NULL;
     batch->cell_capacity = batch->row_capacity = batch->failure_capacity = 0;
+}
+
+/* `data` is the batch's memory from now on, and all other memory is what `from` has. */
+static void take_memory(
+    struct rec_batch *batch, const struct rec_batch *from, uint8_t *data, uint32_t capacity)
+{
+    batch->data = data;
+    batch->capacity = capacity;
+    batch->cells = from->cells;
+    batch->cell_capacity = from->cell_capacity;
+    batch->rows = from->rows;
+    batch->row_capacity = from->row_capacity;
+    batch->failures = from->failures;
+    batch->failure_capacity = from->failure_capacity;
+}
+
+void rec_batch_lend(struct rec_batch *batch, struct rec_batch *spare)
+{
+    static const struct rec_batch none;
+    rec_batch_turn(batch);
+    uint32_t left = batch->input ? batch->input + REC_PAD : 0;
+    uint8_t *rest = left ? myco_try_alloc(left) : NULL;
+    if (!batch->data || (left && !rest)) {
+        myco_free(rest);
+        return;
+    }
+    if (left) memcpy(rest, batch->data, left);
+    if (spare->data)
+        free_memory(batch);
+    else
+        take_memory(spare, batch, batch->data, batch->capacity);
+    take_memory(batch, &none, rest, left);
+    batch->size = left;
+}
+
+void rec_batch_borrow(struct rec_batch *batch, struct rec_batch *spare)
+{
+    static const struct rec_batch none;
+    if (!spare->data || spare->capacity < batch->input + REC_PAD) return;
+    if (batch->input) memcpy(spare->data, batch->data, batch->input + REC_PAD);
+    free_memory(batch);
+    take_memory(batch, spare, spare->data, spare->capacity);
+    take_memory(spare, &none, NULL, 0);
 }
 
 void rec_batch_seek(struct rec_batch *batch, uint64_t begin, uint64_t lines)

@@ -98,6 +98,10 @@ void rec_batch_turn(struct rec_batch *batch);
 void rec_batch_shrink(struct rec_batch *batch);
 /* The same with input from elsewhere: `begin` is its place there. */
 void rec_batch_seek(struct rec_batch *batch, uint64_t begin, uint64_t lines);
+/* Turns it, and lends its memory to a spare batch, which is not used for anything else: one of very many
+ * that wait for input gets it when something comes. Neither fails: then it uses its own. */
+void rec_batch_lend(struct rec_batch *batch, struct rec_batch *spare);
+void rec_batch_borrow(struct rec_batch *batch, struct rec_batch *spare);
 /* `to`, which was initialised with the same keys, gets all that is in `from`. ENOMEM. */
 int rec_batch_copy(struct rec_batch *to, const struct rec_batch *from);
 /* What the input is called; stays until there is another name. */

@@ -8,7 +8,7 @@ static const struct rec_format *const formats[] = {&rec_format_json, &rec_format
     &rec_format_csv, &rec_format_lines, &rec_format_logfmt, &rec_format_syslog, &rec_format_access,
     &rec_format_pattern};
 static const struct rec_writer_kind *const writers[] = {
-    &rec_writer_json, &rec_writer_csv, &rec_writer_copy};
+    &rec_writer_json, &rec_writer_csv, &rec_writer_copy, &rec_writer_sheet};
 
 const struct rec_format *rec_format_find(const char *name)
 {

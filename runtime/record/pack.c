@@ -1,4 +1,5 @@
-/* gzip and zstd. A file of gzip bears no time and no name, so that the same bytes are the same file. */
+/* gzip, what an archive (ZIP) has in it, and zstd. A file of gzip bears no time and no name, so that the same
+ * bytes are the same file. */
 #include "record/pack.h"
 
 #include <string.h>
@@ -15,6 +16,7 @@ struct rec_pack {
     int (*next)(struct rec_pack *pack, struct myco_slice *bytes, bool is_end, uint8_t *room,
         size_t *size, bool *is_done);
     z_stream gzip;
+    int flush;       /* between pieces: Z_NO_FLUSH, or Z_FULL_FLUSH where each stands by itself */
     ZSTD_CCtx *zstd; /* or NULL */
 };
 
@@ -27,7 +29,7 @@ static int next_gzip(struct rec_pack *pack, struct myco_slice *bytes, bool is_en
     uInt given = stream->avail_in;
     stream->next_out = room;
     stream->avail_out = (uInt)*size;
-    int result = deflate(stream, is_end && given == bytes->size ? Z_FINISH : Z_NO_FLUSH);
+    int result = deflate(stream, is_end && given == bytes->size ? Z_FINISH : pack->flush);
     if (result != Z_OK && result != Z_STREAM_END && result != Z_BUF_ERROR) return MYCO_ENOMEM;
     *bytes = myco_bytes((const uint8_t *)bytes->data + given - stream->avail_in,
         bytes->size - given + stream->avail_in);
@@ -54,11 +56,13 @@ static int next_zstd(struct rec_pack *pack, struct myco_slice *bytes, bool is_en
 int rec_pack_new(struct rec_pack **made, const char *kind, struct myco_err *err)
 {
     struct rec_pack *pack = myco_alloc(sizeof *pack);
-    if (strcmp(kind, "gzip") == 0) {
+    bool is_raw = strcmp(kind, "deflate") == 0;
+    if (is_raw || strcmp(kind, "gzip") == 0) {
         pack->next = next_gzip;
+        pack->flush = is_raw ? Z_FULL_FLUSH : Z_NO_FLUSH;
         *made = pack;
-        if (deflateInit2(&pack->gzip, Z_DEFAULT_COMPRESSION, Z_DEFLATED, WINDOW + GZIP, MEMORY,
-                Z_DEFAULT_STRATEGY) == Z_OK)
+        if (deflateInit2(&pack->gzip, Z_DEFAULT_COMPRESSION, Z_DEFLATED,
+                is_raw ? -WINDOW : WINDOW + GZIP, MEMORY, Z_DEFAULT_STRATEGY) == Z_OK)
             return 0;
     } else if (strcmp(kind, "zstd") == 0) {
         pack->next = next_zstd;
@@ -67,7 +71,8 @@ int rec_pack_new(struct rec_pack **made, const char *kind, struct myco_err *err)
         if (pack->zstd) return 0;
     } else {
         myco_free(pack);
-        return myco_err(err, MYCO_EINVAL, "'%s' is not a way to compress: gzip, zstd", kind);
+        return myco_err(
+            err, MYCO_EINVAL, "'%s' is not a way to compress: gzip, zstd, deflate", kind);
     }
     *made = NULL;
     myco_free(pack);
@@ -92,4 +97,9 @@ int rec_pack_next(struct rec_pack *pack, struct myco_slice bytes, bool is_end, s
         out->size += size;
     }
     return 0;
+}
+
+uint32_t rec_pack_crc(uint32_t before, struct myco_slice bytes)
+{
+    return (uint32_t)crc32_z(before, bytes.data, bytes.size);
 }

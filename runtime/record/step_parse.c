@@ -102,6 +102,7 @@ static void parse_row(struct parse *parse, struct rec_batch *batch, uint32_t ind
         wrong = read_value(parse, batch, text, &value); /* rows may move */
     struct rec_row *row = &batch->rows[index];
     if (wrong) {
+        value = was; /* a form may have begun with it */
         rec_unfit(
             parse->options.otherwise, batch, row, &value, "%s: %s", parse->options.field, wrong);
         if (value.type == REC_NULL) put_value(parse, batch, row, value);

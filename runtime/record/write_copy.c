@@ -120,7 +120,7 @@ static int make(struct rec_writer **writer, struct rec_keys *keys, const struct 
     int result = rec_options_read(given, NULL, NULL, several, err);
     if (result) return result;
     struct copy *copy = myco_alloc(sizeof *copy);
-    copy->writer = (struct rec_writer){&rec_writer_copy, write_all, free_copy};
+    copy->writer = (struct rec_writer){&rec_writer_copy, write_all, free_copy, &copy->columns};
     result = rec_columns_init(&copy->columns, keys, given, err);
     if (result)
         free_copy(&copy->writer);

@@ -128,7 +128,7 @@ static int make(struct rec_writer **writer, struct rec_keys *keys, const struct 
     static const char *const several[] = {"columns", NULL};
     struct rec_options given = {options, count};
     struct csv *csv = myco_alloc(sizeof *csv);
-    csv->writer = (struct rec_writer){&rec_writer_csv, write_all, free_csv};
+    csv->writer = (struct rec_writer){&rec_writer_csv, write_all, free_csv, &csv->columns};
     int result = rec_options_read(given, table, &csv->settings, several, err);
     if (!result) result = rec_columns_init(&csv->columns, keys, given, err);
     if (result) {

@@ -139,7 +139,7 @@ static int make(struct rec_writer **writer, struct rec_keys *keys, const struct 
     if (count)
         return myco_err(err, MYCO_EINVAL, "%s: JSON lines have no such option", options->name);
     *writer = myco_alloc(sizeof **writer);
-    **writer = (struct rec_writer){&rec_writer_json, write_all, free_writer};
+    **writer = (struct rec_writer){&rec_writer_json, write_all, free_writer, NULL};
     return 0;
 }
 

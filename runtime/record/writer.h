@@ -6,10 +6,13 @@
 #include "record/batch.h"
 #include "record/step.h"
 
+struct rec_columns;
+
 struct rec_writer {
     const struct rec_writer_kind *kind;
     void (*write)(struct rec_writer *writer, struct myco_buf *out, struct rec_batch *batch);
     void (*free)(struct rec_writer *writer); /* and itself */
+    const struct rec_columns *columns;       /* of a table, once they are known; or NULL */
 };
 
 struct rec_writer_kind {
@@ -19,7 +22,8 @@ struct rec_writer_kind {
         size_t count, struct myco_err *err);
 };
 
-extern const struct rec_writer_kind rec_writer_json, rec_writer_csv, rec_writer_copy;
+extern const struct rec_writer_kind rec_writer_json, rec_writer_csv, rec_writer_copy,
+    rec_writer_sheet;
 
 /* NULL: there is none of this name. */
 const struct rec_writer_kind *rec_writer_find(const char *name);

@@ -4,6 +4,7 @@
 package.path = "./?.lua;" .. package.path
 
 local helper <const> = require "spec.support.helper"
+local kafka <const> = require "spec.support.kafka"
 local listening <const> = require "spec.support.listening"
 local loop <const> = require "mycorrizal.io.loop"
 local mosquitto <const> = require "spec.support.mosquitto"
@@ -175,7 +176,34 @@ local function post(count, path)
   end
 end
 
+-- Into a topic, or out of it; of the broker, which is the specs' own, nothing is counted.
+local function topic(is_read)
+  local count <const>, broker <const>, number = 500000, kafka.start(), 0
+  local path <const> = input("topic.jsonl", count, RECORD)
+  local function none() return 0 end
+  local function new_topic()
+    number = number + 1
+    return broker:topic(("orders-%d-%d"):format(uv.os_getpid(), number))
+  end
+  local full <const> = is_read and new_topic()
+  if full then call("kcat", "-b", broker.brokers, "-P", "-t", full, "-l", path) end
+  return count, function()
+    local own <const> = new_place()
+    local step <const> = ("{ 'kafka', brokers = %q, topic = %q }"):format(broker.brokers, full or new_topic())
+    local steps <const> = full and step .. ", { 'file', path = 'out.jsonl' }" or ("{ 'file', path = %q }, %s"):format(
+      path, step)
+    local file <const> = helper.write(own .. "/it.lua", ("return { %s }"):format(steps))
+    return run(none, helper.build .. "/bin/mycorrizal", "workflow", "run", file, "--once")
+  end, function()
+    if not full then return run(none, "kcat", "-b", broker.brokers, "-P", "-t", new_topic(), "-l", path) end
+    return run(none, "bash", "-c", 'exec kcat -b "$1" -C -q -e -t "$2" >"$3"', "-", broker.brokers, full,
+      new_place() .. "/out.jsonl")
+  end, function() broker:stop() end
+end
+
 local ways <const> = {
+  { "kafka, read", "kcat -C", function() return topic(true) end },
+  { "kafka, written", "kcat -P", function() return topic(false) end },
   { "syslog", "rsyslog", function()
     local path <const> = input("syslog", 300000, "<13>1 2026-12-24T08:00:00Z web-1 shop %d - - paid %d cents, by card")
     return listeners('{ "syslog", listen = "127.0.0.1:PORT", protocol = "tcp" }', RSYSLOG, 300000, function(port)

@@ -38,7 +38,8 @@ local function run(steps_of_way)
   local engine = record.engine()
   local parser, batch = assert(engine:parser("jsonl")), engine:batch()
   local steps = assert(engine:steps(steps_of_way))
-  local input, output = assert(uv.fs_open(from, "r", 0)), assert(uv.fs_open(to, "w", 420))
+  local input, output = assert(uv.fs_open(from, "r", 0)), assert(uv.fs_open(to, "a", 420))
+  local bulk = assert(record.bulk(output, 0)) -- as the connector for files writes
   local records, at, done = 0, 0, nil
   local function answer(count, message) done = assert(count, message) end
   local function wait()
@@ -58,9 +59,15 @@ local function run(steps_of_way)
     records = records + assert(parser:parse(batch, count == 0))
     steps:run(batch)
     assert(#batch:failures() == 0)
-    assert(batch:write_fd(output, nil, answer))
-    wait()
+    if not bulk:is_ready() then
+      assert(bulk:wait(answer))
+      wait()
+    end
+    batch:write_bulk(bulk)
   until count == 0
+  if not bulk:is_ready() then assert(bulk:wait(answer)) wait() end
+  bulk:finish()
+  if not bulk:is_ready() then assert(bulk:wait(answer)) wait() end
   print(records, os.clock() - begun, peak() - before)
 end
 

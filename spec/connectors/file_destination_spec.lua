@@ -1,10 +1,12 @@
 -- Catches: a record that is lost or comes twice in a file after a crash, somebody else's file that is cut back, a part
 -- of a file that readers see, and a table whose rows have other columns than its header.
 
+local books = require "mycorrizal.io.workbook_writer"
 local connector = require "spec.support.connector"
 local file = require "mycorrizal.io.file"
 local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
+local workbooks = require "mycorrizal.io.workbook"
 
 describe("a file as a destination", function()
   local folder, handles
@@ -65,6 +67,58 @@ describe("a file as a destination", function()
     assert(output:write { { id = 2 } })
     output:close()
     assert.equal('{"id":1}\n{"id":2}\n', read())
+  end)
+
+  -- Lines for one batch: so many that they are written in bulk, or few.
+  local function lines(from, count)
+    local made = {}
+    for id = from, from + count - 1 do made[#made + 1] = ('{"id":%d,"text":"%s"}\n'):format(id, ("x"):rep(id % 97)) end
+    return table.concat(made)
+  end
+
+  it("has all in their order, whether many come at once or few", function()
+    local output, given, place = open(), {}, nil
+    for round, count in ipairs { 9000, 9001, 9002, 3, 9003, 1, 1, 9004, 9005 } do
+      given[round] = lines(round * 10000, count)
+      assert(output:write(given[round]))
+      if round == 3 or round == 5 then place = flush(output) end
+      if round == 5 then assert.equal(table.concat(given), read()) end
+    end
+    flush(output)
+    assert.equal(table.concat(given), read())
+    output:close()
+    output = open(nil, place)
+    assert.equal(table.concat(given, "", 1, 5), read())
+    assert(output:write(given[6]))
+    output:close()
+    assert.equal(table.concat(given, "", 1, 6), read())
+  end)
+
+  it("goes on in its order when the disk was full meanwhile", function()
+    local function run(...) return helper.spawn({ ... }):wait_end() end
+    local disk <const> = folder .. "/disk"
+    assert(require("luv").fs_mkdir(disk, 493))
+    if run("/bin/mount", "-t", "tmpfs", "-o", "size=3m", "tmpfs", disk) ~= 0 then
+      return pending "a tmpfs can't be mounted"
+    end
+    local _ <close> = setmetatable({}, { __close = function() run("/bin/umount", disk) end })
+    helper.write(disk .. "/ballast", ("x"):rep(1 << 20))
+    local output <const>, given, refused = open { path = disk .. "/out.jsonl" }, {}, 0
+    for round = 1, 5 do
+      given[round] = lines(round * 10000, 8000)
+      repeat
+        local ok, message = output:write(given[round])
+        if not ok then
+          assert.matches("the disk is full", message)
+          refused = refused + 1
+          os.remove(disk .. "/ballast")
+        end
+      until ok
+    end
+    flush(output)
+    output:close()
+    assert.equal(1, refused)
+    assert.equal(table.concat(given), read "disk/out.jsonl")
   end)
 
   it("is as it was before when no place was ever stored", function()
@@ -201,6 +255,43 @@ describe("a file as a destination", function()
       assert.is_true(ok)
       assert.equal(1, #failures)
       assert.matches("no column more", failures[1].reason)
+    end)
+  end)
+
+  describe("that is a workbook", function()
+    local options <const> = { format = "xlsx" }
+    local function rows(name)
+      local descriptor <const> = assert(file.open(folder .. "/" .. name, "r"))
+      local book, parts = assert(workbooks.new(descriptor)), {}
+      repeat parts[#parts + 1] = assert(book:read(1 << 20)) until parts[#parts] == ""
+      file.close(descriptor)
+      return table.concat(parts)
+    end
+
+    it("goes on at the place that was stored, and is seen once it is whole", function()
+      local output = open(options)
+      assert(output:write { { id = 1, name = "a" } })
+      local place <const> = flush(output)
+      assert(output:write { { id = 2, name = "b" } })
+      flush(output, true) -- finished, but its place was never stored
+      output:close()
+      output = open(options, place)
+      assert(output:write '{"name":"c","id":3}\n{"id":4,"name":"d","more":1}\n')
+      local last <const>, stored <const> = flush(output, true)
+      assert.is_nil(read())
+      output:close()
+      output = open(options, last)
+      output:close()
+      assert.equal('{"id":1,"name":"a"}\n{"id":3,"name":"c"}\n', rows "out.jsonl")
+      assert.is_function(stored)
+      assert.same({ "out.jsonl" }, names())
+    end)
+
+    it("is full before it has more rows than a sheet", function()
+      local pack <const> = books.pack()
+      local _, place = books.add(pack, nil, "<row/>", 1048574)
+      assert.is_false(books.is_full(place, 1))
+      assert.is_true(books.is_full(place, 2))
     end)
   end)
 

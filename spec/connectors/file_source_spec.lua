@@ -5,6 +5,7 @@ local log_files = require "spec.support.logs"
 local file = require "connectors.file"
 local helper = require "spec.support.helper"
 local lanes = require "connectors.file.lanes"
+local task = require "mycorrizal.task"
 local uv = require "luv"
 
 local lines, numbers = log_files.lines, log_files.numbers
@@ -234,6 +235,22 @@ describe("files as a source", function()
       logs:append("a.jsonl", "\n" .. lines(3, 3))
       tail:once()
       assert.same({ 1, 2, 3 }, tail:field("n"))
+    end)
+
+    it("does not take half of one that is being written", function()
+      logs:append("a.jsonl", lines(1, 1))
+      logs:age("a.jsonl")
+      local tail <const> = logs:reader("*.jsonl"):open { once = true }
+      logs:append("a.jsonl", '{"n":')
+      logs:age("a.jsonl", -3600) -- it won't be old, however slow this goes
+      tail:until_count(1)
+      local reading <const> = task.spawn(tail.to_end, tail)
+      for _ = 1, 20 do task.yield() end
+      logs:append("a.jsonl", "2}\n")
+      reading:join()
+      tail:close()
+      assert.same({ 1, 2 }, tail:field("n"))
+      assert.same({}, tail.failures)
     end)
 
     it("of 3 MB is a record", function()

@@ -1,5 +1,6 @@
 -- The connector mysql, seen by MariaDB's own client.
 
+local by_key <const> = require "spec.support.by_key"
 local certificates <const> = require "spec.support.certificates"
 local conformance <const> = require "mycorrizal.workflow.conformance"
 local connector <const> = require "spec.support.connector"
@@ -329,6 +330,10 @@ describe("mysql", function()
         assert.is_true(looks, ("%s: %s"):format(column.type, value:sub(1, 60)))
       end
     end
+  end)
+
+  it("looks up rows by a key", function()
+    by_key("mysql", { url = server.url }, function(sql) server:ask(sql) end)
   end)
 
   it("has its types on the page as they are here", function()

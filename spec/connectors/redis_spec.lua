@@ -70,10 +70,15 @@ describe("redis", function()
 
   it("has records once, over kill -9 of the workflow and of the server", function()
     local folder <const> = helper.new_folder()
-    finally(function() helper.remove(folder) end)
+    local last
+    finally(function()
+      if last then last:kill "sigkill" end
+      helper.remove(folder)
+    end)
     local lines, total <const> = {}, 20000
     for id = 1, total do lines[id] = ("rpush jobs '{\"id\":%d}'"):format(id) end
     server:tell(table.concat(lines, "\n") .. "\n")
+    server:ask("config", "set", "appendfsync", "always") -- else it may forget its last second, and the workflow ends
     helper.write(folder .. "/jobs.lua", ([[return {
       { "redis", url = "%s", list = "jobs" },
       { "redis", url = "%s", stream = "done", after = "redis" },
@@ -95,8 +100,11 @@ describe("redis", function()
       run:kill "sigkill"
       run:wait_end()
     end
-    local last = helper.spawn(argv)
-    helper.wait_until("all records", 60, function() return count() >= total end)
+    last = helper.spawn(argv)
+    helper.wait_until("all records", 60, function()
+      assert(not last.status, last.err)
+      return count() >= total
+    end)
     helper.wait_until("each as a hash", 60, function()
       return server:ask("hget", "job:" .. total, "id") == tostring(total)
     end)

@@ -3,6 +3,7 @@
 package.path = package.path:find("./modules/?.lua", 1, true) and package.path
   or "./modules/?.lua;./modules/?/init.lua;" .. package.path
 
+local by_key <const> = require "spec.support.by_key"
 local conformance <const> = require "mycorrizal.workflow.conformance"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
@@ -49,6 +50,8 @@ describe("rows of SQLite", function()
       at = to
     end
   end
+
+  it("are looked up by a key", function() by_key("sqlite", { path = folder .. "/shop.db" }, ask) end)
 
   it("hold to the contract of connectors", function()
     local wrong = {}

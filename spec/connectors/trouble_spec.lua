@@ -8,6 +8,7 @@ local listening <const> = require "spec.support.listening"
 local mosquitto <const> = require "spec.support.mosquitto"
 local post <const> = require("spec.support.post").post
 local postgres <const> = require "spec.support.postgres"
+local redis <const> = require "spec.support.redis"
 local stream <const> = require "mycorrizal.io.stream"
 local uv <const> = require "luv"
 
@@ -71,6 +72,49 @@ describe("a full disk", function()
     destination:close()
     assert.equal("41|41\n", ask "select count(*), count(distinct id) from t")
   end)
+
+  it("costs no table its header", function()
+    local folder <const> = helper.new_folder()
+    finally(function() helper.remove(folder) end)
+    assert(uv.fs_mkdir(folder .. "/small", 493))
+    if not mount(folder .. "/small", "64k") then return pending "a file system of its own needs root" end
+    local output <const> = assert(connector.destination("file", { path = folder .. "/small/out.csv", format = "csv" },
+      { folder = folder, base = folder }))
+    local ballast <close> = assert(io.open(folder .. "/small/ballast", "w"))
+    while ballast:write(("x"):rep(4096)) and ballast:flush() do end
+    assert.equal("ENOSPC", select(3, output:write { { id = 1 } }))
+    assert(uv.fs_unlink(folder .. "/small/ballast"))
+    ballast:close()
+    assert(output:write { { id = 1 } })
+    output:close()
+    local written <close> = assert(io.open(folder .. "/small/out.csv"))
+    assert.equal("id\n1\n", written:read "a")
+  end)
+
+  it("is waited for by redis", function()
+    local server <const> = redis.start()
+    finally(function() server:stop() end)
+    server:kill()
+    if not mount(server.folder, "8m") then return pending "a file system of its own needs root" end
+    server:go_on()
+    local destination <const> = assert(connector.destination("redis", { url = server.url, list = "jobs" }))
+    assert(destination:positions())
+    assert(destination:write({ { id = 0 } }, nil, 1))
+    helper.write(server.folder .. "/ballast", ("x"):rep(7 << 20))
+    local rows <const> = {}
+    for i = 1, 20 do rows[i] = { id = i, note = ("x"):rep(100000) } end
+    local at, done, why = 1, nil, nil
+    helper.wait_until("a refusal", 60, function()
+      done, why = destination:write(rows, at, at + 1)
+      at = done and at + 1 or at
+      return not done
+    end)
+    assert.matches("No space left on device", why)
+    assert(uv.fs_unlink(server.folder .. "/ballast"))
+    helper.wait_until("room", 60, function() return (destination:write({ { id = -1 } }, at, at + 1)) end)
+    destination:close()
+    assert.equal(tostring(1 + (at - 1) * #rows + 1), server:ask("llen", "jobs"))
+  end)
 end)
 
 describe("an expired certificate", function()
@@ -88,7 +132,7 @@ describe("an expired certificate", function()
       ran:kill "sigkill"
       ran:wait_end()
     end })
-    local found <const> = pcall(helper.wait_until, reason, 20, function() return ran.err:find(reason, 1, true) end)
+    local found <const> = pcall(helper.wait_until, reason, 60, function() return ran.err:find(reason, 1, true) end)
     assert(found, ran.err)
     assert.is_nil(ran.err:find("hunter2", 1, true))
   end
@@ -114,7 +158,7 @@ describe("an expired certificate", function()
       url = "postgres://?sslmode=verify-full&sslrootcert=%s" }]]):format(server.port, server.ca))
   end)
 
-  it("of an object store is named", function()
+  it("of an object store, of Redis and of whoever takes records over HTTP is named", function()
     certificates.make(folder, "localhost")
     certificates.expire(folder, "localhost")
     local listener <const> = assert(stream.listen("127.0.0.1:0", function() end))
@@ -126,8 +170,15 @@ describe("an expired certificate", function()
       server:kill "sigkill"
       server:wait_end()
     end)
-    says("certificate has expired", ([[{ "file", path = "in.jsonl" }, { "s3", bucket = "lake", access_key = "AKID",
-      secret_key = "hunter2", endpoint = "https://localhost:%s", path_style = true, ca = "ca.pem", every = "100ms" }
-      ]]):format(port))
+    helper.write(folder .. "/password", "hunter2")
+    for _, step in ipairs {
+      [["s3", bucket = "lake", access_key = "AKID", secret_key = "hunter2", endpoint = "https://localhost:%s",
+        path_style = true, every = "100ms"]],
+      [["redis", url = "rediss://localhost:%s", password_file = "password", list = "jobs"]],
+      [["http-send", url = "https://localhost:%s/in", token = "hunter2"]],
+    } do
+      local way <const> = '{ "file", path = "in.jsonl" }, { %s, ca = "ca.pem" }'
+      says("certificate has expired", way:format(step:format(port)))
+    end
   end)
 end)

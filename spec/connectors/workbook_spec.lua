@@ -45,6 +45,51 @@ describe("a workbook", function()
     assert.truthy(err:find("it has no sheet 'Others'; there are: Hidden, Sales, Other", 1, true), err)
   end)
 
+  -- As others see it: openpyxl's types and values.
+  local SHOW <const> = [[
+import openpyxl, sys
+sheet = openpyxl.load_workbook(sys.argv[1]).active
+print(sheet.freeze_panes)
+for row in sheet: print(*(f"{cell.data_type} {cell.value}" for cell in row), sep=" | ")
+]]
+
+  it("is written with cells of their kinds, and comes back as it was", function()
+    local lines <const> = [[
+{"name":"Ana \"A\" <b> & Zoë","due":"2026-12-24","at":"1969-07-20T20:17:40.25","total":1234.50,"paid":true,"code":"007"}
+{"name":" _x0041_\u0001\r\n ","due":null,"at":"08:30:00","total":-0.1,"paid":false,"code":"12"}
+{"name":"","due":"1815-12-10","at":"2026-12-24T18:30:00Z","total":123456789012,"paid":null,"code":"x"}
+]]
+    helper.write(folder .. "/in.jsonl", lines)
+    helper.write(folder .. "/out.lua", [[return { { "file", path = "in.jsonl" }, { "file", path = "out.xlsx" } }]])
+    local wrote <const> = helper.run_program {
+      helper.build .. "/bin/mycorrizal", "workflow", "run", folder .. "/out.lua", "--once",
+    }
+    assert.equal(0, wrote.status, wrote.err)
+    local shown <const> = helper.run_program { "/usr/bin/python3", "-c", SHOW, folder .. "/out.xlsx" }
+    assert.equal([[
+A2
+s name | s due | s at | s total | s paid | s code
+s Ana "A" <b> & Zoë | d 2026-12-24 00:00:00 | d 1969-07-20 20:17:40.250000 | n 1234.5 | b True | s 007
+s  _x005F_x0041__x0001__x000D_
+  | n None | d 08:30:00 | n -0.1 | b False | s 12
+s  | s 1815-12-10 | s 2026-12-24T18:30:00Z | n 123456789012 | n None | s x
+]], shown.out .. shown.err) -- it does not read _x000D_
+    assert(os.rename(folder .. "/out.xlsx", folder .. "/in.xlsx"))
+    assert.equal(lines, (run()))
+  end)
+
+  it("keeps as text what a cell would change, and has numbers of a table as numbers", function()
+    helper.write(folder .. "/in.csv", "zip,sum,large,part\n10115,1.5,9007199254740993,12E5\n01067,20,7,n/a\n")
+    helper.write(folder .. "/out.lua", [[return { { "file", path = "in.csv" }, { "file", path = "in.xlsx" } }]])
+    assert.equal(0, helper.run_program({
+      helper.build .. "/bin/mycorrizal", "workflow", "run", folder .. "/out.lua", "--once",
+    }).status)
+    assert.equal([[
+{"zip":"10115","sum":1.5,"large":"9007199254740993","part":"12E5"}
+{"zip":"01067","sum":20,"large":"7","part":"n/a"}
+]], (run()))
+  end)
+
   it("of another program is read, too; one that is cut off says so", function()
     put "exceljs.xlsx"
     assert.equal([[

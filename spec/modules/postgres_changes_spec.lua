@@ -4,70 +4,27 @@
 package.path = package.path:find("./modules/?.lua", 1, true) and package.path
   or "./modules/?.lua;./modules/?/init.lua;" .. package.path
 
-local json <const> = require "mycorrizal.json"
+local helper <const> = require "spec.support.helper"
 local postgres <const> = require "spec.support.postgres"
-local record <const> = require "mycorrizal.record"
+local sources <const> = require "spec.support.postgres_changes"
 local task <const> = require "mycorrizal.task"
 
 describe("changes of PostgreSQL", function()
-  local server, side, opened, context, log
+  local server, source, side, context, log
 
   if postgres.why_not() then return pending(postgres.why_not()) end
-  setup(function()
-    server = postgres.start()
-    side = require "connectors.postgres-changes"
-  end)
+  setup(function() server = postgres.start() end)
   teardown(function() server:stop() end)
 
   before_each(function()
-    server:ask("drop schema public cascade; create schema public; create table t (id int primary key, name text)")
-    opened, log = {}, {}
-    context = { -- what a runner keeps
-      engine = record.engine(), name = "Shop orders", home = "here", once = true, base = ".", batch_size = 1 << 16,
-      positions = {}, stops = {},
-      log = function(level, sentence) log[#log + 1] = ("%s: %s"):format(level, sentence) end,
-      remember = function(place)
-        context.place = json.decode(json.encode(place))
-        return true
-      end,
-    }
+    source = sources.new(server)
+    side, context, log = source.side, source.context, source.log
   end)
-  after_each(function()
-    for _, handle in ipairs(opened) do side.close(handle) end
-    server:drop_slots()
-    server:ask(server:ask "select string_agg(format('drop publication %I', pubname), ';') from pg_publication")
-  end)
+  after_each(function() source:close() end)
 
-  local function open(options)
-    local settled = { tables = { "t" }, url = server.url, patience = 20 }
-    for name, option in pairs(side.options) do settled[name] = settled[name] or option.default end
-    for name, value in pairs(options or {}) do settled[name] = value end
-    local handle, message, code = side.open(settled, context)
-    opened[#opened + 1] = handle
-    return handle, message, code
-  end
-
-  -- All that comes until the end, without the time; each batch is settled.
-  local function read(handle)
-    local lines = {}
-    while true do
-      local batch, part, to = side.read(handle)
-      if not batch and part then return nil, part, to end
-      if not batch then return lines end
-      for line in batch:json():gmatch("[^\n]+") do lines[#lines + 1] = line:gsub('"_time":"[^"]*",?', "") end
-      context.positions[part] = json.decode(json.encode(to))
-      side.settled(handle, part, to)
-    end
-  end
-
-  -- From opening to closing.
-  local function run(options)
-    local handle, message, code = open(options)
-    if not handle then return nil, message, code end
-    local lines, why, which = read(handle)
-    side.close(table.remove(opened))
-    return lines, why, which
-  end
+  local function open(options) return source:open(options) end
+  local function read(handle) return source:read(handle) end
+  local function run(options) return source:run(options) end
 
   it("tells of each kind, by the table's key", function()
     server:ask [[insert into t values (1, 'a'), (2, 'b')]]
@@ -101,92 +58,6 @@ describe("changes of PostgreSQL", function()
     local lines = run { tables = { "u" } }
     assert.equal(('{"_op":"update","_table":"public.u","id":5,"n":3,"big":"%s"}'):format(("x"):rep(3000)), lines[1])
     assert.equal(('{"_op":"delete","_table":"public.u","id":5,"n":3,"big":"%s"}'):format(("x"):rep(3000)), lines[2])
-  end)
-
-  it("copies tables whose rows are small, then large, in pieces of one size", function()
-    server:ask [[create table u (part text, id int, big text, primary key (id, part));
-      alter table u alter big set storage external;
-      insert into u select 'ä' || i % 2, i / 2, case when i > 3000 then repeat('x', 50000) end
-        from generate_series(1, 3200) i]]
-    local handle, most, count, last = open { tables = { "u" } }, 0, 0, ""
-    while true do
-      local batch = side.read(handle)
-      if not batch then break end
-      most = math.max(most, #batch:json())
-      for row in batch:rows() do
-        local key = ("%05d %s"):format(row.id, row.part)
-        assert.is_true(last < key)
-        count, last = count + 1, key
-      end
-    end
-    assert.equal(3200, count)
-    assert.is_true(most < 300000, ("a batch of %d bytes"):format(most))
-  end)
-
-  it("gives a row of the first copy before what happened to it meanwhile", function()
-    server:ask [[create table u (id int primary key, n int, big text); alter table u alter big set storage external;
-      insert into u select i, 0, repeat('x', 3000) from generate_series(1, 5) i]]
-    local core = require "mycorrizal.core"
-    local fault = core.fault
-    finally(function() core.fault = fault end)
-    function core.fault(name) -- after a snapshot, and before the mark behind it
-      if name ~= "changes.piece" then return end
-      core.fault = fault
-      server:ask "update u set n = 1 where id = 1; update u set id = 22 where id = 2; delete from u where id = 3"
-    end
-    local seen = {}
-    for i, line in ipairs(run { tables = { "u" } }) do
-      local change = json.decode(line)
-      seen[i] = ("%s %d %s %s"):format(change._op, change.id, change.n or "-", change.big and "whole" or "-")
-    end
-    assert.same({
-      "copy 1 0 whole", "update 1 1 -", "copy 2 0 whole", "update 22 0 -", "copy 3 0 whole", "delete 3 - -",
-      "copy 4 0 whole", "copy 5 0 whole", "copy 22 0 whole",
-    }, seen)
-  end)
-
-  it("copies no row as it was before a commit that others do not see yet", function()
-    server:ask "insert into t select i, 'old' from generate_series(1, 20) i"
-    local core = require "mycorrizal.core"
-    local fault, update = core.fault, nil
-    finally(function()
-      core.fault = fault
-      server:ask "alter system reset synchronous_standby_names"
-      server:ask "select pg_reload_conf()"
-    end)
-    server:ask "alter system set synchronous_standby_names = 'nobody'"
-    server:ask "select pg_reload_conf()"
-    function core.fault(name) -- the first piece has 16 rows
-      if name ~= "changes.piece" then return end
-      core.fault = fault
-      update = task.start(server.ask, server, "update t set name = 'new' where id = 20")
-      require("spec.support.helper").wait_until("a commit that waits", 10, function()
-        return server:ask "select count(*) from pg_stat_activity where wait_event = 'SyncRep'" == "1"
-      end)
-      task.start(function()
-        task.sleep "300ms"
-        server:ask "alter system reset synchronous_standby_names"
-        server:ask "select pg_reload_conf()"
-      end)
-    end
-    local lines = run()
-    update:join()
-    assert.equal('{"_op":"update","_table":"public.t","id":20,"name":"new"}', lines[1])
-    assert.equal('{"_op":"copy","_table":"public.t","id":20,"name":"new"}', lines[#lines])
-  end)
-
-  it("gives no rows of a first copy that a truncate took away", function()
-    server:ask "insert into t select i, 'a' from generate_series(1, 5) i"
-    local core = require "mycorrizal.core"
-    local fault = core.fault
-    finally(function() core.fault = fault end)
-    function core.fault(name)
-      if name ~= "changes.piece" then return end
-      core.fault = fault
-      server:ask "truncate t; insert into t values (3, 'b')"
-    end
-    assert.same({ '{"_op":"truncate","_table":"public.t",}', '{"_op":"insert","_table":"public.t","id":3,"name":"b"}' },
-      run())
   end)
 
   it("reads what somebody's publication tells, and parts of tables as one table", function()
@@ -381,7 +252,7 @@ describe("changes of PostgreSQL", function()
     local function said(pattern)
       return function() return table.concat(log, "\n"):find(pattern, 1, true) end
     end
-    require("spec.support.helper").wait_until("alarm", 10, said "more than wal_max (1.0MB)")
+    helper.wait_until("alarm", 10, said "more than wal_max (1.0MB)")
     finally(function()
       watching.every = every
       server:ask "alter system reset max_slot_wal_keep_size"
@@ -389,10 +260,10 @@ describe("changes of PostgreSQL", function()
     server:ask "alter system set max_slot_wal_keep_size = '64MB'"
     server:ask "select pg_reload_conf()"
     for i = 1, 4 do server:ask(("insert into t values (%d); select pg_switch_wal()"):format(-i)) end
-    require("spec.support.helper").wait_until("loss that is near", 10, said "more (max_slot_wal_keep_size)")
+    helper.wait_until("loss that is near", 10, said "more (max_slot_wal_keep_size)")
     side.close(handle)
     handle = open { copy = false, wal_max = 1 << 20, wal_full = "drop" }
-    require("spec.support.helper").wait_until("dropped", 10, said "was dropped, as the server kept")
+    helper.wait_until("dropped", 10, said "was dropped, as the server kept")
     local _, message, code = side.read(handle)
     assert.same({ "ENOTSUP", true }, { code, message:find("is gone (dropped, as the server kept", 1, true) ~= nil })
     assert.equal("0", server:ask "select count(*) from pg_replication_slots")

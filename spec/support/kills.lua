@@ -19,6 +19,7 @@ local M <const> = {}
 ---@field bad integer of these, records that no destination takes
 ---@field sum integer of all others
 ---@field deaths table<string, integer> by where it died
+---@field records integer? that come anew for each death, where nobody says it
 ---@field private feed fun()? makes more records, where the input is another one
 local Kills <const> = {}
 Kills.__index = Kills
@@ -83,7 +84,7 @@ function Kills:die(times, point, options)
   while died < times do
     runs = runs + 1
     if runs > 20 * times then error(("it does not come to %s"):format(point or "any record"), 2) end
-    if not killed then add(self, options.records or 2000, options.bad) end -- else there is more to do
+    if not killed then add(self, options.records or self.records or 2000, options.bad) end -- else there is more to do
     local pass = options.pass or math.random(2)
     killed = run(self, point and ("%s:%d"):format(point, pass), not point and math.random(60, 400))
     if killed then died = died + 1 end

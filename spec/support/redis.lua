@@ -13,6 +13,11 @@ local M <const> = {}
 local Redis <const> = {}
 Redis.__index = Redis
 
+--- redis-cli for whatever speaks the protocol on a port of 127.0.0.1: its ask() and tell().
+---@param port string|integer
+---@return spec.redis
+function M.cli(port) return (setmetatable({ port = tostring(port) }, Redis)) end
+
 local PROGRAMS <const> = "build/redis/usr"
 
 -- Installed, or unpacked by scripts/setup, with the libraries that came along.

@@ -15,6 +15,11 @@ describe("a task", function()
     assert.same({ mine = true }, raised)
   end)
 
+  it("raises that there was no memory, too", function()
+    local large = task.spawn(string.rep, "x", 1 << 30)
+    assert.same({ false, "not enough memory" }, { pcall(large.join, large) })
+  end)
+
   it("is resumed on a later turn, also when the callback comes at once", function()
     local order = {}
     task.await(function(callback)

@@ -110,6 +110,23 @@ return {
     assert.matches("orders.lua:8: out: format must be", problems[#problems])
   end)
 
+  it("says what can't be had for changes of a database", function()
+    local _, problems = read [[
+      return {
+        { "sqlite-changes", path = "shop.db", tables = "orders" },
+        { "sqlite", path = "copy.db", failures = "keep" },
+        { "filter", where = "_op != 'truncate'" },
+        { "sqlite", path = "less.db", failures = "keep" },
+        { "drop", fields = { "_op" } },
+        { "sqlite", path = "log.db", table = "log", failures = "keep" },
+      }]]
+    local why <const> = "what comes from %s are changes of a database. Later ones build on those before, so none can "
+      .. "be passed over: leave failures out"
+    assert.same({
+      "orders.lua:3: sqlite: " .. why:format "sqlite-changes", "orders.lua:5: sqlite-2: " .. why:format "filter",
+    }, problems)
+  end)
+
   it("wants a source before, and a destination behind", function()
     local _, problems = read 'return { { "filter", where = "a == 1" } }'
     assert.matches("orders.lua:1: nothing comes to 'filter'", problems[1])

@@ -14,7 +14,10 @@ local M <const> = {}
 ---@field private intake myco.intake
 ---@field private unread_max integer
 ---@field private on_read fun(message: string?, chunk: string?)
----@field private paused boolean?
+---@field private paused boolean? until somebody took what has come
+---@field private held boolean? until others gave room
+---@field private room myco.io.room? that it shares with others
+---@field private taken integer bytes that its reader has
 local Stream <const> = {}
 Stream.__index = Stream
 
@@ -66,21 +69,42 @@ end
 local function on_read(self, message, chunk)
   if not chunk then return self.intake:finish(message or "the peer closed the connection") end
   self.intake:put(chunk)
-  if self.intake.size >= self.unread_max and not self.closed then
+  if self.closed then return end
+  if self.intake.size >= self.unread_max then
     self.paused = true
     self.handle:read_stop()
   end
+  if self.room then self.room:take(self, #chunk) end
 end
+
+local function read_on(self)
+  if not self.paused and not self.held and not self.closed then self.handle:read_start(self.on_read) end
+end
+
+--- Reads no more until it is told otherwise: the room that it shares is used up.
+---@param is_held boolean
+function Stream:hold(is_held)
+  self.held = is_held
+  if is_held and not self.closed then self.handle:read_stop() end
+  read_on(self)
+end
+
+--- Whether nothing is read of it, since others hold too much.
+---@return boolean
+function Stream:is_held() return self.held or false end
 
 --- What has come, at least one byte; nil, message, code at the end.
 ---@return string? bytes
 ---@return string? message
 ---@return string? code
 function Stream:read()
+  if self.room and self.taken > 0 then self.room:give(self, self.taken) end
+  self.taken = 0
   local bytes, message, code = self.intake:read()
-  if self.paused and not self.closed then
+  self.taken = #(bytes or "")
+  if self.paused then
     self.paused = false
-    self.handle:read_start(self.on_read)
+    read_on(self)
   end
   return bytes, message, code
 end
@@ -128,18 +152,22 @@ end
 function Stream:close()
   if self.closed then return end
   self.closed = true
+  if self.room then self.room:give(self) end
   if not self.handle:is_closing() then self.handle:close() end
   self.intake:finish("closed")
 end
 
 Stream.__close = Stream.close
 
-local function wrap(handle, unread_max)
-  local self = setmetatable(
-    { handle = handle, intake = intake.new(), unread_max = unread_max or UNREAD_MAX, closed = false }, Stream)
+local function wrap(handle, unread_max, room)
+  local self = setmetatable({
+    handle = handle, intake = intake.new(), unread_max = unread_max or UNREAD_MAX, closed = false, room = room,
+    taken = 0,
+  }, Stream)
   self.on_read = function(message, chunk) on_read(self, message, chunk) end
   handle:read_start(self.on_read)
   core.own(handle:fileno())
+  if room then room:take(self, 0) end
   return self
 end
 
@@ -178,7 +206,7 @@ local function accept(server, address, on_stream, options)
   local handle = new_handle(address)
   if not server:accept(handle) then return handle:close() end
   if options.alive and not address.path then handle:keepalive(true, options.alive) end
-  local stream = wrap(handle, options.unread_max)
+  local stream = wrap(handle, options.unread_max, options.room)
   local peer = not address.path and handle:getpeername()
   stream.from = peer and peer.ip or "socket"
   on_stream(stream)
@@ -210,8 +238,9 @@ Listener.__index = Listener
 --- Listens, and calls on_stream(stream) for each connection. Does not wait.
 ---@param text string address; port 0 binds a free one
 ---@param on_stream fun(stream: myco.io.stream)
----@param options { unread_max: integer?, alive: integer? }? of each connection: how many bytes wait for who reads it;
----  after how many quiet seconds the system asks whether the other side is still there
+---@param options { unread_max: integer?, alive: integer?, room: myco.io.room? }? of each connection: how many bytes
+---  wait for who reads it; after how many quiet seconds the system asks whether the other side is still there; what all
+---  of them may hold together
 ---@return myco.listener?
 ---@return string? message
 ---@return string? code

@@ -18,7 +18,7 @@ local SINCE_1900 <const>, SINCE_1904 <const> = -25569, -24107 -- days from 1970 
 ---@field at integer bytes that were given
 ---@field private read_sheet fun(): string?, string?, string?
 ---@field private texts string[] that cells share
----@field private dates table<integer, boolean> styles that show a date or a time
+---@field private dates table<integer, boolean|"ms"> styles that show a date or a time
 ---@field private epoch integer days from 1970 to its day 0
 ---@field private rest string XML that was read, and is no whole row yet
 ---@field private head { [1]: string[], [2]: string[] }[]? the first rows, until the header is known: JSON, and text
@@ -66,9 +66,11 @@ local function read_texts(zip)
   return texts
 end
 
-local function is_date_format(code)
-  code = code:gsub('"[^"]*"', ""):gsub("\\.", ""):gsub("%[[^%]hms][^%]]*%]", ""):lower()
-  return code ~= "general" and code:find "[dmyhs]" ~= nil
+-- Whether a format shows a date or a time, and "ms" when to the millisecond.
+local function date_format(code)
+  local shown <const> = code:gsub('"[^"]*"', ""):gsub("\\.", ""):gsub("%[[^%]hms][^%]]*%]", ""):lower()
+  if shown == "general" or not shown:find "[dmyhs]" then return false end
+  return shown:find("s.000", 1, true) and "ms" or true
 end
 
 local BUILT_IN <const> = { { 14, 22 }, { 27, 36 }, { 45, 47 }, { 50, 58 } } -- 18.8.30
@@ -85,7 +87,7 @@ local function read_dates(zip)
   end
   for tag in xml:gmatch "<numFmt [^>]*>" do
     local id <const>, format = tonumber(tag:match 'numFmtId="(%d+)"'), tag:match 'formatCode="([^"]*)"'
-    if id and format then formats[id] = is_date_format(plain(format)) end
+    if id and format then formats[id] = date_format(plain(format)) end
   end
   local number = 0
   for tag in (xml:match "<cellXfs.->(.-)</cellXfs>" or ""):gmatch "<xf[^>]*>" do
@@ -127,15 +129,17 @@ end
 -- ── Cells ──
 
 -- The day of the 29th of February 1900, which there never was, is counted, too.
-local function date_of(self, serial)
+local function date_of(self, serial, unit)
   local days = math.floor(serial)
-  local seconds = math.floor((serial - days) * DAY_SECONDS + 0.5)
-  if seconds == DAY_SECONDS then days, seconds = days + 1, 0 end
-  local clock <const> = ("%02d:%02d:%02d"):format(seconds // 3600, seconds // 60 % 60, seconds % 60)
+  local units = math.floor((serial - days) * DAY_SECONDS * unit + 0.5)
+  if units == DAY_SECONDS * unit then days, units = days + 1, 0 end
+  local seconds <const>, rest <const> = units // unit, units % unit
+  local clock = ("%02d:%02d:%02d"):format(seconds // 3600, seconds // 60 % 60, seconds % 60)
+  if rest > 0 then clock = (("%s.%03d"):format(clock, rest):gsub("0+$", "")) end
   if days == 0 then return clock end
   if days < 60 and self.epoch == SINCE_1900 then days = days + 1 end
   local day <const> = os.date("!%Y-%m-%d", (days + self.epoch) * DAY_SECONDS)
-  return seconds == 0 and day or ("%sT%s"):format(day, clock)
+  return units == 0 and day or ("%sT%s"):format(day, clock)
 end
 
 -- As people saw it: of a binary fraction fifteen digits.
@@ -156,7 +160,7 @@ local function value_of(self, tag, inner)
   if kind ~= "n" then return plain(value) end
   local style <const> = tonumber(tag:match ' s="(%d+)"')
   local serial <const> = style and self.dates[style] and tonumber(value)
-  if serial and serial >= 0 then return date_of(self, serial) end
+  if serial and serial >= 0 then return date_of(self, serial, self.dates[style] == "ms" and 1000 or 1) end
   return nil, number_of(value)
 end
 

@@ -45,6 +45,7 @@ local function may_begin_anew(plan, folder, options)
 end
 
 local SETTLE_EVERY_MS <const> = 1000
+local COLLECT_AT_PERCENT <const> = 120 -- of what was in use after the last time: most of it is large texts
 
 -- Who can't wait fills a buffer. Most of it lies in an object store in the folder, and not in memory.
 local STORED <const> = 'return { policies = { persistence = "sparing" } }'
@@ -81,9 +82,11 @@ end
 ---@field running myco.workflow.run?
 ---@field waiting myco.task? for its time
 ---@field stopped boolean?
+---@field stop_watching fun() for signals
 
 -- Once, from its beginning to its end.
 local function run_once(self, once)
+  if self.stopped then return "done" end
   local options = self.options
   local view = progress.new(options.json ~= nil)
   self.running = runs.start(self.plan, {
@@ -133,8 +136,10 @@ local function find_places(self)
   return self.places ~= nil or complain(message)
 end
 
+-- The system has the next signal, and ends the process at once.
 local function stop(self)
   self.stopped = true
+  self.stop_watching()
   if self.waiting then self.waiting:cancel() end
   if self.running then self.running:stop() end
 end
@@ -152,6 +157,7 @@ function M.run(file, options)
     complain(folder, ": ", message)
     return FAILED
   end
+  collectgarbage("incremental", COLLECT_AT_PERCENT)
   local self = { plan = plan, node = node, options = options }
   local stop_settling
   local function settle()
@@ -159,13 +165,13 @@ function M.run(file, options)
     stop_settling = loop.after(SETTLE_EVERY_MS, settle)
   end
   settle()
-  local stop_watching = tty.watch_signals({ sigint = true, sigterm = true }, function() stop(self) end)
+  self.stop_watching = tty.watch_signals({ sigint = true, sigterm = true }, function() stop(self) end)
   local status = "failed"
   if find_places(self) then
     local is_timed = plan.schedule and not options.once
     if is_timed then status = run_by_clock(self) else status = run_once(self, options.once ~= nil) end
   end
-  stop_watching()
+  self.stop_watching()
   stop_settling()
   node:close()
   return status == "done" and DONE or FAILED

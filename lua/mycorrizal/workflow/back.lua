@@ -14,6 +14,13 @@ local M <const> = {}
 ---@field positions table<string, table>? by part
 ---@field place table? of a destination that is then as it was (`returns`)
 
+-- What the destination of an edge has now; nil: nothing.
+local function place_of(run, edge)
+  local record, message, code = run.store.positions:get(("%s/%s"):format(run.name, edge.id))
+  if record == nil and code then return nil, message, code end
+  return record and record.place
+end
+
 -- Those that it had then, and the first moment that is known of any.
 local function recall(run, edges, time_ms)
   local backs, first_ms = {}, nil
@@ -22,7 +29,12 @@ local function recall(run, edges, time_ms)
     if not moments then return nil, message, code end
     local moment = histories.at(moments, time_ms)
     if moments[1] then first_ms = math.min(first_ms or math.maxinteger, moments[1][1]) end
-    if moment then backs[edge.id] = { positions = moment[2], place = moment[3] } end
+    if moment then
+      local place = moment[3]
+      if place == false then place, message, code = place_of(run, edge) end -- what this machine has stays
+      if code then return nil, message, code end
+      backs[edge.id] = { positions = moment[2], place = place }
+    end
   end
   return backs, first_ms
 end
@@ -38,9 +50,9 @@ end
 local function stay(run, edges)
   local backs = {}
   for _, edge in ipairs(edges) do
-    local record, message, code = run.store.positions:get(("%s/%s"):format(run.name, edge.id))
-    if record == nil and code then return nil, message, code end
-    if record and edge.step.side.returns then backs[edge.id] = { place = record.place } end
+    local place, message, code = place_of(run, edge)
+    if code then return nil, message, code end
+    if place and edge.step.side.returns then backs[edge.id] = { place = place } end
   end
   return backs
 end

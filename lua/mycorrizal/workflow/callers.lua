@@ -1,6 +1,7 @@
 -- Who connects to a source that listens: a task for each, up to a number. One that is quiet for too long is let go.
 
 local loop <const> = require "mycorrizal.io.loop"
+local rooms <const> = require "mycorrizal.io.room"
 local secured <const> = require "mycorrizal.io.secured"
 local stream <const> = require "mycorrizal.io.stream"
 local task <const> = require "mycorrizal.task"
@@ -8,6 +9,7 @@ local task <const> = require "mycorrizal.task"
 local M <const> = {}
 
 local UNREAD_MAX <const> = 64 * 1024 -- bytes of one of them that wait; what follows stays with the sender
+local ALL_MAX <const> = 2 << 20      -- and of all, with those that are being kept
 local ALIVE <const> = 60             -- quiet seconds after which the system asks whether somebody is there
 local SAID_EVERY_MS <const> = 60000
 local GREETING <const> = "10s"       -- for the handshake of TLS
@@ -29,6 +31,7 @@ M.options = {
 ---@field is_cut boolean? we closed the connection: what came last may be half a record
 ---@field private task myco.task
 ---@field private connection myco.io.stream|myco.io.secured
+---@field private stream myco.io.stream below it
 ---@field private quiet_since number? while it is waited for
 
 ---@class myco.workflow.callers
@@ -83,7 +86,7 @@ end
 
 local function welcome(self, connection)
   if self.count < self.options.connections then
-    local caller = setmetatable({ from = connection.from, connection = connection }, Caller)
+    local caller = setmetatable({ from = connection.from, connection = connection, stream = connection }, Caller)
     self.open[caller], self.count = true, self.count + 1
     caller.task = task.start(serve, self, caller)
     return
@@ -102,6 +105,7 @@ local function look_for_quiet_ones(self)
   while true do
     task.sleep(math.min(self.options.idle / 4, 10))
     for caller in pairs(self.open) do
+      if caller.quiet_since and caller.stream:is_held() then caller.quiet_since = loop.now_ms() end -- it can't speak
       if caller.quiet_since and loop.now_ms() - caller.quiet_since > most_ms then cut(caller) end
     end
   end
@@ -140,7 +144,7 @@ function M.listen(options, context, attend)
     options = options, context = context, attend = attend, files = files or nil, open = {}, count = 0, said = {},
   }, Callers)
   self.listener, message, code = stream.listen(options.listen, function(connection) welcome(self, connection) end,
-    { unread_max = UNREAD_MAX, alive = ALIVE })
+    { unread_max = UNREAD_MAX, alive = ALIVE, room = rooms.new(ALL_MAX) })
   if not self.listener then return nil, message, code end
   self.address = self.listener.address
   if options.idle > 0 then self.looking = task.start(look_for_quiet_ones, self) end

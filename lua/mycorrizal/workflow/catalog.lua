@@ -22,7 +22,7 @@ local M <const> = {}
 
 ---@class myco.workflow.side what a connector can do as a source, or as a destination
 ---@field options table<string, myco.workflow.option>
----@field open fun(options: table, context: table): any, string?, string?
+---@field open fun(options: table, context: table, wanted: table?): any, string?, string? wanted: see lookup.lua
 ---@field close fun(handle: any)?
 ---@field is_inside boolean? it reaches nothing but the cluster itself
 ---@field connection string? the connector whose connections it uses, if not its own
@@ -30,6 +30,9 @@ local M <const> = {}
 ---@field listens boolean? it did: what senders brought lies on the node, in a buffer
 ---@field ahead fun(options: table, context: table): any, string?, string? before its destinations are open: what it
 --- gives is context.ahead of open(), and closed as a handle is
+---@field tells_changes boolean? what it gives are changes of a database
+---@field check (fun(step: myco.workflow.step): string?, string?)? an option that is wrong for what comes to this step,
+--- and why
 ---@field near "machine"|"program"|nil what a source reads, or a destination writes, lies on one machine; what a source
 --- reads may also belong to the program that runs it
 ---@field batch string|integer? how much input the runner gathers for one write

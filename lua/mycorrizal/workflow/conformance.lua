@@ -18,20 +18,29 @@ local M <const> = {}
 ---@field name string of the check, as half a sentence: "goes on after a restart"
 ---@field message string? what was wrong; nil: it holds
 
--- One that raises is wrong, and the others are still run.
+local TRIES <const> = 3
+
+-- Whether it was run, whether something is wrong, and what. What it returns a busy machine may have done.
+local function try(check, place)
+  local is_due <const>, ok, found = not check.needs or place[check.needs] ~= nil, true, nil
+  place.runners = {}
+  if is_due then ok, found = pcall(check.run, place) end
+  for _, runner in ipairs(place.runners) do common.close(runner) end
+  if place.close then place.close() end
+  return is_due, not ok, not ok and tostring(found) or found
+end
+
+-- One that raises is wrong, and the others are still run. What is the connector's shows each time.
 local function run(checks, new_place, only)
   local found = {}
   for _, check in ipairs(checks) do
-    if not only or check.name == only then
-      local place = new_place()
-      if not check.needs or place[check.needs] then
-        place.runners = {}
-        local ok, raised = pcall(check.run, place)
-        for _, runner in ipairs(place.runners) do common.close(runner) end
-        found[#found + 1] = { name = check.name, message = not ok and tostring(raised) or nil }
-      end
-      if place.close then place.close() end
+    local is_due, message = not only or check.name == only, nil
+    for _ = 1, is_due and TRIES or 0 do
+      local is_wrong
+      is_due, is_wrong, message = try(check, new_place())
+      if is_wrong or message == nil then break end
     end
+    if is_due then found[#found + 1] = { name = check.name, message = message } end
   end
   return found
 end

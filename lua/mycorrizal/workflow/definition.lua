@@ -152,4 +152,18 @@ function M.where(definition, ...)
   return line and ("%s:%d"):format(definition.file, line) or definition.file
 end
 
+--- Problems as they stand in the file.
+---@param problems myco.workflow.problem[]
+---@return myco.workflow.problem[]
+function M.in_order(problems)
+  local order = {}
+  for i, problem in ipairs(problems) do order[problem] = { tonumber(problem.where:match(":(%d+)$")) or 0, i } end
+  table.sort(problems, function(a, b)
+    local first, second = order[a], order[b]
+    if first[1] ~= second[1] then return first[1] < second[1] end
+    return first[2] < second[2]
+  end)
+  return problems
+end
+
 return M

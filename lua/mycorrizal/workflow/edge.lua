@@ -77,7 +77,11 @@ end
 local function arrive(self)
   local record, side = self.record, self.step.side
   if not record.moved then return record end
-  if side.near == "machine" or side.is_inside then record.place = record.moved.place end
+  if side.near == "machine" or side.is_inside then
+    record.place = record.moved.place
+    local done, message, code = not side.returns or self.history:arrive(), nil, nil
+    if not done then return nil, message, code end
+  end
   record.moved = nil
   return self.run.store:put(record)
 end

@@ -1,17 +1,21 @@
 -- All workflows of a cluster, a row each, wherever they run: on its nodes, on daemons, or nowhere yet. Who asks at the
--- same time shares one look.
+-- same time shares one look at the nodes. Daemons say by themselves how they are: who goes on looking sees that at
+-- once, and the nodes as they were a moment ago.
 
 local fleets <const> = require "mycorrizal.daemon.fleet"
+local follow <const> = require "mycorrizal.follow"
 local inside <const> = require "mycorrizal.admin.inside"
 local loop <const> = require "mycorrizal.io.loop"
 local publications <const> = require "mycorrizal.workflow.published"
+local shown <const> = require "mycorrizal.daemon.shown"
 local task <const> = require "mycorrizal.task"
 local there <const> = require "mycorrizal.command.there"
-local tolds <const> = require "mycorrizal.daemon.told"
+local watcheds <const> = require "mycorrizal.daemon.watched"
 
 local M <const> = {}
 
-local SHARE <const>, SHARED_MAX_MS <const> = 4, 900 -- a look is good so many times as long as the processor worked
+local SHARE <const>, SHARED_MAX_MS <const> = 4, 900 -- a look is good so many times as long as the processor worked;
+local GOOD_MS <const> = 400                         -- and so long for who goes on looking, twice a second
 
 -- Those that need somebody are the most urgent. Of one that runs in several places the most urgent state counts.
 local URGENCY <const> = {}
@@ -37,9 +41,13 @@ end
 ---@field private node myco.node
 ---@field private fleet myco.fleet? once it follows what is there
 ---@field private versions table<string, integer> of those that are published
----@field private daemons table<string, table> their entries
+---@field private daemons table<string, table> by the keys of their entries
 ---@field private names string[] of the last look, in order
+---@field private runs { item: table, member: table }[]? on nodes, at the last look
 ---@field private rows myco.workflow.anywhere[]?
+---@field private changes integer of what is followed, and looks
+---@field private shown string? by which the rows were made: what had changed until then
+---@field private looked_ms number when the last look began
 ---@field private due_ms number when somebody may look again
 ---@field private looking myco.task?
 ---@field private waiting fun()[] for the look that is under way
@@ -84,6 +92,12 @@ local function in_order(self, by_name, count)
   return rows
 end
 
+-- What is to be known of a daemon: there may be thousands.
+local function brief(entry)
+  if not entry or entry.revoked then return nil end
+  return { name = entry.name, seen_ms = entry.seen_ms, about = { workflows = (entry.about or {}).workflows } }
+end
+
 -- Follows what was published, and what daemons say of themselves.
 local function open(self)
   local fleet, message, code = fleets.open(self.node)
@@ -91,10 +105,17 @@ local function open(self)
   local published, done
   published, message, code = publications.open(self.node)
   if not published then return nil, message, code end
+  local function count() self.changes = self.changes + 1 end
   done, message, code = published:follow(function(name, publication)
     self.versions[name] = publication and publication.version
+    count()
   end)
-  if done then done, message, code = tolds.keep(fleet.septum, "daemon ", self.daemons, function() end) end
+  if done then
+    done, message, code = follow.start(fleet.septum, "daemon ", function(key, entry)
+      self.daemons[key] = brief(entry)
+      count()
+    end)
+  end
   if not done then return nil, message, code end
   self.fleet = fleet
   return true
@@ -105,24 +126,26 @@ local function look(self)
     local done, message, code = open(self)
     if not done then return nil, message, code end
   end
+  local to <close> = require("pulse.targets").new(inside.new(self.node, { all = true, from = "workflow list" }))
+  return there.find_all(to)
+end
+
+local function make_rows(self)
   local by_name, count = {}, 0
   for name, version in pairs(self.versions) do by_name[name], count = new_row(name, version), count + 1 end
   local function row_of(name)
     if not by_name[name] then by_name[name], count = new_row(name), count + 1 end
     return by_name[name]
   end
-  local to <close> = require("pulse.targets").new(inside.new(self.node, { all = true, from = "workflow list" }))
-  local runs, message, code = there.find_all(to)
-  if not runs then return nil, message, code end
-  for _, each in ipairs(runs) do
+  for _, each in ipairs(self.runs) do
     local row = row_of(each.item.name)
     add(row, each.item, row.nodes, each.item.node ~= "" and each.item.node or each.member.name)
   end
   for _, entry in pairs(self.daemons) do
-    local daemon = not entry.revoked and self.fleet:shown(entry) or { workflows = {} }
-    for _, run in ipairs(daemon.workflows) do
+    local there_now, state = shown.runs(self.fleet, entry)
+    for _, run in ipairs(there_now) do
       local row = row_of(run.name)
-      add(row, run, row.daemons, daemon.name, daemon.state == "away")
+      add(row, run, row.daemons, entry.name, state == "away")
     end
   end
   return in_order(self, by_name, count)
@@ -131,9 +154,10 @@ end
 -- It goes on when who asked first has gone.
 local function begin(self)
   local began_s <const> = os.clock()
+  self.looked_ms = loop.now_ms()
   self.looking = task.start(function()
-    local rows, message, code = look(self)
-    self.rows, self.failure = rows, not rows and { message, code } or nil
+    local runs, message, code = look(self)
+    self.runs, self.failure, self.changes = runs, not runs and { message, code } or nil, self.changes + 1
   end)
   self.looking.on_end[1] = function()
     local waiting, worked_ms = self.waiting, 1000 * (os.clock() - began_s)
@@ -144,20 +168,27 @@ local function begin(self)
 end
 
 --- In the order of their names. They are everybody's: to be read only. In a task.
+---@param stays boolean? who asks goes on looking
 ---@return myco.workflow.anywhere[]?
 ---@return string? message
 ---@return string? code
-function Everywhere:list()
-  if not self.looking and loop.now_ms() >= self.due_ms then begin(self) end
-  if self.looking then
+function Everywhere:list(stays)
+  local now_ms <const> = loop.now_ms()
+  local is_good <const> = stays and self.runs and now_ms - self.looked_ms < GOOD_MS
+  if not self.looking and not is_good and now_ms >= self.due_ms then begin(self) end
+  if self.looking and not is_good then
     task.await(function(callback)
       self.waiting[#self.waiting + 1] = callback
       return true
     end)
   end
-  if self.rows then return self.rows end
-  local message, code = table.unpack(self.failure or { "nobody knows where workflows run", "EUNAVAILABLE" })
-  return nil, message, code
+  if not self.runs then
+    local message, code = table.unpack(self.failure or { "nobody knows where workflows run", "EUNAVAILABLE" })
+    return nil, message, code
+  end
+  local changed <const> = ("%d %d"):format(self.changes, watcheds.of(self.fleet).heard)
+  if changed ~= self.shown then self.rows, self.shown = make_rows(self), changed end
+  return self.rows
 end
 
 --- Those of the cluster of a node.
@@ -165,7 +196,8 @@ end
 ---@return myco.workflow.everywhere
 function M.of(node)
   node.everywhere = node.everywhere or setmetatable({
-    node = node, versions = {}, daemons = {}, names = {}, waiting = {}, due_ms = -math.huge,
+    node = node, versions = {}, daemons = {}, names = {}, waiting = {}, changes = 0, looked_ms = -math.huge,
+    due_ms = -math.huge,
   }, Everywhere)
   return node.everywhere
 end

@@ -65,6 +65,31 @@ function M.new(given)
   return setmetatable(given, Fit)
 end
 
+-- Whether what comes out of a step is changes of a database, for certain: steps other than `filter` may make it
+-- something else.
+local function gives_changes(step)
+  if step.side then return step.side.tells_changes or false end
+  if step.kind ~= "filter" then return false end
+  for _, before in ipairs(step.after) do
+    if not gives_changes(before) then return false end
+  end
+  return true
+end
+
+--- What can't be had for the records that come to a step: the option, and why.
+---@param step myco.workflow.step
+---@return string? option
+---@return string? message
+function M.check(step)
+  if step.options.failures ~= "keep" or not step.options.changes then return nil end
+  for _, before in ipairs(step.after) do
+    if gives_changes(before) then
+      return "failures", ("what comes from %s are changes of a database. Later ones build on those before, so none can "
+        .. "be passed over: leave failures out"):format(before.name)
+    end
+  end
+end
+
 --- What there is to say of a field that has no column.
 ---@param target myco.workflow.fit.target
 ---@param name string

@@ -14,9 +14,13 @@ local EVERY_MS <const> = 60000
 local COUNT_MAX <const> = 60
 local SIZE_MAX <const> = 64 * 1024 -- of all moments of an edge; two are kept, however large
 
----@alias myco.workflow.moment { [1]: integer, [2]: table<string, table>, [3]: table? }
+--- Its time, the positions, and the destination's place; false: that is on another machine.
+---@alias myco.workflow.moment { [1]: integer, [2]: table<string, table>, [3]: table|false|nil }
 
-local function prefix_of(workflow) return ("@history/%s/"):format(workflow) end
+--- What the keys of a workflow's histories begin with.
+---@param workflow string
+---@return string
+function M.prefix_of(workflow) return ("@history/%s/"):format(workflow) end
 
 -- Takes out the one that is missed least: its neighbours are near each other for what is as long ago.
 local function thin(moments)
@@ -52,7 +56,7 @@ History.__index = History
 ---@param edge string
 ---@return myco.workflow.history
 function M.new(store, workflow, edge)
-  return setmetatable({ store = store, key = prefix_of(workflow) .. edge }, History)
+  return setmetatable({ store = store, key = M.prefix_of(workflow) .. edge }, History)
 end
 
 --- Remembers where it is, once a minute, or now.
@@ -76,6 +80,19 @@ function History:note(positions, place, now)
   return true
 end
 
+--- The workflow goes on on this machine: what its destination had at these moments lies on the former one.
+---@return true?
+---@return string? message
+---@return string? code
+function History:arrive()
+  local _, message, code = self.store.positions:update(self.key, function(moments)
+    for _, moment in ipairs(moments or {}) do moment[3] = false end
+    return moments
+  end)
+  if code then return nil, tostring(message), code end
+  return true
+end
+
 --- The last moment that is not after a time.
 ---@param moments myco.workflow.moment[]
 ---@param time_ms number
@@ -94,7 +111,7 @@ end
 ---@return string? message
 ---@return string? code
 function M.of(store, workflow, edge)
-  local moments, message, code = store.positions:get(prefix_of(workflow) .. edge)
+  local moments, message, code = store.positions:get(M.prefix_of(workflow) .. edge)
   if moments == nil and code then return nil, tostring(message), code end
   return moments or {}
 end
@@ -104,7 +121,7 @@ end
 ---@param workflow string
 ---@return fun(): string?, myco.workflow.moment[] edge
 function M.each(store, workflow)
-  local prefix <const> = prefix_of(workflow)
+  local prefix <const> = M.prefix_of(workflow)
   local following <const> = store.positions:scan(prefix)
   return function()
     local key, moments = following()

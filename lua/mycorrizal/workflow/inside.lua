@@ -1,6 +1,50 @@
--- Streams and septa of the cluster that workflows write to: as they are, or made when they are absent.
+-- Streams and septa of the cluster that workflows write to: as they are, or made when they are absent. And those that
+-- they read, which on a daemon are its own.
 
 local M <const> = {}
+
+--- Whether a source is the daemon's own.
+M.HERE = { type = "boolean", default = false, doc = "on a daemon: its own, and not the cluster's" }
+
+--- Each side by which a workflow reads: its sources, and what its steps look up.
+---@param steps myco.workflow.step[]
+---@return { step: myco.workflow.step, side: table, options: table }[]
+local function readers(steps)
+  local found = {}
+  for _, step in ipairs(steps) do
+    if step.role == "source" then found[#found + 1] = { step = step, side = step.side, options = step.options } end
+    for name, option in pairs(step.transform and step.transform.options or {}) do
+      local from <const> = option.is_source and (step.options or {})[name]
+      if from then found[#found + 1] = { step = step, side = from.side, options = from.options } end
+    end
+  end
+  return found
+end
+
+--- Adds the parts of the cluster that a workflow reads: "from streams/orders".
+---@param steps myco.workflow.step[]
+---@param parts string[]
+---@return string[]
+function M.add_read(steps, parts)
+  for _, reader in ipairs(readers(steps)) do
+    local reads <const> = reader.side.reads
+    if reads and not reader.options.here then parts[#parts + 1] = "from " .. reads(reader.options) end
+  end
+  return parts
+end
+
+--- What daemons can't read of their cluster: changes of a septum. Calls wrong() for each.
+---@param steps myco.workflow.step[]
+---@param wrong fun(step: myco.workflow.step, message: string)
+function M.check_for_daemons(steps, wrong)
+  for _, reader in ipairs(readers(steps)) do
+    if reader.side and reader.side.is_followed and not (reader.options or {}).here then
+      local sentence <const> = "%s: a daemon can't follow a septum of its cluster: `enrich` looks its values up, or a "
+        .. "stream brings them. Say here = true if one of its own is meant"
+      wrong(reader.step, sentence:format(reader.step.name))
+    end
+  end
+end
 
 ---@param node myco.node
 ---@param name string

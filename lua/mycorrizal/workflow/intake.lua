@@ -45,6 +45,7 @@ local BUFFER <const> = {
 ---@field private at integer the next message to be read
 ---@field private page myco.kept[] messages that were read ahead
 ---@field private page_at integer
+---@field private usual integer bytes of a message there
 ---@field private trimming { working: integer, from: integer, to: integer }
 ---@field private listener any what listen() gave
 ---@field private looking myco.task?
@@ -186,26 +187,28 @@ local function next_stop(self)
   return nearest
 end
 
--- The next message; false: there is none now.
-local function next_message(self, wait)
+-- The next message; false: there is none now. Not many more are read than there is room for.
+local function next_message(self, wait, room)
   if self.page_at > #self.page then
-    local page, message, code = self.stream:read { from = self.at, count = MESSAGES_MAX, wait = wait, bytes = true }
+    local count <const> = math.min(MESSAGES_MAX, room // self.usual + 1)
+    local page, message, code = self.stream:read { from = self.at, count = count, wait = wait, bytes = true }
     if not page then return nil, message, code end
     self.page, self.page_at = page, 1
-    if not page[1] then self.at = page.next end
+    if page[1] then self.usual = math.max(1, (#page[1].data + #page[#page].data) // 2) else self.at = page.next end
   end
   return self.page[self.page_at] or false
 end
 
 local function read(self)
   local batch, size, stop, is_once = self.batch, 0, next_stop(self), self.context.once
+  local most <const> = self.context.batch_size
   batch:turn()
   batch:seek(0, 0)
-  while self.at < stop and size < self.context.batch_size do
-    local found, message, code = next_message(self, (size > 0 or is_once) and 0 or WAIT)
+  while self.at < stop and size < most do
+    local found, message, code = next_message(self, (size > 0 or is_once) and 0 or WAIT, most - size)
     if found == nil then return nil, message, code end
     if not found and (size > 0 or is_once) or found and found.offset >= stop then break end
-    if found and size > 0 and size + #found.data > self.context.batch_size then break end
+    if found and size > 0 and size + #found.data > most then break end
     if found then
       local done
       done, message, code = batch:fill(found.data)
@@ -304,7 +307,7 @@ local function ahead(side, options, context)
   if not stream then return nil, message, code end
   local self = setmetatable({
     part = context.machine and ("%s@%s"):format(PART, context.machine) or PART,
-    side = side, context = context, limit = options.buffer, stream = stream, page = {}, page_at = 1,
+    side = side, context = context, limit = options.buffer, stream = stream, page = {}, page_at = 1, usual = 1,
     waiting = {}, waiting_size = 0, working = 0, used = 0, lost = 0, lost_said = 0, is_full = false,
     batch = context.engine:batch(), parser = assert(context.engine:parser "jsonl"),
   }, Intake)

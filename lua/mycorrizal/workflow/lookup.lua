@@ -1,9 +1,10 @@
 -- Tables in which records are looked up by a key. A connector that can find single ones is asked for them, and what it
 -- says is remembered for a while; any other source is read to its end, and again when that is old:
 --
---     connector.lookup = { options =, open(options, context), find(handle, keys), close(handle) }
+--     connector.lookup = { options =, open(options, context, wanted), find(handle, keys), close(handle) }
 --
--- find() gives records as JSON, by key. Whoever wants a key that is being looked up already waits for that.
+-- `wanted` says for what: mycorrizal.workflow.by_key, which does most of it for databases. find() gives records as
+-- JSON, by key. Whoever wants a key that is being looked up already waits for that.
 
 local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
@@ -15,7 +16,8 @@ local AT_ONCE <const> = 1000 -- keys that are asked for together
 local EACH <const> = 100     -- bytes that an entry takes beside its key and its record
 
 ---@class myco.workflow.lookup.options
----@field key string the field that has the key, of a source that is read whole
+---@field key string the field there that has the key
+---@field fields string[]? that are used; nil: all
 ---@field fresh number seconds for which what was found counts
 ---@field memory integer bytes that it may take
 ---@field shape myco.record.steps? what is done to records that were found
@@ -201,7 +203,7 @@ function M.open(from, context, options)
   }, Lookup)
   local done, message, code
   if from.side.find then
-    self.handle, message, code = from.side.open(from.options, inner)
+    self.handle, message, code = from.side.open(from.options, inner, { key = options.key, fields = options.fields })
     done = self.handle
   else
     done, message, code = read_whole(self)

@@ -1,6 +1,7 @@
 -- Where the definition of a workflow comes from: a file of this machine, or what was published.
 
 local definitions <const> = require "mycorrizal.workflow.definition"
+local far <const> = require "mycorrizal.daemon.far"
 local files <const> = require "mycorrizal.io.files"
 local outboxes <const> = require "mycorrizal.daemon.outbox"
 local plans <const> = require "mycorrizal.workflow.plan"
@@ -68,7 +69,10 @@ function M.read(origin, connections)
   if not definition then return nil, message end
   local plan, problems = plans.read(definition, connections, origin.reach)
   if not plan then return nil, ("%s: %s"):format(problems[1].where, problems[1].message) end
-  if origin.forwards then outboxes.divert(plan) end
+  if origin.forwards then
+    outboxes.divert(plan)
+    far.divert(plan)
+  end
   plan.version, plan.epoch, plan.home = origin.version, origin.epoch, origin.home
   local near, step = plans.nearness(plan)
   if near ~= "program" then return plan end

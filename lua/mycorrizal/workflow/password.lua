@@ -1,5 +1,7 @@
 -- A password that stands in a file, as a connector's option password_file names it.
 
+local beside <const> = require "mycorrizal.workflow.beside"
+
 local M <const> = {}
 
 --- What the file has, without the end of its line.
@@ -9,7 +11,7 @@ local M <const> = {}
 ---@return string? message
 ---@return string? code
 function M.read(path, context)
-  local place <const> = path:sub(1, 1) == "/" and path or ("%s/%s"):format(context.base or ".", path)
+  local place <const> = beside(path, context) --[[@as string]]
   local file <close>, message = io.open(place, "rb")
   local text = file and file:read("a")
   if not text then return nil, ("password_file: %s"):format(message or place .. ": it can't be read"), "EINVAL" end

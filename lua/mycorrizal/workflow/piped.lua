@@ -16,6 +16,7 @@ local MOMENT <const> = "100ms" -- in which more may follow what has come
 ---@field private engine myco.record.engine
 ---@field private record_max integer?
 ---@field private log fun(level: string, sentence: string)
+---@field private spare myco.record.batch? memory of all that wait for input
 ---@field private parser myco.record.parser? once it is known what it is
 ---@field private head string
 ---@field private is_done boolean?
@@ -24,9 +25,10 @@ Piped.__index = Piped
 
 --- The input has read(), which gives at least one byte, and "" at the end; and is_ready(): whether that waits.
 --- Its options are `name` and `said` (of mycorrizal.workflow.form), `log`, and `record_max`: a longer record ends it.
+--- One of very many has `spare`, a batch whose memory they share, and is to rest() once its records were taken.
 ---@param engine myco.record.engine
 ---@param input table
----@param options { name: string, said: table, log: fun(level: string, sentence: string), record_max: integer? }
+---@param options { name: string, said: table, log: function, record_max: integer?, spare: myco.record.batch? }
 ---@return myco.workflow.piped?
 ---@return string? message
 ---@return string? code
@@ -35,7 +37,7 @@ function M.open(engine, input, options)
   if not sniff then return nil, message, code end
   local self = setmetatable({
     name = options.name, input = input, said = options.said, log = options.log, record_max = options.record_max,
-    engine = engine, batch = engine:batch(), head = "",
+    spare = options.spare, engine = engine, batch = engine:batch(), head = "",
   }, Piped)
   return self
 end
@@ -79,6 +81,16 @@ local function find_out(self)
   end
 end
 
+--- Forgets the records that it gave, and holds no more than what has come of the next one.
+function Piped:rest()
+  if self.spare then self.batch:lend(self.spare) end
+end
+
+local function fill(self, bytes)
+  if self.spare then self.batch:borrow(self.spare) end
+  return self.batch:fill(bytes)
+end
+
 -- The parser, with what was gathered already in the batch.
 local function begin(self)
   local found, message, code = find_out(self)
@@ -90,7 +102,7 @@ local function begin(self)
   self.batch:seek(found.begin, found.lines)
   local head = self.head:sub(found.begin + 1)
   self.head = ""
-  return self.batch:fill(head)
+  return fill(self, head)
 end
 
 --- The records that are whole now, some at least; nil at the end.
@@ -108,11 +120,12 @@ function Piped:read()
     if self.batch:used() > 0 then return self.batch end
     if self.is_done then return nil end
     if is_too_long(self, self.batch:left()) then return too_long(self) end
+    if not self.input:is_ready() then self:rest() end
     local bytes
     bytes, message, code = self.input:read()
     if not bytes then return nil, message, code end
     self.is_done = bytes == ""
-    filled, message, code = self.batch:fill(bytes)
+    filled, message, code = fill(self, bytes)
   end
   return nil, message, code
 end

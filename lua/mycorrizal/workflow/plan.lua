@@ -13,6 +13,7 @@ local core <const> = require "mycorrizal.core"
 local definitions <const> = require "mycorrizal.workflow.definition"
 local gatherings <const> = require "mycorrizal.workflow.gathering"
 local inner <const> = require "mycorrizal.workflow.inner"
+local inside <const> = require "mycorrizal.workflow.inside"
 local record <const> = require "mycorrizal.record"
 local text <const> = require "mycorrizal.text"
 
@@ -303,18 +304,6 @@ local function settle_fields(reading, content)
   return catalog.settle(FIELDS, given, function(option, message) wrong(reading, message, option) end)
 end
 
--- As they stand in the file.
-local function in_order(problems)
-  local places = {}
-  for i, problem in ipairs(problems) do places[problem] = { tonumber(problem.where:match(":(%d+)$")) or 0, i } end
-  table.sort(problems, function(a, b)
-    local first, second = places[a], places[b]
-    if first[1] ~= second[1] then return first[1] < second[1] end
-    return first[2] < second[2]
-  end)
-  return problems
-end
-
 --- Reads a definition. All problems are found at once.
 ---@param definition myco.workflow.definition
 ---@param connected myco.workflow.connections? that it may use
@@ -339,10 +328,18 @@ function M.read(definition, connected, reach)
   end
   if #reading.problems == 0 or #reading.steps > 0 then connect(reading) end
   for _, step in ipairs(reading.steps) do settle(reading, step) end
+  if fields.on then
+    inside.check_for_daemons(reading.steps, function(step, message) wrong(reading, message, step.index) end)
+  end
   if #reading.problems == 0 then check_ways(reading) end
+  for _, step in ipairs(#reading.problems == 0 and reading.steps or {}) do
+    local option, why = nil, nil
+    if step.side and step.side.check then option, why = step.side.check(step) end
+    if why then wrong(reading, ("%s: %s"):format(step.name, why), step.index, option) end
+  end
   local known, message = clock.check(fields.schedule)
   if not known then wrong(reading, "schedule: " .. message, "schedule") end
-  if #reading.problems > 0 then return nil, in_order(reading.problems), reading.steps end
+  if #reading.problems > 0 then return nil, definitions.in_order(reading.problems), reading.steps end
   return {
     name = fields.name or definition.name, doc = fields.doc, schedule = fields.schedule, examples = fields.examples,
     failures = fields.failures, on = fields.on, definition = definition, steps = reading.steps,
@@ -363,7 +360,7 @@ function M.nearness(plan)
   return found
 end
 
---- The parts of the cluster that its destinations write to: "streams/orders", "septa/users".
+--- The parts of the cluster that it writes to: "streams/orders", "septa/users"; and reads: "from streams/orders".
 ---@param plan myco.workflow.plan
 ---@return string[]
 function M.into(plan)
@@ -372,7 +369,7 @@ function M.into(plan)
     local side = step.role == "destination" and step.side
     if side and side.into and not step.options.here then found[#found + 1] = side.into(step.options) end
   end
-  return found
+  return inside.add_read(plan.steps, found)
 end
 
 --- Reads a file; what is wrong with it is said on standard error.

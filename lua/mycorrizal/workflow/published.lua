@@ -22,7 +22,7 @@ local SIZE_MAX <const> = 256 * 1024
 ---@field note string?
 ---@field time_ms integer
 ---@field on table<string, any>? labels of the daemons that run it; without them nodes of the cluster do
----@field into string[] parts of the cluster that it writes to: "streams/orders"
+---@field into string[] parts of the cluster that it writes to: "streams/orders"; and reads: "from streams/orders"
 ---@field rolls_out boolean? not to all daemons at once: see mycorrizal/daemon/rollout.lua
 ---@field near boolean? each of them its own, since what it reads lies on their machines
 ---@field from_control boolean? here is a daemon, and was told so
@@ -222,7 +222,7 @@ end
 
 --- Calls changed(name, publication or nil) for each that is in force, and from then on when one changes.
 ---@param changed fun(name: string, publication: myco.workflow.publication?)
----@return true?
+---@return myco.watch?
 ---@return string? message
 ---@return string? code
 function Published:follow(changed)

@@ -3,8 +3,8 @@
 
 local again <const> = require "mycorrizal.workflow.again"
 local beginnings <const> = require "mycorrizal.workflow.beginning"
+local contexts <const> = require "mycorrizal.workflow.context"
 local crowd <const> = require "mycorrizal.workflow.crowd"
-local files <const> = require "mycorrizal.io.files"
 local flow <const> = require "mycorrizal.workflow.flow"
 local gatherings <const> = require "mycorrizal.workflow.gathering"
 local intakes <const> = require "mycorrizal.workflow.intake"
@@ -20,6 +20,7 @@ local M <const> = {}
 local BATCH <const> = 64 * 1024
 local SETTLE_EVERY <const>, LOOK_EVERY_MS <const> = "1s", 900
 local TURN_MS <const> = 5 -- so long a source goes on before others have their turn
+local FAREWELL_MS <const> = 5000 -- for what is under way when it is to stop
 
 ---@class myco.workflow.run
 ---@field name string
@@ -37,8 +38,10 @@ local TURN_MS <const> = 5 -- so long a source goes on before others have their t
 ---@field sources table[]
 ---@field ahead table<myco.workflow.step, any> sources that listen while destinations are opened
 ---@field private kept table<myco.workflow.step, table> what sources keep beside their positions
----@field private options table
+---@field options table
 ---@field private task myco.task
+---@field private work myco.task? in it: all but closing
+---@field private stop_waiting fun()? for what is under way
 local Run <const> = {}
 Run.__index = Run
 
@@ -235,32 +238,7 @@ end
 
 -- ── Life ──
 
---- A folder for what one step keeps, made when it is absent.
----@param step string
----@return string
-function Run:folder(step)
-  local path = self.node.data
-  for _, name in ipairs { "workflows", self.name, step } do
-    path = ("%s/%s"):format(path, (name:gsub("[^%w._-]", function(char) return ("%%%02X"):format(char:byte()) end)))
-    files.make_folder(path)
-  end
-  return path
-end
-
---- What a connector is told. `machine`: the daemon that runs it, of a workflow that may go on on another one.
----@param step myco.workflow.step
----@param more table
----@return table
-function Run:context(step, more)
-  local context = {
-    engine = self.engine, node = self.node, name = self.name, step = step.name, once = self.options.once or false,
-    dry = false, base = self.plan.definition.folder, positions = {}, stops = {},
-    batch_size = BATCH, machine = self.options.home and self.node.name or nil, drains = self.options.drains or false,
-    log = function(level, sentence) self.options.log(level, ("%s: %s"):format(step.name, sentence)) end,
-  }
-  for name, value in pairs(more) do context[name] = value end
-  return context
-end
+Run.folder, Run.context = contexts.folder, contexts.of
 
 function Run:fail(message, code)
   if self.status == "failed" then return end
@@ -349,19 +327,27 @@ function M.start(plan, options)
   local self = M.new(plan, options)
   self.trouble = troubles.new(options.log, options.patience_ms, function() return self.status ~= "running" end)
   self.task = task.start(function()
-    local ok, raised = xpcall(body, debug.traceback, self)
-    if not ok then self:fail(tostring(raised), "ELUA") end
+    local work <const> = task.spawn(body, self)
+    self.work = work
+    local ok, raised = pcall(work.join, work)
+    if not ok then self:fail(work.traceback or tostring(raised), "ELUA") end
+    if self.stop_waiting then self.stop_waiting() end
     close(self)
     if self.status ~= "failed" then self.status = "done" end
   end)
   return self
 end
 
---- Lets what is under way arrive, stores positions, and ends.
+--- Lets what is under way arrive, stores positions, and ends. What takes too long comes again with the next start.
 function Run:stop()
   if self.status ~= "running" then return end
   self.status = "stopping"
   self:interrupt()
+  self.stop_waiting = loop.after(FAREWELL_MS, function()
+    if not self.work or self.work.status ~= "running" then return end
+    self.options.log("warn", "what was under way did not arrive in time: it comes again with the next start")
+    self.work:cancel()
+  end)
 end
 
 --- Waits for its end.

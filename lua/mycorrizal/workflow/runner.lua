@@ -30,6 +30,7 @@ local COLLECT_AT_PERCENT <const> = 120 -- of what was in use after the last time
 ---@field paused table<string, boolean>
 ---@field private tell fun(message: table)
 ---@field private hurry_ms number until then somebody looks
+---@field private took_ms number to say how all are, the last time
 ---@field private stop_tick fun()?
 ---@field private is_leaving boolean?
 local Runner <const> = {}
@@ -45,7 +46,9 @@ function Runner:tick()
   local began_ms <const> = loop.now_ms()
   self:report()
   local now_ms <const>, pause_ms = loop.now_ms(), TELL_EVERY_MS
-  if now_ms < self.hurry_ms then pause_ms = math.max(SOON_MS, math.min(SHARE * (now_ms - began_ms), pause_ms)) end
+  local took_ms <const> = math.min(now_ms - began_ms, self.took_ms) -- others may have had the processor meanwhile
+  self.took_ms = now_ms - began_ms
+  if now_ms < self.hurry_ms then pause_ms = math.max(SOON_MS, math.min(SHARE * took_ms, pause_ms)) end
   self.stop_tick = loop.after(pause_ms, function() self:tick() end)
 end
 
@@ -216,7 +219,9 @@ end
 return function(handle, tell, finish)
   collectgarbage("incremental", COLLECT_AT_PERCENT)
   local node <const> = nodes.new(handle, false)
-  local self = setmetatable({ node = node, duties = {}, paused = {}, tell = tell, hurry_ms = 0 }, Runner)
+  local self = setmetatable({
+    node = node, duties = {}, paused = {}, tell = tell, hurry_ms = 0, took_ms = 0,
+  }, Runner)
   local beginning = task.start(begin, self)
   return function(message)
     task.start(function()

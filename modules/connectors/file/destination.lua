@@ -5,6 +5,7 @@
 -- After a crash the file is cut back to the stored place, and what came after it comes again. With `whole`, a file lies
 -- under a hidden name until the place that says it is finished is stored: who looks for files never sees a part of one.
 
+local books <const> = require "connectors.file.book"
 local file <const> = require "mycorrizal.io.file"
 local glob <const> = require "mycorrizal.glob"
 local journal <const> = require "connectors.file.journal"
@@ -12,13 +13,10 @@ local loop <const> = require "mycorrizal.io.loop"
 local names <const> = require "connectors.file.names"
 local output <const> = require "connectors.file.output"
 local record <const> = require "mycorrizal.record"
-local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
 local HEADER_MAX <const> = 1 << 16 -- bytes in which the names of columns stand
-local SLOW_MS <const> = 50         -- a write that takes so long was no copy in memory:
-local SLOW_WRITES <const> = 10     -- so many are left to threads then
 
 ---@class connectors.file.destination
 ---@field private options table
@@ -26,10 +24,11 @@ local SLOW_WRITES <const> = 10     -- so many are left to threads then
 ---@field private path string
 ---@field private folder string
 ---@field private journal connectors.file.journal
+---@field private format "jsonl"|"csv"|"xlsx"
 ---@field private output connectors.file.output?
+---@field private book connectors.file.book? that is in it
 ---@field private mark connectors.file.mark? of the last file that the disk has
 ---@field private finished string[] hidden files that are to be shown once that is stored
----@field private slow integer writes that are left to threads
 
 -- ── Names ──
 
@@ -76,18 +75,21 @@ end
 
 -- Each file has a header of its own; nil: lines of JSON, which have none.
 local function new_writer(self, opened)
-  if self.options.format ~= "csv" then return nil end
-  local settings = { separator = self.options.separator, columns = self.options.columns }
+  if self.format == "jsonl" then return nil end
+  local settings = { columns = self.options.columns }
+  if self.format == "csv" then settings.separator = self.options.separator end
   if opened.size > 0 then
-    local columns, message, code = columns_of(opened.path)
+    local columns, message, code
+    if self.book then columns = self.book.columns else columns, message, code = columns_of(opened.path) end
     if not columns then return nil, message, code end
     settings.columns, settings.header, settings.strict = columns, false, not self.options.columns
   end
-  return self.context.engine:writer("csv", settings)
+  return self.context.engine:writer(self.format == "csv" and "csv" or "sheet", settings)
 end
 
--- Records are written to this file from now on.
-local function use(self, opened)
+-- Records are written to this file from now on; `mark`: it goes on there.
+local function use(self, opened, mark)
+  self.book = self.format == "xlsx" and books.new(mark and mark.book) or nil
   local writer, message, code = new_writer(self, opened)
   if message then
     opened:close()
@@ -101,7 +103,7 @@ end
 
 local function begin(self)
   local began = math.floor(loop.wall_ms() / 1000)
-  local path = self.options.whole and hidden(self.path) or self.path
+  local path = self.is_whole and hidden(self.path) or self.path
   local opened, message, code = output.open(path, began)
   if not opened then return nil, message, code end
   local ok
@@ -114,18 +116,32 @@ local function begin(self)
   return use(self, opened)
 end
 
-local function is_full(self)
+-- Whether there is no room for more, or so many records more.
+local function is_full(self, more)
   local size, every = self.options.size, self.options.every
   if self.output.size == 0 then return false end
+  if self.book and self.book:is_full(more or 0) then return true end
   return size > 0 and self.output.size >= size or every > 0 and loop.wall_ms() / 1000 - self.output.began >= every
+end
+
+-- What has to be stored to find it again, once the disk has all of it.
+local function sync(self)
+  local mark, message, code = self.output:sync()
+  if mark and self.book then mark.book = self.book:mark() end
+  return mark, message, code
 end
 
 -- The disk has it, and nothing more comes into it.
 local function finish(self)
-  local mark, message, code = self.output:sync()
-  if not mark then return nil, message, code end
   local ok = true
-  if self.options.whole then
+  if self.book and not self.book.is_finished then
+    local why, which
+    ok, why, which = self.book:finish(self.output)
+    if not ok then return nil, why, which end
+  end
+  local mark, message, code = sync(self)
+  if not mark then return nil, message, code end
+  if self.is_whole then
     self.finished[#self.finished + 1] = { path = mark.path, began = mark.began }
   elseif self.output:is_there() then
     ok, message, code = file.rename(self.path, dated(self.path, mark.began))
@@ -188,7 +204,7 @@ local function resume(self, place)
   end
   local ok
   ok, message, code = opened:cut(place.file.offset)
-  if ok and path == place.file.path then return use(self, opened) end
+  if ok and path == place.file.path then return use(self, opened, place.file) end
   opened:close()
   return ok, message, code
 end
@@ -227,9 +243,11 @@ function M.open(options, context)
   local ok, message, code = check_place(path, folder)
   if not ok then return nil, message, code end
   local self = {
-    options = options, context = context, path = path, folder = folder, finished = {}, slow = 0,
+    options = options, context = context, path = path, folder = folder, finished = {},
     journal = journal.open(context.folder .. "/begun"),
+    format = options.format or path:find "%.xlsx$" and "xlsx" or "jsonl",
   }
+  self.is_whole = options.whole or self.format == "xlsx"
   ok, message, code = recover(self, context.place)
   if not ok then return nil, message, code end
   writers[path] = context
@@ -247,34 +265,27 @@ local function refused(self, batch, write)
   return true, #failures > count and table.move(failures, count + 1, #failures, 1, {}) or nil
 end
 
--- The system takes most writes at once. When a disk lets it wait, threads do that for a while, and not the loop.
-local function put_batch(self, batch, descriptor)
-  if self.slow > 0 then
-    self.slow = self.slow - 1
-    return task.await(batch.write_fd, batch, descriptor, self.writer)
-  end
-  local began = loop.now_ms()
-  local size, message, code = batch:write_now(descriptor, self.writer)
-  if loop.now_ms() - began > SLOW_MS then self.slow = SLOW_WRITES end
-  return size, message, code
-end
-
 function M.write(self, batch)
   local ok, message, code = true, nil, nil
-  if self.output and is_full(self) then ok, message, code = finish(self) end
+  if self.output and is_full(self, batch:count()) then ok, message, code = finish(self) end
   if ok and not self.output then ok, message, code = begin(self) end
   if not ok then return nil, message, code end
-  local function put(descriptor) return put_batch(self, batch, descriptor) end
-  return refused(self, batch, function() return self.output:append(put) end)
+  local failures
+  ok, failures, code = refused(self, batch, function()
+    if self.book then return self.book:put(batch, self.writer, self.output) end
+    return self.output:write(batch, self.writer)
+  end)
+  if not ok and self.output.size == 0 then self.writer = new_writer(self, self.output) end -- its header was not written
+  return ok, failures, code
 end
 
 -- is_end: nothing more comes, so the file is finished.
 function M.flush(self, is_end)
   if self.output then
-    local mark, message, code = self.output:sync()
+    local mark, message, code = sync(self)
     if not mark then return nil, message, code end
     self.mark = mark
-    if is_full(self) or is_end and self.options.whole or not self.output:is_there() then
+    if is_full(self) or is_end and self.is_whole or not self.output:is_there() then
       local ok
       ok, message, code = finish(self)
       if not ok then return nil, message, code end

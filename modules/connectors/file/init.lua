@@ -18,12 +18,15 @@ for name, option in pairs(form.options) do source.options[name] = option end
 destination.near = "machine"
 destination.options = {
   path = { type = "string", required = true, address = true, doc = "where it is to lie; its folder must be there" },
-  format = { type = "string", default = "jsonl", choices = { "jsonl", "csv" }, doc = "how records are written" },
-  columns = { type = "list", doc = "of csv; without them, the fields of the first record" },
+  format = {
+    type = "string", choices = { "jsonl", "csv", "xlsx" },
+    doc = "how records are written. Default: jsonl; and xlsx, a workbook, where the path ends so",
+  },
+  columns = { type = "list", doc = "of a table or a workbook; without them, the fields of the first record" },
   separator = { type = "string", default = ",", doc = "of csv" },
   size = { type = "size", default = 0, doc = "a full file gets its time into its name, and another one begins" },
   every = { type = "duration", default = 0, doc = "the same by time" },
-  whole = { type = "boolean", default = false, doc = "a file can be seen only once it is finished" },
+  whole = { type = "boolean", default = false, doc = "a file is seen only once it is finished, as a workbook always" },
 }
 
 destination.batch, destination.returns = "384KiB", true

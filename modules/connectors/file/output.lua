@@ -1,9 +1,18 @@
 -- One file that is written to, and its state on the disk: which file it is, and up to where it counts.
+--
+-- Batch after batch of many records goes to the disk in bulk, past the system's memory; a few are there at once.
 
 local file <const> = require "mycorrizal.io.file"
 local identity <const> = require "connectors.file.identity"
+local loop <const> = require "mycorrizal.io.loop"
+local record <const> = require "mycorrizal.record"
+local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
+
+local LARGE <const> = 1 << 18      -- bytes of a batch, as text
+local SLOW_MS <const> = 50         -- a write that takes so long was no copy in memory:
+local SLOW_WRITES <const> = 10     -- so many are left to threads then
 
 ---@class connectors.file.output
 ---@field path string where it is written
@@ -12,6 +21,9 @@ local M <const> = {}
 ---@field device integer
 ---@field inode integer
 ---@field private descriptor integer
+---@field private bulk myco.record.bulk? the last batch was large
+---@field private was_large boolean?
+---@field private slow integer writes that are left to threads
 ---@field private is_torn boolean? behind `size` stands a part of what could not be written
 local Output <const> = {}
 Output.__index = Output
@@ -28,28 +40,100 @@ function M.open(path, began)
   local stat = assert(file.stat_open(descriptor))
   local self = {
     path = path, began = began, size = stat.size, device = stat.dev, inode = stat.ino, descriptor = descriptor,
+    slow = 0,
   }
   return (setmetatable(self, Output))
 end
 
---- Writes at its end: write(descriptor) returns how many bytes. When it fails, nothing of it stays.
----@param write fun(descriptor: integer): integer?, string?, string?
----@return true?
----@return string? message
----@return string? code
-function Output:append(write)
+local function failed(self, message, code)
+  return nil, ("%s: %s"):format(self.path, code == "ENOSPC" and "the disk is full" or message), code
+end
+
+-- The system takes most writes at once. When a disk lets it wait, threads do that for a while, and not the loop.
+local function copy_out(self, batch, writer)
+  if self.slow > 0 then
+    self.slow = self.slow - 1
+    return task.await(batch.write_fd, batch, self.descriptor, writer)
+  end
+  local began = loop.now_ms()
+  local count, message, code = batch:write_now(self.descriptor, writer)
+  if loop.now_ms() - began > SLOW_MS then self.slow = SLOW_WRITES end
+  return count, message, code
+end
+
+-- put() writes at its end. When it fails, nothing of it stays.
+local function append(self, put)
   if self.is_torn then
     local ok, message, code = file.cut(self.descriptor, self.size)
     if not ok then return nil, message, code end
     self.is_torn = false
   end
-  local count, message, code = write(self.descriptor)
-  if count then
-    self.size = self.size + count
-    return true
-  end
+  local count, message, code = put()
+  if count then return count end
   self.is_torn = not file.cut(self.descriptor, self.size)
-  return nil, ("%s: %s"):format(self.path, code == "ENOSPC" and "the disk is full" or message), code
+  return nil, message, code
+end
+
+-- Until what was given in bulk is in the file, but for a part of a block.
+local function wait(self)
+  if self.bulk:is_ready() then return true end
+  return task.await(self.bulk.wait, self.bulk)
+end
+
+-- All of it is in the file. Where few records come now, they are no bulk any more.
+local function settle(self)
+  if not self.bulk then return true end
+  local ok, message, code = wait(self)
+  if not ok then return nil, message, code end
+  self.bulk:finish()
+  ok, message, code = wait(self)
+  if not ok then return nil, message, code end
+  if self.was_large then return true end
+  self.bulk:close()
+  self.bulk = nil
+  return true
+end
+
+local function give(self, batch, writer)
+  local ok, message, code
+  if not self.was_large then
+    ok, message, code = settle(self)
+    if not ok then return nil, message, code end
+    return append(self, function() return copy_out(self, batch, writer) end)
+  end
+  if not self.bulk then self.bulk, message, code = record.bulk(self.descriptor, self.size) end
+  if not self.bulk then return nil, message, code end
+  ok, message, code = wait(self)
+  if not ok then return nil, message, code end
+  return batch:write_bulk(self.bulk, writer)
+end
+
+--- Writes records at its end. When it fails, none of them stay.
+---@param batch myco.record.batch
+---@param writer myco.record.writer?
+---@return true?
+---@return string? message
+---@return string? code
+function Output:write(batch, writer)
+  local count, message, code = give(self, batch, writer)
+  if not count then return failed(self, message, code) end
+  self.size, self.was_large = self.size + count, count >= LARGE
+  return true
+end
+
+--- The same of bytes.
+---@param bytes string
+---@return true?
+---@return string? message
+---@return string? code
+function Output:add(bytes)
+  local count, message, code = append(self, function()
+    local ok, why, which = file.append(self.descriptor, bytes)
+    return ok and #bytes, why, which
+  end)
+  if not count then return failed(self, message, code) end
+  self.size = self.size + count
+  return true
 end
 
 --- Forgets what stands behind `size`.
@@ -78,7 +162,9 @@ end
 ---@return string? message
 ---@return string? code
 function Output:sync()
-  local ok, message, code = file.sync(self.descriptor)
+  local ok, message, code = settle(self)
+  if not ok then return failed(self, message, code) end
+  ok, message, code = file.sync(self.descriptor)
   if not ok then return nil, message, code end
   local size = math.min(self.size, identity.WINDOW)
   local head = size == 0 and "" or file.read(self.descriptor, size, 0)
@@ -107,6 +193,8 @@ function Output:is_there()
 end
 
 function Output:close()
+  if self.bulk then self.bulk:close() end
+  self.bulk = nil
   if self.descriptor then file.close(self.descriptor) end
   self.descriptor = nil
 end

@@ -236,6 +236,9 @@ function Tail:read(batch, parser, size, is_last, stop)
       count, message, code = task.shield(task.await, batch.read, batch, self.descriptor, at, wanted)
     end
     if not count then return nil, message, code end
+    if count == 0 and is_last and at > self.offset and select(2, self:look_open()) then
+      return self:read(batch, parser, size, false, stop) -- somebody has written since it was looked at
+    end
     at = at + count
     local records
     records, message, code = M.parse(batch, parser, is_last and count == 0, at == stop)

@@ -5,6 +5,7 @@
 --
 -- So a position between two pages has the next one, and the value that counts once all have been read.
 
+local beside <const> = require "mycorrizal.workflow.beside"
 local form <const> = require "mycorrizal.workflow.form"
 local http <const> = require "mycorrizal.io.http"
 local json <const> = require "mycorrizal.json"
@@ -100,7 +101,7 @@ end
 -- ── Asking ──
 
 local function ask(self, url)
-  local session <close>, message, code = http.dial(url, self.options.ca)
+  local session <close>, message, code = http.dial(url, beside(self.options.ca, self.context))
   if not session then return nil, message, code end
   session:allow(self.options.page_max)
   local fields <const> = { Connection = "close" }

@@ -21,7 +21,7 @@ local OPTIONS <const> = {
 local KINDS <const> = { record = "application/json", list = "application/json", lines = "application/x-ndjson" }
 
 local function open(options, context)
-  local asking <const>, message, code = requests.new(options)
+  local asking <const>, message, code = requests.new(options, context)
   if not asking then return nil, message, code end
   return { options = options, requests = asking, name = ("%s/%s"):format(context.name, context.edge or context.step) }
 end

@@ -7,6 +7,7 @@
 --
 -- By RFC 9110 (15, 10.2.3) and the draft of the header Idempotency-Key.
 
+local beside <const> = require "mycorrizal.workflow.beside"
 local http <const> = require "mycorrizal.io.http"
 local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
@@ -22,6 +23,7 @@ local FOR_PEOPLE <const> = { [401] = true, [403] = true, [404] = true, [405] = t
 
 ---@class connectors.http_send.requests
 ---@field private options table
+---@field private ca string?
 ---@field private target string
 ---@field private fields table<string, string>
 ---@field private session myco.http.session?
@@ -31,16 +33,19 @@ local Requests <const> = {}
 Requests.__index = Requests
 
 ---@param options table of the connector
+---@param context table
 ---@return connectors.http_send.requests?
 ---@return string? message
 ---@return string? code
-function M.new(options)
+function M.new(options, context)
   local address <const>, message, code = http.parse_url(options.url)
   if not address then return nil, message, code end
   local fields = {}
   for name, value in pairs(options.headers) do fields[name] = tostring(value) end
   if options.token then fields.Authorization = "Bearer " .. options.token end
-  local self = setmetatable({ options = options, target = address.target, fields = fields, until_ms = 0 }, Requests)
+  local self = setmetatable({
+    options = options, ca = beside(options.ca, context), target = address.target, fields = fields, until_ms = 0,
+  }, Requests)
   return self
 end
 
@@ -71,7 +76,7 @@ end
 
 local function ask(self, body, fields)
   if not self.session then
-    local session, message, code = http.dial(self.options.url, self.options.ca)
+    local session, message, code = http.dial(self.options.url, self.ca)
     if not session then return nil, message, code end
     self.session = session
   end

@@ -1,5 +1,6 @@
 -- Where a broker is, who logs in there, and which topics are wanted.
 
+local beside <const> = require "mycorrizal.workflow.beside"
 local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
 local secured <const> = require "mycorrizal.io.secured"
@@ -30,10 +31,6 @@ M.OPTIONS = {
 ---@field user string?
 ---@field password string?
 ---@field session integer seconds
-
-local function place(context, path)
-  return path and (path:find "^/" and path or ("%s/%s"):format(context.base or ".", path))
-end
 
 -- A # ends a topic, and both signs stand between slashes alone.
 local function is_topic(text)
@@ -78,8 +75,8 @@ function M.read(options, context)
   server.name = ("%s:%d"):format(host, server.port)
   if secure ~= "s" then return server end
   server.files = {
-    ca = place(context, options.ca), certificate = place(context, options.certificate),
-    key = place(context, options.key),
+    ca = beside(options.ca, context), certificate = beside(options.certificate, context),
+    key = beside(options.key, context),
   }
   ok, message, code = secured.check(server.files, host)
   if not ok then return nil, message, code end

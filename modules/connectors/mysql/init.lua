@@ -117,6 +117,7 @@ end
 
 local destination <const> = {
   options = OPTIONS,
+  check = fit.check,
   batch = "512KiB",
   open = open,
 
@@ -142,4 +143,5 @@ return {
   doc = "Rows of tables in MySQL and MariaDB.",
   source = require "connectors.mysql.source",
   destination = destination,
+  lookup = require "connectors.mysql.lookup",
 }

@@ -1,5 +1,6 @@
 -- Where a server is, and who logs in there: the same options for a source and a destination.
 
+local beside <const> = require "mycorrizal.workflow.beside"
 local passwords <const> = require "mycorrizal.workflow.password"
 
 local M <const> = {}
@@ -60,10 +61,6 @@ local function parse(url)
   }
 end
 
-local function place_of(context, path)
-  return path and (path:find "^/" and path or ("%s/%s"):format(context.base or ".", path))
-end
-
 --- What a session is told.
 ---@param options table
 ---@param context table
@@ -77,8 +74,8 @@ function M.read(options, context)
   local server <const> = {
     host = host or "127.0.0.1", port = options.port or said.port or 3306, user = options.user or said.user,
     password = said.password, database = options.database or said.database, plain = tls == "off",
-    verified = tls == "require", ca = place_of(context, options.ca),
-    certificate = place_of(context, options.certificate), patience = math.max(1, math.ceil(options.patience)),
+    verified = tls == "require", ca = beside(options.ca, context),
+    certificate = beside(options.certificate, context), patience = math.max(1, math.ceil(options.patience)),
   }
   if not server.database then return nil, "say `database`: its name", "EINVAL" end
   if host and host:find "^/" then server.host, server.socket = nil, host end

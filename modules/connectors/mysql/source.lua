@@ -1,6 +1,7 @@
 -- Rows of a table or a query in MySQL and MariaDB: all that are there, or those that come, by a column that grows. What
 -- is changed or deleted without that column growing is not seen.
 
+local columns <const> = require "connectors.mysql.columns"
 local growing <const> = require "mycorrizal.workflow.grown"
 local loop <const> = require "mycorrizal.io.loop"
 local native <const> = require "mycorrizal.native"
@@ -8,7 +9,6 @@ local rows <const> = require "mycorrizal.workflow.rows"
 local server <const> = require "connectors.mysql.server"
 local sessions <const> = require "connectors.mysql.session"
 local task <const> = require "mycorrizal.task"
-local targets <const> = require "connectors.mysql.target"
 local trouble <const> = require "connectors.mysql.trouble"
 
 local BATCH_MAX <const> = 1 << 30
@@ -46,13 +46,6 @@ end
 
 -- ── What is read ──
 
--- The server gives six digits of a float, and all of them when it is asked for a double. An enum has its order by the
--- places of its words.
-local function expression(column, is_order)
-  return ("r.%s%s"):format(sessions.name(column.name), column.float and " + 0e0" or is_order and column.word and " + 0"
-    or "")
-end
-
 -- A comparison with null is true for no row: it would be lost.
 local function check_null(session, from, names)
   local conditions = {}
@@ -64,34 +57,24 @@ local function check_null(session, from, names)
     table.concat(names, " or ")), "EINVAL"
 end
 
--- What the rows are of, and the columns that tell them apart.
-local function find_from(handle)
-  local options <const> = handle.options
-  if options.query then return ("(%s\n) as r"):format((options.query:gsub("[;%s]+$", ""))), options.key or {} end
-  local keys, message, code = targets.primary(handle.session, options.table)
-  if not keys then return nil, message, code end
-  return targets.quote(options.table) .. " as r", options.key or keys
-end
-
 local function find_rows(handle)
   local session, options = handle.session, handle.options
-  local from, keys, code = find_from(handle)
+  local from, keys, code = columns.from(session, options)
   if not from then return nil, keys, code end
+  keys = options.key or keys
   if not keys[1] then return nil, "nothing tells its rows apart: name the columns in `key`", "EINVAL" end
-  local columns, failed = session:columns("select * from " .. from)
-  if not columns then return nil, trouble.explain(failed) end
-  local names <const>, there, by_name, floats, all = rows.order(options.by, keys), {}, {}, {}, {}
-  for i, column in ipairs(columns) do
-    there[i], by_name[column.name], floats[i] = column.name, column, column.float
-    all[i] = column.float and ("%s as %s"):format(expression(column), sessions.name(column.name)) or expression(column)
-  end
-  local done, message
-  done, message, code = rows.check_columns(there, names)
+  local there, message
+  there, message, code = columns.find(session, from)
+  if not there then return nil, message, code end
+  local names <const> = rows.order(options.by, keys)
+  local done
+  done, message, code = rows.check_columns(there.names, names)
   if done and options.key then done, message, code = check_null(session, from, options.key) end
   if not done then return nil, message, code end
   local order <const> = {}
-  for i, name in ipairs(names) do order[i] = expression(by_name[name], true) end
-  handle.found = { from = from, columns = table.concat(all, ", "), floats = floats, order = order }
+  for i, name in ipairs(names) do order[i] = columns.expression(there.by_name[name], true) end
+  local all <const>, floats <const> = columns.select(there)
+  handle.found = { from = from, columns = all, floats = floats, order = order }
   return true
 end
 

@@ -5,14 +5,12 @@
 
 local core <const> = require "mycorrizal.core"
 local pages <const> = require "connectors.postgres.page"
-local task <const> = require "mycorrizal.task"
 local trouble <const> = require "connectors.postgres.trouble"
 
 local M <const> = {}
 
 local PREFIX <const> = "copy "
 local ROWS_FIRST <const>, ROWS_MOST <const> = 16, 50000
-local TRIES <const> = 1000
 local LOOKED_AT <const> = 1 << 20 -- bytes of a table that `try` shows
 
 ---@class connectors.changes.copy
@@ -101,17 +99,13 @@ end
 ---@param changes any
 ---@param copy connectors.changes.copy
 ---@param size integer bytes that a piece should have
----@return true?
+---@return boolean? done false: it would miss a commit of which we know, and which others do not see yet
 ---@return string? message
 ---@return string? code
 function M.begin(session, changes, copy, size)
-  local mark, count, key, code = ("%s %d"):format(copy.table.oid, math.random(1 << 60)), false, nil, nil
-  for _ = 1, TRIES do
-    count, key, code = select(session, changes, copy, mark, size)
-    if count ~= false then break end
-    task.sleep("10ms") -- it misses a commit of which we know
-  end
-  if not count then return nil, key or "a commit does not become visible", code or "EBUSY" end
+  local mark <const> = ("%s %d"):format(copy.table.oid, math.random(1 << 60))
+  local count, key, code = select(session, changes, copy, mark, size)
+  if not count then return count, key, code end
   copy.next = next_position(copy, count, key)
   copy.rows = math.min(ROWS_MOST, math.max(ROWS_FIRST, count * (count == copy.rows and 4 or 2)))
   core.fault "changes.piece"

@@ -18,6 +18,9 @@ local PART <const> = "changes"
 local BATCH_MAX <const> = 1 << 30
 local QUIET_MS <const> = 10000 -- so often a position moves on though nothing comes
 local LOOKED_AT <const> = 100  -- rows of each table that `try` shows at most
+local WAIT_MS <const> = 1000   -- for what comes
+local AGAIN_MS <const> = 10    -- until a piece is tried again at first; doubles
+local SAID_MS <const> = 10000  -- so long it may be tried before that is said
 
 local OPTIONS <const> = {
   tables = { type = "list", doc = 'whose changes: { "orders", "shop.items" }' },
@@ -49,6 +52,7 @@ end
 ---@field copies connectors.changes.copy[]
 ---@field piece connectors.changes.copy? of which the rows are on their way
 ---@field is_due boolean? and have their turn
+---@field missing { since_ms: number, next_ms: number, pause_ms: number, said: boolean? }? a piece can't be had yet
 ---@field ends integer? with context.once: where
 ---@field safe integer up to here all destinations have it
 
@@ -148,8 +152,18 @@ local function set_stop(handle)
   handle.changes:stop(stop and stop.offset, stop and stop.change)
 end
 
+-- A transaction: what began before it may have ended before this place, and others may not see that yet.
+local function find_past(handle)
+  if not handle.copies[1] then return 0 end
+  local rows, failed = handle.control:ask "select pg_current_xact_id()::xid"
+  if not rows then return nil, trouble.explain(failed) end
+  return math.tointeger(tonumber(rows[1][1]))
+end
+
 local function start_stream(handle)
   if handle.stream and not handle.stream.session.closed then return true end
+  local past, why, which = find_past(handle)
+  if not past then return nil, why, which end
   local session, system, code = streams.open(handle.parameters, handle.options.patience)
   if not session then return nil, system, code end
   handle.system = system
@@ -164,7 +178,7 @@ local function start_stream(handle)
     session:close()
     return nil, message, code
   end
-  handle.changes:start(handle.at.offset, handle.at.change)
+  handle.changes:start(handle.at.offset, handle.at.change, past)
   handle.changes:watch(handle.copies[1] ~= nil)
   table.sort(handle.stops, is_before)
   set_stop(handle)
@@ -227,8 +241,32 @@ local function begin_piece(handle)
     if copy.table then done, message, code = note_columns(handle, copy.table) end
     if done then done, message, code = copies.begin(handle.control, handle.changes, copy, size) end
   end
-  if done then handle.piece = copy end
+  if done then handle.piece, handle.missing = copy, nil end
   return done, message, code
+end
+
+-- It would miss a commit that others do not see yet. With a synchronous standby that may last.
+local function put_off(handle)
+  local now_ms <const> = loop.now_ms()
+  local missing = handle.missing or { since_ms = now_ms, pause_ms = AGAIN_MS }
+  missing.next_ms, missing.pause_ms = now_ms + missing.pause_ms, math.min(2 * missing.pause_ms, WAIT_MS)
+  handle.missing = missing
+  if missing.said or now_ms - missing.since_ms < SAID_MS then return end
+  missing.said = true
+  handle.context.log("info", ("the rows of %s are copied once transactions that had begun before have ended; some run "
+    .. "for long, or wait for a standby"):format(handle.copies[1].table.name))
+end
+
+-- Has a piece under way where one is to be copied, and says how long to wait for what comes, in ms.
+local function look_for_piece(handle)
+  if not handle.copies[1] or handle.piece or handle.stops[1] then return WAIT_MS end
+  local left_ms = handle.missing and handle.missing.next_ms - loop.now_ms() or 0
+  if left_ms > 0 then return left_ms end
+  local done, message, code = begin_piece(handle)
+  if done == nil then return nil, message, code end
+  if done then return WAIT_MS end
+  put_off(handle)
+  return handle.missing.next_ms - loop.now_ms()
 end
 
 -- Nothing more is there. Gives true when what was read is to be a batch; nil, nil at the end.
@@ -280,7 +318,8 @@ local function read_changes(handle)
       local is_batch = rest(handle)
       if is_batch then return give(handle) end
       if is_batch == nil then return nil end
-      local done, message, code = handle.stream.session:more(1000)
+      local done, message, code = look_for_piece(handle)
+      if done then done, message, code = handle.stream.session:more(math.max(1, done // 1)) end
       if not done and code ~= "ETIMEDOUT" then return nil, message, code end
     end
   end
@@ -309,16 +348,15 @@ local function read(handle)
   done, message, code = start_stream(handle)
   if not done then return nil, message, code end
   if handle.is_due then return give_piece(handle) end
-  if handle.copies[1] and not handle.piece and not handle.stops[1] then
-    done, message, code = begin_piece(handle)
-    if not done then return nil, message, code end
-  end
+  done, message, code = look_for_piece(handle)
+  if not done then return nil, message, code end
   return read_changes(handle)
 end
 
 return {
   name = "postgres-changes", title = "Changes in PostgreSQL",
   kind = "source",
+  tells_changes = true,
   connection = "postgres",
   doc = "Changes of tables in PostgreSQL, as they are committed.",
   options = OPTIONS,

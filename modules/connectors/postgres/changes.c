@@ -17,8 +17,6 @@
 
 #define CHANGES "mycorrizal.postgres.changes"
 
-enum { SEEN_MAX = 1 << 16 }; /* transactions */
-
 /* How a message ends the call that took it. */
 enum end { GO_ON, FULL, DESCRIBED, MARKED, BROKEN };
 
@@ -48,7 +46,7 @@ static enum end read_begin(struct changes *changes, struct message message)
     changes->done = 0;
     changes->skip = changes->commit == changes->at.lsn ? changes->at.change : 0;
     changes->time_at = CHANGE_NOWHERE;
-    if (changes->seen) changes->seen[changes->seen_count++ % SEEN_MAX] = changes->transaction;
+    seen_add(&changes->seen, changes->transaction);
     if (message.bad) return BROKEN;
     bool is_behind = changes->stop.lsn > changes->at.lsn && changes->stop.lsn <= changes->commit;
     return is_behind && !changes->stop.change ? move_to(changes, changes->stop.lsn) : GO_ON;
@@ -144,13 +142,16 @@ static enum end read_any(
 
 /* ── What Lua asks ── */
 
-/* start(lsn, change): the stream begins anew, and this was there before. A piece has to be taken again. */
+/* start(lsn, change, transaction): the stream begins anew, and this was there before. Of what began before that
+ * transaction it may have had any. A piece has to be taken again. */
 static int start(lua_State *L)
 {
     struct changes *changes = check(L);
     changes->at =
         (struct change_place){(uint64_t)luaL_checkinteger(L, 2), (uint32_t)luaL_checkinteger(L, 3)};
     changes->is_open = changes->is_marked = false;
+    changes->seen.past = (uint32_t)luaL_optinteger(L, 4, 0);
+    changes->seen.count = 0;
     piece_free(&changes->piece);
     return 0;
 }
@@ -264,8 +265,7 @@ static int hold(lua_State *L)
     piece->is_for_all = lua_toboolean(L, 6);
     snprintf(piece->mark, sizeof piece->mark, "%s", mark);
     lua_settop(L, 4);
-    uint32_t seen = changes->seen_count < SEEN_MAX ? changes->seen_count : SEEN_MAX;
-    return piece_begin(L, piece, changes->seen, seen);
+    return piece_begin(L, piece, &changes->seen);
 }
 
 /* rows(batch): what is left of the piece; there is none from now on. */
@@ -285,10 +285,11 @@ static int rows(lua_State *L)
 static int watch(lua_State *L)
 {
     struct changes *changes = check(L);
-    if (lua_toboolean(L, 2) == (changes->seen != NULL)) return 0;
-    myco_free(changes->seen);
-    changes->seen = lua_toboolean(L, 2) ? myco_alloc(SEEN_MAX * sizeof *changes->seen) : NULL;
-    changes->seen_count = 0;
+    struct seen *seen = &changes->seen;
+    if (lua_toboolean(L, 2) == (seen->latest != NULL)) return 0;
+    myco_free(seen->latest);
+    seen->latest = lua_toboolean(L, 2) ? myco_alloc(SEEN_MAX * sizeof *seen->latest) : NULL;
+    seen->count = 0;
     return 0;
 }
 
@@ -320,7 +321,7 @@ static int close_changes(lua_State *L)
     myco_free(changes->tables);
     myco_free(changes->cells);
     myco_free(changes->old);
-    myco_free(changes->seen);
+    myco_free(changes->seen.latest);
     myco_buf_free(&changes->scratch);
     memset(changes, 0, sizeof *changes);
     return 0;

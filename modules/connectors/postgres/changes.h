@@ -64,9 +64,18 @@ int piece_find(const struct piece *piece, const struct change_table *table,
 /* Its columns as cells, text as it came. */
 void piece_read(
     const struct piece *piece, uint32_t row, struct rec_batch *batch, struct rec_cell *cells);
-/* Fills it; pushes the count of its rows, and the last key (a list of texts); or false, when it does not
- * see one of these transactions, which the stream had already. */
-int piece_begin(lua_State *L, struct piece *piece, const uint32_t *seen, uint32_t seen_count);
+
+/* Transactions that the stream had, as far as a snapshot may miss them. */
+enum { SEEN_MAX = 1 << 16 };
+struct seen {
+    uint32_t *latest; /* since the last piece; NULL: no tables are copied */
+    uint32_t count;
+    uint32_t past; /* any that began before this one; 0: none */
+};
+void seen_add(struct seen *seen, uint32_t transaction);
+/* Fills it; pushes the count of its rows, and the last key (a list of texts); or false, when it may miss a
+ * transaction that the stream had already. */
+int piece_begin(lua_State *L, struct piece *piece, struct seen *seen);
 
 /* ── A decoder ── */
 
@@ -95,8 +104,7 @@ struct changes {
     uint32_t cell_count;
     struct myco_buf scratch;
     struct piece piece;
-    uint32_t *seen; /* the latest transactions, while tables are copied */
-    uint32_t seen_count;
+    struct seen seen;
 };
 
 /* Texts that rows share are written anew in a batch that is empty. */

@@ -9,8 +9,8 @@
  * that S does see are left out, unless a destination is ahead, and has the piece, but not these.
  *
  * The server tells of a commit a moment before others see it; with a synchronous standby that may last. A
- * snapshot that misses one which the stream had already is too old, and is taken again. The limit of that:
- * who is started again does not know which commits it had, and one may still wait for its standby. */
+ * snapshot that misses one which the stream had already is too old, and is taken again. A stream that begins
+ * anew does not know which ones it had: then all that had begun by then has to have ended. */
 #include <libpq-fe.h>
 #include <stdlib.h>
 #include <string.h>
@@ -61,6 +61,28 @@ bool piece_sees(const struct piece *piece, uint32_t transaction)
     if ((int32_t)(transaction - piece->next) >= 0) return false;
     return !bsearch(&transaction, piece->running, piece->running_count, sizeof *piece->running,
         compare_numbers);
+}
+
+void seen_add(struct seen *seen, uint32_t transaction)
+{
+    if (!seen->latest) return;
+    uint32_t *place = &seen->latest[seen->count % SEEN_MAX];
+    bool is_full = seen->count >= SEEN_MAX;
+    if (is_full && (!seen->past || (int32_t)(*place + 1 - seen->past) > 0)) seen->past = *place + 1;
+    *place = transaction;
+    if (++seen->count == 2 * SEEN_MAX) seen->count = SEEN_MAX;
+}
+
+/* Whether the snapshot has all of them. Then later ones have, too. */
+static bool sees_all(const struct piece *piece, struct seen *seen)
+{
+    uint32_t count = seen->count < SEEN_MAX ? seen->count : SEEN_MAX;
+    if (seen->past && (int32_t)(piece->oldest - seen->past) < 0) return false;
+    seen->past = 0;
+    for (uint32_t i = 0; i < count; i++)
+        if (!piece_sees(piece, seen->latest[i])) return false;
+    seen->count = 0;
+    return true;
 }
 
 /* ── Finding a row ── */
@@ -131,12 +153,11 @@ static void push_last_key(lua_State *L, const struct piece *piece, int last)
     }
 }
 
-int piece_begin(lua_State *L, struct piece *piece, const uint32_t *seen, uint32_t seen_count)
+int piece_begin(lua_State *L, struct piece *piece, struct seen *seen)
 {
     const char *snapshot = lua_tostring(L, -1);
     read_snapshot(piece, snapshot ? snapshot : "");
-    for (uint32_t i = 0; i < seen_count; i++) {
-        if (piece_sees(piece, seen[i])) continue;
+    if (!sees_all(piece, seen)) {
         piece_free(piece);
         lua_pushboolean(L, 0);
         return 1;

@@ -101,6 +101,7 @@ end
 
 local destination <const> = {
   options = OPTIONS,
+  check = fit.check,
   batch = "512KiB",
   open = open,
 
@@ -126,4 +127,5 @@ return {
   doc = "Rows of tables in PostgreSQL.",
   source = require "connectors.postgres.source",
   destination = destination,
+  lookup = require "connectors.postgres.lookup",
 }

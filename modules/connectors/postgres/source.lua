@@ -1,13 +1,13 @@
 -- Rows of a table or a query in PostgreSQL: all that are there, or those that come, by a column that grows. What is
 -- changed or deleted without that column growing is not seen: postgres-changes tells all of it.
 
+local columns <const> = require "connectors.postgres.columns"
 local growing <const> = require "mycorrizal.workflow.grown"
 local native <const> = require "mycorrizal.native"
 local pages <const> = require "connectors.postgres.page"
 local rows <const> = require "mycorrizal.workflow.rows"
 local server <const> = require "connectors.postgres.server"
 local sessions <const> = require "connectors.postgres.session"
-local tables <const> = require "connectors.postgres-changes.tables"
 local text <const> = require "mycorrizal.text"
 local trouble <const> = require "connectors.postgres.trouble"
 
@@ -42,28 +42,6 @@ local LOOK <const> = [[select (select max(%s) from %s)::text, pg_snapshot_xmin(n
 
 -- ── What is read ──
 
--- Of a table its quoted name and its primary key; a view has none.
-local function find_table(session, name)
-  local found, message, code = tables.find(session, name)
-  if found then
-    local keys = {}
-    for i, column in ipairs(found.keys) do keys[i] = column.name end
-    return found.sql, keys
-  end
-  if code ~= "EINVAL" then return nil, message, code end
-  local schema, rest = name:match("^([^.]+)%.([^.]+)$")
-  return schema and ("%s.%s"):format(session:name(schema), session:name(rest)) or session:name(name), {}
-end
-
-local function describe(session, from)
-  session:send(("select * from %s limit 0"):format(from))
-  local kind, value = session:answer(true)
-  local columns = kind == "rows" and session.pq:columns()
-  session:rest()
-  if not columns then return nil, trouble.explain(value or { message = "the session was cut off" }) end
-  return tables.complete(session, { oid = 0, name = "", columns = columns, plain = true })
-end
-
 -- A comparison with null is true for no row: it would be lost.
 local function check_null(session, from, names)
   local conditions = {}
@@ -87,17 +65,12 @@ end
 
 local function find_rows(handle)
   local session, options = handle.session, handle.options
-  local from, keys, code
-  if options.query then
-    from, keys = ("(%s\n) rows"):format((options.query:gsub("[;%s]+$", ""))), {}
-  else
-    from, keys, code = find_table(session, options.table)
-  end
+  local from, keys, code = columns.from(session, options)
   if not from then return nil, keys, code end
   keys = options.key or keys
   if not keys[1] then return nil, "nothing tells its rows apart: name the columns in `key`", "EINVAL" end
   local found, message
-  found, message, code = describe(session, from)
+  found, message, code = columns.find(session, from)
   if not found then return nil, message, code end
   local there = {}
   for i, column in ipairs(found.columns) do there[i] = column.name end

@@ -150,9 +150,10 @@ local function prepare(self, batch, at)
   return commands, failures
 end
 
--- What went wrong within a transaction that was carried out: that a key changed its type since it was looked at, say.
-local function first_trouble(done)
-  for _, reply in ipairs(done) do
+-- What went wrong first: why a transaction was given up, or within one that was carried out, as when a key changed its
+-- type since it was looked at.
+local function first_trouble(replies)
+  for _, reply in ipairs(replies) do
     local message, code = clients.trouble(reply)
     if message then return message, code end
   end
@@ -180,7 +181,7 @@ function M.write(self, batch, at)
   if not replies then return nil, message, code end
   local done <const> = replies[#replies]
   if not done then return nil, "somebody else wrote here meanwhile", "EBUSY" end
-  message, code = clients.trouble(done)
+  message, code = first_trouble(replies)
   if not message then message, code = first_trouble(done) end
   if message then return nil, message, code end
   return true, failures

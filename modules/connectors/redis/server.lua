@@ -1,5 +1,6 @@
 -- How a server is named, and a connection to it that is made again when it broke.
 
+local beside <const> = require "mycorrizal.workflow.beside"
 local clients <const> = require "connectors.redis.client"
 local passwords <const> = require "mycorrizal.workflow.password"
 
@@ -41,7 +42,8 @@ function M.new(options, context)
     if not password then return nil, message, code end
   end
   local self = setmetatable({ settings = {
-    host = host:gsub("^%[(.*)%]$", "%1"), port = tonumber(port) or 6379, tls = secure == "s", ca = options.ca,
+    host = host:gsub("^%[(.*)%]$", "%1"), port = tonumber(port) or 6379, tls = secure == "s",
+    ca = beside(options.ca, context),
     user = user ~= "" and user or nil, password = password, database = tonumber(database) or 0,
     timeout = options.timeout,
   } }, Server)

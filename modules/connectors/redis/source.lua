@@ -33,6 +33,8 @@ for name, option in pairs(servers.options) do M.options[name] = option end
 ---@field private taken string of a list: the key of what was taken
 ---@field private first integer and the number of the first of these, less one
 ---@field private floor integer? what is to be taken out there
+---@field private client connectors.redis.client? by which it was asked last
+---@field private unsure integer? what had come before that one stood: the server may have forgotten who has it
 
 -- "1735027200000-12" as two numbers.
 local function id_of(text)
@@ -92,10 +94,16 @@ end
 
 -- ── A list ──
 
-local function begin_list(self, client)
+local function read_first(self, client)
   local first, message, code = client:call("GET", self.taken .. ":first")
   if first == nil then return nil, message, code end
-  self.first = math.tointeger(tonumber(first or 0)) or 0
+  self.first, self.client = math.tointeger(tonumber(first or 0)) or 0, client
+  return true
+end
+
+local function begin_list(self, client)
+  local found, message, code = read_first(self, client)
+  if not found then return nil, message, code end
   self.at.offset = math.max(self.at.offset or 0, self.first)
   return true
 end
@@ -122,8 +130,17 @@ local function room_of(self)
   return most
 end
 
+-- A server that was killed may have forgotten its last second: what destinations have there, and what was taken out. So
+-- nothing is taken out that came before, until they have taken what came since: they look whether anything is missing.
+local function look_again(self, client)
+  if client == self.client then return true end
+  self.unsure, self.floor = self.at.offset, nil
+  return read_first(self, client)
+end
+
 local function read_list(self, client)
-  local found, message, code = trim(self, client)
+  local found, message, code = look_again(self, client)
+  if found then found, message, code = trim(self, client) end
   if not found then return nil, message, code end
   local from <const>, most = self.at.offset - self.first, room_of(self)
   found, message, code = client:call("LRANGE", self.taken, from, from + most - 1)
@@ -242,7 +259,7 @@ function M.read(self)
 end
 
 function M.settled(self, _, position)
-  if self.options.list then self.floor = position.offset end
+  if self.options.list and position.offset > (self.unsure or -1) then self.floor = position.offset end
 end
 
 function M.close(self)

@@ -111,7 +111,7 @@ end
 ---@field key string? none: the bucket itself
 ---@field query string[]? names and values in turn, sorted
 ---@field headers string[]? likewise
----@field body string|string[]|nil several are sent as one
+---@field body string|connectors.s3.body|nil
 ---@field size integer? of the answer, at most
 ---@field right string? what has to be allowed, when the bucket is asked for something else than a listing
 
@@ -120,6 +120,17 @@ end
 ---@field etag string
 ---@field checksum string of what was sent
 ---@field mark string? that the object bears
+
+---@class connectors.s3.body what is sent, in memory once; close it when it is not to be sent again
+---@field add fun(self: connectors.s3.body, text: string, from: integer): integer takes what there is room for; where
+--- the rest begins
+---@field size fun(self: connectors.s3.body): integer
+---@field close fun(self: connectors.s3.body)
+
+--- An empty one.
+---@param size integer bytes that it may get
+---@return connectors.s3.body
+function Client:body(size) return self.library.body(size) end
 
 --- Begins a request: callback(answer), or callback(nil, message, code), comes later, unless it is closed before.
 ---@param request connectors.s3.request
@@ -130,9 +141,8 @@ function Client:begin(request, callback)
     if answer.error then return callback(nil, explain(self, request, answer)) end
     callback(answer)
   end
-  local body = request.body
-  if type(body) == "string" then body = { body } end
-  self.line:ask(self.count, request.method, request.key, request.query, request.headers, body, request.size)
+  self.line:ask(
+    self.count, request.method, request.key, request.query, request.headers, request.body, request.size)
 end
 
 --- The same, and waits for its answer.

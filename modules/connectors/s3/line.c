@@ -41,11 +41,33 @@ struct line {
     struct myco_list under_way;
 };
 
+struct line_body *line_body_new(size_t size_max)
+{
+    struct line_body *body = myco_alloc(sizeof *body);
+    body->users = 1;
+    body->bytes.size_max = size_max;
+    return body;
+}
+
+struct line_body *line_body_share(struct line_body *body)
+{
+    __atomic_add_fetch(&body->users, 1, __ATOMIC_RELAXED);
+    return body;
+}
+
+void line_body_leave(struct line_body *body)
+{
+    if (body == NULL || __atomic_sub_fetch(&body->users, 1, __ATOMIC_ACQ_REL) > 0) return;
+    myco_buf_free(&body->bytes);
+    myco_free(body);
+}
+
 void line_item_free(struct line_item *item)
 {
     for (size_t i = 0; i < item->query_count; i++) myco_free((void *)item->query[i].value);
     for (size_t i = 0; i < item->header_count; i++) myco_free((void *)item->headers[i].value);
     myco_free(item->key);
+    line_body_leave(item->sent);
     myco_buf_free(&item->body);
     myco_free(item);
 }
@@ -117,12 +139,12 @@ static void on_answer(
     struct line_item *item = data;
     const char *etag = http != NULL ? http->header(http, "ETag") : NULL;
     const char *mark = http != NULL ? http->header(http, "x-amz-meta-myco-upload") : NULL;
-    myco_buf_clear(&item->body);
+    line_body_leave(item->sent);
+    item->sent = NULL;
     item->status = status;
     snprintf(item->message, sizeof item->message, "%s", message);
     if (status == 0 && http != NULL) {
         struct myco_buf none = {0};
-        myco_buf_free(&item->body);
         item->body = *http->body;
         *http->body = none;
         myco_s3_checksum(myco__s3_hash(item->call), item->checksum);
@@ -142,15 +164,15 @@ static void send_item(struct line *line, struct line_item *item)
         .key = item->key,
         .query_count = item->query_count,
         .header_count = item->header_count,
-        .body = myco_buf_as_slice(&item->body),
+        .is_lent = true,
         .answer_max = item->answer_max};
+    if (item->sent != NULL) request.body = myco_buf_as_slice(&item->sent->bytes);
     memcpy(request.query, item->query, sizeof item->query);
     memcpy(request.headers, item->headers, sizeof item->headers);
     item->line = line;
     myco_list_append(&line->under_way, &item->link);
     item->call = myco__s3_send(
         MYCO_CONTAINER(line->store, struct s3_store, base), &request, on_answer, item);
-    myco_buf_free(&item->body); /* it was copied */
 }
 
 static int get_keys(struct myco_s3_credentials *out, struct myco_err *err, void *data)

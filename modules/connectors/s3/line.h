@@ -13,6 +13,15 @@
 /* What is no answer to a request has these numbers. */
 enum { LINE_OPENED = 0, LINE_LOG = -1 };
 
+/* What is sent, perhaps more than once: nobody writes it any more when it is on its way. */
+struct line_body {
+    unsigned users; /* atomic */
+    struct myco_buf bytes;
+};
+struct line_body *line_body_new(size_t size_max);
+struct line_body *line_body_share(struct line_body *body);
+void line_body_leave(struct line_body *body); /* or NULL; the last one frees it */
+
 /* A request, and then its answer. */
 struct line_item {
     int64_t id; /* of the caller, from 1 */
@@ -24,8 +33,9 @@ struct line_item {
     struct myco_http_header headers[S3_HEADERS_MAX - 1]; /* likewise */
     size_t header_count;
     size_t answer_max;
-    struct myco_buf body; /* what is sent, then what came */
+    struct line_body *sent; /* taken; or NULL */
     /* answered */
+    struct myco_buf body;
     int status;        /* 0, or an error */
     char message[512]; /* of an error, or of the log */
     char code[64];     /* S3's own word for that: "SlowDown" */

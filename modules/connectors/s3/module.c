@@ -9,6 +9,7 @@
 #include "mycorrizal.h"
 
 #define LINE         "mycorrizal.s3.line"
+#define BODY         "mycorrizal.s3.body"
 #define ELEMENTS_MAX 8 /* names that are looked for at once */
 
 MYCO_API int luaopen_bucket(lua_State *L);
@@ -76,33 +77,72 @@ static size_t read_pairs(
     return count;
 }
 
-/* The pieces of a body; how many there are. */
-static lua_Integer check_body(lua_State *L, int index)
+/* ── What is sent ── in one piece, and never copied */
+
+static struct line_body *check_body(lua_State *L, int index)
 {
-    lua_Integer count = 0;
-    if (lua_isnoneornil(L, index)) return 0;
-    luaL_checktype(L, index, LUA_TTABLE);
-    while (lua_rawgeti(L, index, count + 1) == LUA_TSTRING) {
-        lua_pop(L, 1);
-        count++;
-    }
-    lua_pop(L, 1);
-    return count;
+    struct line_body **body = luaL_checkudata(L, index, BODY);
+    luaL_argcheck(L, *body, index, "it is closed");
+    return *body;
 }
 
-static void copy_body(lua_State *L, int index, lua_Integer count, struct myco_buf *body)
+/* body(size): an empty one, for so many bytes at most. */
+static int new_body(lua_State *L)
 {
-    for (lua_Integer i = 1; i <= count; i++) {
-        size_t size;
-        lua_rawgeti(L, index, i);
-        const char *piece = lua_tolstring(L, -1, &size);
-        myco_buf_bytes(body, piece, size);
-        lua_pop(L, 1);
-    }
+    lua_Integer size = luaL_checkinteger(L, 1);
+    luaL_argcheck(L, size > 0, 1, "not a size");
+    struct line_body **body = lua_newuserdatauv(L, sizeof *body, 0);
+    *body = NULL;
+    luaL_setmetatable(L, BODY);
+    *body = line_body_new((size_t)size);
+    return 1;
 }
 
-/* ask(id, method, key or nil, {name, value, …} of the query, sorted, the same of headers, {piece, …} of the
- * body, size of the answer at most) */
+/* add(text, from): takes what there is room for, and says where the rest begins. */
+static int add_to_body(lua_State *L)
+{
+    struct line_body *body = check_body(L, 1);
+    size_t size, room = body->bytes.size_max - body->bytes.size;
+    const char *text = luaL_checklstring(L, 2, &size);
+    lua_Integer from = luaL_checkinteger(L, 3);
+    luaL_argcheck(L, from >= 1 && (size_t)from <= size + 1, 3, "not a place in the text");
+    size_t more = size - (size_t)from + 1;
+    if (more > room) more = room;
+    myco_buf_bytes(&body->bytes, text + from - 1, more);
+    if (body->bytes.failed) return luaL_error(L, "no memory for what is to be sent");
+    lua_pushinteger(L, from + (lua_Integer)more);
+    return 1;
+}
+
+static int size_of_body(lua_State *L)
+{
+    lua_pushinteger(L, (lua_Integer)check_body(L, 1)->bytes.size);
+    return 1;
+}
+
+/* A request that is under way keeps it. */
+static int close_body(lua_State *L)
+{
+    struct line_body **body = luaL_checkudata(L, 1, BODY);
+    line_body_leave(*body);
+    *body = NULL;
+    return 0;
+}
+
+/* The body at `index`, or a text as one; NULL: nothing is there. */
+static struct line_body *take_body(lua_State *L, int index)
+{
+    size_t size;
+    if (lua_isnoneornil(L, index)) return NULL;
+    if (lua_type(L, index) == LUA_TUSERDATA) return line_body_share(check_body(L, index));
+    const char *text = luaL_checklstring(L, index, &size);
+    struct line_body *body = line_body_new(0);
+    myco_buf_bytes(&body->bytes, text, size);
+    return body;
+}
+
+/* ask(id, method, key or nil, {name, value, …} of the query, sorted, the same of headers, a text or body or nil,
+ * size of the answer at most) */
 static int ask(lua_State *L)
 {
     const char *query[S3_QUERY_MAX][2], *header[S3_HEADERS_MAX - 1][2];
@@ -112,8 +152,8 @@ static int ask(lua_State *L)
     const char *key = luaL_optstring(L, 4, NULL);
     size_t query_count = read_pairs(L, 5, queries, query, S3_QUERY_MAX);
     size_t header_count = read_pairs(L, 6, headers, header, S3_HEADERS_MAX - 1);
-    lua_Integer pieces = check_body(L, 7);
     luaL_argcheck(L, id > 0, 2, "numbers begin at 1");
+    struct line_body *sent = take_body(L, 7); /* nothing raises from here on */
 
     struct line_item *item = myco_alloc(sizeof *item);
     item->id = id;
@@ -126,8 +166,8 @@ static int ask(lua_State *L)
     item->query_count = query_count;
     item->header_count = header_count;
     item->answer_max = (size_t)size;
-    copy_body(L, 7, pieces, &item->body);
-    if (item->body.failed) {
+    item->sent = sent;
+    if (sent && sent->bytes.failed) {
         line_item_free(item);
         return luaL_error(L, "no memory for a request");
     }
@@ -194,16 +234,25 @@ static int elements(lua_State *L)
     return myco_s3_each_element(myco_bytes(xml, size), names, on_element, &finding) ? 1 : 0;
 }
 
+static void define(lua_State *L, const char *type, const luaL_Reg *own)
+{
+    luaL_newmetatable(L, type);
+    luaL_setfuncs(L, own, 0);
+    lua_pushvalue(L, -1);
+    lua_setfield(L, -2, "__index");
+    lua_pop(L, 1);
+}
+
 int luaopen_bucket(lua_State *L)
 {
     static const luaL_Reg methods_of_line[] = {{"event", copy_event}, {"ask", ask}, {"take", take},
         {"close", close_line}, {"__gc", close_line}, {"__close", close_line}, {NULL, NULL}};
-    static const luaL_Reg functions[] = {{"open", open_line}, {"elements", elements}, {NULL, NULL}};
-    luaL_newmetatable(L, LINE);
-    luaL_setfuncs(L, methods_of_line, 0);
-    lua_pushvalue(L, -1);
-    lua_setfield(L, -2, "__index");
-    lua_pop(L, 1);
+    static const luaL_Reg methods_of_body[] = {{"add", add_to_body}, {"size", size_of_body},
+        {"close", close_body}, {"__gc", close_body}, {"__close", close_body}, {NULL, NULL}};
+    static const luaL_Reg functions[] = {
+        {"open", open_line}, {"body", new_body}, {"elements", elements}, {NULL, NULL}};
+    define(L, LINE, methods_of_line);
+    define(L, BODY, methods_of_body);
     luaL_newlib(L, functions);
     return 1;
 }

@@ -20,12 +20,11 @@ local MARK <const> = "x-amz-meta-myco-upload"
 ---@field size integer bytes so far
 ---@field private client connectors.s3.client
 ---@field private pack any?
----@field private pieces string[] of the next part
----@field private waiting integer bytes of them
----@field private full string[][] parts that nobody has sent yet
+---@field private next connectors.s3.body? the part that is being filled
+---@field private full connectors.s3.body[] parts that nobody has sent yet
 ---@field private upload string? its id, once it has parts
 ---@field mark string it bears: by this it is known whether it is there
----@field private parts { body: string[]?, answer: table?, message: string?, code: string? }[]
+---@field private parts { body: connectors.s3.body, answer: table?, message: string?, code: string? }[]
 ---@field private done integer the first ones that are there
 ---@field private is_packed boolean? nothing more comes
 local Made <const> = {}
@@ -37,8 +36,8 @@ Made.__index = Made
 ---@return connectors.s3.made
 function M.new(client, key, packing)
   return setmetatable({
-    client = client, key = key, pack = packing and assert(core.pack_open(packing)), pieces = {}, waiting = 0, full = {},
-    size = 0, parts = {}, done = 0, mark = ("%016x"):format(math.random(0)),
+    client = client, key = key, pack = packing and assert(core.pack_open(packing)), full = {}, size = 0, parts = {},
+    done = 0, mark = ("%016x"):format(math.random(0)),
   }, Made)
 end
 
@@ -52,6 +51,7 @@ local function send(self, number)
     body = part.body,
   }, function(answer, message, code)
     part.answer, part.message, part.code = answer, message, code
+    if answer then part.body:close() end
     if part.wake then part.wake() end
   end)
 end
@@ -68,7 +68,7 @@ local function wait(self, most)
       end)
     end
     if part.message then return nil, part.message, part.code end
-    part.body, self.done = nil, self.done + 1
+    self.done = self.done + 1
   end
   return true
 end
@@ -114,15 +114,11 @@ end
 function Made:add(bytes, is_end)
   if self.pack then bytes = assert(core.pack_next(self.pack, bytes, is_end or false)) end
   self.size = self.size + #bytes
-  while bytes ~= "" do
-    local room, rest = PART - self.waiting, ""
-    if #bytes > room then bytes, rest = bytes:sub(1, room), bytes:sub(room + 1) end
-    self.pieces[#self.pieces + 1] = bytes
-    self.waiting, bytes = self.waiting + #bytes, rest
-    if self.waiting == PART then
-      self.full[#self.full + 1] = self.pieces
-      self.pieces, self.waiting = {}, 0
-    end
+  local from = 1
+  while from <= #bytes do
+    self.next = self.next or self.client:body(PART)
+    from = self.next:add(bytes, from)
+    if self.next:size() == PART then self.full[#self.full + 1], self.next = self.next, nil end
   end
 end
 
@@ -177,15 +173,16 @@ function Made:finish()
   if not self.upload then
     local answer
     answer, message, code = self.client:ask {
-      method = "PUT", key = self.key, headers = { MARK, self.mark }, body = self.pieces,
+      method = "PUT", key = self.key, headers = { MARK, self.mark }, body = self.next,
     }
     if not answer then return nil, message, code end
+    if self.next then self.next:close() end
     return true
   end
-  if self.waiting > 0 then
-    done, message, code = send_next(self, self.pieces)
+  if self.next then
+    done, message, code = send_next(self, self.next)
     if not done then return nil, message, code end
-    self.pieces, self.waiting = {}, 0
+    self.next = nil
   end
   done, message, code = wait(self, 0)
   if not done then return nil, message, code end

@@ -1,11 +1,14 @@
 -- Values of a septum, looked up by their keys.
 
+local inside <const> = require "mycorrizal.workflow.inside"
 local items <const> = require "mycorrizal.workflow.items"
 
 return {
   is_inside = true,
+  reads = function(options) return "septa/" .. options.septum end,
   options = {
-    septum = { type = "string", required = true, doc = "its name; on a daemon that of one of its own" },
+    septum = { type = "string", required = true, doc = "its name" },
+    here = inside.HERE,
     prefix = { type = "string", default = "", doc = "what stands before a key" },
   },
   open = function(options, context)

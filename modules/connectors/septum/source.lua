@@ -8,6 +8,7 @@
 -- A position is the token of the watch from which on changes are to come again, and during the first copy the place of
 -- its next page.
 
+local inside <const> = require "mycorrizal.workflow.inside"
 local items <const> = require "mycorrizal.workflow.items"
 local task <const> = require "mycorrizal.task"
 local value <const> = require "mycorrizal.value"
@@ -37,9 +38,10 @@ local KEYS_MAX <const> = 1000000 -- that wait; more are not listened to, and all
 ---@field private batch myco.record.batch
 ---@field private parser myco.record.parser
 
-M.is_inside = true
+M.is_inside, M.is_followed = true, true
 M.options = {
-  septum = { type = "string", required = true, doc = "its name; on a daemon that of one of its own" },
+  septum = { type = "string", required = true, doc = "its name" },
+  here = inside.HERE,
   prefix = { type = "string", default = "", doc = "only keys that begin so" },
   key = { type = "string", doc = "a field for the key" },
   deleted = { type = "string", doc = "a field that is true when the key was deleted; without it that is not told" },

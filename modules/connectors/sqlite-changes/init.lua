@@ -293,6 +293,7 @@ end
 return {
   name = "sqlite-changes", title = "Changes in SQLite",
   kind = "source",
+  tells_changes = true,
   connection = "sqlite",
   near = "machine",
   doc = "Changes of tables in a SQLite file, noted by triggers.",

@@ -155,6 +155,7 @@ end
 
 local destination <const> = {
   options = OPTIONS,
+  check = fit.check,
   batch = "1MiB",
   open = open,
 
@@ -180,4 +181,5 @@ return {
   doc = "Rows of tables in a SQLite file.",
   source = require "connectors.sqlite.source",
   destination = destination,
+  lookup = require "connectors.sqlite.lookup",
 }

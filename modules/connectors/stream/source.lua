@@ -1,6 +1,7 @@
 -- Messages of a stream as records, in the order of each partition. The stream knows how far we are, as it does of its
 -- other readers: one that keeps what is unread keeps it for us, too.
 
+local inside <const> = require "mycorrizal.workflow.inside"
 local items <const> = require "mycorrizal.workflow.items"
 local task <const> = require "mycorrizal.task"
 
@@ -24,8 +25,10 @@ local WAIT <const> = "10s"
 ---@field private telling myco.task?
 
 M.is_inside = true
+M.reads = function(options) return "streams/" .. options.stream end
 M.options = {
-  stream = { type = "string", required = true, doc = "its name; on a daemon that of one of its own" },
+  stream = { type = "string", required = true, doc = "its name" },
+  here = inside.HERE,
   subject = { type = "string", doc = "a field for the message's subject" },
   time = { type = "string", doc = "a field for the time at which it was published" },
 }

@@ -42,13 +42,15 @@ local function attend(self, caller)
   local steps = self.options.sender
     and assert(self.engine:steps { { "set", fields = { [self.options.sender] = caller.from } } })
   local input = assert(piped.open(self.engine, text_of(caller), {
-    name = caller.from, said = self.said, log = self.log, record_max = self.options.record_max,
+    name = caller.from, said = self.said, log = self.log, record_max = self.options.record_max, spare = self.spare,
   }))
-  local batch, message
+  local batch, message, lines
   repeat
     batch, message = input:read()
     if batch and steps then steps:run(batch) end
-  until not batch or not self.keeper:keep(lines_of(batch))
+    lines = batch and lines_of(batch)
+    input:rest()
+  until not lines or not self.keeper:keep(lines)
   if message then self.context.log("warn", message .. "; the connection is closed") end
 end
 
@@ -67,6 +69,7 @@ local function listen(options, context)
     options = options, context = context, keeper = keepers.new(context), engine = record.engine(),
     said = form.said(options), log = say_once(context),
   }
+  self.spare = self.engine:batch()
   local known, message, code = record.sniff { options = self.said }
   if not known then return nil, message, code end
   self.callers, message, code = callers.listen(options, context, function(caller) attend(self, caller) end)

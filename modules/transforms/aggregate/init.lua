@@ -13,6 +13,7 @@ local value <const> = require "mycorrizal.value"
 local windows <const> = require "transforms.aggregate.windows"
 
 local PART <const> = "groups"
+local PATIENCE <const> = 10 -- times as long is waited for records that are there, but don't come
 
 ---@class transforms.aggregate.gathering
 ---@field options table
@@ -23,6 +24,7 @@ local PART <const> = "groups"
 ---@field safe integer number up to which they are stored
 ---@field settled integer number up to which all destinations have them
 ---@field came_ms number when records came last
+---@field lag fun(): number? what is still to come
 ---@field is_over boolean? the input ended
 ---@field wake fun()?
 
@@ -38,6 +40,7 @@ function destination.open(options, context)
   local self = {
     options = options, once = context.once, windows = windows.new(options, kept.windows), closed = kept.closed or {},
     last = kept.last or 0, safe = kept.last or 0, settled = 0, came_ms = loop.now_ms(),
+    lag = context.lag,
   }
   gatherings[options] = self
   return self
@@ -51,8 +54,11 @@ function destination.write(self, batch)
     "EINVAL"
 end
 
+-- Nothing came for as long as a window lasts, and not since a busy machine did not come to read it.
 local function is_quiet(self)
-  return loop.now_ms() - self.came_ms >= (self.options.every + self.options.late) * 1000
+  local silent_ms <const> = loop.now_ms() - self.came_ms
+  local window_ms <const> = (self.options.every + self.options.late) * 1000
+  return silent_ms >= window_ms and ((self.lag and self.lag() or 0) == 0 or silent_ms >= PATIENCE * window_ms)
 end
 
 -- Groups that all destinations have, and that are still kept.

@@ -13,7 +13,8 @@ end
 local function open(options, context)
   local engine = context.engine
   local lookup, message, code = lookups.open(options.from, context, {
-    key = options.key or options.by, fresh = options.fresh, memory = options.memory, shape = shape(engine, options),
+    key = options.key or options.by, fields = options.fields, fresh = options.fresh, memory = options.memory,
+    shape = shape(engine, options),
   })
   if not lookup then return nil, message, code end
   return {

@@ -158,9 +158,11 @@ int myco__open_record(lua_State *L)
     myco__define_steps(L);
     myco__define_writer(L);
     myco__define_values(L);
-    lua_createtable(L, 0, 2);
+    lua_createtable(L, 0, 3);
     lua_pushcfunction(L, make_engine);
     lua_setfield(L, -2, "engine");
+    myco__define_bulk(L);
+    lua_setfield(L, -2, "bulk");
     myco__define_sniff(L);
     lua_setfield(L, -2, "sniff");
     return 1;

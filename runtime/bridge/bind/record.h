@@ -66,6 +66,14 @@ int myco__batch_json(lua_State *L);
 int myco__batch_write(lua_State *L);
 int myco__batch_write_fd(lua_State *L);
 int myco__batch_write_now(lua_State *L);
+/* Behind what is there, in the writer at `index`, or one of that name with the options at the other; nil:
+ * JSON lines. */
+void myco__write_batch(
+    lua_State *L, int index, int options, struct rec_batch *batch, struct myco_buf *out);
+
+/* bind/record_bulk.c: likewise, and the function of the module that makes one, pushed */
+int myco__batch_write_bulk(lua_State *L);
+void myco__define_bulk(lua_State *L);
 
 /* bind/record_keyed.c: likewise */
 int myco__batch_keyed(lua_State *L);

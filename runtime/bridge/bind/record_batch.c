@@ -80,6 +80,28 @@ static int batch_shrink(lua_State *L)
     return 0;
 }
 
+static struct rec_batch *check_spare(lua_State *L)
+{
+    struct rec_batch *batch = check(L), *spare = &myco__check_record_batch(L, 2)->batch;
+    luaL_argcheck(L, spare != batch && !spare->input && !spare->row_count, 2, "it is in use");
+    return spare;
+}
+
+static int batch_lend(lua_State *L)
+{
+    struct rec_batch *spare = check_spare(L);
+    rec_batch_lend(check(L), spare);
+    return 0;
+}
+
+static int batch_borrow(lua_State *L)
+{
+    struct rec_batch *spare = check_spare(L);
+    luaL_argcheck(L, !check(L)->row_count, 1, "it has records: turn() it first");
+    rec_batch_borrow(check(L), spare);
+    return 0;
+}
+
 /* seek(begin [, lines]) */
 static int batch_seek(lua_State *L)
 {
@@ -351,14 +373,15 @@ static int batch_fail(lua_State *L)
 void myco__define_batch(lua_State *L)
 {
     static const luaL_Reg methods[] = {{"fill", batch_fill}, {"turn", batch_turn},
-        {"shrink", batch_shrink}, {"seek", batch_seek}, {"name", batch_name},
-        {"begin", batch_begin}, {"used", batch_used}, {"lines", batch_lines}, {"left", batch_left},
-        {"copy", batch_copy}, {"count", batch_count}, {"size", batch_size}, {"rows", batch_rows},
-        {"sample", batch_sample}, {"names", batch_names}, {"json", myco__batch_json},
-        {"failures", batch_failures}, {"fail", batch_fail}, {"origin", batch_origin},
-        {"encoding", myco__batch_encoding}, {"read", myco__batch_read},
-        {"read_now", myco__batch_read_now}, {"write", myco__batch_write},
-        {"write_fd", myco__batch_write_fd}, {"write_now", myco__batch_write_now},
+        {"shrink", batch_shrink}, {"lend", batch_lend}, {"borrow", batch_borrow},
+        {"seek", batch_seek}, {"name", batch_name}, {"begin", batch_begin}, {"used", batch_used},
+        {"lines", batch_lines}, {"left", batch_left}, {"copy", batch_copy}, {"count", batch_count},
+        {"size", batch_size}, {"rows", batch_rows}, {"sample", batch_sample},
+        {"names", batch_names}, {"json", myco__batch_json}, {"failures", batch_failures},
+        {"fail", batch_fail}, {"origin", batch_origin}, {"encoding", myco__batch_encoding},
+        {"read", myco__batch_read}, {"read_now", myco__batch_read_now},
+        {"write", myco__batch_write}, {"write_fd", myco__batch_write_fd},
+        {"write_now", myco__batch_write_now}, {"write_bulk", myco__batch_write_bulk},
         {"keyed", myco__batch_keyed}, {"column", myco__batch_column}, {"take", myco__batch_take},
         {"drop", myco__batch_drop}, {NULL, NULL}};
     myco__define(L, MYCO_LUA_BATCH, methods, batch_gc);

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "bridge/bind/bind.h"
 #include "bridge/bind/record.h"
+#include "record/columns.h"
 #include "record/writer.h"
 
 #define MYCO_LUA_WRITER "mycorrizal.record.writer"
@@ -150,17 +151,28 @@ static int writer_gc(lua_State *L)
     return 0;
 }
 
+/* columns(): the names of a table's, once they are known. */
+static int writer_columns(lua_State *L)
+{
+    struct lua_writer *writer = luaL_checkudata(L, 1, MYCO_LUA_WRITER);
+    const struct rec_columns *columns = writer->writer->columns;
+    lua_newtable(L);
+    for (size_t i = 0; columns && i < columns->count; i++) {
+        lua_pushstring(L, columns->refs[i].name);
+        lua_rawseti(L, -2, (lua_Integer)i + 1);
+    }
+    return 1;
+}
+
 void myco__define_writer(lua_State *L)
 {
-    static const luaL_Reg methods[] = {{NULL, NULL}};
+    static const luaL_Reg methods[] = {{"columns", writer_columns}, {NULL, NULL}};
     myco__define(L, MYCO_LUA_WRITER, methods, writer_gc);
 }
 
-/* The writer at `index`, or one of that name with the options at the other; nil: JSON lines. */
-static void format(
+void myco__write_batch(
     lua_State *L, int index, int options, struct rec_batch *batch, struct myco_buf *out)
 {
-    myco_buf_clear(out);
     if (lua_isnoneornil(L, index)) {
         rec_write_json(out, batch);
         return;
@@ -207,7 +219,8 @@ int myco__batch_write(lua_State *L)
     struct rec_batch *batch = &myco__check_record_batch(L, 1)->batch;
     struct myco_buf *out = &myco__engine_of(L, 1)->scratch;
     lua_settop(L, 3);
-    format(L, 2, 3, batch, out);
+    myco_buf_clear(out);
+    myco__write_batch(L, 2, 3, batch, out);
     return give_text(L, out);
 }
 
@@ -294,7 +307,8 @@ int myco__batch_write_fd(lua_State *L)
     int fd = (int)luaL_checkinteger(L, 2);
     luaL_checktype(L, 4, LUA_TFUNCTION);
     struct myco_buf *out = &owned->output;
-    format(L, 3, 0, &owned->batch, out);
+    myco_buf_clear(out);
+    myco__write_batch(L, 3, 0, &owned->batch, out);
     if (out->failed) return luaL_error(L, "there is no memory for the records as text");
     struct myco__call *call = myco__call_new(L, 4);
     struct writing *writing = myco_alloc(sizeof *writing);
@@ -320,7 +334,8 @@ int myco__batch_write_now(lua_State *L)
     int fd = (int)luaL_checkinteger(L, 2);
     struct myco_buf *out = &owned->output;
     lua_settop(L, 3);
-    format(L, 3, 0, &owned->batch, out);
+    myco_buf_clear(out);
+    myco__write_batch(L, 3, 0, &owned->batch, out);
     if (out->failed) return luaL_error(L, "there is no memory for the records as text");
     for (size_t done = 0; done < out->size;) {
         ssize_t count = write(fd, out->data + done, out->size - done);

@@ -129,6 +129,42 @@ static void check_input(struct rec_keys *keys)
     rec_batch_free(&batch);
 }
 
+/* Two that wait for input have one memory. */
+static void check_lending(struct rec_keys *keys)
+{
+    struct rec_batch one, other, spare;
+    rec_batch_init(&one, keys, 0);
+    rec_batch_init(&other, keys, 0);
+    rec_batch_init(&spare, keys, 0);
+    rec_batch_borrow(&one, &spare);
+    ok(!one.data, "who borrows where nothing is gets nothing");
+    memcpy(rec_batch_room(&one, 2000), "12 th", 5);
+    rec_batch_filled(&one, 5);
+    add(&one, rec_row_add(&one, 0, 2), "id", "12");
+    one.used = 3;
+    uint8_t *memory = one.data;
+    rec_batch_lend(&one, &spare);
+    ok(spare.data == memory && one.capacity == 2 + REC_PAD && !one.cells && !one.row_count,
+        "one that lends its memory has what it needs for its rest");
+    rec_batch_borrow(&other, &spare);
+    ok(other.data == memory && !spare.data && other.input == 0, "the next one gets it");
+    memcpy(rec_batch_room(&other, 1), "x", 1);
+    rec_batch_filled(&other, 1);
+    rec_batch_borrow(&one, &spare);
+    memcpy(rec_batch_room(&one, 3), "ree", 3);
+    rec_batch_filled(&one, 3);
+    ok(one.input == 5 && one.begin == 3 && memcmp(one.data, "three", 5) == 0,
+        "and the first goes on with memory of its own");
+    rec_batch_lend(&other, &spare);
+    rec_batch_lend(&one, &spare);
+    rec_batch_borrow(&one, &spare);
+    ok(one.data == memory && memcmp(one.data, "three", 5) == 0 && other.data[0] == 'x',
+        "of two that lend the spare keeps one, and rests go along");
+    rec_batch_free(&one);
+    rec_batch_free(&other);
+    rec_batch_free(&spare);
+}
+
 static void check_copy(struct rec_keys *keys)
 {
     struct rec_batch batch, copy;
@@ -164,6 +200,7 @@ int main(void)
     check_spare(&keys);
     check_limits();
     check_input(&keys);
+    check_lending(&keys);
     check_copy(&keys);
     check_text();
     rec_keys_free(&keys);

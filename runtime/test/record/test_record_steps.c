@@ -81,6 +81,7 @@ static void check_names(void)
         "{\"m\":{\"x\":{\"y\":\"é \\\"\"}}}\n");
     check("parse", "field=t|as=json", "{\"t\":\"{\\\"t\\\":1,\\\"u\\\":2}\",\"u\":0}\n",
         "{\"u\":2,\"t\":1}\n");
+    check("parse", "field=t|as=json|otherwise=keep", "{\"t\":\"none\"}\n", "{\"t\":\"none\"}\n");
     check("parse", "field=t|as=json|otherwise=keep", "{\"t\":\"{\\\"u\\\":1,}\"}\n",
         "{\"t\":\"{\\\"u\\\":1,}\"}\n");
 }

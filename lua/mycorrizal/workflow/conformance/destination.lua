@@ -267,14 +267,14 @@ local function gives_back_refused(place)
 end
 
 local function leaves_loop_free(place)
-  local runner, to = open(place, new_state()), 0
-  common.expect_free_loop(function()
-    to = to + 2000
-    runner:insist(to)
+  local runner <const>, count <const> = open(place, new_state()), 2000
+  local held <const> = common.look_at_loop(function()
+    runner:insist(count)
     runner:keep()
   end)
   runner:close()
-  expect_records(place, to)
+  expect_records(place, count)
+  return held
 end
 
 local function closes(place)

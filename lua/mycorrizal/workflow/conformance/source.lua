@@ -192,7 +192,7 @@ end
 
 local function leaves_loop_free(place)
   place.feed(1, 20000)
-  common.expect_free_loop(function() read_all(place) end)
+  return common.look_at_loop(function() read_all(place) end)
 end
 
 local function waits_for_other_side(place)

@@ -1,0 +1,179 @@
+-- A workbook (.xlsx, ECMA-376) with one sheet, written from the front on in constant memory. What comes of it is to be
+-- appended to a file; where it stands is plain data, so that another process can go on there:
+--
+--     small files │ head of the sheet │ rows │ rows │ … │ end of the sheet │ directory
+--
+-- Rows come from the writer "sheet" (runtime/record/write_sheet.c).
+
+local core <const> = require "mycorrizal.core"
+local zip <const> = require "mycorrizal.io.zip_writer"
+
+local M <const> = {}
+
+--- What a sheet can have, with its header; and an archive, with what still follows.
+local ROWS_MAX <const>, SIZE_MAX <const> = 1048576, 3 << 30
+
+local XML <const> = '<?xml version="1.0" encoding="UTF-8" standalone="yes"?>\n'
+local MAIN <const> = "http://schemas.openxmlformats.org/spreadsheetml/2006/main"
+local OFFICE <const> = "http://schemas.openxmlformats.org/officeDocument/2006/relationships"
+local PACKAGE <const> = "http://schemas.openxmlformats.org/package/2006/"
+local TYPE <const> = "application/vnd.openxmlformats-officedocument.spreadsheetml."
+
+-- In the order of `enum style` in write_sheet.c: plain, header, whole numbers, dates, times, …
+local FORMATS <const> = {
+  0, 0, 1, "yyyy-mm-dd", "hh:mm:ss", "hh:mm:ss.000", "yyyy-mm-dd hh:mm:ss", "yyyy-mm-dd hh:mm:ss.000",
+}
+local HEADER <const> = 2
+
+local function styles()
+  local formats, cells = {}, {}
+  for i, format in ipairs(FORMATS) do
+    local id <const> = math.type(format) and format or 163 + i
+    if id ~= format then formats[#formats + 1] = ('<numFmt numFmtId="%d" formatCode="%s"/>'):format(id, format) end
+    cells[i] = ('<xf numFmtId="%d" fontId="%d" fillId="0" borderId="0" xfId="0" applyNumberFormat="1" applyFont="1"/>')
+      :format(id, i == HEADER and 1 or 0)
+  end
+  return table.concat {
+    ('<styleSheet xmlns="%s"><numFmts count="%d">%s</numFmts>'):format(MAIN, #formats, table.concat(formats)),
+    '<fonts count="2"><font><sz val="11"/><name val="Calibri"/></font>',
+    '<font><b/><sz val="11"/><name val="Calibri"/></font></fonts>',
+    '<fills count="2"><fill><patternFill patternType="none"/></fill><fill><patternFill patternType="gray125"/></fill>',
+    '</fills><borders count="1"><border><left/><right/><top/><bottom/><diagonal/></border></borders>',
+    '<cellStyleXfs count="1"><xf numFmtId="0" fontId="0" fillId="0" borderId="0"/></cellStyleXfs>',
+    ('<cellXfs count="%d">%s</cellXfs>'):format(#cells, table.concat(cells)),
+    '<cellStyles count="1"><cellStyle name="Normal" xfId="0" builtinId="0"/></cellStyles></styleSheet>',
+  }
+end
+
+-- The small files of each workbook.
+local FILES <const> = {
+  {
+    "[Content_Types].xml", table.concat {
+      ('<Types xmlns="%scontent-types">'):format(PACKAGE),
+      '<Default Extension="rels" ContentType="application/vnd.openxmlformats-package.relationships+xml"/>',
+      ('<Override PartName="/xl/workbook.xml" ContentType="%ssheet.main+xml"/>'):format(TYPE),
+      ('<Override PartName="/xl/styles.xml" ContentType="%sstyles+xml"/>'):format(TYPE),
+      ('<Override PartName="/xl/worksheets/sheet1.xml" ContentType="%sworksheet+xml"/></Types>'):format(TYPE),
+    },
+  },
+  {
+    "_rels/.rels",
+    ('<Relationships xmlns="%srelationships"><Relationship Id="rId1" Type="%s/officeDocument" '
+      .. 'Target="xl/workbook.xml"/></Relationships>'):format(PACKAGE, OFFICE),
+  },
+  {
+    "xl/workbook.xml",
+    ('<workbook xmlns="%s" xmlns:r="%s"><sheets><sheet name="Records" sheetId="1" r:id="rId1"/></sheets></workbook>')
+      :format(MAIN, OFFICE),
+  },
+  {
+    "xl/_rels/workbook.xml.rels", table.concat {
+      ('<Relationships xmlns="%srelationships">'):format(PACKAGE),
+      ('<Relationship Id="rId1" Type="%s/worksheet" Target="worksheets/sheet1.xml"/>'):format(OFFICE),
+      ('<Relationship Id="rId2" Type="%s/styles" Target="styles.xml"/></Relationships>'):format(OFFICE),
+    },
+  },
+  { "xl/styles.xml", styles() },
+}
+
+local SHEET <const> = "xl/worksheets/sheet1.xml"
+-- The header stays in sight, and columns are wide enough for a time.
+local SHEET_BEGIN <const> = XML .. ('<worksheet xmlns="%s"><sheetViews><sheetView tabSelected="1" workbookViewId="0">'
+  .. '<pane ySplit="1" topLeftCell="A2" activePane="bottomLeft" state="frozen"/></sheetView></sheetViews>'
+  .. '<sheetFormatPr defaultColWidth="22" defaultRowHeight="15"/><sheetData>'):format(MAIN)
+local SHEET_END <const> = "</sheetData></worksheet>"
+
+--- Where a workbook stands.
+---@class myco.io.workbook_writer.place
+---@field at integer where its sheet begins in the file
+---@field crc integer
+---@field packed integer
+---@field size integer
+---@field rows integer with the header
+
+-- The small files, and the directory's entries for them.
+local function small_files()
+  local parts, entries, at = {}, {}, 0
+  for i, file in ipairs(FILES) do
+    parts[i], entries[i] = zip.store(file[1], at, XML .. file[2])
+    at = at + #parts[i]
+  end
+  return table.concat(parts), entries
+end
+
+local function add(pack, place, xml, is_end)
+  local bytes, message, code = core.pack_next(pack, xml, is_end)
+  if not bytes then return nil, message, code end
+  return bytes, {
+    at = place.at, crc = core.pack_crc(place.crc, xml), packed = place.packed + #bytes, size = place.size + #xml,
+    rows = place.rows,
+  }
+end
+
+-- All that stands before the rows.
+local function begin(pack)
+  local small <const>, head <const> = small_files(), zip.head(SHEET)
+  local bytes, place, code = add(pack, { at = #small, crc = 0, packed = 0, size = 0, rows = 1 }, SHEET_BEGIN, false)
+  if not bytes then return nil, place, code end
+  return small .. head .. bytes, place
+end
+
+--- Whether so many rows more have no room in it.
+---@param place myco.io.workbook_writer.place
+---@param count integer
+---@return boolean
+function M.is_full(place, count)
+  return place.rows + count > ROWS_MAX or place.size > SIZE_MAX
+end
+
+--- What makes its pieces: one is enough for many workbooks.
+function M.pack() return assert(core.pack_open "deflate") end
+
+--- What comes next in the file: these rows. What was not written is as if it had never been asked for.
+---@param pack any
+---@param place myco.io.workbook_writer.place? nil: it begins
+---@param rows string
+---@param count integer how many
+---@return string? bytes
+---@return myco.io.workbook_writer.place|string place where it stands then; or what is wrong
+---@return string? code
+function M.add(pack, place, rows, count)
+  local head = ""
+  if not place then
+    local first, wrong
+    first, place, wrong = begin(pack)
+    if not first then return nil, place --[[@as string]], wrong end
+    head = first
+  end
+  local bytes, after, code = add(pack, place, rows, false)
+  if not bytes then return nil, after, code end
+  after.rows = after.rows + count
+  return head .. bytes, after
+end
+
+--- Its end.
+---@param pack any
+---@param place myco.io.workbook_writer.place? nil: nothing is in it
+---@return string? bytes
+---@return string? message
+---@return string? code
+function M.finish(pack, place)
+  local head = ""
+  if not place then
+    local first, wrong
+    first, place, wrong = begin(pack)
+    if not first then return nil, place --[[@as string]], wrong end
+    head = first
+  end
+  local bytes, after, code = add(pack, place, SHEET_END, true)
+  if not bytes then return nil, after --[[@as string]], code end
+  local _ <const>, entries = small_files()
+  local sheet <const> = {
+    name = SHEET, method = zip.DEFLATED, at = after.at, crc = after.crc, packed = after.packed, size = after.size,
+  }
+  entries[#entries + 1] = sheet
+  local tail <const> = zip.tail(sheet)
+  return head .. bytes .. tail .. zip.directory(entries, after.at + #zip.head(SHEET) + after.packed + #tail)
+end
+
+return M

@@ -1,0 +1,128 @@
+-- Rows of a database that are looked up by a column. Keys come as texts: some may be none for the column's type, and
+-- their rows may be more than should lie in memory at once. What the server refuses, or has cut off, is asked for in
+-- halves, down to single keys.
+
+local rows <const> = require "mycorrizal.workflow.rows"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+--- Bytes that the rows of one question should have.
+M.SIZE = 8 << 20
+
+--- What a lookup is opened with, beside its options.
+---@class myco.workflow.by_key.wanted
+---@field key string the column
+---@field fields string[]? that will be used; nil: all
+
+---@class myco.workflow.by_key.database
+---@field connect fun(): true?, string?, string?
+---@field read fun(keys: string[]): any, boolean|string|nil, string? the rows of these keys in a batch, and whether some
+--- were cut off; or nil, message, code: EINVAL where it is the keys that are refused
+---@field close fun()
+
+---@class myco.workflow.by_key
+---@field private database myco.workflow.by_key.database
+---@field private key string
+---@field private log fun(level: string, sentence: string)
+---@field private is_busy boolean? a session has one question at a time
+---@field private waiting fun()[]
+---@field private is_told boolean?
+
+--- The columns that are read for a lookup.
+---@param there string[]
+---@param wanted myco.workflow.by_key.wanted
+---@return table<string, true>?
+---@return string? message
+---@return string? code
+function M.columns(there, wanted)
+  local done, message, code = rows.check_columns(there, { wanted.key })
+  if not done then return nil, message, code end
+  local read = { [wanted.key] = true }
+  for _, name in ipairs(there) do
+    for _, field in ipairs(wanted.fields or { name }) do -- `place.city` is in the column place
+      if field == name or field:sub(1, #name + 1) == name .. "." then read[name] = true end
+    end
+  end
+  return read
+end
+
+--- Opens one. Its handle goes to find() and close().
+---@param database myco.workflow.by_key.database
+---@param wanted myco.workflow.by_key.wanted
+---@param context table
+---@return myco.workflow.by_key?
+---@return string? message
+---@return string? code
+function M.open(database, wanted, context)
+  local done, message, code = database.connect()
+  if not done then
+    database.close()
+    return nil, message, code
+  end
+  return { database = database, key = wanted.key, log = context.log, waiting = {} }
+end
+
+-- Waits for its turn; the value ends it.
+local function enter(self)
+  while self.is_busy do
+    task.await(function(callback)
+      self.waiting[#self.waiting + 1] = callback
+      return true
+    end)
+  end
+  self.is_busy = true
+  return setmetatable({}, { __close = function()
+    local waiting <const> = self.waiting
+    self.is_busy, self.waiting = false, {}
+    for _, wake in ipairs(waiting) do wake() end
+  end })
+end
+
+local function take(self, batch, found)
+  local lines <const> = batch:sample(1, batch:count())
+  for row, key in pairs(batch:column(self.key)) do
+    if key then found[key] = lines[row] end
+  end
+  return true
+end
+
+-- A text in the place of a number, say: no row can have it.
+local function refuse(self, key, message)
+  if not self.is_told then
+    self.log("warn", ("nothing is known of '%s': %s. Of others like it that is not said"):format(key, message))
+  end
+  self.is_told = true
+  return true
+end
+
+local function gather(self, keys, found)
+  local batch, more, code = self.database.read(keys)
+  if not batch and code ~= "EINVAL" then return nil, more, code end
+  local is_single <const> = #keys == 1
+  if batch and (is_single or not more) then return take(self, batch, found) end
+  if is_single then return refuse(self, keys[1], more) end
+  local half <const> = #keys // 2
+  local done, message, which = gather(self, table.move(keys, 1, half, 1, {}), found)
+  if not done then return nil, message, which end
+  return gather(self, table.move(keys, half + 1, #keys, 1, {}), found)
+end
+
+--- Records as JSON, by key. Of rows that have the same one is taken.
+---@param self myco.workflow.by_key
+---@param keys string[]
+---@return table<string, string>?
+---@return string? message
+---@return string? code
+function M.find(self, keys)
+  local _ <close>, found = enter(self), {}
+  local done, message, code = self.database.connect()
+  if done then done, message, code = gather(self, keys, found) end
+  if not done then return nil, message, code end
+  return found
+end
+
+---@param self myco.workflow.by_key
+function M.close(self) self.database.close() end
+
+return M

@@ -1,0 +1,188 @@
+-- Records as messages of a topic, each once: a batch and the position behind it are one transaction.
+--
+--     begin │ message … message │ position │ commit ──→ who reads what is committed sees all of it
+--
+-- What the library does not know the end of is not tried again there: a new client with the same transactional id ends
+-- it one way or the other, and the position says which.
+
+local clients <const> = require "connectors.kafka.client"
+local core <const> = require "mycorrizal.core"
+local json <const> = require "mycorrizal.json"
+local kept <const> = require "mycorrizal.workflow.kept"
+local positions <const> = require "connectors.kafka.positions"
+local servers <const> = require "connectors.kafka.server"
+
+local M <const> = {}
+
+local OVERHEAD <const> = 4096 -- of a message, and of those that come together
+local TOGETHER <const> = 1000000 -- bytes, which is the library's own limit
+
+M.batch = "512KiB"
+M.options = {
+  topic = { type = "string", required = true, doc = "to which each record goes" },
+  key = { type = "string", doc = "a field: messages in which it is the same keep their order" },
+  value = { type = "string", doc = "a field that is the message; default: the whole record, as JSON" },
+  headers = { type = "string", doc = "a field with a map of headers" },
+  create = { type = "boolean", default = false, doc = "whether a topic that is not there is made" },
+  compression = {
+    type = "string", default = "none", choices = { "none", "lz4", "zstd", "gzip", "snappy" }, doc = "of messages",
+  },
+  largest = { type = "size", default = 1000000, min = 1024, doc = "how large a message may be" },
+  positions = positions.OPTION,
+  home = kept.OPTION,
+}
+for name, option in pairs(servers.OPTIONS) do M.options[name] = option end
+
+---@class connectors.kafka.destination
+---@field private options table
+---@field private context table
+---@field private server connectors.kafka.server
+---@field private owner myco.workflow.kept.owner
+---@field private own string[] home, workflow, edge
+---@field private client connectors.kafka.client?
+---@field private parts table<string, table> positions, as they are there while nobody else writes
+---@field private is_known boolean? it has written who it is
+
+local function drop(self)
+  if self.client then self.client:close() end
+  self.client = nil
+end
+
+function M.open(options, context)
+  local server <const>, message, code = servers.read(options, context)
+  if not server then return nil, message, code end
+  local self <const> = {
+    options = options, context = context, server = server, owner = kept.owner(context, options.home), parts = {},
+    own = { options.home or context.home or "", context.name, context.edge or context.step },
+  }
+  self.settings = {
+    ["transactional.id"] = "mycorrizal" .. positions.key(self.own), ["partitioner"] = "murmur2_random",
+    ["compression.codec"] = options.compression, ["message.max.bytes"] = options.largest + OVERHEAD,
+    ["batch.size"] = math.min(TOGETHER, options.largest + OVERHEAD), ["queue.buffering.max.messages"] = 1000000,
+  }
+  local done
+  done, message, code = M.connect(self)
+  if not done then return nil, message, code end
+  return self
+end
+
+-- ── Who writes ──
+
+local function find_topic(self, client)
+  local name <const> = self.options.topic
+  local found, message, code = client:ask("look", name)
+  if found or code ~= "ENOTFOUND" then return found, message, code end
+  if not self.options.create then
+    return nil, ("there is no topic %s: make it, or say create = true"):format(name), code
+  end
+  found, message, code = client:ask("make", name, -1, {})
+  if not found then return nil, message, code end
+  return client:find_new(name)
+end
+
+-- From now on whoever had this id writes no more, and what it had under way is decided.
+local function begin(self, client)
+  local done, message, code = find_topic(self, client)
+  if done then done, message, code = positions.make(client, self.options.positions) end
+  if done then done, message, code = client:ask "begin" end
+  if not done then return nil, message, code end
+  core.fault "kafka.begun"
+  client.handle:add(self.options.positions, positions.key { self.own[1], self.own[2], self.own[3] .. "?" })
+  return client:ask "send"
+end
+
+--- A client that writes, and `parts` as they are there.
+---@private
+function M.connect(self)
+  if self.client and self.client:is_idle() then return true end
+  drop(self)
+  local client, message, code = clients.open(self.server, true, self.settings)
+  if not client then return nil, message, code end
+  local _ <close> = setmetatable({}, { __close = function()
+    if self.client ~= client then client:close() end
+  end })
+  local sent, found
+  sent, message, code = begin(self, client)
+  if sent then
+    found, message, code = positions.read(self.server, self.options.positions, self.own, sent[1][1])
+  end
+  if not found then return nil, message, code end
+  if self.is_known and not found.epoch then
+    return nil, ("the topic %s lost how far this workflow is: start it again"):format(self.options.positions), "EIO"
+  end
+  self.epoch, self.parts = found.epoch or 0, found.parts
+  message, code = kept.fenced(self.owner, self.epoch, not self.is_known)
+  if message then return nil, message, code end
+  self.client = client
+  return true
+end
+
+-- One transaction with what was drafted.
+local function send(self)
+  local sent, message, code = self.client:ask "send"
+  if not sent then drop(self) end
+  return sent, message, code
+end
+
+--- Takes the edge over, and gives what is there.
+function M.positions(self)
+  local done, message, code = M.connect(self)
+  if not done then return nil, message, code end
+  local topic <const>, is_anew = self.options.positions, self.context.start ~= nil and not self.is_known
+  self.client.handle:add(topic, positions.key(self.own), json.encode { epoch = self.owner.epoch })
+  for part in pairs(is_anew and self.parts or {}) do self.client.handle:add(topic, positions.key(self.own, part)) end
+  done, message, code = send(self)
+  if not done then return nil, message, code end
+  self.is_known, self.parts = true, is_anew and {} or self.parts
+  local found <const> = {}
+  for part, position in pairs(self.parts) do found[part] = position end
+  return found
+end
+
+function M.forget(self, parts)
+  local done, message, code = M.connect(self)
+  if not done then return nil, message, code end
+  for _, part in ipairs(parts) do
+    self.client.handle:add(self.options.positions, positions.key(self.own, part))
+    self.parts[part] = nil
+  end
+  done, message, code = send(self)
+  return done and true, message, code
+end
+
+-- ── Records ──
+
+-- The messages of a batch, and the records that are too large for one.
+local function draft(self, batch)
+  local failures <const> = {}
+  for i, refused in ipairs(self.client.handle:draft(batch, self.options, self.options.largest)) do
+    local sentence <const> = "it is a message of %d bytes, and may have %d (`largest`)"
+    failures[i] = { row = refused[1], reason = sentence:format(refused[2], self.options.largest) }
+  end
+  return failures
+end
+
+function M.write(self, batch, at)
+  local done, message, code = M.connect(self)
+  if not done then return nil, message, code end
+  local verdict <const> = kept.judge(self.parts[at.part], at)
+  if verdict == "done" then return true end
+  if verdict == "elsewhere" then return false, "somebody else wrote here, or the brokers lost what they had" end
+  local failures <const> = draft(self, batch)
+  if failures[1] then
+    done, message, code = at.keep(failures, self.options.key and { self.options.key })
+    if not done then return nil, message, code end
+  end
+  self.client.handle:add(self.options.positions, positions.key(self.own, at.part),
+    json.encode { epoch = self.owner.epoch, position = at.to })
+  core.fault "kafka.drafted"
+  done, message, code = send(self)
+  core.fault "kafka.sent"
+  if not done then return nil, message, code end
+  self.parts[at.part] = at.to
+  return true, failures
+end
+
+M.close = drop
+
+return M

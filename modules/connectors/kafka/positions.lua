@@ -1,0 +1,111 @@
+-- How far a workflow is, kept by Kafka itself, as Kafka Connect does it (KIP-618): a message in a topic of its own,
+-- committed in the transaction of the messages that it is about. Of each key the last one counts, which the topic keeps
+-- (cleanup.policy=compact).
+--
+--     ["HOME","orders","kafka"]               {"epoch":3}                     who writes
+--     ["HOME","orders","kafka","orders.log"]  {"epoch":3,"position":{…}}      how far its parts are
+--
+-- A batch whose commit was sent and not answered is decided once the same transactional id begins anew: the brokers end
+-- what it had under way. Others may have transactions open in that topic, behind which nobody sees anything; so a
+-- message is sent behind all, and when it is seen, all has been.
+
+local clients <const> = require "connectors.kafka.client"
+local json <const> = require "mycorrizal.json"
+local loop <const> = require "mycorrizal.io.loop"
+local record <const> = require "mycorrizal.record"
+
+local M <const> = {}
+
+local PAGE <const> = 1 << 20
+local NAMES <const> = { key = "key", value = "value" }
+local COMPACT <const> = { { "cleanup.policy", "compact" }, { "segment.bytes", "16777216" } }
+
+M.OPTION = {
+  type = "string", default = "mycorrizal-positions",
+  doc = "the topic that keeps how far workflows are; one that is not there is made. It must be compacted, and have one "
+    .. "partition",
+}
+
+---@class connectors.kafka.positions
+---@field epoch integer? of who writes; nil: nobody did
+---@field parts table<string, table>
+
+--- The key of what belongs to an edge; of one of its parts.
+---@param own string[] home, workflow, edge
+---@param part string?
+---@return string
+function M.key(own, part) return json.encode { own[1], own[2], own[3], part } end
+
+local function take(found, key, value)
+  local part <const> = json.decode(key)[4]
+  local said <const> = value and json.decode(value) or {}
+  if part then found.parts[part] = said.position else found.epoch = said.epoch end
+end
+
+-- Up to the message at `last`.
+local function read_all(client, own, last, patience_ms)
+  local batch <const>, prefix <const> = record.engine():batch(), M.key(own):sub(1, -2)
+  local found <const>, began_ms <const>, at = { parts = {} }, loop.now_ms(), 0
+  while at <= last do
+    batch:turn()
+    batch:seek(0, 0)
+    local following, failed = client.handle:read(1, batch, NAMES, PAGE, math.maxinteger)
+    if not following then return nil, failed.message, "EIO" end
+    local values <const> = batch:count() > 0 and batch:column "value"
+    for row, key in pairs(values and batch:column "key" or {}) do
+      if key and key:sub(1, #prefix) == prefix and key:find("^[],]", #prefix + 1) then take(found, key, values[row]) end
+    end
+    at = math.max(at, following)
+    if following < 0 then
+      local done, message, code = client:wait(1000)
+      if not done then return nil, message, code end
+      if loop.now_ms() - began_ms > patience_ms then
+        return nil, "somebody else's transaction is open in the topic of positions: it is waited for", "EBUSY"
+      end
+    end
+  end
+  return found
+end
+
+-- One that somebody else made may forget them within a week. Who may not ask that has to know.
+local function check(client, topic)
+  local found <const> = client:ask("judge", topic)
+  if not found or not found[1] or found[1][1] == 1 then return client:find_new(topic) end
+  return nil, ("the topic %s forgets how far workflows are: give it cleanup.policy=compact"):format(topic), "ERANGE"
+end
+
+--- Makes the topic where it is not there. Asked for it before, some brokers would make one that forgets.
+---@param client connectors.kafka.client a producer
+---@param topic string
+---@return any?
+---@return string? message
+---@return string? code
+function M.make(client, topic)
+  local done, message, code = client:ask("make", topic, 1, COMPACT)
+  if done then return check(client, topic) end
+  if code == "ENOTCONN" then return nil, message, code end
+  done = client:ask("look", topic) -- who may not make one may use one that is there
+  if done then return done end
+  return nil, ("the topic %s, which keeps positions, is not there, and can't be made: %s"):format(topic, message), code
+end
+
+--- What is there of an edge, up to the message at `last`.
+---@param server connectors.kafka.server
+---@param topic string
+---@param own string[]
+---@param last integer
+---@return connectors.kafka.positions?
+---@return string? message
+---@return string? code
+function M.read(server, topic, own, last)
+  local client, message, code = clients.open(server, false, { ["enable.partition.eof"] = "true" })
+  if not client then return nil, message, code end
+  local _ <close> = setmetatable({}, { __close = function() client:close() end })
+  local found
+  found, message, code = client:ask("look", topic) -- what the library does not know it looks up at its leisure
+  if found then found, message, code = client:ask("start", topic, { { 0, found[1][2] } }) end
+  if not found then return nil, message, code end
+  return read_all(client, own, last, server.patience_ms)
+end
+
+return M

@@ -1,0 +1,315 @@
+-- Messages of topics as records, in the order of each partition. How far this is, is the workflow's own to know; a
+-- group may be told, for others to look at.
+
+local clients <const> = require "connectors.kafka.client"
+local loop <const> = require "mycorrizal.io.loop"
+local servers <const> = require "connectors.kafka.server"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+local LOOK_EVERY_MS <const> = 60000 -- for partitions that are new
+local TELL_EVERY <const> = "1s"
+local SOON_MS <const>, LATE_MS <const> = 5, 1000
+local SETTINGS <const> = {
+  ["enable.partition.eof"] = "true", ["auto.offset.reset"] = "error", ["queued.max.messages.kbytes"] = 2048,
+  ["enable.auto.commit"] = "false",
+}
+local GONE <const> = "%s: messages %d to %d were gone before they were read%s. Decide: --from start goes on with the "
+  .. "oldest that are left, --from now with what comes"
+local ANEW <const> = "%s has %d messages, and %d were read: it was made anew, or lost what it had. Decide: --from "
+  .. "start reads all that it has, --from now what comes"
+
+M.options = {
+  topic = { type = "list", required = true, doc = 'which is read; or several: { "orders", "returns" }' },
+  key = { type = "string", doc = "a field for the message's key, where the message itself does not have that field" },
+  headers = { type = "string", doc = "a field for its headers, as a map" },
+  time = { type = "string", doc = "a field for its time" },
+  from = { type = "string", doc = "a field for its topic" },
+  partition = { type = "string", doc = "a field for its partition" },
+  offset = { type = "string", doc = "a field for its place there" },
+  as = {
+    type = "string", choices = { "json", "text" }, default = "json",
+    doc = "json: its fields, and what is no JSON is the field `value`; text: all is",
+  },
+  group = { type = "string", doc = "a group of consumers that is told how far this is, for tools that show lag" },
+}
+for name, option in pairs(servers.OPTIONS) do M.options[name] = option end
+
+---@class connectors.kafka.part
+---@field name string
+---@field topic string
+---@field number integer
+---@field at integer the next offset
+---@field ends integer? with context.once
+---@field is_over boolean?
+
+---@class connectors.kafka.source
+---@field private options table
+---@field private context table
+---@field private server connectors.kafka.server
+---@field private client connectors.kafka.client
+---@field private parts connectors.kafka.part[] in the order in which the client began with them
+---@field private known table<string, true>
+---@field private begins connectors.kafka.part[] whose position is to be stored before anything comes
+---@field private last integer the one that was read last
+---@field private late_ms number how long to wait for more that is there
+---@field private looked_ms number
+---@field private names table<string, string> of fields
+---@field private batch myco.record.batch
+---@field private steps any?
+---@field private reached table<string, connectors.kafka.part> by name: what all destinations have, to be told
+---@field private telling myco.task?
+
+-- ── Partitions ──
+
+-- Where one begins for us; nil: something that was not read is gone.
+local function find_start(self, name, first, last)
+  local position <const> = self.context.positions[name]
+  if not position then return self.context.start == "now" and not self.is_open and last or first end
+  if position.offset < first then return nil, GONE:format(name, position.offset, first - 1, ""), "ENOTSUP" end
+  if position.offset > last then return nil, ANEW:format(name, last, position.offset), "ENOTSUP" end
+  return position.offset
+end
+
+-- Begins with those that are not known yet.
+local function find_parts(self, topic)
+  local found, message, code = self.client:ask("look", topic)
+  if not found then return nil, message, code end
+  local starts, fresh = {}, {}
+  for _, each in ipairs(found) do
+    local number <const>, first <const>, last <const> = table.unpack(each)
+    local name <const> = ("%s/%d"):format(topic, number)
+    if not self.known[name] then
+      local at
+      at, message, code = find_start(self, name, first, last)
+      if not at then return nil, message, code end
+      starts[#starts + 1] = { number, at }
+      fresh[#fresh + 1] = {
+        name = name, topic = topic, number = number, at = at, ends = self.context.once and last or nil,
+        is_over = self.context.once and at >= last,
+      }
+    end
+  end
+  if not fresh[1] then return true end
+  found, message, code = self.client:ask("start", topic, starts)
+  if not found then return nil, message, code end
+  for _, part in ipairs(fresh) do
+    self.known[part.name], self.parts[#self.parts + 1] = true, part
+    if self.context.start == "now" and not self.is_open then self.begins[#self.begins + 1] = part end
+  end
+  return true
+end
+
+local function find_all(self)
+  self.looked_ms = loop.now_ms()
+  for _, topic in ipairs(self.options.topic) do
+    local done, message, code = find_parts(self, topic)
+    if not done then return nil, message, code end
+  end
+  return true
+end
+
+-- ── Fields ──
+
+-- Those that tell of a message have names that stand in none until it was read, so that no sender fakes them.
+local function read_names(self)
+  local names <const>, ours <const>, given <const> = { key = self.options.key, value = "value" }, {}, {}
+  for _, word in ipairs { "headers", "time", "partition", "offset", "from" } do
+    local name <const> = self.options[word]
+    if name then
+      names[word == "from" and "topic" or word], given["\1" .. name], ours[#ours + 1] = "\1" .. name, name, name
+    end
+  end
+  self.names = names
+  local steps <const> = {}
+  if self.options.as == "json" then steps[1] = { "parse", field = "value", as = "json", otherwise = "keep" } end
+  if ours[1] then
+    steps[#steps + 1] = { "drop", fields = ours }
+    steps[#steps + 1] = { "rename", fields = given }
+  end
+  if not steps[1] then return true end
+  local message, code
+  self.steps, message, code = self.context.engine:steps(steps)
+  return self.steps, message, code
+end
+
+-- ── Reading ──
+
+function M.open(options, context)
+  local server <const>, message, code = servers.read(options, context)
+  if not server then return nil, message, code end
+  local self <const> = {
+    options = options, context = context, server = server, parts = {}, known = {}, begins = {}, last = 0, reached = {},
+    batch = context.engine:batch(), late_ms = SOON_MS,
+  }
+  local done
+  done, message, code = read_names(self)
+  if done then self.client, message, code = clients.open(server, false, SETTINGS) end
+  if not self.client then return nil, message, code end
+  local _ <close> = setmetatable({}, { __close = function()
+    if not self.is_open then self.client:close() end
+  end })
+  done, message, code = find_all(self)
+  if not done then return nil, message, code end
+  self.is_open = true
+  return self
+end
+
+-- Where a batch of a partition has to end at the latest.
+local function stop_of(self, part)
+  local nearest = part.ends or math.maxinteger
+  for _, stop in ipairs(self.context.stops[part.name] or {}) do
+    if stop.offset > part.at then nearest = math.min(nearest, stop.offset) end
+  end
+  return nearest
+end
+
+local function explain(part, failed)
+  if failed.name == "_AUTO_OFFSET_RESET" then
+    return nil, GONE:format(part.name, part.at, part.at, " (and perhaps more)"), "ENOTSUP"
+  end
+  return nil, ("%s: %s"):format(part.name, failed.message), "EIO"
+end
+
+-- What is there of one partition, as far as a batch goes; false: nothing.
+local function read_part(self, place)
+  local part <const>, batch <const> = self.parts[place], self.batch
+  if part.is_over then return false end
+  batch:turn()
+  batch:seek(0, 0)
+  local stop <const> = stop_of(self, part)
+  local following, is_end = self.client.handle:read(place, batch, self.names, self.context.batch_size, stop)
+  if not following then return explain(part, is_end) end
+  if part.ends and (is_end or following >= part.ends) then part.is_over = true end
+  local has_records <const> = batch:count() > 0
+  if has_records then
+    self.client:is_well()
+    self.late_ms = SOON_MS
+  end
+  if not has_records and (is_end or following ~= stop) then return false end
+  part.at = following
+  if self.steps then self.steps:run(batch) end
+  return batch
+end
+
+local function is_over(self)
+  if not self.context.once then return false end
+  for _, part in ipairs(self.parts) do
+    if not part.is_over then return false end
+  end
+  return true
+end
+
+-- The next one that has something; false: none has.
+local function read_any(self)
+  for _ = 1, #self.parts do
+    self.last = self.last % #self.parts + 1
+    local batch <const>, message, code = read_part(self, self.last)
+    if batch == nil then return nil, message, code end
+    if batch then return batch, self.parts[self.last] end
+  end
+  return false
+end
+
+-- The first partition of which more is there than came.
+local function find_late(self)
+  for place, part in ipairs(self.parts) do
+    if not part.is_over and self.client.handle:behind(place, part.at) > 0 then return place end
+  end
+end
+
+-- Until there may be something.
+local function wait(self)
+  local late <const> = find_late(self)
+  local done, message, code = self.client:wait(late and self.late_ms or LOOK_EVERY_MS)
+  if done == "late" and late then
+    self.late_ms = math.min(2 * self.late_ms, LATE_MS)
+    done, message, code = self.client:ask("nudge", late)
+  end
+  if done and loop.now_ms() - self.looked_ms >= LOOK_EVERY_MS then done, message, code = find_all(self) end
+  return done, message, code
+end
+
+function M.read(self)
+  while true do
+    local part = table.remove(self.begins)
+    local batch, found, code = self.batch, part, nil
+    if not part then batch, found, code = read_any(self) end
+    if batch == nil then return nil, found, code end
+    if batch then return batch, found.name, { offset = found.at } end
+    if is_over(self) then return nil end
+    local done, message
+    done, message, code = wait(self)
+    if not done then return nil, message, code end
+  end
+end
+
+-- Where partitions were at a time.
+function M.since(options, context, time_ms)
+  local self, message, code = M.open(options, context)
+  if not self then return nil, message, code end
+  local positions <const> = {}
+  for _, part in ipairs(self.parts) do positions[part.name] = { offset = part.at } end
+  for _, topic in ipairs(options.topic) do
+    local found
+    found, message, code = self.client:ask("find", topic, time_ms)
+    if not found then break end
+    for _, each in ipairs(found) do
+      if each[2] >= 0 then positions[("%s/%d"):format(topic, each[1])] = { offset = each[2] } end
+    end
+  end
+  M.close(self)
+  if message then return nil, message, code end
+  return positions
+end
+
+-- ── How far we are ──
+
+--- Messages that are still to come.
+function M.lag(self)
+  if not self.client:is_idle() then return self.behind end
+  self.behind = 0
+  for place, part in ipairs(self.parts) do
+    self.behind = self.behind + self.client.handle:behind(place, part.at)
+  end
+  return self.behind
+end
+
+local function tell_now(self)
+  local list <const> = {}
+  for _, part in pairs(self.reached) do list[#list + 1] = part end
+  self.reached = {}
+  if not list[1] then return true end
+  local message, code
+  if not self.group then
+    self.group, message, code = clients.open(self.server, false, { ["group.id"] = self.options.group })
+  end
+  if not self.group then return nil, message, code end
+  return self.group:ask("tell", list)
+end
+
+local function tell(self)
+  task.sleep(TELL_EVERY)
+  local done <const>, message = tell_now(self)
+  if not done then
+    self.context.log("warn", ("the group %s does not hear how far this is: %s"):format(self.options.group, message))
+  end
+  self.telling = nil
+end
+
+function M.settled(self, name, position)
+  if not self.options.group then return end
+  local topic <const>, number <const> = name:match "^(.*)/(%d+)$"
+  self.reached[name] = { topic, math.tointeger(tonumber(number)), position.offset }
+  self.telling = self.telling or task.start(tell, self)
+end
+
+function M.close(self)
+  if self.telling then self.telling:cancel() end
+  if self.options.group then tell_now(self) end
+  if self.group then self.group:close() end
+  self.client:close()
+end
+
+return M

@@ -1,0 +1,67 @@
+-- What is read of a server, as SQL: a table or a query, whose rows are called r, and its columns.
+
+local sessions <const> = require "connectors.mysql.session"
+local targets <const> = require "connectors.mysql.target"
+local trouble <const> = require "connectors.mysql.trouble"
+
+local M <const> = {}
+
+---@class connectors.mysql.columns
+---@field names string[]
+---@field by_name table<string, { name: string, float: boolean, word: boolean }>
+
+--- What stands behind `from`, and the columns of the table's primary key.
+---@param session connectors.mysql.session
+---@param options { table: string?, query: string? }
+---@return string?
+---@return string[]|string keys or message
+---@return string? code
+function M.from(session, options)
+  if options.query then return ("(%s\n) as r"):format((options.query:gsub("[;%s]+$", ""))), {} end
+  local keys, message, code = targets.primary(session, options.table)
+  if not keys then return nil, message, code end
+  return targets.quote(options.table) .. " as r", keys
+end
+
+---@param session connectors.mysql.session
+---@param from string
+---@return connectors.mysql.columns?
+---@return string? message
+---@return string? code
+function M.find(session, from)
+  local columns, failed = session:columns("select * from " .. from)
+  if not columns then return nil, trouble.explain(failed) end
+  local found <const> = { names = {}, by_name = {} }
+  for i, column in ipairs(columns) do found.names[i], found.by_name[column.name] = column.name, column end
+  return found
+end
+
+--- The server gives six digits of a float, and all of them when it is asked for a double. An enum has its order by the
+--- places of its words.
+---@param column { name: string, float: boolean, word: boolean }
+---@param is_order boolean?
+---@return string
+function M.expression(column, is_order)
+  return ("r.%s%s"):format(sessions.name(column.name), column.float and " + 0e0" or is_order and column.word and " + 0"
+    or "")
+end
+
+--- What stands behind `select`, and which of these are floats of 4 bytes.
+---@param found connectors.mysql.columns
+---@param wanted table<string, true>? without it all
+---@return string
+---@return table<integer, boolean>
+function M.select(found, wanted)
+  local all, floats = {}, {}
+  for _, name in ipairs(found.names) do
+    local column <const> = found.by_name[name]
+    if not wanted or wanted[name] then
+      local sql <const> = M.expression(column)
+      all[#all + 1] = column.float and ("%s as %s"):format(sql, sessions.name(name)) or sql
+      floats[#all] = column.float
+    end
+  end
+  return table.concat(all, ", "), floats
+end
+
+return M

@@ -1,0 +1,47 @@
+-- What is read of a server, as SQL: a table or a query, and the types of its columns.
+
+local tables <const> = require "connectors.postgres-changes.tables"
+local trouble <const> = require "connectors.postgres.trouble"
+
+local M <const> = {}
+
+-- Of a table its quoted name and its primary key; a view has none.
+local function find_table(session, name)
+  local found, message, code = tables.find(session, name)
+  if found then
+    local keys = {}
+    for i, column in ipairs(found.keys) do keys[i] = column.name end
+    return found.sql, keys
+  end
+  if code ~= "EINVAL" then return nil, message, code end
+  local schema, rest = name:match("^([^.]+)%.([^.]+)$")
+  return schema and ("%s.%s"):format(session:name(schema), session:name(rest)) or session:name(name), {}
+end
+
+--- What stands behind `from`, and the columns of the table's primary key.
+---@param session connectors.postgres.session
+---@param options { table: string?, query: string? }
+---@return string?
+---@return string[]|string keys or message
+---@return string? code
+function M.from(session, options)
+  if options.query then return ("(%s\n) rows"):format((options.query:gsub("[;%s]+$", ""))), {} end
+  return find_table(session, options.table)
+end
+
+--- Its columns, as the decoder wants them.
+---@param session connectors.postgres.session
+---@param from string
+---@return connectors.changes.table?
+---@return string? message
+---@return string? code
+function M.find(session, from)
+  session:send(("select * from %s limit 0"):format(from))
+  local kind, value = session:answer(true)
+  local columns = kind == "rows" and session.pq:columns()
+  session:rest()
+  if not columns then return nil, trouble.explain(value or { message = "the session was cut off" }) end
+  return tables.complete(session, { oid = 0, name = "", columns = columns, plain = true })
+end
+
+return M

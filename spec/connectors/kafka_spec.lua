@@ -1,0 +1,240 @@
+-- Kafka, both ways, beside kcat.
+
+local certificates <const> = require "spec.support.certificates"
+local conformance <const> = require "mycorrizal.workflow.conformance"
+local connector <const> = require "spec.support.connector"
+local helper <const> = require "spec.support.helper"
+local json <const> = require "mycorrizal.json"
+local kafka <const> = require "spec.support.kafka"
+
+local function check(found)
+  local wrong = {}
+  for _, each in ipairs(found) do
+    if each.message then wrong[#wrong + 1] = ("%s: %s"):format(each.name, each.message) end
+  end
+  assert.same({}, wrong)
+end
+
+-- Each value as the text that it is there.
+local function texts_of(line)
+  local row <const> = json.decode(line)
+  for name, value in pairs(row) do
+    row[name] = type(value) == "string" and value or line:match(('"%s":([^,}]*)'):format(name))
+  end
+  return row
+end
+
+describe("kafka", function()
+  local broker
+  if kafka.why_not() then return pending(kafka.why_not()) end
+  setup(function() broker = kafka.start() end)
+  teardown(function() broker:stop() end)
+
+  local number = 0
+  local function new_topic(partitions)
+    number = number + 1
+    return broker:topic("topic-" .. number, partitions)
+  end
+
+  local function open(options, context)
+    options.timeout, options.brokers = 10, options.brokers or broker.brokers
+    return connector.destination("kafka", options, context)
+  end
+
+  local function run(definition, ...)
+    local folder <const> = helper.new_folder()
+    finally(function() helper.remove(folder) end)
+    local file <const> = helper.write(folder .. "/flow.lua", definition:gsub("BROKERS", broker.brokers))
+    local started <const> = helper.spawn {
+      helper.build .. "/bin/mycorrizal", "workflow", "run", file, "--once", "--patience", "100ms", ...,
+    }
+    return started:wait_end(), started.out, started.err
+  end
+
+  it("holds to the contract of sources", function()
+    check(conformance.source(function()
+      local topic <const> = new_topic()
+      return {
+        side = require("connectors.kafka").source, options = { brokers = broker.brokers, topic = { topic } },
+        many = 200000, has = { '"large":7300000000000000123', '"price":1.10' },
+        feed = function(first, last)
+          local lines = {}
+          for id = first, last do
+            lines[#lines + 1] = ('{"id":%d,"large":7300000000000000123,"price":1.10}\n'):format(id)
+          end
+          broker:send(topic, table.concat(lines))
+        end,
+        away = function() broker:tell "away" end, back = function() broker:tell "back" end,
+      }
+    end))
+  end)
+
+  it("holds to the contract of destinations", function()
+    check(conformance.destination(function()
+      local topic <const> = new_topic()
+      return {
+        side = require("connectors.kafka").destination,
+        options = { brokers = broker.brokers, topic = topic, home = topic, largest = 2000 },
+        read = function()
+          local rows = {}
+          for line in broker:read(topic):gmatch "[^\n]+" do rows[#rows + 1] = texts_of(line) end
+          return rows
+        end,
+        refused = (',"text":"%s"'):format(("x"):rep(2000)),
+        away = function() broker:tell "away" end, back = function() broker:tell "back" end,
+      }
+    end))
+  end)
+
+  it("reads what kcat wrote, with all that a message has", function()
+    local topic <const> = new_topic(3)
+    broker:send(topic, 'a:{"n":1.50}\n', "-K", ":", "-H", "trace=7f", "-p", "2")
+    broker:send(topic, "a:\n", "-K", ":", "-Z", "-p", "2")
+    broker:send(topic, "no JSON\n", "-p", "1")
+    local status, out, err = run(([[return {
+      { "kafka", brokers = "BROKERS", topic = "%s", key = "id", headers = "with", partition = "part", offset = "at",
+        time = "when", from = "from" }, { "stdout" } }]]):format(topic))
+    assert.equal(0, status, err)
+    local lines = {}
+    for line in out:gmatch "[^\n]+" do
+      local row <const> = json.decode(line)
+      assert.truthy(row.when:find "^%d%d%d%d%-%d%d%-%d%dT%d%d:%d%d:%d%d%.%d%d%dZ$", line)
+      row.when = nil
+      lines[row.part + row.at] = row
+    end
+    assert.same({
+      [1] = { value = "no JSON", part = 1, at = 0, from = topic },
+      [2] = { id = "a", n = 1.5, part = 2, at = 0, from = topic, with = { trace = "7f" } },
+      [3] = { id = "a", _op = "delete", part = 2, at = 1, from = topic },
+    }, lines)
+  end)
+
+  it("writes what kcat reads: keys, headers, and what was deleted", function()
+    local topic <const> = new_topic(2)
+    local destination <const> = assert(open { topic = topic, key = "id", headers = "with", home = topic })
+    assert.same({}, destination:positions())
+    assert(destination:write('{"id":7,"n":1.50,"with":{"trace":"7f"}}\n{"id":7,"_op":"delete"}\n', nil, 1))
+    assert.same({ log = { offset = 1 } }, destination:positions())
+    destination:close()
+    assert.equal('7|39|trace=7f|{"id":7,"n":1.50,"with":{"trace":"7f"}}\n7|-1||\n',
+      broker:read(topic, "-f", "%k|%S|%h|%s\n"))
+  end)
+
+  it("finds out what became of a batch whose answer was lost", function()
+    local topic <const> = new_topic()
+    local destination <const> = assert(open { topic = topic, home = topic })
+    assert(destination:positions())
+    for i = 1, 3 do
+      broker:tell("lose", "end") -- the transaction is committed, and nobody hears it
+      while not destination:write({ { id = i } }, i > 1 and i - 1 or nil, i) do end
+    end
+    destination:close()
+    assert.equal('{"id":1}\n{"id":2}\n{"id":3}\n', broker:read(topic))
+  end)
+
+  it("keeps the order of each key, over new partitions and many batches", function()
+    local topic <const>, copy <const> = new_topic(2), new_topic(3)
+    local lines = {}
+    for i = 1, 30000 do lines[i] = ('%d:{"key":%d,"n":%d}\n'):format(i % 7, i % 7, i) end
+    broker:send(topic, table.concat(lines), "-K", ":")
+    local status, _, err = run(([[return { { "kafka", brokers = "BROKERS", topic = "%s" },
+      { "kafka", brokers = "BROKERS", topic = "%s", key = "key" } }]]):format(topic, copy))
+    assert.equal(0, status, err)
+    local last, count = {}, 0
+    for line in broker:read(copy):gmatch "[^\n]+" do
+      local row <const> = json.decode(line)
+      assert.is_true(row.n > (last[row.key] or 0), line)
+      last[row.key], count = row.n, count + 1
+    end
+    assert.equal(30000, count)
+  end)
+
+  -- A workflow that is run again and again.
+  local function new_flow(definition)
+    local folder <const> = helper.new_folder()
+    finally(function() helper.remove(folder) end)
+    local file <const> = helper.write(folder .. "/flow.lua", (definition:gsub("BROKERS", broker.brokers)))
+    return function(...)
+      local ran <const> = helper.run { "workflow", "run", file, "--once", "--patience", "100ms", ... }
+      return ran.status == 0 and ran.out or ran.err
+    end, folder
+  end
+
+  it("tells a group how far it is, and says what is gone", function()
+    local topic <const> = new_topic()
+    local go_on <const> = new_flow(([[return {
+      { "kafka", brokers = "BROKERS", topic = "%s", group = "%s" }, { "stdout" } }]]):format(topic, topic))
+    broker:send(topic, '{"id":1}\n{"id":2}\n')
+    assert.equal('{"id":1}\n{"id":2}\n', go_on())
+    broker:send(topic, '{"id":3}\n{"id":4}\n')
+    assert.equal('{"id":3}\n{"id":4}\n', broker:read(topic, "-o", "stored", "-X", "group.id=" .. topic))
+    broker:tell("trim", topic, 0, 3)
+    assert.matches("messages 2 to 2 were gone before they were read", go_on(), 1, true)
+    assert.equal('{"id":4}\n', go_on("--from", "start", "--yes"))
+    broker:tell("topic", topic, 1)
+    assert.matches("has 0 messages, and 4 were read: it was made anew", go_on(), 1, true)
+  end)
+
+  it("begins now, or at a time, and finds new partitions", function()
+    local topic <const> = new_topic()
+    local go_on <const>, folder <const> = new_flow(
+      ([[return { { "kafka", brokers = "BROKERS", topic = "%s" }, { "stdout" } }]]):format(topic))
+    broker:send(topic, '{"id":1}\n')
+    assert.equal("", go_on("--from", "now", "--yes"))
+    broker:tell("more", topic, 2)
+    broker:send(topic, '{"id":2}\n', "-p", "1")
+    assert.equal('{"id":2}\n', go_on())
+    broker:send(topic, '{"id":3}\n', "-p", "0")
+    assert.equal('{"id":3}\n', go_on())
+    for time, wanted in pairs { ["1ms"] = 0, ["1h"] = 3 } do
+      helper.remove(folder .. "/flow.myco") -- where it was is not known, but when messages were sent
+      local _, count = go_on("--from", time, "--yes"):gsub("\n", "")
+      assert.equal(wanted, count)
+    end
+  end)
+
+  it("keeps a table as a compacted topic is", function()
+    local topic <const> = new_topic()
+    local go_on <const>, folder <const> = new_flow(([[return {
+      { "kafka", brokers = "BROKERS", topic = "%s", key = "id" },
+      { "sqlite", path = "copy.db", table = "items" } }]]):format(topic))
+    local function ask(sql) return helper.run_program({ "sqlite3", folder .. "/copy.db", sql }).out end
+    ask "create table items (id integer primary key, name text)"
+    broker:send(topic, '1:{"id":1,"name":"a"}\n2:{"name":"b"}\n', "-K", ":")
+    go_on()
+    assert.equal("1|a\n2|b\n", ask "select * from items")
+    broker:send(topic, "1:\n", "-K", ":", "-Z")
+    go_on()
+    assert.equal("2|b\n", ask "select * from items")
+  end)
+
+  it("speaks TLS and logs in, and says what is wrong", function()
+    local folder <const> = helper.new_folder()
+    certificates.make(folder, "localhost")
+    local own <const> = folder .. "/localhost/node"
+    local secure <close> = kafka.start(own .. ".pem", own .. ".key", "ana", "hush hush")
+    finally(function() helper.remove(folder) end)
+    secure:topic "t"
+    local right <const> = helper.write(folder .. "/password", "hush hush\n")
+    local function try(options)
+      local given = {
+        brokers = secure.brokers, ca = folder .. "/ca.pem", user = "ana", password_file = right,
+        mechanism = "PLAIN", topic = "t",
+      }
+      for name, value in pairs(options) do given[name] = value or nil end
+      local destination, message, code = open(given)
+      if destination then destination:close() end
+      return not destination and ("%s (%s)"):format(message, code) or "ok"
+    end
+    assert.equal("ok", try {})
+    assert.matches("the user or the password is wrong.*EDENIED",
+      try { password_file = helper.write(folder .. "/wrong", "hunter2") })
+    assert.matches("certificate is for another name", try { brokers = "127.0.0.1:" .. secure.port })
+    assert.matches("nobody who is trusted has signed", try { ca = false, tls = true })
+    assert.matches("there is no topic none: make it, or say create = true.*ENOTFOUND", try { topic = "none" })
+    assert.equal("ok", try { topic = "new", create = true })
+    assert.matches("the topic t forgets how far workflows are", try { positions = "t" })
+    assert.matches("password_file: .*No such file", try { password_file = "none" })
+    assert.matches("settings: .*no.such.thing", try { settings = { ["no.such.thing"] = "1" } })
+  end)
+end)

@@ -1,0 +1,70 @@
+-- A workflow ends at a signal whatever it does just then. Would catch: a source, a step or a destination that keeps
+-- others from their turn, or is waited for without end.
+
+local helper <const> = require "spec.support.helper"
+local stream <const> = require "mycorrizal.io.stream"
+
+local SOURCE <const>, OUT <const> = '{ "generate", fields = { id = "number" } }', '{ "file", path = "out.jsonl" }'
+
+describe("a workflow that is told to end", function()
+  local folder, running, writer
+
+  before_each(function() folder = helper.new_folder() end)
+  after_each(function()
+    for _, process in ipairs { running, writer } do
+      process:kill "sigkill"
+      process:wait_end()
+    end
+    running, writer = nil, nil
+    helper.remove(folder)
+  end)
+
+  local function start(steps, ...)
+    helper.write(folder .. "/busy.lua", ("return { %s }"):format(steps))
+    running = helper.spawn({ helper.build .. "/bin/mycorrizal", "workflow", "run", folder .. "/busy.lua", ... })
+  end
+
+  local function size_of(name)
+    local file <close> = io.open(folder .. "/" .. name)
+    return file and file:seek "end" or 0
+  end
+
+  local function expect_end()
+    running:kill "sigterm"
+    helper.wait_until("its end", 60, function() return running.status end)
+    assert.equal(0, running.status, running.err)
+  end
+
+  it("ends while a file is written without pause", function()
+    local command <const> = [[while :; do printf '{"id":1}\n{"id":'; printf '2}\n'; done >%s/in.jsonl]]
+    writer = helper.spawn { "sh", "-c", command:format(folder) }
+    for _, once in ipairs { "--once", "--json" } do
+      local before <const> = size_of "out.jsonl"
+      start('{ "file", path = "in.jsonl" }, ' .. OUT, once)
+      helper.wait_until("records", 20, function() return size_of "out.jsonl" > before end)
+      expect_end()
+    end
+  end)
+
+  it("ends while a source has ever more", function()
+    start(SOURCE .. ", " .. OUT)
+    helper.wait_until("records", 20, function() return size_of "out.jsonl" > 0 end)
+    expect_end()
+  end)
+
+  it("ends while a program does not answer", function()
+    start(SOURCE .. ', { "exec", command = { "sh", "-c", "echo >asked; exec sleep 1000" }, timeout = "1h" }, ' .. OUT)
+    helper.wait_until("a question", 20, function() return size_of "asked" > 0 end)
+    expect_end()
+  end)
+
+  it("ends while a server takes its connection, and says nothing", function()
+    local is_asked = false
+    local listener <const> = assert(stream.listen("127.0.0.1:0", function() is_asked = true end))
+    finally(function() listener:close() end)
+    local away <const> = '{ "postgres", url = "postgres://shop@%s/shop?sslmode=disable", table = "t", patience = "1h" }'
+    start(SOURCE .. ", " .. away:format(listener.address))
+    helper.wait_until("a question", 20, function() return is_asked end)
+    expect_end()
+  end)
+end)

@@ -1,0 +1,143 @@
+-- The first copy of a table by postgres-changes, while the table changes.
+
+package.path = package.path:find("./modules/?.lua", 1, true) and package.path
+  or "./modules/?.lua;./modules/?/init.lua;" .. package.path
+
+local copies <const> = require "connectors.postgres-changes.copy"
+local core <const> = require "mycorrizal.core"
+local helper <const> = require "spec.support.helper"
+local json <const> = require "mycorrizal.json"
+local postgres <const> = require "spec.support.postgres"
+local sources <const> = require "spec.support.postgres_changes"
+local task <const> = require "mycorrizal.task"
+
+describe("the first copy of a table", function()
+  local server, source
+
+  if postgres.why_not() then return pending(postgres.why_not()) end
+  setup(function() server = postgres.start() end)
+  teardown(function() server:stop() end)
+  before_each(function() source = sources.new(server) end)
+  after_each(function() source:close() end)
+
+  it("copies tables whose rows are small, then large, in pieces of one size", function()
+    server:ask [[create table u (part text, id int, big text, primary key (id, part));
+      alter table u alter big set storage external;
+      insert into u select 'ä' || i % 2, i / 2, case when i > 3000 then repeat('x', 50000) end
+        from generate_series(1, 3200) i]]
+    local handle, most, count, last = source:open { tables = { "u" } }, 0, 0, ""
+    while true do
+      local batch = source.side.read(handle)
+      if not batch then break end
+      most = math.max(most, #batch:json())
+      for row in batch:rows() do
+        local key = ("%05d %s"):format(row.id, row.part)
+        assert.is_true(last < key)
+        count, last = count + 1, key
+      end
+    end
+    assert.equal(3200, count)
+    assert.is_true(most < 300000, ("a batch of %d bytes"):format(most))
+  end)
+
+  it("gives a row of the first copy before what happened to it meanwhile", function()
+    server:ask [[create table u (id int primary key, n int, big text); alter table u alter big set storage external;
+      insert into u select i, 0, repeat('x', 3000) from generate_series(1, 5) i]]
+    local fault = core.fault
+    finally(function() core.fault = fault end)
+    function core.fault(name) -- after a snapshot, and before the mark behind it
+      if name ~= "changes.piece" then return end
+      core.fault = fault
+      server:ask "update u set n = 1 where id = 1; update u set id = 22 where id = 2; delete from u where id = 3"
+    end
+    local seen = {}
+    for i, line in ipairs(source:run { tables = { "u" } }) do
+      local change = json.decode(line)
+      seen[i] = ("%s %d %s %s"):format(change._op, change.id, change.n or "-", change.big and "whole" or "-")
+    end
+    assert.same({
+      "copy 1 0 whole", "update 1 1 -", "copy 2 0 whole", "update 22 0 -", "copy 3 0 whole", "delete 3 - -",
+      "copy 4 0 whole", "copy 5 0 whole", "copy 22 0 whole",
+    }, seen)
+  end)
+
+  -- Commits wait for a standby that does not come.
+  local function hold_commits(is_held)
+    server:ask(is_held and "alter system set synchronous_standby_names = 'nobody'"
+      or "alter system reset synchronous_standby_names")
+    server:ask "select pg_reload_conf()"
+  end
+
+  -- An update that is committed, and that nobody sees until the standby is not waited for any more.
+  local function start_update()
+    local update = task.start(server.ask, server, "update t set name = 'new' where id = 20")
+    helper.wait_until("a commit that waits", 20, function()
+      return server:ask "select count(*) from pg_stat_activity where wait_event = 'SyncRep'" == "1"
+    end)
+    return update
+  end
+
+  it("copies no row as it was before a commit that others do not see yet", function()
+    server:ask "insert into t select i, 'old' from generate_series(1, 20) i"
+    local fault, begin, update = core.fault, copies.begin, nil
+    finally(function()
+      core.fault, copies.begin = fault, begin
+      hold_commits(false)
+    end)
+    hold_commits(true)
+    function core.fault(name) -- the first piece has 16 rows
+      if name ~= "changes.piece" then return end
+      core.fault = fault
+      update = start_update()
+    end
+    function copies.begin(...) -- the standby is not waited for any more once a piece had to wait
+      local done, message, code = begin(...)
+      if done == false then hold_commits(false) end
+      return done, message, code
+    end
+    local lines = source:run()
+    hold_commits(false)
+    update:join()
+    assert.equal('{"_op":"update","_table":"public.t","id":20,"name":"new"}', lines[1])
+    assert.equal('{"_op":"copy","_table":"public.t","id":20,"name":"new"}', lines[#lines])
+  end)
+
+  it("copies no such row when it is started anew, and changes come meanwhile", function()
+    server:ask "insert into t select i, 'old' from generate_series(1, 20) i"
+    finally(function() hold_commits(false) end)
+    source.context.once = false
+    local handle, names = source:open(), {}
+    local function take()
+      for row in assert(source:take(handle)):rows() do names[row.id] = row.name end
+    end
+    take() -- the first piece has 16 rows
+    local copied <const> = source.context.positions["copy public.t"]
+    assert.is_nil(names[20])
+    hold_commits(true)
+    local update = start_update()
+    while names[20] ~= "new" do take() end
+    source:leave()
+
+    source.context.positions["copy public.t"] = copied -- the others did not arrive
+    handle = source:open()
+    server:ask "set synchronous_commit = local; insert into t values (30, 'later')"
+    while names[30] ~= "later" do take() end
+    hold_commits(false)
+    update:join()
+    while not source.context.positions["copy public.t"].done do take() end
+    assert.equal("new", names[20])
+  end)
+
+  it("gives no rows of a first copy that a truncate took away", function()
+    server:ask "insert into t select i, 'a' from generate_series(1, 5) i"
+    local fault = core.fault
+    finally(function() core.fault = fault end)
+    function core.fault(name)
+      if name ~= "changes.piece" then return end
+      core.fault = fault
+      server:ask "truncate t; insert into t values (3, 'b')"
+    end
+    assert.same({ '{"_op":"truncate","_table":"public.t",}', '{"_op":"insert","_table":"public.t","id":3,"name":"b"}' },
+      source:run())
+  end)
+end)

@@ -1,0 +1,46 @@
+-- What looking up rows by a key has to do, whichever database it is. Catches: a key that is no value of the column and
+-- costs the others theirs; one that is alike and not the same; a digit that is lost; rows that are asked for again.
+
+local assert <const> = require "luassert"
+local lookups <const> = require "mycorrizal.workflow.lookup"
+local record <const> = require "mycorrizal.record"
+local task <const> = require "mycorrizal.task"
+
+---@param kind string the connector
+---@param options table of its source, without the table
+---@param ask fun(sql: string) of the database's own client
+return function(kind, options, ask)
+  ask [[create table users (id bigint primary key, name varchar(20), photo text);
+    insert into users values (7, 'Ada', 'x'), (8, 'Bo', 'y'), (9007199254740993, 'Max', null)]]
+  local engine <const>, said = record.engine(), {}
+  local context <const> = {
+    engine = engine, name = "visits", base = ".", log = function(_, sentence) said[#said + 1] = sentence end,
+  }
+  local function open(key, fields)
+    local given <const> = { table = "users", patience = 20 }
+    for name, value in pairs(options) do given[name] = value end
+    return lookups.open({ kind = kind, side = require("connectors." .. kind).lookup, options = given }, context, {
+      key = key, fields = fields, fresh = 60, memory = 1 << 20, shape = engine:steps { { "keep", fields = fields } },
+    })
+  end
+  local by_id <const> = assert(open("id", { "name" }))
+  local wanted <const> = { ["7"] = true, ["abc"] = true, ["99"] = true, ["9007199254740993"] = true, [""] = true }
+  local first <const> = task.spawn(function() return assert(by_id:find(wanted)) end)
+  local second <const> = task.spawn(function() return assert(by_id:find { ["8"] = true, ["7"] = true }) end)
+  local found <const> = {
+    ["7"] = '{"name":"Ada"}', ["abc"] = false, ["99"] = false, ["9007199254740993"] = '{"name":"Max"}', [""] = false,
+  }
+  assert.same(found, first:join())
+  assert.same({ ["8"] = '{"name":"Bo"}', ["7"] = '{"name":"Ada"}' }, second:join())
+  ask "delete from users"
+  assert.same(found, by_id:find(wanted)) -- it remembers, also what is not there
+  assert.is_true(#said <= 1, said[2])
+  by_id:close()
+  ask "insert into users values (1, 'Ada', 'x')"
+  local by_name <const> = assert(open("name", { "id" }))
+  local names <const> = { Ada = true, ada = true, ["A'\\"] = true }
+  assert.same({ Ada = '{"id":1}', ada = false, ["A'\\"] = false }, by_name:find(names))
+  by_name:close()
+  local _, message <const> = open("nam", { "id" })
+  assert.equal("there is no column 'nam': did you mean 'name'?", message)
+end

@@ -116,13 +116,20 @@ local function params_of(route, path)
   return params
 end
 
+local compiled <const> = {} -- by the paths of routes, which are few
+
 --- What stands in a path where that of a route has names; nil: it is another path.
 ---@param route string "/hooks/:name"
 ---@param path string as it was sent: "/hooks/ada"
 ---@return table<string, string>?
 function M.match(route, path)
-  local pattern, names = compile(route)
-  return path:find(pattern) and params_of({ pattern = pattern, names = names }, path) or nil
+  local found = compiled[route]
+  if not found then
+    found = {}
+    found.pattern, found.names = compile(route)
+    compiled[route] = found
+  end
+  return path:find(found.pattern) and params_of(found, path) or nil
 end
 
 -- ── Answers ──
@@ -140,8 +147,10 @@ local function header_lines(headers)
   return table.concat(lines)
 end
 
--- Waits until the client took most of what was sent.
-local function wait_for_room(self, key)
+--- For those who answer: waits until the client took most of what was sent.
+---@param key any
+---@return true?
+function Server:wait_for_room(key)
   local is_there = task.await(function(callback)
     if self.closed then return nil end
     local waiting <const> = self.waiting[key] or {}
@@ -161,14 +170,14 @@ local function answer_in_parts(self, key, exchange, response)
   exchange:begin(response.status or 200, header_lines(response.headers))
   response.body(function(bytes)
     local is_free = exchange:send(bytes)
-    if is_free == false then return wait_for_room(self, key) end
+    if is_free == false then return self:wait_for_room(key) end
     return is_free
   end)
   exchange:finish()
 end
 
 local function upgrade(self, key, exchange)
-  local socket = sockets.new(exchange, function() return wait_for_room(self, key) end)
+  local socket = sockets.new(exchange, self, key)
   if not exchange:upgrade() then
     exchange:answer(426, "Upgrade: websocket\r\n", "this speaks WebSocket, version 13\n")
     return nil
@@ -176,6 +185,10 @@ local function upgrade(self, key, exchange)
   self.sockets[key] = socket
   return socket
 end
+
+--- For a WebSocket: it has ended.
+---@param key any
+function Server:forget(key) self.sockets[key] = nil end
 
 local function talk(self, key, exchange, fn)
   local socket = upgrade(self, key, exchange)
@@ -205,7 +218,7 @@ local function answer(self, key, exchange, response, what)
   if response.socket then return talk(self, key, exchange, response.socket) end
   if response.listener then
     local socket = upgrade(self, key, exchange)
-    return socket and socket:listen(response.listener(socket), function() self.sockets[key] = nil end)
+    return socket and socket:listen(response.listener(socket))
   end
   if type(response.body) == "function" then return answer_in_parts(self, key, exchange, response) end
   local status = response.status or response.body and 200 or 204

@@ -12,6 +12,9 @@ local watcheds <const> = require "mycorrizal.daemon.watched"
 
 local M <const> = {}
 
+---@class control.request: myco.http.request
+---@field stays boolean? who asks will ask again
+
 local PAGE <const>, PAGE_MAX <const> = 100, 1000 -- of what has pages of its own
 
 --- What a call takes beside the path: the command's arguments and options by their names.
@@ -202,13 +205,13 @@ end
 ---@param node myco.node
 ---@param who myco.who
 ---@param call control.call
----@param request myco.http.request
+---@param request control.request
 ---@return myco.http.answer
 function M.to(node, who, call, request)
   local args, flags, code = read(call, request)
   if not args then return problem.new(code, flags --[[@as string]]) end
   local result, message
-  result, message, code = inside.new(node, who):run(
+  result, message, code = inside.new(node, who, request.stays):run(
     assert(command.find(call[3])), args, flags --[[@as table]], call.is_text)
   if not result then
     local is_late = code == "ECONFLICT" and flags["if-version"]

@@ -12,6 +12,7 @@
 ---@field by string?
 ---@field whole boolean? all rows at once, and a page only when somebody asks for one
 ---@field daemons string? the field that names daemons whose numbers a row has
+---@field every_ms number? who watches it is told of changes that late: 500 unless said
 ---@field most string? the option that says how many items it gives: 100 unless somebody says, 1,000 at most
 ---@field only table<string, true>? of its options
 ---@field one string? the command gives a list, and the call the row whose field of this name is as in the path
@@ -20,7 +21,7 @@
 ---@type control.call[]
 return {
   { "GET", "/status", "status" },
-  { "GET", "/findings", "doctor" },
+  { "GET", "/findings", "doctor", every_ms = 2000 },
   { "GET", "/nodes", "nodes", by = "name" },
   { "GET", "/top", "top" },
   { "GET", "/hyphae", "hyphae" },
@@ -83,6 +84,7 @@ return {
   { "GET", "/septa/:septum/keys/*key", "get", only = { version = true } },
   { "PUT", "/septa/:septum/keys/*key", "put", only = { ttl = true, ["if-absent"] = true, ["if-version"] = true } },
   { "DELETE", "/septa/:septum/keys/*key", "del", only = { ["if-version"] = true } },
+  { "POST", "/septa/:septum/commit", "commit", only = {} },
 
   { "GET", "/streams", "streams", by = "name" },
   { "POST", "/streams", "stream create" },

@@ -20,8 +20,8 @@ local task <const> = require "mycorrizal.task"
 local API <const> = "/api/v1"
 
 local function serve(node, server, who_asks, rate)
-  local function route(method, path, handle)
-    server:route(method, API .. path, { body = "1MiB" }, function(request)
+  local function route(method, path, handle, limits)
+    server:route(method, API .. path, limits or { body = "1MiB" }, function(request)
       local who, refusal = who_asks:who(request)
       if who then refusal = rate:refusal(who) end
       return refusal or handle(who, request)
@@ -37,7 +37,7 @@ local function serve(node, server, who_asks, rate)
   for _, other in ipairs(others) do
     local method, path, _, handle = table.unpack(other)
     if other.who == "user" then
-      route(method, path, handle)
+      route(method, path, handle, other.limits)
     else
       server:route(method, API .. path, other.limits or {}, handle)
     end

@@ -6,6 +6,7 @@
 --                                                       ← {"ticket"?, "lasts_ms"?, "known", "definitions"?, "asks"?}
 --         with "hello" there is a fresh ticket; who shows one that "has_ended" gets that alone
 --         with "has", and {"gives"}: what this control plane may have forgotten, see mycorrizal.daemon.recall
+--         with "packs" in the answer the next ones may come as MessagePack, which is read sooner
 --     POST /daemons/NAME/receipts    {"workflow", "epoch", "kept", "has_left": true?}    ← {"received"}
 --     POST /daemons/NAME/failed      {"workflow", "records"}, or {"workflow", "took"}    ← {"received"}
 --         failed records of a workflow that left, and those that an answer to its next daemon had as "failed"
@@ -17,29 +18,40 @@ local credentials <const> = require "mycorrizal.daemon.credential"
 local fleets <const> = require "mycorrizal.daemon.fleet"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
+local msgpack <const> = require "mycorrizal.msgpack"
 local problem <const> = require "control.problem"
 local recalls <const> = require "mycorrizal.daemon.recall"
+local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
 local HOLD_MS <const>, HOLD_BRIEFLY_MS <const> = 25000, 1000
 local TICK_MS <const> = 500
+local NO_LABELS <const> = {}
 
 ---@class control.link
 ---@field private node myco.node
 ---@field private fleet myco.fleet?
+---@field private opening myco.task? of it
 ---@field private asks myco.asks what is asked of those that hang here
 ---@field private hanging table<control.link.hanging, true>
 ---@field private is_timed boolean? somebody looks each second whose answer is due
 local Link <const> = {}
 Link.__index = Link
 
----@class control.link.hanging a daemon whose answer waits
+---@class control.link.hanging a daemon whose answer waits. There may be thousands: so it is small
+---@field name string
+---@field labels table<string, string>
+---@field takes_failed boolean?
+---@field link control.link
+---@field known string? what it was told last
 ---@field due_ms number
----@field come fun() answers it
+---@field reply fun(give: fun(): myco.http.answer)
+local Hanging <const> = {}
+Hanging.__index = Hanging
 
 local function wake_all(self)
-  for hanging in pairs(self.hanging) do hanging.come() end
+  for hanging in pairs(self.hanging) do hanging:come() end
 end
 
 -- One timer for all: a thousand may wait.
@@ -50,14 +62,13 @@ local function time(self)
     local now = loop.now_ms()
     self.is_timed = false
     for hanging in pairs(self.hanging) do
-      if hanging.due_ms <= now then hanging.come() end
+      if hanging.due_ms <= now then hanging:come() end
     end
     time(self)
   end)
 end
 
-local function open(self)
-  if self.fleet then return self.fleet end
+local function open_now(self)
   local fleet, message, code = fleets.open(self.node)
   if not fleet then return nil, message, code end
   self.asks, message, code = asks.of(self.node)
@@ -69,8 +80,19 @@ local function open(self)
   return fleet
 end
 
+-- Once: after a restart a thousand daemons come at the same time.
+local function open(self)
+  if self.fleet then return self.fleet end
+  if not self.opening then
+    self.opening = task.start(open_now, self)
+    self.opening.on_end[1] = function() self.opening = nil end
+  end
+  return self.opening:join()
+end
+
 local function said(request)
-  local body = json.decode(request.body)
+  local is_json = request.body:find "^%s*{" -- so no map of MessagePack begins
+  local body = (is_json and json.decode or msgpack.unpack)(request.body)
   return type(body) == "table" and body or {}
 end
 
@@ -81,7 +103,7 @@ end
 
 -- With a fresh ticket, if there is one.
 local function answer_with(ticket, value)
-  value.ticket, value.lasts_ms = ticket, ticket and credentials.LASTS_MS or nil
+  value.ticket, value.lasts_ms, value.packs = ticket, ticket and credentials.LASTS_MS or nil, true
   return answer(value)
 end
 
@@ -120,7 +142,8 @@ local function admit(fleet, request)
   if not daemon then return nil, fresh, code end
   body.about = nil
   local takes_failed = daemon.about and daemon.about.takes_failed
-  return { name = daemon.name, labels = daemon.labels, takes_failed = takes_failed }, body, fresh, has_ended
+  local labels = next(daemon.labels) and daemon.labels or NO_LABELS
+  return { name = daemon.name, labels = labels, takes_failed = takes_failed }, body, fresh, has_ended
 end
 
 -- What is new for a daemon that knows as much.
@@ -138,22 +161,31 @@ local function tell(self, daemon, known_there, ticket)
   })
 end
 
+--- It is answered now, once.
+function Hanging:come()
+  if not self.link.hanging[self] then return end
+  self.link.hanging[self] = nil
+  self.reply(function() return tell(self.link, self, self.known) end)
+end
+
+--- It hung up.
+function Hanging:leave()
+  self.link.hanging[self] = nil
+  self.link.asks:leave(self.name, self)
+end
+
 -- The same, as soon as something changed, or somebody asks the daemon.
 local function tell_later(self, daemon, known_there, hold_ms)
   return {
     later = function(reply)
-      local hanging = { due_ms = loop.now_ms() + hold_ms }
-      function hanging.come()
-        self.hanging[hanging] = nil
-        reply(function() return tell(self, daemon, known_there) end)
-      end
+      local hanging <const> = setmetatable({
+        name = daemon.name, labels = daemon.labels, takes_failed = daemon.takes_failed, link = self,
+        known = known_there, due_ms = loop.now_ms() + hold_ms, reply = reply,
+      }, Hanging)
       self.hanging[hanging] = true
-      self.asks:come(daemon.name, hanging.come)
+      self.asks:come(hanging.name, hanging)
       time(self)
-      return function() -- it has hung up
-        self.hanging[hanging] = nil
-        self.asks:leave(daemon.name, hanging.come)
-      end
+      return function() hanging:leave() end
     end,
   }
 end
@@ -174,10 +206,11 @@ function Link:serve(request)
   local lacks = recalls.lacks(fleet, body.has)
   if lacks[1] then return answer_with(fresh, { lacks = lacks }) end
   local is_brief = body.is_brief or fleet.told:is_watched(daemon)
-  if fresh or self.asks:is_wanted(daemon.name) or select(2, fleet.told:to(daemon)) ~= body.known then
+  local _, known = fleet.told:to(daemon)
+  if fresh or self.asks:is_wanted(daemon.name) or known ~= body.known then
     return tell(self, daemon, body.known, fresh)
   end
-  return tell_later(self, daemon, body.known, is_brief and HOLD_BRIEFLY_MS or HOLD_MS)
+  return tell_later(self, daemon, known, is_brief and HOLD_BRIEFLY_MS or HOLD_MS)
 end
 
 --- Where a workflow is that only one daemon may run: so that another one can go on there.

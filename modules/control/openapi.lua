@@ -7,6 +7,8 @@ local list <const> = require "control.list"
 local M <const> = {}
 
 local SAFE <const> = { GET = true }
+local BYTES <const> = "application/octet-stream"
+local ANYTHING <const> = { schema = true }
 
 -- "/failed/records/*key" as OpenAPI writes it, and the names in it.
 local function template(path)
@@ -117,6 +119,13 @@ local function texts(docs)
   return properties
 end
 
+local function content_of(given)
+  if given == "bytes" then return { [BYTES] = ANYTHING } end
+  return { ["application/json"] = { schema = {
+    type = "object", properties = texts(given), required = sorted(given),
+  } } }
+end
+
 ---@param route control.route
 local function described(route, names)
   local fields = {}
@@ -127,18 +136,21 @@ local function described(route, names)
     local doc = (route.query or {})[name]
     fields[#fields + 1] = { name = name, ["in"] = "query", schema = { type = "string", description = doc } }
   end
+  for _, name in ipairs(sorted(route.headers or {})) do
+    local doc = (route.headers or {})[name]
+    fields[#fields + 1] = { name = name, ["in"] = "header", schema = { type = "string" }, description = doc }
+  end
   local found = responses(route)
   if route.talks then found["200"], found["101"] = nil, { description = "A WebSocket" } end
-  if route.gives then found["200"] = { description = "As it happens", content = { [route.gives] = {} } } end
+  if route.gives == BYTES then
+    found["200"].content = { [BYTES] = ANYTHING, ["application/json"] = ANYTHING }
+  elseif route.gives then
+    found["200"] = { description = "As it happens", content = { [route.gives] = ANYTHING } }
+  end
   return {
     operationId = id_of(route), summary = route[3], tags = { route[2]:match "^/(%w+)" }, parameters = fields,
     security = route.who and WHO[route.who] or {}, responses = found,
-    requestBody = route.body and {
-      required = true,
-      content = { ["application/json"] = { schema = {
-        type = "object", properties = texts(route.body), required = sorted(route.body),
-      } } },
-    } or nil,
+    requestBody = route.body and { required = true, content = content_of(route.body) } or nil,
   }
 end
 

@@ -3,9 +3,11 @@
 --
 --     { METHOD, PATH below /api/v1, SUMMARY, handle, for users: handle(who, request), else handle(request)
 --       who = "user" | "daemon" | nil for everybody, limits = of the body and the time, query = { name = doc },
---       body = { name = doc }, gives = type of its answer, if not JSON, talks = true: it is a WebSocket }
+--       body = { name = doc }, or "bytes", headers = { name = doc }, gives = type of its answer, if not JSON,
+--       talks = true: it is a WebSocket }
 
 local asks <const> = require "control.asks"
+local data <const> = require "control.data"
 local events <const> = require "control.events"
 local forwards <const> = require "control.forward"
 local json <const> = require "mycorrizal.json"
@@ -25,7 +27,8 @@ local M <const> = {}
 ---@field who "user"|"daemon"|nil
 ---@field limits myco.http.route_options?
 ---@field query table<string, string>?
----@field body table<string, string>?
+---@field body table<string, string>|"bytes"|nil
+---@field headers table<string, string>?
 ---@field gives string?
 ---@field talks boolean? over a WebSocket
 
@@ -101,6 +104,11 @@ local function for_daemons(node)
       function(request) return forward:serve(kind, request) end, who = "daemon", limits = { body = "5MiB" },
     }
   end
+  routes[#routes + 1] = {
+    "POST", "/daemons/:name/reads/*part", "What a daemon's workflows read of the cluster.",
+    function(request) return forward:read_out(request) end, who = "daemon",
+    limits = { body = "1MiB", patience = "30s" }, gives = "application/msgpack",
+  }
   local line <const> = lines.new(table.move(routes, 1, #routes, 1, {}), function(name, secret)
     return link:knows(name, secret)
   end)
@@ -117,8 +125,9 @@ end
 ---@param calls control.call[]
 ---@return control.route[]
 function M.all(node, who_asks, calls)
-  local routes, more = for_users(node, who_asks, calls), for_daemons(node)
-  return table.move(more, 1, #more, #routes + 1, routes)
+  local routes = for_users(node, who_asks, calls)
+  for _, more in ipairs { data.routes(node), for_daemons(node) } do table.move(more, 1, #more, #routes + 1, routes) end
+  return routes
 end
 
 return M

@@ -4,8 +4,8 @@
 --     data: {"call": "/nodes", "status": 200, "body": { … as GET /nodes gives it … }}
 --
 -- Each call is looked at by itself: one that asks all nodes and daemons keeps no other waiting. That is done twice a
--- second, and when a daemon says something new, so that no number is older than a second. Who reads too slowly gets the
--- newest answer, and not those between.
+-- second, and when a daemon says something new, so that no number is older than a second; /findings every two seconds.
+-- Who reads too slowly gets the newest answer, and not those between.
 
 local answer <const> = require "control.answer"
 local http <const> = require "mycorrizal.http"
@@ -61,10 +61,12 @@ local function read(calls, request)
   return watched
 end
 
--- Until there may be something new. What daemons say meanwhile is not missed: `heard` was before the look.
+-- Until there may be something new. What daemons say meanwhile is not missed: `heard` was before the look. All look at
+-- the same time, and share what they ask other nodes.
 local function rest(node, call, began_ms, worked_ms, heard)
   task.sleep(math.max(PAUSE_MS, math.min(SHARE * worked_ms, PAUSE_MAX_MS)) / 1000)
-  local left_ms <const> = EVERY_MS - (loop.now_ms() - began_ms)
+  local every_ms <const> = call.every_ms or EVERY_MS
+  local left_ms <const> = began_ms // every_ms * every_ms + every_ms - loop.now_ms()
   if left_ms <= 0 then return end
   if call.daemons and node.watched then return node.watched:wait(heard, left_ms) end
   task.sleep(left_ms / 1000)

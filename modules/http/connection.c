@@ -28,12 +28,13 @@ bool http_connection_is_idle(const struct http_connection *connection)
 
 /* ── Answers ── */
 
-void http_connection_say(struct http_connection *connection, struct http_letter *letter)
+/* false: nobody hears it any more. */
+static bool put(struct http_connection *connection, struct http_letter *letter)
 {
     if (connection->is_answered) { /* a WebSocket that the client closed meanwhile */
         connection->is_over |= letter->is_last;
         http_letter_free(letter);
-        return;
+        return false;
     }
     *connection->out_last = letter;
     connection->out_last = &letter->next;
@@ -43,8 +44,19 @@ void http_connection_say(struct http_connection *connection, struct http_letter 
     connection->keeps &= !letter->closes;
     if (connection->phase == HTTP_IN_ANSWER)
         http_socket_timer(connection->socket, http_server_limits(connection->server)->patience_ms);
-    http_socket_want_write(connection->socket);
     if (letter->upgrades) http_talk_begin(connection);
+    return true;
+}
+
+void http_connection_say(struct http_connection *connection, struct http_letter *letter)
+{
+    if (put(connection, letter)) http_socket_want_write(connection->socket);
+}
+
+void http_connection_say_now(struct http_connection *connection, struct http_letter *letter)
+{
+    if (put(connection, letter) && !http_connection_write(connection))
+        http_socket_want_write(connection->socket); /* there it ends */
 }
 
 /* Whoever was asked hears that nobody listens any more. */

@@ -29,6 +29,7 @@ struct http_connection {
     bool is_answered; /* its last letter is there */
     bool is_over;     /* who answers has said all */
     struct http_frames frames;
+    bool is_heard;  /* something came since the clock was looked at */
     bool is_probed; /* since something came */
     size_t moved;   /* bytes since the clock was looked at */
 };
@@ -43,6 +44,9 @@ bool http_connection_write(struct http_connection *connection);
 bool http_connection_late(struct http_connection *connection);
 /* Takes the letter. */
 void http_connection_say(struct http_connection *connection, struct http_letter *letter);
+/* The same, from outside of what the connection is told, and at once where there is room: asking whether there is costs
+ * as much as there are connections. */
+void http_connection_say_now(struct http_connection *connection, struct http_letter *letter);
 void http_connection_close(struct http_connection *connection);
 /* No request is under way. */
 bool http_connection_is_idle(const struct http_connection *connection);

@@ -37,6 +37,15 @@ bool http_exchange_begin(struct http_exchange **exchange, struct http_refusal *r
     return true;
 }
 
+void http_exchange_talks(struct http_exchange *exchange)
+{
+    struct http_head *head = &exchange->head;
+    head->method = head->path = head->query = (struct myco_slice){NULL, 0};
+    head->field_count = 0;
+    myco_free(exchange->text);
+    exchange->text = NULL;
+}
+
 void http_exchange_hold(struct http_exchange *exchange)
 {
     atomic_fetch_add(&exchange->holders, 1);

@@ -43,6 +43,8 @@ struct http_exchange {
 struct http_exchange *http_exchange_new(struct http_server *server, struct myco_slice text);
 /* Reads the head, and gives back the memory that it does not need: the exchange may lie elsewhere then. */
 bool http_exchange_begin(struct http_exchange **exchange, struct http_refusal *refusal);
+/* It became a WebSocket, which may last for months: gives back what only requests need. */
+void http_exchange_talks(struct http_exchange *exchange);
 void http_exchange_hold(struct http_exchange *exchange);
 void http_exchange_drop(struct http_exchange *exchange);
 

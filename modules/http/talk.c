@@ -4,7 +4,7 @@
 #include "http/connection.h"
 
 #define MESSAGE_MAX ((size_t)4 * 1024 * 1024)
-#define PROBE_MS    30000 /* of silence; after as much more it counts as gone */
+#define PROBE_MS    30000 /* without a word; after as much more it counts as gone */
 
 static void say(struct http_connection *connection, struct myco_buf *bytes, bool is_last)
 {
@@ -51,6 +51,7 @@ static void take_message(struct http_connection *connection)
 void http_talk_read(struct http_connection *connection)
 {
     size_t taken = 1;
+    connection->is_heard = true;
     connection->is_probed = false;
     while (connection->in.size && taken && !connection->is_answered &&
            !atomic_load(&connection->exchange->is_paused)) {
@@ -70,6 +71,7 @@ void http_talk_read(struct http_connection *connection)
 void http_talk_begin(struct http_connection *connection)
 {
     connection->phase = HTTP_IN_TALK;
+    http_exchange_talks(connection->exchange);
     connection->frames.message_max = MESSAGE_MAX;
     http_socket_timer(connection->socket, PROBE_MS);
     http_talk_read(connection);
@@ -79,9 +81,12 @@ bool http_talk_late(struct http_connection *connection)
 {
     struct myco_buf bytes = {0};
     if (connection->is_answered || connection->is_probed) return false;
-    http_frame_write(&bytes, HTTP_FRAME_PING, (struct myco_slice){NULL, 0});
-    say(connection, &bytes, false);
-    connection->is_probed = true;
+    if (!connection->is_heard) {
+        http_frame_write(&bytes, HTTP_FRAME_PING, (struct myco_slice){NULL, 0});
+        say(connection, &bytes, false);
+        connection->is_probed = true;
+    }
+    connection->is_heard = false;
     http_socket_timer(connection->socket, PROBE_MS);
     return true;
 }

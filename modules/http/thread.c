@@ -8,8 +8,9 @@
 
 #include "http/server_private.h"
 
-#define ACCEPTED_MAX 64   /* in one go */
-#define FULL_MS      100  /* then accepting is tried again, when there were no descriptors */
+#define ACCEPTED_MAX 64  /* in one go */
+#define FULL_MS      100 /* then accepting is tried again, when there were no descriptors */
+#define FAR_MS       10000
 #define CLOSING_MS   5000 /* for answers that are under way at the end */
 
 /* ── What connections ask for ── */
@@ -35,9 +36,12 @@ void http_socket_read(void *socket, bool reads)
     lws_rx_flow_control(socket, reads);
 }
 
+/* Those that are far go off together, at a full second: whenever one does, all sockets are looked at. */
 void http_socket_timer(void *socket, int ms)
 {
-    lws_set_timer_usecs(socket, (lws_usec_t)ms * 1000);
+    lws_usec_t us = (lws_usec_t)ms * 1000, early = (lws_now_usecs() + us) % LWS_USEC_PER_SEC;
+    if (ms >= FAR_MS && early) us += LWS_USEC_PER_SEC - early;
+    lws_set_timer_usecs(socket, us);
 }
 
 void http_socket_finish(void *socket)
@@ -61,7 +65,7 @@ static void take_letters(struct http_server *server)
         struct http_connection *connection = letter->exchange->connection;
         letter->next = NULL;
         if (connection && !letter->resumes) {
-            http_connection_say(connection, letter);
+            http_connection_say_now(connection, letter);
         } else {
             if (connection) http_talk_read(connection);
             http_letter_free(letter);

@@ -7,6 +7,7 @@ local http <const> = require "mycorrizal.io.http"
 local json <const> = require "mycorrizal.json"
 local lines <const> = require "mycorrizal.daemon.line"
 local loop <const> = require "mycorrizal.io.loop"
+local msgpack <const> = require "mycorrizal.msgpack"
 local task <const> = require "mycorrizal.task"
 
 local FOLDER <const>, BIN <const>, COUNT <const>, SECONDS <const> = arg[1], arg[2], tonumber(arg[3]), tonumber(arg[4])
@@ -42,9 +43,10 @@ local function for_all(act)
   end
 end
 
-local function ask(session, path, body, ticket)
+local function ask(session, path, body, ticket, packs)
   local fields = ticket and { Authorization = "Bearer " .. ticket } or nil
-  local response = assert(session:request("POST", "/api/v1/daemons" .. path, json.encode(body), fields))
+  local text = (packs and msgpack.pack or json.encode)(body)
+  local response = assert(session:request("POST", "/api/v1/daemons" .. path, text, fields))
   assert(response.status == 200, response.body)
   return json.decode(response.body)
 end
@@ -64,7 +66,7 @@ local function play(url, token, number, sessions)
   ticket = answer.ticket
   sessions.playing[number] = task.start(function()
     while true do
-      answer = ask(session, ("/%s/link"):format(name), { known = answer.known, about = ABOUT }, ticket)
+      answer = ask(session, ("/%s/link"):format(name), { known = answer.known, about = ABOUT }, ticket, answer.packs)
     end
   end)
   return true

@@ -48,6 +48,19 @@ describe("another node, by way of the one that pulse is connected to", function(
     assert.is_nil((task.deadline(5, function() return back:request { op = "hello" } end)))
   end)
 
+  it("is asked again over the same tunnel, on behalf of the same person", function()
+    local code = [[
+      local inside = require "mycorrizal.admin.inside"
+      local first, words = node.tunnels.last, {}
+      for i, from in ipairs { "ada", "ada", "ben", "ada" } do
+        local there = assert(inside.new(node, { all = true, from = from }):reach { id = %q })
+        words[i] = there:request({ op = "hello" }).name .. node.tunnels.last - first
+        there:close()
+      end
+      return table.concat(words, " ")]]
+    assert.equal('"b1 b1 b2 b2"', assert(here:request { op = "eval", code = code:format(cluster.nodes.b.id) }).text)
+  end)
+
   it("says who can't be asked", function()
     local there, message, code = here:through("00000000deadbeef")
     assert.same({ "it can't be asked: it runs without pulse, or is not there", "ENORESPONDERS" }, { message, code })

@@ -205,6 +205,29 @@ describe("what a daemon forwards", function()
     assert.equal(20000, cluster:ask("n1", "streams")[1].messages)
   end)
 
+  it("may be made of what the cluster has: its streams, and values of its septa", function()
+    assert.equal(0, cluster:pulse("n1", "septum", "create", "users", "--kind", "durable").status)
+    assert.equal(0, cluster:pulse("n1", "put", "users", "k3", '{"name":"Ada"}').status)
+    apply [[return { on = { site = "berlin" }, { "file", connection = "log" }, { "stream", stream = "raw" } }]]
+    write_log(10)
+    start_daemon(invite())
+    helper.wait_until("a stream", 60, function() return cluster:ask("n1", "streams")[1] end)
+    local file <const> = helper.write(cluster.folder .. "/known.lua", [[return { on = { site = "berlin" },
+      { "stream", stream = "raw" },
+      { "enrich", by = "key", from = { "septum", septum = "users" }, otherwise = "drop" },
+      { "stream", stream = "orders" },
+    }]])
+    assert.equal(0, cluster:pulse("n1", "workflow", "apply", file).status)
+    helper.wait_until("what is known", 60, function()
+      return cluster:pulse("n1", "replay", "orders", "--json").out:find('"name":"Ada"', 1, true)
+    end)
+    helper.write(file, [[return { on = { site = "berlin" },
+      { "septum", septum = "users" }, { "stream", stream = "orders" },
+    }]])
+    local refused <const> = cluster:pulse("n1", "workflow", "apply", file)
+    assert.truthy(refused.err:find("a daemon can't follow a septum of its cluster", 1, true), refused.err)
+  end)
+
   it("is a copy's own, once that has another name", function()
     apply 'return { on = { site = "berlin" }, { "file", connection = "log" }, { "stream", stream = "orders" } }'
     write_log(100)

@@ -97,6 +97,11 @@ describe("who changes what another one changed meanwhile", function()
     assert.equal(200, (api:ask("PUT", "/users/bob", { role = "reader" }, "-H", "If-None-Match: *")))
     assert.equal(412, (api:ask("PUT", "/users/bob", { role = "admin" }, "-H", "If-None-Match: *")))
     assert.equal("reader", select(2, api:ask("GET", "/users/bob")).roles)
+    local path = "/septa/carts/keys/once"
+    assert.equal(200, (api:ask("PUT", path, { value = "a" }, "-H", "If-None-Match: *")))
+    assert.equal(412, (api:ask("PUT", path, { value = "b" }, "-H", "If-None-Match: *")))
+    assert.equal(412, (api:ask("DELETE", path, nil, "-H", "If-None-Match: *")))
+    assert.equal("a", (select(2, api:ask("GET", path))))
   end)
 
   it("removes only what they saw", function()

@@ -31,11 +31,17 @@ describe("a workflow that only one daemon may run", function()
   end)
   after_each(function() fleet:close() end)
 
-  it("goes on where it was, there and back", function()
+  it("goes on where it was, there and back, and knows where that was", function()
+    local function first_ms()
+      local known = fleet:ask("workflow", "positions", "made")
+      return known[1] and known[#known].time_ms
+    end
+    local began_ms = helper.wait_until("a moment", 20, first_ms)
     for _, name in ipairs { "d2", "d1", "d2" } do
       fleet:pulse("workflow", "move", "made", name)
       grows(name)
     end
+    assert.equal(began_ms, first_ms())
     fleet:pulse("workflow", "remove", "made")
     helper.wait_until("its receipt", 20, function()
       return fleet:pulse("get", "_fleet", "workflow made"):find '"has_left":true'

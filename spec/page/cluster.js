@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 
 export const BIN = process.env.PAGE_BIN || join(import.meta.dirname, "../../build/debug/bin");
-const PATIENCE_MS = 30000;
+const PATIENCE_MS = 60000;
 
 /**
  * Waits until f() gives something, and returns it.

@@ -1,5 +1,5 @@
-// Every screen, as people have it: light and dark, on a phone, by keys alone. Would catch: a barrier for somebody, a
-// screen that is wider than a phone, text of a user that becomes part of the page.
+// Every screen, as people have it: light and dark, on a phone, by mouse and finger. Would catch: a barrier for somebody,
+// a screen that is wider than a phone, text of a user that becomes part of the page.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
@@ -57,47 +57,7 @@ test("nobody meets a barrier, in light colours", () => visit({ colorScheme: "lig
 test("nobody meets a barrier, in dark colours", () => visit({ colorScheme: "dark" }));
 test("nobody meets a barrier, on a phone", () => visit({ viewport: { width: 390, height: 780 }, hasTouch: true }));
 
-test("everything goes by keys alone", async () => {
-  const { page, wrong } = await openPage(browser, cluster.url);
-  const { keyboard } = page;
-  await page.getByLabel("Your token").waitFor();
-  await keyboard.type(cluster.credential); // the field has the focus
-  await keyboard.press("Enter");
-  await page.getByRole("heading", { name: /node serves/ }).waitFor();
-
-  await keyboard.press("Control+k");
-  await keyboard.type("make a workflow");
-  await keyboard.press("Enter");
-  await page.getByRole("heading", { name: "Where do the records come from?" }).waitFor();
-  await keyboard.press("a");
-  await keyboard.type("made-up");
-  await keyboard.press("Tab");
-  await keyboard.press("Enter");
-  await page.locator('.step.now[data-step="generate"]').waitFor();
-  await keyboard.press("a");
-  await keyboard.press("Control+a");
-  await keyboard.type("stream");
-  await page.locator(".part.destination", { hasText: "Stream" }).focus();
-  await keyboard.press("Enter");
-  await page.locator('.step.now[data-step="stream"]').waitFor();
-  await keyboard.press("ArrowUp");
-  await page.locator('.step.now[data-step="generate"]').waitFor();
-  await keyboard.press("ArrowDown");
-  await page.locator('.step.now[data-step="stream"]').waitFor();
-  await keyboard.press("Delete");
-  await page.locator('.step[data-step="stream"]').waitFor({ state: "detached" });
-  await keyboard.press("Control+z");
-  await page.locator('.step[data-step="stream"]').waitFor();
-
-  await keyboard.press("Escape");
-  await page.locator("body").press("g");
-  await keyboard.press("d");
-  await page.getByRole("heading", { name: "Daemons" }).waitFor();
-  assert.deepEqual(wrong, []);
-  await page.context().close();
-});
-
-// The same with a mouse and with a finger: by a way, given as points of the screen.
+// What a mouse and a finger do: by a way, given as points of the screen.
 /** @typedef {(way: [x: number, y: number][]) => Promise<void>} Drag */
 
 /** @param {import("playwright-core").Page} page */

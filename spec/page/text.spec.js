@@ -25,6 +25,19 @@ test("an option is changed where it stands, and nothing else is", () => {
   assert.equal(text.setOption(LUA, 3, "connection", null), LUA.replace(', connection = "out"', ""));
 });
 
+test("a table that is typed letter by letter is in the text once it is whole", () => {
+  const typed = `{ euros = "cents / 100", [ [[a]] ] = f(1, 'x') }`;
+  let changed = LUA;
+  for (let i = 1; i <= typed.length; i++) {
+    const source = typed.slice(0, i);
+    if (text.isWhole(source)) changed = text.setOption(changed, 1, "fields", source);
+  }
+  assert.equal(changed, text.setOption(LUA, 1, "fields", typed));
+  for (const open of ["{", "}", `"a`, "1, 2", "{ 1 } -- why", "function(r) return r", ""]) assert.ok(!text.isWhole(open));
+  for (const whole of ["1", `{ "a", 1 }`, "function(r) if r then return r end end", "{ -- why\n}", "[1, 2]"])
+    assert.ok(text.isWhole(whole), whole);
+});
+
 test("steps come and go with their lines", () => {
   const step = text.writeStep({ use: "drop", fields: ["card"] }, false);
   const added = text.addStep(LUA, 1, step);

@@ -1,13 +1,15 @@
-// The long way through, as somebody goes it: a workflow is built, tried and published, records move, one breaks and is
-// repaired, and what was published is taken back. On three nodes and two daemons, by what is seen and nothing else.
+// The long way through, as somebody without a mouse goes it: a workflow is built, tried and published, records move, one
+// breaks and is repaired, and what was published is taken back. On three nodes and two daemons, by what is seen and
+// nothing else. Would catch: a thing that only a mouse can use, and a focus that is lost while numbers change.
 
 import assert from "node:assert/strict";
 import { appendFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { barriers } from "./access.js";
-import { openBrowser, openPage, signIn } from "./browser.js";
+import { openBrowser, openPage } from "./browser.js";
 import { Cluster, until } from "./cluster.js";
+import { hands } from "./keys.js";
 
 const cluster = new Cluster();
 /** @type {import("playwright-core").Browser} */
@@ -37,36 +39,59 @@ before(async () => {
 });
 after(() => Promise.all([browser?.close(), cluster.close()]));
 
-test("a workflow is built, tried, published, repaired, paused and taken back", async () => {
+test("a workflow is built, tried, published, repaired, paused and taken back, by keys alone", async () => {
   const { page, wrong } = await openPage(browser, cluster.url);
+  const { keyboard, press, write, choose, reach, down } = hands(page);
   const button = (name, options) => page.getByRole("button", { name, ...options });
+  const field = (name) => page.getByRole("textbox", { name, exact: true });
   const step = (name) => page.locator(`.step[data-step="${name}"]`);
-  await signIn(page, cluster.credential);
+  const connection = page.getByLabel("connection", { exact: true });
+  const add = async (/** @type {string} */ kind, /** @type {string} */ part) => {
+    await keyboard.press("a");
+    await keyboard.press("Control+a");
+    await keyboard.type(part);
+    await keyboard.press("Tab");
+    await down(page.locator(`.part.${kind}`, { hasText: part }).first());
+    await keyboard.press("Enter");
+  };
+  await page.getByLabel("Your token").waitFor();
+  await keyboard.insertText(cluster.credential); // pasted: the field has the focus
+  await keyboard.press("Enter");
   await page.getByRole("table", { name: "Nodes" }).getByText("n3").waitFor();
   assert.deepEqual(await barriers(page), []);
 
-  // Built by clicks: a source, a step, a destination.
-  await page.getByRole("link", { name: "Workflows" }).click();
-  await page.getByRole("link", { name: "Make a workflow" }).first().click();
-  await page.locator(".part.source", { hasText: "Files" }).click();
-  await step("file").waitFor();
-  await page.getByLabel("connection", { exact: true }).selectOption("orders");
-  await page.locator(".part.transform", { hasText: "Compute" }).click();
-  await step("compute").waitFor();
-  await page.getByRole("textbox", { name: "fields" }).fill('{ euros = "cents / 100" }');
-  await page.locator(".part.destination", { hasText: "Files" }).click();
+  // Built: a source, a step, a destination; one that is not wanted goes, comes back, and goes.
+  await keyboard.press("Control+k");
+  await keyboard.type("make a workflow");
+  await keyboard.press("Enter");
+  await page.getByRole("heading", { name: "Where do the records come from?" }).waitFor();
+  await add("source", "Files");
+  await page.locator('.step.now[data-step="file"]').waitFor();
+  await choose(connection, "orders");
+  await reach(step("file"));
+  await add("transform", "Compute");
+  await page.locator('.step.now[data-step="compute"]').waitFor();
+  await write(field("fields"), '{ euros = "cents / 100" }');
+  await reach(step("compute"));
+  await add("destination", "Files");
+  await page.locator('.step.now[data-step="file-2"]').waitFor();
+  await keyboard.press("Delete");
+  await step("file-2").waitFor({ state: "detached" });
+  await keyboard.press("Control+z");
   await step("file-2").waitFor();
-  await page.getByLabel("connection", { exact: true }).selectOption("ledger");
+  await keyboard.press("ArrowDown");
+  await page.locator('.step.now[data-step="file-2"]').waitFor();
+  await choose(connection, "ledger");
   assert.deepEqual(await barriers(page), []);
 
   // Tried by the product's own code, on the records of the source.
-  await button("Dry run").first().click();
+  await keyboard.press("Control+Enter");
   await page.locator(".ways .added", { hasText: "euros" }).getByText("2.5").waitFor();
 
-  await button("Publish…").click();
-  await page.getByLabel("Name", { exact: true }).fill("orders");
-  await page.getByLabel("Note").fill("orders in euros");
-  await button("Publish it").click();
+  await press(button("Publish…"));
+  await write(page.getByLabel("Name", { exact: true }), "orders");
+  await write(page.getByLabel("Note"), "orders in euros");
+  await press(button("Publish it"));
   await page.getByText("Version 1 of orders is in force.").first().waitFor();
   await page.locator(".title .state", { hasText: "running" }).waitFor();
   await until("three records", () => written().length === 3);
@@ -74,38 +99,40 @@ test("a workflow is built, tried, published, repaired, paused and taken back", a
 
   // A shop sends something else in a column: that record waits, the others go on.
   appendFileSync(join(cluster.folder, "orders.jsonl"), line({ id: 4, cents: "ten" }) + line({ id: 5, cents: 100 }));
-  await page.getByRole("link", { name: "Failed records 1 records" }).click();
-  await page.getByText("'ten' is no number").first().waitFor();
-  assert.deepEqual(await barriers(page), []);
-  await page.getByRole("textbox", { name: "The record" }).fill('{ "id": 4, "cents": 1000 }');
+  await press(page.getByRole("link", { name: "Failed records 1 records" }));
   await page.getByRole("heading", { name: "What compute makes of it" }).waitFor();
+  await page.locator(".result .bad", { hasText: "'ten' is no number" }).waitFor();
+  assert.deepEqual(await barriers(page), []);
+  await write(field("The record"), '{ "id": 4, "cents": 1000 }');
   await page.locator(".result .added", { hasText: "euros" }).waitFor();
-  await button("Send it again").click();
+  await press(button("Send it again"));
   await page.getByRole("heading", { name: "Nothing failed" }).waitFor();
   await until("the repaired record", () => written().some((order) => order.id === 4 && order.euros === 10));
 
   // It stands, and goes on.
-  await page.getByRole("link", { name: "Workflows" }).click();
-  await page.getByRole("table", { name: "Workflows" }).getByRole("link", { name: "orders" }).click();
-  await button("Pause").click();
+  await keyboard.press("g");
+  await keyboard.press("w");
+  await press(page.getByRole("table", { name: "Workflows" }).getByRole("link", { name: "orders" }));
+  await press(button("Pause"));
   await page.locator(".title .state", { hasText: "paused" }).waitFor();
-  await button("Go on").click();
+  await press(button("Go on"));
   await page.locator(".title .state", { hasText: "running" }).waitFor();
 
   // A second version, and back to the first.
-  await step("compute").click();
-  await page.getByRole("textbox", { name: "fields" }).fill('{ euros = "cents / 1000" }');
+  await reach(step("file"));
+  await keyboard.press("ArrowDown");
+  await write(field("fields"), '{ euros = "cents / 1000" }');
   await button("Draft of version 2").waitFor();
-  await button("Publish…").click();
+  await press(button("Publish…"));
   await page.locator(".diff .plus", { hasText: "cents / 1000" }).waitFor();
-  await button("Publish version 2").click();
-  await button("Version 2", { exact: true }).click();
-  await button("Roll back to version 1").click();
-  await button("Roll back", { exact: true }).click();
+  await press(button("Publish version 2"));
+  await press(button("Version 2", { exact: true }));
+  await press(button("Roll back to version 1"));
+  await press(button("Roll back", { exact: true }));
   await button("Version 3", { exact: true }).waitFor();
   assert.match((await cluster.ask("GET", "/definitions/orders")).source, /cents \/ 100"/);
 
-  await button("Sign out").click();
+  await press(button("Sign out"));
   await page.getByLabel("Your token").waitFor();
   assert.deepEqual(wrong, []);
   await page.context().close();

@@ -343,6 +343,7 @@ function Admin:close(callback)
   local open = {}
   for connection in pairs(self.connections) do open[#open + 1] = connection end
   for _, connection in ipairs(open) do close(connection) end
+  if self.node.kept then self.node.kept:close() end
   if self.tunnels then self.tunnels:close() end
   callback = callback or function() end
   if self.audit then self.audit:close(callback) else callback() end

@@ -2,6 +2,7 @@
 -- module) has the rights of whom it asks for, here and at the other nodes, and stands in the same audit logs.
 
 local gate <const> = require "mycorrizal.admin.gate"
+local kept <const> = require "mycorrizal.admin.kept"
 local loop <const> = require "mycorrizal.io.loop"
 local requests <const> = require "mycorrizal.admin.requests"
 
@@ -10,6 +11,7 @@ local M <const> = {}
 ---@class myco.inside : pulse.client
 ---@field who myco.who
 ---@field private node myco.node
+---@field private stays boolean?
 local Inside <const> = {}
 Inside.__index = Inside
 
@@ -22,7 +24,8 @@ Inside.__index = Inside
 function Inside:request(request, on_part)
   return gate.pass(self.node, self, request, function()
     return requests[request.op]({
-      node = self.node, who = self.who, tunnels = self.node.tunnels, tell = on_part or function() end,
+      node = self.node, who = self.who, tunnels = self.node.tunnels, stays = self.stays,
+      tell = on_part or function() end,
     }, request)
   end)
 end
@@ -33,14 +36,7 @@ end
 ---@return table|string hello or a message
 ---@return string? code
 function Inside:reach(member)
-  local tunnel, message, code = self.node.tunnels:connect(member.id, self.who)
-  if not tunnel then return nil, message, code end
-  local client = require("pulse.client").over(member.id, tunnel)
-  local hello
-  hello, message, code = client:request { op = "hello" }
-  if hello then return client, hello end
-  client:close()
-  return nil, message, code
+  return kept.of(self.node):reach(member.id, self.who)
 end
 
 --- What was asked ends with the task that asked it.
@@ -79,9 +75,10 @@ end
 
 ---@param node myco.node
 ---@param who myco.who
+---@param stays boolean? who goes on looking: what is from a moment ago will do
 ---@return myco.inside
-function M.new(node, who)
-  return setmetatable({ node = node, who = who }, Inside)
+function M.new(node, who, stays)
+  return setmetatable({ node = node, who = who, stays = stays }, Inside)
 end
 
 return M

@@ -1,6 +1,6 @@
 -- What the admin server answers, by operation: function(context, request) returns the reply, or
 -- nil, message, code. context: {node, session, tunnels, who, log_in = function(name),
--- tell = function(part) sends a part before the reply,
+-- stays: who asks does so again and again, tell = function(part) sends a part before the reply,
 -- on_feed = function(callback) gets the bytes that the client sends for this request}
 
 local files <const> = require "mycorrizal.io.files"
@@ -201,6 +201,7 @@ function M.command(context, request)
   local result, why, code = definition.run({
     node = context.node,
     who = context.who,
+    stays = context.stays,
     account = type(request.account) == "string" and request.account or nil,
     may = function(...) return context.node.access:may(context.who, ...) end,
     emit = function(item) context.tell({ item = item }) end,
@@ -235,8 +236,24 @@ local function first_failure(items, failures)
   return { stored = stored, failed = first }
 end
 
---- Stores many records, {key, value, in how many ms it expires} each, one request for each primary. When some fail,
---- who asked for `each` is told which was the first.
+-- Those with a type are stored one by one: how many, and the others with their places.
+local function load_typed(septum, records)
+  local plain, places, stored = {}, {}, 0
+  for i, record in ipairs(records) do
+    if record[4] then
+      local ttl <const> = record[3] and ("%dms"):format(record[3]) or nil
+      local done, message, code = septum:put_whole(record[1], tostring(record[4]), record[2], { ttl = ttl })
+      if not done then return nil, { index = i, message = message, code = code } end
+      stored = stored + 1
+    else
+      plain[#plain + 1], places[#plain + 1] = record, i
+    end
+  end
+  return stored, plain, places
+end
+
+--- Stores many records, {key, value, in how many ms it expires, type} each, one request for each primary. When some
+--- fail, who asked for `each` is told which was the first.
 function M.load(context, request)
   local records = request.records
   if type(records) ~= "table" or #records > RECORDS_MAX then return nil, "no records, or too many", "EINVAL" end
@@ -247,13 +264,18 @@ function M.load(context, request)
   end
   local septum, message, code = context.node.mycel:septum(tostring(request.septum))
   if not septum then return nil, message, code end
-  local items, why = raw(records)
+  local typed, plain, places = load_typed(septum, records)
+  if not typed then return request.each and { stored = 0, failed = plain } or nil, plain.message, plain.code end
+  local items, why = raw(plain)
   if not items then return nil, why, "EINVAL" end
-  if #items == 0 then return { stored = 0 } end
+  if #items == 0 then return { stored = typed } end
   local stored, failure, failed, failures = septum:put_many(items, { raw = true })
-  if stored then return { stored = #items } end
+  if stored then return { stored = typed + #items } end
   if not (request.each and failures) then return nil, failure, failed end
-  return first_failure(items, failures)
+  local result <const> = first_failure(items, failures)
+  if result.failed then result.failed.index = places[result.failed.index] end
+  result.stored = result.stored + typed
+  return result
 end
 
 return M

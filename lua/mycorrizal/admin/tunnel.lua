@@ -64,12 +64,23 @@ local function receive(self, message)
   if self.intake.size > UNREAD_MAX then self:close() end
 end
 
-local function keep_alive(self)
+-- A member that answers pulse.
+local function is_reachable(node, id)
+  for _, member in ipairs(node:inspect("members") or {}) do
+    if member.id == id then return member.admin ~= "" and (member.state == "alive" or member.state == "suspect") end
+  end
+  return false
+end
+
+local function keep_alive(self, id)
   while not self.closed do
+    local sent = self.sent
     task.sleep(ALIVE_EVERY)
     self.silent = self.silent + 1
-    if self.silent > SILENT_MAX then finish(self, "the node does not answer any more") end
-    if not self.closed then publish(self, {}) end
+    if self.silent > SILENT_MAX or self.silent > 1 and not is_reachable(self.owner.node, id) then
+      finish(self, "the node does not answer any more")
+    end
+    if not self.closed and self.sent == sent then publish(self, {}) end
   end
 end
 
@@ -84,7 +95,7 @@ end
 
 local function begin(self, id, number)
   self.peer = ("_admin.%s.%d"):format(id, number)
-  task.start(keep_alive, self)
+  task.start(keep_alive, self, id)
 end
 
 --- What has come, at least one byte; nil, message, code at the end.
@@ -155,14 +166,7 @@ function M.start(node, on_stream)
   return self
 end
 
--- A member that answers pulse; and until its subscriptions are known here, nobody seems to.
-local function is_reachable(node, id)
-  for _, member in ipairs(node:inspect("members") or {}) do
-    if member.id == id then return member.admin ~= "" and (member.state == "alive" or member.state == "suspect") end
-  end
-  return false
-end
-
+-- Until its subscriptions are known here, nobody seems to answer.
 local function ask(node, id, number, who)
   local subject, wish = ("_admin.%s.open"):format(id), { id = node.id, number = number, who = who }
   for _ = 1, CONNECT_TRIES do
@@ -184,11 +188,11 @@ end
 function Tunnels:connect(id, who)
   local tunnel = new(self)
   local behalf = { name = who.name, all = who.all, from = ("%s, by way of %s"):format(who.from, self.node.name) }
+  local _ <close> = setmetatable({}, { __close = function()
+    if not tunnel.peer then finish(tunnel, "nobody answered") end -- who asks may give up
+  end })
   local answer, message, code = ask(self.node, id, tunnel.number, behalf)
-  if not answer then
-    finish(tunnel, message)
-    return nil, message, code
-  end
+  if not answer then return nil, message, code end
   begin(tunnel, id, answer.number)
   return tunnel
 end

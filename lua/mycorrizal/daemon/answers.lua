@@ -11,7 +11,7 @@ local task <const> = require "mycorrizal.task"
 local M <const> = {}
 
 local AT_ONCE <const> = 8
-local GATHER <const> = "100ms"    -- what comes within it goes together
+local GATHER_MS <const> = 100     -- between two parts: what comes meanwhile goes together
 local ALIVE_MS <const> = 5000     -- after so long a word, so that both sides know
 local ITEMS_MAX <const> = 256     -- that have not gone yet; of more the oldest are left out
 local SIZE_MAX <const> = 768 * 1024
@@ -118,10 +118,12 @@ local function work(self, ask)
   running.on_end[1] = function()
     if self.wake then self.wake() end
   end
+  local due_ms = 0
   while running.status == "running" do
     wait(self, running)
+    task.sleep(math.max(0, due_ms - loop.now_ms()) / 1000)
     if running.status ~= "running" then break end
-    task.sleep(GATHER)
+    due_ms = loop.now_ms() + GATHER_MS
     if not send(self, {}) then return running:cancel() end
   end
   local ok <const>, result, message, code = pcall(running.result, running)

@@ -20,8 +20,8 @@ local FIRST_MS <const> = 7000     -- for its first word
 local SILENCE_MS <const> = 15000  -- a daemon says at least every five seconds that it is at work
 
 ---@class myco.asks.place of a daemon that hangs here
----@field private waiting table[] asks
----@field private wake fun()? while it waits for an answer
+---@field private waiting table[]? asks
+---@field private hanging { come: fun(hanging: any) }? while it waits for an answer
 ---@field private left_ms number when it was answered last
 
 ---@class myco.asks.ask
@@ -39,31 +39,31 @@ Asks.__index = Asks
 
 -- ── Where a daemon hangs ──
 
---- It came, and waits for an answer: `wake` is called when something is asked.
+--- It came, and waits for an answer: hanging:come() gives it when something is asked.
 ---@param name string
----@param wake fun()
-function Asks:come(name, wake)
-  local place <const> = self.places[name] or { waiting = {} }
-  self.places[name], place.wake = place, wake
+---@param hanging { come: fun(hanging: any) }
+function Asks:come(name, hanging)
+  local place <const> = self.places[name] or {}
+  self.places[name], place.hanging = place, hanging
 end
 
 --- It is answered now; what it is asked goes with that.
 ---@param name string
 ---@return table[]? asks
 function Asks:take(name)
-  local place <const> = self.places[name] or { waiting = {} }
+  local place <const> = self.places[name] or {}
   self.places[name] = place
   local waiting <const> = place.waiting
-  place.waiting, place.wake, place.left_ms = {}, nil, loop.now_ms()
-  return waiting[1] and waiting or nil
+  place.waiting, place.hanging, place.left_ms = nil, nil, loop.now_ms()
+  return waiting
 end
 
 --- It hung up, and has not come again meanwhile.
 ---@param name string
----@param wake fun()
-function Asks:leave(name, wake)
+---@param hanging table
+function Asks:leave(name, hanging)
   local place <const> = self.places[name]
-  if place and place.wake == wake then self.places[name] = nil end
+  if place and place.hanging == hanging then self.places[name] = nil end
 end
 
 --- Whether somebody asks it for something.
@@ -71,18 +71,20 @@ end
 ---@return boolean
 function Asks:is_wanted(name)
   local place <const> = self.places[name]
-  return place ~= nil and place.waiting[1] ~= nil
+  return place ~= nil and place.waiting ~= nil
 end
 
 local function hand_over(self, told)
   local place <const> = self.places[told.daemon]
-  if not place or not place.wake and loop.now_ms() - place.left_ms > BETWEEN_MS then
+  if not place or not place.hanging and loop.now_ms() - place.left_ms > BETWEEN_MS then
     return { message = ("the daemon %s is away"):format(told.daemon), code = "EUNAVAILABLE" }
-  elseif #place.waiting >= WAITING_MAX then
+  end
+  local waiting <const> = place.waiting or {}
+  if #waiting >= WAITING_MAX then
     return { message = ("too much is asked of the daemon %s: wait a moment"):format(told.daemon), code = "EBUSY" }
   end
-  place.waiting[#place.waiting + 1] = told.ask
-  if place.wake then place.wake() end
+  place.waiting, waiting[#waiting + 1] = waiting, told.ask
+  if place.hanging then place.hanging:come() end
   return {}
 end
 
@@ -94,7 +96,7 @@ end
 
 local function answer_now(self, name)
   local place <const> = self.places[name]
-  if place and place.wake then place.wake() end
+  if place and place.hanging then place.hanging:come() end
 end
 
 -- ── What it answers ──

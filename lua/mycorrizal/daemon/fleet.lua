@@ -17,9 +17,9 @@ local credentials <const> = require "mycorrizal.daemon.credential"
 local loop <const> = require "mycorrizal.io.loop"
 local publications <const> = require "mycorrizal.workflow.published"
 local rollouts <const> = require "mycorrizal.daemon.rollout"
+local shown <const> = require "mycorrizal.daemon.shown"
 local stewards <const> = require "mycorrizal.daemon.steward"
 local tolds <const> = require "mycorrizal.daemon.told"
-local watcheds <const> = require "mycorrizal.daemon.watched"
 
 local M <const> = {}
 
@@ -314,37 +314,10 @@ end
 
 -- ── Looking ──
 
--- Neighbouring versions work together, so an older one is to be upgraded before this one is again.
-local function is_older(version)
-  local function places(text)
-    local major, minor, patch = tostring(text):match "^(%d+)%.(%d+)%.(%d+)"
-    return major and tonumber(major) << 40 | tonumber(minor) << 20 | tonumber(patch) or 0
-  end
-  return version ~= nil and places(version) < places(require("mycorrizal").version)
-end
-
-local function to_come(workflows)
-  local sum = 0
-  for _, workflow in ipairs(workflows or {}) do sum = sum + (workflow.lag or 0) end
-  return sum
-end
-
---- How a daemon is: `state` is connected, away or revoked.
+--- How a daemon is: see shown.lua.
 ---@param daemon table its entry
 ---@return table
-function Fleet:shown(daemon)
-  local about, at_ms = watcheds.of(self):now(daemon.name)
-  local seen_ms = at_ms or daemon.seen_ms
-  about = about or daemon.about or {}
-  return {
-    name = daemon.name, labels = daemon.labels, version = about.version, is_older = is_older(about.version),
-    workflows = about.workflows or {}, forwards = about.forwards or {}, connections = about.connections,
-    failed = about.failed or 0, memory = about.memory, disk_free = about.disk_free,
-    lag = to_come(about.workflows), joined_ms = daemon.joined_ms, seen_ms = seen_ms,
-    ticket_ends_ms = credentials.ends_ms(daemon),
-    state = daemon.revoked and "revoked" or now_ms() - seen_ms < rollouts.AWAY_MS and "connected" or "away",
-  }
-end
+function Fleet:shown(daemon) return shown.all(self, daemon) end
 
 --- All daemons, in the order of their names.
 ---@return table[]

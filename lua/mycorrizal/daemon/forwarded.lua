@@ -46,7 +46,8 @@ local function fits(wanted, labels)
   return true
 end
 
--- The labels of all workflows that write to a part of the cluster, or did: what waits may be of a former version.
+-- The labels of all workflows that write to a part of the cluster, or read it, or did: what waits may be of a former
+-- version.
 local function named(self)
   if self.named then return self.named end
   local found = {}
@@ -60,12 +61,20 @@ local function named(self)
   return found
 end
 
-local function check_right(self, daemon, into)
-  for _, on in ipairs(named(self)[into] or {}) do
+local function check_right(self, daemon, part, does)
+  for _, on in ipairs(named(self)[part] or {}) do
     if fits(on, daemon.labels) then return true end
   end
-  return nil, ("no workflow that %s runs writes to %s"):format(daemon.name, into), "EDENIED"
+  return nil, ("no workflow that %s runs %s %s"):format(daemon.name, does, part:gsub("^from ", "")), "EDENIED"
 end
+
+--- Whether a daemon may read a part of the cluster.
+---@param daemon table of who()
+---@param part string "streams/orders"
+---@return true?
+---@return string? message
+---@return string? code
+function Forwarded:may_read(daemon, part) return check_right(self, daemon, "from " .. part, "reads") end
 
 -- ── How much ──
 
@@ -107,7 +116,7 @@ end
 ---@return string? message
 ---@return string? code
 function Forwarded:take(daemon, into, body)
-  local done, message, code = check_right(self, daemon, into)
+  local done, message, code = check_right(self, daemon, into, "writes to")
   if not done then return nil, message, code end
   local after, messages = body.after or 0, read_messages(body.messages or {}, daemon.name)
   if not messages or math.type(after) ~= "integer" then

@@ -10,7 +10,7 @@ local websocket <const> = require "mycorrizal.io.websocket"
 local M <const> = {}
 
 local UNDER_WAY <const> = 4      -- pieces of the backlog that nobody has read yet
-local ANSWER_MAX <const> = 2 << 20
+local ANSWER_MAX <const> = 10 << 20 -- the largest message of a stream, and what is around it
 
 ---@class myco.daemon.line
 ---@field has_heard boolean? something was answered

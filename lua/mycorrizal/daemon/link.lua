@@ -5,17 +5,18 @@ local answers <const> = require "mycorrizal.daemon.answers"
 local core <const> = require "mycorrizal.core"
 local credentials <const> = require "mycorrizal.daemon.credential"
 local failures <const> = require "mycorrizal.daemon.failures"
-local files <const> = require "mycorrizal.io.files"
 local forwarders <const> = require "mycorrizal.daemon.forward"
 local http <const> = require "mycorrizal.io.http"
 local json <const> = require "mycorrizal.json"
 local lines <const> = require "mycorrizal.daemon.line"
 local loop <const> = require "mycorrizal.io.loop"
 local logs <const> = require "mycorrizal.daemon.log"
+local msgpack <const> = require "mycorrizal.msgpack"
 local publications <const> = require "mycorrizal.workflow.published"
 local receipts <const> = require "mycorrizal.daemon.receipts"
+local reads <const> = require "mycorrizal.daemon.reads"
 local recalls <const> = require "mycorrizal.daemon.recall"
-local remotes <const> = require "mycorrizal.daemon.remote"
+local status <const> = require "mycorrizal.daemon.status"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
@@ -33,6 +34,7 @@ local PAUSE_S <const>, PAUSE_MAX_S <const> = 1, 60
 ---@field private options { control: string, token: string, ca: string }
 ---@field own myco.septum what only this daemon knows
 ---@field private forwarder myco.daemon.forwarder?
+---@field private reads myco.subscription? what workflows ask of the cluster
 ---@field private log myco.daemon.log?
 ---@field private answers myco.daemon.answers
 ---@field private left_ms number when it was connected last
@@ -44,6 +46,7 @@ local PAUSE_S <const>, PAUSE_MAX_S <const> = 1, 60
 ---@field private session myco.daemon.line|myco.http.session|nil
 ---@field private is_line boolean? it is one, by which all goes
 ---@field private is_mute boolean? a line stood, but nothing came back
+---@field private packs boolean? the control node reads MessagePack
 ---@field private told_ms number when it was told something else to run
 ---@field private known string? digest of what it was told last
 ---@field private is_fresh boolean? the connection is new
@@ -91,7 +94,7 @@ end
 local function connect(self)
   local url <const>, ca <const>, is_mute <const> = self.urls[1], ca_of(self), self.is_mute
   local session, message, code, is_there
-  self.is_fresh, self.is_mute = true, false
+  self.is_fresh, self.is_mute, self.packs = true, false, false
   if not is_mute then
     local credential <const> = self:ticket() or self.options.token
     session, message, code, is_there = lines.open(url, ("%s/%s/link"):format(API, self.node.name), credential, ca)
@@ -110,7 +113,7 @@ local function ask(self, path, body, ticket)
   end
   local fields = ticket and { Authorization = "Bearer " .. ticket } or nil
   local response, message, code = task.deadline(ANSWER, self.session.request, self.session, "POST", API .. path,
-    json.encode(body), fields)
+    (self.packs and msgpack.pack or json.encode)(body), fields)
   if not response then
     self.is_mute = self.is_line and code == "ETIMEDOUT" and not self.session.has_heard
     return nil, message, code
@@ -118,6 +121,7 @@ local function ask(self, path, body, ticket)
   local answer = json.decode(response.body)
   if type(answer) ~= "table" then return nil, ("it answers with status %d"):format(response.status), "EPROTO" end
   self.is_refused = response.status >= 400 and response.status < 500
+  self.packs = self.packs or answer.packs == true
   if response.status ~= 200 then return nil, answer.detail or answer.title, answer.code end
   return answer
 end
@@ -197,33 +201,9 @@ end
 
 -- ── What it says, and is told ──
 
--- Records that could not be delivered, and wait here. Before the first one there is no such septum.
-local function count_failed(node)
-  local failed = node.mycel:septum "failed"
-  return failed and failed:count() or 0
-end
-
-local function about(self)
-  local workflows = {}
-  for i, item in ipairs(self.node.workflows and self.node.workflows:list() or {}) do
-    workflows[i] = {
-      name = item.name, state = item.state, message = remotes.veil(self.node.remote, item.message),
-      version = item.version, records = item.records, written = item.written, failed = item.failed, lag = item.lag,
-      of_version = item.of_version, refused = item.refused, given = item.given, rate = item.rate,
-    }
-  end
-  return {
-    version = require("mycorrizal").version, workflows = workflows, memory = loop.memory(),
-    connections = self.node.workflows and self.node.workflows:connected(),
-    failed = count_failed(self.node), disk_free = (files.space(self.node.data)),
-    forwards = self.forwarder and self.forwarder:status() or nil, answers = true,
-    takes_failed = true,
-  }
-end
-
 --- How it is, as its control plane is told.
 ---@return table
-function Link:about() return about(self) end
+function Link:about() return status.of(self.node, self.forwarder) end
 
 -- Those that came from the control plane follow it; what somebody published here stays.
 local function take(self, definitions, seals)
@@ -310,7 +290,7 @@ local function exchange(self)
   local is_fresh = self.is_fresh or not self.session
   local answer, message
   answer, message, code = ask_by(self, ("/%s/link"):format(self.node.name), {
-    hello = is_fresh or is_due, known = self.known, about = about(self), is_brief = is_changing(self),
+    hello = is_fresh or is_due, known = self.known, about = self:about(), is_brief = is_changing(self),
     has = is_fresh and recalls.has(self.published) or nil,
   }, ticket)
   if not answer then return nil, message, code end
@@ -375,6 +355,7 @@ function M.start(node, options)
     self.own = insist(node.mycel.septum, node.mycel, "_daemon", { kind = "durable", hyphae = 1 })
     self.published = insist(publications.open, node)
     self.forwarder = insist(forwarders.start, self)
+    self.reads = insist(reads.start, self)
     self.receipts = insist(receipts.open, node)
     self.failures = insist(failures.open, node, function(name)
       return node.workflows and node.workflows:declares(name) or self.published:get(name) ~= nil
@@ -388,6 +369,7 @@ end
 function Link:stop()
   self.task:cancel()
   if self.forwarder then self.forwarder:stop() end
+  if self.reads then self.reads:close() end
   self.answers:stop()
   if self.log then self.log:stop() end
   hang_up(self)

@@ -2,6 +2,7 @@
 -- there. A copy goes home now and then, for the day on which this machine does not come back.
 
 local base64 <const> = require "mycorrizal.base64"
+local histories <const> = require "mycorrizal.workflow.history"
 local loop <const> = require "mycorrizal.io.loop"
 local stores <const> = require "mycorrizal.workflow.store"
 local value <const> = require "mycorrizal.value"
@@ -38,8 +39,10 @@ end
 -- All that is kept of a workflow, and the highest epoch in it.
 local function read(self, workflow)
   local found, epoch = { ["@runs/" .. workflow] = self.positions:get("@runs/" .. workflow) }, 0
-  for _, prefix in ipairs { workflow .. "/", ("@sources/%s/"):format(workflow) } do
-    for key, record in self.positions:scan(prefix) do found[key], epoch = record, math.max(epoch, record.epoch) end
+  for _, prefix in ipairs { workflow .. "/", ("@sources/%s/"):format(workflow), histories.prefix_of(workflow) } do
+    for key, record in self.positions:scan(prefix) do
+      found[key], epoch = record, math.max(epoch, record.epoch or 0) -- a history has none
+    end
   end
   return found, epoch
 end

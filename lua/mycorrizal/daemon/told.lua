@@ -13,6 +13,7 @@ local M <const> = {}
 ---@field rollouts table<string, myco.rollout>
 ---@field private early table<string, myco.workflow.publication> whose roll-outs were not heard of yet
 ---@field owners table<string, myco.assignment>
+---@field private last { text: string, digest: string }? most daemons are told the same
 local Told <const> = {}
 Told.__index = Told
 
@@ -72,7 +73,9 @@ function Told:to(daemon)
     end
   end
   table.sort(versions)
-  return found, core.digest(json.encode(versions))
+  local text <const> = json.encode(versions)
+  if not self.last or self.last.text ~= text then self.last = { text = text, digest = core.digest(text) } end
+  return found, self.last.digest
 end
 
 --- Whether its reports are waited for: it runs a version that is watched.
@@ -115,7 +118,7 @@ end
 ---@param prefix string
 ---@param found table<string, any>
 ---@param changed fun()
----@return true?
+---@return myco.watch? watch close() ends it
 ---@return string? message
 ---@return string? code
 function M.keep(septum, prefix, found, changed)

@@ -1,6 +1,6 @@
 -- Daemons whose numbers somebody looks at. A daemon says every 25 s how it is. One that is seen is asked to say it
--- whenever it changes: by one ask for all who look at this node, which ends by itself soon after nobody does. So what
--- it costs depends on what is on somebody's screen, and not on how many daemons there are.
+-- whenever it changes: by one ask for all who look at this node, which ends soon after nobody does. So what it costs
+-- depends on what is on somebody's screen, and not on how many daemons there are.
 
 local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
@@ -10,7 +10,7 @@ local M <const> = {}
 local DAEMONS_MAX <const> = 256 -- at once; of others one knows what they said last by themselves
 local SEEN_MS <const> = 5000    -- whoever looks does so again within that;
 local UNSEEN_MS <const> = 1500  -- after so long another one may have the place
-local ASKED <const> = "10s"
+local ASKED <const> = "5m"
 local REST <const> = "10s"      -- after one that does not answer: it is away, or too old
 
 ---@class myco.daemon.watched in node.watched
@@ -38,7 +38,12 @@ local function ask(self, name)
 end
 
 local function follow(self, name)
-  while loop.now_ms() - self.seen[name] < SEEN_MS do ask(self, name) end
+  local function is_seen() return loop.now_ms() - self.seen[name] < SEEN_MS end
+  while is_seen() do
+    local asked <const> = task.spawn(ask, self, name)
+    while asked.status == "running" and is_seen() do task.deadline(SEEN_MS / 1000, asked.join, asked) end
+    asked:cancel()
+  end
 end
 
 local function begin(self, name)

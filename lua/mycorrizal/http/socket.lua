@@ -6,27 +6,27 @@ local task <const> = require "mycorrizal.task"
 ---@field take fun(listener: myco.http.listener, bytes: string, is_text: boolean) a message came
 ---@field over fun(listener: myco.http.listener) nothing more comes
 
----@class myco.http.socket
+---@class myco.http.socket thousands may be open, and hear little: so they are small
 ---@field private exchange any
----@field private queue { bytes: string, is_text: boolean }[] not received yet; the client waits when they are many
+---@field private server { forget: fun(server: any, key: any), wait_for_room: fun(server: any, key: any): true? }
+---@field private key any by which the server knows it
+---@field private queue { bytes: string, is_text: boolean }[]? not received yet; the client waits when they are many
 ---@field private first integer
 ---@field private last integer
----@field private wait_for_room fun(): true?
 ---@field private callback fun(came: boolean)? of who receives
----@field closed boolean nothing more comes
+---@field closed boolean? nothing more comes
 ---@field private listener myco.http.listener? who hears what comes, in place of receive()
----@field private on_end fun()?
 local Socket <const> = {}
 Socket.__index = Socket
 
 local M <const> = {}
 
 ---@param exchange any
----@param wait_for_room fun(): true?
+---@param server any
+---@param key any
 ---@return myco.http.socket
-function M.new(exchange, wait_for_room)
-  local self = { exchange = exchange, wait_for_room = wait_for_room, queue = {}, first = 1, last = 0, closed = false }
-  return (setmetatable(self, Socket))
+function M.new(exchange, server, key)
+  return (setmetatable({ exchange = exchange, server = server, key = key, first = 1, last = 0 }, Socket))
 end
 
 --- For the server: a message came.
@@ -37,7 +37,7 @@ function Socket:put(bytes, is_text)
     self.exchange:took(#bytes)
     return self.listener:take(bytes, is_text)
   end
-  self.last = self.last + 1
+  self.queue, self.last = self.queue or {}, self.last + 1
   self.queue[self.last] = { bytes = bytes, is_text = is_text }
   if self.callback then self.callback(true) end
 end
@@ -48,7 +48,7 @@ function Socket:finish()
     self.closed = true
     self.listener:over()
     self.exchange:finish()
-    self.on_end()
+    self.server:forget(self.key)
   end
   self.closed = true
   if self.callback then self.callback(false) end
@@ -56,8 +56,7 @@ end
 
 --- For the server: has somebody hear what comes, until it ends.
 ---@param listener myco.http.listener
----@param on_end fun()
-function Socket:listen(listener, on_end) self.listener, self.on_end = listener, on_end end
+function Socket:listen(listener) self.listener = listener end
 
 --- The next message; waits for it.
 ---@return string? bytes
@@ -86,7 +85,7 @@ end
 ---@return string? code
 function Socket:send(bytes, is_text)
   local is_free = not self.closed and self.exchange:send(bytes, is_text)
-  if is_free == false and not self.closed then is_free = self.wait_for_room() end
+  if is_free == false and not self.closed then is_free = self.server:wait_for_room(self.key) end
   if is_free then return true end
   return nil, "the other side closed it", "ECLOSED"
 end

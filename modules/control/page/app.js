@@ -69,8 +69,8 @@ async function go() {
   document.title = `${at.part || title} · Mycorrizal`;
   fill(frame.main, screen);
   const now = `${at.name}/${at.part}`;
-  if (shown && shown !== now) {
-    document.querySelector(".toast")?.remove();
+  if (shown !== now) {
+    document.querySelector(".toast:has(button)")?.remove(); // what it undoes is not in sight any more
     frame.main.scrollTop = 0;
     frame.main.focus({ preventScroll: true });
   }

@@ -42,6 +42,42 @@ export function h(tag, properties, ...kids) {
   return element;
 }
 
+// ── Who works by keys stays where they are, whatever is drawn anew ──
+
+const STOPS = "a[href], button, input, select, textarea, summary, [tabindex]";
+
+/** @param {Element} element */
+const stopsIn = (element) =>
+  /** @type {HTMLElement[]} */ ([...element.querySelectorAll(STOPS)]).filter(
+    (stop) => stop.getClientRects().length && !stop.matches(":disabled"),
+  );
+
+/** By what it is known when it comes again. @param {HTMLElement} stop */
+const nameOf = (stop) =>
+  stop.dataset.step ||
+  stop.closest("tr")?.dataset.key ||
+  stop.getAttribute("href") ||
+  stop.getAttribute("aria-label") ||
+  stop.textContent;
+
+/**
+ * Remembers where in an element the focus is.
+ * @param {Element} element
+ * @returns {() => void} puts it there again, or near it
+ */
+export function keepPlace(element) {
+  const held = /** @type {HTMLElement} */ (document.activeElement);
+  if (held === element || !element.contains(held)) return () => {};
+  const [at, name] = [stopsIn(element).indexOf(held), nameOf(held)];
+  return () => {
+    const stops = stopsIn(element);
+    if (stops.includes(/** @type {HTMLElement} */ (document.activeElement))) return;
+    const same = stops.includes(held) ? held : name && stops.find((stop) => nameOf(stop) === name);
+    const next = same || stops[at] || stops.at(-1) || element.closest("[tabindex]");
+    /** @type {HTMLElement} */ (next)?.focus({ preventScroll: true });
+  };
+}
+
 /**
  * Replaces what is in an element.
  * @template {Element} T
@@ -49,7 +85,9 @@ export function h(tag, properties, ...kids) {
  * @param {...Kid} kids
  */
 export function fill(element, ...kids) {
+  const back = keepPlace(element);
   element.replaceChildren(...present(kids));
+  back();
   return element;
 }
 

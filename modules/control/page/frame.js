@@ -12,6 +12,7 @@ const app = document.getElementById("app");
 export const main = h("main", { id: "main", tabindex: "0" });
 const nav = h("nav", { class: "nav", id: "nav", "aria-label": "Main" });
 const banner = h("div", { class: "banner", role: "status", hidden: true });
+const trouble = h("div", { class: "banner", role: "status", hidden: true });
 const asking = h("p", { class: "asking", role: "status", hidden: true });
 const holding = h("button", { type: "button", class: "pulse", onclick: () => hold(!live.isPaused) });
 /** @type {Record<string, { count: number, label: string }>} */
@@ -63,6 +64,12 @@ onConnection(() => {
       button("Try now", () => connect()),
     );
   }
+  trouble.hidden = isLost || !live.trouble;
+  fill(
+    trouble,
+    h("strong", null, `Not all can be shown: ${live.trouble}.`),
+    h("span", null, "No data is in danger by that. It is asked again all the time, and comes by itself."),
+  );
   asking.hidden = isLost || !live.isSlow;
   asking.textContent = asking.hidden ? "" : `Asking ${me.node}…`;
   drawHolding();
@@ -95,8 +102,6 @@ const does = { palette: () => {}, signOut: () => {} };
 function drawNavigation() {
   const isAllowed = (/** @type {string} */ id) => !ROUTES[id].needs || may(ROUTES[id].needs);
   const groups = GROUPS.map((group) => group.filter(isAllowed)).filter((group) => group.length);
-  const held = /** @type {HTMLElement} */ (document.activeElement);
-  const heldAddress = nav.contains(held) ? held.getAttribute("href") : null;
   fill(
     nav,
     h("a", { href: address("overview"), class: "home" }, mark(), "Mycorrizal"),
@@ -130,7 +135,6 @@ function drawNavigation() {
       ),
     ),
   );
-  if (heldAddress) /** @type {HTMLElement} */ (nav.querySelector(`[href="${heldAddress}"]`))?.focus();
   drawHolding();
 }
 
@@ -167,7 +171,7 @@ export function build(given) {
     h("a", { href: address("overview"), class: "home" }, mark(), "Mycorrizal"),
     button("Find or do", () => does.palette(), { sign: "search", only: true, kind: "quiet" }),
   );
-  fill(app, nav, veil, h("div", { class: "page" }, top, banner, main, asking));
+  fill(app, nav, veil, h("div", { class: "page" }, top, banner, trouble, main, asking));
   if (may("failed list")) {
     watch("/failed/reasons?daemons=true", (reasons, status) => {
       if (status === 200)

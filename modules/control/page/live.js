@@ -24,10 +24,13 @@ export const live = {
   isPaused: false,
   /** somebody waits for an answer that never came yet */
   isSlow: false,
+  /** why the cluster can't say something that somebody wants to see */
+  trouble: "",
 };
 
 const RETRY_MS = 1000;
 const SLOW_MS = 400;
+const TROUBLE_MS = 1500; // a shorter one is over before it is read
 const KEPT_MAX = 32; // answers that nobody wants now, for who comes back
 const wish = () => [...wanted.keys()].sort().join(" ");
 
@@ -49,6 +52,22 @@ function judge() {
   else slow = setTimeout(set, SLOW_MS);
 }
 
+let troubling = 0;
+let heard = ""; // of a trouble that may still be a short one
+function judgeTrouble() {
+  const wrong = [...wanted.keys()].map((path) => last.get(path)).find((said) => said?.status >= 500);
+  const why = wrong?.body.detail || "";
+  if (why === heard) return;
+  heard = why;
+  clearTimeout(troubling);
+  const set = () => {
+    live.trouble = why;
+    tell();
+  };
+  if (why) troubling = setTimeout(set, TROUBLE_MS);
+  else set();
+}
+
 /** @param {() => void} f */
 export const onConnection = (f) => onState.add(f);
 
@@ -65,6 +84,7 @@ function hear(event) {
   const isFirst = !last.has(said.call);
   last.set(said.call, said);
   if (isFirst) judge();
+  judgeTrouble();
   if (!live.isPaused) for (const f of wanted.get(said.call) || []) f(said.body, said.status);
 }
 
@@ -120,6 +140,7 @@ function settle() {
     for (const path of idle.slice(0, -KEPT_MAX)) last.delete(path);
     if (wish() !== open) connect();
     judge();
+    judgeTrouble();
   }, 20);
 }
 

@@ -141,7 +141,6 @@ export function makeCanvas(draft, around) {
   function draw() {
     laid = layout(draft.plan.steps, sizes());
     if (!isNarrow()) for (const [name, at] of moved) if (laid.at.has(name)) laid.at.set(name, at);
-    const held = /** @type {HTMLElement} */ (document.activeElement)?.dataset;
     const drawn = edges();
     fill(
       threads,
@@ -156,7 +155,6 @@ export function makeCanvas(draft, around) {
       drawn.map(({ mark }) => mark),
       pulls,
     );
-    if (held?.step) find(held.step)?.focus({ preventScroll: true });
     const isEmpty = !draft.plan.steps.length;
     hint.hidden = !isEmpty;
     fill(hint, isEmpty && around.hint());
@@ -285,7 +283,10 @@ export function makeCanvas(draft, around) {
     event.preventDefault();
     if (to) find(to).focus();
     else if (event.key === "c") askConnect(step.name);
-    else edits.remove(draft, step.name);
+    else {
+      const near = step.after[0] || draft.next(step.name)[0]?.name;
+      edits.remove(draft, step.name).then(() => near && find(near)?.focus());
+    }
   });
 
   const tools = h(

@@ -4,7 +4,7 @@ import { get, path, post } from "../api.js";
 import { h, fill } from "../dom.js";
 import { clock } from "../numbers.js";
 import { button, state } from "../parts/controls.js";
-import { changes, code, record } from "../parts/code.js";
+import { changes, code, parse, record } from "../parts/code.js";
 import { dialog } from "../parts/dialog.js";
 import { me } from "../session.js";
 
@@ -21,16 +21,6 @@ const TABS = /** @type {const} */ ([
   ["log", "Log"],
   ["problems", "Problems"],
 ]);
-
-/** @param {string} [json] */
-function parse(json) {
-  try {
-    const value = JSON.parse(json);
-    return value && typeof value === "object" ? value : { value };
-  } catch {
-    return { value: json }; // a long one is cut off, and shown as it is
-  }
-}
 
 /** How a record ended. @param {Seen} seen @returns {[kind: string, text: string]} */
 function endOf({ steps }) {
@@ -90,7 +80,6 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
 
   function drawTabs() {
     const wrong = draft.plan.problems.length;
-    const held = tabs.contains(document.activeElement);
     const one = (/** @type {readonly [string, string]} */ [id, text]) =>
       h(
         "button",
@@ -99,7 +88,6 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
         id === "problems" && wrong ? h("small", { class: "bad" }, wrong) : null,
       );
     fill(tabs, TABS.map(one));
-    if (held) /** @type {HTMLElement} */ (tabs.querySelector('[aria-expanded="true"]'))?.focus();
   }
 
   // ── Dry run: by the code that runs workflows ──
@@ -155,8 +143,6 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
 
   function drawDry() {
     const left = panel.querySelector(".ways")?.scrollLeft || 0;
-    const held = document.activeElement?.closest?.(".samples li");
-    const heldAt = held ? [...held.parentElement.children].indexOf(held) : -1;
     const { records, messages } = tried;
     shown = Math.min(shown, Math.max(0, records.length - 1));
     const fromSources = () => {
@@ -207,7 +193,6 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
       ),
     );
     ways.scrollLeft = left;
-    if (heldAt >= 0) /** @type {HTMLElement} */ (panel.querySelectorAll(".samples li button")[heldAt])?.focus();
   }
 
   // ── Records as they pass ──

@@ -228,6 +228,7 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
   // ── The head ──
 
   const title = h("div", { class: "title" });
+  let titled = "";
   /** @type {import("../flows.js").Flow | undefined} */
   let flow;
   /** @type {any} how far the newest version is on its way to the daemons */
@@ -254,14 +255,18 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
     const name = draft.isNew && draft.name === "new" ? "A new workflow" : draft.name;
     const word = draft.isChanged ? `Draft of version ${version + 1}` : `Version ${version}`;
     const show = () => versions(draft, { mayChange, done });
-    fill(
-      title,
-      h("a", { href: address("workflows") }, "Workflows"),
-      h("h1", { title: name }, name),
-      flow && state(flow.state, flow.state, flow.message),
-      version ? button(word, show, { kind: "small" }) : null,
-      ROLLOUTS[rollout?.state]?.(rollout),
-    );
+    const said = JSON.stringify([name, word, flow?.state, flow?.message, rollout]);
+    if (said !== titled) {
+      fill(
+        title,
+        h("a", { href: address("workflows") }, "Workflows"),
+        h("h1", { title: name }, name),
+        flow && state(flow.state, flow.state, flow.message),
+        version ? button(word, show, { kind: "small" }) : null,
+        ROLLOUTS[rollout?.state]?.(rollout),
+      );
+    }
+    titled = said; // numbers change all the time, and who presses a button means the one that is there
     undo.disabled = !draft.before.length;
     redo.disabled = !draft.undone.length;
     pause.hidden = !flow || draft.isNew || !may("workflow pause");

@@ -1,7 +1,7 @@
 // The form of the chosen step, made of what its part says of itself; without one, of the workflow.
 
 import { all } from "../api.js";
-import { h, fill } from "../dom.js";
+import { h, fill, keepPlace } from "../dom.js";
 import { button, field, select } from "../parts/controls.js";
 import { code } from "../parts/code.js";
 import * as edits from "./edits.js";
@@ -28,6 +28,15 @@ async function connectionsFor(/** @type {string} */ use) {
  */
 export function makeForm(draft, { partOf, mayChange }) {
   const form = h("div", { class: "form" });
+  /** @type {Map<string, HTMLElement>} */
+  const drawn = new Map();
+  // Who chooses by typing "ledger" is at the same field until the last letter.
+  const held = (/** @type {string} */ name, /** @type {() => HTMLElement} */ make) => {
+    const before = drawn.get(name);
+    const box = before?.contains(document.activeElement) ? before : make();
+    drawn.set(name, box);
+    return box;
+  };
 
   /**
    * Writes an option as it was typed.
@@ -47,12 +56,16 @@ export function makeForm(draft, { partOf, mayChange }) {
    */
   function sourceControl(step, option) {
     const source = text.sourceOf(draft.text, step.index - 1, option.name);
-    const set = (/** @type {string} */ fresh) =>
+    const set = (/** @type {string} */ fresh) => {
+      if (fresh.trim() && !text.isWhole(fresh)) return; // the text has it once it is
       draft.change(text.setOption(draft.text, step.index - 1, option.name, fresh.trim() || null), true);
+    };
+    const check = (/** @type {string} */ typed) =>
+      !typed.trim() || text.isWhole(typed) ? "" : "Go on: a bracket or a quote is open, or more than one value is here.";
     const rows = Math.min(12, Math.max(2, source.split("\n").length));
     const editor = code(source, { label: option.name, rows, oninput: set, readOnly: !mayChange });
     const note = text.isJson(draft.text) ? "JSON" : "Lua";
-    const box = field(option.name, editor.area, { doc: option.doc, note });
+    const box = field(option.name, editor.area, { doc: option.doc, note, check });
     box.insertBefore(editor, box.querySelector(".wrong")); // the label is for the text area within it
     editor.querySelector(".layers").append(editor.area);
     return box;
@@ -177,6 +190,7 @@ export function makeForm(draft, { partOf, mayChange }) {
       (option) => !(option.address && part.connection && step.options[option.name] === undefined),
     );
     const isMain = (/** @type {Option} */ option) => option.required || step.options[option.name] !== undefined;
+    const one = (/** @type {Option} */ option) => held(`${step.name} ${option.name}`, () => control(step, option));
     const [main, rest] = [options.filter(isMain), options.filter((option) => !isMain(option))];
     const rename = (/** @type {any} */ event) => {
       const fresh = event.target.value.trim();
@@ -202,14 +216,14 @@ export function makeForm(draft, { partOf, mayChange }) {
       ),
       draft.problemsOf(step).map(({ message }) => h("p", { class: "note bad" }, message)),
       !isFunction && field("Step’s name", name, { check: checkName }),
-      part?.connection && connectionControl(step, part.connection),
-      main.map((option) => control(step, option)),
+      part?.connection && held(`${step.name} connection`, () => connectionControl(step, part.connection)),
+      main.map(one),
       rest.length
         ? h(
             "details",
             { open: rest.length < 4 },
             h("summary", null, `${rest.length} more options`),
-            rest.map((option) => control(step, option)),
+            rest.map(one),
           )
         : null,
       follows(step),
@@ -257,8 +271,10 @@ export function makeForm(draft, { partOf, mayChange }) {
   /** @param {string | null} name of the chosen step */
   function draw(name) {
     const step = name && draft.step(name);
+    const back = keepPlace(form);
     if (step) drawStep(step);
     else drawWorkflow();
+    back();
   }
   return { element: form, draw };
 }

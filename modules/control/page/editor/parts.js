@@ -31,11 +31,21 @@ export function parts() {
  * @param {(part: Part, event: PointerEvent) => void} pull
  */
 export function makePalette(known, add, pull) {
-  const found = h("div");
+  // One stop for Tab, as there are many: arrows go through them.
+  const move = (/** @type {any} */ event) => {
+    const buttons = [...found.querySelectorAll("button")];
+    const next = buttons[buttons.indexOf(event.target) + { ArrowDown: 1, ArrowUp: -1 }[event.key]];
+    if (!next) return;
+    event.preventDefault();
+    [event.target.tabIndex, next.tabIndex] = [-1, 0];
+    next.focus();
+  };
+  const found = h("div", { role: "group", "aria-label": "Parts: arrows go through them", onkeydown: move });
   const one = (/** @type {Part} */ part) =>
     button(part.title, () => add(part), {
       kind: `part ${part.kind === "step" ? "transform" : part.kind}`,
       title: part.doc,
+      tabindex: "-1",
       onpointerdown: (/** @type {PointerEvent} */ event) => pull(part, event),
     });
   const draw = (/** @type {string} */ text) => {
@@ -46,6 +56,7 @@ export function makePalette(known, add, pull) {
       return list.length ? h("section", null, h("h2", null, title), list.map(one)) : null;
     });
     fill(found, groups.some(Boolean) ? groups : h("p", { class: "doc" }, "Nothing is called so."));
+    found.querySelector("button")?.setAttribute("tabindex", "0");
   };
   draw("");
   return h(

@@ -168,6 +168,23 @@ export function writeStep({ use, ...options }, inJson) {
   return `{ ${[first, ...entries].join(", ")} }`;
 }
 
+/**
+ * Whether this is one value, to its end: while somebody types it, a bracket or a quote is open, and would take in what
+ * stands behind it.
+ * @param {string} source
+ */
+export function isWhole(source) {
+  const list = tokens(source);
+  let depth = 0;
+  const isOpen = list.some(({ kind }, i) => {
+    if (OPENS.has(kind)) depth++;
+    if (CLOSES.has(kind)) depth--;
+    const isOver = depth < 0 || (depth === 0 && (kind === "," || kind === ";"));
+    return isOver || kind === '"' || kind === "'" || (i === list.length - 1 && depth > 0);
+  });
+  return list.length > 0 && !isOpen && !source.slice(list.at(-1).to).includes("--");
+}
+
 // ── Changes: each gives the text as it is then ──
 
 /**

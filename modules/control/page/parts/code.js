@@ -158,6 +158,20 @@ export function diffView(before, after) {
 // ── Records ──
 
 /**
+ * The fields of one, as a step let it pass.
+ * @param {string} [json]
+ * @returns {Record<string, any>}
+ */
+export function parse(json) {
+  try {
+    const value = JSON.parse(json);
+    return value && typeof value === "object" ? value : { value };
+  } catch {
+    return { value: json }; // a long one is cut off, and shown as it is
+  }
+}
+
+/**
  * What became of a record's fields.
  * @param {Record<string, any>} before
  * @param {Record<string, any>} after

@@ -238,10 +238,8 @@ export function choose(label, choices, value, onchange) {
   const pick = (/** @type {string} */ id) => {
     group.set(id);
     onchange(id);
-    group.querySelector('[aria-pressed="true"]')?.focus();
   };
   const draw = () => {
-    const held = group.contains(document.activeElement);
     const one = (/** @type {[string, string, number?]} */ [id, text, n]) =>
       h(
         "button",
@@ -250,7 +248,6 @@ export function choose(label, choices, value, onchange) {
         n != null && h("small", null, count(n)),
       );
     fill(group, choices.map(one));
-    if (held) group.querySelector('[aria-pressed="true"]')?.focus();
   };
   group.set = (/** @type {string} */ next) => {
     value = next;

@@ -1,6 +1,6 @@
 // What floats: dialogs, words at the bottom of the page, and commands to copy.
 
-import { h, say } from "../dom.js";
+import { h, keepPlace, say } from "../dom.js";
 import { button } from "./controls.js";
 
 /**
@@ -10,14 +10,17 @@ import { button } from "./controls.js";
  * @returns {HTMLDialogElement}
  */
 export function dialog(title, body, { actions = [], kind = "", onclose } = {}) {
+  const back = keepPlace(document.getElementById("app"));
   const box = h(
     "dialog",
     {
       class: kind,
       "aria-label": title,
       onclose: () => {
+        document.body.append(...box.querySelectorAll(".toast"));
         box.remove();
         onclose?.();
+        back(); // what it was opened by may have been drawn anew
       },
       onclick: (/** @type {MouseEvent} */ event) => event.target === box && box.close(),
     },
@@ -62,11 +65,16 @@ export function ask(title, body, { no, yes, isDanger, kind, act }) {
       } catch (error) {
         wrong.textContent = /** @type {Error} */ (error).message;
         go.disabled = false;
+        go.focus();
       }
     },
     { kind: isDanger ? "danger" : "main", changes: true },
   );
   const box = dialog(title, [body, wrong], { kind, actions: [button(no, () => box.close()), go] });
+  box.addEventListener("keydown", (/** @type {any} */ event) => {
+    const isLine = event.target.matches("input:not([type=checkbox])");
+    if (event.key === "Enter" && isLine && !isDanger) go.click();
+  });
   return box;
 }
 
@@ -81,7 +89,12 @@ export function toast(text, undo) {
     box.remove();
     undo();
   };
-  const box = h("div", { class: "toast" }, h("span", null, text), undo && button("Undo", take, { kind: "quiet" }));
+  const box = h(
+    "section",
+    { class: "toast", "aria-label": "Just now" },
+    h("span", null, text),
+    undo && button("Undo", take, { kind: "quiet" }),
+  );
   (document.querySelector("dialog[open]") || document.body).append(box);
   say(text);
   setTimeout(() => box.remove(), undo ? 9000 : 4500);

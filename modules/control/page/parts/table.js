@@ -79,7 +79,6 @@ export function table({ label, columns, key, href, open, current, sort, blank = 
     arrange();
     if (ask) ask(0, wantedOrder());
     else draw(true);
-    head.querySelector(`[data-id="${column.id}"]`)?.focus();
   }
 
   /** @param {Column<T>} column */
@@ -90,7 +89,7 @@ export function table({ label, columns, key, href, open, current, sort, blank = 
     const text = isSorted
       ? h(
           "button",
-          { type: "button", "data-id": column.id, onclick: () => sortBy(column) },
+          { type: "button", onclick: () => sortBy(column) },
           column.title,
           h("span", { "aria-hidden": "true" }, arrow),
         )
@@ -178,17 +177,10 @@ export function table({ label, columns, key, href, open, current, sort, blank = 
     ask(Math.max(0, Math.floor((from + to - ROWS_HELD) / 2)), wantedOrder());
   }
 
-  // A row that is made anew keeps the focus: it is known by its key, wherever it is now.
-  function heldKey() {
-    const row = /** @type {HTMLElement} */ (document.activeElement?.closest?.("tr"));
-    return row && body.contains(row) ? row.dataset.key : null;
-  }
-
   /** @param {boolean} [isAnew] */
   function draw(isAnew) {
     const [from, to] = inSight().map((i) => Math.max(start, Math.min(i, start + rows.length)));
     if (!isAnew && from === view.from && to === view.to) return;
-    const held = heldKey();
     [view.from, view.to] = [from, to];
     if (!all) fill(body, h("tr", { class: "none" }, h("td", { colspan: shown().length }, blank)));
     else
@@ -198,9 +190,6 @@ export function table({ label, columns, key, href, open, current, sort, blank = 
         rows.slice(from - start, to - start).map((row, i) => line(row, from + i)),
         gap(all - to),
       );
-    if (held != null) {
-      body.querySelector(`[data-key="${CSS.escape(held)}"] :is(a, button)`)?.focus({ preventScroll: true });
-    }
   }
 
   function onScroll() {

@@ -4,7 +4,7 @@ import { get, path, post } from "../api.js";
 import { h, fill } from "../dom.js";
 import { watch } from "../live.js";
 import { bytes, clock, count, some, span } from "../numbers.js";
-import { button, choose, empty, facts, field, head, search, select } from "../parts/controls.js";
+import { button, choose, empty, facts, field, head, search, select, share } from "../parts/controls.js";
 import { changes, code, record } from "../parts/code.js";
 import { ask, attempt, dialog, toast } from "../parts/dialog.js";
 import { list } from "../parts/list.js";
@@ -15,8 +15,10 @@ import { matrix } from "./matrix.js";
 const KEYS = 25;
 const MESSAGES = 10;
 const TYPING_MS = 250;
+const NEARLY_FULL = 0.9; // of a limit: a cache drops something then, and a durable septum refuses
 const WHAT_THEY_ARE =
   "A septum holds keys and values: a cache, which forgets, or a durable one, which doesn’t. It is cut into hyphae that lie on all nodes.";
+const TITLES = { septa: "Septa", streams: "Streams" };
 const LEVELS = { object: "object store", disk: "disk", replicated: "copies", memory: "memory" };
 
 const pretty = (/** @type {any} */ value) => (typeof value === "string" ? value : JSON.stringify(value, null, 2));
@@ -44,6 +46,15 @@ const SEPTUM_COLUMNS = [
     thin: 78,
     by: "bytes",
     cell: (row) => bytes(row.bytes),
+  },
+  {
+    id: "used",
+    title: "Limit used",
+    num: true,
+    width: 130,
+    wide: true,
+    by: "used",
+    cell: (row) => (row.used == null ? "none" : share(row.used, row.used >= NEARLY_FULL && row.kind === "durable")),
   },
   {
     id: "hyphae",
@@ -325,19 +336,17 @@ export default function data(context) {
     draw();
   };
   draw();
+  /** @type {Record<string, number>} */
+  const counts = {};
+  const tabs = () =>
+    Object.keys(views).map((id) => /** @type {[string, string, number]} */ ([id, TITLES[id], counts[id]]));
+  const which = choose("What", tabs(), view, pick);
+  for (const id of Object.keys(views)) {
+    context.watch(`/${id}?skip=0&limit=1&fields=name`, (body, status) => {
+      if (status === 200) counts[id] = body.found;
+      which.offer(tabs());
+    });
+  }
   const make = may("septum create") && button("Make a septum", create, { kind: "main", changes: true });
-  const tools = h(
-    "div",
-    { class: "tools" },
-    choose(
-      "What",
-      [
-        ["septa", "Septa"],
-        ["streams", "Streams"],
-      ],
-      view,
-      pick,
-    ),
-  );
-  return h("div", { class: "sheetless" }, head("Data", null, make), tools, body);
+  return h("div", { class: "sheetless" }, head("Data", null, make), h("div", { class: "tools" }, which), body);
 }

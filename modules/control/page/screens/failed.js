@@ -1,10 +1,10 @@
 // Records that no try could bring further: why, where from, what is in them; change them, and send them again.
 
 import { call, get, path, post } from "../api.js";
-import { h, fill } from "../dom.js";
+import { h, fill, keepPlace } from "../dom.js";
 import { clock, count, day, placed, some } from "../numbers.js";
 import { button, empty, facts, headOf, link } from "../parts/controls.js";
-import { changes, code, record } from "../parts/code.js";
+import { changes, code, parse, record } from "../parts/code.js";
 import { ask, attempt } from "../parts/dialog.js";
 import { table } from "../parts/table.js";
 import { address } from "../routes.js";
@@ -57,6 +57,7 @@ export default function failed({ query, keep, watch }) {
     "When a record still fails after its last try, it waits here, whole. You can change it, and send it again.",
   );
   calm.hidden = true;
+  const screen = h("div", { class: "sheetless filled" }, headOf("h1", "Failed records", title), calm, trio);
 
   // ── Reasons ──
 
@@ -73,9 +74,7 @@ export default function failed({ query, keep, watch }) {
           h("small", null, each.is_kept ? each.workflow : `${placed(each.workflow)}, step ${each.step}`),
         ),
       );
-    const held = list.contains(document.activeElement);
     fill(list, reasons.map(line));
-    if (held) /** @type {HTMLElement} */ (list.querySelector('[aria-pressed="true"]'))?.focus();
   }
 
   /** @param {Reason} next */
@@ -167,7 +166,8 @@ export default function failed({ query, keep, watch }) {
 
     // What the step makes of it now, by the code that would send it again.
     async function tryIt(/** @type {string} */ text) {
-      const edit = JSON.stringify(JSON.parse(text));
+      if (!may("failed try")) return;
+      const edit = text === pretty ? undefined : JSON.stringify(JSON.parse(text));
       const { records } = await post("/failed/try", { key: row.key, edit, ...keeper });
       if (one !== row || text !== editor.area.value) return;
       const steps = records[0]?.steps || [];
@@ -177,8 +177,11 @@ export default function failed({ query, keep, watch }) {
       const title = h("h3", null, `What ${sight.step} makes of it`);
       if (sight.failed) fill(outcome, title, h("p", { class: "bad" }, sight.failed));
       else if (!sight.json) fill(outcome, title, h("p", null, "It does not let this record pass."));
-      else fill(outcome, title, record(changes(JSON.parse(steps[Math.max(0, at - 1)].json), JSON.parse(sight.json))));
+      else fill(outcome, title, record(changes(parse(steps[Math.max(0, at - 1)].json), parse(sight.json))));
     }
+    const trySoon = (/** @type {string} */ text, /** @type {number} */ pause) => {
+      typing = setTimeout(() => tryIt(text).catch((error) => fill(outcome, error.message)), pause);
+    };
     const look = (/** @type {string} */ text) => {
       wrong.textContent = "";
       fill(difference);
@@ -186,12 +189,10 @@ export default function failed({ query, keep, watch }) {
       clearTimeout(typing);
       if (!wasJson) return;
       try {
-        const [before, after] = [JSON.parse(row.record), JSON.parse(text)];
-        const fields = changes(before, after);
-        if (fields.every(([, mark]) => mark === "same")) return;
-        fill(difference, h("h3", null, "What you changed"), record(fields));
-        if (may("failed try"))
-          typing = setTimeout(() => tryIt(text).catch((error) => fill(outcome, error.message)), TYPING_MS);
+        const fields = changes(JSON.parse(row.record), JSON.parse(text));
+        const isSame = fields.every(([, mark]) => mark === "same");
+        if (!isSame) fill(difference, h("h3", null, "What you changed"), record(fields));
+        trySoon(text, TYPING_MS);
       } catch (error) {
         wrong.textContent = `This is no JSON yet: ${/** @type {Error} */ (error).message}`;
       }
@@ -242,14 +243,17 @@ export default function failed({ query, keep, watch }) {
           button("Discard…", drop, { kind: "quiet", changes: true }),
         ),
     );
+    trySoon(pretty, 0);
   }
 
   watch("/failed/reasons?daemons=true", (found, status) => {
     if (status !== 200) return;
     reasons = found;
     const all = reasons.reduce((sum, each) => sum + each.count, 0);
+    const back = keepPlace(screen);
     calm.hidden = all > 0;
     trio.hidden = !all;
+    back();
     title.textContent = all
       ? `${some(all, "record")} wait${all === 1 ? "s" : ""}, for ${some(reasons.length, "reason")}`
       : "";
@@ -263,5 +267,5 @@ export default function failed({ query, keep, watch }) {
       reasons[0];
     choose(next);
   });
-  return h("div", { class: "sheetless filled" }, headOf("h1", "Failed records", title), calm, trio);
+  return screen;
 }

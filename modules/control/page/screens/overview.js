@@ -15,6 +15,7 @@ const [ROW_MS, ROWS] = [10000, 360]; // of each chart: an hour
 const ROWS_MIN = 30; // what is known for a shorter time does not fill a chart
 const MINUTE = 6; // rows
 const NEEDS_MAX = 50; // of a kind
+const byName = new Intl.Collator("en", { numeric: true }); // n2 comes before n10
 
 /**
  * @typedef {object} Need something that needs somebody
@@ -249,6 +250,7 @@ export default function overview({ query, watch }) {
 
   watch("/top", (rows, status) => {
     if (status !== 200) return;
+    rows.sort((/** @type {any} */ a, /** @type {any} */ b) => byName.compare(a.name, b.name));
     known.nodes = rows;
     nodes.update(rows);
     fill(rates, charts(known.history, known));

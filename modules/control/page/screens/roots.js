@@ -96,11 +96,11 @@ export function roots(nodes, daemons) {
     parts.push(h("text", { x, y: top + 122 + (isThin ? (s % 2) * 13 : 0), "text-anchor": "middle" }, site));
   });
   shown.forEach((node, i) => {
-    const isWell = node.state === "alive";
+    const kind = { alive: "knot", slow: "knot soon", suspect: "knot soon" }[node.state] || "knot bad";
     parts.push(
       h(
         "circle",
-        { class: isWell ? "knot" : "knot bad", cx: nodeX(i), cy: top, r: isThin ? 12 : 15 },
+        { class: kind, cx: nodeX(i), cy: top, r: isThin ? 12 : 15 },
         h("title", null, `${node.name}: ${node.state}`),
       ),
       h(

@@ -30,6 +30,7 @@ function form(title, done) {
       const { message, code } = /** @type {import("../api.js").Problem} */ (error);
       wrong.textContent =
         code === "EDENIED" ? "This token is not valid, or not any more. Ask an operator for a new one." : message;
+      token.focus();
       token.select();
     }
     go.disabled = false;
@@ -59,6 +60,7 @@ export const signInPage = (done) => h("div", { class: "signin" }, threads(), for
 export function signInAgain() {
   return new Promise((resolve) => {
     const done = () => {
+      box.close(); // who was somewhere is there again
       box.remove();
       resolve();
     };

@@ -1,0 +1,72 @@
+-- What daemons read of this cluster for their workflows (far.lua): messages of streams, and how far they have them;
+-- values of septa. Only what some workflow for a daemon's labels names: forwarded.lua knows.
+
+local M <const> = {}
+
+local MANY <const>, SIZE <const> = 1000, 1 << 20 -- of one answer; a larger message comes alone
+local WAIT <const> = "10s"
+local READER <const> = "^workflow:" -- whose place a daemon may tell
+
+local function is_count(value) return math.type(value) == "integer" and value >= 0 end
+
+-- As many as have SIZE bytes, and at least one.
+local function read(stream, asked)
+  if not is_count(asked.partition) or not is_count(asked.from) then return nil, "where is it to read?", "EPROTO" end
+  local page, message, code = stream:read {
+    partition = asked.partition, from = asked.from, wait = asked.waits and WAIT or nil, bytes = true,
+    count = is_count(asked.count) and math.min(asked.count, MANY) or MANY,
+  }
+  if not page then return nil, message, code end
+  local messages, size = {}, 0
+  for i, kept in ipairs(page) do
+    size = size + #kept.data
+    if i > 1 and size > SIZE then break end
+    messages[i] = { offset = kept.offset, subject = kept.subject, data = kept.data, time_ms = kept.time_ms }
+  end
+  local last <const> = messages[#messages]
+  return { messages = messages, next = #messages < #page and last.offset + 1 or page.next }
+end
+
+local function reached(stream, asked)
+  if type(asked.reader) ~= "string" or not asked.reader:find(READER) or not is_count(asked.offset)
+    or not is_count(asked.partition) then
+    return nil, "who has read how much?", "EPROTO"
+  end
+  return stream:reached(asked.reader, asked.offset, asked.partition)
+end
+
+local function values(septum, asked)
+  if type(asked.keys) ~= "table" or #asked.keys > MANY then return nil, "which keys?", "EPROTO" end
+  for _, key in ipairs(asked.keys) do
+    if type(key) ~= "string" then return nil, "a key is a text", "EPROTO" end
+  end
+  return septum:get_many(asked.keys)
+end
+
+local VERBS <const> = {
+  streams = { look = function(stream) return stream:look() end, read = read, reached = reached },
+  septa = { values = values },
+}
+
+--- What a daemon asked, who may.
+---@param node myco.node
+---@param part string "streams/orders"
+---@param asked table
+---@return any
+---@return string? message
+---@return string? code
+function M.answer(node, part, asked)
+  local kind <const>, name <const> = part:match "^(%l+)/(.+)$"
+  local verb <const> = (VERBS[kind] or {})[asked.verb]
+  if not verb then return nil, ("nobody can do '%s' to %s here"):format(tostring(asked.verb), part), "ENOTSUP" end
+  local thing, message, code
+  if kind == "streams" then
+    thing, message, code = node.cytoplasm:stream(name)
+  else
+    thing, message, code = node.mycel:septum(name)
+  end
+  if not thing then return nil, message, code end
+  return verb(thing, asked)
+end
+
+return M

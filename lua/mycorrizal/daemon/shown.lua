@@ -1,0 +1,58 @@
+-- A daemon as people and programs see it: by its entry, and by what it says now, while somebody looks at it.
+
+local credentials <const> = require "mycorrizal.daemon.credential"
+local loop <const> = require "mycorrizal.io.loop"
+local rollouts <const> = require "mycorrizal.daemon.rollout"
+local watcheds <const> = require "mycorrizal.daemon.watched"
+
+local M <const> = {}
+
+-- What it says of itself, and when it did; its state.
+local function look(fleet, daemon)
+  local about, at_ms = watcheds.of(fleet):now(daemon.name)
+  local seen_ms = at_ms or daemon.seen_ms
+  local is_there = loop.wall_ms() - seen_ms < rollouts.AWAY_MS
+  return about or daemon.about or {}, seen_ms, daemon.revoked and "revoked" or is_there and "connected" or "away"
+end
+
+--- What it runs, as it says, and its state: connected, away or revoked.
+---@param fleet myco.fleet
+---@param daemon table its entry
+---@return table[]
+---@return string state
+function M.runs(fleet, daemon)
+  local about, _, state = look(fleet, daemon)
+  return about.workflows or {}, state
+end
+
+-- Neighbouring versions work together, so an older one is to be upgraded before this one is again.
+local function is_older(version)
+  local function places(text)
+    local major, minor, patch = tostring(text):match "^(%d+)%.(%d+)%.(%d+)"
+    return major and tonumber(major) << 40 | tonumber(minor) << 20 | tonumber(patch) or 0
+  end
+  return version ~= nil and places(version) < places(require("mycorrizal").version)
+end
+
+local function to_come(workflows)
+  local sum = 0
+  for _, workflow in ipairs(workflows or {}) do sum = sum + (workflow.lag or 0) end
+  return sum
+end
+
+--- All that is told of it.
+---@param fleet myco.fleet
+---@param daemon table its entry
+---@return table
+function M.all(fleet, daemon)
+  local about, seen_ms, state = look(fleet, daemon)
+  return {
+    name = daemon.name, labels = daemon.labels, version = about.version, is_older = is_older(about.version),
+    workflows = about.workflows or {}, forwards = about.forwards or {}, connections = about.connections,
+    failed = about.failed or 0, memory = about.memory, disk_free = about.disk_free,
+    lag = to_come(about.workflows), joined_ms = daemon.joined_ms, seen_ms = seen_ms,
+    ticket_ends_ms = credentials.ends_ms(daemon), state = state,
+  }
+end
+
+return M

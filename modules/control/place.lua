@@ -1,0 +1,40 @@
+-- Where a watch is, as an id of server-sent events: what septum:watch() takes as `from`, in few characters. Most hyphae
+-- of a septum are where they were at first, and as those beside them: then nothing stands between two commas.
+--
+--     SEPTUM.EPOCH:OFFSET,,,EPOCH:OFFSET,…        in hexadecimal
+
+local M <const> = {}
+
+local HEAD <const>, PART <const> = "<BI8I4", "<I8I8" -- as runtime/core/ask/watch.c writes it
+local HEAD_SIZE <const>, PART_SIZE <const> = 13, 16
+local VERSION <const>, PARTS_MAX <const> = 1, 1 << 16
+
+---@param token string
+---@return string
+function M.write(token)
+  local _, septum, count = HEAD:unpack(token)
+  local parts, before = {}, nil
+  for i = 1, count do
+    local epoch <const>, offset <const> = PART:unpack(token, HEAD_SIZE + 1 + (i - 1) * PART_SIZE)
+    local part <const> = ("%x:%x"):format(epoch, offset)
+    parts[i], before = part ~= before and part or "", part
+  end
+  return ("%x.%s"):format(septum, table.concat(parts, ","))
+end
+
+--- nil: it is none.
+---@param id string
+---@return string? token
+function M.read(id)
+  local septum <const>, rest = id:match "^(%x+)%.([%x:,]+)$"
+  if not septum then return nil end
+  local parts, epoch, offset = {}, nil, nil
+  for part in (rest .. ","):gmatch "([^,]*)," do
+    if part ~= "" then epoch, offset = part:match "^(%x+):(%x+)$" end
+    if not epoch or not offset or #parts == PARTS_MAX then return nil end
+    parts[#parts + 1] = PART:pack(tonumber(epoch, 16), tonumber(offset, 16))
+  end
+  return HEAD:pack(VERSION, tonumber(septum, 16), #parts) .. table.concat(parts)
+end
+
+return M

@@ -1,0 +1,128 @@
+-- Would catch: bytes that HTTP changes, a condition that is passed over, a change that who waits does not hear of, and
+-- rights that the way by HTTP leaves out.
+
+local control = require "spec.support.control"
+local helper = require "spec.support.helper"
+local json = require "mycorrizal.json"
+
+describe("data over HTTP", function()
+  local node, api, stop
+  setup(function()
+    node, api, stop = control.start()
+    local function own(...)
+      local ran = helper.pulse(node, { ... })
+      assert(ran.status == 0, ran.err)
+      return ran.out
+    end
+    own("septum", "create", "carts")
+    own("septum", "create", "prices")
+    own("stream", "create", "bills")
+    own("role", "set", "shop", "--", "mycel:*:carts", "cytoplasm:*:orders*")
+    api.credential = own("user", "set", "ada", "--role", "shop"):match "%S+"
+  end)
+  teardown(function() stop() end)
+
+  local function words(path, ...)
+    return { "curl", "-sS", "-m", "60", "-H", "Authorization: Bearer " .. api.credential, api.api .. path, ... }
+  end
+
+  -- What curl got, byte by byte: status, body, ETag, head.
+  local function ask(path, ...)
+    local ran = helper.run_program(words(path, "-i", ...))
+    local head, body = ran.out:gsub("^HTTP/1.1 100 Continue\r\n\r\n", ""):match "^(HTTP/1.1 .-)\r\n\r\n(.*)$"
+    assert(head, ran.err)
+    return tonumber(head:match " (%d+)"), body, head:match "\nETag: ([^\r]*)", head
+  end
+
+  local function put(path, value, ...)
+    return ask(path, "-X", "PUT", "--data-binary", "@" .. helper.write(node.folder .. "/value", value), ...)
+  end
+
+  it("is the same bytes, as key and as value", function()
+    local all = {}
+    for i = 0, 255 do all[#all + 1] = string.char(i) end
+    local bytes = table.concat(all)
+    local path = "/values/carts/" .. bytes:gsub(".", function(char) return ("%%%02X"):format(char:byte()) end)
+    for _, value in ipairs { bytes, "", "\xC1M\x01", '{"a": 1}', ("x"):rep(3000000) } do
+      assert.equal(200, (put(path, value)))
+      local status, got = ask(path)
+      assert.same({ 200, true }, { status, got == value })
+    end
+    local _, page = ask "/values/carts?keys=true&prefix=%00%01"
+    local found = json.restore(json.decode(page))
+    assert.equal(bytes, found.items[1].key)
+    assert.equal(200, (ask(path, "-X", "DELETE")))
+    assert.equal(404, (ask(path, "-X", "DELETE")))
+  end)
+
+  it("changes only what nobody else changed", function()
+    local path = "/values/carts/stock"
+    local status, _, first = put(path, "5", "-H", "If-None-Match: *")
+    assert.equal(200, status)
+    assert.equal(412, (put(path, "6", "-H", "If-None-Match: *")))
+    assert.equal(412, (api:ask("PUT", "/septa/carts/keys/stock", { value = "6" }, "-H", "If-None-Match: *")))
+    assert.equal(200, (put(path, "4", "-H", "If-Match: " .. first)))
+    assert.equal(412, (put(path, "3", "-H", "If-Match: " .. first)))
+    assert.equal(412, (ask(path, "-X", "DELETE", "-H", "If-Match: " .. first)))
+    local _, value, tag = ask(path)
+    assert.equal("4", value)
+    assert.equal(304, (ask(path, "-H", "If-None-Match: " .. tag)))
+    assert.equal(200, (ask(path, "-X", "DELETE", "-H", "If-Match: " .. tag)))
+  end)
+
+  it("answers who waits once there is something new", function()
+    local _, _, tag = ask "/values/carts?prefix=d"
+    local one = helper.spawn(words("/values/carts/door?wait=50s", "-H", 'If-None-Match: "0"'))
+    local all = helper.spawn(words("/values/carts?prefix=d&wait=50s", "-H", "If-None-Match: " .. tag))
+    assert.equal(304, (ask("/values/carts/door?wait=100ms", "-H", 'If-None-Match: "0"')))
+    assert.equal(200, (put("/values/carts/door", "open")))
+    one:wait_end()
+    all:wait_end()
+    assert.same({ "open", "door" }, { one.out, json.decode(all.out).items[1].key })
+  end)
+
+  it("lives as long as it is told to", function()
+    assert.equal(200, (put("/values/carts/session?ttl=1h", "x")))
+    local _, _, _, head = ask "/values/carts/session"
+    local left = tonumber(head:match "\nTTL: (%d+)")
+    assert.is_true(left > 3000 and left <= 3600)
+    assert.equal(400, (put("/values/carts/session?ttl=soon", "x")))
+  end)
+
+  it("comes page by page", function()
+    for i = 1, 7 do assert.equal(200, (put("/values/carts/page" .. i, "x"))) end
+    local seen, count, after = {}, 0, ""
+    repeat
+      local _, body = ask("/values/carts?prefix=page&limit=3&after=" .. after)
+      local page = json.decode(body)
+      assert.is_true(#page.items <= 3)
+      for _, item in ipairs(page.items) do seen[item.key], count = item.value, count + 1 end
+      after = page.next
+    until not after
+    assert.same({ 7, "x" }, { count, seen.page7 })
+  end)
+
+  it("tells messages, with their headers", function()
+    local heard = helper.spawn(words("/subjects/orders.*", "-N"))
+    helper.wait_until("it listens", 20, function() return heard.out:find("event: ready", 1, true) end)
+    assert.equal(200, (ask("/subjects/orders.7", "--data-binary", "12.50", "-H", "Message-Kind: paid")))
+    local event = helper.wait_until("the message", 20, function()
+      return heard.out:match "data: ({[^\n]*12%.50[^\n]*})"
+    end)
+    assert.same({ subject = "orders.7", data = "12.50", headers = { kind = "paid" } }, json.decode(event))
+    heard:kill "sigterm"
+    heard:wait_end()
+    assert.equal(503, (ask("/subjects/orders-quiet?wait=5s", "-d", "x")))
+  end)
+
+  it("takes the rights that pulse takes", function()
+    for path, more in pairs {
+      ["/values/prices/tea"] = {}, ["/values/prices/milk"] = { "-X", "PUT", "-d", "1" },
+      ["/values/prices/rice"] = { "-X", "DELETE" }, ["/values/prices"] = {}, ["/changes/prices"] = {},
+      ["/subjects/bills.7"] = { "-d", "x" }, ["/subjects/bills.*"] = {}, ["/streams/bills/follow"] = {},
+    } do
+      assert.equal(403, (ask(path, table.unpack(more))), path)
+    end
+    assert.matches("ada[^\n]*del[^\n]*rice[^\n]*refused", helper.pulse(node, { "audit" }).out)
+  end)
+end)

@@ -1,0 +1,78 @@
+// Somebody without a mouse: goes to things by Tab, as far as that leads there, and uses them by keys. What can't be
+// reached so, or forgets where one is, ends the test.
+
+const ROUNDS_MAX = 12; // what is drawn anew meanwhile may be another way round
+
+/**
+ * The keys from where somebody is to a thing: Tab for each stop between; null when they are there.
+ * @param {Element} wanted
+ */
+function keysTo(wanted) {
+  const at = document.activeElement;
+  if (at === wanted) return null;
+  if (!wanted.isConnected) return []; // it was drawn anew since it was found
+  const isBefore = !!(at.compareDocumentPosition(wanted) & Node.DOCUMENT_POSITION_PRECEDING);
+  const stops = [.../** @type {NodeListOf<HTMLElement>} */ (document.querySelectorAll("*"))].filter(
+    (one) => one === at || (one.tabIndex >= 0 && one.getClientRects().length && !one.matches(":disabled")),
+  );
+  const [from, to] = [stops.indexOf(/** @type {HTMLElement} */ (at)), stops.indexOf(/** @type {HTMLElement} */ (wanted))];
+  if (isBefore) return stops.slice(to, from).map(() => "Shift+Tab");
+  // In a program Tab indents, until one says Escape.
+  return stops.slice(from, to).flatMap((one) => (one.closest(".code") ? ["Escape", "Tab"] : ["Tab"]));
+}
+
+/** @param {import("playwright-core").Page} page */
+export function hands(page) {
+  const { keyboard } = page;
+
+  /** @param {import("playwright-core").Locator} thing */
+  async function reach(thing) {
+    await thing.and(page.locator(":not(:disabled)")).waitFor();
+    for (let round = 0; round < ROUNDS_MAX; round++) {
+      await page.waitForFunction(() => document.activeElement !== document.body); // while a screen is drawn anew
+      const keys = await thing.evaluate(keysTo);
+      if (!keys) return;
+      for (const key of keys) await keyboard.press(key);
+    }
+    throw new Error(`${thing} can't be reached by Tab`);
+  }
+
+  return {
+    keyboard,
+    reach,
+    /**
+     * Goes down within a list that is one stop.
+     * @param {import("playwright-core").Locator} thing
+     */
+    async down(thing) {
+      await thing.waitFor();
+      for (let at = 0; !(await thing.evaluate((one) => one === document.activeElement)); at++) {
+        if (at > ROUNDS_MAX) throw new Error(`${thing} can't be reached by arrows`);
+        await keyboard.press("ArrowDown");
+      }
+    },
+    /** @param {import("playwright-core").Locator} thing a button or a link */
+    async press(thing) {
+      await reach(thing);
+      await keyboard.press("Enter");
+    },
+    /**
+     * @param {import("playwright-core").Locator} field
+     * @param {string} text
+     */
+    async write(field, text) {
+      await reach(field);
+      await keyboard.press("Control+a");
+      await keyboard.type(text);
+    },
+    /**
+     * Chooses by the first letters.
+     * @param {import("playwright-core").Locator} list
+     * @param {string} text
+     */
+    async choose(list, text) {
+      await reach(list);
+      await keyboard.type(text);
+    },
+  };
+}

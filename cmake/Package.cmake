@@ -57,7 +57,7 @@ endfunction()
 
 myco_package(mycorrizal_library libmycorrizal${PROJECT_VERSION_MAJOR}
   SYNOPSIS "clustering, cache, events and elections inside one C library"
-  TEXT "The library, its Lua layer, and modules for object stores, PostgreSQL, MySQL and SQLite."
+  TEXT "The library, its Lua layer, and modules for object stores, PostgreSQL, MySQL, SQLite and Kafka."
   CONTROL shlibs triggers)
 set(CPACK_DEBIAN_MYCORRIZAL_LIBRARY_PACKAGE_SECTION libs)
 

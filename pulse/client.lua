@@ -250,6 +250,10 @@ function Client:reach(member)
   return greet(there, member.id)
 end
 
+--- Whether it is connected, and no answer is to come.
+---@return boolean
+function Client:is_idle() return not self.ended and next(self.waiting) == nil end
+
 --- Hangs up.
 function Client:close()
   self.stream:close()

@@ -134,7 +134,7 @@ end
 
 -- Two looks, since rates need two.
 local function look_once(self, view, every_ms, width)
-  local look, message, code = self:look(view.sizes)
+  local look, message, code = self:look(view.sizes, view.name ~= "nodes")
   if look and view.name == "nodes" then
     task.sleep(every_ms / 1000)
     look, message, code = self:look()

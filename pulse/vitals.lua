@@ -70,10 +70,11 @@ end
 --- A look at the whole cluster: {nodes, leaders, septa, hyphae, cluster, from}. nil, message, code when the node of the
 --- connection is gone.
 ---@param sizes boolean? of the hyphae, too: those of other nodes' copies only they know
+---@param is_brief boolean? nobody is asked how they are
 ---@return table?
 ---@return string? message
 ---@return string? code
-function Vitals:look(sizes)
+function Vitals:look(sizes, is_brief)
   local hello, message, code = self.client:request { op = "hello" }
   if not hello then return nil, message, code end
   local reply
@@ -83,7 +84,7 @@ function Vitals:look(sizes)
   local members, holdings, asked, nodes = reply.document, {}, {}, {}
   for _, holding in ipairs(inspect(self, "holdings")) do holdings[holding.id] = holding end
   for i, member in ipairs(members) do
-    if member.state == "alive" then asked[i] = task.spawn(ask, self, member) end
+    if member.state == "alive" and not is_brief then asked[i] = task.spawn(ask, self, member) end
   end
   for i, member in ipairs(members) do
     local now = asked[i] and asked[i]:join()

@@ -57,9 +57,12 @@ program() {
   find "build/$2" -type f -name "$1" -perm -u+x -not -path '*/CMakeFiles/*' 2>/dev/null | head -n 1
 }
 
-# What the page is tested and checked with, in spec/page/node_modules: of the versions that stand in package-lock.json.
-install_page_tools() {
-  local folder=spec/page
+# What the page is tested and checked with.
+install_page_tools() { install_node_tools spec/page; }
+
+# install_node_tools FOLDER: what its package.json names, in FOLDER/node_modules, of the versions that stand in package-lock.json.
+install_node_tools() {
+  local folder=$1
   is_node_new || install_node || return 1
   cmp -s "$folder/package-lock.json" "$folder/node_modules/.installed" && return
   (cd "$folder" && npm ci --no-audit --no-fund --loglevel=error >&2) || return 1

@@ -48,9 +48,10 @@ return function(methods)
   local Septum <const> = methods
 
   --- Calls handler(batch) with committed changes of this septum, on one node of all that call this with the same name:
-  --- a list of { kind = "put" | "del" | "expire", key =, value =, version = }, only the newest of each key, in order.
-  --- Each comes at least once: when the handler raises, the same batch comes again; when its node dies, another goes on
-  --- where the last whole batch ended. The first ever begins within a second, with what is written from then on.
+  --- a list of { kind = "put" | "del" | "expire" | "edit", key =, value =, version = }, only the newest of each key, in
+  --- order. Each comes at least once: when the handler raises, the same batch comes again; when its node dies, another
+  --- goes on where the last whole batch ended. The first ever begins within a second, with what is written from then
+  --- on.
   --- batch.resync: changes were missed (the handler was away for longer than the log goes back): what follows is all
   --- that is there.
   ---@param name string

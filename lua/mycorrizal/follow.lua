@@ -8,7 +8,7 @@ local M <const> = {}
 ---@param prefix string
 ---@param tell fun(key: string, value: any)
 ---@param wants (fun(key: string): boolean)? which ones; default: all
----@return true?
+---@return myco.watch? watch close() ends it
 ---@return string? message
 ---@return string? code
 function M.start(septum, prefix, tell, wants)
@@ -38,7 +38,7 @@ function M.start(septum, prefix, tell, wants)
   end)
   if not watch then return nil, message, code end
   look()
-  return true
+  return watch
 end
 
 return M

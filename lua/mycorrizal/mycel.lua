@@ -256,6 +256,7 @@ require("mycorrizal.transaction")(Septum)
 require("mycorrizal.watch")(Septum)
 require("mycorrizal.loader")(Septum)
 require("mycorrizal.behind")(Septum)
+require("mycorrizal.containers")(Septum)
 
 --- The number of the hypha that a key belongs to: the versions of its writes are compared with `persisted` of that one
 --- (inspect "hyphae").
@@ -283,13 +284,14 @@ end
 ---@field timeout number|string? of each page
 
 --- One page of a scan by prefix: a flat list of key, value bytes, version; the cursor of the next page ("" at the end);
---- and of the keys that expire, in how many milliseconds.
+--- of the keys that expire, in how many milliseconds; and of those with a hash, list, set or sorted set, the type.
 ---@param prefix string?
 ---@param cursor string?
 ---@param options myco.scan.options?
 ---@return table? page
 ---@return string cursor or message
 ---@return table<string, integer>|string|nil expires_ms by key, or code
+---@return table<string, string>? types by key
 function Septum:page(prefix, cursor, options)
   check_scan(options)
   local limit, keys_only = options and options.limit or PAGE_SIZE, options and options.keys_only or false

@@ -9,7 +9,7 @@ local loaded <const> = {}
 -- The package of Debian that has a library; others are named by their file.
 local PACKAGES <const> = {
   ["libpq.so.5"] = "libpq5", ["libsqlite3.so.0"] = "libsqlite3-0",
-  ["libmariadb.so.3"] = "libmariadb3",
+  ["libmariadb.so.3"] = "libmariadb3", ["librdkafka.so.1"] = "librdkafka1",
   ["liblzma.so.5"] = "liblzma5", ["libbz2.so.1.0"] = "libbz2-1.0",
   ["libwebsockets.so.17"] = "libwebsockets17", ["libwebsockets.so.19"] = "libwebsockets19t64",
 }

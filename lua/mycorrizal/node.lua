@@ -34,6 +34,7 @@ local M <const> = {}
 ---@field remote myco.daemon.remote what others may know of a daemon
 ---@field tries myco.workflow.tries? where one was asked for
 ---@field tunnels myco.tunnels? to the other nodes, for pulse
+---@field kept myco.kept? connections by them that wait for who asks next
 ---@field audit myco.audit?
 ---@field tell_workflow fun(name: string, what: string, why: string?)? makes an event; in the node's own state
 ---@field ask_policy (fun(kind: string, world: table): any, string?, string?)? the one in force; there, too

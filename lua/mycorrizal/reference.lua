@@ -60,7 +60,7 @@ tags["return"] = function(block, rest)
   block.returns[#block.returns + 1] = { type = kind, doc = doc }
 end
 function tags.class(block, rest)
-  block.class, block.about = rest:match("^(%S+)%s*(.*)$")
+  block.class, block.about = rest:gsub("^([%w_.]+):%s*%S+", "%1"):match("^(%S+)%s*(.*)$") -- without what it is based on
 end
 function tags.private(block) block.private = true end
 

@@ -9,7 +9,8 @@ local value <const> = require "mycorrizal.value"
 local check <const> = known("watch", { "from" })
 
 ---@class myco.watch.event
----@field kind string "put", "del", "expire"; "resync": changes were missed, read anew; "end": it is over
+---@field kind string "put", "del", "expire", "edit" (a hash, list, set or sorted set has other elements); "resync":
+--- changes were missed, read anew; "end": it is over
 ---@field key string?
 ---@field value any of a put
 ---@field version integer?

@@ -1,6 +1,7 @@
 /* A growable buffer that is written to the end before anyone asks whether it worked. */
 #include "base/buf.h"
 
+#include <endian.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
@@ -55,17 +56,26 @@ bool myco_buf_reserve(struct myco_buf *buf, size_t more)
     return true;
 }
 
+/* Mostly there is room, and no limit. */
+static inline bool make_room(struct myco_buf *buf, size_t size)
+{
+    bool plain = !buf->failed && buf->size_max == 0;
+    return (plain && size <= buf->capacity - buf->size) || myco_buf_reserve(buf, size);
+}
+
 void myco_buf_bytes(struct myco_buf *buf, const void *bytes, size_t size)
 {
-    if (size == 0 || !myco_buf_reserve(buf, size)) return;
+    if (size == 0 || !make_room(buf, size)) return;
     memcpy(buf->data + buf->size, bytes, size);
     buf->size += size;
 }
 
-static void put_le(struct myco_buf *buf, uint64_t value, size_t size)
+/* One store, when the size is known here. */
+static inline void put_le(struct myco_buf *buf, uint64_t value, size_t size)
 {
-    if (!myco_buf_reserve(buf, size)) return;
-    for (size_t i = 0; i < size; i++) buf->data[buf->size + i] = (uint8_t)(value >> (8 * i));
+    if (!make_room(buf, size)) return;
+    value = htole64(value);
+    memcpy(buf->data + buf->size, &value, size);
     buf->size += size;
 }
 

@@ -1,4 +1,5 @@
 /* A cursor over bytes from outside: it can be wrong about them, never past their end. */
+#include <endian.h>
 #include <string.h>
 
 #include "base/buf.h"
@@ -22,7 +23,7 @@ bool myco_read_done(const struct myco_reader *reader)
 }
 
 /* The next `size` bytes, or NULL; once bad, nothing more is read. */
-static const uint8_t *take(struct myco_reader *reader, size_t size)
+static inline const uint8_t *take(struct myco_reader *reader, size_t size)
 {
     if (reader->bad || size > myco_read_left(reader)) {
         reader->bad = true;
@@ -33,12 +34,13 @@ static const uint8_t *take(struct myco_reader *reader, size_t size)
     return bytes;
 }
 
-static uint64_t read_le(struct myco_reader *reader, size_t size)
+/* One load, when the size is known here. */
+static inline uint64_t read_le(struct myco_reader *reader, size_t size)
 {
     const uint8_t *bytes = take(reader, size);
     uint64_t value = 0;
-    for (size_t i = 0; bytes != NULL && i < size; i++) value |= (uint64_t)bytes[i] << (8 * i);
-    return value;
+    if (bytes != NULL) memcpy(&value, bytes, size);
+    return le64toh(value);
 }
 
 uint8_t myco_read_u8(struct myco_reader *reader)

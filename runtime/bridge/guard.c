@@ -5,6 +5,7 @@
 #include <lauxlib.h>
 
 #include "bridge/state.h"
+#include "env/cpu_clock.h"
 
 #define CHECK_EVERY 10000 /* instructions: some 50 µs */
 /* In a place that can't be suspended: a sort, a gsub, a metamethod called from C. */
@@ -28,7 +29,7 @@ static void on_count(lua_State *L, lua_Debug *event)
         lua_yield(L, 0);
         return;
     }
-    if (now > state->guard.slice_end_ns + STUCK_NS) {
+    if (now > state->guard.slice_end_ns + STUCK_NS && myco_cpu_ns() > state->guard.stuck_at_ns) {
         lua_sethook(L, on_count, LUA_MASKCOUNT, 1);
         luaL_error(L, "it ran for too long in a place where it can't be suspended");
     }
@@ -46,6 +47,7 @@ int myco__lua_guard(lua_State *L)
     uint64_t now = uv_hrtime();
     state->guard.task = lua_tothread(L, 1);
     state->guard.slice_end_ns = now + (uint64_t)(slice_ms * 1e6);
+    state->guard.stuck_at_ns = myco_cpu_ns() + (uint64_t)(slice_ms * 1e6) + STUCK_NS;
     state->guard.abort_at_ns = now + (uint64_t)(abort_ms > 0 ? abort_ms * 1e6 : 0);
     lua_sethook(state->guard.task, on_count, LUA_MASKCOUNT, CHECK_EVERY);
     return 0;

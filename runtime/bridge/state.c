@@ -158,7 +158,7 @@ int myco__push_err(lua_State *L, const struct myco_err *err)
 /* ── Opening ── */
 
 /* Of what was in use after the last time. Lua's own 200 has a node hold its modules twice. */
-enum { COLLECT_AT_PERCENT = 150 };
+enum { COLLECT_AT_PERCENT = 130 };
 
 static void prepend_path(lua_State *L, const char *lua_path)
 {

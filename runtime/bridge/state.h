@@ -36,6 +36,7 @@ struct myco__state {
     struct {                       /* the task that is being watched, see guard.c */
         lua_State *task;
         uint64_t slice_end_ns, abort_at_ns;
+        uint64_t stuck_at_ns; /* of the thread's own time: a busy machine is not its fault */
     } guard;
 };
 

@@ -32,7 +32,8 @@
 #include "node/node.h"
 #include "node/store.h"
 
-#define READY_SLICE_MS 100 /* how soon a signal is heard before the node is ready */
+#define READY_SLICE_MS 100  /* how soon a signal is heard before the node is ready */
+#define LOOK_MS        3000 /* between two looks at whether it lives, and at its memory */
 
 /* ── Options ────────────────────────────────────────────────────────────────────────────────── */
 
@@ -189,7 +190,7 @@ static int live(struct myco *node, const char *cluster)
     if (result < 0) return myco_complain(&err);
     say_ready(node, cluster);
     myco_notify("READY=1\nSTATUS=Serves");
-    while (!signal_came(1000)) {
+    while (!signal_came(LOOK_MS)) {
         result = myco_wait_ready(node, 1, &err);
         if (result < 0 && result != MYCO_ETIMEDOUT) return myco_complain(&err); /* it failed */
         myco_libraries_settle();

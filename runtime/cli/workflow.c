@@ -126,10 +126,10 @@ const struct myco_command myco_workflow_run_command = {.name = "workflow run",
     .usage = "FILE.lua [OPTION…]",
     .summary = "move records as a file says",
     .doc = "Moves records from sources through steps to destinations, as the file says, until "
-           "SIGINT or SIGTERM; started again, it goes on where it was. Standard output belongs to "
-           "the destination `stdout`; progress, log and summary go to standard error.\n\nExit "
-           "status: 0, every record arrived; 1, some failed, or it could not go on; 2, the call or "
-           "the file is wrong.",
+           "SIGINT or SIGTERM, of which a second one ends it at once; started again, it goes on "
+           "where it was. Standard output belongs to the destination `stdout`; progress, log and "
+           "summary go to standard error.\n\nExit status: 0, every record arrived; 1, some failed, "
+           "or it could not go on; 2, the call or the file is wrong.",
     .options = run_options,
     .argument = "FILE.lua",
     .run = run_command};

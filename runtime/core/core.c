@@ -16,6 +16,7 @@
 #include "env/turn.h"
 
 #define TICK_MS    50
+#define REST_TICKS 3 /* of four */
 #define FREE_MS    5 /* between two pieces of memory that are freed */
 #define TIMEOUT_MS 5000
 #define LEASE_MS   300
@@ -50,6 +51,7 @@ static void refresh(void *data)
 
 void core_refresh_soon(struct myco_core *core)
 {
+    core->rest = 0;
     if (core->refresh_due || !core->swim) return;
     core->refresh_due = true;
     myco_defer(core->env, &core->refresh, refresh, core);
@@ -64,19 +66,35 @@ static void free_retired(void *data)
     if (myco_domain_poll(core->domain)) myco_timer_start(&core->freeing, FREE_MS, 0);
 }
 
-/* How this node itself is comes first: what it leads depends on that. */
+static bool rests(struct myco_core *core)
+{
+    if (!core->ready || core->leaving || core->failed || core_lag_uneasy(core)) return false;
+    for (int room = 0; room < CORE_ROOMS; room++)
+        if (core_rooms[room]->rests && !core_rooms[room]->rests(core)) return false;
+    return myco_commands_pending(core->commands) == 0;
+}
+
+/* How this node itself is comes first: what it leads depends on that. What there is to do here at
+ * rest is little, but to look for it takes more of the processor than all else of an idle node. Who
+ * fell silent is looked for each time, and so is whether this loop was late. */
 static void tick(void *data)
 {
     struct myco_core *core = data;
+    if (core->rest > 0 && !core_lag_uneasy(core)) {
+        core->rest--;
+        myco_swim_tick(core->swim, myco_rlog_leader(core->log));
+        return;
+    }
     MYCO_METRIC_SET(core->env->metrics, RAFT_TERM, myco_rlog_term(core->log));
     MYCO_METRIC_SET(core->env->metrics, RAFT_COMMIT, myco_rlog_commit_index(core->log));
     if (!myco_timer_active(&core->freeing)) free_retired(core);
     core_join_doubt(core);
     core_lag_tick(core);
-    myco_swim_tick(core->swim);
+    myco_swim_tick(core->swim, myco_rlog_leader(core->log));
     CORE_TELL(tick, core);
     CORE_TELL(ticked, core);
     refresh(core);
+    core->rest = rests(core) ? REST_TICKS : 0;
 }
 
 /* ── the lease of this node ── */

@@ -175,6 +175,9 @@ void myco_core_many(struct myco_core *core, uint64_t septum, struct myco_slice c
  * myco_commit(). */
 void myco_core_commit(struct myco_core *core, uint64_t septum, struct myco_slice changes,
     unsigned timeout_ms, const struct myco_fence *fence, myco_results_cb cb, void *data);
+/* As myco_redis(). */
+void myco_core_redis(struct myco_core *core, uint64_t septum, struct myco_slice commands,
+    unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data);
 struct core_watch;
 /* token: as core_watch_token() wrote it, empty: from now. NULL: EINVAL, with a message. The
  * callback does not run before this returned. */
@@ -216,9 +219,9 @@ struct myco_publishing {
 void myco_core_publish_wait(struct myco_core *core, struct myco_publishing *publishing);
 /* Without waiting, and for the loop's own calls alone: subscribers here hear it before this
  * returns, out of the caller's bytes. False: it would have to wait, nobody got it; *status, and err
- * when that is not 0, as of myco_core_publish(). */
-bool myco_core_publish_now(
-    struct myco_core *core, const struct myco_msg *msg, int *status, struct myco_err *err);
+ * when that is not 0, as of myco_core_publish(); receivers may be NULL. */
+bool myco_core_publish_now(struct myco_core *core, const struct myco_msg *msg, size_t *receivers,
+    int *status, struct myco_err *err);
 /* What that did not take: begins to wait. */
 void myco_core_publish_later(struct myco_core *core, struct myco_publishing *publishing);
 

@@ -63,6 +63,7 @@ struct myco_core {
     struct myco_timer tick, freeing;
     struct myco_deferred refresh;
     bool refresh_due, joined, ready, leaving, failed;
+    uint8_t rest;     /* ticks that are left out: nothing is under way here */
     bool disk_full;   /* what was appended lately is not durable for want of space */
     uint8_t applying; /* kind of the command that is being applied; 0: none */
     uint64_t started_ms;

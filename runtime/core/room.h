@@ -17,8 +17,9 @@ struct myco_write;
 
 struct core_room {
     void (*open)(struct myco_core *core);   /* before the log is read, and what lies on disk */
-    void (*tick)(struct myco_core *core);   /* 20 times a second */
+    void (*tick)(struct myco_core *core);   /* 20 times a second; 5 times while all rooms rest */
     void (*ticked)(struct myco_core *core); /* all rooms did */
+    bool (*rests)(struct myco_core *core);  /* nothing here waits for a tick */
 
     /* The cluster, as gossip sees it: one came, changed, or may have gone. */
     void (*member)(

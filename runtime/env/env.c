@@ -140,7 +140,9 @@ static uint64_t ms_to_ns(uint64_t ms)
 static void start(struct myco_timer *timer, uint64_t due_ns, uint64_t repeat_ns)
 {
     struct myco_env *env = timer->env;
-    myco_timer_stop(timer);
+    bool active = myco_timer_active(timer);
+    uint64_t stopped_ns = active ? timer->due_ns : NEVER;
+    if (active) heap_remove(env, timer);
     if (env->heap_capacity == CLOSED) return;
     timer->due_ns = due_ns;
     timer->repeat_ns = repeat_ns;
@@ -148,6 +150,7 @@ static void start(struct myco_timer *timer, uint64_t due_ns, uint64_t repeat_ns)
     timer->sequence = env->timer_sequence++;
     heap_add(env, timer);
     ask_wake(env, env->heap[0]->due_ns);
+    put_off(env, stopped_ns);
 }
 
 void myco_timer_start(struct myco_timer *timer, uint64_t delay_ms, uint64_t repeat_ms)

@@ -1,4 +1,4 @@
-# What reads bytes in modules/http.
+# What reads bytes in modules/http and modules/nats.
 myco_fuzz(http LAYERS base)
 myco_fuzz(frames LAYERS record)
 if(TARGET fuzz_http)
@@ -8,4 +8,10 @@ endif()
 if(TARGET fuzz_frames)
   target_sources(fuzz_frames PRIVATE ${PROJECT_SOURCE_DIR}/modules/http/frames.c)
   target_include_directories(fuzz_frames PRIVATE ${PROJECT_SOURCE_DIR}/modules)
+endif()
+myco_fuzz(nats LAYERS node LIBS PkgConfig::MYCO_UV)
+if(TARGET fuzz_nats)
+  target_sources(fuzz_nats PRIVATE ${PROJECT_SOURCE_DIR}/modules/nats/talk.c
+    ${PROJECT_SOURCE_DIR}/modules/nats/headers.c)
+  target_include_directories(fuzz_nats PRIVATE ${PROJECT_SOURCE_DIR}/modules)
 endif()

@@ -15,15 +15,16 @@
  * gone, the survivor must not take all day to find out.
  *
  * Among few, one is asked as soon as nothing was heard of it for 150 ms, by the connection or by
- * UDP: heartbeats of a leader, and pings of others, do for our own. Once a second all are asked, as
- * UDP may be lost.
+ * UDP: heartbeats of a leader, and pings of others, do for our own. Who hears the leader leaves the
+ * others to it, since it hears them all, and tells whom it suspects. Every two seconds all are
+ * asked, as UDP may be lost.
  *
  * A probe names the generation that it means. A process that was started again answers as well, and
  * says who it is now. */
 #include "gossip/state.h"
 
-#define FEW        5 /* members, with this node */
-#define ASK_ROUNDS 5 /* of probes, until one that is heard is asked, too */
+#define FEW        5  /* members, with this node */
+#define ASK_ROUNDS 10 /* of probes, until one that is heard is asked, too */
 
 static bool known_alive(const struct myco__member *member)
 {
@@ -291,12 +292,21 @@ static void relays_tick(struct myco_swim *swim, uint64_t now_ms)
     }
 }
 
+/* Within so long. */
+static bool is_heard(const struct myco__member *member, uint64_t now_ms, uint64_t silent_ms)
+{
+    return known_alive(member) && now_ms < member->heard_ms + silent_ms;
+}
+
 static void probe_silent(struct myco_swim *swim, uint64_t now_ms)
 {
     uint64_t silent_ms = swim->probe_ms * 3 / 4, most_ms = (uint64_t)swim->probe_ms * ASK_ROUNDS;
+    const struct myco__member *watcher =
+        swim->watcher ? myco__member_get(swim, swim->watcher) : NULL;
+    bool watched = watcher && is_heard(watcher, now_ms, silent_ms);
     for (uint32_t i = 0; i < swim->order_count; i++) {
         struct myco__member *member = swim->order[i];
-        bool heard = known_alive(member) && now_ms < member->heard_ms + silent_ms;
+        bool heard = watched ? known_alive(member) : is_heard(member, now_ms, silent_ms);
         bool asked = now_ms < member->probed_ms + (heard ? most_ms : silent_ms);
         if (myco__member_live(member) && !asked) myco__probe_start(swim, member);
     }

@@ -122,6 +122,7 @@ struct myco_swim {
     struct myco__relay relays[MYCO__RELAYS_MAX];
     uint32_t sequence;
     uint64_t next_id; /* probed first, out of turn; 0: none */
+    uint64_t watcher; /* see myco_swim_tick() */
     unsigned health;  /* 0: well; each point makes us more patient, see probe.c */
 
     struct myco__join joins[MYCO__JOINS_MAX];

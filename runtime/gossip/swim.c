@@ -440,8 +440,9 @@ void myco_swim_heard(struct myco_swim *swim, uint64_t id)
     if (member) member->heard_ms = myco_now_ms(swim->env);
 }
 
-void myco_swim_tick(struct myco_swim *swim)
+void myco_swim_tick(struct myco_swim *swim, uint64_t watcher)
 {
+    swim->watcher = watcher;
     if (swim->self.pub.state != MYCO_MEMBER_LEFT) myco__probe_next(swim, myco_now_ms(swim->env));
 }
 

@@ -102,8 +102,9 @@ void myco_swim_hint(struct myco_swim *swim, uint64_t id);
 /* A message of its own came by its connection, as many do each second: among few, it is probed only
  * once it is silent. */
 void myco_swim_heard(struct myco_swim *swim, uint64_t id);
-/* See `ticked`; at least four times in `probe_ms`. */
-void myco_swim_tick(struct myco_swim *swim);
+/* See `ticked`; at least four times in `probe_ms`. watcher: a member that hears all others, as the
+ * leader of consensus does; 0: none. */
+void myco_swim_tick(struct myco_swim *swim, uint64_t watcher);
 /* A connection to it stands: the process of that generation lives. A suspect is told at once, so
  * that it refutes; a newer process than the known one is asked who it is now. */
 void myco_swim_connected(struct myco_swim *swim, uint64_t id, uint64_t generation);

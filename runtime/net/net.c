@@ -80,6 +80,25 @@ static const struct myco_transport_ops ops = {
 
 /* ── The loop ───────────────────────────────────────────────────────────────────────────────── */
 
+static void on_late_tick(uv_timer_t *timer);
+
+/* The loop of a node wakes for other things many times a second. A tick goes with the next of them;
+ * the timer is for when there is none within a quarter of the time. */
+static void tick(struct myco_net *net)
+{
+    unsigned tick_ms = net->options.ping_ms / 2;
+    net->tick_due_ms = uv_now(net->loop) + tick_ms;
+    uv_timer_start(&net->ticker, on_late_tick, tick_ms + tick_ms / 4, 0);
+    myco__certificates_tick(net);
+    MYCO_LIST_EACH (link, &net->conns)
+        myco__conn_tick(MYCO_CONTAINER(link, struct myco__conn, link));
+}
+
+static void on_late_tick(uv_timer_t *timer)
+{
+    tick(timer->data);
+}
+
 static void on_before_poll(uv_prepare_t *handle)
 {
     myco__flush_all(handle->data);
@@ -87,15 +106,10 @@ static void on_before_poll(uv_prepare_t *handle)
 
 static void on_after_poll(uv_check_t *handle)
 {
-    myco__flush_all(handle->data);
-}
-
-static void on_tick(uv_timer_t *timer)
-{
-    struct myco_net *net = timer->data;
-    myco__certificates_tick(net);
-    MYCO_LIST_EACH (link, &net->conns)
-        myco__conn_tick(MYCO_CONTAINER(link, struct myco__conn, link));
+    struct myco_net *net = handle->data;
+    if (uv_now(net->loop) >= net->tick_due_ms && !uv_is_closing((uv_handle_t *)&net->ticker))
+        tick(net);
+    myco__flush_all(net);
 }
 
 /* ── Open ───────────────────────────────────────────────────────────────────────────────────── */
@@ -145,8 +159,7 @@ static void init_handles(struct myco_net *net)
 
 static void start_handles(struct myco_net *net)
 {
-    unsigned tick_ms = net->options.ping_ms / 2;
-    uv_timer_start(&net->ticker, on_tick, tick_ms, tick_ms);
+    tick(net);
     uv_prepare_start(&net->before_poll, on_before_poll);
     uv_check_start(&net->after_poll, on_after_poll);
 }

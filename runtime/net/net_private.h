@@ -100,6 +100,7 @@ struct myco_net {
     uv_loop_t *loop;
     uv_tcp_t listener;
     uv_timer_t ticker, dialler;
+    uint64_t tick_due_ms; /* as uv_now() */
     uv_prepare_t before_poll;
     uv_check_t after_poll;
     uv_idle_t awake; /* runs while something is left to flush: poll does not block */

@@ -104,9 +104,8 @@ static void take(struct sim_buffer *buffer, const struct myco_kept *kept)
     const struct batch *new = datum.batch <= buffer->count ? &buffer->batches[datum.batch] : NULL;
     /* one whose end was unclear may come late */
     bool begins = new &&datum.index == 0 && !new->read && (datum.batch > last.batch || !new->acked);
-    bool follows = last.index + 1 < last.count
-                       ? datum.batch == last.batch && datum.index == last.index + 1
-                       : begins;
+    bool goes_on = new &&datum.batch == last.batch &&datum.index == last.index + 1;
+    bool follows = last.index + 1 < last.count ? goes_on : begins;
     if (kept->position.offset != buffer->at || !follows) {
         sim_violated(buffer->world,
             "offset %llu has message %u of %u of batch %llu: wanted was %llu, after %u of %llu",

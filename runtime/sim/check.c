@@ -9,6 +9,7 @@
 #include "core/hypha/copies.h"
 #include "core/serve/serve.h"
 #include "sim/world.h"
+#include "store/container.h"
 
 struct sim_check {
     struct myco_map leaders; /* term → the host that was established in it, + 1 */
@@ -201,8 +202,9 @@ void sim_check_print(struct sim_world *world, FILE *file)
 static bool add_item(const struct myco_table_item *item, void *data)
 {
     uint64_t *sum = data;
-    uint64_t hash = myco_hash_mix(
-        myco_hash(item->key.data, item->key.size), myco_hash(item->value.data, item->value.size));
+    uint64_t value = item->container ? myco_container_digest(item->container)
+                                     : myco_hash(item->value.data, item->value.size);
+    uint64_t hash = myco_hash_mix(myco_hash(item->key.data, item->key.size), value);
     *sum += myco_hash_mix(hash, item->version); /* a sum: the order of a table does not count */
     return true;
 }

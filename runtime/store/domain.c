@@ -18,6 +18,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/os.h"
+#include "store/chunk.h"
 #include "store/table_internal.h"
 
 #if defined(__SANITIZE_THREAD__) /* which can't see into ck's assembly: say what it orders */
@@ -59,6 +60,7 @@ struct myco_domain {
     ck_epoch_t epoch;
     ck_epoch_record_t writer;
     struct myco__slabs slabs;
+    struct myco__chunks chunks;
     struct block *filling, *ready;
     unsigned closed_count; /* blocks since the last poll */
     size_t retired;
@@ -227,6 +229,12 @@ void myco__domain_retire_table(struct myco_domain *domain, struct myco_table *ta
     domain_retire(domain, table, ITEM_TABLE, 0);
 }
 
+void myco__domain_free_entry(struct myco_domain *domain, struct myco__entry *entry)
+{
+    myco__container_drop(&domain->chunks, myco__entry_container(entry));
+    myco__slabs_free(&domain->slabs, entry, myco__entry_size(entry));
+}
+
 /* True when the item is gone; a table may take several polls. */
 static bool item_free(struct myco_domain *domain, uintptr_t item, size_t *budget)
 {
@@ -241,7 +249,7 @@ static bool item_free(struct myco_domain *domain, uintptr_t item, size_t *budget
     } else if ((item & ITEM_KIND_MASK) == ITEM_BUCKET) {
         myco__lines_free(&domain->slabs, memory, sizeof(struct myco__bucket));
     } else {
-        myco__slabs_free(&domain->slabs, memory, myco__entry_size(memory));
+        myco__domain_free_entry(domain, memory);
     }
     domain->retired--;
     myco__slabs_spend(&domain->slabs, budget);
@@ -250,6 +258,7 @@ static bool item_free(struct myco_domain *domain, uintptr_t item, size_t *budget
 
 static void free_ready(struct myco_domain *domain, size_t budget)
 {
+    myco__chunks_free_some(&domain->chunks, &budget);
     while (domain->ready != NULL && budget > 0) {
         struct block *block = domain->ready;
         while (block->count > 0 && budget > 0) {
@@ -264,13 +273,13 @@ static void free_ready(struct myco_domain *domain, size_t budget)
 
 bool myco_domain_poll(struct myco_domain *domain)
 {
-    if (domain->retired == 0) return false;
+    if (domain->retired == 0 && domain->chunks.dead == NULL) return false;
     if (domain->filling != NULL) block_close(domain);
     domain->closed_count = 0;
     ck_epoch_poll(&domain->writer);
     TSAN_ACQUIRE(&domain->epoch);
     free_ready(domain, FREE_BUDGET);
-    return domain->ready != NULL;
+    return domain->ready != NULL || domain->chunks.dead != NULL;
 }
 
 size_t myco_domain_retired(const struct myco_domain *domain)
@@ -286,6 +295,7 @@ struct myco_domain *myco_domain_new(void)
     ck_epoch_init(&domain->epoch);
     ck_epoch_register(&domain->epoch, &domain->writer, NULL);
     myco__slabs_init(&domain->slabs);
+    domain->chunks.slabs = &domain->slabs;
     pthread_mutex_init(&domain->readers_lock, NULL);
     return domain;
 }
@@ -293,7 +303,8 @@ struct myco_domain *myco_domain_new(void)
 void myco_domain_free(struct myco_domain *domain)
 {
     if (domain == NULL) return;
-    while (domain->retired > 0) myco_domain_poll(domain); /* nobody reads: each poll gets on */
+    while (domain->retired > 0 || domain->chunks.dead != NULL)
+        myco_domain_poll(domain); /* nobody reads: each poll gets on */
     while (domain->readers != NULL) {
         struct myco_visitor *reader = domain->readers;
         domain->readers = reader->next_in_domain;
@@ -308,4 +319,9 @@ void myco_domain_free(struct myco_domain *domain)
 struct myco__slabs *myco__domain_slabs(struct myco_domain *domain)
 {
     return &domain->slabs;
+}
+
+struct myco__chunks *myco__domain_chunks(struct myco_domain *domain)
+{
+    return &domain->chunks;
 }

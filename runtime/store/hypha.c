@@ -69,18 +69,22 @@ void myco_hypha_free(struct myco_hypha *hypha)
 
 /* ── Settling ──────────────────────────────────────────────────────────────────────────────── */
 
-/* What of a group went into the table before there was no memory is put there again later. */
+/* What of a group went into the table before there was no memory stays there. */
 static int apply_one(struct myco_hypha *hypha, struct myco__record *record)
 {
     int rc = record->write.fence.size > 0 ? myco__fence_apply(hypha, record) : 0;
     if (record->part_count > 1 && hypha->effects.closed != NULL)
         hypha->effects.closed(hypha->effects.data);
-    for (uint32_t i = 0; i < record->part_count && rc == 0; i++) {
-        const struct myco_write *write = record->parts[i].write;
+    for (; record->applied_parts < record->part_count && rc == 0;
+         record->applied_parts += rc == 0) {
+        struct myco__part *part = &record->parts[record->applied_parts];
+        const struct myco_write *write = part->write;
         myco__images_keep(hypha, write->key);
         if (write->op == MYCO_OP_PUT) {
             rc = myco_table_put(
                 hypha->table, write->key, write->value, record->offset, write->expires_ms, NULL);
+        } else if (write->op == MYCO_OP_EDIT) {
+            rc = myco__edit_apply(hypha, record, part);
         } else {
             myco_table_del(hypha->table, write->key);
         }

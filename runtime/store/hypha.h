@@ -61,13 +61,14 @@ enum myco_op {
     MYCO_OP_PUT,
     MYCO_OP_DEL,
     MYCO_OP_GROUP, /* several of them as one record: only by myco_hypha_write_group() */
+    MYCO_OP_EDIT,  /* of a container: the value is edits (store/container.h) */
 };
 
 /* A write as asked of the primary. Borrowed. */
 struct myco_write {
     enum myco_op op;
     struct myco_slice key, value;
-    uint64_t expires_ms; /* wall clock; 0: never */
+    uint64_t expires_ms; /* wall clock; 0: never. Of an EDIT, too: what holds from now on */
     uint64_t if_version; /* 0: no condition */
     bool if_absent;      /* PUT only */
     bool if_expired;     /* DEL by the sweep: only when the entry has expired by the log's time */
@@ -93,9 +94,10 @@ struct myco_hypha_effects {
         uint64_t offset, uint8_t kind, struct myco_slice bytes, uint64_t *sequence, void *data);
     /* The write that was given `token` ended: 0 with its version, ECONFLICT (version of what is
      * there, 0 absent), EFENCED (version: the newer epoch), EUNAVAILABLE (did not happen),
-     * EUNKNOWN, ENOTFOUND (del of an absent key; logged nothing). ECONFLICT, ENOTFOUND and EFENCED
-     * are reads: the caller checks its lease first. May run inside any call but myco_hypha_write;
-     * may call myco_hypha_write itself. */
+     * EUNKNOWN, ENOTFOUND (del of an absent key; logged nothing), EINVAL (an edit of what has
+     * another type; logged nothing). ECONFLICT, ENOTFOUND, EINVAL and EFENCED are reads: the caller
+     * checks its lease first. May run inside any call but myco_hypha_write; may call
+     * myco_hypha_write itself. */
     void (*complete)(uint64_t token, int status, uint64_t version, void *data);
     /* Ask consensus: compare-and-set on (set->epoch, set->version). Answered by configure() when it
      * was taken, or by myco_hypha_refused() when it never will be: until then writes wait for a
@@ -234,6 +236,11 @@ int myco_hypha_write_group(
  * again. An answer that shows it waits for the commit: by that write, or by one with `look`. */
 bool myco_hypha_latest(
     const struct myco_hypha *hypha, struct myco_slice key, struct myco_table_item *item);
+/* Primary: what edits will make of a container, for who computes several writes before the first is
+ * written. *next is given: myco_hypha_let_go(); NULL: nothing is left. ENOMEM. */
+int myco_hypha_edit(struct myco_hypha *hypha, const struct myco_container *former,
+    struct myco_slice edits, struct myco_container **next);
+void myco_hypha_let_go(struct myco_hypha *hypha, struct myco_container *container);
 /* Stops taking writes (EUNAVAILABLE) until the next configure: before a hand-over. */
 void myco_hypha_seal(struct myco_hypha *hypha);
 void myco_hypha_unseal(struct myco_hypha *hypha); /* it stays, after all */

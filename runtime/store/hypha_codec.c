@@ -6,7 +6,7 @@
  *               │ slice value │ with the flag FENCED in op: slice name │ u64 epoch of the fence
  *
  *     The value of a group: u32 n │ n × (u64 expires_ms │ u8 op │ slice key │ slice value); no key
- *     stands twice.
+ *     stands twice. Of an edit: store/container.c.
  *
  *     `commit` is how far the primary had committed when it made the record: who reads its journal
  *     may apply up to there. A slice is its u32 size, then its bytes.
@@ -116,9 +116,10 @@ void myco__hypha_group_write(const struct myco_write *writes, size_t count, stru
 
 static bool change_is_right(const struct myco_write *write)
 {
-    if (write->op != MYCO_OP_PUT && write->op != MYCO_OP_DEL) return false;
+    if (write->op == MYCO_OP_NOOP || write->op == MYCO_OP_GROUP) return false;
+    if (write->op == MYCO_OP_EDIT && !myco_edits_right(write->value)) return false;
     if (write->key.size == 0 || write->key.size > MYCO_KEY_SIZE_MAX) return false;
-    return write->value.size <= (write->op == MYCO_OP_PUT ? MYCO_VALUE_SIZE_MAX : 0);
+    return write->value.size <= (write->op != MYCO_OP_DEL ? MYCO_VALUE_SIZE_MAX : 0);
 }
 
 static int group_parse(struct myco__record *record)
@@ -169,9 +170,9 @@ static int record_parse(struct myco__record *record)
         if (memchr(record->write.fence.data, 0, size) != NULL) return MYCO_EPROTO;
         op &= (uint8_t)~FENCED;
     }
-    if (!myco_read_done(&reader) || op > MYCO_OP_GROUP) return MYCO_EPROTO;
+    if (!myco_read_done(&reader) || op > MYCO_OP_EDIT) return MYCO_EPROTO;
     record->write.op = (enum myco_op)op;
-    bool keyed = op == MYCO_OP_PUT || op == MYCO_OP_DEL;
+    bool keyed = op != MYCO_OP_NOOP && op != MYCO_OP_GROUP;
     if (keyed ? !change_is_right(&record->write) : record->write.key.size > 0) return MYCO_EPROTO;
     if (op == MYCO_OP_NOOP && record->write.value.size > 0) return MYCO_EPROTO;
     if (record->epoch == 0 || record->offset == 0) return MYCO_EPROTO;

@@ -5,16 +5,27 @@
  * A walk goes through the table in an order that neither growing nor shrinking changes. An item
  * that is about to be replaced or deleted, and that the walk has not come to, is written before
  * that; what was put later has a version above the image's, and is passed over. So each item of
- * that moment is written once, whatever happens meanwhile, and nothing is copied in advance.
+ * that moment is written once, whatever happens meanwhile, and nothing is copied in advance. Of a
+ * container only the key is: it does not change, is held, and written a part at a time.
  *
  *     table, in the order of the walk    │ written │ still to come                    │
  *     a write here:                          no matter   the former item goes first, unless it
  *                                                        is newer than the image */
 #include "store/hypha_internal.h"
 
+#include <string.h>
+
 #include "base/mem.h"
+#include "store/table_internal.h"
 
 #define VISIT_COST 32 /* bytes that an item counts at least, also one that is passed over */
+
+/* A container that is held until it is written. */
+struct held {
+    struct held *next;
+    struct myco_table_item item; /* the key points behind this */
+    uint64_t from;               /* elements before this one are written */
+};
 
 struct myco_image {
     struct myco_list link;    /* in the hypha's images */
@@ -22,7 +33,8 @@ struct myco_image {
     uint64_t offset;          /* the last record that is in it */
     uint64_t at;              /* what lies before it in the order of the walk is written */
     uint64_t items_left;
-    bool walked;
+    bool walked, typed;
+    struct held *held;
     struct myco_buf ready; /* the head; then items that went before the walk came to them */
     struct myco_buf tail;  /* records that were not applied */
 };
@@ -44,15 +56,38 @@ struct myco_image *myco__image_new(struct myco_hypha *hypha, bool tail)
     image->offset = log->applied;
     image->items_left = myco_table_count(hypha->table);
     image->walked = image->items_left == 0;
+    image->typed = myco_table_contained(hypha->table);
     myco__state_write_head(hypha, image->items_left, count, &image->ready);
     write_tail(log, count, &image->tail);
     myco_list_append(&hypha->images, &image->link);
     return image;
 }
 
+static void hold(struct myco_image *image, const struct myco_table_item *item)
+{
+    struct held *held = myco_try_alloc(sizeof(*held) + item->key.size);
+    if (held == NULL) {
+        image->ready.failed = true;
+        return;
+    }
+    *held = (struct held){.next = image->held, .item = *item};
+    held->item.key = myco_bytes(memcpy(held + 1, item->key.data, item->key.size), item->key.size);
+    myco__container_hold(item->container);
+    image->held = held;
+}
+
+static void let_go(struct myco_image *image)
+{
+    struct held *held = image->held;
+    image->held = held->next;
+    myco__container_drop(myco__domain_chunks(image->hypha->options.domain), held->item.container);
+    myco_free(held);
+}
+
 void myco_image_free(struct myco_image *image)
 {
     if (image == NULL) return;
+    while (image->held != NULL) let_go(image);
     myco_list_remove(&image->link);
     myco_buf_free(&image->ready);
     myco_buf_free(&image->tail);
@@ -81,13 +116,26 @@ static bool write_item(const struct myco_table_item *item, void *data)
 {
     struct visit *visit = data;
     size_t before = visit->out->size;
-    if (item->version <= visit->image->offset) {
-        myco__state_write_item(item, visit->out);
+    if (item->version <= visit->image->offset && item->container != NULL) {
+        hold(visit->image, item);
+    } else if (item->version <= visit->image->offset) {
+        myco__state_write_item(item, visit->image->typed, visit->out);
         visit->image->items_left--;
     }
     size_t size = visit->out->size - before;
     visit->cost += size > VISIT_COST ? size : VISIT_COST;
     return true;
+}
+
+static void write_part(struct visit *visit)
+{
+    struct held *held = visit->image->held;
+    size_t before = visit->out->size;
+    held->from = myco__state_write_part(&held->item, held->from, visit->out);
+    visit->cost += visit->out->size - before;
+    if (held->from < held->item.container->count) return;
+    visit->image->items_left--;
+    let_go(visit->image);
 }
 
 int myco_image_read(struct myco_image *image, size_t size, struct myco_buf *out, bool *whole)
@@ -98,14 +146,18 @@ int myco_image_read(struct myco_image *image, size_t size, struct myco_buf *out,
     if (image->ready.failed || image->tail.failed) return MYCO_ENOMEM;
     myco_buf_bytes(out, image->ready.data, image->ready.size);
     myco_buf_free(&image->ready);
-    while (!image->walked && visit.cost < size && !out->failed) {
+    while ((image->held || !image->walked) && visit.cost < size && !out->failed) {
+        if (image->held != NULL) {
+            write_part(&visit);
+            continue;
+        }
         image->at = myco_table_walk(image->hypha->table, image->at, write_item, &visit);
         image->walked = image->at == 0;
     }
-    if (out->failed) return MYCO_ENOMEM;
+    if (out->failed || image->ready.failed) return MYCO_ENOMEM;
     /* Though empty buckets may be left: who took the last byte has to know that it was. */
     if (image->items_left == 0) image->walked = true;
-    if (!image->walked) return 0;
+    if (!image->walked || image->held != NULL) return 0;
     /* a group that there was no memory for lay in the table in part when this began */
     if (image->items_left != 0) return MYCO_ENOMEM;
     myco_buf_bytes(out, image->tail.data, image->tail.size);
@@ -122,7 +174,11 @@ void myco__images_keep(struct myco_hypha *hypha, struct myco_slice key)
     MYCO_LIST_EACH (link, &hypha->images) {
         struct myco_image *image = MYCO_CONTAINER(link, struct myco_image, link);
         if (image->walked || place < image->at || item.version > image->offset) continue;
-        myco__state_write_item(&item, &image->ready);
+        if (item.container != NULL) {
+            hold(image, &item);
+            continue;
+        }
+        myco__state_write_item(&item, image->typed, &image->ready);
         image->items_left--;
     }
 }
@@ -132,6 +188,7 @@ void myco__images_void(struct myco_hypha *hypha)
     struct myco_list *link;
     while ((link = myco_list_pop(&hypha->images)) != NULL) {
         struct myco_image *image = MYCO_CONTAINER(link, struct myco_image, link);
+        while (image->held != NULL) let_go(image);
         myco_list_init(&image->link);
         image->hypha = NULL;
     }

@@ -5,6 +5,8 @@
  *     hypha_codec.c     records and messages as bytes
  *     hypha_fence.c     the highest epoch seen of each name
  *     hypha_write.c     a write: judged, appended, answered
+ *     hypha_pending.c   the latest write of each key that is not committed
+ *     hypha_edit.c      edits of containers: computed, applied
  *     hypha_members.c   primary: who holds a copy, what they acknowledged, what is proposed
  *     hypha_primary.c   primary: conversation with one member, from HELLO to the last APPEND
  *     hypha_backup.c    the member's side of that conversation
@@ -18,6 +20,7 @@
 #define MYCO_STORE_HYPHA_INTERNAL_H
 
 #include "base/list.h"
+#include "store/container.h"
 #include "store/hypha.h"
 
 #define MYCO__MEMBERS_MAX         (2 * MYCO_COPIES_MAX)
@@ -60,6 +63,7 @@ struct myco__part {
     const struct myco_write *write; /* key and value point into the record's bytes */
     uint64_t hash;
     bool indexed;
+    struct myco_container *next; /* of an edit, when the record is edited; NULL: nothing is left */
 };
 
 struct myco__record {
@@ -67,7 +71,8 @@ struct myco__record {
     uint64_t epoch, offset, time_ms, commit;
     uint64_t token;
     bool wanted; /* somebody waits for `token` */
-    uint32_t part_count;
+    bool edited; /* at its primary: its edits are computed, and the next ones go on from there */
+    uint32_t part_count, applied_parts;
     struct myco__part *parts, own; /* `own`, or of a group: allocated, with their writes behind */
     struct myco__answer *answers;  /* refused because of this record: said once it is committed */
     size_t size;
@@ -153,6 +158,7 @@ struct myco__member {
 
 /* A state that is being read in, whole items at a time; swapped in at its end. */
 struct myco__staging {
+    struct myco_domain *domain;
     struct myco_table *table;
     struct myco__log log;
     struct myco__fences fences;
@@ -161,7 +167,7 @@ struct myco__staging {
     uint64_t taken;       /* bytes so far */
     uint64_t items, items_left;
     uint32_t tail_left;
-    bool headed; /* the head was read */
+    bool headed, typed; /* the head was read; items say what they are */
 };
 
 enum myco__role { MYCO__ROLE_NONE, MYCO__ROLE_BACKUP, MYCO__ROLE_PRIMARY };
@@ -290,9 +296,22 @@ int myco__fence_apply(struct myco_hypha *hypha, struct myco__record *record);
 /* What was logged and not committed counts no more. */
 void myco__fences_forget_pending(struct myco_hypha *hypha);
 
-/* ── hypha_write.c ── */
+/* ── hypha_pending.c ── */
+bool myco__pending_reserve(struct myco_hypha *hypha, size_t more); /* for `more` keys */
+struct myco__part *myco__pending_find(const struct myco_hypha *hypha, struct myco_slice key);
+void myco__pending_insert(struct myco_hypha *hypha, struct myco__record *record);
 void myco__pending_remove(struct myco_hypha *hypha, struct myco__record *record);
 void myco__pending_free(struct myco_hypha *hypha);
+
+/* ── hypha_edit.c ── */
+/* Primary, before the record is pending: what its edits make of the latest containers. ENOMEM. */
+int myco__edits_compute(struct myco_hypha *hypha, struct myco__record *record);
+void myco__edits_forget(struct myco_hypha *hypha, struct myco__record *record);
+/* Into the table. ENOMEM. */
+int myco__edit_apply(
+    struct myco_hypha *hypha, struct myco__record *record, struct myco__part *part);
+
+/* ── hypha_write.c ── */
 int myco__hypha_append(struct myco_hypha *hypha, const struct myco_write *write, uint64_t offset,
     struct myco__record **record);
 /* Committed. */
@@ -341,7 +360,11 @@ void myco__backup_forget(struct myco_hypha *hypha); /* the conversation with the
 /* ── hypha_state.c ── */
 void myco__state_write_head(
     const struct myco_hypha *hypha, uint64_t items, uint32_t tail, struct myco_buf *out);
-void myco__state_write_item(const struct myco_table_item *item, struct myco_buf *out);
+/* Whether items say what they are: the image's head was written with containers in the table. */
+void myco__state_write_item(const struct myco_table_item *item, bool typed, struct myco_buf *out);
+/* A part of a container, from an element on: where the next one begins. */
+uint64_t myco__state_write_part(
+    const struct myco_table_item *item, uint64_t from, struct myco_buf *out);
 struct myco__staging *myco__staging_new(struct myco_hypha *hypha);
 void myco__staging_free(struct myco__staging *staging);
 /* EPROTO, ENOMEM: throw it away. *whole: nothing is missing. */

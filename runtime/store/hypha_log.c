@@ -11,6 +11,8 @@
 #include "base/assert.h"
 #include "base/mem.h"
 
+#define TRIM_AHEAD 1
+
 void myco__hypha_record_free(struct myco__record *record)
 {
     if (record == NULL) return;
@@ -190,6 +192,14 @@ void myco__log_cut(struct myco__log *log, uint64_t offset)
     if (log->durable > offset) log->durable = offset;
 }
 
+/* The first ones will be forgotten soon, and were last touched long ago. */
+static void expect_trim(const struct myco__log *log)
+{
+    if (log->applied_count <= TRIM_AHEAD) return;
+    const char *record = (const char *)myco__log_at(log, TRIM_AHEAD);
+    for (size_t at = 0; at < sizeof(struct myco__record); at += 64) __builtin_prefetch(record + at);
+}
+
 /* Forgets applied records, oldest first, until tail_size are left; those above `keep_above`
  * (somebody is about to be sent them) only when there are more than keep_size. */
 void myco__log_trim(struct myco__log *log, uint64_t keep_above, size_t tail_size, size_t keep_size)
@@ -203,6 +213,7 @@ void myco__log_trim(struct myco__log *log, uint64_t keep_above, size_t tail_size
         log->count--;
         log->head = (log->head + 1) & (log->ring_size - 1);
         myco__hypha_record_free(record);
+        expect_trim(log);
     }
 }
 

@@ -15,6 +15,8 @@
 #include "store/hypha_internal.h"
 
 #include "base/err.h"
+#include "base/hash.h"
+#include "store/table_look.h"
 
 enum { PART_STATE = 1, PART_RECORDS = 2 };
 
@@ -101,6 +103,16 @@ int myco_hypha_load_snapshot(
 
 /* ── Records of the journal ────────────────────────────────────────────────────────────────── */
 
+/* It is applied once a later one says that it was committed; its place in the table is on its way
+ * from memory until then. */
+static void expect_keys(const struct myco_hypha *hypha, const struct myco__record *record)
+{
+    for (uint32_t i = 0; i < record->part_count; i++) {
+        struct myco_slice key = record->parts[i].write->key;
+        myco_table_expect(hypha->table, myco_hash(key.data, key.size));
+    }
+}
+
 static int push_loaded(struct myco_hypha *hypha, struct myco__record *record)
 {
     struct myco__log *log = &hypha->log;
@@ -109,8 +121,10 @@ static int push_loaded(struct myco_hypha *hypha, struct myco__record *record)
         return MYCO_ENOMEM;
     }
     uint64_t commit = record->commit < log->last ? record->commit : log->last;
+    uint64_t before_ms = log->time_ms;
+    expect_keys(hypha, record);
     myco__log_push(log, record, 0);
-    myco__hypha_keep_time(hypha);
+    if (log->time_ms > before_ms) myco__hypha_keep_time(hypha);
     if (commit > log->commit) log->commit = commit;
     myco__hypha_apply(hypha);
     return log->applied < log->commit ? MYCO_ENOMEM : 0;

@@ -6,6 +6,10 @@
  *   fences × (u64 epoch │ slice name)                     after a u32 with their number; only in
  *                                                         format 2, written when there are any
  *   items  × (u64 version │ u64 expires_ms │ slice key │ slice value)
+ *                                                         in format 3 a u8 comes first: what it
+ *                                                         is. The value of a container are edits
+ *                                                         that make a part of it. Written when there
+ *                                                         may be some; with the number of fences
  *   tail   × slice record                                 what is not applied; none in a copy that
  *                                                         a member gets
  *
@@ -15,21 +19,46 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "store/table_internal.h"
 
-enum { FORMAT_PLAIN = 1, FORMAT_FENCED = 2 };
+enum { FORMAT_PLAIN = 1, FORMAT_FENCED = 2, FORMAT_TYPED = 3 };
+enum { ITEM_PART = 1, ITEM_FOLLOWS = 2, ITEM_GOES_ON = 4 };
 
 #define HEAD_SIZE  (1u + 8 + 8 + 8 + 4 + 2)
 #define EPOCH_SIZE 24u
 #define ITEM_FIXED (8u + 8 + 4 + 4)
+#define PART_SIZE  (64u * 1024)
+#define PART_MORE  16u /* than a value: the edit that makes an element may be longer by that */
 
 /* ── Writing ───────────────────────────────────────────────────────────────────────────────── */
 
-void myco__state_write_item(const struct myco_table_item *item, struct myco_buf *out)
+void myco__state_write_item(const struct myco_table_item *item, bool typed, struct myco_buf *out)
 {
+    if (typed) myco_buf_u8(out, 0);
     myco_buf_u64(out, item->version);
     myco_buf_u64(out, item->expires_ms);
     myco_buf_slice(out, item->key);
     myco_buf_slice(out, item->value);
+}
+
+uint64_t myco__state_write_part(
+    const struct myco_table_item *item, uint64_t from, struct myco_buf *out)
+{
+    size_t begin = out->size;
+    myco_buf_u8(out, 0);
+    myco_buf_u64(out, item->version);
+    myco_buf_u64(out, item->expires_ms);
+    myco_buf_slice(out, item->key);
+    size_t at = out->size;
+    myco_buf_u32(out, 0);
+    uint64_t next = myco_container_write(item->container, from, PART_SIZE, out);
+    if (out->failed) return next;
+    uint32_t size = (uint32_t)(out->size - at - 4);
+    for (unsigned i = 0; i < 4; i++) out->data[at + i] = (uint8_t)(size >> (8 * i));
+    bool goes_on = next < item->container->count;
+    out->data[begin] =
+        (uint8_t)(ITEM_PART | (from > 0 ? ITEM_FOLLOWS : 0) | (goes_on ? ITEM_GOES_ON : 0));
+    return next;
 }
 
 static void write_epochs(const struct myco__log *log, struct myco_buf *out)
@@ -47,7 +76,6 @@ static void write_epochs(const struct myco__log *log, struct myco_buf *out)
 
 static void write_fences(const struct myco__fences *fences, uint32_t total, struct myco_buf *out)
 {
-    if (total == 0) return;
     myco_buf_u32(out, total);
     for (uint32_t i = 0; i < fences->count; i++) {
         const struct myco__fence *fence = &fences->items[i];
@@ -70,13 +98,15 @@ void myco__state_write_head(
 {
     const struct myco__log *log = &hypha->log;
     uint32_t fences = count_fences(&hypha->fences);
-    myco_buf_u8(out, fences ? FORMAT_FENCED : FORMAT_PLAIN);
+    uint8_t format = fences ? FORMAT_FENCED : FORMAT_PLAIN;
+    if (myco_table_contained(hypha->table)) format = FORMAT_TYPED;
+    myco_buf_u8(out, format);
     myco_buf_u64(out, log->applied);
     myco_buf_u64(out, log->time_ms);
     myco_buf_u64(out, items);
     myco_buf_u32(out, tail);
     write_epochs(log, out);
-    write_fences(&hypha->fences, fences, out);
+    if (format != FORMAT_PLAIN) write_fences(&hypha->fences, fences, out);
 }
 
 /* ── Reading ───────────────────────────────────────────────────────────────────────────────── */
@@ -84,7 +114,8 @@ void myco__state_write_head(
 struct myco__staging *myco__staging_new(struct myco_hypha *hypha)
 {
     struct myco__staging *staging = myco_alloc(sizeof(*staging));
-    staging->table = myco_table_new(hypha->options.domain);
+    staging->domain = hypha->options.domain;
+    staging->table = myco_table_new(staging->domain);
     return staging;
 }
 
@@ -123,7 +154,8 @@ static int read_head(struct myco__staging *staging, struct myco_reader *at)
     staging->items = staging->items_left = myco_read_u64(&reader);
     staging->tail_left = myco_read_u32(&reader);
     uint16_t epochs = myco_read_u16(&reader);
-    bool fenced = format == FORMAT_FENCED;
+    staging->typed = format == FORMAT_TYPED;
+    bool fenced = format == FORMAT_FENCED || staging->typed;
     if (!fenced && format != FORMAT_PLAIN) return MYCO_EPROTO;
     if (epochs > MYCO__EPOCHS_MAX || log->applied > MYCO__OFFSET_MAX) return MYCO_EPROTO;
     if (myco_read_left(&reader) < epochs * (size_t)EPOCH_SIZE + (fenced ? 4 : 0)) return MORE;
@@ -134,11 +166,13 @@ static int read_head(struct myco__staging *staging, struct myco_reader *at)
     if (fenced) {
         staging->fences_total = myco_read_u32(&reader);
         uint32_t total = staging->fences_total;
-        if (total == 0 || total > 2 * MYCO_FENCES_MAX) return MYCO_EPROTO;
+        if ((total == 0 && !staging->typed) || total > 2 * MYCO_FENCES_MAX) return MYCO_EPROTO;
     }
     log->base = log->commit = log->last = log->applied;
     staging->headed = true;
     *at = reader;
+    size_t most = myco_read_left(at) / ITEM_FIXED; /* whatever the head says */
+    myco_table_reserve(staging->table, staging->items < most ? staging->items : most);
     return 0;
 }
 
@@ -170,21 +204,56 @@ static int read_fence(struct myco__staging *staging, struct myco_reader *at)
     return 0;
 }
 
+/* Edits that go on from what the table has of the key, or begin it. */
+static int take_part(
+    struct myco__staging *staging, const struct myco_table_item *part, bool follows)
+{
+    struct myco__chunks *chunks = myco__domain_chunks(staging->domain);
+    struct myco_table_item there = {0};
+    struct myco_container *next = NULL;
+    if (!myco_edits_right(part->value)) return MYCO_EPROTO;
+    bool had = myco_table_find(staging->table, part->key, &there);
+    if (had != follows) return MYCO_EPROTO;
+    if (had && (there.container == NULL || there.version != part->version)) return MYCO_EPROTO;
+    int rc = myco__container_edit(chunks, there.container, part->value, &next);
+    if (rc != 0) return rc;
+    if (next == NULL) return MYCO_EPROTO;
+    rc = myco_table_put_container(
+        staging->table, part->key, next, part->version, part->expires_ms, NULL);
+    myco__container_drop(chunks, next);
+    return rc;
+}
+
+static int take_value(struct myco__staging *staging, const struct myco_table_item *item)
+{
+    bool had = false;
+    int rc = myco_table_put(
+        staging->table, item->key, item->value, item->version, item->expires_ms, &had);
+    return rc == 0 && had ? MYCO_EPROTO : rc;
+}
+
 static int read_item(struct myco__staging *staging, struct myco_reader *at)
 {
     struct myco_reader reader = *at;
-    struct myco_slice key, value;
-    if (myco_read_left(&reader) < ITEM_FIXED) return MORE;
-    uint64_t version = myco_read_u64(&reader), expires_ms = myco_read_u64(&reader);
-    int rc = read_sized(&reader, MYCO_KEY_SIZE_MAX, &key);
-    if (rc == 0) rc = read_sized(&reader, MYCO_VALUE_SIZE_MAX, &value);
+    struct myco_table_item item = {0};
+    if (myco_read_left(&reader) < ITEM_FIXED + staging->typed) return MORE;
+    uint8_t kind = staging->typed ? myco_read_u8(&reader) : 0;
+    item.version = myco_read_u64(&reader);
+    item.expires_ms = myco_read_u64(&reader);
+    int rc = read_sized(&reader, MYCO_KEY_SIZE_MAX, &item.key);
+    if (rc == 0)
+        rc = read_sized(&reader, MYCO_VALUE_SIZE_MAX + (kind ? PART_MORE : 0), &item.value);
     if (rc != 0) return rc;
-    if (key.size == 0 || version == 0 || version > staging->log.applied) return MYCO_EPROTO;
-    bool had = false;
-    rc = myco_table_put(staging->table, key, value, version, expires_ms, &had);
+    if (item.key.size == 0 || item.version == 0 || item.version > staging->log.applied)
+        return MYCO_EPROTO;
+    if (kind == 0)
+        rc = take_value(staging, &item);
+    else if ((kind & ITEM_PART) && kind <= (ITEM_PART | ITEM_FOLLOWS | ITEM_GOES_ON))
+        rc = take_part(staging, &item, (kind & ITEM_FOLLOWS) != 0);
+    else
+        rc = MYCO_EPROTO;
     if (rc != 0) return rc;
-    if (had) return MYCO_EPROTO;
-    staging->items_left--;
+    if ((kind & ITEM_GOES_ON) == 0) staging->items_left--;
     *at = reader;
     return 0;
 }

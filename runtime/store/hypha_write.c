@@ -1,8 +1,8 @@
 /* A write at its primary: judged, appended, answered.
  *
- * A condition is judged against the latest write of its key, committed or not: an index leads from
- * a key to its latest pending record. What is refused because of a record that is not committed yet
- * is answered only once that record is: the answer says that it exists, and it may still be lost.
+ * A condition is judged against the latest write of its key, committed or not (hypha_pending.c).
+ * What is refused because of a record that is not committed yet is answered only once that record
+ * is: the answer says that it exists, and it may still be lost.
  */
 #include "store/hypha_internal.h"
 
@@ -11,92 +11,7 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
-
-/* ── The index of pending keys ─────────────────────────────────────────────────────────────── */
-
-static struct myco__part **index_slot(const struct myco_hypha *hypha, uint64_t hash)
-{
-    return &hypha->index[hash & (hypha->index_size - 1)];
-}
-
-/* For `more` keys. */
-static bool index_reserve(struct myco_hypha *hypha, size_t more)
-{
-    if (hypha->index_count + more <= hypha->index_size) return true;
-    size_t size = hypha->index_size ? hypha->index_size * 2 : 64;
-    while (size < hypha->index_count + more) size *= 2;
-    struct myco__part **index = myco_try_alloc(size * sizeof(*index));
-    if (index == NULL) return hypha->index_size > 0; /* then its chains grow */
-    memset(index, 0, size * sizeof(*index));
-    for (size_t i = 0; i < hypha->index_size; i++) {
-        for (struct myco__part *part = hypha->index[i], *next; part != NULL; part = next) {
-            next = part->chain;
-            part->chain = index[part->hash & (size - 1)];
-            index[part->hash & (size - 1)] = part;
-        }
-    }
-    myco_free(hypha->index);
-    hypha->index = index;
-    hypha->index_size = size;
-    return true;
-}
-
-static bool same_key(struct myco_slice a, struct myco_slice b)
-{
-    return a.size == b.size && memcmp(a.data, b.data, a.size) == 0;
-}
-
-static struct myco__part *index_find(const struct myco_hypha *hypha, struct myco_slice key)
-{
-    if (hypha->index_count == 0) return NULL;
-    uint64_t hash = myco_hash(key.data, key.size);
-    for (struct myco__part *part = *index_slot(hypha, hash); part; part = part->chain) {
-        if (part->hash == hash && same_key(part->write->key, key)) return part;
-    }
-    return NULL;
-}
-
-static void index_remove(struct myco_hypha *hypha, struct myco__part *part)
-{
-    if (!part->indexed) return;
-    struct myco__part **link = index_slot(hypha, part->hash);
-    while (*link != part) link = &(*link)->chain;
-    *link = part->chain;
-    part->chain = NULL;
-    part->indexed = false;
-    hypha->index_count--;
-}
-
-void myco__pending_remove(struct myco_hypha *hypha, struct myco__record *record)
-{
-    for (uint32_t i = 0; i < record->part_count; i++) index_remove(hypha, &record->parts[i]);
-}
-
-static void index_insert(struct myco_hypha *hypha, struct myco__record *record)
-{
-    for (uint32_t i = 0; i < record->part_count; i++) {
-        struct myco__part *part = &record->parts[i];
-        struct myco__part *former = index_find(hypha, part->write->key);
-        if (former != NULL) index_remove(hypha, former);
-        part->hash = myco_hash(part->write->key.data, part->write->key.size);
-        struct myco__part **slot = index_slot(hypha, part->hash);
-        part->chain = *slot;
-        *slot = part;
-        part->indexed = true;
-        hypha->index_count++;
-    }
-}
-
-void myco__pending_free(struct myco_hypha *hypha)
-{
-    for (size_t i = hypha->log.applied_count; i < hypha->log.count; i++) {
-        myco__pending_remove(hypha, myco__log_at(&hypha->log, i));
-    }
-    MYCO_ASSERT(hypha->index_count == 0);
-    myco_free(hypha->index);
-    hypha->index = NULL;
-    hypha->index_size = 0;
-}
+#include "store/table_look.h"
 
 /* ── Answers ───────────────────────────────────────────────────────────────────────────────── */
 
@@ -188,16 +103,17 @@ struct present {
 static struct present find_present(const struct myco_hypha *hypha, struct myco_slice key)
 {
     struct present present = {0};
-    const struct myco__part *part = index_find(hypha, key);
+    const struct myco__part *part = myco__pending_find(hypha, key);
     if (part != NULL) {
         const struct myco_write *write = part->write;
         present.by = part->record;
-        present.there = write->op == MYCO_OP_PUT;
+        present.there = write->op == MYCO_OP_PUT || part->next != NULL;
         present.version = present.by->offset;
         present.item = (struct myco_table_item){.key = write->key,
-            .value = write->value,
+            .value = part->next != NULL ? myco_bytes(NULL, 0) : write->value,
             .version = present.by->offset,
-            .expires_ms = write->expires_ms};
+            .expires_ms = write->expires_ms,
+            .container = part->next};
     } else if (myco_table_find(hypha->table, key, &present.item)) {
         present.there = true;
         present.version = present.item.version;
@@ -228,7 +144,9 @@ static int judge(const struct present *present, const struct myco_write *write, 
     if (write->if_version != 0 && *version != write->if_version) return MYCO_ECONFLICT;
     if (write->op == MYCO_OP_PUT && write->if_absent && alive) return MYCO_ECONFLICT;
     if (write->op == MYCO_OP_DEL && !alive) return MYCO_ENOTFOUND;
-    return 0;
+    if (write->op != MYCO_OP_EDIT || !alive || myco_edits_anew(write->value)) return 0;
+    const struct myco_container *container = present->item.container;
+    return container && container->type == myco_edits_type(write->value) ? 0 : MYCO_EINVAL;
 }
 
 static int check_sizes(const struct myco_write *write)
@@ -244,7 +162,17 @@ static int check_sizes(const struct myco_write *write)
     if (write->key.size == 0) return MYCO_EINVAL;
     if (write->op == MYCO_OP_DEL && write->value.size > 0) return MYCO_EINVAL;
     if (write->key.size > MYCO_KEY_SIZE_MAX) return MYCO_ETOOBIG;
-    return write->value.size > MYCO_VALUE_SIZE_MAX ? MYCO_ETOOBIG : 0;
+    if (write->value.size > MYCO_VALUE_SIZE_MAX) return MYCO_ETOOBIG;
+    return write->op == MYCO_OP_EDIT && !myco_edits_right(write->value) ? MYCO_EINVAL : 0;
+}
+
+static bool has_edits(const struct myco__record *record)
+{
+    bool edits = record->write.op == MYCO_OP_EDIT;
+    bool group = record->write.op == MYCO_OP_GROUP;
+    for (uint32_t i = 0; group && i < record->part_count && !edits; i++)
+        edits = record->parts[i].write->op == MYCO_OP_EDIT;
+    return edits;
 }
 
 /* Appends a record at `offset`: to the journal first, so that an error leaves no gap. */
@@ -256,22 +184,20 @@ int myco__hypha_append(struct myco_hypha *hypha, const struct myco_write *write,
     struct myco__record *record = myco__hypha_record_new(
         write, hypha->set.epoch, offset, myco_hypha_log_time_ms(hypha), log->commit);
     if (record == NULL) return MYCO_ENOMEM;
-    if (!index_reserve(hypha, record->part_count)) {
-        myco__hypha_record_free(record);
-        return MYCO_ENOMEM;
-    }
     uint64_t sequence = 0;
-    if (hypha->options.level != MYCO_LEVEL_MEMORY) {
-        int rc = hypha->effects.journal(offset, MYCO__KIND_RECORD,
+    int rc = myco__pending_reserve(hypha, record->part_count) ? 0 : MYCO_ENOMEM;
+    if (rc == 0 && has_edits(record)) rc = myco__edits_compute(hypha, record);
+    if (rc == 0 && hypha->options.level != MYCO_LEVEL_MEMORY)
+        rc = hypha->effects.journal(offset, MYCO__KIND_RECORD,
             myco_bytes(record->bytes, record->size), &sequence, hypha->effects.data);
-        if (rc != 0) {
-            myco__hypha_record_free(record);
-            return rc;
-        }
+    if (rc != 0) {
+        if (record->edited) myco__edits_forget(hypha, record);
+        myco__hypha_record_free(record);
+        return rc;
     }
     myco__log_push(log, record, sequence);
     myco__hypha_keep_time(hypha);
-    index_insert(hypha, record);
+    myco__pending_insert(hypha, record);
     if (record->write.fence.size > 0) myco__fence_logged(hypha, record);
     if (given != NULL) *given = record;
     return 0;
@@ -375,14 +301,14 @@ static int check_group(const struct myco_write *writes, size_t count)
     if (count == 0) return MYCO_EINVAL;
     if (count > MYCO_GROUP_MAX) return MYCO_ETOOBIG;
     for (size_t i = 0; i < count; i++) {
-        bool single = writes[i].op == MYCO_OP_PUT || writes[i].op == MYCO_OP_DEL;
+        bool single = writes[i].op != MYCO_OP_NOOP && writes[i].op != MYCO_OP_GROUP;
         int rc = single ? check_sizes(&writes[i]) : MYCO_EINVAL;
         if (rc != 0) return rc;
         size += writes[i].key.size + writes[i].value.size;
         hashes[i] = myco_hash(writes[i].key.data, writes[i].key.size);
         for (size_t before = 0; before < i && !writes[0].look; before++) {
             if (hashes[before] != hashes[i]) continue;
-            if (same_key(writes[before].key, writes[i].key)) return MYCO_EINVAL;
+            if (myco__same_key(writes[before].key, writes[i].key)) return MYCO_EINVAL;
         }
     }
     return size > MYCO_VALUE_SIZE_MAX ? MYCO_ETOOBIG : 0;

@@ -1,16 +1,18 @@
 /* A table of one writer and many readers: writing and reading single keys. */
 #include "base/hash.h"
 #include "base/mem.h"
+#include "store/container.h"
 #include "store/table_internal.h"
 
 /* ── Entries ─────────────────────────────────────────────────────────────────────────────────── */
 
 struct myco__entry *myco__entry_new(struct myco__slabs *slabs, struct myco_slice key,
-    struct myco_slice value, uint64_t version, uint64_t expires_ms, bool hinted)
+    struct myco_slice value, bool contained, uint64_t version, uint64_t expires_ms, bool hinted)
 {
     struct myco__entry_head head = {expires_ms, (uint32_t)key.size, (uint32_t)value.size};
-    bool is_short =
-        expires_ms >> MYCO__EXPIRES_BITS == 0 && key.size < 256 && value.size < MYCO__ENTRY_LONG;
+    bool is_short = expires_ms >> MYCO__EXPIRES_BITS == 0 && key.size < 256 &&
+                    value.size < MYCO__ENTRY_LONG && !contained;
+    if (contained) head.value_size = MYCO__ENTRY_CONTAINER;
     size_t head_size = is_short ? 0 : sizeof(head);
     size_t hint_size = hinted ? sizeof(uint32_t) : 0;
     size_t size = sizeof(struct myco__entry) + hint_size + head_size + key.size + value.size;
@@ -32,10 +34,16 @@ struct myco__entry *myco__entry_new(struct myco__slabs *slabs, struct myco_slice
 
 /* ── Numbers ─────────────────────────────────────────────────────────────────────────────────── */
 
+static size_t entry_bytes(const struct myco__entry *entry)
+{
+    const struct myco_container *container = myco__entry_container(entry);
+    return myco__entry_size(entry) + (container != NULL ? myco_container_bytes(container) : 0);
+}
+
 /* Other threads may look at count and size: stores that don't tear. */
 static void table_account(struct myco_table *table, const struct myco__entry *entry, long sign)
 {
-    size_t size = (size_t)sign * myco__entry_size(entry);
+    size_t size = (size_t)sign * entry_bytes(entry);
     __atomic_store_n(&table->count, table->count + (size_t)sign, __ATOMIC_RELAXED);
     __atomic_store_n(&table->size, table->size + size, __ATOMIC_RELAXED);
     if (myco__entry_head(entry).expires_ms != 0) table->expiring_count += (size_t)sign;
@@ -51,15 +59,20 @@ size_t myco_table_bytes(const struct myco_table *table)
     return __atomic_load_n(&table->size, __ATOMIC_RELAXED);
 }
 
+bool myco_table_expires(const struct myco_table *table)
+{
+    return table->expiring_count > 0;
+}
+
 /* ── Writing ─────────────────────────────────────────────────────────────────────────────────── */
 
-int myco_table_put(struct myco_table *table, struct myco_slice key, struct myco_slice value,
-    uint64_t version, uint64_t expires_ms, bool *had)
+static int put(struct myco_table *table, struct myco_slice key, struct myco_slice value,
+    bool contained, uint64_t version, uint64_t expires_ms, bool *had)
 {
     if (key.size > MYCO_KEY_SIZE_MAX || value.size > MYCO_VALUE_SIZE_MAX) return MYCO_ETOOBIG;
     struct myco__slabs *slabs = myco__domain_slabs(table->domain);
     struct myco__entry *entry =
-        myco__entry_new(slabs, key, value, version, expires_ms, table->hinted);
+        myco__entry_new(slabs, key, value, contained, version, expires_ms, table->hinted);
     if (entry == NULL) return MYCO_ENOMEM;
     uint64_t hash = myco__index_hash(key);
     struct myco__place place = myco__index_find(table, key, hash);
@@ -76,6 +89,28 @@ int myco_table_put(struct myco_table *table, struct myco_slice key, struct myco_
     if (had != NULL) *had = place.entry != NULL;
     myco__domain_settle(table->domain);
     return 0;
+}
+
+int myco_table_put(struct myco_table *table, struct myco_slice key, struct myco_slice value,
+    uint64_t version, uint64_t expires_ms, bool *had)
+{
+    return put(table, key, value, false, version, expires_ms, had);
+}
+
+int myco_table_put_container(struct myco_table *table, struct myco_slice key,
+    struct myco_container *container, uint64_t version, uint64_t expires_ms, bool *had)
+{
+    struct myco_slice value = myco_bytes(&container, sizeof(container));
+    table->contained = true;
+    myco__container_hold(container);
+    int rc = put(table, key, value, true, version, expires_ms, had);
+    if (rc != 0) myco__container_drop(myco__domain_chunks(table->domain), container);
+    return rc;
+}
+
+bool myco_table_contained(const struct myco_table *table)
+{
+    return table->contained;
 }
 
 bool myco_table_del(struct myco_table *table, struct myco_slice key)

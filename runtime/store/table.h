@@ -21,6 +21,8 @@ void myco_domain_free(struct myco_domain *domain);
 bool myco_domain_poll(struct myco_domain *domain);
 size_t myco_domain_retired(const struct myco_domain *domain);
 
+struct myco_container; /* store/container.h */
+
 struct myco_table;
 struct myco_table *myco_table_new(struct myco_domain *domain);
 void myco_table_free(struct myco_table
@@ -32,13 +34,20 @@ struct myco_table_item {
     uint64_t version;
     uint64_t expires_ms; /* wall clock; 0: never */
     uint32_t *hint;      /* how it was used; NULL: none is kept. For the functions below */
+    struct myco_container *container; /* in place of the value, which is empty then; or NULL */
 };
 
 /* Writer. ENOMEM, ETOOBIG (key, value) leave the table as it was. Replaces; `had` (may be NULL)
  * says whether the key was there. */
 int myco_table_put(struct myco_table *table, struct myco_slice key, struct myco_slice value,
     uint64_t version, uint64_t expires_ms, bool *had);
+/* The same with a container for a value: the table holds it. */
+int myco_table_put_container(struct myco_table *table, struct myco_slice key,
+    struct myco_container *container, uint64_t version, uint64_t expires_ms, bool *had);
+bool myco_table_contained(const struct myco_table *table); /* containers were put into it */
 bool myco_table_del(struct myco_table *table, struct myco_slice key); /* false: was not there */
+/* Writer, of a table that was never written to: it is about to get so many. */
+void myco_table_reserve(struct myco_table *table, uint64_t count);
 bool myco_table_find(const struct myco_table *table, struct myco_slice key,
     struct myco_table_item *item); /* expired or not */
 
@@ -60,6 +69,9 @@ size_t myco_table_cost(
 void myco_table_clear(struct myco_table *table);
 size_t myco_table_count(const struct myco_table *table); /* any thread (a hint) */
 size_t myco_table_bytes(const struct myco_table *table); /* keys, values and their headers */
+/* Of one entry in that; a container counts with its elements. */
+size_t myco_table_item_bytes(const struct myco_table_item *item);
+bool myco_table_expires(const struct myco_table *table); /* writer; whether any item ever does */
 
 /* ── Reading on any thread ── takes no lock that the writer can hold. What is found in a visit is
  * lent until its end: nothing is freed meanwhile, so keep it short. Visits don't nest. How to look

@@ -7,6 +7,7 @@
  * USAGE_NEW, lest it be the first to go. Readers on other threads change them, too, without waiting
  * for each other: a use that is lost does no harm, and most change nothing, since a hint stays what
  * it is for a second. */
+#include "store/container.h"
 #include "store/table_internal.h"
 
 #define SECONDS    0xffffffu
@@ -80,6 +81,17 @@ unsigned myco_table_usage(
     uint32_t usage = load(item->hint) >> 24,
              lost = decay ? myco_table_idle(table, item) / decay : 0;
     return usage > lost ? usage - lost : 0;
+}
+
+size_t myco_table_item_bytes(const struct myco_table_item *item)
+{
+    bool is_long = item->expires_ms >> MYCO__EXPIRES_BITS != 0 || item->key.size > 255 ||
+                   item->value.size >= MYCO__ENTRY_LONG || item->container != NULL;
+    size_t value_size = item->value.size;
+    if (item->container != NULL)
+        value_size = sizeof(item->container) + myco_container_bytes(item->container);
+    return sizeof(struct myco__entry) + (item->hint != NULL ? sizeof(uint32_t) : 0) +
+           (is_long ? sizeof(struct myco__entry_head) : 0) + item->key.size + value_size;
 }
 
 size_t myco_table_cost(

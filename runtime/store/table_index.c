@@ -176,6 +176,19 @@ static void chain_drop(struct myco_table *table, struct myco__bucket *home, uint
     }
 }
 
+/* The bucket that is split when the index has `count` of them. */
+static struct myco__bucket *splits_next(const struct myco__index *index, uint64_t count)
+{
+    return myco__index_bucket(index, count - highest_bit(count));
+}
+
+/* What the next two steps will look at is on its way when they come, some inserts later. */
+static void expect_growth(const struct myco__index *index, uint64_t count)
+{
+    chain_prefetch(splits_next(index, count));
+    __builtin_prefetch(splits_next(index, count + 1));
+}
+
 void myco__index_grow(struct myco_table *table)
 {
     struct myco__index *index = &table->index;
@@ -184,12 +197,21 @@ void myco__index_grow(struct myco_table *table)
     struct myco__bucket *fresh = bucket_add(table, count);
     if (fresh == NULL) return; /* chains get longer; the next insert tries again */
     uint64_t bit = highest_bit(count);
-    struct myco__bucket *from = myco__index_bucket(index, count - bit);
-    chain_prefetch(from);
+    struct myco__bucket *from = splits_next(index, count);
     if (!chain_copy(table, from, fresh, bit)) return;
     MYCO__STORE(&index->bucket_count, count + 1);
     table_moved(table);
     chain_drop(table, from, bit);
+    expect_growth(index, count + 1);
+}
+
+void myco_table_reserve(struct myco_table *table, uint64_t count)
+{
+    uint64_t wanted = count / LOAD < BUCKETS_MAX ? count / LOAD : BUCKETS_MAX;
+    if (table->index.bucket_count > 0 || wanted == 0) return;
+    uint64_t made = 0;
+    while (made < wanted && bucket_add(table, made) != NULL) made = made ? made * 2 : 1;
+    MYCO__STORE(&table->index.bucket_count, made < wanted ? made : wanted);
 }
 
 /* Gives a segment that no bucket in use lies in to the domain, in a table of its own. */
@@ -251,8 +273,7 @@ static void chain_free(struct myco_table *table, struct myco__bucket *home, size
     chain_prefetch(home);
     for (struct myco__bucket *bucket = home, *next; bucket != NULL; bucket = next) {
         for (unsigned i = 0; i < MYCO__BUCKET_SLOTS && bucket->slots[i] != 0; i++) {
-            struct myco__entry *entry = myco__slot_entry(bucket->slots[i]);
-            myco__slabs_free(slabs, entry, myco__entry_size(entry));
+            myco__domain_free_entry(table->domain, myco__slot_entry(bucket->slots[i]));
             table->count--;
             myco__slabs_spend(slabs, budget);
         }

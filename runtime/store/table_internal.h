@@ -67,6 +67,9 @@ struct myco__entry;
 struct myco__bucket;
 
 struct myco__slabs *myco__domain_slabs(struct myco_domain *domain);
+struct myco__chunks *myco__domain_chunks(struct myco_domain *domain);
+/* At once: nobody can see it any more. */
+void myco__domain_free_entry(struct myco_domain *domain, struct myco__entry *entry);
 /* The writer as a reader: nothing that it retires in between is freed. */
 void myco__domain_hold(struct myco_domain *domain);
 void myco__domain_unhold(struct myco_domain *domain);
@@ -84,8 +87,9 @@ static inline bool myco__expired(uint64_t expires_ms, uint64_t now_ms)
 {
     return expires_ms != 0 && expires_ms <= now_ms;
 }
+/* contained: the value is a pointer to a container. */
 struct myco__entry *myco__entry_new(struct myco__slabs *slabs, struct myco_slice key,
-    struct myco_slice value, uint64_t version, uint64_t expires_ms, bool hinted);
+    struct myco_slice value, bool contained, uint64_t version, uint64_t expires_ms, bool hinted);
 /* table_hint.c: the new entry of a key; former may be NULL. */
 void myco__hint_begin(
     struct myco_table *table, struct myco__entry *entry, const struct myco__entry *former);

@@ -27,13 +27,15 @@ static inline unsigned myco_visitor_number(const struct myco_visitor *visitor)
  *
  * packed, from the lowest bit: expires_ms 43 (the year 2248), hinted 1, key size 8, value size 12.
  * A value size of 4095 says that it did not fit, and that the real numbers follow. Hinted: 4 bytes
- * come first behind it that the writer changes in place; readers pass over them. */
+ * come first behind it that the writer changes in place; readers pass over them. A container is a
+ * pointer in the place of the value, always in the long form: so a glance never finds one. */
 struct myco__entry {
     uint64_t version;
     uint64_t packed;
 };
 
-#define MYCO__ENTRY_LONG 0xfffu
+#define MYCO__ENTRY_LONG      0xfffu
+#define MYCO__ENTRY_CONTAINER UINT32_MAX /* as the size of a value */
 
 #define MYCO__EXPIRES_BITS 43
 #define MYCO__ENTRY_HINTED (UINT64_C(1) << MYCO__EXPIRES_BITS)
@@ -57,6 +59,7 @@ static inline struct myco__entry_head myco__entry_head(const struct myco__entry 
     uint32_t value_size = (uint32_t)(entry->packed >> 52);
     if (value_size == MYCO__ENTRY_LONG) {
         memcpy(&head, myco__entry_body(entry), sizeof(head));
+        if (head.value_size == MYCO__ENTRY_CONTAINER) head.value_size = sizeof(void *);
         return head;
     }
     head.expires_ms = entry->packed & (MYCO__ENTRY_HINTED - 1);
@@ -75,6 +78,16 @@ static inline size_t myco__entry_size(const struct myco__entry *entry)
     const uint8_t *key = myco__entry_key(entry);
     return (size_t)(key - (const uint8_t *)entry) + head.key_size + head.value_size;
 }
+static inline struct myco_container *myco__entry_container(const struct myco__entry *entry)
+{
+    struct myco__entry_head head;
+    struct myco_container *container;
+    if (entry->packed >> 52 != MYCO__ENTRY_LONG) return NULL;
+    memcpy(&head, myco__entry_body(entry), sizeof(head));
+    if (head.value_size != MYCO__ENTRY_CONTAINER) return NULL;
+    memcpy(&container, myco__entry_key(entry) + head.key_size, sizeof(container));
+    return container;
+}
 static inline void myco__entry_item(const struct myco__entry *entry, struct myco_table_item *item)
 {
     struct myco__entry_head head = myco__entry_head(entry);
@@ -84,6 +97,8 @@ static inline void myco__entry_item(const struct myco__entry *entry, struct myco
     item->version = entry->version;
     item->expires_ms = head.expires_ms;
     item->hint = myco__entry_hint(entry);
+    item->container = myco__entry_container(entry);
+    if (item->container != NULL) item->value.size = 0;
 }
 
 /* ── Index ──────────────────────────────────────────────────────────────────────────────────────
@@ -115,7 +130,7 @@ struct myco_table { /* under 300 bytes: there are 64 in a namespace */
     size_t count, size, expiring_count;
     uint64_t sweep_at;     /* bucket */
     uint32_t clock, noise; /* of hints */
-    bool hinted;
+    bool hinted, contained;
     struct myco__index index;
 };
 
@@ -293,6 +308,7 @@ static inline bool myco_table_glance(const struct myco_table *table, struct myco
     item->version = entry->version;
     item->expires_ms = 0;
     item->hint = hinted ? (uint32_t *)(entry + 1) : NULL;
+    item->container = NULL;
     uint64_t expected = (uint64_t)key.size << 44 | (hinted ? MYCO__ENTRY_HINTED : 0);
     return (entry->packed & head) == expected && myco__same_key(item->key, key);
 }

@@ -1,5 +1,6 @@
 /* Going through a table: all of it, a page in the order of keys, or a few buckets at a time. */
 #include "base/mem.h"
+#include "store/container.h"
 #include "store/table_internal.h"
 
 /* ── All ─────────────────────────────────────────────────────────────────────────────────────── */
@@ -239,6 +240,7 @@ static void slot_relocate(struct myco_table *table, uint64_t *slot)
     copy = myco__slabs_alloc(slabs, size);
     if (copy == NULL) return;
     entry_copy(copy, entry, size);
+    myco__container_hold(myco__entry_container(copy));
     MYCO__STORE(slot, (*slot >> 48 << 48) | (uint64_t)(uintptr_t)copy);
     myco__domain_retire_entry(table->domain, entry);
 }

@@ -244,6 +244,14 @@ static void hear_item(
     if (item->op == MYCO__ITEM_REMOVE && wish) wish_remove(bus, peer, wish);
 }
 
+/* It greets a second time: over hubs it may have lost this node and found it again, of which this
+ * one noticed nothing. What it was told before is forgotten there. */
+static void tell_anew(struct myco_bus *bus, struct myco__peer *peer)
+{
+    peer->told = peer->acked = 0;
+    tell_soon(bus);
+}
+
 void myco__interest_receive(struct myco_bus *bus, uint64_t from, struct myco_slice payload)
 {
     uint8_t flags;
@@ -261,7 +269,10 @@ void myco__interest_receive(struct myco_bus *bus, uint64_t from, struct myco_sli
         check_flushes(bus);
         return;
     }
-    if (flags & MYCO__INTEREST_RESET) forget_wishes(bus, peer);
+    if (flags & MYCO__INTEREST_RESET) {
+        forget_wishes(bus, peer);
+        if (peer->heard > 0) tell_anew(bus, peer);
+    }
     struct myco__interest_item item;
     while (myco_read_left(&items) > 0 && myco__interest_item_read(&items, &item)) {
         hear_item(bus, peer, &item);

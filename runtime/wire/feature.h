@@ -68,6 +68,8 @@
     X(POLICY_HISTORY, 55, 1, "policy_history", "policies with reasons, and back to any version")   \
     X(FLEET, 23, 1, "fleet", "policies for the workflows of daemons")                              \
     X(DELETION, 24, 1, "deletion", "septa and streams that are deleted, for ever")                 \
+    X(REDIS, 36, 1, "redis", "commands of Redis' clients, which primaries run")                    \
+    X(TYPES, 25, 1, "types", "hashes, lists, sets and sorted sets as values")                      \
     X(POLICY_IF, 56, 1, "policy_if", "policies that are only put in the place of one that was seen")
 
 enum myco_feature {

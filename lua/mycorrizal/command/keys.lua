@@ -18,6 +18,10 @@ end
 
 local function get_one(septum, key, flags, fence)
   local bytes, version, expires = septum:get_bytes(key, { fence = fence })
+  if not bytes and expires == "EINVAL" then
+    local item <const> = septum:whole(key)
+    if item ~= nil then return shown(item, flags) end
+  end
   if not bytes and version then return nil, version, expires end
   if not bytes then return { missing = ("%s has no key '%s'"):format(septum.name, key) } end
   local item = value.decode(bytes)
@@ -74,15 +78,17 @@ local function put(context, args, flags)
   local septum, message, code = open(context, args)
   if not septum then return nil, message, code end
   local version
+  local is_for_none <const> = flags["if-version"] == 0
   version, message, code = septum:put(args.key, args.value, {
-    ttl = flags.ttl, keep_ttl = flags["keep-ttl"], if_absent = flags["if-absent"], if_version = flags["if-version"],
-    fence = flags.fence,
+    ttl = flags.ttl, keep_ttl = flags["keep-ttl"], if_absent = flags["if-absent"] or is_for_none or nil,
+    if_version = not is_for_none and flags["if-version"] or nil, fence = flags.fence,
   })
   if not version then return nil, message, code end
   return { value = { version = version }, text = "" }
 end
 
 local function del_one(septum, key, flags)
+  if flags["if-version"] == 0 then return nil, "del: no key that is there has version 0", "ECONFLICT" end
   local deleted, message, code = septum:del(key, { if_version = flags["if-version"], fence = flags.fence })
   if deleted == nil then return nil, message, code end
   if not deleted then return { missing = ("%s has no key '%s'"):format(septum.name, key) } end
@@ -135,11 +141,15 @@ end
 
 -- ── scan ── the client asks for one part after the other, so that it is never sent more than it reads
 
-local function emit_page(context, page, expires_ms)
+local function emit_page(context, septum, page, expires_ms, types)
   local size = 0
   for i = 1, #page, 3 do
-    local key <const>, bytes <const>, version <const> = page[i], page[i + 1], page[i + 2]
-    context.emit({ key = key, value = value.decode(bytes), version = version, expires_ms = expires_ms[key] })
+    local key <const>, version <const>, kind <const> = page[i], page[i + 2], types[page[i]]
+    local item = value.decode(page[i + 1])
+    if kind then item = septum:whole(key) end
+    if item ~= nil then -- else it went meanwhile
+      context.emit({ key = key, value = item, version = version, expires_ms = expires_ms[key], type = kind })
+    end
     size = size + #page[i + 1]
   end
   return #page // 3, size
@@ -151,9 +161,9 @@ local function scan_part(context, args, flags)
   local left, size, cursor = math.max(flags.limit or SCAN_LIMIT, 1), 0, text.from_hex(flags.cursor or "")
   if not cursor then return nil, "--cursor: this is none that pulse scan told", "EINVAL" end
   repeat
-    local page, next_cursor, expires_ms = septum:page(args.prefix, cursor, { limit = math.min(SCAN_PAGE, left) })
+    local page, next_cursor, expires_ms, types = septum:page(args.prefix, cursor, { limit = math.min(SCAN_PAGE, left) })
     if not page then return nil, next_cursor, expires_ms end
-    local page_count, page_size = emit_page(context, page, expires_ms)
+    local page_count, page_size = emit_page(context, septum, page, expires_ms, types)
     left, size, cursor = left - page_count, size + page_size, next_cursor
   until left <= 0 or size >= SCAN_SIZE or cursor == ""
   return { items = true, cursor = cursor ~= "" and text.to_hex(cursor) or nil }
@@ -199,7 +209,7 @@ end
 ---@type myco.command[]
 return {
   {
-    name = "get", summary = "Writes the value of a key: a string unchanged, others as JSON.",
+    name = "get", summary = "Writes the value of a key: a string unchanged, others as JSON, also hashes and lists.",
     doc = "Of several keys a line each: the key, a tab, the value.",
     args = { { "septum" }, { "key" }, { "keys", optional = true, rest = true } },
     flags = {
@@ -244,7 +254,7 @@ ARGUMENT is JSON, or else a string: pulse process carts u:7 add_item '{"name": "
     doc = [[
 When there are more keys it says so on stderr, with the CURSOR from which to go on; with --json also in a last line,
 {"cursor": "…"}. A cursor stays good when hyphae move. With --json a key that expires has "expires_ms", in how many
-milliseconds: pulse load takes these lines.]],
+milliseconds, and one with a hash, list, set or sorted set its "type": pulse load takes these lines.]],
     args = { { "septum" }, { "prefix", optional = true } },
     flags = {
       json = JSON, limit = { "N", "at most so many; default 1000", integer = true },

@@ -19,7 +19,7 @@ local function name_it(line)
   if line:find("^%s*[/#]") then return "a comment, which JSON has not: take it out" end
 end
 
--- {key, value, expires_ms} of a line, as `pulse scan --json` writes it, too.
+-- {key, value, expires_ms, type} of a line, as `pulse scan --json` writes it, too.
 local function parse(line)
   local record, message = json.decode(line)
   if message then return nil, name_it(line) or message end
@@ -34,7 +34,7 @@ local function parse(line)
   if expires_ms ~= nil and (math.type(expires_ms) ~= "integer" or expires_ms < 1) then
     return nil, "expires_ms: in how many milliseconds it expires, from 1 on"
   end
-  return { key, json.restore(record.value), expires_ms }
+  return { key, json.restore(record.value), expires_ms or record.type and false, record.type }
 end
 
 ---@class myco.load.chunk

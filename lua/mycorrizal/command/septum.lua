@@ -1,6 +1,7 @@
 -- Commands about septa: list, show, create and alter.
 
 local flags_of_many <const> = require "mycorrizal.command.flags"
+local text <const> = require "mycorrizal.text"
 local there <const> = require "mycorrizal.command.there"
 
 local JSON <const> = flags_of_many.json
@@ -14,6 +15,15 @@ local function list(context, _, flags)
     if flags.all or septum.name:sub(1, 1) ~= "_" then septa[#septa + 1] = septum end
   end
   return { value = septa, columns = { "name", "kind", "hyphae", "replicas", "ttl_ms", "level" } }
+end
+
+-- How much of its limits a septum has used, up to 1; nil: it has none.
+local function part_used(septum)
+  local limits <const> = {}
+  for _, option in ipairs(septum.options) do limits[option.option] = option.value end
+  local size <const>, entries <const> = text.size_bytes(limits.size), tonumber(limits.entries)
+  local used <const> = math.max(size > 0 and septum.bytes / size or 0, entries > 0 and septum.keys / entries or 0)
+  return size + entries > 0 and math.floor(used * 100 + 0.5) / 100 or nil
 end
 
 -- With how much each holds, as the primaries of its hyphae say.
@@ -30,6 +40,7 @@ local function list_sizes(context, args, flags)
     local septum <const> = by_name[hypha.septum]
     if septum then septum.keys, septum.bytes = septum.keys + (hypha.keys or 0), septum.bytes + (hypha.bytes or 0) end
   end
+  for _, septum in ipairs(result.value) do septum.used = part_used(septum) end
   result.columns = { "name", "kind", "keys", "bytes", "hyphae", "replicas", "ttl_ms", "level" }
   result.head = silent[1] and "no answer: " .. table.concat(silent --[[@as string[] ]], ", ") or nil
   return result
@@ -111,6 +122,7 @@ local FLAGS <const> = {
   near = { "BYTES", "with --read near: what each node keeps at most; default: 16MiB" },
   compression = { "none|zstd", "how values are kept, on disks and in the object store, too; default: none" },
   ["compression-min"] = { "BYTES", "with --compression zstd: shorter values stay as they are; default: 1KiB" },
+  types = { "no|yes", "yes: values may also be hashes, lists, sets and sorted sets; default: no" },
 }
 
 local function create(context, args, flags)

@@ -286,6 +286,7 @@ int myco__open_core(lua_State *L)
     luaL_setfuncs(L, myco__bind_node, 0);
     luaL_setfuncs(L, myco__bind_mycel, 0);
     luaL_setfuncs(L, myco__bind_ops, 0);
+    luaL_setfuncs(L, myco__bind_types, 0);
     luaL_setfuncs(L, myco__bind_watch, 0);
     luaL_setfuncs(L, myco__bind_backing, 0);
     luaL_setfuncs(L, myco__bind_streams, 0);
@@ -299,6 +300,8 @@ int myco__open_core(lua_State *L)
     luaL_setfuncs(L, myco__bind_tls, 0);
     luaL_setfuncs(L, myco__bind_runner, 0);
     luaL_setfuncs(L, myco__bind_library, 0);
+    luaL_setfuncs(L, myco__bind_nats, 0);
     luaL_setfuncs(L, myco__bind_unpack, 0);
+    luaL_setfuncs(L, myco__bind_redis, 0);
     return 1;
 }

@@ -206,7 +206,8 @@ static void push_slice(lua_State *L, struct myco_slice slice)
     lua_pushlstring(L, slice.data ? slice.data : "", slice.size);
 }
 
-/* {key, value, version, key, value, version, …}, cursor, {[key] = in so many ms it expires} */
+/* {key, value, version, key, value, version, …}, cursor, {[key] = in so many ms it expires}, {[key]
+ * = type} of those that have no ordinary value */
 static int push_page(lua_State *L, const void *payload)
 {
     const struct myco_page *page = payload;
@@ -228,7 +229,14 @@ static int push_page(lua_State *L, const void *payload)
         lua_pushinteger(L, (lua_Integer)page->expires_in_ms[i]);
         lua_rawset(L, -3);
     }
-    return 3;
+    lua_newtable(L);
+    for (size_t i = 0; i < page->count; i++) {
+        if (page->types[i] == MYCO_TYPE_STRING) continue;
+        push_slice(L, page->items[i].key);
+        lua_pushstring(L, myco_type_name(page->types[i]));
+        lua_rawset(L, -3);
+    }
+    return 4;
 }
 
 static void on_page(const struct myco_page *page, void *data)

@@ -4,7 +4,7 @@
 #include "bridge/bind/bind.h"
 
 static const char *const kinds[] = {"get", "put", "del", "incr", "append", "touch", "expire",
-    "swap", "take", "check", "process", NULL};
+    "swap", "take", "check", "process", "edit", "elements", NULL};
 
 /* value or nil, version, expires_in_ms, count; false when there is no such key */
 static int push_changed(lua_State *L, const void *payload)

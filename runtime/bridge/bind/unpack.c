@@ -52,7 +52,7 @@ static int pack_gc(lua_State *L)
     return 0;
 }
 
-/* pack_open(kind): "gzip" or "zstd" */
+/* pack_open(kind): "gzip", "zstd" or "deflate" */
 static int pack_open(lua_State *L)
 {
     const char *kind = myco__check_text(L, 1);
@@ -81,5 +81,14 @@ static int pack_next(lua_State *L)
     return rc == 0 ? 1 : myco__push_err(L, &err);
 }
 
+/* pack_crc(before, bytes): the checksum of an archive's files, from 0 on. */
+static int pack_crc(lua_State *L)
+{
+    uint32_t before = (uint32_t)luaL_checkinteger(L, 1);
+    lua_pushinteger(L, rec_pack_crc(before, myco__check_slice(L, 2)));
+    return 1;
+}
+
 const luaL_Reg myco__bind_unpack[] = {{"unpack_open", unpack_open}, {"unpack_close", unpack_close},
-    {"unpack_next", unpack_next}, {"pack_open", pack_open}, {"pack_next", pack_next}, {NULL, NULL}};
+    {"unpack_next", unpack_next}, {"pack_open", pack_open}, {"pack_next", pack_next},
+    {"pack_crc", pack_crc}, {NULL, NULL}};

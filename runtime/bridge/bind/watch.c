@@ -1,7 +1,7 @@
 /* Watches: pages of committed changes. */
 #include "bridge/bind/bind.h"
 
-static const char *const kinds[] = {"", "put", "del", "expire"};
+static const char *const kinds[] = {"", "put", "del", "expire", "edit"};
 
 void myco__push_changes(lua_State *L, const struct myco_change_event *events, size_t count)
 {

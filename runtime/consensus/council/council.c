@@ -8,8 +8,10 @@
 #include "base/mem.h"
 #include "consensus/council/bootstrap.h"
 
-#define ROUND_MS  50
-#define GATHER_MS 500 /* see myco__council_gathers() */
+#define ROUND_MS    50
+#define CALM_ROUNDS 40  /* in which nothing changed; after them … */
+#define CALM_PART   4   /* … one of so many is held */
+#define GATHER_MS   500 /* see myco__council_gathers() */
 #define OUTSTANDING_MS                                                                             \
     2000 /* proposals that are not applied by then are given up: each is a compare-and-set */
 
@@ -231,6 +233,7 @@ void myco_council_applied(struct myco_council *council, const struct myco_comman
 
 void myco_council_poke(struct myco_council *council)
 {
+    council->calm_rounds = 0;
     myco_timer_tick_now(&council->timer, ROUND_MS);
 }
 
@@ -255,6 +258,13 @@ static void wait_for_leases(struct myco_council *council)
     if (first_ns != UINT64_MAX) myco_timer_start_at(&council->over, first_ns + 1);
 }
 
+/* What is left to wait for, once nothing has changed for two seconds, takes seconds, too. */
+static bool leaves_out(struct myco_council *council)
+{
+    bool calm = council->settled && ++council->calm_rounds > CALM_ROUNDS;
+    return calm && council->calm_rounds % CALM_PART != 0;
+}
+
 static void sit(void *data)
 {
     struct myco_council *council = data;
@@ -275,6 +285,7 @@ static void sit(void *data)
     uint64_t waited = myco_now_ns(options->env) - council->outstanding_ns;
     if (council->outstanding && waited < (uint64_t)OUTSTANDING_MS * 1000000) return;
     council->outstanding = 0;
+    if (leaves_out(council)) return;
     look(council);
     look_at_holders(council);
     wait_for_leases(council);

@@ -86,6 +86,7 @@ struct myco_council_group {
 struct myco_council {
     struct myco_council_options options;
     struct myco_timer timer, over; /* over: the lease of one that died ends */
+    unsigned calm_rounds;          /* since something changed */
     uint64_t term, outstanding, outstanding_ns;
     uint64_t placed_hash, septa_placed; /* of what the placement policy was last asked about */
     uint64_t reign_began_ms;

@@ -16,13 +16,11 @@
  *     timeout now       not to an only voter, who would lead in the same term as the sender. */
 #include "consensus/raft/internal.h"
 
-#include <stdio.h>
-
 #include "base/mem.h"
 
 struct from {
     uint64_t id;
-    char address[20];
+    char address[MYCO__RLOG_ADDRESS_SIZE];
 };
 
 static bool refuse(struct myco_rlog *log)
@@ -128,8 +126,8 @@ static void step_parts(
             step_ahead_of_change(log, from, view, at) != 0)
             return;
         if (log->failed != 0 || step_part(log, from, view, at, count) != 0) return;
-        myco__rlog_settle(log);
         at += count;
+        if (at < view->entry_count) myco__rlog_settle(log); /* the last part's end is receive()'s */
     } while (log->failed == 0 && at < view->entry_count &&
              have(log, view->index + at, view->entries[at - 1].term));
 }
@@ -309,7 +307,7 @@ void myco_rlog_receive(struct myco_rlog *log, uint64_t from_id, struct myco_slic
     struct myco__rlog_view view;
     struct from from = {.id = from_id};
     if (log->failed != 0) return;
-    snprintf(from.address, sizeof from.address, "%016llx", (unsigned long long)from_id);
+    myco__rlog_address(from_id, from.address);
     if (from_id == 0 || from_id == log->self || myco__rlog_view_read(payload, &view) != 0) {
         refuse(log);
         return;

@@ -40,6 +40,7 @@ _Static_assert(RAFT_VERSION_MAJOR == 0 && RAFT_VERSION_MINOR == 22, "written for
 #define MYCO__RLOG_SEGMENT_SIZE_MAX  (4u << 20) /* then a new file is begun */
 #define MYCO__RLOG_SERVERS_MAX       32
 #define MYCO__RLOG_PATH_MAX          192
+#define MYCO__RLOG_ADDRESS_SIZE      17          /* libraft wants one: an id in hexadecimal */
 #define MYCO__RLOG_APPLY_MAX         1024        /* entries applied in one turn of the loop */
 #define MYCO__RLOG_GROWN_SIZE_MAX    (32u << 20) /* bodies since the last snapshot: take one */
 #define MYCO__RLOG_TRAILING_SIZE_MAX (8u << 20)  /* bodies kept behind one */
@@ -292,7 +293,7 @@ struct myco_rlog {
 
     struct raft raft;
     bool raft_open;
-    char address[20]; /* libraft wants one: our id in hexadecimal */
+    char address[MYCO__RLOG_ADDRESS_SIZE];
     struct myco_timer timer;
     uint64_t now_ms;        /* never goes back */
     uint64_t due_ms;        /* what `timer` is set to */
@@ -381,6 +382,7 @@ void myco__rlog_send(
 int myco__rlog_submit_entry(struct myco_rlog *log, uint8_t type, struct raft_buffer *body);
 uint64_t myco__rlog_last_term(struct myco_rlog *log);
 bool myco__rlog_only_voter(const struct myco_rlog *log);
+void myco__rlog_address(uint64_t id, char text[MYCO__RLOG_ADDRESS_SIZE]);
 int myco__rlog_code(int raft_code); /* ours, for one of libraft's */
 
 /* raft/pump.c */

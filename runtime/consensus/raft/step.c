@@ -51,6 +51,13 @@
 #define LONELY      3    /* election time-outs that a leader goes on without a majority */
 #define IDLE_MS     1000 /* between looks of a server whose time-outs mean nothing */
 
+/* Of each message: snprintf() would cost more than the rest of a heartbeat. */
+void myco__rlog_address(uint64_t id, char text[MYCO__RLOG_ADDRESS_SIZE])
+{
+    for (int i = 0; i < 16; i++) text[i] = "0123456789abcdef"[id >> (60 - 4 * i) & 15];
+    text[16] = '\0';
+}
+
 /* ── Small questions ────────────────────────────────────────────────────────────────────────── */
 
 int myco__rlog_code(int raft_code)
@@ -476,7 +483,7 @@ static void on_timeout(void *data)
 static int init_raft(struct myco_rlog *log)
 {
     struct raft *raft = &log->raft;
-    snprintf(log->address, sizeof log->address, "%016llx", (unsigned long long)log->self);
+    myco__rlog_address(log->self, log->address);
     memset(raft, 0, sizeof *raft);
     if (raft_init(raft, NULL, NULL, log->self, log->address) != 0) return MYCO_ENOMEM;
     log->raft_open = true;

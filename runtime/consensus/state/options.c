@@ -9,8 +9,8 @@
 
 /* As people write them; struct myco_septum_options is what the code asks. */
 struct spec {
-    unsigned kind, level, eviction, stream, read, spread, compression,
-        keep; /* which of the choices */
+    unsigned kind, level, eviction, stream, read, spread, compression, keep,
+        types; /* which of the choices */
     uint32_t hyphae, replicas, min_in_sync, value_size, key, compression_min;
     uint64_t ttl, idle, size, entries, dedupe, memory, near;
 };
@@ -67,7 +67,8 @@ static struct spec to_spec(const struct myco_septum_options *options)
         .read = options->read,
         .near = options->near_max,
         .compression = options->compressed,
-        .compression_min = options->compress_min};
+        .compression_min = options->compress_min,
+        .types = options->types};
 }
 
 static enum myco_level level_of(const struct spec *spec)
@@ -100,7 +101,8 @@ static void from_spec(struct myco_septum_options *options, const struct spec *sp
         .read = (enum myco_read)spec->read,
         .near_max = spec->near,
         .compressed = spec->compression,
-        .compress_min = spec->compression_min};
+        .compress_min = spec->compression_min,
+        .types = spec->types};
 }
 
 static uint64_t number_at(const struct spec *spec, size_t index)
@@ -144,6 +146,8 @@ int myco_septum_options_check(const struct myco_septum_options *options, struct 
     if (options->stream && options->compressed)
         return myco_err(
             err, MYCO_EINVAL, "a stream keeps its messages as they are: no compression");
+    if (options->stream && options->types)
+        return myco_err(err, MYCO_EINVAL, "a stream has messages: no types");
     if (options->stream && options->idle_ms)
         return myco_err(err, MYCO_EINVAL, "messages of a stream do not go by idle: use ttl");
     if (options->key_token && !options->stream)
@@ -263,7 +267,7 @@ bool myco_septum_options_differ(const struct myco_septum_options *there,
     }
     return there->kind != wanted.kind || there->hyphae != wanted.hyphae ||
            there->stream != wanted.stream || there->level < wanted.level ||
-           (wanted.object && !there->object);
+           (wanted.types && !there->types) || (wanted.object && !there->object);
 }
 
 /* ── As numbers ── */

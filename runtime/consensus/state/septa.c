@@ -88,6 +88,8 @@ static const char *unknown(
     if ((options->compressed || options->compress_min) &&
         !myco_state_feature(state, MYCO_FEATURE_COMPRESSION))
         return "a member does not know compression yet: see pulse features";
+    if (options->types && !myco_state_feature(state, MYCO_FEATURE_TYPES))
+        return "a member does not know types yet: see pulse features";
     return NULL;
 }
 

@@ -59,6 +59,7 @@ struct myco_septum_options {
     uint32_t spread;       /* which of MYCO_SPREADS; 0: none */
     bool compressed;       /* values are kept as base/compress.h says */
     uint32_t compress_min; /* bytes; shorter values stay as they are; 0: 1 KiB */
+    bool types;            /* values may be containers: store/container.h */
 };
 
 /* X(number, name, type, initial, min, max, choices, hint, fixed, doc) — number 0: has its fixed
@@ -118,7 +119,9 @@ struct myco_septum_options {
         "what is there is kept the other way",                                                     \
         "how values are kept: in memory, on disks, in the object store, and on their way there")   \
     X(44, compression_min, SIZE, "0", 0, MYCO_VALUE_SIZE_MAX, NULL, NULL, NULL,                    \
-        "with compression: values with fewer bytes stay as they are; 0: 1 KiB")
+        "with compression: values with fewer bytes stay as they are; 0: 1 KiB")                    \
+    X(45, types, CHOICE, "no", 0, 0, "no,yes", NULL, "what is there has its type already",         \
+        "yes: values may also be hashes, lists, sets and sorted sets")
 
 /* "kind=durable ttl=30d replicas=1 hyphae=64 level=disk min_in_sync=1", spaces or commas between.
  */

@@ -261,7 +261,7 @@ static void scanned(const struct myco_page *page, void *data)
     }
     for (size_t i = 0; i < page->count; i++) {
         const struct myco_scan_item *item = &page->items[i];
-        struct myco_change_event event = {.kind = MYCO_WATCH_PUT,
+        struct myco_change_event event = {.kind = page->types[i] ? MYCO_WATCH_EDIT : MYCO_WATCH_PUT,
             .key = item->key,
             .value = item->value,
             .version = item->version};

@@ -490,7 +490,7 @@ void myco_core_change(struct myco_core *core, uint64_t septum, const struct myco
 {
     struct core_op *op = core_op_new(core, MYCO_REQUEST_CHANGE, septum, timeout_ms, cb, data);
     if (fence) core_op_fence(op, fence);
-    if (change->kind == MYCO_CHANGE_PROCESS) op->needs = MYCO_FEATURE_PROCESSORS;
+    op->needs = core_change_needs(change);
     core_change_write(change, &op->value);
     start_keyed(op, change->key);
 }

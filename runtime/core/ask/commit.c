@@ -88,7 +88,8 @@ void myco_core_commit(struct myco_core *core, uint64_t septum, struct myco_slice
     op->asker = data;
     if (fence) core_op_fence(op, fence);
     for (uint32_t i = 0; i < commit->count; i++)
-        if (changes[i].kind == MYCO_CHANGE_PROCESS) op->needs = MYCO_FEATURE_PROCESSORS;
+        if (!op->needs || changes[i].kind >= MYCO_CHANGE_EDIT)
+            op->needs = core_change_needs(&changes[i]);
     myco_buf_bytes(&op->value, bytes.data, bytes.size);
     myco_buf_bytes(&op->key, changes[0].key.data, changes[0].key.size);
     op->keyed = true;

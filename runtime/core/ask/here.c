@@ -6,6 +6,8 @@
 #include "core/ask/op.h"
 #include "core/later/timed.h"
 #include "core/look/trace.h"
+#include "core/redis/redis.h"
+#include "core/serve/change.h"
 #include "core/serve/reads.h"
 #include "core/serve/serve.h"
 #include "core/stream/stream.h"
@@ -58,6 +60,10 @@ static void get_plain(struct core_op *op, struct core_hypha *copy)
     core_gate_open(copy);
     if (!core_limits_find(op->core, copy, myco_buf_as_slice(&op->key), &item)) {
         core_op_fail(op, MYCO_ENOTFOUND, myco_strerror(MYCO_ENOTFOUND));
+        return;
+    }
+    if (item.container) {
+        core_op_fail(op, MYCO_EINVAL, core_type_why(item.container));
         return;
     }
     struct myco_result result = {.message = "",
@@ -167,6 +173,12 @@ static int trace(struct core_op *op, struct core_hypha *copy)
     return core_serve_trace(op->core, copy, myco_buf_as_slice(&op->key), op->keys_only, &token);
 }
 
+static int redis(struct core_op *op, struct core_hypha *copy)
+{
+    struct core_token token = {.answered = answered, .op = op, .number = &op->token};
+    return core_serve_redis(op->core, copy, myco_buf_as_slice(&op->value), op->limit, &token);
+}
+
 /* ── by kind ── */
 
 struct kind {
@@ -188,7 +200,8 @@ void core_op_here(struct core_op *op)
         [MYCO_REQUEST_COMMIT] = {commit},
         [MYCO_REQUEST_STREAM] = {stream, true},
         [MYCO_REQUEST_TIMED] = {timed},
-        [MYCO_REQUEST_TRACE] = {trace, true}};
+        [MYCO_REQUEST_TRACE] = {trace, true},
+        [MYCO_REQUEST_REDIS] = {redis, true}};
     const struct kind *kind = &kinds[op->what];
     struct core_hypha *copy = NULL;
     bool one = op->what != MYCO_REQUEST_MANY;

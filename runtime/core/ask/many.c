@@ -119,7 +119,8 @@ static void send_part(struct many *many, struct part *part, const struct myco_ch
     op->asker = many->data;
     op->writes = writes;
     for (uint32_t i = 0; i < part->count; i++)
-        if (changes[i]->kind == MYCO_CHANGE_PROCESS) op->needs = MYCO_FEATURE_PROCESSORS;
+        if (!op->needs || changes[i]->kind >= MYCO_CHANGE_EDIT)
+            op->needs = core_change_needs(changes[i]);
     op->put.fence.epoch = many->fence.epoch;
     if (many->fence.name) op->put.fence.name = myco_strdup(many->fence.name);
     core_changes_write(changes, part->count, &op->value);

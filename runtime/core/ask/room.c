@@ -32,6 +32,11 @@ static void lease_changed(struct myco_core *core, bool valid)
     core_ops_retry(core);
 }
 
+static bool rests(struct myco_core *core)
+{
+    return myco_list_empty(&core->ask->waiting) && myco_list_empty(&core->ask->near);
+}
+
 static void septum_changed(struct myco_core *core, const struct myco_septum_record *septum)
 {
     core_near_drop(core, septum->id);
@@ -62,6 +67,7 @@ static void free_all(struct myco_core *core)
 
 const struct core_room core_ask_room = {.open = open,
     .tick = core_near_tick,
+    .rests = rests,
     .peer_down = core_ops_peer_down,
     .lease = lease_changed,
     .septum = septum_changed,

@@ -73,11 +73,13 @@ static void scan_end(struct scan *scan, int status, const char *message)
     struct myco_reader in = myco_reader(scan->items.data, scan->items.size);
     struct myco_scan_item *items = myco_alloc((scan->count + 1) * sizeof *items);
     uint64_t *expires_in_ms = myco_alloc((scan->count + 1) * sizeof *expires_in_ms);
+    uint8_t *types = myco_alloc(scan->count + 1);
     for (uint32_t i = 0; i < scan->count; i++) {
         items[i].key = myco_read_slice(&in);
         items[i].value = myco_read_slice(&in);
         items[i].version = myco_read_u64(&in);
         expires_in_ms[i] = myco_read_u64(&in);
+        types[i] = myco_read_u8(&in);
     }
     struct myco_buf cursor = {0};
     if (scan->hypha < scan->hyphae && !status) {
@@ -85,10 +87,11 @@ static void scan_end(struct scan *scan, int status, const char *message)
         myco_buf_bytes(&cursor, scan->after.data, scan->after.size);
     }
     struct myco_page page = {status, message, items, status ? 0 : scan->count,
-        myco_buf_as_slice(&cursor), expires_in_ms};
+        myco_buf_as_slice(&cursor), expires_in_ms, types};
     scan->cb(&page, scan->data);
     myco_free(items);
     myco_free(expires_in_ms);
+    myco_free(types);
     myco_buf_free(&cursor);
     myco_buf_free(&scan->prefix);
     myco_buf_free(&scan->after);
@@ -97,7 +100,8 @@ static void scan_end(struct scan *scan, int status, const char *message)
 }
 
 /* A page of one hypha: u32 count, u8 flags, then items: slice key, slice value, u64 version, and
- * with CORE_SCAN_EXPIRIES u64 expires_in_ms, which earlier versions don't say. */
+ * with CORE_SCAN_EXPIRIES u64 expires_in_ms, which earlier versions don't say; with
+ * CORE_SCAN_TYPES u8 type. */
 static void scanned(const struct myco_result *result, void *data)
 {
     struct scan *scan = data;
@@ -115,6 +119,7 @@ static void scanned(const struct myco_result *result, void *data)
         myco_buf_slice(&scan->items, myco_read_slice(&in));
         myco_buf_u64(&scan->items, myco_read_u64(&in));
         myco_buf_u64(&scan->items, flags & CORE_SCAN_EXPIRIES ? myco_read_u64(&in) : 0);
+        myco_buf_u8(&scan->items, flags & CORE_SCAN_TYPES ? myco_read_u8(&in) : 0);
         if (in.bad) break;
     }
     if (!myco_read_done(&in) || scan->items.failed) {

@@ -119,7 +119,7 @@ struct myco_change_event *core_watch_read(
         events[i].time_ms = myco_read_u64(&in);
         events[i].key = myco_read_slice(&in);
         events[i].value = myco_read_slice(&in);
-        if (events[i].kind < MYCO_WATCH_PUT || events[i].kind > MYCO_WATCH_EXPIRE) in.bad = true;
+        if (events[i].kind < MYCO_WATCH_PUT || events[i].kind > MYCO_WATCH_EDIT) in.bad = true;
     }
     if (myco_read_done(&in)) return events;
     myco_free(events);

@@ -79,18 +79,18 @@ static struct line *line_of(const struct myco_core *core, const struct myco_msg 
 }
 
 /* False: it has to wait. */
-static bool try(struct myco_core *core, publish_fn fn, const struct myco_msg *msg, int *status,
-    struct myco_err *err)
+static bool try(struct myco_core *core, publish_fn fn, const struct myco_msg *msg,
+    size_t *receivers, int *status, struct myco_err *err)
 {
     if (core_bound_to(core, msg->subject) || line_of(core, msg)) return false;
-    *status = publish(core, fn, msg, NULL, err);
+    *status = publish(core, fn, msg, receivers, err);
     return *status != MYCO_EFULL;
 }
 
-bool myco_core_publish_now(
-    struct myco_core *core, const struct myco_msg *msg, int *status, struct myco_err *err)
+bool myco_core_publish_now(struct myco_core *core, const struct myco_msg *msg, size_t *receivers,
+    int *status, struct myco_err *err)
 {
-    return try(core, myco_bus_publish_now, msg, status, err);
+    return try(core, myco_bus_publish_now, msg, receivers, status, err);
 }
 
 void myco_core_publish_later(struct myco_core *core, struct myco_publishing *publishing)
@@ -114,7 +114,7 @@ void myco_core_publish_wait(struct myco_core *core, struct myco_publishing *publ
 {
     struct myco_err err = {0};
     int status;
-    if (try(core, myco_bus_publish_message, &publishing->msg, &status, &err))
+    if (try(core, myco_bus_publish_message, &publishing->msg, NULL, &status, &err))
         publishing->done(publishing, status, err.message);
     else
         myco_core_publish_later(core, publishing);

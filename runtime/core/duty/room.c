@@ -19,6 +19,12 @@ static void tick(struct myco_core *core)
     core_locks_tick(core);
 }
 
+static bool rests(struct myco_core *core)
+{
+    return core->duty->locks.count == 0 && core->duty->unsent_campaigns == 0 &&
+           myco_list_empty(&core->duty->given_up);
+}
+
 static void lease_changed(struct myco_core *core, bool valid)
 {
     (void)valid;
@@ -54,6 +60,7 @@ static void free_all(struct myco_core *core)
 
 const struct core_room core_duty_room = {.open = open,
     .tick = tick,
+    .rests = rests,
     .lease = lease_changed,
     .election = core_duties_election,
     .features = features_changed,

@@ -33,6 +33,15 @@ static void tick(struct myco_core *core)
     if (!core->leaving) core_hyphae_hand_over(core, core->member->lag.slow);
 }
 
+static bool rests(struct myco_core *core)
+{
+    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all)
+        if (copy->loading_epoch || copy->frozen || myco_hypha_sealed(copy->hypha) ||
+            !myco_hypha_idle(copy->hypha))
+            return false;
+    return true;
+}
+
 static void septum_changed(struct myco_core *core, const struct myco_septum_record *septum)
 {
     (void)septum;
@@ -61,6 +70,7 @@ static void free_all(struct myco_core *core)
 
 const struct core_room core_hypha_room = {.open = open,
     .tick = tick,
+    .rests = rests,
     .peer_up = core_hyphae_peer_up,
     .peer_down = core_hyphae_peer_down,
     .septum = septum_changed,

@@ -145,14 +145,24 @@ static void say(struct myco_core *core)
         chronicle_tell(core->look->chronicle, &note, "this node's loop is in time again");
 }
 
+static uint32_t uneasy_ms(const struct myco_core *core)
+{
+    uint32_t lease_ms = core->state->lease_ms ? core->state->lease_ms : core->options.lease_ms;
+    return lease_ms / UNEASY_PART;
+}
+
+bool core_lag_uneasy(const struct myco_core *core)
+{
+    uint32_t limit_ms = uneasy_ms(core);
+    return core->member->lag.max_ms > limit_ms || core->env->late_ns / 1000000 > limit_ms;
+}
+
 /* A quota stops a process at regular times, and timers that repeat fall into step with it: due
  * again shortly before it runs, so that the loop seems to be in time. This one has no rhythm. */
 void core_lag_probe(void *data)
 {
     struct myco_core *core = data;
-    uint32_t lease_ms = core->state->lease_ms ? core->state->lease_ms : core->options.lease_ms;
-    bool uneasy = core->member->lag.max_ms > lease_ms / UNEASY_PART;
-    unsigned most_ms = uneasy ? PROBE_MS_MAX : WELL_MS_MAX;
+    unsigned most_ms = core->member->lag.max_ms > uneasy_ms(core) ? PROBE_MS_MAX : WELL_MS_MAX;
     myco_timer_start(&core->member->lag_probe, 1 + myco_random_below(core->env, most_ms), 0);
 }
 
@@ -161,7 +171,7 @@ void core_lag_tick(struct myco_core *core)
 {
     uint64_t now_ms = myco_now_ms(core->env), lag_ms = myco_env_late_ns(core->env) / 1000000;
     uint32_t lease_ms = core->state->lease_ms ? core->state->lease_ms : core->options.lease_ms;
-    if (lag_ms > lease_ms / UNEASY_PART) myco_lease_late(core->lease);
+    if (lag_ms > uneasy_ms(core)) myco_lease_late(core->lease);
     if (core_lag_sample(&core->member->lag, now_ms, lag_ms, lease_ms / 4)) {
         say(core);
         core_refresh_soon(core); /* tells gossip */

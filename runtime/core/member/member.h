@@ -150,7 +150,9 @@ int core_keys_change(
 /* ── lag.c ── */
 
 void core_lag_probe(void *core);            /* of core->member->lag_probe, from the start */
-void core_lag_tick(struct myco_core *core); /* of core->tick, each time */
+void core_lag_tick(struct myco_core *core); /* of core->tick, but at rest */
+/* It was late within the last seconds, or since the last tick: late enough for a short lease. */
+bool core_lag_uneasy(const struct myco_core *core);
 bool core_member_slow(struct myco_core *core, uint64_t node); /* as it says, or as we know */
 
 /* ── policy.c ── puts itself before options.policy, so that one that fails is taken back */

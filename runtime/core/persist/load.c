@@ -69,12 +69,13 @@ static void say_loaded(struct core_hypha *copy)
     myco_commands_submit(core->commands, MYCO_COMMAND_SETS, &body, 30000, NULL, NULL);
 }
 
+/* Or one whose copy went while it waited for the disk: it would keep others waiting for ever. */
 static struct persist_load *first_restored(struct core_persist *persist)
 {
     MYCO_LIST_EACH (item, &persist->loads) {
         struct persist_load *load = MYCO_CONTAINER(item, struct persist_load, link);
-        struct core_hypha *copy = load->restored ? copy_of(load) : NULL;
-        if (copy && myco_hypha_restored(copy->hypha)) return load;
+        struct core_hypha *copy = copy_of(load);
+        if (load->restored && (!copy || myco_hypha_restored(copy->hypha))) return load;
     }
     return NULL;
 }
@@ -85,9 +86,11 @@ void core_persist_durable(struct core_persist *persist)
     struct persist_load *load;
     while ((load = first_restored(persist))) {
         struct core_hypha *copy = copy_of(load);
-        copy->loading_epoch = 0;
-        copy->loaded_epoch = load->epoch;
-        say_loaded(copy);
+        if (copy) {
+            copy->loading_epoch = 0;
+            copy->loaded_epoch = load->epoch;
+            say_loaded(copy);
+        }
         end(load);
     }
 }
@@ -293,6 +296,7 @@ void core_persist_load(struct myco_core *core, struct core_hypha *copy)
 
 void persist_loads_tick(struct core_persist *persist)
 {
+    core_persist_durable(persist);
     step_all(persist);
 }
 

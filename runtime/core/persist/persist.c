@@ -253,6 +253,7 @@ static void tick(void *data)
     struct core_persist *persist = data;
     struct myco_core *core = persist->core;
     uint64_t now = myco_now_ms(core->env);
+    if (core->rest > 0) return;
     persist_held_check(persist);
     if (!core->joined) return;
     persist_measure(persist);

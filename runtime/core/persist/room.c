@@ -4,6 +4,15 @@
 #include "core/internal.h"
 #include "core/persist/persist.h"
 
+static bool rests(struct myco_core *core)
+{
+    const struct core_persist *persist = core->persist;
+    return !persist || !persist->store ||
+           (myco_list_empty(&persist->held) && myco_list_empty(&persist->loads) &&
+               !persist->uploading && !persist->vouched && !persist->plans_stale &&
+               !persist->gather.busy);
+}
+
 static void septum_changed(struct myco_core *core, const struct myco_septum_record *septum)
 {
     (void)septum;
@@ -21,6 +30,7 @@ static void policy_changed(
 }
 
 const struct core_room core_persist_room = {.open = core_persist_open,
+    .rests = rests,
     .septum = septum_changed,
     .policy = policy_changed,
     .guards = core_persist_defined,

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "consensus/state/policy_docs.h"
+#include "store/container.h"
 
 #define NUMBER_SIZE_MAX 20 /* "-9223372036854775808" */
 #define MARK            "\xC1M"
@@ -67,10 +68,16 @@ bool core_change_read(struct myco_reader *in, struct myco_change *change)
     return !in->bad && kind >= MYCO_CHANGE_GET && kind <= MYCO_CHANGE_LAST && !(flags & ~FLAGS);
 }
 
+enum myco_feature core_change_needs(const struct myco_change *change)
+{
+    if (change->kind >= MYCO_CHANGE_EDIT) return MYCO_FEATURE_TYPES;
+    return change->kind == MYCO_CHANGE_PROCESS ? MYCO_FEATURE_PROCESSORS : (enum myco_feature)0;
+}
+
 int core_change_check(const struct myco_change *change, size_t value_size_max, const char **why)
 {
     bool valued = change->kind == MYCO_CHANGE_PUT || change->kind == MYCO_CHANGE_SWAP ||
-                  change->kind == MYCO_CHANGE_APPEND || change->kind == MYCO_CHANGE_PROCESS;
+                  change->kind == MYCO_CHANGE_APPEND || change->kind >= MYCO_CHANGE_PROCESS;
     *why = "";
     if (change->kind < MYCO_CHANGE_GET || change->kind > MYCO_CHANGE_LAST)
         *why = "no such kind of change";
@@ -82,6 +89,8 @@ int core_change_check(const struct myco_change *change, size_t value_size_max, c
         *why = "only a change of kind PROCESS has a processor";
     else if (change->if_absent && change->if_present)
         *why = "if_absent and if_present exclude each other";
+    else if (change->kind == MYCO_CHANGE_EDIT && !myco_edits_right(change->value))
+        *why = "the value is no edits of a type: see myco_edits_pack()";
     if (**why) return MYCO_EINVAL;
     if (change->key.size > MYCO_KEY_SIZE_MAX)
         *why = "the key is longer than 64 KiB";
@@ -214,7 +223,7 @@ static bool conditions_hold(const struct myco_change *change, const struct core_
     const struct myco_table_item *item = world->item;
     bool needs = change->kind == MYCO_CHANGE_GET || change->kind == MYCO_CHANGE_DEL ||
                  change->kind == MYCO_CHANGE_TAKE || change->kind == MYCO_CHANGE_TOUCH ||
-                 change->kind == MYCO_CHANGE_EXPIRE;
+                 change->kind == MYCO_CHANGE_EXPIRE || change->kind == MYCO_CHANGE_ELEMENTS;
     if (change->if_version && (!item || item->version != change->if_version))
         refuse(out, MYCO_ECONFLICT, "version does not match");
     else if (change->if_absent && item)
@@ -232,7 +241,7 @@ static bool conditions_hold(const struct myco_change *change, const struct core_
 static uint64_t expiry(const struct myco_change *change, const struct core_change_world *world)
 {
     bool grows = change->kind == MYCO_CHANGE_INCR || change->kind == MYCO_CHANGE_APPEND ||
-                 change->kind == MYCO_CHANGE_PROCESS;
+                 change->kind == MYCO_CHANGE_PROCESS || change->kind == MYCO_CHANGE_EDIT;
     bool keeps = change->keep_ttl || (!change->ttl_ms && grows);
     if (keeps && world->item) return world->item->expires_ms;
     uint64_t ttl_ms = change->ttl_ms ? change->ttl_ms : world->ttl_ms;
@@ -240,9 +249,33 @@ static uint64_t expiry(const struct myco_change *change, const struct core_chang
     return world->now_ms + ttl_ms;
 }
 
+/* Only its time changes: no edits, but the type before them. */
+static void keep_container(const struct myco_table_item *item, struct core_outcome *out)
+{
+    myco_edits_begin(&out->made, item->container->type);
+    store(out, myco_buf_as_slice(&out->made));
+    out->op = MYCO_OP_EDIT;
+}
+
+/* What looks at the bytes of a value has nothing to look at in a container. */
+static bool may_be_container(enum myco_change_kind kind)
+{
+    return kind == MYCO_CHANGE_PUT || kind == MYCO_CHANGE_DEL || kind == MYCO_CHANGE_CHECK ||
+           kind == MYCO_CHANGE_EXPIRE || kind >= MYCO_CHANGE_EDIT;
+}
+
 static void compute_kind(const struct myco_change *change, const struct core_change_world *world,
     struct core_outcome *out)
 {
+    const struct myco_container *container = world->item ? world->item->container : NULL;
+    if (container && !may_be_container(change->kind)) {
+        refuse(out, MYCO_EINVAL, core_type_why(container));
+        return;
+    }
+    if (change->kind >= MYCO_CHANGE_EDIT && !world->types) {
+        refuse(out, MYCO_EINVAL, "the septum has ordinary values only: create one with types=yes");
+        return;
+    }
     switch (change->kind) {
     case MYCO_CHANGE_PUT: store(out, change->value); break;
     case MYCO_CHANGE_SWAP:
@@ -250,7 +283,12 @@ static void compute_kind(const struct myco_change *change, const struct core_cha
         out->count = world->item != NULL;
         break;
     case MYCO_CHANGE_TOUCH:
-    case MYCO_CHANGE_EXPIRE: store(out, world->item->value); break;
+    case MYCO_CHANGE_EXPIRE:
+        if (container)
+            keep_container(world->item, out);
+        else
+            store(out, world->item->value);
+        break;
     case MYCO_CHANGE_INCR: compute_incr(change, world, out); break;
     case MYCO_CHANGE_APPEND: compute_append(change, world, out); break;
     case MYCO_CHANGE_DEL:
@@ -258,6 +296,8 @@ static void compute_kind(const struct myco_change *change, const struct core_cha
         out->logs = true;
         out->op = MYCO_OP_DEL;
         break;
+    case MYCO_CHANGE_EDIT: core_edit_compute(change, world, out); break;
+    case MYCO_CHANGE_ELEMENTS: core_elements_compute(change, world, out); break;
     case MYCO_CHANGE_GET:
     case MYCO_CHANGE_CHECK:
     case MYCO_CHANGE_PROCESS: break; /* serve/process.c */
@@ -278,7 +318,7 @@ void core_change_compute(const struct myco_change *change, const struct core_cha
     }
     bool shows = change->kind == MYCO_CHANGE_GET || change->kind == MYCO_CHANGE_TOUCH ||
                  change->kind == MYCO_CHANGE_SWAP || change->kind == MYCO_CHANGE_TAKE;
-    if ((out->logs && out->op == MYCO_OP_PUT) || change->kind == MYCO_CHANGE_PROCESS)
+    if ((out->logs && out->op != MYCO_OP_DEL) || change->kind == MYCO_CHANGE_PROCESS)
         out->expires_ms = expiry(change, world);
     if (shows && item) out->answer = item->value;
     uint64_t expires_ms = out->logs ? out->expires_ms : item ? item->expires_ms : 0;

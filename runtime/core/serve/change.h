@@ -5,6 +5,7 @@
 #define MYCO_CORE_SERVE_CHANGE_H
 
 #include "store/hypha.h"
+#include "wire/feature.h"
 
 struct core_hypha;
 struct myco_core;
@@ -20,6 +21,7 @@ bool core_change_read(struct myco_reader *in, struct myco_change *change);
 struct core_change_world {
     const struct myco_table_item *item; /* NULL: absent */
     uint64_t now_ms, ttl_ms;            /* the log's time; the septum's default, 0: none */
+    bool types;                         /* the septum has containers */
     size_t value_size_max;
 };
 
@@ -41,6 +43,15 @@ struct core_outcome {
 void core_change_compute(const struct myco_change *change, const struct core_change_world *world,
     struct core_outcome *outcome);
 
+/* serve/elements.c: of kinds EDIT and ELEMENTS. */
+enum core_question { CORE_QUESTION_KEYS = 1, CORE_QUESTION_PLACES, CORE_QUESTION_SCORES };
+void core_edit_compute(const struct myco_change *change, const struct core_change_world *world,
+    struct core_outcome *outcome);
+void core_elements_compute(const struct myco_change *change, const struct core_change_world *world,
+    struct core_outcome *outcome);
+/* Why a get is refused: it has no bytes to give. Static. */
+const char *core_type_why(const struct myco_container *container);
+
 /* The latest entry of a key at its primary. */
 struct core_latest {
     struct myco_table_item item; /* the value as it was written, when the change needs it */
@@ -59,6 +70,9 @@ int core_change_store(const struct myco_septum_record *septum, struct core_lates
 void core_change_run(struct myco_core *core, const struct myco_septum_record *septum,
     const struct myco_change *change, const struct core_change_world *world,
     struct core_outcome *outcome);
+
+/* The feature that each member must have for it, besides that of changes. Types came last. */
+enum myco_feature core_change_needs(const struct myco_change *change);
 
 /* 0, EINVAL, ETOOBIG: what can be told before any world is known; *why is static. */
 int core_change_check(const struct myco_change *change, size_t value_size_max, const char **why);

@@ -12,6 +12,7 @@
 #include "core/serve/change.h"
 #include "core/serve/serve.h"
 #include "core/serve/stored.h"
+#include "store/container.h"
 
 void core_reply_free(struct core_reply *reply)
 {
@@ -33,6 +34,13 @@ static struct core_reply *reply_of(const struct core_outcome *outcome)
     return reply;
 }
 
+uint64_t core_latest_count(const struct core_hypha *copy, struct myco_slice key)
+{
+    struct myco_table_item item;
+    bool there = myco_hypha_latest(copy->hypha, key, &item) && item.container;
+    return there ? item.container->count : 0;
+}
+
 int core_give_outcome(struct myco_core *core, struct core_hypha *copy, struct myco_slice key,
     const struct core_outcome *outcome, const struct myco_fence *fence,
     const struct core_token *token)
@@ -49,6 +57,7 @@ int core_give_outcome(struct myco_core *core, struct core_hypha *copy, struct my
     replies.fence = core_fence_new(copy, fence);
     int rc =
         replies.reply->value.failed ? MYCO_ENOMEM : core_give_token(core, copy, &write, &replies);
+    if (rc == 0 && write.op == MYCO_OP_EDIT) replies.reply->count = core_latest_count(copy, key);
     if (rc == 0) return 0;
     core_reply_free(replies.reply);
     myco_free(replies.fence);
@@ -59,7 +68,7 @@ int core_give_outcome(struct myco_core *core, struct core_hypha *copy, struct my
 static bool needs_value(enum myco_change_kind kind)
 {
     return kind != MYCO_CHANGE_PUT && kind != MYCO_CHANGE_DEL && kind != MYCO_CHANGE_CHECK &&
-           kind != MYCO_CHANGE_EXPIRE;
+           kind != MYCO_CHANGE_EXPIRE && kind < MYCO_CHANGE_EDIT;
 }
 
 int core_change_look(struct myco_core *core, const struct core_hypha *copy,
@@ -68,11 +77,12 @@ int core_change_look(struct myco_core *core, const struct core_hypha *copy,
 {
     *world = (struct core_change_world){.now_ms = core_expiry_now(copy),
         .ttl_ms = septum->options.ttl_ms,
+        .types = septum->options.types,
         .value_size_max = core->options.value_size_max};
     if (!core_limits_latest(core, copy, change->key, &latest->item)) return 0;
     world->item = &latest->item;
     latest->stored = latest->item.value;
-    if (!needs_value(change->kind)) return 0;
+    if (!needs_value(change->kind) || latest->item.container) return 0;
     return core_load_value(&septum->options, latest->stored, &latest->room, &latest->item.value);
 }
 

@@ -90,10 +90,9 @@ static void add_write(struct commit *commit, uint32_t index, bool look)
 }
 
 /* Of each change: its result. Those that are written get their version with the commit. */
-static struct core_reply *reply_of(const struct commit *commit, bool look)
+static void write_results(const struct commit *commit, struct core_reply *reply)
 {
-    struct core_reply *reply = myco_alloc(sizeof *reply);
-    reply->look = look;
+    myco_buf_clear(&reply->value);
     for (uint32_t i = 0; i < commit->count; i++) {
         const struct step *step = &commit->steps[i];
         const struct core_outcome *outcome = &step->outcome;
@@ -108,7 +107,20 @@ static struct core_reply *reply_of(const struct commit *commit, bool look)
         if (step->refuses && !reply->status) reply->status = outcome->status;
         core_result_write(&result, &reply->value);
     }
-    return reply;
+}
+
+/* What edits left is known once they are written. */
+static void count_elements(
+    const struct core_hypha *copy, struct commit *commit, struct core_reply *reply)
+{
+    bool edits = false;
+    for (uint32_t i = 0; i < commit->count && !commit->refused; i++) {
+        struct core_outcome *outcome = &commit->steps[i].outcome;
+        if (!outcome->logs || outcome->op != MYCO_OP_EDIT) continue;
+        outcome->count = core_latest_count(copy, commit->changes[i].key);
+        edits = true;
+    }
+    if (edits) write_results(commit, reply);
 }
 
 static int give(struct myco_core *core, struct core_hypha *copy, struct commit *commit,
@@ -122,11 +134,14 @@ static int give(struct myco_core *core, struct core_hypha *copy, struct commit *
     commit->writes[0].fence_epoch = fence->epoch;
     commit->writes[0].fence_limit = core_fence_limit(copy->core, commit->writes[0].fence);
     struct core_token replies = *token;
-    replies.reply = reply_of(commit, look);
+    replies.reply = myco_alloc(sizeof *replies.reply);
+    replies.reply->look = look;
+    write_results(commit, replies.reply);
     replies.fence = core_fence_new(copy, fence);
     int rc = replies.reply->value.failed
                  ? MYCO_ENOMEM
                  : core_give_group(core, copy, commit->writes, commit->write_count, &replies);
+    if (rc == 0) count_elements(copy, commit, replies.reply);
     if (rc == 0) return 0;
     core_reply_free(replies.reply);
     myco_free(replies.fence);

@@ -97,6 +97,15 @@ static int drop(
     return core_give_token(core, copy, &write, &token);
 }
 
+static int put_again(
+    struct myco_table *table, struct myco_slice key, const struct myco_table_item *item)
+{
+    return item->container
+               ? myco_table_put_container(
+                     table, key, item->container, item->version, item->expires_ms, NULL)
+               : myco_table_put(table, key, item->value, item->version, item->expires_ms, NULL);
+}
+
 bool core_limits_find(struct myco_core *core, struct core_hypha *copy, struct myco_slice key,
     struct myco_table_item *item)
 {
@@ -107,9 +116,7 @@ bool core_limits_find(struct myco_core *core, struct core_hypha *copy, struct my
                  (!item->expires_ms || item->expires_ms > core_expiry_now(copy));
     if (found && options && is_idle(copy, options, item)) found = false;
     if (found && !item->hint && myco_table_hinted(table)) /* from before: gets one */
-        found =
-            myco_table_put(table, key, item->value, item->version, item->expires_ms, NULL) == 0 &&
-            myco_table_find(table, key, item);
+        found = put_again(table, key, item) == 0 && myco_table_find(table, key, item);
     if (found) myco_table_touch(table, item);
     core_hot_touch(copy, key);
     ++*(found ? &use->hits : &use->misses);
@@ -205,16 +212,15 @@ static void measure(const struct core_hypha *copy, const struct myco_write *writ
     const struct myco_table_item *latest, struct core_claim *claim)
 {
     const struct myco_table *table = myco_hypha_table(copy->hypha);
-    bool put = write->op == MYCO_OP_PUT;
+    bool put = write->op == MYCO_OP_PUT, edit = write->op == MYCO_OP_EDIT;
     if (write->if_absent && latest) return;
     if (write->if_version && (!latest || latest->version != write->if_version)) return;
-    if (put)
+    if (put || (edit && !latest))
         claim->bytes +=
             (int64_t)myco_table_cost(table, write->key.size, write->value.size, write->expires_ms);
-    if (latest)
-        claim->bytes -= (int64_t)myco_table_cost(
-            table, latest->key.size, latest->value.size, latest->expires_ms);
-    claim->entries = put - (latest != NULL);
+    if (edit && latest) claim->bytes += (int64_t)write->value.size; /* at most */
+    if (latest && !edit) claim->bytes -= (int64_t)myco_table_item_bytes(latest);
+    claim->entries = (put || edit) - (latest != NULL);
 }
 
 static int refuse(struct myco_core *core, struct core_hypha *copy, int status)
@@ -275,7 +281,7 @@ int core_limits_claim(struct myco_core *core, struct core_hypha *copy,
     if (!limited(options)) return 0;
     bool there = myco_hypha_latest(copy->hypha, write->key, &latest) ||
                  (write->if_expired && is_applied(copy, &latest));
-    if (!there && write->op != MYCO_OP_PUT) return 0;
+    if (!there && write->op == MYCO_OP_DEL) return 0;
     measure(copy, write, there ? &latest : NULL, claim);
     int rc = make_room(core, copy, options, claim);
     if (rc) return rc;

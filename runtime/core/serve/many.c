@@ -85,6 +85,8 @@ static int get_one(struct core_batch *batch, const struct myco_septum_record *se
     if (!batch->asker.node) core_gate_open(copy);
     if (!core_limits_find(batch->core, copy, key, &item)) return MYCO_ENOTFOUND;
     size_t size;
+    if (item.container) result->message = core_type_why(item.container);
+    if (item.container) return MYCO_EINVAL;
     int rc = core_stored_size(&septum->options, item.value, &size);
     if (rc) return rc;
     if (batch->size && batch->size + size > ANSWER_SIZE_MAX) return MYCO_EFULL;
@@ -130,7 +132,7 @@ int core_serve_many(struct myco_core *core, uint64_t septum_id, struct myco_slic
     for (uint32_t i = 0; i < count; i++) {
         struct myco_result result = {.message = ""};
         result.status = serve_one(batch, septum, i, &changes[i], fence, &room, &result);
-        if (result.status) result.message = myco_strerror(result.status);
+        if (result.status && !*result.message) result.message = myco_strerror(result.status);
         if (result.status || changes[i].kind == MYCO_CHANGE_GET) answer_one(batch, i, &result);
     }
     myco_buf_free(&room);

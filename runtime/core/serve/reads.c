@@ -403,6 +403,7 @@ static inline int look(
         return reading->kind == CORE_GATE_NEAR ? MYCO_EUNAVAILABLE : MYCO_ENOTFOUND;
     if (!item->hint && reading->kind == CORE_GATE_PRIMARY && myco_table_hinted(reading->table))
         return MYCO_EUNAVAILABLE;
+    if (item->container) return MYCO_EUNAVAILABLE; /* the loop says what it is */
     return stored ? give_loaded(reading, value)
                   : myco_value_give(value, item->value, item->version, 0);
 }

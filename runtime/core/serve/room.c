@@ -28,6 +28,18 @@ static void tick(struct myco_core *core)
     core_serve_sweep(core);
 }
 
+/* What expires, is limited or is waited for is looked after in turn. */
+static bool rests(struct myco_core *core)
+{
+    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
+        const struct myco_table *table = myco_hypha_table(copy->hypha);
+        if (copy->part || !myco_list_empty(&copy->parked) || myco_table_hinted(table) ||
+            myco_table_expires(table))
+            return false;
+    }
+    return true;
+}
+
 static void policy_changed(
     struct myco_core *core, int kind, const struct myco_policy_version *version)
 {
@@ -66,6 +78,7 @@ static void free_all(struct myco_core *core)
 
 const struct core_room core_serve_room = {.open = open,
     .tick = tick,
+    .rests = rests,
     .septum = core_gates_changed,
     .policy = policy_changed,
     .committed = committed,

@@ -7,10 +7,13 @@
 #include "core/later/timed.h"
 #include "core/look/trace.h"
 #include "core/persist/persist.h"
+#include "core/redis/redis.h"
+#include "core/serve/change.h"
 #include "core/serve/hot.h"
 #include "core/serve/serve.h"
 #include "core/serve/stored.h"
 #include "core/stream/stream.h"
+#include "store/container.h"
 
 #define SWEEP_PARTS    5             /* of all hyphae, one after the other, a tick each */
 #define SWEEP_BUCKETS  64            /* of each hypha, each time */
@@ -180,7 +183,8 @@ void core_serve_complete_with(
     core_limits_release(core, &token->claim);
     /* "It conflicts" and "it is not there" tell what the table holds: they are reads, and need the
      * lease as much. Nothing happened, so the one who asked may ask the next primary. */
-    bool read = status == MYCO_ECONFLICT || status == MYCO_ENOTFOUND || status == MYCO_EFENCED;
+    bool read = status == MYCO_ECONFLICT || status == MYCO_ENOTFOUND || status == MYCO_EFENCED ||
+                status == MYCO_EINVAL;
     struct core_reply *reply = token->reply;
     if (reply && reply->trace && !status) core_trace_committed(reply);
     if (reply && reply->look && status == MYCO_ECONFLICT)
@@ -220,21 +224,23 @@ static bool add_to_page(const struct myco_table_item *item, void *data)
     struct page *page = data;
     struct myco_slice value = {NULL, 0};
     size_t size = 0;
-    if (!page->keys_only) page->status = core_stored_size(page->options, item->value, &size);
+    bool valued = !page->keys_only && !item->container;
+    if (valued) page->status = core_stored_size(page->options, item->value, &size);
     if (page->status) return false;
     if (page->count == page->limit ||
         (page->count && page->out->size + item->key.size + size > PAGE_BYTES_MAX)) {
         page->more = true;
         return false;
     }
-    if (!page->keys_only)
-        page->status = core_load_value(page->options, item->value, &page->room, &value);
+    if (valued) page->status = core_load_value(page->options, item->value, &page->room, &value);
     if (page->status) return false;
     myco_buf_slice(page->out, item->key);
     myco_buf_slice(page->out, value);
     myco_buf_u64(page->out, item->version);
     if (page->expiries)
         myco_buf_u64(page->out, item->expires_ms ? item->expires_ms - page->now_ms : 0);
+    if (page->options->types)
+        myco_buf_u8(page->out, item->container ? (uint8_t)item->container->type : 0);
     page->count++;
     return true;
 }
@@ -263,7 +269,8 @@ void core_serve_scan(const struct core_hypha *copy, struct myco_slice prefix,
                                                    : "";
     if (page.status) return;
     memcpy(out->data, &page.count, 4);
-    out->data[4] = (page.more ? CORE_SCAN_MORE : 0) | (expiries ? CORE_SCAN_EXPIRIES : 0);
+    out->data[4] = (page.more ? CORE_SCAN_MORE : 0) | (expiries ? CORE_SCAN_EXPIRIES : 0) |
+                   (septum->options.types ? CORE_SCAN_TYPES : 0);
     result->value = myco_buf_as_slice(out);
 }
 
@@ -303,7 +310,11 @@ static void serve_read(const struct core_token *token, enum myco_request what,
     uint64_t now = core_expiry_now(copy);
     if (what == MYCO_REQUEST_GET) {
         MYCO_METRIC_ADD(core->env->metrics, GETS, 1);
-        if (core_limits_find(core, copy, key, &item)) {
+        bool found = core_limits_find(core, copy, key, &item);
+        if (found && item.container) {
+            result.status = MYCO_EINVAL;
+            result.message = core_type_why(item.container);
+        } else if (found) {
             result.value = item.value;
             result.version = item.version;
             result.expires_in_ms = item.expires_ms ? item.expires_ms - now : 0;
@@ -374,7 +385,7 @@ void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice
     }
     bool known = (what >= MYCO_REQUEST_GET && what <= MYCO_REQUEST_LAST) ||
                  what == MYCO_REQUEST_TIMED || what == MYCO_REQUEST_STREAM ||
-                 what == MYCO_REQUEST_TRACE;
+                 what == MYCO_REQUEST_TRACE || what == MYCO_REQUEST_REDIS;
     if (!myco_read_done(&in) || !known) {
         MYCO_METRIC_ADD(core->env->metrics, FRAMES_REFUSED, 1);
         return;
@@ -405,6 +416,9 @@ void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice
     } else if (rc == 0 && what == MYCO_REQUEST_STREAM) {
         rc = core_serve_stream(copy, key, value, &options.fence, &token, NULL);
         if (rc == 0) return;
+    } else if (rc == 0 && what == MYCO_REQUEST_REDIS) {
+        rc = core_serve_redis(core, copy, value, limit, &token);
+        if (rc == 0) return;
     } else if (rc == 0 && what == MYCO_REQUEST_TRACE) {
         rc = core_serve_trace(core, copy, key, keys_only, &token);
         if (rc == 0) return;
@@ -418,7 +432,8 @@ void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice
     }
     bool write = what == MYCO_REQUEST_PUT || what == MYCO_REQUEST_DEL ||
                  what == MYCO_REQUEST_CHANGE || what == MYCO_REQUEST_COMMIT ||
-                 what == MYCO_REQUEST_TIMED || what == MYCO_REQUEST_STREAM;
+                 what == MYCO_REQUEST_TIMED || what == MYCO_REQUEST_STREAM ||
+                 what == MYCO_REQUEST_REDIS;
     refuse(&token, write ? septum : 0, index, rc, &options.fence);
 }
 

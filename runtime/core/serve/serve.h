@@ -87,7 +87,7 @@ int core_serve_write(struct myco_core *core, struct core_hypha *copy, enum myco_
 int core_serve_table(struct myco_core *core, uint64_t septum, uint32_t index,
     struct core_hypha **copy); /* may it be read here now? */
 /* One page, lent by `out`: u32 count, u8 more, then items: slice key, slice value, u64 version. */
-enum { CORE_SCAN_MORE = 1, CORE_SCAN_EXPIRIES = 2 }; /* of a page */
+enum { CORE_SCAN_MORE = 1, CORE_SCAN_EXPIRIES = 2, CORE_SCAN_TYPES = 4 }; /* of a page */
 void core_serve_scan(const struct core_hypha *copy, struct myco_slice prefix,
     struct myco_slice after, uint32_t limit, bool keys_only, bool expiries, struct myco_buf *out,
     struct myco_result *result);
@@ -112,6 +112,8 @@ int core_give_outcome(struct myco_core *core, struct core_hypha *copy, struct my
     const struct core_outcome *outcome, const struct myco_fence *fence,
     const struct core_token *token);
 void core_reply_free(struct core_reply *reply);
+/* Elements of a container, with what was written in this turn. */
+uint64_t core_latest_count(const struct core_hypha *copy, struct myco_slice key);
 
 /* ── many.c ── */
 

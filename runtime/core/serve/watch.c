@@ -68,9 +68,10 @@ static bool add_record(
     page->offset = offset;
     if (!wanted) return true;
     bool expired = write->op == MYCO_OP_DEL && write->expires_ms;
-    myco_buf_u8(page->out, write->op == MYCO_OP_PUT ? MYCO_WATCH_PUT
-                           : expired                ? MYCO_WATCH_EXPIRE
-                                                    : MYCO_WATCH_DEL);
+    myco_buf_u8(page->out, write->op == MYCO_OP_PUT    ? MYCO_WATCH_PUT
+                           : write->op == MYCO_OP_EDIT ? MYCO_WATCH_EDIT
+                           : expired                   ? MYCO_WATCH_EXPIRE
+                                                       : MYCO_WATCH_DEL);
     myco_buf_u64(page->out, offset);
     myco_buf_u64(page->out, time_ms);
     myco_buf_slice(page->out, write->key);

@@ -122,7 +122,7 @@ static void publish(struct myco *node, const struct entry *entry, bool closed)
     struct myco_msg plain = {.subject = myco_bytes(entry->bytes, entry->subject_size),
         .data = myco_bytes(entry->bytes + entry->subject_size, entry->data_size)};
     const struct myco_msg *msg = entry->whole ? (const void *)(entry + 1) : &plain;
-    if (!closed && !myco_core_publish_now(node->core, msg, &status, &err)) {
+    if (!closed && !myco_core_publish_now(node->core, msg, NULL, &status, &err)) {
         wait(node, entry, msg);
         return;
     }

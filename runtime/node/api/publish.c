@@ -76,6 +76,19 @@ int myco_publish_with(struct myco *node, const char *subject, struct myco_slice 
     return rc;
 }
 
+int myco_publish_now(
+    struct myco *node, const struct myco_msg *msg, size_t *receivers, struct myco_err *err)
+{
+    int status;
+    if (node_is_forked(node)) return myco_err(err, MYCO_EFORKED, "the node is another process's");
+    if (!node_on_loop(node))
+        return myco_err(
+            err, MYCO_EINVAL, "myco_publish_now() is for the thread of the node's loop");
+    if (!node->core) return myco_err(err, MYCO_ECLOSED, "the node closes");
+    if (myco_core_publish_now(node->core, msg, receivers, &status, err)) return status;
+    return myco_err(err, MYCO_EBUSY, "it has to wait: use myco_publish_async()");
+}
+
 /* ── not waiting ── */
 
 static int post(struct myco *node, const struct myco_msg *msg, myco_result_cb cb, void *cb_data)

@@ -251,7 +251,7 @@ static unsigned test_nodes(struct myco *nodes[])
     ok(kit_wait(is_at_work, mirrors, KIT_WAIT_MS), "it is at work");
     unsigned first = 0;
     kit_lock();
-    while (!mirrors[first].held) first++;
+    while (first < KIT_NODES - 1 && !mirrors[first].held) first++;
     kit_unlock();
     myco_close(nodes[first]);
     for (unsigned i = 0; i < KIT_NODES; i++)

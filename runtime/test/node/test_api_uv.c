@@ -268,6 +268,44 @@ static void test_failed_open(void)
     is_int(myco_open_uv(&none, &loop, &options, NULL), MYCO_EINVAL, "without a place for why");
 }
 
+static void on_message(const struct myco_msg *msg, void *data)
+{
+    struct myco_slice trace = {0};
+    unsigned *heard = data;
+    *heard += msg->data.size == 2 && myco_msg_header(msg, "trace", &trace) && trace.size == 1;
+}
+
+static void *publish_elsewhere(void *data)
+{
+    struct myco_msg msg = {.subject = myco_str("now.here")};
+    *(int *)data = myco_publish_now(nodes[0], &msg, NULL, NULL);
+    return NULL;
+}
+
+static void test_now(void)
+{
+    static const char headers[] = "\5trace\1\0"
+                                  "7";
+    struct myco_msg msg = {.subject = myco_str("now.here"),
+        .data = myco_str("hi"),
+        .headers = {headers, sizeof headers - 1}};
+    struct myco_sub *sub;
+    unsigned heard = 0;
+    size_t receivers = 7;
+    pthread_t thread;
+    int result = 0;
+    is_int(myco_publish_now(nodes[0], &msg, &receivers, &err), 0, "nobody subscribes");
+    is_int((int)receivers, 0, "and that is told");
+    if (myco_subscribe(nodes[0], "now.*", NULL, on_message, &heard, &sub, &err))
+        bail_out("subscribe: %s", err.message);
+    is_int(myco_publish_now(nodes[0], &msg, &receivers, &err), 0, "somebody does");
+    ok(receivers == 1 && heard == 1, "and has heard it when the call returns");
+    myco_unsubscribe(sub, NULL, NULL);
+    pthread_create(&thread, NULL, publish_elsewhere, &result);
+    pthread_join(thread, NULL);
+    is_int(result, MYCO_EINVAL, "it is for the loop's thread");
+}
+
 int main(void)
 {
     struct myco_options options;
@@ -287,6 +325,7 @@ int main(void)
     test_ready();
     ok(run_until(both_ready, NULL), "two nodes on one loop are a cluster");
     test_calls();
+    test_now();
     test_thread();
     test_sigpipe();
     test_failed_open();

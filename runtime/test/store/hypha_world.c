@@ -372,6 +372,52 @@ uint64_t world_twins(struct world *world, unsigned index, enum myco_op kind)
     return token;
 }
 
+static void some_edits(struct world *world, uint64_t token, bool list, struct myco_buf *edits)
+{
+    static const char padding[20000];
+    char field[32];
+    uint64_t dice = world_random(world, 30), count = dice == 0 ? 100 : 1 + dice % 3;
+    myco_edits_begin(edits, list ? MYCO_TYPE_LIST : MYCO_TYPE_HASH);
+    if (dice == 1) myco_edit_clear(edits);
+    for (uint64_t i = 0; i < count; i++) {
+        size_t size = world_random(world, 150) ? token % 40 : sizeof(padding);
+        struct myco__element element = {.value = myco_bytes(padding, size)};
+        int length = snprintf(
+            field, sizeof(field), "field %llu", (unsigned long long)world_random(world, 400));
+        element.key = myco_bytes(field, (size_t)length);
+        if (list && dice % 4 == 2)
+            myco_edit_remove(edits, 0, 100);
+        else if (list)
+            myco_edit_insert(edits, dice % 2 ? 0 : -1, element.value);
+        else if (dice % 4 == 2)
+            myco_edit_drop(edits, element.key);
+        else
+            myco_edit_put(edits, &element);
+    }
+}
+
+uint64_t world_edit(struct world *world, unsigned index)
+{
+    uint64_t token = world_write(world, index, (struct myco_write){.op = MYCO_OP_GROUP}, 0, 0);
+    struct op *op = &world->ops[token - 1];
+    struct node *node = &world->nodes[index];
+    struct myco_buf edits = {0};
+    bool list = world_random(world, 2);
+    some_edits(world, token, list, &edits);
+    struct myco_write write = {.op = MYCO_OP_EDIT,
+        .key = myco_str(list ? "twin list" : "twin hash"),
+        .value = myco_buf_as_slice(&edits)};
+    op->twins = op->inside = true;
+    op->outcome = OUTCOME_NONE;
+    int rc = node->hypha ? myco_hypha_write(node->hypha, &write, token) : MYCO_ENOTCONN;
+    op = &world->ops[token - 1];
+    op->inside = false;
+    op->status = rc;
+    if (rc != 0) op->outcome = OUTCOME_REFUSED;
+    myco_buf_free(&edits);
+    return token;
+}
+
 const struct op *world_op(const struct world *world, uint64_t token)
 {
     return &world->ops[token - 1];

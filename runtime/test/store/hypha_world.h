@@ -162,6 +162,9 @@ uint64_t world_write(
 uint64_t world_put(struct world *world, unsigned node, unsigned key);
 /* A group: two keys that are always written as one, and so must be the same on every copy. */
 uint64_t world_twins(struct world *world, unsigned node, enum myco_op op);
+/* An edit of one of two containers, a list and a hash, some of them large: every copy has the same
+ * after the same record. */
+uint64_t world_edit(struct world *world, unsigned node);
 const struct op *world_op(const struct world *world, uint64_t token);
 bool world_done(const struct world *world, uint64_t token, int status);
 

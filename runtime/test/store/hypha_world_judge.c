@@ -2,6 +2,7 @@
  * else must agree with it. See hypha_world.h. */
 #include "hypha_world_internal.h"
 
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -81,6 +82,25 @@ static bool is_twin(struct myco_slice key)
     return key.size > 5 && memcmp(key.data, "twin ", 5) == 0;
 }
 
+static uint64_t box_digest(const struct myco_hypha *hypha, struct myco_slice key)
+{
+    struct myco_table_item item = {0};
+    myco_table_find(hypha->table, key, &item);
+    return myco_container_digest(item.container);
+}
+
+/* A container is the same on every copy that applied the same record. */
+static void check_box(
+    struct world *world, const struct node *node, uint64_t offset, struct myco_slice key)
+{
+    struct truth *truth = truth_at(world, offset);
+    uint64_t digest = box_digest(node->hypha, key);
+    if (truth->known && truth->hash != digest)
+        world_violation(world, "node %u: another container at %llu", (unsigned)node->id,
+            (unsigned long long)offset);
+    *truth = (struct truth){.hash = digest, .key = UINT_MAX, .op = MYCO_OP_EDIT, .known = true};
+}
+
 void world__committed(
     uint64_t epoch, uint64_t offset, const struct myco_write *write, uint64_t time_ms, void *data)
 {
@@ -93,7 +113,9 @@ void world__committed(
             (unsigned long long)offset, (unsigned long long)node->seen);
     }
     node->seen = offset;
-    if (world->lossy || is_twin(write->key)) return;
+    if (world->lossy) return;
+    if (write->op == MYCO_OP_EDIT) check_box(world, node, offset, write->key);
+    if (is_twin(write->key)) return;
     struct truth *truth = truth_at(world, offset);
     uint64_t hash = hash_write(write, epoch);
     if (truth->known) {
@@ -269,6 +291,8 @@ static size_t check_twins(struct world *world, const struct node *node)
         world_violation(world, "node %u: half of a group, versions %llu and %llu",
             (unsigned)node->id, (unsigned long long)a.version, (unsigned long long)b.version);
     }
+    count += myco_table_find(node->hypha->table, myco_str("twin list"), &a);
+    count += myco_table_find(node->hypha->table, myco_str("twin hash"), &b);
     return count;
 }
 
@@ -346,6 +370,7 @@ static bool same_item(const struct myco_table_item *item, void *data)
     bool same = myco_table_find((*other)->table, item->key, &theirs) &&
                 theirs.version == item->version && theirs.expires_ms == item->expires_ms &&
                 theirs.value.size == item->value.size &&
+                myco_container_digest(theirs.container) == myco_container_digest(item->container) &&
                 memcmp(theirs.value.data, item->value.data, item->value.size) == 0;
     if (!same) *other = NULL;
     return same;

@@ -1,6 +1,7 @@
 myco_test(table LAYERS store)
 myco_test(table_hint LAYERS store)
 myco_test(table_threads LAYERS store)
+myco_test(container LAYERS store)
 myco_test(journal LAYERS store)
 myco_test(journal_recovery LAYERS store)
 myco_test(journal_disks LAYERS store)

@@ -6,6 +6,7 @@
  *  - two records at one (epoch, offset), two values of one version, two primaries in one epoch
  *  - a condition that was judged wrongly, an answer out of order, twice, or never
  *  - half of a group, anywhere, at any time
+ *  - a container that is another one on some copy after the same record
  *  - copies that differ, or a hypha that does not serve again, once everything is healed
  *
  * test_hypha_random [SEED [COUNT]] runs others, and says more of them. */
@@ -57,6 +58,7 @@ static void on_client(struct world *world, struct event *event)
         world_write(world, node, some_write(world, key), key, size);
         if (world_random(world, 5) == 0)
             world_twins(world, node, world_random(world, 4) ? MYCO_OP_PUT : MYCO_OP_DEL);
+        if (world_random(world, 12) == 0) world_edit(world, node);
     }
     if (!event->flag) return;
     world_at(world, world_random(world, 30 * MS), on_client, 0)->flag = true;

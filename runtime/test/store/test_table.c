@@ -186,10 +186,11 @@ static void fixture_close(struct fixture *f)
     myco_domain_free(f->domain);
 }
 
-static void test_model(void)
+static void test_model(uint64_t reserved)
 {
     struct fixture *f = myco_alloc(sizeof(*f));
     fixture_init(f);
+    myco_table_reserve(f->table, reserved);
     for (int phase = 0; phase < 8; phase++) {
         unsigned puts = phase % 2 == 0 ? 75 : 25; /* grows and shrinks in turn */
         myco_table_hints(f->table, phase / 2 % 2 == 1, 1);
@@ -507,7 +508,8 @@ int main(void)
 {
     ok(sizeof(struct myco_table) < 300, "an empty table costs %zu bytes",
         sizeof(struct myco_table));
-    test_model();
+    test_model(0);
+    test_model(KEYS * 10);
     test_pages();
     test_sweep();
     test_sweep_writes();

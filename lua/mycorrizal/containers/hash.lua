@@ -1,0 +1,115 @@
+-- Hashes: fields with values.
+
+local shared <const> = require "mycorrizal.containers.shared"
+local task <const> = require "mycorrizal.task"
+local value <const> = require "mycorrizal.value"
+
+local ATTEMPTS_MAX <const> = 100
+
+---@class myco.hash: myco.container
+local Hash <const> = setmetatable({}, { __index = shared.Container })
+
+--- Sets a field; true when it is new.
+---@param field string
+---@param item any
+---@param options myco.change.options?
+---@return boolean? new
+---@return string? message
+---@return string? code
+function Hash:put(field, item, options)
+  local new, message, code = self:put_all({ [field] = item }, options)
+  if not new then return nil, message, code end
+  return new > 0
+end
+
+--- Sets several fields as one; how many are new.
+---@param fields table<string, any>
+---@param options myco.change.options?
+---@return integer? new
+---@return string? message
+---@return string? code
+function Hash:put_all(fields, options)
+  local edits = {}
+  for field, item in pairs(fields) do
+    local bytes, message, code = value.encode(item)
+    if not bytes then return nil, message, code end
+    edits[#edits + 1] = { kind = "put", key = field, value = bytes }
+  end
+  local elements, message, code = shared.edit(self, edits, options)
+  if not elements then return nil, message, code end
+  return elements.total - elements.before
+end
+
+--- The value of a field; nil alone when there is none.
+---@param field string
+---@param options table?
+---@return any
+---@return string? message
+---@return string? code
+function Hash:get(field, options)
+  local elements, values, code = shared.look(self, { keys = { field } }, options)
+  if not elements then return nil, values, code end
+  if elements[1] then return value.decode(values[1]) end
+  return nil
+end
+
+--- The values of these fields, as far as they are there.
+---@param fields string[]
+---@param options table?
+---@return table<string, any>?
+---@return string? message
+---@return string? code
+function Hash:get_many(fields, options)
+  local elements, values, code = shared.look(self, { keys = fields }, options)
+  if not elements then return nil, values, code end
+  local out = {}
+  for i, field in ipairs(elements) do out[field] = value.decode(values[i]) end
+  return out
+end
+
+--- Deletes a field, or a list of them; how many were there.
+---@param fields string|string[]
+---@param options myco.change.options?
+---@return integer?
+---@return string? message
+---@return string? code
+function Hash:del(fields, options) return shared.del(self, fields, options) end
+
+--- All fields with their values. A large hash comes in parts: what changes meanwhile may be seen or not.
+---@param options table?
+---@return table<string, any>?
+---@return string? message
+---@return string? code
+function Hash:all(options)
+  local out = {}
+  local done, message, code = shared.each(self, options, function(field, bytes) out[field] = value.decode(bytes) end)
+  if not done then return nil, message, code end
+  return out
+end
+
+--- Adds to a number, and returns the sum; a field that is absent begins at 0.
+---@param field string
+---@param delta number? default 1
+---@param options { timeout: number|string?, fence: any }?
+---@return number? sum
+---@return string? message
+---@return string? code
+function Hash:incr(field, delta, options)
+  for attempt = 1, ATTEMPTS_MAX do
+    local elements, values, version = shared.look(self, { keys = { field } }, options)
+    if not elements then return nil, values, version end
+    local there = elements[1] and value.decode(values[1]) or 0
+    if type(there) == "string" then there = math.tointeger(there) or tonumber(there) end
+    if type(there) ~= "number" then return nil, ("'%s' is no number"):format(field), "EINVAL" end
+    local sum <const> = there + (delta or 1)
+    local put <const> = { fence = options and options.fence, timeout = options and options.timeout }
+    put.if_version, put.if_absent = version, version == nil
+    local new, message, code = self:put(field, sum, put)
+    if new ~= nil then return sum end
+    if code ~= "ECONFLICT" then return nil, message, code end
+    task.sleep(math.random() * 0.001 * math.min(attempt, 20))
+  end
+  return nil, ("'%s' changed under %d attempts"):format(self.key, ATTEMPTS_MAX), "ECONFLICT"
+end
+
+return Hash

@@ -1,0 +1,120 @@
+-- Hashes, lists, sets and sorted sets: values of keys that are made of elements, each changed by itself. For septa with
+-- types=yes. Fields and members are strings; the values of hashes and lists are what `put` takes.
+
+local core <const> = require "mycorrizal.core"
+local shared <const> = require "mycorrizal.containers.shared"
+local value <const> = require "mycorrizal.value"
+
+local PART <const> = 1000 -- edits of one record
+
+local KINDS <const> = {
+  hash = require "mycorrizal.containers.hash",
+  list = require "mycorrizal.containers.list",
+  set = require "mycorrizal.containers.set",
+  sorted = require "mycorrizal.containers.sorted",
+}
+local METAS <const> = {}
+for kind, methods in pairs(KINDS) do
+  METAS[kind] = { __index = methods, __tostring = function(self) return ("%s '%s'"):format(kind, self.key) end }
+end
+
+local function new(septum, kind, key)
+  if type(key) ~= "string" then error("a key is a string", 3) end
+  return setmetatable({ septum = septum, kind = kind, key = key }, METAS[kind])
+end
+
+-- The edits that make it, whatever was there.
+local function edits_of(kind, items)
+  local edits <const> = { { kind = "clear" } }
+  if kind == "hash" then
+    for field, item in pairs(items) do
+      local bytes, message, code = value.encode(item)
+      if not bytes then return nil, message, code end
+      edits[#edits + 1] = { kind = "put", key = tostring(field), value = bytes }
+    end
+    return edits
+  end
+  for i, item in ipairs(items) do
+    if kind == "list" then
+      local bytes, message, code = value.encode(item)
+      if not bytes then return nil, message, code end
+      edits[i + 1] = { kind = "insert", place = -1, value = bytes }
+    elseif kind == "set" then
+      edits[i + 1] = { kind = "put", key = tostring(item) }
+    elseif type(item) == "table" and type(item[2]) == "number" then
+      edits[i + 1] = { kind = "put", key = tostring(item[1]), score = item[2] }
+    else
+      return nil, "a sorted set is a list of [member, score]", "EINVAL"
+    end
+  end
+  return edits
+end
+
+--- Gives septa the methods below.
+---@param methods table of septa
+return function(methods)
+  ---@class myco.septum
+  local Septum <const> = methods
+
+  --- The hash of a key: it comes with its first field, and goes with its last. EINVAL: the key has another type, or the
+  --- septum was made without types=yes.
+  ---@param key string
+  ---@return myco.hash
+  function Septum:hash(key) return new(self, "hash", key) end
+
+  --- The list of a key.
+  ---@param key string
+  ---@return myco.list
+  function Septum:list(key) return new(self, "list", key) end
+
+  --- The set of a key.
+  ---@param key string
+  ---@return myco.set
+  function Septum:set(key) return new(self, "set", key) end
+
+  --- The sorted set of a key.
+  ---@param key string
+  ---@return myco.sorted
+  function Septum:sorted(key) return new(self, "sorted", key) end
+
+  --- Puts a whole container in the place of what a key has: a table of fields, a list of values or members, or a list
+  --- of { member, score }. A large one comes in parts.
+  ---@param key string
+  ---@param kind string "hash", "list", "set" or "sorted"
+  ---@param items table
+  ---@param options myco.change.options?
+  ---@return true?
+  ---@return string? message
+  ---@return string? code
+  function Septum:put_whole(key, kind, items, options)
+    if not KINDS[kind] or type(items) ~= "table" then return nil, ("'%s': no %s"):format(key, kind), "EINVAL" end
+    local edits, message, code = edits_of(kind, items)
+    if not edits then return nil, message, code end
+    for first = 1, #edits, PART do
+      local part = table.move(edits, first, math.min(first + PART - 1, #edits), 1, {})
+      local done
+      done, message, code = shared.edit(new(self, kind, key), part, options)
+      if not done then return nil, message, code end
+    end
+    return true
+  end
+
+  --- What a key has, whatever its type, and the type: of a hash a table, of a list and a set a list, of a sorted set a
+  --- list of { member, score }.
+  ---@param key string
+  ---@param options table?
+  ---@return any
+  ---@return string? type or message
+  ---@return string? code
+  function Septum:whole(key, options)
+    local elements, message, code = shared.ask(new(self, "hash", key), "elements", core.query { max = 1 }, options)
+    if elements == false then return nil end
+    if not elements then return nil, message, code end
+    local kind <const> = elements.type
+    local items, scores, failed = new(self, kind, key):all(options)
+    if not items then return nil, scores, failed end
+    if kind ~= "sorted" then return items, kind end
+    for i, member in ipairs(items) do items[i] = { member, scores[i] } end
+    return items, kind
+  end
+end

@@ -1,0 +1,135 @@
+-- Lists: values by place, as in Lua: 1 is the first, -1 the last.
+
+local shared <const> = require "mycorrizal.containers.shared"
+local value <const> = require "mycorrizal.value"
+
+---@class myco.list: myco.container
+local List <const> = setmetatable({}, { __index = shared.Container })
+
+local function insert_all(self, items, place, options)
+  local edits = {}
+  for i, item in ipairs(items) do
+    local bytes, message, code = value.encode(item)
+    if not bytes then return nil, message, code end
+    edits[i] = { kind = "insert", place = place, value = bytes }
+  end
+  local elements, message, code = shared.edit(self, edits, options)
+  if not elements then return nil, message, code end
+  return elements.total
+end
+
+--- Adds a value behind the last one; how many there are then.
+---@param item any
+---@param options myco.change.options?
+---@return integer?
+---@return string? message
+---@return string? code
+function List:push(item, options) return insert_all(self, { item }, -1, options) end
+
+--- Adds several as one.
+---@param items any[]
+---@param options myco.change.options?
+---@return integer?
+---@return string? message
+---@return string? code
+function List:push_all(items, options) return insert_all(self, items, -1, options) end
+
+--- Adds a value before the first one.
+---@param item any
+---@param options myco.change.options?
+---@return integer?
+---@return string? message
+---@return string? code
+function List:push_first(item, options) return insert_all(self, { item }, 0, options) end
+
+--- Adds a value that will stand at this place.
+---@param place integer
+---@param item any
+---@param options myco.change.options?
+---@return integer?
+---@return string? message
+---@return string? code
+function List:insert(place, item, options) return insert_all(self, { item }, shared.place_of(place), options) end
+
+local function take(self, place, count, options)
+  local elements, message, code = shared.edit(self, { { kind = "remove", place = place, count = count } }, options)
+  if not elements then return nil, message, code end
+  for i, bytes in ipairs(elements) do elements[i] = value.decode(bytes) end
+  return table.move(elements, 1, #elements, 1, {})
+end
+
+local function take_one(self, place, options)
+  local items, message, code = take(self, place, 1, options)
+  if not items then return nil, message, code end
+  return items[1]
+end
+
+--- Takes the last value away; nil alone when there is none.
+---@param options myco.change.options?
+---@return any
+---@return string? message
+---@return string? code
+function List:pop(options) return take_one(self, -1, options) end
+
+--- Takes the first value away; nil alone when there is none.
+---@param options myco.change.options?
+---@return any
+---@return string? message
+---@return string? code
+function List:pop_first(options) return take_one(self, 0, options) end
+
+--- Takes `count` values away, from a place on; of a place below 0, up to it.
+---@param place integer
+---@param count integer? default 1
+---@param options myco.change.options?
+---@return any[]?
+---@return string? message
+---@return string? code
+function List:remove(place, count, options) return take(self, shared.place_of(place), count or 1, options) end
+
+--- Puts a value in the place of another; false when there is no such place.
+---@param place integer
+---@param item any
+---@param options myco.change.options?
+---@return boolean?
+---@return string? message
+---@return string? code
+function List:set(place, item, options)
+  local bytes, message, code = value.encode(item)
+  if not bytes then return nil, message, code end
+  local edits <const> = { { kind = "set", place = shared.place_of(place), value = bytes } }
+  local elements, why, failed = shared.edit(self, edits, options)
+  if not elements then return nil, why, failed end
+  return (place > 0 and place or -place) <= elements.total
+end
+
+--- The value at a place; nil alone when there is none.
+---@param place integer
+---@param options table?
+---@return any
+---@return string? message
+---@return string? code
+function List:get(place, options)
+  shared.place_of(place)
+  local items, message, code = self:range(place, place, options)
+  if not items then return nil, message, code end
+  return items[1]
+end
+
+--- The values of places first to last; default: all.
+---@param first integer?
+---@param last integer?
+---@param options table?
+---@return any[]?
+---@return string? message
+---@return string? code
+function List:range(first, last, options)
+  local items, message, code = shared.range(self, first or 1, last or -1, options)
+  if not items then return nil, message, code end
+  for i, bytes in ipairs(items) do items[i] = value.decode(bytes) end
+  return items
+end
+
+List.all = function(self, options) return self:range(1, -1, options) end
+
+return List

@@ -1,0 +1,54 @@
+-- Sets: members.
+
+local shared <const> = require "mycorrizal.containers.shared"
+
+---@class myco.set: myco.container
+local Set <const> = setmetatable({}, { __index = shared.Container })
+
+--- Adds a member, or a list of them; how many are new.
+---@param members string|string[]
+---@param options myco.change.options?
+---@return integer?
+---@return string? message
+---@return string? code
+function Set:add(members, options)
+  local edits = {}
+  for i, member in ipairs(shared.list_of(members)) do edits[i] = { kind = "put", key = member } end
+  local elements, message, code = shared.edit(self, edits, options)
+  if not elements then return nil, message, code end
+  return elements.total - elements.before
+end
+
+--- Deletes a member, or a list of them; how many were there.
+---@param members string|string[]
+---@param options myco.change.options?
+---@return integer?
+---@return string? message
+---@return string? code
+function Set:del(members, options) return shared.del(self, members, options) end
+
+--- Whether it has a member.
+---@param member string
+---@param options table?
+---@return boolean?
+---@return string? message
+---@return string? code
+function Set:has(member, options)
+  local elements, message, code = shared.look(self, { keys = { member } }, options)
+  if not elements then return nil, message, code end
+  return elements[1] ~= nil
+end
+
+--- All members, in no order.
+---@param options table?
+---@return string[]?
+---@return string? message
+---@return string? code
+function Set:all(options)
+  local out = {}
+  local done, message, code = shared.each(self, options, function(member) out[#out + 1] = member end)
+  if not done then return nil, message, code end
+  return out
+end
+
+return Set

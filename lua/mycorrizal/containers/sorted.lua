@@ -1,0 +1,109 @@
+-- Sorted sets: members with scores, in their order.
+
+local shared <const> = require "mycorrizal.containers.shared"
+
+---@class myco.sorted: myco.container
+local Sorted <const> = setmetatable({}, { __index = shared.Container })
+
+--- Gives a member a score; true when it is new.
+---@param member string
+---@param score number
+---@param options myco.change.options?
+---@return boolean? new
+---@return string? message
+---@return string? code
+function Sorted:put(member, score, options)
+  local new, message, code = self:put_all({ [member] = score }, options)
+  if not new then return nil, message, code end
+  return new > 0
+end
+
+--- The same for several, as one; how many are new.
+---@param scores table<string, number>
+---@param options myco.change.options?
+---@return integer? new
+---@return string? message
+---@return string? code
+function Sorted:put_all(scores, options)
+  local edits = {}
+  for member, score in pairs(scores) do edits[#edits + 1] = { kind = "put", key = member, score = score } end
+  local elements, message, code = shared.edit(self, edits, options)
+  if not elements then return nil, message, code end
+  return elements.total - elements.before
+end
+
+--- Deletes a member, or a list of them; how many were there.
+---@param members string|string[]
+---@param options myco.change.options?
+---@return integer?
+---@return string? message
+---@return string? code
+function Sorted:del(members, options) return shared.del(self, members, options) end
+
+--- The score of a member, and its place; nil alone when there is none.
+---@param member string
+---@param options table?
+---@return number?
+---@return integer|string? place or message
+---@return string? code
+function Sorted:score(member, options)
+  local elements, scores, code = shared.look(self, { keys = { member } }, options)
+  if not elements then return nil, scores, code end
+  if not elements[1] then return nil end
+  return scores[1], elements.place + 1
+end
+
+--- Members of places first to last, the lowest score first, and a list of their scores; default: all.
+---@param first integer?
+---@param last integer?
+---@param options table?
+---@return string[]?
+---@return number[]|string scores or message
+---@return string? code
+function Sorted:range(first, last, options) return shared.range(self, first or 1, last or -1, options) end
+
+Sorted.all = function(self, options) return self:range(1, -1, options) end
+
+--- Members with scores from `low` to `high`, and a list of their scores.
+---@param low number
+---@param high number
+---@param limit integer? at most so many
+---@param options table?
+---@return string[]?
+---@return number[]|string scores or message
+---@return string? code
+function Sorted:between(low, high, limit, options)
+  local out, scores = {}, {}
+  repeat
+    local query <const> = { low = low, high = high, from = #out, max = limit and limit - #out or 0 }
+    local elements, found, code = shared.look(self, query, options)
+    if not elements then return nil, found, code end
+    table.move(elements, 1, #elements, #out + 1, out)
+    table.move(found, 1, #found, #scores + 1, scores)
+  until #elements == 0 or limit and #out >= limit
+  return out, scores
+end
+
+--- Takes the member with the lowest score away; nil alone when there is none.
+---@param options myco.change.options?
+---@return string? member
+---@return number|string? score or message
+---@return string? code
+function Sorted:pop_first(options)
+  local elements, scores, code = shared.edit(self, { { kind = "remove", place = 0, count = 1 } }, options)
+  if not elements then return nil, scores, code end
+  return elements[1], scores[1]
+end
+
+--- Takes the member with the highest score away; nil alone when there is none.
+---@param options myco.change.options?
+---@return string? member
+---@return number|string? score or message
+---@return string? code
+function Sorted:pop(options)
+  local elements, scores, code = shared.edit(self, { { kind = "remove", place = -1, count = 1 } }, options)
+  if not elements then return nil, scores, code end
+  return elements[1], scores[1]
+end
+
+return Sorted

@@ -1,0 +1,171 @@
+/* Subscriptions of clients, and what they get. A client that does not take its messages is closed before they fill the
+ * memory: nobody else waits for it. */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/err.h"
+#include "base/hash.h"
+#include "base/mem.h"
+#include "nats/nats.h"
+
+static uint64_t key_of(struct myco_slice sid)
+{
+    return myco_hash(sid.data, sid.size);
+}
+
+static void end(struct nats_subscription *subscription)
+{
+    struct nats_client *client = subscription->client;
+    myco_map_del(&client->subscriptions, key_of(myco_str(subscription->sid)));
+    client->server->options.calls->unsubscribe(subscription->sub, NULL, NULL);
+    myco_free(subscription);
+}
+
+/* ── Messages ── */
+
+static uint8_t *put(uint8_t *at, const void *bytes, size_t size)
+{
+    if (size) memcpy(at, bytes, size);
+    return at + size;
+}
+
+static uint8_t *put_number(uint8_t *at, size_t number, uint8_t last)
+{
+    uint8_t digits[20], *from = digits + sizeof digits;
+    do *--from = (uint8_t)('0' + number % 10);
+    while (number /= 10);
+    at = put(at, from, (size_t)(digits + sizeof digits - from));
+    *at++ = last;
+    return at;
+}
+
+static bool is_own(const struct nats_client *client, const struct myco_msg *msg)
+{
+    struct myco_slice from;
+    char own[48];
+    if (!client->wants_no_echo || !myco_msg_header(msg, NATS_FROM, &from)) return false;
+    int size = snprintf(own, sizeof own, "%llx.%llu", (unsigned long long)client->server->mark,
+        (unsigned long long)client->door.id);
+    return from.size == (size_t)size && memcmp(from.data, own, from.size) == 0;
+}
+
+/* MSG subject sid [reply] size, HMSG subject sid [reply] headers size. */
+static void put_message(struct nats_subscription *subscription, const struct myco_msg *msg)
+{
+    struct nats_client *client = subscription->client;
+    struct myco_buf *out = &client->door.out, *headers = &client->server->block;
+    size_t sid_size = strlen(subscription->sid);
+    myco_buf_clear(headers);
+    if (client->wants_headers) nats_write_headers(headers, msg);
+    size_t size = headers->size + msg->data.size;
+    if (headers->failed ||
+        !myco_buf_reserve(out, size + msg->subject.size + msg->reply.size + sid_size + 64))
+        return;
+    uint8_t *at = out->data + out->size;
+    at = headers->size ? put(at, "HMSG ", 5) : put(at, "MSG ", 4);
+    at = put(at, msg->subject.data, msg->subject.size);
+    *at++ = ' ';
+    at = put(at, subscription->sid, sid_size);
+    *at++ = ' ';
+    if (msg->reply.size) {
+        at = put(at, msg->reply.data, msg->reply.size);
+        *at++ = ' ';
+    }
+    if (headers->size) at = put_number(at, headers->size, ' ');
+    at = put_number(at, size, '\r');
+    *at++ = '\n';
+    at = put(at, headers->data, headers->size);
+    at = put(at, msg->data.data, msg->data.size);
+    at = put(at, "\r\n", 2);
+    out->size = (size_t)(at - out->data);
+}
+
+static void on_message(const struct myco_msg *msg, void *data)
+{
+    struct nats_subscription *subscription = data;
+    struct nats_client *client = subscription->client;
+    struct nats_server *server = client->server;
+    if (is_own(client, msg)) return;
+    put_message(subscription, msg);
+    server->counts.out++;
+    subscription->count++;
+    if (subscription->most && subscription->count >= subscription->most) end(subscription);
+    if (door_unsent(&client->door) > server->options.unread_max) {
+        server->counts.slow++;
+        door_shut(&client->door);
+    } else {
+        door_send(&client->door);
+    }
+}
+
+/* ── Subscriptions ── */
+
+static void refuse(struct nats_client *client, struct myco_slice subject)
+{
+    nats_error(client, "Permissions Violation for Subscription to \"%.*s\"", (int)subject.size,
+        (const char *)subject.data);
+}
+
+bool nats_subscribe(struct nats_client *client, struct myco_slice subject, struct myco_slice queue,
+    struct myco_slice sid)
+{
+    const struct nats_options *options = &client->server->options;
+    struct myco_subscribe_options own = MYCO_SUBSCRIBE_OPTIONS_INIT;
+    struct myco_err err = {0};
+    char group[MYCO_SUBJECT_SIZE_MAX + 1];
+    if (sid.size >= NATS_SID_MAX || queue.size >= sizeof group) {
+        nats_refuse(client, "Parser Error");
+        return false;
+    }
+    if (myco_map_get(&client->subscriptions, key_of(sid))) return true;
+    if (client->subscriptions.count >= options->subscriptions_max) {
+        nats_refuse(client, "maximum subscriptions exceeded");
+        return false;
+    }
+    if (!nats_may(client, false, subject)) {
+        refuse(client, subject);
+        return false;
+    }
+    struct nats_subscription *made = myco_alloc(sizeof *made + subject.size + 1);
+    made->client = client;
+    memcpy(made->sid, sid.data, sid.size);
+    memcpy(made->subject, subject.data, subject.size);
+    snprintf(
+        group, sizeof group, "%.*s", (int)queue.size, queue.size ? (const char *)queue.data : "");
+    if (*group) own.queue = group;
+    if (options->calls->subscribe(
+            options->node, made->subject, &own, on_message, made, &made->sub, &err)) {
+        nats_error(client, "Invalid Subject: %s", err.message);
+        myco_free(made);
+        return false;
+    }
+    myco_map_put(&client->subscriptions, key_of(sid), made);
+    return true;
+}
+
+void nats_unsubscribe(struct nats_client *client, struct myco_slice sid, uint64_t most)
+{
+    struct nats_subscription *subscription = myco_map_get(&client->subscriptions, key_of(sid));
+    if (subscription && most > subscription->count)
+        subscription->most = most;
+    else if (subscription)
+        end(subscription);
+}
+
+void nats_unsubscribe_all(struct nats_client *client)
+{
+    MYCO_MAP_EACH (struct nats_subscription, subscription, &client->subscriptions)
+        end(subscription);
+}
+
+void nats_judge(struct nats_client *client, bool may_all)
+{
+    client->may_all = may_all;
+    myco_map_free(&client->allowed);
+    MYCO_MAP_EACH (struct nats_subscription, subscription, &client->subscriptions) {
+        struct myco_slice subject = myco_str(subscription->subject);
+        if (nats_may(client, false, subject)) continue;
+        refuse(client, subject);
+        end(subscription);
+    }
+}

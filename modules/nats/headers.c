@@ -1,0 +1,110 @@
+/* Headers of NATS and ours. Both are names and values; ours come once each, and have no status.
+ *
+ *     NATS/1.0\r\nTrace: 7\r\n\r\n        ⇄  Trace = 7
+ *     NATS/1.0 503\r\n\r\n                ⇄  Nats-Headers = all of it, since there is no like
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/err.h"
+#include "nats/nats.h"
+#include "stream/headers.h"
+
+#define VERSION "NATS/1.0"
+#define RAW     "Nats-Headers"
+
+static struct myco_slice trim(struct myco_slice text)
+{
+    const char *at = text.data;
+    while (text.size && (*at == ' ' || *at == '\t')) at++, text.size--;
+    while (text.size && (at[text.size - 1] == ' ' || at[text.size - 1] == '\t')) text.size--;
+    text.data = at;
+    return text;
+}
+
+static bool is_there(const struct myco_header *headers, size_t count, struct myco_slice name)
+{
+    for (size_t i = 0; i < count; i++)
+        if (headers[i].name.size == name.size &&
+            memcmp(headers[i].name.data, name.data, name.size) == 0)
+            return true;
+    return false;
+}
+
+/* One line as a header of ours; false: there is no like. */
+static bool add(struct myco_header *headers, size_t *count, struct myco_slice line)
+{
+    const char *colon = memchr(line.data, ':', line.size);
+    if (!colon || *count == MYCO_HEADERS_MAX - 1) return false;
+    if (memchr(line.data, '\r', line.size) || memchr(line.data, '\n', line.size)) return false;
+    size_t size = (size_t)(colon - (const char *)line.data);
+    struct myco_slice name = {line.data, size};
+    if (!size || size > MYCO_HEADER_NAME_SIZE_MAX || is_there(headers, *count, name)) return false;
+    for (size_t i = 0; i < size; i++)
+        if (((const char *)line.data)[i] <= ' ' || ((const char *)line.data)[i] == 0x7f)
+            return false;
+    headers[(*count)++] =
+        (struct myco_header){name, trim(myco_bytes(colon + 1, line.size - size - 1))};
+    return true;
+}
+
+int nats_read_headers(
+    struct myco_buf *to, struct myco_slice given, const char *from, struct myco_err *err)
+{
+    struct myco_header headers[MYCO_HEADERS_MAX];
+    const char *at = given.data, *end = at + given.size;
+    size_t count = 0;
+    bool has_like = true;
+    for (unsigned line = 0; at < end; line++) {
+        const char *feed = memmem(at, (size_t)(end - at), "\r\n", 2);
+        if (!feed) return myco_err(err, MYCO_EINVAL, "Headers don't end");
+        struct myco_slice text = {at, (size_t)(feed - at)};
+        at = feed + 2;
+        if (line == 0 &&
+            (text.size < strlen(VERSION) || memcmp(text.data, VERSION, strlen(VERSION)) != 0))
+            return myco_err(err, MYCO_EINVAL, "Headers of another version than " VERSION);
+        if (line == 0)
+            has_like = text.size == strlen(VERSION);
+        else if (text.size && has_like)
+            has_like = add(headers, &count, text);
+    }
+    if (!has_like) {
+        headers[0] = (struct myco_header){myco_str(RAW), given};
+        count = 1;
+    }
+    if (from) headers[count++] = (struct myco_header){myco_str(NATS_FROM), myco_str(from)};
+    return myco_headers_write(to, headers, count, err);
+}
+
+/* A value of ours may have line ends, which would begin another header. */
+static void put_value(struct myco_buf *to, struct myco_slice value)
+{
+    const char *at = value.data;
+    for (size_t i = 0; i < value.size; i++)
+        myco_buf_u8(to, at[i] == '\r' || at[i] == '\n' ? ' ' : (uint8_t)at[i]);
+}
+
+void nats_write_headers(struct myco_buf *to, const struct myco_msg *msg)
+{
+    struct myco_header header;
+    struct myco_slice raw;
+    size_t at = 0;
+    bool has_any = false;
+    if (!msg->headers.size) return;
+    if (myco_msg_header(msg, RAW, &raw)) {
+        myco_buf_bytes(to, raw.data, raw.size);
+        return;
+    }
+    while (myco_msg_header_next(msg, &at, &header)) {
+        if (header.name.size == strlen(NATS_FROM) &&
+            memcmp(header.name.data, NATS_FROM, header.name.size) == 0)
+            continue;
+        if (!has_any) myco_buf_printf(to, VERSION "\r\n");
+        has_any = true;
+        myco_buf_bytes(to, header.name.data, header.name.size);
+        myco_buf_printf(to, ": ");
+        put_value(to, header.value);
+        myco_buf_printf(to, "\r\n");
+    }
+    if (has_any) myco_buf_printf(to, "\r\n");
+}

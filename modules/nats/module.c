@@ -1,0 +1,331 @@
+/* The module: a server for init.lua, which says who its clients are and what they may do. */
+#include <lauxlib.h>
+#include <lua.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "nats/nats.h"
+
+#define SERVER "mycorrizal.nats.server"
+
+MYCO_API int luaopen_nats(lua_State *L);
+
+/* A server and the functions of Lua that it calls: on the loop, never in a call of Lua's. Lua has a
+ * pointer to it; it goes once Lua has forgotten it, and nothing of the server is left. */
+struct holder {
+    bool is_over;                               /* nothing of the server is left */
+    struct nats_server *server;                 /* NULL: closed */
+    lua_State *L;                               /* the main one; NULL: it is gone */
+    int on_connect, may, on_closed, on_trouble; /* references */
+};
+
+static struct nats_server *check_server(lua_State *L)
+{
+    struct holder **holder = luaL_checkudata(L, 1, SERVER);
+    luaL_argcheck(L, *holder && (*holder)->server, 1, "the server is closed");
+    return (*holder)->server;
+}
+
+/* ── Events ── */
+
+static int on_error(lua_State *L)
+{
+    luaL_traceback(L, L, lua_tostring(L, 1), 1);
+    return 1;
+}
+
+/* Calls what lies on the stack with its arguments; an error goes to on_trouble. Whether the result is true. */
+static bool call(struct holder *holder, int count)
+{
+    lua_State *L = holder->L;
+    int base = lua_gettop(L) - count;
+    lua_pushcfunction(L, on_error);
+    lua_insert(L, base);
+    bool is_right = lua_pcall(L, count, 1, base) == LUA_OK,
+         is_true = is_right && lua_toboolean(L, -1);
+    if (!is_right) {
+        lua_rawgeti(L, LUA_REGISTRYINDEX, holder->on_trouble);
+        lua_insert(L, -2);
+        lua_pcall(L, 1, 0, 0);
+    }
+    lua_settop(L, base - 1);
+    return is_true;
+}
+
+/* on_connect(id, options as JSON, whether it is on another machine) */
+static void on_connect(struct nats_client *client, struct myco_slice options, void *data)
+{
+    struct holder *holder = data;
+    if (!holder->L) return;
+    lua_rawgeti(holder->L, LUA_REGISTRYINDEX, holder->on_connect);
+    lua_pushinteger(holder->L, (lua_Integer)client->door.id);
+    lua_pushlstring(holder->L, options.data, options.size);
+    lua_pushboolean(holder->L, client->door.is_far);
+    call(holder, 3);
+}
+
+/* may(user, since, writes, subject) */
+static bool ask_may(
+    const struct nats_client *client, bool writes, struct myco_slice subject, void *data)
+{
+    struct holder *holder = data;
+    if (!holder->L) return false;
+    lua_rawgeti(holder->L, LUA_REGISTRYINDEX, holder->may);
+    lua_pushstring(holder->L, client->user);
+    lua_pushinteger(holder->L, (lua_Integer)client->since);
+    lua_pushboolean(holder->L, writes);
+    lua_pushlstring(holder->L, subject.data, subject.size);
+    return call(holder, 4);
+}
+
+static void on_closed(void *data)
+{
+    struct holder *holder = data;
+    holder->is_over = true;
+    if (!holder->L) {
+        myco_free(holder);
+        return;
+    }
+    lua_rawgeti(holder->L, LUA_REGISTRYINDEX, holder->on_closed);
+    call(holder, 0);
+}
+
+/* ── Opening ── */
+
+static lua_Integer get_integer(lua_State *L, const char *name)
+{
+    lua_getfield(L, 1, name);
+    lua_Integer value = luaL_checkinteger(L, -1);
+    lua_pop(L, 1);
+    return value;
+}
+
+static bool get_boolean(lua_State *L, int table, const char *name)
+{
+    lua_getfield(L, table, name);
+    bool value = lua_toboolean(L, -1);
+    lua_pop(L, 1);
+    return value;
+}
+
+/* Lent until the table changes. */
+static const char *get_text(lua_State *L, const char *name)
+{
+    lua_getfield(L, 1, name);
+    const char *text = luaL_optstring(L, -1, NULL);
+    lua_pop(L, 1);
+    return text;
+}
+
+static void *get_pointer(lua_State *L, const char *name)
+{
+    lua_getfield(L, 1, name);
+    void *pointer = lua_touserdata(L, -1);
+    luaL_argcheck(L, pointer, 1, name);
+    lua_pop(L, 1);
+    return pointer;
+}
+
+static int get_function(lua_State *L, const char *name)
+{
+    if (lua_getfield(L, 1, name) != LUA_TFUNCTION) luaL_error(L, "%s is no function", name);
+    return luaL_ref(L, LUA_REGISTRYINDEX);
+}
+
+/* open { calls =, node =, loop =, host =, port =, certificate =, key =, authorities =, clients =, patience =, payload =,
+ * unread =, subscriptions =, ping =, everybody =, on_connect =, may =, on_closed =, on_trouble = } */
+static int open_server(lua_State *L)
+{
+    struct myco_err err = {0};
+    struct door_options door = {.host = get_text(L, "host"),
+        .port = (int)get_integer(L, "port"),
+        .certificate = get_text(L, "certificate"),
+        .key = get_text(L, "key"),
+        .clients = get_text(L, "authorities"),
+        .clients_max = (unsigned)get_integer(L, "clients"),
+        .patience_ms = (unsigned)get_integer(L, "patience"),
+        .greets = true};
+    struct nats_options options = {.calls = get_pointer(L, "calls"),
+        .node = get_pointer(L, "node"),
+        .payload_max = (size_t)get_integer(L, "payload"),
+        .unread_max = (size_t)get_integer(L, "unread"),
+        .subscriptions_max = (unsigned)get_integer(L, "subscriptions"),
+        .ping_ms = (unsigned)get_integer(L, "ping")};
+    uv_loop_t *loop = get_pointer(L, "loop");
+    struct holder given = {.on_connect = get_function(L, "on_connect"),
+        .may = get_function(L, "may"),
+        .on_closed = get_function(L, "on_closed"),
+        .on_trouble = get_function(L, "on_trouble")};
+    struct holder **place = lua_newuserdatauv(L, sizeof *place, 0);
+    *place = NULL;
+    luaL_setmetatable(L, SERVER);
+    struct holder *holder = myco_memdup(&given, sizeof given);
+    lua_rawgeti(L, LUA_REGISTRYINDEX, LUA_RIDX_MAINTHREAD);
+    holder->L = lua_tothread(L, -1);
+    lua_pop(L, 1);
+    struct nats_events events = {
+        .connect = on_connect, .may = ask_may, .closed = on_closed, .data = holder};
+    holder->server = nats_open(loop, &door, &options, &events, &err);
+    if (holder->server) {
+        holder->server->serves_all = get_boolean(L, 1, "everybody");
+        *place = holder;
+        return 1;
+    }
+    myco_free(holder);
+    lua_pushnil(L);
+    lua_pushstring(L, err.message);
+    lua_pushstring(L, options.calls->errname(err.code));
+    return 3;
+}
+
+/* close(): on_closed follows. */
+static int close_server(lua_State *L)
+{
+    struct holder **place = luaL_checkudata(L, 1, SERVER), *holder = *place;
+    if (holder && holder->server) nats_close(holder->server);
+    if (holder) holder->server = NULL;
+    return 0;
+}
+
+/* Nobody is left whom it could tell that it is closed. */
+static int forget_server(lua_State *L)
+{
+    struct holder **place = luaL_checkudata(L, 1, SERVER), *holder = *place;
+    close_server(L);
+    *place = NULL;
+    if (holder && holder->is_over)
+        myco_free(holder);
+    else if (holder)
+        holder->L = NULL;
+    return 0;
+}
+
+/* ── The server ── */
+
+static int push_address(lua_State *L)
+{
+    const struct door *door = check_server(L)->door;
+    lua_pushstring(L, door->address);
+    lua_pushinteger(L, door->options.port);
+    return 2;
+}
+
+/* inform(JSON without its end, whether clients have to say who they are) */
+static int inform(lua_State *L)
+{
+    struct nats_server *server = check_server(L);
+    struct myco_slice info;
+    info.data = luaL_checklstring(L, 2, &info.size);
+    server->secured = lua_toboolean(L, 3);
+    nats_inform(server, info);
+    return 0;
+}
+
+static void set_field(lua_State *L, const char *name, uint64_t number)
+{
+    lua_pushinteger(L, (lua_Integer)number);
+    lua_setfield(L, -2, name);
+}
+
+/* counts(): { connections =, open =, refused =, received =, sent =, slow =, dropped = } */
+static int push_counts(lua_State *L)
+{
+    const struct nats_server *server = check_server(L);
+    lua_createtable(L, 0, 7);
+    set_field(L, "connections", server->door->accepted);
+    set_field(L, "open", server->door->client_count);
+    set_field(L, "refused", server->door->refused);
+    set_field(L, "received", server->counts.in);
+    set_field(L, "sent", server->counts.out);
+    set_field(L, "slow", server->counts.slow);
+    set_field(L, "dropped", server->counts.dropped);
+    return 1;
+}
+
+/* ── Clients ── */
+
+/* NULL: it is gone. */
+static struct nats_client *find_client(lua_State *L)
+{
+    return (struct nats_client *)door_find(
+        check_server(L)->door, (uint64_t)luaL_checkinteger(L, 2));
+}
+
+/* admit(id, user, since, whether it may all, options of CONNECT) */
+static int admit(lua_State *L)
+{
+    struct nats_client *client = find_client(L);
+    luaL_checktype(L, 6, LUA_TTABLE);
+    lua_getfield(L, 6, "echo");
+    struct nats_admission admission = {.user = luaL_checkstring(L, 3),
+        .since = (uint64_t)luaL_checkinteger(L, 4),
+        .may_all = lua_toboolean(L, 5),
+        .is_verbose = get_boolean(L, 6, "verbose"),
+        .wants_headers = get_boolean(L, 6, "headers"),
+        .wants_no_responders = get_boolean(L, 6, "no_responders"),
+        .wants_no_echo = lua_isboolean(L, -1) && !lua_toboolean(L, -1)};
+    if (client && client->is_waiting) nats_admit(client, &admission);
+    return 0;
+}
+
+/* refuse(id, why) */
+static int refuse(lua_State *L)
+{
+    struct nats_client *client = find_client(L);
+    const char *why = luaL_checkstring(L, 3);
+    if (client) nats_refuse(client, why);
+    return 0;
+}
+
+/* judge(id, whether it may all): its rights have changed */
+static int judge(lua_State *L)
+{
+    struct nats_client *client = find_client(L);
+    if (client) nats_judge(client, lua_toboolean(L, 3));
+    return 0;
+}
+
+/* clients(): { { id =, address =, user = or nil, since =, subscriptions =, unread =, is_far =, is_connected = },
+ * … } */
+static int push_clients(lua_State *L)
+{
+    struct nats_server *server = check_server(L);
+    lua_Integer count = 0;
+    lua_newtable(L);
+    MYCO_LIST_EACH (link, &server->door->clients) {
+        const struct nats_client *client =
+            (struct nats_client *)MYCO_CONTAINER(link, struct door_client, link);
+        lua_createtable(L, 0, 8);
+        set_field(L, "id", client->door.id);
+        set_field(L, "since", client->since);
+        set_field(L, "subscriptions", client->subscriptions.count);
+        set_field(L, "unread", door_unsent(&client->door));
+        lua_pushstring(L, client->door.address);
+        lua_setfield(L, -2, "address");
+        lua_pushboolean(L, client->door.is_far);
+        lua_setfield(L, -2, "is_far");
+        lua_pushboolean(L, client->is_connected);
+        lua_setfield(L, -2, "is_connected");
+        if (*client->user) {
+            lua_pushstring(L, client->user);
+            lua_setfield(L, -2, "user");
+        }
+        lua_rawseti(L, -2, ++count);
+    }
+    return 1;
+}
+
+int luaopen_nats(lua_State *L)
+{
+    static const luaL_Reg methods[] = {{"address", push_address}, {"inform", inform},
+        {"counts", push_counts}, {"admit", admit}, {"refuse", refuse}, {"judge", judge},
+        {"clients", push_clients}, {"close", close_server}, {"__gc", forget_server}, {NULL, NULL}};
+    static const luaL_Reg functions[] = {{"open", open_server}, {NULL, NULL}};
+    luaL_newmetatable(L, SERVER);
+    luaL_setfuncs(L, methods, 0);
+    lua_pushvalue(L, -1);
+    lua_setfield(L, -2, "__index");
+    lua_pop(L, 1);
+    luaL_newlib(L, functions);
+    return 1;
+}

@@ -1,0 +1,137 @@
+/* A server that speaks NATS' protocol: its subjects, queue groups, replies and headers are those of Cytoplasm, so a
+ * message goes to whoever subscribes, here or on another node, by whatever way.
+ *
+ *     door → talk.c ── PUB ──→ the bus ──→ deliver.c → door
+ *               └── CONNECT, rights ──→ init.lua
+ */
+#ifndef MYCO_MODULES_NATS_H
+#define MYCO_MODULES_NATS_H
+
+#include "base/map.h"
+#include "bridge/nats.h"
+#include "door/door.h"
+
+enum {
+    NATS_LINE_MAX = 4096,
+    NATS_NAME_MAX = 64,     /* of a user */
+    NATS_SID_MAX = 32,      /* a client's own name for a subscription */
+    NATS_ALLOWED_MAX = 4096 /* subjects that are remembered of a client */
+};
+
+struct nats_client;
+
+struct nats_events {
+    /* CONNECT: nats_admit() or nats_refuse() follow. */
+    void (*connect)(struct nats_client *client, struct myco_slice options, void *data);
+    /* Asked once for a subject, and remembered. */
+    bool (*may)(
+        const struct nats_client *client, bool writes, struct myco_slice subject, void *data);
+    void (*closed)(void *data);
+    void *data;
+};
+
+struct nats_options {
+    const struct myco_nats_calls *calls;
+    struct myco *node;
+    size_t payload_max, unread_max;
+    unsigned subscriptions_max; /* of a client */
+    unsigned ping_ms;           /* after so long a silence a client is asked whether it is there */
+};
+
+struct nats_counts {
+    uint64_t in, out, slow,
+        dropped; /* messages; clients that were too slow; messages without room */
+};
+
+struct nats_server {
+    struct door *door;
+    struct nats_options options;
+    struct nats_events events;
+    uv_timer_t beat;         /* pings */
+    struct myco_buf info;    /* JSON without its end */
+    struct myco_buf headers; /* of the message that is being published, ours */
+    struct myco_buf block;   /* of the one that is being delivered, theirs */
+    uint64_t mark;           /* of this server: who wants no echo */
+    bool secured;            /* clients have to say who they are */
+    bool serves_all;         /* while they have not to: those of other machines, too */
+    struct nats_counts counts;
+};
+
+struct nats_client {
+    struct door_client door; /* first */
+    struct nats_server *server;
+    struct myco_map subscriptions; /* by the hash of its name */
+    struct myco_map allowed;       /* by the hash of way and subject */
+    bool is_connected, is_waiting; /* CONNECT was answered; is being */
+    bool is_verbose, wants_headers, wants_no_responders, wants_no_echo;
+    bool may_all;
+    unsigned pings; /* that it has not answered */
+    uint64_t since; /* of the user */
+    char user[NATS_NAME_MAX];
+};
+
+struct nats_subscription {
+    struct nats_client *client;
+    struct myco_sub *sub;
+    uint64_t most, count; /* messages; most 0: no end */
+    char sid[NATS_SID_MAX];
+    char subject[]; /* as it was asked for */
+};
+
+static inline struct nats_server *nats_of(const struct door *door)
+{
+    return door->events.data;
+}
+
+/* ── server.c ── */
+
+struct nats_server *nats_open(uv_loop_t *loop, const struct door_options *door,
+    const struct nats_options *options, const struct nats_events *events, struct myco_err *err);
+void nats_close(struct nats_server *server); /* `closed` follows; then it is gone */
+void nats_inform(
+    struct nats_server *server, struct myco_slice info); /* all clients, when it changed */
+void nats_greet(struct nats_client *client);
+
+/* ── talk.c ── */
+
+size_t nats_received(struct door_client *client, const uint8_t *bytes, size_t size);
+struct nats_admission {
+    const char *user;
+    uint64_t since;
+    bool may_all, is_verbose, wants_headers, wants_no_responders, wants_no_echo;
+};
+void nats_admit(struct nats_client *client, const struct nats_admission *admission);
+void nats_refuse(struct nats_client *client, const char *why); /* and closes it */
+void nats_agree(struct nats_client *client);                   /* if it wants to hear it */
+void nats_error(struct nats_client *client, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+bool nats_may(struct nats_client *client, bool writes, struct myco_slice subject);
+
+/* ── publish.c ── */
+
+/* headers: as NATS writes them; size 0: none. */
+void nats_publish(struct nats_client *client, struct myco_slice subject, struct myco_slice reply,
+    struct myco_slice headers, struct myco_slice data);
+
+/* ── deliver.c ── subscriptions, and what they get */
+
+/* false: it heard why not. */
+bool nats_subscribe(struct nats_client *client, struct myco_slice subject, struct myco_slice queue,
+    struct myco_slice sid);
+void nats_unsubscribe(struct nats_client *client, struct myco_slice sid, uint64_t most);
+void nats_unsubscribe_all(struct nats_client *client);
+/* Rights have changed: what it may not hear any more ends. */
+void nats_judge(struct nats_client *client, bool may_all);
+
+/* ── headers.c ── */
+
+/* Into ours, as myco_headers_write() does; those that have no like go as they are. from: who wants no echo,
+ * or NULL. EINVAL, ETOOBIG. */
+int nats_read_headers(
+    struct myco_buf *to, struct myco_slice headers, const char *from, struct myco_err *err);
+/* From ours; nothing when there are none. */
+void nats_write_headers(struct myco_buf *to, const struct myco_msg *msg);
+/* A header of ours that says which client wants no echo. */
+#define NATS_FROM "Nats-From"
+
+#endif

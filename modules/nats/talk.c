@@ -1,0 +1,253 @@
+/* What a client says, line by line: docs.nats.io/reference/reference-protocols/nats-protocol. */
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+#include "base/hash.h"
+#include "nats/nats.h"
+
+enum { WORDS_MAX = 5 };
+
+struct line {
+    struct myco_slice words[WORDS_MAX];
+    unsigned count;            /* WORDS_MAX + 1: there are more */
+    const uint8_t *next, *end; /* behind it, and behind all that has come */
+};
+
+/* ── Answers ── */
+
+void nats_error(struct nats_client *client, const char *format, ...)
+{
+    char text[512];
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(text, sizeof text, format, arguments);
+    va_end(arguments);
+    for (char *at = text; *at; at++)
+        if (*at == '\r' || *at == '\n' || *at == '\'') *at = ' ';
+    myco_buf_printf(&client->door.out, "-ERR '%s'\r\n", text);
+    door_send(&client->door);
+}
+
+void nats_refuse(struct nats_client *client, const char *why)
+{
+    nats_error(client, "%s", why);
+    door_end(&client->door);
+}
+
+static void say(struct nats_client *client, const char *text)
+{
+    myco_buf_bytes(&client->door.out, text, strlen(text));
+    door_send(&client->door);
+}
+
+void nats_agree(struct nats_client *client)
+{
+    if (client->is_verbose) say(client, "+OK\r\n");
+}
+
+/* ── Who it is, and what it may ── */
+
+void nats_admit(struct nats_client *client, const struct nats_admission *admission)
+{
+    client->is_waiting = false;
+    client->is_connected = true;
+    client->since = admission->since;
+    client->may_all = admission->may_all;
+    client->is_verbose = admission->is_verbose;
+    client->wants_headers = admission->wants_headers;
+    client->wants_no_responders = admission->wants_headers && admission->wants_no_responders;
+    client->wants_no_echo = admission->wants_no_echo;
+    snprintf(client->user, sizeof client->user, "%s", admission->user);
+    nats_agree(client);
+    door_go_on(&client->door);
+}
+
+static void introduce(struct nats_client *client, struct myco_slice options)
+{
+    client->is_waiting = true;
+    door_hold(&client->door);
+    client->server->events.connect(client, options, client->server->events.data);
+}
+
+/* One that says no word of who it is. */
+static bool is_welcome(struct nats_client *client)
+{
+    const struct nats_server *server = client->server;
+    if (client->is_connected) return true;
+    if (server->secured || (client->door.is_far && !server->serves_all)) return false;
+    client->is_connected = client->may_all = true;
+    return true;
+}
+
+/* An inbox is known to its owner alone, and to whom it was shown: its name is the right to it. */
+static bool is_inbox(struct myco_slice subject)
+{
+    static const char begin[] = "_INBOX.";
+    size_t size = sizeof begin - 1;
+    const char *at = subject.data;
+    return subject.size > size && memcmp(at, begin, size) == 0 && at[size] != '*' &&
+           at[size] != '>';
+}
+
+bool nats_may(struct nats_client *client, bool writes, struct myco_slice subject)
+{
+    static char yes, no;
+    if (client->may_all || is_inbox(subject)) return true;
+    uint64_t key = myco_hash(subject.data, subject.size) * 2 + writes;
+    const char *known = myco_map_get(&client->allowed, key);
+    if (known) return known == &yes;
+    if (client->allowed.count >= NATS_ALLOWED_MAX) myco_map_free(&client->allowed);
+    bool may = client->server->events.may(client, writes, subject, client->server->events.data);
+    myco_map_put(&client->allowed, key, may ? &yes : &no);
+    return may;
+}
+
+/* ── Lines ── */
+
+static void split(struct line *line, const uint8_t *at, const uint8_t *end)
+{
+    line->count = 0;
+    while (at < end) {
+        while (at < end && (*at == ' ' || *at == '\t')) at++;
+        const uint8_t *from = at;
+        while (at < end && *at != ' ' && *at != '\t') at++;
+        if (at == from) return;
+        if (line->count < WORDS_MAX)
+            line->words[line->count] = myco_bytes(from, (size_t)(at - from));
+        if (++line->count > WORDS_MAX) return;
+    }
+}
+
+static bool is_word(struct myco_slice word, const char *name)
+{
+    return word.size == strlen(name) && strncasecmp(word.data, name, word.size) == 0;
+}
+
+static bool read_number(struct myco_slice word, uint64_t *number)
+{
+    const char *at = word.data;
+    *number = 0;
+    for (size_t i = 0; i < word.size; i++) {
+        if (at[i] < '0' || at[i] > '9' || i == 18) return false;
+        *number = *number * 10 + (uint64_t)(at[i] - '0');
+    }
+    return word.size > 0;
+}
+
+/* PUB subject [reply] size, HPUB subject [reply] headers size. 0: its data has not come whole. */
+static size_t publish(struct nats_client *client, const struct line *line, bool has_headers)
+{
+    unsigned numbers = has_headers ? 2 : 1, names = line->count - 1 - numbers;
+    uint64_t header_size = 0, size;
+    if (line->count > WORDS_MAX || (names != 1 && names != 2) ||
+        !read_number(line->words[line->count - 1], &size) ||
+        (has_headers && !read_number(line->words[line->count - 2], &header_size)) ||
+        header_size > size) {
+        nats_refuse(client, "Parser Error");
+        return 1;
+    }
+    if (size > client->server->options.payload_max) {
+        nats_refuse(client, "Maximum Payload Violation");
+        return 1;
+    }
+    if ((size_t)(line->end - line->next) < size + 2) return 0;
+    if (memcmp(line->next + size, "\r\n", 2) != 0) {
+        nats_refuse(client, "Parser Error");
+        return 1;
+    }
+    struct myco_slice reply = names == 2 ? line->words[2] : myco_bytes(NULL, 0);
+    nats_publish(client, line->words[1], reply, myco_bytes(line->next, header_size),
+        myco_bytes(line->next + header_size, size - header_size));
+    return size + 2;
+}
+
+static void subscribe(struct nats_client *client, const struct line *line)
+{
+    struct myco_slice none = {NULL, 0};
+    if (line->count != 3 && line->count != 4) {
+        nats_refuse(client, "Parser Error");
+        return;
+    }
+    if (nats_subscribe(client, line->words[1], line->count == 4 ? line->words[2] : none,
+            line->words[line->count - 1]))
+        nats_agree(client);
+}
+
+static void unsubscribe(struct nats_client *client, const struct line *line)
+{
+    uint64_t most = 0;
+    if (line->count < 2 || line->count > 3 ||
+        (line->count == 3 && !read_number(line->words[2], &most))) {
+        nats_refuse(client, "Parser Error");
+        return;
+    }
+    nats_unsubscribe(client, line->words[1], most);
+    nats_agree(client);
+}
+
+static void run(struct nats_client *client, const struct line *line)
+{
+    struct myco_slice verb = line->words[0];
+    if (is_word(verb, "PING")) {
+        say(client, "PONG\r\n");
+    } else if (is_word(verb, "PONG")) {
+        client->pings = 0;
+    } else if (is_word(verb, "SUB")) {
+        subscribe(client, line);
+    } else if (is_word(verb, "UNSUB")) {
+        unsubscribe(client, line);
+    } else if (!is_word(verb, "+OK")) {
+        nats_refuse(client, "Unknown Protocol Operation");
+    }
+}
+
+/* Bytes behind the line that belong to it, plus one; 0: more have to come. */
+static size_t take(struct nats_client *client, const struct line *line)
+{
+    struct myco_slice verb = line->words[0];
+    size_t used;
+    bool has_headers = is_word(verb, "HPUB");
+    if (!is_welcome(client)) {
+        nats_refuse(client, "Authorization Violation");
+    } else if (has_headers || is_word(verb, "PUB")) {
+        used = publish(client, line, has_headers);
+        return used ? used + 1 : 0;
+    } else {
+        run(client, line);
+    }
+    return 1;
+}
+
+static bool goes_on(const struct nats_client *client)
+{
+    return !client->door.is_held && !client->door.is_ending && !client->door.is_closed;
+}
+
+size_t nats_received(struct door_client *door, const uint8_t *bytes, size_t size)
+{
+    struct nats_client *client = (struct nats_client *)door;
+    const uint8_t *at = bytes, *end = bytes + size;
+    while (at < end && goes_on(client)) {
+        struct line line = {.end = end};
+        size_t left = (size_t)(end - at), used = 1;
+        const uint8_t *feed = memchr(at, '\n', left < NATS_LINE_MAX ? left : NATS_LINE_MAX);
+        if (!feed && left >= NATS_LINE_MAX) nats_refuse(client, "Maximum Control Line Exceeded");
+        if (!feed) break;
+        const uint8_t *last = feed > at && feed[-1] == '\r' ? feed - 1 : feed;
+        line.next = feed + 1;
+        split(&line, at, last);
+        if (line.count && is_word(line.words[0], "CONNECT")) {
+            const uint8_t *json = (const uint8_t *)line.words[0].data + line.words[0].size;
+            introduce(client, myco_bytes(json, (size_t)(last - json)));
+        } else if (line.count) {
+            used = take(client, &line);
+        }
+        if (client->door.is_ending || client->door.is_closed)
+            return size; /* nothing more of it counts */
+        if (!used) break;
+        at = line.next + used - 1;
+    }
+    return (size_t)(at - bytes);
+}

@@ -1,0 +1,204 @@
+-- Commands that concern the server, or who its clients are. What reads and writes keys, and all that comes often, is in
+-- C. Each gets the server, the client as it is now, and the arguments, and returns the bytes of its reply.
+
+local describe <const> = require "redis.describe"
+local facts <const> = require "redis.facts"
+local loop <const> = require "mycorrizal.io.loop"
+local reply <const> = require "redis.reply"
+
+local OK <const> = reply.text "OK"
+
+local M <const> = {}
+
+local function unknown(command, what)
+  return reply.error(("ERR unknown subcommand '%s' of %s"):format(what:sub(1, 64), command))
+end
+
+-- ── Who it is ──
+
+function M.auth(self, client, first, second, more)
+  if more then return reply.error "ERR syntax error" end
+  local done <const>, message = self.who:login(client.id, second and first, second or first)
+  return done and OK or reply.error(message)
+end
+
+local UNKNOWN_CLIENT <const> = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO "
+  .. "<proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version "
+  .. "at the same time"
+
+-- AUTH user secret, SETNAME name: what stands behind the version. An error, or nothing.
+local function greet(self, client, words)
+  local at, name = 1, nil
+  while words[at] do
+    local word <const> = words[at]:lower()
+    if word == "auth" and words[at + 2] then
+      local done <const>, message = self.who:login(client.id, words[at + 1], words[at + 2])
+      if not done then return reply.error(message) end
+      at = at + 3
+    elseif word == "setname" and words[at + 1] then
+      name, at = words[at + 1], at + 2
+    else
+      return reply.error(("ERR Syntax error in HELLO option '%s'"):format(words[at]:sub(1, 64)))
+    end
+  end
+  local now <const> = self.server:clients(client.id)
+  if self.node.access:is_secured() and not (now and now.user) then return reply.error(UNKNOWN_CLIENT) end
+  if name then self.server:name(client.id, "name", name) end
+end
+
+function M.hello(self, client, version, ...)
+  local protocol <const> = version and math.tointeger(tonumber(version)) or client.protocol
+  if version and not math.tointeger(tonumber(version)) then
+    return reply.error "ERR Protocol version is not an integer or out of range"
+  end
+  if protocol ~= 2 and protocol ~= 3 then return reply.error "NOPROTO unsupported protocol version" end
+  local refused <const> = greet(self, client, { ... })
+  if refused then return refused end
+  self.server:protocol(client.id, protocol)
+  return reply.map(protocol, {
+    reply.bytes "server", reply.bytes "redis", reply.bytes "version", reply.bytes(facts.VERSION),
+    reply.bytes "proto", reply.integer(protocol), reply.bytes "id", reply.integer(client.id),
+    reply.bytes "mode", reply.bytes "standalone", reply.bytes "role", reply.bytes "master",
+    reply.bytes "modules", reply.array {},
+  })
+end
+
+-- ── CLIENT ──
+
+local clients <const> = {}
+
+local function is_name(text) return not text:find "[^!-~]" and #text < 64 end
+
+local function line_of(client)
+  return ("id=%d addr=%s name=%s age=%d idle=%d db=%d multi=%d watch=%d qbuf=%d omem=%d cmd=%s user=%s resp=%d "
+    .. "lib-name=%s lib-ver=%s"):format(client.id, client.address, client.name, client.age, client.idle,
+    client.database, client.queued or -1, client.watched, client.received, client.unread, client.last or "NULL",
+    client.user or "default", client.protocol, client.library, client.library_version)
+end
+
+function clients.id(_, client) return reply.integer(client.id) end
+
+function clients.getname(_, client)
+  return client.name ~= "" and reply.bytes(client.name) or reply.null(client.protocol)
+end
+
+function clients.setname(self, client, name)
+  if not name or not is_name(name) then
+    return reply.error "ERR Client names cannot contain spaces, newlines or special characters."
+  end
+  self.server:name(client.id, "name", name)
+  return OK
+end
+
+local LIBRARY <const> = { ["lib-name"] = "library", ["lib-ver"] = "library_version" }
+
+function clients.setinfo(self, client, what, text)
+  local place <const> = LIBRARY[(what or ""):lower()]
+  if not place or not text then
+    return reply.error(("ERR Unrecognized option '%s'"):format((what or ""):sub(1, 64)))
+  end
+  if not is_name(text) then
+    return reply.error(("ERR %s cannot contain spaces, newlines or special characters."):format(what))
+  end
+  self.server:name(client.id, place, text)
+  return OK
+end
+
+function clients.info(_, client) return reply.bytes(line_of(client) .. "\n") end
+
+function clients.list(self, client)
+  local lines = {}
+  for i, other in ipairs(self.server:clients()) do lines[i] = line_of(other) .. "\n" end
+  if not self.who:may(client, "read") then lines = { line_of(client) .. "\n" } end
+  return reply.bytes(table.concat(lines))
+end
+
+-- ID id, ADDR address, USER name; or only an address. Which ones it means, and whether it is the old form.
+local function chosen(self, client, words)
+  local wanted, found = {}, {}
+  if #words == 1 then wanted.address = words[1] end
+  for i = 1, #words - 1, 2 do wanted[words[i]:lower()] = words[i + 1] end
+  local address <const> = wanted.address or wanted.addr
+  local skips_me <const> = #words > 1 and (wanted.skipme or "yes"):lower() == "yes"
+  for _, other in ipairs(self.server:clients()) do
+    local is_meant <const> = (not address or other.address == address)
+      and (not wanted.id or tostring(other.id) == wanted.id) and (not wanted.user or other.user == wanted.user)
+    if is_meant and not (skips_me and other.id == client.id) then found[#found + 1] = other.id end
+  end
+  return found, #words == 1
+end
+
+function clients.kill(self, client, ...)
+  if not ... then return reply.error "ERR syntax error" end
+  if not self.who:may(client, "manage") then return reply.error "NOPERM that takes the right hypha:manage:clients" end
+  local found <const>, is_old = chosen(self, client, { ... })
+  if is_old and not found[1] then return reply.error "ERR No such client" end
+  -- Who ends itself still hears that it did.
+  loop.defer(function()
+    for _, id in ipairs(found) do self.server:kill(id) end
+  end)
+  return is_old and OK or reply.integer(#found)
+end
+
+function M.client(self, client, what, ...)
+  local answer <const> = clients[what:lower()]
+  return answer and answer(self, client, ...) or unknown("CLIENT", what)
+end
+
+-- ── What there is ──
+
+function M.info(self, _, ...) return reply.bytes(facts.info(self, { ... })) end
+
+function M.config(self, client, what, ...)
+  if what:lower() == "get" and ... then return facts.config(self, client.protocol, { ... }) end
+  if what:lower() == "set" then
+    return reply.error "ERR CONFIG SET: the options of the module redis are those of the node"
+  end
+  return unknown("CONFIG", what)
+end
+
+function M.command(self, client, what, ...)
+  return describe.answer(self.names, client.protocol, what and what:lower(), ...)
+end
+
+function M.cluster() return reply.error "ERR This instance has cluster support disabled" end
+
+function M.module(_, _, what)
+  return what:lower() == "list" and reply.array {} or unknown("MODULE", what)
+end
+
+function M.time()
+  local ms <const> = loop.wall_ms() // 1
+  return reply.strings { ("%d"):format(ms // 1000), ("%d"):format(ms % 1000 * 1000) }
+end
+
+-- ── ACL ── users and their rights are the node's: `pulse user` changes them
+
+local acl <const> = {}
+
+function acl.whoami(_, client) return reply.bytes(client.user or "default") end
+
+function acl.users(self, client)
+  local names = {}
+  for name in pairs(self.node.access:list "user") do names[#names + 1] = name end
+  table.sort(names)
+  if not self.node.access:is_secured() then names = { "default" } end
+  return self.who:may(client, "read") and reply.strings(names) or reply.error "NOPERM that takes hypha:read:clients"
+end
+
+function acl.cat(self)
+  local names, is_there = {}, {}
+  for _, command in ipairs(self.names) do
+    if not is_there[command.family] then names[#names + 1] = command.family end
+    is_there[command.family] = true
+  end
+  return reply.strings(names)
+end
+
+function M.acl(self, client, what, ...)
+  local answer <const> = acl[what:lower()]
+  if answer then return answer(self, client, ...) end
+  return reply.error "ERR users and their rights are those of the node: see pulse user and pulse role"
+end
+
+return M

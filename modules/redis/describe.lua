@@ -1,0 +1,90 @@
+-- COMMAND: what commands there are, as clients and redis-cli ask for it.
+
+local reply <const> = require "redis.reply"
+
+local M <const> = {}
+
+-- As in names.h.
+local READ <const>, WRITE <const>, FAST <const>, GROWS <const>, EARLY <const> = 1, 2, 4, 8, 64
+
+local FAMILIES <const> = { generic = "keyspace", server = "dangerous", transactions = "transaction" }
+
+local function flags_of(command)
+  local flags = {}
+  local function add(bit, name) flags[#flags + 1] = command.flags & bit ~= 0 and reply.text(name) or nil end
+  add(READ, "readonly")
+  add(WRITE, "write")
+  add(GROWS, "denyoom")
+  add(EARLY, "no_auth")
+  add(FAST, "fast")
+  return flags
+end
+
+local function categories_of(command)
+  local categories = { reply.text("@" .. (FAMILIES[command.family] or command.family)) }
+  if command.flags & READ ~= 0 then categories[#categories + 1] = reply.text "@read" end
+  if command.flags & WRITE ~= 0 then categories[#categories + 1] = reply.text "@write" end
+  categories[#categories + 1] = reply.text(command.flags & FAST ~= 0 and "@fast" or "@slow")
+  return categories
+end
+
+local function info(command, protocol)
+  local none <const> = reply.array {}
+  return reply.array {
+    reply.bytes(command.name), reply.integer(command.arity), reply.set(protocol, flags_of(command)),
+    reply.integer(command.first), reply.integer(command.last), reply.integer(command.step),
+    reply.set(protocol, categories_of(command)), none, none, none,
+  }
+end
+
+local function docs(command, protocol)
+  return reply.map(protocol, {
+    reply.bytes "summary", reply.bytes(command.doc), reply.bytes "group", reply.bytes(command.family),
+  })
+end
+
+-- Where the keys of a command with these arguments stand.
+local function keys_of(command, arguments)
+  local keys, last = {}, command.last
+  if last < 0 then last = #arguments + last end
+  for i = command.first, command.first > 0 and last or -1, math.max(command.step, 1) do
+    keys[#keys + 1] = arguments[i + 1]
+  end
+  return keys
+end
+
+--- Answers COMMAND.
+---@param names table[] as the module in C tells them
+---@param protocol integer
+---@param what string? in lower case
+---@param ... string
+---@return string
+function M.answer(names, protocol, what, ...)
+  local by_name, given, items = {}, { ... }, {}
+  for _, command in ipairs(names) do by_name[command.name] = command end
+  if what == "count" then return reply.integer(#names) end
+  if what == "getkeys" then
+    local command <const> = by_name[(given[1] or ""):lower()]
+    local keys <const> = command and keys_of(command, given) or {}
+    return keys[1] and reply.strings(keys) or reply.error "ERR The command has no key arguments"
+  end
+  local chosen = names ---@type (table|false)[]
+  if given[1] and what ~= "list" then
+    chosen = {}
+    for i, name in ipairs(given) do chosen[i] = by_name[name:lower()] or false end
+  end
+  for _, command in ipairs(chosen) do
+    if what == "docs" then
+      if command then items[#items + 1], items[#items + 2] = reply.bytes(command.name), docs(command, protocol) end
+    elseif what == "list" then
+      items[#items + 1] = reply.bytes(command.name)
+    elseif what == "info" or not what then
+      items[#items + 1] = command and info(command, protocol) or reply.null(protocol)
+    else
+      return reply.error(("ERR unknown subcommand '%s'. There are COUNT, DOCS, GETKEYS, INFO, LIST"):format(what))
+    end
+  end
+  return what == "docs" and reply.map(protocol, items) or reply.array(items)
+end
+
+return M

@@ -1,0 +1,144 @@
+-- INFO and CONFIG GET: what clients look at before they begin. Some go by the version, or wait for loading:0.
+
+local loop <const> = require "mycorrizal.io.loop"
+local mycorrizal <const> = require "mycorrizal"
+local reply <const> = require "redis.reply"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+M.VERSION = "7.2.4" -- whose commands and replies these are
+
+local SECTIONS <const> = {
+  "server", "clients", "memory", "persistence", "stats", "replication", "cluster", "keyspace",
+}
+
+-- The options of the septum of a database; none while nobody used that.
+local function options_of(self, database)
+  local options = {}
+  for _, septum in ipairs(self.node:inspect "septa" or {}) do
+    if septum.name == self.septa[database + 1] then
+      for _, option in ipairs(septum.options or {}) do options[option.option] = option.value end
+    end
+  end
+  return options
+end
+
+local POLICIES <const> = { lru = "allkeys-lru", none = "noeviction" }
+
+-- Only caches drop what is not asked for.
+local function policy_of(self)
+  local options <const> = options_of(self, 0)
+  if options.kind ~= "cache" then return "noeviction" end
+  return POLICIES[options.eviction] or "allkeys-lfu"
+end
+
+-- How many keys are in a database; nil: nobody used it here.
+local function count_keys(self, database)
+  local replies <const> = task.await(function(callback)
+    local now <const> = self.server:ask(database, "*1\r\n$6\r\nDBSIZE\r\n", callback)
+    if now then loop.defer(function() callback(now) end) end
+    return true
+  end)
+  return tonumber(replies:match "^:(%d+)")
+end
+
+local facts <const> = {}
+
+---@param self redis.server
+function facts.server(self)
+  return {
+    { "redis_version", M.VERSION }, { "redis_mode", "standalone" }, { "mycorrizal_version", mycorrizal.version },
+    { "node", self.node.name }, { "arch_bits", 64 }, { "tcp_port", self.address:match "%d+$" },
+    { "uptime_in_seconds", (loop.now_ms() - self.since_ms) // 1000 | 0 },
+  }
+end
+
+---@param self redis.server
+function facts.clients(self)
+  return { { "connected_clients", self.server:counts().open }, { "maxclients", self.options.connections } }
+end
+
+---@param self redis.server
+function facts.memory(self)
+  local used <const> = loop.memory()
+  return {
+    { "used_memory", used }, { "used_memory_rss", used }, { "maxmemory", 0 },
+    { "maxmemory_policy", policy_of(self) },
+  }
+end
+
+function facts.persistence() return { { "loading", 0 } } end
+
+---@param self redis.server
+function facts.stats(self)
+  local counts <const> = self.server:counts()
+  return {
+    { "total_connections_received", counts.connections }, { "total_commands_processed", counts.commands },
+    { "rejected_connections", counts.refused },
+  }
+end
+
+function facts.replication() return { { "role", "master" }, { "connected_slaves", 0 } } end
+
+function facts.cluster() return { { "cluster_enabled", 0 } } end
+
+---@param self redis.server
+function facts.keyspace(self)
+  local lines = {}
+  for database = 0, #self.septa - 1 do
+    local count <const> = count_keys(self, database)
+    if count and count > 0 then lines[#lines + 1] = { "db" .. database, ("keys=%d"):format(count) } end
+  end
+  return lines
+end
+
+--- Answers INFO with these sections; none: all.
+---@param self redis.server
+---@param wanted string[]
+---@return string
+function M.info(self, wanted)
+  local is_wanted, lines = {}, {}
+  for _, name in ipairs(wanted) do is_wanted[name:lower()] = true end
+  local all <const> = not next(is_wanted) or is_wanted.all or is_wanted.default or is_wanted.everything
+  for _, name in ipairs(SECTIONS) do
+    if all or is_wanted[name] then
+      if lines[1] then lines[#lines + 1] = "" end
+      lines[#lines + 1] = ("# %s%s"):format(name:sub(1, 1):upper(), name:sub(2))
+      for _, fact in ipairs(facts[name](self)) do lines[#lines + 1] = ("%s:%s"):format(fact[1], fact[2]) end
+    end
+  end
+  lines[#lines + 1] = ""
+  return table.concat(lines, "\r\n")
+end
+
+-- By the names that Redis has for it.
+local function settings(self)
+  local host <const>, port <const> = self.address:match "^%[?(.-)%]?:(%d+)$"
+  return {
+    { "appendonly", options_of(self, 0).kind == "cache" and "no" or "yes" }, { "bind", host },
+    { "databases", #self.septa }, { "maxclients", self.options.connections }, { "maxmemory", 0 },
+    { "maxmemory-policy", policy_of(self) }, { "notify-keyspace-events", "" }, { "port", port },
+    { "proto-max-bulk-len", self.value_max }, { "save", "" }, { "timeout", 0 },
+  }
+end
+
+--- Answers CONFIG GET; what there is not is not in it.
+---@param self redis.server
+---@param protocol integer
+---@param patterns string[]
+---@return string
+function M.config(self, protocol, patterns)
+  local items = {}
+  for _, setting in ipairs(settings(self)) do
+    for _, pattern in ipairs(patterns) do
+      if self.native.fits(pattern:lower(), setting[1]) then
+        items[#items + 1], items[#items + 2] = reply.bytes(setting[1]), reply.bytes(tostring(setting[2]))
+        break
+      end
+    end
+  end
+  return reply.map(protocol, items)
+end
+
+return M

@@ -1,0 +1,476 @@
+/* The module: a server for init.lua, which does what concerns the server and who its clients are. */
+#include <lauxlib.h>
+#include <lua.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "core/redis/glob.h"
+#include "redis/server.h"
+
+#define SERVER        "mycorrizal.redis.server"
+#define ARGUMENTS_MAX 4096 /* of commands that Lua answers */
+
+MYCO_API int luaopen_redis(lua_State *L);
+
+/* A server and the functions of Lua that it calls: on the loop, never in a call of Lua's. Lua has a
+ * pointer to it; it goes once Lua has forgotten it, and nothing of the server is left. */
+struct holder {
+    bool is_over;                                   /* nothing of the server is left */
+    struct redis_server *server;                    /* NULL: closed */
+    lua_State *L;                                   /* the main one; NULL: it is gone */
+    int on_command, on_open, on_closed, on_trouble; /* references */
+};
+
+static struct redis_server *check_server(lua_State *L)
+{
+    struct holder **holder = luaL_checkudata(L, 1, SERVER);
+    struct redis_server *server = *holder ? (*holder)->server : NULL;
+    luaL_argcheck(L, server, 1, "the server is closed");
+    return server;
+}
+
+/* ── events ── */
+
+static int on_error(lua_State *L)
+{
+    luaL_traceback(L, L, lua_tostring(L, 1), 1);
+    return 1;
+}
+
+/* Calls what lies on the stack with its arguments; an error goes to on_trouble. */
+static void call(struct holder *holder, int count)
+{
+    lua_State *L = holder->L;
+    int base = lua_gettop(L) - count;
+    lua_pushcfunction(L, on_error);
+    lua_insert(L, base);
+    if (lua_pcall(L, count, 0, base)) {
+        lua_rawgeti(L, LUA_REGISTRYINDEX, holder->on_trouble);
+        lua_insert(L, -2);
+        lua_pcall(L, 1, 0, 0);
+    }
+    lua_settop(L, base - 1);
+}
+
+/* on_command(id, name, argument, …) */
+static void on_command(struct redis_connection *connection, const struct myco_slice *arguments,
+    uint32_t count, void *data)
+{
+    struct holder *holder = data;
+    lua_State *L = holder->L;
+    if (!L || count > ARGUMENTS_MAX || !lua_checkstack(L, (int)count + 8)) {
+        myco_resp_error(&connection->out, "ERR too many arguments");
+        connection->busy = false;
+        return;
+    }
+    lua_rawgeti(L, LUA_REGISTRYINDEX, holder->on_command);
+    lua_pushinteger(L, (lua_Integer)connection->id);
+    for (uint32_t i = 0; i < count; i++) lua_pushlstring(L, arguments[i].data, arguments[i].size);
+    call(holder, (int)count + 1);
+}
+
+/* on_open(database, makes) */
+static void on_open(unsigned database, bool makes, void *data)
+{
+    struct holder *holder = data;
+    if (!holder->L) return;
+    lua_rawgeti(holder->L, LUA_REGISTRYINDEX, holder->on_open);
+    lua_pushinteger(holder->L, database);
+    lua_pushboolean(holder->L, makes);
+    call(holder, 2);
+}
+
+static void on_closed(void *data)
+{
+    struct holder *holder = data;
+    holder->is_over = true;
+    if (!holder->L) {
+        myco_free(holder);
+        return;
+    }
+    lua_rawgeti(holder->L, LUA_REGISTRYINDEX, holder->on_closed);
+    call(holder, 0);
+}
+
+/* ── opening ── */
+
+static lua_Integer get_integer(lua_State *L, const char *name)
+{
+    lua_getfield(L, 1, name);
+    lua_Integer value = luaL_checkinteger(L, -1);
+    lua_pop(L, 1);
+    return value;
+}
+
+/* Lent until the table changes. */
+static const char *get_text(lua_State *L, const char *name)
+{
+    lua_getfield(L, 1, name);
+    const char *text = luaL_optstring(L, -1, NULL);
+    lua_pop(L, 1);
+    return text;
+}
+
+static void *get_pointer(lua_State *L, const char *name)
+{
+    lua_getfield(L, 1, name);
+    void *pointer = lua_touserdata(L, -1);
+    luaL_argcheck(L, pointer, 1, name);
+    lua_pop(L, 1);
+    return pointer;
+}
+
+static int get_function(lua_State *L, const char *name)
+{
+    if (lua_getfield(L, 1, name) != LUA_TFUNCTION) luaL_error(L, "%s is no function", name);
+    return luaL_ref(L, LUA_REGISTRYINDEX);
+}
+
+/* open { calls =, loop =, host =, port =, certificate =, key =, clients =, connections =, databases =, value =,
+ * timeout =, patience =, unread =, everybody =, on_command =, on_open =, on_closed =, on_trouble = } */
+static int open_server(lua_State *L)
+{
+    struct myco_err err = {0};
+    struct redis_options options = {.host = get_text(L, "host"),
+        .port = (int)get_integer(L, "port"),
+        .certificate = get_text(L, "certificate"),
+        .key = get_text(L, "key"),
+        .clients = get_text(L, "clients"),
+        .connections_max = (unsigned)get_integer(L, "connections"),
+        .database_count = (unsigned)get_integer(L, "databases"),
+        .value_max = (unsigned)get_integer(L, "value"),
+        .timeout_ms = (unsigned)get_integer(L, "timeout"),
+        .patience_ms = (unsigned)get_integer(L, "patience"),
+        .unread_max = (size_t)get_integer(L, "unread")};
+    luaL_argcheck(
+        L, options.database_count && options.database_count <= REDIS_DATABASES_MAX, 1, "databases");
+    const struct myco_redis_calls *calls = get_pointer(L, "calls");
+    uv_loop_t *loop = get_pointer(L, "loop");
+    struct holder given = {.on_command = get_function(L, "on_command"),
+        .on_open = get_function(L, "on_open"),
+        .on_closed = get_function(L, "on_closed"),
+        .on_trouble = get_function(L, "on_trouble")};
+    struct holder **place = lua_newuserdatauv(L, sizeof *place, 0);
+    *place = NULL;
+    luaL_setmetatable(L, SERVER);
+    struct holder *holder = myco_memdup(&given, sizeof given);
+    lua_rawgeti(L, LUA_REGISTRYINDEX, LUA_RIDX_MAINTHREAD);
+    holder->L = lua_tothread(L, -1);
+    lua_pop(L, 1);
+    struct redis_events events = {
+        .command = on_command, .open = on_open, .closed = on_closed, .data = holder};
+    holder->server = redis_server_open(loop, calls, &options, &events, &err);
+    if (holder->server) {
+        *place = holder;
+        lua_getfield(L, 1, "everybody");
+        holder->server->serves_all = lua_toboolean(L, -1);
+        lua_pop(L, 1);
+        return 1;
+    }
+    myco_free(holder);
+    lua_pushnil(L);
+    lua_pushstring(L, err.message);
+    lua_pushstring(L, calls->errname(err.code));
+    return 3;
+}
+
+/* close(): on_closed follows. */
+static int close_server(lua_State *L)
+{
+    struct holder **place = luaL_checkudata(L, 1, SERVER), *holder = *place;
+    if (holder && holder->server) redis_server_close(holder->server);
+    if (holder) holder->server = NULL;
+    return 0;
+}
+
+/* Nobody is left whom it could tell that it is closed. */
+static int forget_server(lua_State *L)
+{
+    struct holder **place = luaL_checkudata(L, 1, SERVER), *holder = *place;
+    close_server(L);
+    *place = NULL;
+    if (holder && holder->is_over)
+        myco_free(holder);
+    else if (holder)
+        holder->L = NULL;
+    return 0;
+}
+
+static int push_address(lua_State *L)
+{
+    lua_pushstring(L, check_server(L)->address);
+    return 1;
+}
+
+/* ── databases, and who may use them ── */
+
+/* opened(database, septum or nil, message, is_absent) */
+static int note_opened(lua_State *L)
+{
+    struct redis_server *server = check_server(L);
+    unsigned database = (unsigned)luaL_checkinteger(L, 2);
+    luaL_argcheck(L, database < server->options.database_count, 2, "there is no such database");
+    redis_server_opened(server, database, lua_touserdata(L, 3),
+        lua_toboolean(L, 5) ? MYCO_ENOTFOUND : MYCO_EUNAVAILABLE, luaL_optstring(L, 4, ""));
+    return 0;
+}
+
+/* strangers(secured, reads, writes) */
+static int set_strangers(lua_State *L)
+{
+    struct redis_server *server = check_server(L);
+    server->secured = lua_toboolean(L, 2);
+    server->strangers =
+        (struct redis_rights){(uint64_t)luaL_checkinteger(L, 3), (uint64_t)luaL_checkinteger(L, 4)};
+    return 0;
+}
+
+/* ── connections ── */
+
+/* NULL: it is gone. */
+static struct redis_connection *find_connection(lua_State *L)
+{
+    return redis_server_find(check_server(L), (uint64_t)luaL_checkinteger(L, 2));
+}
+
+/* answer(id, replies) */
+static int answer(lua_State *L)
+{
+    struct myco_slice replies;
+    struct redis_server *server = check_server(L);
+    replies.data = luaL_checklstring(L, 3, &replies.size);
+    redis_answer(server, (uint64_t)luaL_checkinteger(L, 2), replies);
+    return 0;
+}
+
+/* user(id, name, since, reads, writes) */
+static int set_user(lua_State *L)
+{
+    struct redis_connection *connection = find_connection(L);
+    const char *name = luaL_checkstring(L, 3);
+    if (!connection) return 0;
+    snprintf(connection->user, sizeof connection->user, "%s", name);
+    connection->user_since = (uint64_t)luaL_optinteger(L, 4, 0);
+    connection->rights =
+        (struct redis_rights){(uint64_t)luaL_checkinteger(L, 5), (uint64_t)luaL_checkinteger(L, 6)};
+    connection->is_known = true;
+    return 0;
+}
+
+/* protocol(id, 2 or 3) */
+static int set_protocol(lua_State *L)
+{
+    struct redis_connection *connection = find_connection(L);
+    if (connection) connection->version = luaL_checkinteger(L, 3) == 3 ? 3 : 2;
+    return 0;
+}
+
+/* name(id, what, text): "name", "library" or "library_version" */
+static int set_name(lua_State *L)
+{
+    static const char *const names[] = {"name", "library", "library_version", NULL};
+    struct redis_connection *connection = find_connection(L);
+    int which = luaL_checkoption(L, 3, NULL, names);
+    const char *text = luaL_checkstring(L, 4);
+    if (!connection) return 0;
+    char *places[] = {connection->name, connection->library, connection->library_version};
+    snprintf(places[which], REDIS_TEXT_MAX, "%s", text);
+    return 0;
+}
+
+/* kill(id): whether it was there */
+static int kill_connection(lua_State *L)
+{
+    struct redis_connection *connection = find_connection(L);
+    if (connection) redis_connection_close(connection);
+    lua_pushboolean(L, connection != NULL);
+    return 1;
+}
+
+static void set_field(lua_State *L, const char *name, uint64_t number)
+{
+    lua_pushinteger(L, (lua_Integer)number);
+    lua_setfield(L, -2, name);
+}
+
+static void set_text(lua_State *L, const char *name, const char *text)
+{
+    lua_pushstring(L, text);
+    lua_setfield(L, -2, name);
+}
+
+static void push_connection(lua_State *L, const struct redis_connection *connection)
+{
+    uint64_t now = uv_now(connection->server->loop);
+    lua_createtable(L, 0, 18);
+    set_field(L, "id", connection->id);
+    set_field(L, "age", (now - connection->since_ms) / 1000);
+    set_field(L, "idle", (now - connection->last_ms) / 1000);
+    set_field(L, "database", connection->database);
+    set_field(L, "protocol", connection->version);
+    set_field(L, "commands", connection->commands);
+    set_field(L, "unread", connection->out.size + connection->sending.size);
+    set_field(L, "received", connection->in.size);
+    set_field(L, "watched", connection->queue.watched_count);
+    set_field(L, "since", connection->user_since);
+    set_text(L, "address", connection->address);
+    set_text(L, "name", connection->name);
+    set_text(L, "library", connection->library);
+    set_text(L, "library_version", connection->library_version);
+    if (connection->is_known) set_text(L, "user", connection->user);
+    if (connection->last < REDIS_COMMAND_COUNT)
+        set_text(L, "last", redis_names[connection->last].name);
+    if (connection->queue.open) set_field(L, "queued", connection->queue.count);
+}
+
+/* clients(id or nil): a list; or the one with this id, nil: it is gone */
+static int push_clients(lua_State *L)
+{
+    const struct redis_server *server = check_server(L);
+    lua_Integer count = 0;
+    if (!lua_isnoneornil(L, 2)) {
+        struct redis_connection *connection = find_connection(L);
+        if (connection)
+            push_connection(L, connection);
+        else
+            lua_pushnil(L);
+        return 1;
+    }
+    lua_newtable(L);
+    MYCO_LIST_EACH (link, (struct myco_list *)(uintptr_t)&server->connections) {
+        push_connection(L, MYCO_CONTAINER(link, struct redis_connection, link));
+        lua_rawseti(L, -2, ++count);
+    }
+    return 1;
+}
+
+/* counts(): { connections =, open =, refused =, commands = } */
+static int push_counts(lua_State *L)
+{
+    const struct redis_server *server = check_server(L);
+    lua_createtable(L, 0, 4);
+    set_field(L, "connections", server->counts.connections);
+    set_field(L, "open", server->connection_count);
+    set_field(L, "refused", server->counts.refused);
+    set_field(L, "commands", server->counts.commands);
+    return 1;
+}
+
+/* ── commands of the server's own ── */
+
+struct asking {
+    struct holder *holder;
+    struct redis_server *server; /* it stays until the answer came */
+    int callback;
+    bool returned; /* the call did: else it returns the answer */
+    bool answered;
+    struct myco_buf replies;
+};
+
+static void asking_free(struct asking *asking)
+{
+    if (asking->holder->L) luaL_unref(asking->holder->L, LUA_REGISTRYINDEX, asking->callback);
+    redis_server_drop(asking->server);
+    myco_buf_free(&asking->replies);
+    myco_free(asking);
+}
+
+static void on_replies(const struct myco_result *result, void *data)
+{
+    struct asking *asking = data;
+    lua_State *L = asking->holder->L;
+    asking->answered = true;
+    if (result->status)
+        myco_resp_error(&asking->replies, "ERR %s", result->message);
+    else
+        myco_buf_bytes(&asking->replies, result->value.data, result->value.size);
+    if (!asking->returned) return;
+    if (L) {
+        lua_rawgeti(L, LUA_REGISTRYINDEX, asking->callback);
+        lua_pushlstring(L, (const char *)asking->replies.data, asking->replies.size);
+        call(asking->holder, 1);
+    }
+    asking_free(asking);
+}
+
+/* ask(database, commands, callback): the replies, of commands that only read; or nothing, and the callback
+ * gets them. Of a database that is not open: "". */
+static int ask(lua_State *L)
+{
+    struct redis_server *server = check_server(L);
+    unsigned database = (unsigned)luaL_checkinteger(L, 2);
+    struct myco_slice commands;
+    commands.data = luaL_checklstring(L, 3, &commands.size);
+    luaL_argcheck(L, database < server->options.database_count, 2, "there is no such database");
+    struct myco_septum *septum = server->databases[database].septum;
+    lua_pushliteral(L, "");
+    if (!septum) return 1;
+    lua_pushvalue(L, 4);
+    struct asking *asking = myco_alloc(sizeof *asking);
+    asking->holder = *(struct holder **)lua_touserdata(L, 1);
+    asking->server = server;
+    asking->callback = luaL_ref(L, LUA_REGISTRYINDEX);
+    server->handle_count++;
+    int rc = server->calls->run(septum, commands, MYCO_REDIS_READS, 0, on_replies, asking);
+    asking->returned = true;
+    if (!rc && !asking->answered) return 0;
+    if (asking->answered)
+        lua_pushlstring(L, (const char *)asking->replies.data, asking->replies.size);
+    asking_free(asking);
+    return 1;
+}
+
+/* ── what there is ── */
+
+/* names(): { { name =, arity =, flags =, first =, last =, step =, family =, doc = }, … } */
+static int push_names(lua_State *L)
+{
+    lua_Integer count = 0;
+    lua_newtable(L);
+    for (int i = 0; i < REDIS_COMMAND_COUNT; i++) {
+        const struct redis_name *name = &redis_names[i];
+        if (name->flags & REDIS_HIDDEN) continue;
+        lua_createtable(L, 0, 8);
+        set_text(L, "name", name->name);
+        set_text(L, "family", name->family);
+        set_text(L, "doc", name->doc);
+        lua_pushinteger(L, name->arity);
+        lua_setfield(L, -2, "arity");
+        set_field(L, "flags", name->flags);
+        set_field(L, "first", (uint64_t)name->first);
+        lua_pushinteger(L, name->last);
+        lua_setfield(L, -2, "last");
+        set_field(L, "step", (uint64_t)name->step);
+        lua_rawseti(L, -2, ++count);
+    }
+    return 1;
+}
+
+/* fits(pattern, text) */
+static int fits(lua_State *L)
+{
+    struct myco_slice pattern, text;
+    pattern.data = luaL_checklstring(L, 1, &pattern.size);
+    text.data = luaL_checklstring(L, 2, &text.size);
+    lua_pushboolean(L, redis_glob_fits(pattern, text));
+    return 1;
+}
+
+int luaopen_redis(lua_State *L)
+{
+    static const luaL_Reg methods[] = {{"address", push_address}, {"opened", note_opened},
+        {"strangers", set_strangers}, {"answer", answer}, {"user", set_user},
+        {"protocol", set_protocol}, {"name", set_name}, {"kill", kill_connection},
+        {"clients", push_clients}, {"counts", push_counts}, {"ask", ask}, {"close", close_server},
+        {"__gc", forget_server}, {NULL, NULL}};
+    static const luaL_Reg functions[] = {
+        {"open", open_server}, {"names", push_names}, {"fits", fits}, {NULL, NULL}};
+    luaL_newmetatable(L, SERVER);
+    luaL_setfuncs(L, methods, 0);
+    lua_pushvalue(L, -1);
+    lua_setfield(L, -2, "__index");
+    lua_pop(L, 1);
+    luaL_newlib(L, functions);
+    return 1;
+}

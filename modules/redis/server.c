@@ -1,0 +1,168 @@
+/* A server: listening, its connections, and the septa of its databases. */
+#include "redis/server.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+
+#define BACKLOG 511
+#define LOOK_MS 1000
+
+static int code_of(int error)
+{
+    return error == UV_EADDRINUSE ? MYCO_EADDRINUSE
+           : error == UV_EACCES   ? MYCO_EDENIED
+                                  : MYCO_EINVAL;
+}
+
+void redis_server_drop(struct redis_server *server)
+{
+    if (--server->handle_count) return;
+    struct redis_events events = server->events;
+    door_tls_free(server->tls);
+    myco_free(server);
+    if (events.closed) events.closed(events.data);
+}
+
+static void on_closed(uv_handle_t *handle)
+{
+    redis_server_drop(handle->data);
+}
+
+static void on_connection(uv_stream_t *socket, int status)
+{
+    if (status == 0) redis_connection_accept(socket->data);
+}
+
+/* ── clients that take nothing ── */
+
+static void look(uv_timer_t *timer)
+{
+    struct redis_server *server = timer->data;
+    uint64_t now = uv_now(server->loop);
+    unsigned waiting = 0;
+    MYCO_LIST_EACH (link, &server->connections) {
+        struct redis_connection *connection = MYCO_CONTAINER(link, struct redis_connection, link);
+        if (!connection->sent_ms) continue;
+        size_t unsent = uv_stream_get_write_queue_size((uv_stream_t *)&connection->socket);
+        if (unsent != connection->unsent) connection->sent_ms = now;
+        connection->unsent = unsent;
+        if (now - connection->sent_ms >= server->options.patience_ms)
+            redis_connection_close(connection);
+        else
+            waiting++;
+    }
+    if (!waiting) uv_timer_stop(timer);
+}
+
+void redis_server_watch(struct redis_server *server)
+{
+    if (!server->closing && !uv_is_active((uv_handle_t *)&server->look))
+        uv_timer_start(&server->look, look, LOOK_MS, LOOK_MS);
+}
+
+/* ── opening ── */
+
+static int read_address(
+    const struct redis_options *options, struct sockaddr_storage *address, struct myco_err *err)
+{
+    int rc = uv_ip4_addr(options->host, options->port, (struct sockaddr_in *)address);
+    if (rc) rc = uv_ip6_addr(options->host, options->port, (struct sockaddr_in6 *)address);
+    return rc ? myco_err(err, MYCO_EINVAL, "'%s' is no numeric address", options->host) : 0;
+}
+
+static void note_address(struct redis_server *server)
+{
+    struct sockaddr_storage bound;
+    int size = sizeof bound;
+    char host[INET6_ADDRSTRLEN] = "";
+    uv_tcp_getsockname(&server->socket, (struct sockaddr *)&bound, &size);
+    bool is_six = bound.ss_family == AF_INET6;
+    if (is_six)
+        uv_ip6_name((struct sockaddr_in6 *)&bound, host, sizeof host);
+    else
+        uv_ip4_name((struct sockaddr_in *)&bound, host, sizeof host);
+    int port = ntohs(is_six ? ((struct sockaddr_in6 *)&bound)->sin6_port
+                            : ((struct sockaddr_in *)&bound)->sin_port);
+    snprintf(server->address, sizeof server->address, is_six ? "[%s]:%d" : "%s:%d", host, port);
+}
+
+static int listen_at(
+    struct redis_server *server, const struct sockaddr_storage *address, struct myco_err *err)
+{
+    int rc = uv_tcp_bind(&server->socket, (const struct sockaddr *)address, 0);
+    if (rc == 0) rc = uv_listen((uv_stream_t *)&server->socket, BACKLOG, on_connection);
+    if (rc)
+        return myco_err(err, code_of(rc), "listen on %s port %d: %s", server->options.host,
+            server->options.port, uv_strerror(rc));
+    note_address(server);
+    server->options.host = NULL; /* it was lent */
+    return 0;
+}
+
+struct redis_server *redis_server_open(uv_loop_t *loop, const struct myco_redis_calls *calls,
+    const struct redis_options *options, const struct redis_events *events, struct myco_err *err)
+{
+    struct sockaddr_storage address;
+    struct door_tls *tls = NULL;
+    if (read_address(options, &address, err)) return NULL;
+    if (options->certificate &&
+        !(tls = door_tls_new(options->certificate, options->key, options->clients, err)))
+        return NULL;
+    struct redis_server *server = myco_alloc(sizeof *server);
+    server->loop = loop;
+    server->calls = calls;
+    server->events = *events;
+    server->options = *options;
+    server->tls = tls;
+    myco_list_init(&server->connections);
+    myco_list_init(&server->walking);
+    server->handle_count = 3;
+    uv_tcp_init(loop, &server->socket);
+    uv_timer_init(loop, &server->look);
+    uv_timer_init(loop, &server->turn);
+    server->socket.data = server->look.data = server->turn.data = server;
+    if (listen_at(server, &address, err) == 0) return server;
+    server->events.closed = NULL;
+    redis_server_close(server);
+    return NULL;
+}
+
+void redis_server_close(struct redis_server *server)
+{
+    server->closing = true;
+    MYCO_LIST_EACH (link, &server->connections)
+        redis_connection_close(MYCO_CONTAINER(link, struct redis_connection, link));
+    uv_close((uv_handle_t *)&server->look, on_closed);
+    uv_close((uv_handle_t *)&server->turn, on_closed);
+    uv_close((uv_handle_t *)&server->socket, on_closed);
+}
+
+/* ── what it has ── */
+
+struct redis_connection *redis_server_find(struct redis_server *server, uint64_t id)
+{
+    MYCO_LIST_EACH (link, &server->connections) {
+        struct redis_connection *connection = MYCO_CONTAINER(link, struct redis_connection, link);
+        if (connection->id == id) return connection;
+    }
+    return NULL;
+}
+
+void redis_server_opened(struct redis_server *server, unsigned database, struct myco_septum *septum,
+    int status, const char *why)
+{
+    struct myco_result failed = {.status = status, .message = why};
+    server->databases[database] = (struct redis_database){.septum = septum};
+    MYCO_LIST_EACH (link, &server->connections) {
+        struct redis_connection *connection = MYCO_CONTAINER(link, struct redis_connection, link);
+        if (connection->waits_for != (int)database) continue;
+        connection->waits_for = -1;
+        if (septum)
+            connection->again(connection);
+        else
+            connection->answered(&failed, connection);
+    }
+}

@@ -1,0 +1,402 @@
+/* What a client says: commands for a database are gathered to runs, which go to its primary; all
+ * others are answered one by one, here or by Lua. */
+#include <string.h>
+
+#include "base/mem.h"
+#include "redis/server.h"
+
+#define RUN_MAX     (256u * 1024) /* bytes of commands */
+#define STRANGE_MAX 10            /* arguments, and … */
+#define STRANGE_KIB 16            /* … their size, of who has to say who they are, and did not */
+
+/* ── at the core ── */
+
+static void ask_now(struct redis_connection *connection, struct myco_septum *septum,
+    struct myco_slice commands, unsigned flags)
+{
+    struct redis_server *server = connection->server;
+    connection->asked = true;
+    if (connection->version == 3) flags |= MYCO_REDIS_VERSION_3;
+    int rc = server->calls->run(
+        septum, commands, flags, server->options.timeout_ms, connection->answered, connection);
+    if (rc == 0) return;
+    struct myco_result refused = {.status = rc, .message = server->calls->strerror(rc)};
+    connection->answered(&refused, connection);
+}
+
+void redis_ask(struct redis_connection *connection, unsigned number, bool makes,
+    struct myco_slice commands, unsigned flags, void (*again)(struct redis_connection *connection),
+    myco_result_cb answered)
+{
+    struct redis_server *server = connection->server;
+    struct redis_database *database = &server->databases[number];
+    connection->busy = true;
+    connection->again = again;
+    connection->answered = answered;
+    if (database->septum) {
+        ask_now(connection, database->septum, commands, flags);
+        return;
+    }
+    connection->waits_for = (int)number;
+    if (database->opening) return;
+    database->opening = true;
+    server->events.open(number, makes, server->events.data);
+}
+
+bool redis_answered(struct redis_connection *connection)
+{
+    connection->asked = false;
+    if (connection->end != REDIS_CLOSED) return true;
+    redis_connection_free(connection);
+    return false;
+}
+
+void redis_done(struct redis_connection *connection)
+{
+    connection->busy = false;
+    if (!connection->talking) redis_talk(connection);
+}
+
+/* ── runs ── */
+
+static void drop(struct redis_connection *connection, size_t size)
+{
+    struct myco_buf *in = &connection->in;
+    if (size == in->size)
+        myco_buf_free(in);
+    else
+        myco_buf_drop_front(in, size);
+}
+
+static void on_replies(const struct myco_result *result, void *data)
+{
+    struct redis_connection *connection = data;
+    if (!redis_answered(connection)) return;
+    size_t done = result->status ? connection->at : result->count;
+    if (result->status) {
+        struct myco_slice run = {connection->in.data, connection->at};
+        redis_reply_failure(connection, result, redis_count_commands(run));
+    } else {
+        myco_buf_bytes(&connection->out, result->value.data, result->value.size);
+    }
+    drop(connection, done);
+    connection->at -= done;
+    redis_done(connection);
+}
+
+static void send_run(struct redis_connection *connection)
+{
+    struct myco_slice run = {connection->in.data, connection->at};
+    redis_ask(connection, connection->database, true, run,
+        connection->at_writes ? 0 : MYCO_REDIS_READS, send_run, on_replies);
+}
+
+/* ── what concerns the connection ── */
+
+bool redis_may(struct redis_connection *connection, enum redis_command command)
+{
+    const struct redis_server *server = connection->server;
+    const struct redis_name *name = &redis_names[command];
+    struct redis_rights rights = connection->is_known ? connection->rights : server->strangers;
+    uint64_t bit = UINT64_C(1) << connection->database;
+    if (name->flags & REDIS_EARLY) return true;
+    if (!connection->is_known && server->secured)
+        myco_resp_error(&connection->out, "NOAUTH Authentication required.");
+    else if (!connection->is_known && connection->is_far && !server->serves_all)
+        myco_resp_error(&connection->out,
+            "DENIED nobody has to say who they are here, so clients of other machines are not "
+            "served: "
+            "make a user (pulse user set), or set the option everybody of the module redis");
+    else if ((name->flags & REDIS_WRITE && !(rights.writes & bit)) ||
+             (name->flags & REDIS_READ && !(rights.reads & bit)))
+        myco_resp_error(&connection->out, "NOPERM %s may not run the '%s' command in this database",
+            connection->is_known ? connection->user : "who has no name", name->name);
+    else
+        return true;
+    return false;
+}
+
+static void ping(
+    struct redis_connection *connection, const struct myco_slice *arguments, uint32_t count)
+{
+    if (count == 1)
+        myco_resp_text(&connection->out, "PONG");
+    else if (count == 2)
+        myco_resp_bytes(&connection->out, arguments[1]);
+    else
+        myco_resp_error(&connection->out, "ERR wrong number of arguments for 'ping' command");
+}
+
+static void choose(struct redis_connection *connection, struct myco_slice number)
+{
+    int64_t database = -1;
+    if (!myco_resp_number(number, &database))
+        myco_resp_error(&connection->out, "ERR invalid DB index");
+    else if (database < 0 || database >= connection->server->options.database_count)
+        myco_resp_error(&connection->out, "ERR DB index is out of range");
+    else
+        myco_resp_text(&connection->out, "OK");
+    if (database >= 0 && database < connection->server->options.database_count)
+        connection->database = (unsigned)database;
+}
+
+static void reset(struct redis_connection *connection)
+{
+    redis_queue_clear(&connection->queue);
+    connection->version = 2;
+    connection->database = 0;
+    connection->is_known = false;
+    connection->user[0] = connection->name[0] = 0;
+    myco_resp_text(&connection->out, "RESET");
+}
+
+static void ask_lua(
+    struct redis_connection *connection, const struct myco_slice *arguments, uint32_t count)
+{
+    struct redis_server *server = connection->server;
+    connection->busy = true;
+    server->events.command(connection, arguments, count, server->events.data);
+}
+
+void redis_answer(struct redis_server *server, uint64_t id, struct myco_slice replies)
+{
+    struct redis_connection *connection = redis_server_find(server, id);
+    if (!connection || !connection->busy || connection->asked) return;
+    myco_buf_bytes(&connection->out, replies.data, replies.size);
+    redis_done(connection);
+}
+
+static void refuse_unknown(
+    struct redis_connection *connection, const struct myco_slice *arguments, uint32_t count)
+{
+    struct myco_buf text = {0};
+    /* A page in a browser may send requests to ports of its machine, with commands in them. */
+    if (redis_is_word(arguments[0], "post") || redis_is_word(arguments[0], "host:")) {
+        redis_connection_end(connection);
+        return;
+    }
+    int size = arguments[0].size < 128 ? (int)arguments[0].size : 128;
+    myco_buf_printf(&text, "ERR unknown command '%.*s', with args beginning with: ", size,
+        (const char *)arguments[0].data);
+    for (uint32_t i = 1; i < count && text.size < 256; i++)
+        myco_buf_printf(&text, "'%.*s' ", arguments[i].size < 64 ? (int)arguments[i].size : 64,
+            (const char *)arguments[i].data);
+    myco_buf_u8(&text, 0);
+    if (!text.failed) myco_resp_error(&connection->out, "%s", (const char *)text.data);
+    myco_buf_free(&text);
+}
+
+/* A command that is there, whose client may run it, and that is none for a run. */
+static void answer(struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments, uint32_t count)
+{
+    switch (command) {
+    case REDIS_DO_ping: ping(connection, arguments, count); break;
+    case REDIS_DO_echo: myco_resp_bytes(&connection->out, arguments[1]); break;
+    case REDIS_DO_select: choose(connection, arguments[1]); break;
+    case REDIS_DO_reset: reset(connection); break;
+    case REDIS_DO_quit:
+        myco_resp_text(&connection->out, "OK");
+        redis_connection_end(connection);
+        break;
+    case REDIS_DO_keys:
+    case REDIS_DO_flushdb:
+    case REDIS_DO_flushall: redis_walk_start(connection, command, arguments, count); break;
+    default: ask_lua(connection, arguments, count);
+    }
+}
+
+/* ── one command after the other ── */
+
+/* What it is; REDIS_COMMAND_COUNT: none that this client may run now, and it heard why. */
+static enum redis_command judge(
+    struct redis_connection *connection, const struct myco_slice *arguments, uint32_t count)
+{
+    enum redis_command command = redis_find_command(arguments[0]);
+    bool hidden = command < REDIS_COMMAND_COUNT && redis_names[command].flags & REDIS_HIDDEN;
+    if (command == REDIS_COMMAND_COUNT || hidden)
+        refuse_unknown(connection, arguments, count);
+    else if (!redis_arity_fits(command, count))
+        myco_resp_error(&connection->out, "ERR wrong number of arguments for '%s' command",
+            redis_names[command].name);
+    else if (redis_may(connection, command))
+        return command;
+    connection->queue.spoiled = true; /* of a transaction, if there is one */
+    return REDIS_COMMAND_COUNT;
+}
+
+/* As slices, which are lent until `in` changes. NULL: there is no memory. */
+static struct myco_slice *slices_of(
+    const struct redis_connection *connection, struct myco_slice *few, uint32_t few_count)
+{
+    const struct myco_resp_reader *reader = &connection->reader;
+    const char *from = (const char *)connection->in.data + connection->at;
+    struct myco_slice *slices =
+        reader->count > few_count ? myco_try_alloc(reader->count * sizeof *few) : few;
+    for (uint32_t i = 0; slices && i < reader->count; i++)
+        slices[i] = myco_bytes(from + reader->arguments[i].at, reader->arguments[i].size);
+    return slices;
+}
+
+/* The command at the beginning of `in` is over; what was left out of it may still come. */
+static void drop_command(struct redis_connection *connection)
+{
+    size_t skip = connection->reader.skip;
+    drop(connection, connection->reader.at);
+    myco_resp_next(&connection->reader);
+    connection->reader.skip = skip;
+}
+
+static void note_command(struct redis_connection *connection, enum redis_command command)
+{
+    connection->last = command;
+    connection->commands++;
+    connection->server->counts.commands++;
+}
+
+enum step { GO_ON, SEND_RUN, STOP };
+
+/* A whole command stands at `at`. */
+static enum step take_command(struct redis_connection *connection)
+{
+    struct myco_resp_reader *reader = &connection->reader;
+    struct myco_slice few[8], *arguments = slices_of(connection, few, 8);
+    if (!arguments || reader->too_large) {
+        if (connection->at) {
+            if (arguments && arguments != few) myco_free(arguments);
+            return SEND_RUN;
+        }
+        if (arguments)
+            myco_resp_error(&connection->out,
+                "ERR too large: a value has at most %u bytes here, and a command 12 MiB",
+                connection->server->options.value_max);
+        else
+            myco_resp_error(&connection->out, "OOM no memory for a command of so many arguments");
+        connection->queue.spoiled = true;
+        if (arguments && arguments != few) myco_free(arguments);
+        drop_command(connection);
+        return GO_ON;
+    }
+    enum step step = GO_ON;
+    enum redis_command command = redis_find_command(arguments[0]);
+    bool runs = command < REDIS_FIRST_TALK && !connection->queue.open;
+    if (!runs && connection->at) {
+        step = SEND_RUN; /* replies are in order */
+    } else {
+        size_t replied = connection->out.size;
+        command = judge(connection, arguments, reader->count);
+        if (command == REDIS_COMMAND_COUNT && connection->at) {
+            connection->out.size = replied; /* … also this one: it is judged again then */
+            step = SEND_RUN;
+        } else if (command < REDIS_FIRST_TALK && !connection->queue.open) {
+            connection->at_writes |= (redis_names[command].flags & REDIS_WRITE) != 0;
+            connection->at += reader->at;
+            myco_resp_next(reader);
+        } else {
+            struct myco_slice bytes = {connection->in.data, reader->at};
+            if (command != REDIS_COMMAND_COUNT &&
+                !redis_queue_take(connection, command, arguments, reader->count, bytes))
+                answer(connection, command, arguments, reader->count);
+            drop_command(connection);
+        }
+        if (step == GO_ON) note_command(connection, command);
+    }
+    if (arguments != few) myco_free(arguments);
+    return step;
+}
+
+/* Lines are written anew, as arrays in their place: all that came whole, so that each byte is moved
+ * once. false: the first one can't be. */
+static bool take_lines(struct redis_connection *connection)
+{
+    struct myco_buf *in = &connection->in, anew = {0};
+    const char *at = (const char *)in->data, *end = at + in->size, *next;
+    while (at < end && *at != '*' && (next = memchr(at, '\n', (size_t)(end - at)))) {
+        struct myco_slice line = {at, (size_t)(next - at)};
+        if (line.size >= MYCO_RESP_INLINE_MAX || !myco_resp_inline(line, &anew)) break;
+        at = next + 1;
+    }
+    bool taken = at != (const char *)in->data;
+    if (!taken) {
+        myco_resp_error(&connection->out, "ERR Protocol error: unbalanced quotes in request");
+        redis_connection_end(connection);
+    }
+    myco_buf_bytes(&anew, at, (size_t)(end - at));
+    myco_buf_move(in, &anew);
+    myco_resp_next(&connection->reader);
+    return taken;
+}
+
+/* Bytes of an argument that is too large. */
+static void skip(struct redis_connection *connection)
+{
+    struct myco_resp_reader *reader = &connection->reader;
+    struct myco_buf *in = &connection->in;
+    size_t from = connection->at + reader->at, there = in->size - from;
+    size_t size = there < reader->skip ? there : reader->skip;
+    memmove(in->data + from, in->data + from + size, there - size);
+    in->size -= size;
+    reader->skip -= size;
+}
+
+static enum step take(struct redis_connection *connection)
+{
+    struct myco_resp_reader *reader = &connection->reader;
+    if (reader->skip) skip(connection);
+    struct myco_slice rest = {
+        (const char *)connection->in.data + connection->at, connection->in.size - connection->at};
+    enum myco_resp_found found =
+        connection->is_read ? MYCO_RESP_COMMAND : myco_resp_read(reader, rest);
+    enum step step = STOP;
+    connection->is_read = false;
+    if (found == MYCO_RESP_COMMAND) {
+        step = take_command(connection);
+        connection->is_read = step == SEND_RUN;
+    } else if (found == MYCO_RESP_MORE && reader->skip && rest.size > reader->at) {
+        step = GO_ON;
+    } else if (connection->at) {
+        step = SEND_RUN;
+        if (found != MYCO_RESP_MORE) myco_resp_next(reader); /* it is looked at again */
+    } else if (found == MYCO_RESP_NOTHING) {
+        drop_command(connection);
+        step = GO_ON;
+    } else if (found == MYCO_RESP_INLINE) {
+        step = take_lines(connection) ? GO_ON : STOP;
+    } else if (found == MYCO_RESP_BAD) {
+        myco_resp_error(&connection->out, "ERR Protocol error: %s", reader->why);
+        redis_connection_end(connection);
+    }
+    return step == GO_ON && connection->at >= RUN_MAX ? SEND_RUN : step;
+}
+
+static void set_limits(struct redis_connection *connection)
+{
+    const struct redis_server *server = connection->server;
+    bool strange = server->secured && !connection->is_known;
+    connection->reader.argument_max = strange ? STRANGE_KIB * 1024 : server->options.value_max;
+    connection->reader.command_max = strange ? STRANGE_KIB * 1024 : REDIS_COMMAND_MAX;
+    connection->reader.count_max = strange ? STRANGE_MAX : MYCO_RESP_ARGUMENTS_MAX;
+}
+
+static bool may_go_on(const struct redis_connection *connection)
+{
+    return !connection->busy && connection->end == REDIS_OPEN &&
+           connection->out.size < connection->server->options.unread_max;
+}
+
+void redis_talk(struct redis_connection *connection)
+{
+    if (connection->talking) return;
+    connection->talking = true;
+    connection->last_ms = uv_now(connection->server->loop);
+    while (may_go_on(connection) && connection->in.size) {
+        set_limits(connection);
+        enum step step = take(connection);
+        if (step == STOP) break;
+        if (step == SEND_RUN) send_run(connection);
+        if (!connection->at) connection->at_writes = false;
+    }
+    connection->talking = false;
+    redis_connection_send(connection);
+    redis_connection_read(connection);
+}

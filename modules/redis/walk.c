@@ -1,0 +1,145 @@
+/* KEYS, FLUSHDB and FLUSHALL: many short runs, one after the other, so that the loop of the primary
+ * goes on meanwhile. What is there from the beginning to the end is found, or deleted. */
+#include "redis/server.h"
+
+static void ask_next(struct redis_connection *connection);
+
+#define KEYS_MAX (64u * 1024 * 1024) /* bytes of all that KEYS returns */
+
+static void finish(struct redis_connection *connection)
+{
+    struct redis_walk *walk = &connection->walk;
+    if (walk->command == REDIS_DO_keys) {
+        myco_resp_array(&connection->out, walk->count);
+        myco_buf_bytes(&connection->out, walk->keys.data, walk->keys.size);
+        connection->out.failed |= walk->keys.failed;
+    } else {
+        myco_resp_text(&connection->out, "OK");
+    }
+    myco_buf_free(&walk->keys);
+    myco_buf_free(&walk->pattern);
+    redis_done(connection);
+}
+
+static void fail(struct redis_connection *connection, const struct myco_result *result)
+{
+    myco_buf_free(&connection->walk.keys);
+    myco_buf_free(&connection->walk.pattern);
+    redis_reply_failure(connection, result, 1);
+    redis_done(connection);
+}
+
+/* "$5\r\n12345\r\n" */
+static bool read_cursor(struct myco_reader *in, uint64_t *cursor)
+{
+    int64_t size, number = 0;
+    if (!redis_read_head(in, '$', &size)) return false;
+    bool right = myco_resp_number(myco_read_bytes(in, (size_t)size), &number);
+    myco_read_bytes(in, 2);
+    *cursor = (uint64_t)number;
+    return right && !in->bad;
+}
+
+/* On the next turn of the loop: this one was long enough. */
+static void ask_later(struct redis_connection *connection)
+{
+    struct redis_server *server = connection->server;
+    myco_list_append(&server->walking, &connection->walking);
+    if (!uv_is_active((uv_handle_t *)&server->turn) && !server->closing)
+        uv_timer_start(&server->turn, redis_walk_turn, 0, 0);
+}
+
+void redis_walk_turn(uv_timer_t *turn)
+{
+    struct redis_server *server = turn->data;
+    struct myco_list now, *link;
+    myco_list_init(&now);
+    while ((link = myco_list_pop(&server->walking))) myco_list_append(&now, link);
+    while ((link = myco_list_pop(&now)))
+        ask_next(MYCO_CONTAINER(link, struct redis_connection, walking));
+}
+
+/* One database is done. */
+static void go_on(struct redis_connection *connection)
+{
+    struct redis_walk *walk = &connection->walk;
+    walk->cursor = 0;
+    bool all = walk->command == REDIS_DO_flushall;
+    if (all && ++walk->database < connection->server->options.database_count)
+        ask_later(connection);
+    else
+        finish(connection);
+}
+
+static void on_part(const struct myco_result *result, void *data)
+{
+    struct redis_connection *connection = data;
+    struct redis_walk *walk = &connection->walk;
+    struct myco_reader in = myco_reader(result->value.data, result->value.size);
+    struct myco_result too_many = {MYCO_ETOOBIG, "so many keys are no answer: use SCAN"};
+    struct myco_result strange = {MYCO_EPROTO, "the primary's answer is malformed"};
+    int64_t count = 0;
+    if (!redis_answered(connection)) return;
+    if (result->status == MYCO_ENOTFOUND) { /* nothing was ever written there */
+        go_on(connection);
+        return;
+    }
+    bool keys = walk->command == REDIS_DO_keys;
+    bool right = !result->status && (!keys || redis_read_head(&in, '*', &count)) &&
+                 read_cursor(&in, &walk->cursor) && (!keys || redis_read_head(&in, '*', &count));
+    if (!right) {
+        fail(connection, result->status ? result : &strange);
+        return;
+    }
+    if (keys) myco_buf_bytes(&walk->keys, in.at, myco_read_left(&in));
+    walk->count += (size_t)count;
+    if (walk->keys.size > KEYS_MAX)
+        fail(connection, &too_many);
+    else if (walk->cursor)
+        ask_later(connection);
+    else
+        go_on(connection);
+}
+
+static void ask_next(struct redis_connection *connection)
+{
+    struct redis_walk *walk = &connection->walk;
+    struct myco_buf command = {0}, cursor = {0};
+    myco_buf_printf(&cursor, "%llu", (unsigned long long)walk->cursor);
+    bool keys = walk->command == REDIS_DO_keys;
+    struct myco_slice scan[] = {myco_str("scan"), myco_buf_as_slice(&cursor), myco_str("match"),
+        myco_buf_as_slice(&walk->pattern), myco_str("count"), myco_str("1000")};
+    struct myco_slice clear[] = {myco_str("clear"), myco_buf_as_slice(&cursor)};
+    myco_resp_command(&command, keys ? scan : clear, keys ? 6 : 2);
+    redis_ask(connection, walk->database, false, myco_buf_as_slice(&command),
+        keys ? MYCO_REDIS_READS : 0, ask_next, on_part);
+    myco_buf_free(&command);
+    myco_buf_free(&cursor);
+}
+
+void redis_walk_start(struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments, uint32_t count)
+{
+    struct redis_walk *walk = &connection->walk;
+    struct redis_rights rights =
+        connection->is_known ? connection->rights : connection->server->strangers;
+    bool all = command == REDIS_DO_flushall;
+    uint64_t wanted = (UINT64_C(2) << (connection->server->options.database_count - 1)) - 1;
+    bool is_word =
+        count == 2 && (redis_is_word(arguments[1], "async") || redis_is_word(arguments[1], "sync"));
+    if (command != REDIS_DO_keys && count > 1 && !is_word) {
+        myco_resp_error(&connection->out, "ERR syntax error");
+        return;
+    }
+    if (all && (rights.writes & wanted) != wanted) {
+        myco_resp_error(
+            &connection->out, "NOPERM FLUSHALL takes the right to write to all databases");
+        return;
+    }
+    walk->command = command;
+    walk->database = all ? 0 : connection->database;
+    walk->cursor = walk->count = 0;
+    if (command == REDIS_DO_keys)
+        myco_buf_bytes(&walk->pattern, arguments[1].data, arguments[1].size);
+    ask_next(connection);
+}

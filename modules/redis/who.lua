@@ -1,0 +1,87 @@
+-- Who a client is, and which databases it may read and write: by the node's users and their rights on the septa.
+
+local core <const> = require "mycorrizal.core"
+
+local M <const> = {}
+
+---@class redis.who
+---@field private node myco.node
+---@field private septa string[] by database, from 1 on
+---@field private server any
+---@field private version integer? of what was agreed on
+---@field private known table<string, integer[]> rights by user
+local Who <const> = {}
+Who.__index = Who
+
+-- A bit for each database.
+local function rights_of(self, who)
+  local reads, writes = 0, 0
+  for i, septum in ipairs(self.septa) do
+    if self.node.access:may(who, "mycel", "read", septum) then reads = reads | 1 << (i - 1) end
+    if self.node.access:may(who, "mycel", "write", septum) then writes = writes | 1 << (i - 1) end
+  end
+  return reads, writes
+end
+
+local function rights_of_user(self, name, since)
+  local key = ("%s %s"):format(name, since)
+  if not self.known[key] then
+    self.known[key] = { rights_of(self, { name = name, since = since, from = "redis" }) }
+  end
+  return table.unpack(self.known[key])
+end
+
+--- Has the server know who may do what; again after each change.
+function Who:refresh()
+  local version <const> = core.access_version(self.node.handle)
+  if version == self.version then return end
+  self.version, self.known = version, {}
+  self.server:strangers(self.node.access:is_secured(), rights_of(self, { from = "redis" }))
+  for _, client in ipairs(self.server:clients()) do
+    if client.user then
+      local since <const> = client.since ~= 0 and client.since or nil
+      self.server:user(client.id, client.user, client.since, rights_of_user(self, client.user, since))
+    end
+  end
+end
+
+--- A client shows who it is. nil: an error for it.
+---@param id integer
+---@param name string? without one the secret says it, or it is "default"
+---@param secret string
+---@return true?
+---@return string? message
+function Who:login(id, name, secret)
+  local credential <const> = name and ("%s:%s"):format(name, secret) or secret:find(":", 1, true) and secret
+    or "default:" .. secret
+  if not self.node.access:is_secured() then
+    return nil, "ERR AUTH called without any user configured: are you sure your configuration is correct?"
+  end
+  local found <const>, _, code = self.node.access:login(credential)
+  if code == "EUNAVAILABLE" or code == "EFULL" then return nil, "LOADING who may do what is not known yet" end
+  if not found then return nil, "WRONGPASS invalid username-password pair or user is disabled." end
+  local since <const> = self.node.access:since(found)
+  self.server:user(id, found, since or 0, rights_of_user(self, found, since))
+  return true
+end
+
+--- Whether a client may do that to the clients of this server.
+---@param client table
+---@param method "read"|"manage"
+---@return boolean
+function Who:may(client, method)
+  local since <const> = client.since ~= 0 and client.since or nil
+  return self.node.access:may({ name = client.user, since = since, from = "redis" }, "hypha", method, "clients") ~= nil
+end
+
+---@param node myco.node
+---@param server any
+---@param septa string[]
+---@return redis.who
+function M.new(node, server, septa)
+  local self = setmetatable({ node = node, server = server, septa = septa, known = {} }, Who)
+  self:refresh()
+  return self
+end
+
+return M

@@ -1,0 +1,21 @@
+/* What lua/mycorrizal has to hand to the module `nats`. */
+#include "bridge/nats.h"
+
+#include "bridge/bind/bind.h"
+#include "mycorrizal_uv.h"
+
+static const struct myco_nats_calls calls = {sizeof calls, myco_publish_now, myco_publish_async,
+    myco_subscribe_with, myco_unsubscribe, myco_strerror, myco_errname};
+
+/* nats_calls(node): struct myco_nats_calls *, struct myco *, and the loop on which they may be called */
+static int nats_calls(lua_State *L)
+{
+    struct myco *node = myco__check_node(L, 1);
+    if (myco__is_apart(L, node)) return myco__refuse_apart(L, "the module nats");
+    lua_pushlightuserdata(L, (void *)(uintptr_t)&calls);
+    lua_pushlightuserdata(L, node);
+    lua_pushlightuserdata(L, myco_loop(node));
+    return 3;
+}
+
+const luaL_Reg myco__bind_nats[] = {{"nats_calls", nats_calls}, {NULL, NULL}};

@@ -1,0 +1,174 @@
+/* Hashes, lists, sets and sorted sets: edits, questions and answers as the bytes of changes. */
+#include <string.h>
+
+#include "bridge/bind/bind.h"
+
+static const char *const types[] = {"string", "hash", "list", "set", "sorted", NULL};
+static const char *const kinds[] = {"put", "drop", "insert", "set", "remove", "clear", NULL};
+
+/* Lent as long as the table lies on the stack; nil: empty. */
+static struct myco_slice slice_of(lua_State *L, int index, const char *name)
+{
+    struct myco_slice slice = {NULL, 0};
+    if (lua_getfield(L, index, name) == LUA_TSTRING)
+        slice.data = lua_tolstring(L, -1, &slice.size);
+    else if (!lua_isnil(L, -1))
+        luaL_error(L, "%s: not a string", name);
+    lua_pop(L, 1);
+    return slice;
+}
+
+static lua_Number number_of(lua_State *L, int index, const char *name)
+{
+    lua_getfield(L, index, name);
+    if (!lua_isnil(L, -1) && !lua_isnumber(L, -1)) luaL_error(L, "%s: not a number", name);
+    lua_Number number = lua_tonumber(L, -1);
+    lua_pop(L, 1);
+    return number;
+}
+
+static lua_Integer integer_of(lua_State *L, int index, const char *name)
+{
+    int whole = 1;
+    lua_getfield(L, index, name);
+    lua_Integer number = lua_isnil(L, -1) ? 0 : lua_tointegerx(L, -1, &whole);
+    if (!whole) luaL_error(L, "%s: not a whole number", name);
+    lua_pop(L, 1);
+    return number;
+}
+
+static struct myco_edit check_edit(lua_State *L, int index)
+{
+    luaL_checktype(L, index, LUA_TTABLE);
+    struct myco_edit edit = {.element = {.key = slice_of(L, index, "key"),
+                                 .value = slice_of(L, index, "value"),
+                                 .score = number_of(L, index, "score")}};
+    edit.place = integer_of(L, index, "place");
+    edit.count = (uint64_t)integer_of(L, index, "count");
+    struct myco_slice kind = slice_of(L, index, "kind");
+    for (int i = 0; kinds[i]; i++)
+        if (kind.data && strcmp(kinds[i], kind.data) == 0)
+            edit.kind = (enum myco_edit_kind)(MYCO_EDIT_PUT + i);
+    return edit;
+}
+
+static int push_packed(lua_State *L, struct myco_value *bytes, int status, struct myco_err *err)
+{
+    if (status) return myco__push_failure(L, status, err->message);
+    lua_pushlstring(L, bytes->data, bytes->size);
+    return 1;
+}
+
+/* edits("hash", { {kind =, key =, value =, score =, place =, count =}, … }): the value of a change
+ * "edit". */
+static int types_edits(lua_State *L)
+{
+    enum myco_type type = (enum myco_type)luaL_checkoption(L, 1, NULL, types);
+    luaL_checktype(L, 2, LUA_TTABLE);
+    size_t count = (size_t)luaL_len(L, 2);
+    struct myco_edit *edits = lua_newuserdatauv(L, (count + 1) * sizeof *edits, 0);
+    for (size_t i = 0; i < count; i++) {
+        lua_rawgeti(L, 2, (lua_Integer)i + 1);
+        edits[i] = check_edit(L, lua_gettop(L));
+        lua_pop(L, 1); /* the list keeps it */
+    }
+    struct myco_err err = {0};
+    struct myco_value *bytes = myco__new_value(L);
+    int status = myco_edits_pack(type, edits, count, bytes, &err);
+    return push_packed(L, bytes, status, &err);
+}
+
+/* query{keys = {…}} or {from =, max =, low =, high =}: the value of a change "elements". */
+static int types_query(lua_State *L)
+{
+    luaL_checktype(L, 1, LUA_TTABLE);
+    struct myco_query query = {
+        .from = integer_of(L, 1, "from"), .max = (uint64_t)integer_of(L, 1, "max")};
+    query.low = number_of(L, 1, "low");
+    query.high = number_of(L, 1, "high");
+    query.scored = lua_getfield(L, 1, "high") != LUA_TNIL;
+    if (lua_getfield(L, 1, "keys") == LUA_TTABLE) {
+        int list = lua_gettop(L);
+        query.key_count = (size_t)luaL_len(L, list);
+        struct myco_slice *keys = lua_newuserdatauv(L, (query.key_count + 1) * sizeof *keys, 0);
+        for (size_t i = 0; i < query.key_count; i++) {
+            lua_rawgeti(L, list, (lua_Integer)i + 1);
+            if (lua_type(L, -1) != LUA_TSTRING) return luaL_error(L, "a key that is no string");
+            keys[i].data = lua_tolstring(L, -1, &keys[i].size);
+            lua_pop(L, 1);
+        }
+        query.keys = keys;
+    }
+    struct myco_err err = {0};
+    struct myco_value *bytes = myco__new_value(L);
+    int status = myco_query_pack(&query, bytes, &err);
+    return push_packed(L, bytes, status, &err);
+}
+
+static int elements_gc(lua_State *L)
+{
+    myco_elements_release(lua_touserdata(L, 1));
+    return 0;
+}
+
+/* Released also when something raises before it is. */
+static struct myco_elements *new_elements(lua_State *L)
+{
+    struct myco_elements *elements = lua_newuserdatauv(L, sizeof *elements, 0);
+    *elements = (struct myco_elements){0};
+    if (luaL_newmetatable(L, "mycorrizal.elements")) {
+        lua_pushcfunction(L, elements_gc);
+        lua_setfield(L, -2, "__gc");
+    }
+    lua_setmetatable(L, -2);
+    return elements;
+}
+
+static void push_slice(lua_State *L, struct myco_slice slice)
+{
+    lua_pushlstring(L, slice.size ? slice.data : "", slice.size);
+}
+
+static void push_element(lua_State *L, enum myco_type type, const struct myco_element *element)
+{
+    if (type == MYCO_TYPE_LIST)
+        push_slice(L, element->value);
+    else
+        push_slice(L, element->key);
+}
+
+/* elements(value, count), of an answer: { type =, total =, place =, before =, key, key, … }, and a
+ * list of the values of a hash, or the scores of a sorted set. Of a list its values are the keys.
+ * */
+static int types_elements(lua_State *L)
+{
+    struct myco_slice value = myco__check_slice(L, 1);
+    uint64_t total = (uint64_t)luaL_checkinteger(L, 2), before;
+    struct myco_elements *elements = new_elements(L);
+    int status = myco_elements_unpack(value, total, elements, &before);
+    if (status) return myco__push_failure(L, status, NULL);
+    lua_createtable(L, (int)elements->count, 4);
+    lua_pushstring(L, myco_type_name(elements->type));
+    lua_setfield(L, -2, "type");
+    lua_pushinteger(L, (lua_Integer)elements->total);
+    lua_setfield(L, -2, "total");
+    lua_pushinteger(L, (lua_Integer)elements->place);
+    lua_setfield(L, -2, "place");
+    lua_pushinteger(L, (lua_Integer)before);
+    lua_setfield(L, -2, "before");
+    lua_createtable(L, (int)elements->count, 0);
+    for (size_t i = 0; i < elements->count; i++) {
+        const struct myco_element *element = &elements->items[i];
+        push_element(L, elements->type, element);
+        lua_rawseti(L, -3, (lua_Integer)i + 1);
+        if (elements->type == MYCO_TYPE_SORTED)
+            lua_pushnumber(L, element->score);
+        else
+            push_slice(L, element->value);
+        lua_rawseti(L, -2, (lua_Integer)i + 1);
+    }
+    return 2;
+}
+
+const luaL_Reg myco__bind_types[] = {
+    {"edits", types_edits}, {"query", types_query}, {"elements", types_elements}, {NULL, NULL}};

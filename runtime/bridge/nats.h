@@ -1,0 +1,22 @@
+/* What the module `nats` (modules/nats) is given of its host: so it needs no symbols of it, be it a
+ * program, a library or an interpreter's module. */
+#ifndef MYCO_BRIDGE_NATS_H
+#define MYCO_BRIDGE_NATS_H
+
+#include "mycorrizal.h"
+
+struct myco_nats_calls {
+    size_t size; /* sizeof(struct myco_nats_calls): it may grow at the end */
+    int (*publish_now)(
+        struct myco *node, const struct myco_msg *msg, size_t *receivers, struct myco_err *err);
+    int (*publish_async)(struct myco *node, const char *subject, struct myco_slice data,
+        const struct myco_publish_options *options, myco_result_cb cb, void *data_of_cb);
+    int (*subscribe)(struct myco *node, const char *subject,
+        const struct myco_subscribe_options *options, myco_msg_cb cb, void *data,
+        struct myco_sub **sub, struct myco_err *err);
+    void (*unsubscribe)(struct myco_sub *sub, void (*done)(void *data), void *data);
+    const char *(*strerror)(int code);
+    const char *(*errname)(int code);
+};
+
+#endif

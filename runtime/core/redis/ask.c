@@ -1,0 +1,44 @@
+/* A run of Redis' commands, as the node asks that its client is connected to. What only reads, and
+ * what this node leads, is answered at once, without an operation. */
+#include "core/ask/op.h"
+#include "core/hypha/copies.h"
+#include "core/redis/redis.h"
+#include "core/serve/serve.h"
+#include "mycorrizal_redis.h"
+
+struct direct {
+    struct core_token token;
+    myco_result_cb cb;
+    void *data;
+};
+
+static void answered(const struct core_token *token, const struct myco_result *result)
+{
+    const struct direct *direct = MYCO_CONTAINER(token, struct direct, token);
+    direct->cb(result, direct->data);
+}
+
+/* false: it takes an operation, which may wait. */
+static bool read_here(struct myco_core *core, uint64_t id, struct myco_slice commands,
+    unsigned flags, myco_result_cb cb, void *data)
+{
+    const struct myco_septum_record *septum = myco_state_septum(core->state, id);
+    struct core_hypha *copy;
+    struct direct direct = {.token = {.answered = answered, .core = core}, .cb = cb, .data = data};
+    return septum && septum->hyphae[0].set.primary == core->identity.id &&
+           core_serve_table(core, id, 0, &copy) == 0 &&
+           core_serve_redis(core, copy, commands, flags, &direct.token) == 0;
+}
+
+void myco_core_redis(struct myco_core *core, uint64_t septum, struct myco_slice commands,
+    unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    bool reads = flags & MYCO_REDIS_READS;
+    if (reads && read_here(core, septum, commands, flags, cb, data)) return;
+    struct core_op *op = core_op_new(core, MYCO_REQUEST_REDIS, septum, timeout_ms, cb, data);
+    op->writes = !reads;
+    op->needs = MYCO_FEATURE_REDIS;
+    op->limit = flags;
+    myco_buf_bytes(&op->value, commands.data, commands.size);
+    core_op_start(op);
+}

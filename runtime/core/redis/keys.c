@@ -1,0 +1,143 @@
+/* Commands of keys, whatever their values are. */
+#include "core/hypha/copies.h"
+#include "core/internal.h"
+#include "core/redis/types.h"
+
+static int64_t count_there(struct redis_call *call)
+{
+    struct redis_entry entry;
+    int64_t count = 0;
+    for (uint32_t i = 1; i < call->count; i++)
+        count += redis_look(call->run, call->arguments[i], &entry);
+    return count;
+}
+
+/* One that is named twice counts twice. */
+void redis_do_exists(struct redis_call *call)
+{
+    myco_resp_integer(call->out, count_there(call));
+}
+
+void redis_do_touch(struct redis_call *call)
+{
+    myco_resp_integer(call->out, count_there(call));
+}
+
+void redis_do_del(struct redis_call *call)
+{
+    struct redis_entry entry;
+    int64_t count = 0;
+    for (uint32_t i = 1; i < call->count; i++) {
+        if (!redis_look(call->run, call->arguments[i], &entry)) continue;
+        redis_del(call->run, call->arguments[i]);
+        count++;
+    }
+    myco_resp_integer(call->out, count);
+}
+
+void redis_do_unlink(struct redis_call *call)
+{
+    redis_do_del(call);
+}
+
+void redis_do_type(struct redis_call *call)
+{
+    struct redis_entry entry;
+    bool there = redis_look(call->run, call->arguments[1], &entry);
+    myco_resp_text(call->out, there ? redis_type_name(&entry) : "none");
+}
+
+/* ── another name ── */
+
+/* Its time to live goes along. */
+static void rename_key(struct redis_call *call, bool if_absent)
+{
+    struct redis_entry entry, other;
+    struct myco_slice from = call->arguments[1], to = call->arguments[2];
+    if (!redis_look(call->run, from, &entry)) {
+        myco_resp_error(call->out, "ERR no such key");
+        return;
+    }
+    bool refused = if_absent && redis_look(call->run, to, &other);
+    bool same = from.size == to.size && memcmp(from.data, to.data, to.size) == 0;
+    if (!refused && !same) {
+        if (!redis_put_entry(call, to, from, &entry, entry.expires_ms)) return;
+        redis_del(call->run, from);
+    }
+    if (if_absent)
+        myco_resp_integer(call->out, !refused);
+    else
+        myco_resp_text(call->out, "OK");
+}
+
+void redis_do_rename(struct redis_call *call)
+{
+    rename_key(call, false);
+}
+
+void redis_do_renamenx(struct redis_call *call)
+{
+    rename_key(call, true);
+}
+
+/* copy FROM TO [REPLACE]: within the database */
+void redis_do_copy(struct redis_call *call)
+{
+    struct redis_entry entry, other;
+    struct myco_slice from = call->arguments[1], to = call->arguments[2];
+    bool replaces = call->count == 4 && redis_is_word(call->arguments[3], "replace");
+    if (call->count > 3 && redis_is_word(call->arguments[3], "db")) {
+        myco_resp_error(call->out, "ERR a key is copied within its database only");
+        return;
+    }
+    if (call->count > 3 && !replaces) {
+        myco_resp_error(call->out, REDIS_SYNTAX);
+        return;
+    }
+    if (from.size == to.size && memcmp(from.data, to.data, to.size) == 0) {
+        myco_resp_error(call->out, "ERR source and destination objects are the same");
+        return;
+    }
+    bool copies =
+        redis_look(call->run, from, &entry) && (!redis_look(call->run, to, &other) || replaces);
+    if (copies && !redis_put_entry(call, to, from, &entry, entry.expires_ms)) return;
+    myco_resp_integer(call->out, copies);
+}
+
+/* ── how it is kept ── */
+
+#define SMALL 44 /* bytes: what Redis keeps in one piece with its head, and programs compare */
+
+/* As Redis would keep it: one that is small in one piece. */
+static const char *encoding_of(const struct redis_entry *entry)
+{
+    static const char *const large[] = {[MYCO_TYPE_HASH] = "hashtable",
+        [MYCO_TYPE_LIST] = "quicklist",
+        [MYCO_TYPE_SET] = "hashtable",
+        [MYCO_TYPE_SORTED] = "skiplist"};
+    struct myco_slice value = entry->value;
+    int64_t number;
+    if (entry->container) {
+        bool is_large = entry->container->spread || entry->container->count > 128;
+        return is_large ? large[entry->container->type] : "listpack";
+    }
+    if (myco_resp_number(value, &number)) return "int";
+    return value.size <= SMALL ? "embstr" : "raw";
+}
+
+void redis_do_object(struct redis_call *call)
+{
+    struct redis_entry entry;
+    struct myco_slice what = call->arguments[1];
+    bool encoding = redis_is_word(what, "encoding"), references = redis_is_word(what, "refcount");
+    if (call->count != 3 || (!encoding && !references)) {
+        myco_resp_error(call->out, "ERR there are OBJECT ENCODING and OBJECT REFCOUNT, with a key");
+        return;
+    }
+    if (!redis_look(call->run, call->arguments[2], &entry))
+        myco_resp_null(call->out, call->run->version);
+    else if (references)
+        myco_resp_integer(call->out, 1);
+    else
+        myco_resp_bytes(call->out, myco_str(encoding_of(&entry)));
+}

@@ -1,0 +1,369 @@
+/* Commands of lists. */
+#include "core/redis/types.h"
+
+static bool open_list(struct redis_call *call, const struct myco_container **list)
+{
+    return redis_open(call, call->arguments[1], MYCO_TYPE_LIST, list);
+}
+
+/* From a place that may be counted from the end to one that can't. false: it lies outside. */
+static bool place_of(const struct myco_container *list, int64_t place, uint64_t *found)
+{
+    int64_t count = (int64_t)redis_count(list);
+    if (place < 0) place += count;
+    *found = (uint64_t)place;
+    return place >= 0 && place < count;
+}
+
+/* ── reading ── */
+
+void redis_do_llen(struct redis_call *call)
+{
+    const struct myco_container *list;
+    if (open_list(call, &list)) myco_resp_integer(call->out, (int64_t)redis_count(list));
+}
+
+void redis_do_lindex(struct redis_call *call)
+{
+    const struct myco_container *list;
+    struct myco__element element;
+    int64_t place;
+    uint64_t at;
+    if (!redis_integer(call, 2, &place) || !open_list(call, &list)) return;
+    if (place_of(list, place, &at) && myco_container_at(list, at, &element))
+        myco_resp_bytes(call->out, element.value);
+    else
+        myco_resp_null(call->out, call->run->version);
+}
+
+/* From first to last, as people say it, to a place and a count. */
+static uint64_t range_of(uint64_t count, int64_t first, int64_t last, uint64_t *from)
+{
+    int64_t all = (int64_t)count;
+    if (first < 0) first = first < -all ? 0 : first + all;
+    if (last < 0) last += all;
+    if (last >= all) last = all - 1;
+    *from = (uint64_t)first;
+    return first > last || first >= all ? 0 : (uint64_t)(last - first) + 1;
+}
+
+struct adding {
+    struct myco_buf *out;
+    uint64_t left;
+};
+
+static bool add_value(const struct myco__element *element, void *data)
+{
+    struct adding *adding = data;
+    if (!adding->left) return false;
+    myco_resp_bytes(adding->out, element->value);
+    return --adding->left > 0;
+}
+
+static void reply_values(
+    const struct redis_call *call, const struct myco_container *list, uint64_t from, uint64_t count)
+{
+    struct adding adding = {call->out, count};
+    myco_resp_array(call->out, count);
+    if (count) myco_container_each(list, from, add_value, &adding);
+}
+
+void redis_do_lrange(struct redis_call *call)
+{
+    const struct myco_container *list;
+    int64_t first, last;
+    uint64_t from;
+    if (!redis_integer(call, 2, &first) || !redis_integer(call, 3, &last)) return;
+    if (!open_list(call, &list)) return;
+    uint64_t count = range_of(redis_count(list), first, last, &from);
+    reply_values(call, list, from, count);
+}
+
+/* ── pushing and popping ── */
+
+static void push(struct redis_call *call, int64_t place, bool if_there)
+{
+    const struct myco_container *list;
+    struct myco_buf edits = {0};
+    if (!open_list(call, &list)) return;
+    if (list || !if_there) {
+        myco_edits_begin(&edits, MYCO_TYPE_LIST);
+        for (uint32_t i = 2; i < call->count; i++)
+            myco_edit_insert(&edits, place, call->arguments[i]);
+        if (!redis_edit(call, call->arguments[1], &edits, &list)) return;
+    }
+    myco_resp_integer(call->out, (int64_t)redis_count(list));
+}
+
+void redis_do_lpush(struct redis_call *call)
+{
+    push(call, 0, false);
+}
+
+void redis_do_rpush(struct redis_call *call)
+{
+    push(call, -1, false);
+}
+
+void redis_do_lpushx(struct redis_call *call)
+{
+    push(call, 0, true);
+}
+
+void redis_do_rpushx(struct redis_call *call)
+{
+    push(call, -1, true);
+}
+
+static bool remove_values(struct redis_call *call, int64_t place, uint64_t count)
+{
+    const struct myco_container *list;
+    struct myco_buf edits = {0};
+    myco_edits_begin(&edits, MYCO_TYPE_LIST);
+    myco_edit_remove(&edits, place, count);
+    return redis_edit(call, call->arguments[1], &edits, &list);
+}
+
+static void pop(struct redis_call *call, bool last)
+{
+    const struct myco_container *list;
+    struct myco__element element;
+    int64_t count = 1;
+    bool counts = call->count == 3;
+    if (call->count > 3) {
+        myco_resp_error(call->out, "ERR wrong number of arguments for '%s' command",
+            redis_names[call->command].name);
+        return;
+    }
+    if (counts && (!myco_resp_number(call->arguments[2], &count) || count < 0)) {
+        myco_resp_error(call->out, "ERR value is out of range, must be positive");
+        return;
+    }
+    if (!open_list(call, &list)) return;
+    if (!list) {
+        (counts ? myco_resp_null_array : myco_resp_null)(call->out, call->run->version);
+        return;
+    }
+    uint64_t all = redis_count(list), taken = (uint64_t)count < all ? (uint64_t)count : all;
+    if (counts) myco_resp_array(call->out, taken);
+    for (uint64_t i = 0; i < taken; i++) {
+        myco_container_at(list, last ? all - i - 1 : i, &element);
+        myco_resp_bytes(call->out, element.value);
+    }
+    if (taken) remove_values(call, last ? (int64_t)(all - taken) : 0, taken);
+}
+
+void redis_do_lpop(struct redis_call *call)
+{
+    pop(call, false);
+}
+
+void redis_do_rpop(struct redis_call *call)
+{
+    pop(call, true);
+}
+
+/* ── in its midst ── */
+
+void redis_do_lset(struct redis_call *call)
+{
+    const struct myco_container *list;
+    struct myco_buf edits = {0};
+    int64_t place;
+    uint64_t at;
+    if (!redis_integer(call, 2, &place) || !open_list(call, &list)) return;
+    if (!list || !place_of(list, place, &at)) {
+        myco_resp_error(call->out, list ? "ERR index out of range" : "ERR no such key");
+        return;
+    }
+    myco_edits_begin(&edits, MYCO_TYPE_LIST);
+    myco_edit_set(&edits, (int64_t)at, call->arguments[3]);
+    if (redis_edit(call, call->arguments[1], &edits, &list)) myco_resp_text(call->out, "OK");
+}
+
+void redis_do_ltrim(struct redis_call *call)
+{
+    const struct myco_container *list;
+    struct myco_buf edits = {0};
+    int64_t first, last;
+    uint64_t from;
+    if (!redis_integer(call, 2, &first) || !redis_integer(call, 3, &last)) return;
+    if (!open_list(call, &list)) return;
+    uint64_t all = redis_count(list), count = range_of(all, first, last, &from);
+    if (!count) from = all;
+    if (count < all) {
+        myco_edits_begin(&edits, MYCO_TYPE_LIST);
+        if (from + count < all)
+            myco_edit_remove(&edits, (int64_t)(from + count), all - from - count);
+        if (from) myco_edit_remove(&edits, 0, from);
+        if (!redis_edit(call, call->arguments[1], &edits, &list)) return;
+    }
+    myco_resp_text(call->out, "OK");
+}
+
+/* Places of a value, at most `max` (0: all), the last ones when `back`. */
+struct finding {
+    struct myco_slice value;
+    uint64_t place, count, max;
+    uint64_t *places;
+    bool back;
+};
+
+static bool is_value(const struct myco__element *element, struct myco_slice value)
+{
+    return element->value.size == value.size &&
+           (!value.size || memcmp(element->value.data, value.data, value.size) == 0);
+}
+
+static bool find_value(const struct myco__element *element, void *data)
+{
+    struct finding *finding = data;
+    if (is_value(element, finding->value)) finding->places[finding->count++] = finding->place;
+    finding->place++;
+    return finding->back || !finding->max || finding->count < finding->max;
+}
+
+static bool find_all(
+    struct redis_call *call, const struct myco_container *list, struct finding *found)
+{
+    if (!list) return true;
+    found->places =
+        (uint64_t *)(void *)redis_make(call->run, redis_count(list) * sizeof *found->places);
+    if (!found->places) return false;
+    myco_container_each(list, 0, find_value, found);
+    if (found->back && found->max && found->count > found->max) {
+        found->places += found->count - found->max;
+        found->count = found->max;
+    }
+    return true;
+}
+
+/* lrem KEY count value: the first ones; with a count below 0 the last; 0: all */
+void redis_do_lrem(struct redis_call *call)
+{
+    const struct myco_container *list;
+    struct myco_buf edits = {0};
+    int64_t count;
+    if (!redis_integer(call, 2, &count) || !open_list(call, &list)) return;
+    struct finding found = {.value = call->arguments[3],
+        .max = count < 0 ? 0 - (uint64_t)count : (uint64_t)count,
+        .back = count < 0};
+    if (!find_all(call, list, &found)) return;
+    if (found.count) {
+        myco_edits_begin(&edits, MYCO_TYPE_LIST);
+        for (uint64_t i = found.count; i > 0; i--) /* from the end, so that places stay */
+            myco_edit_remove(&edits, (int64_t)found.places[i - 1], 1);
+        if (!redis_edit(call, call->arguments[1], &edits, &list)) return;
+    }
+    myco_resp_integer(call->out, (int64_t)found.count);
+}
+
+/* linsert KEY BEFORE|AFTER pivot value */
+void redis_do_linsert(struct redis_call *call)
+{
+    const struct myco_container *list;
+    struct myco_buf edits = {0};
+    bool after = redis_is_word(call->arguments[2], "after");
+    if (!after && !redis_is_word(call->arguments[2], "before")) {
+        myco_resp_error(call->out, REDIS_SYNTAX);
+        return;
+    }
+    if (!open_list(call, &list)) return;
+    struct finding found = {.value = call->arguments[3], .max = 1};
+    if (!find_all(call, list, &found)) return;
+    if (!found.count) {
+        myco_resp_integer(call->out, list ? -1 : 0);
+        return;
+    }
+    myco_edits_begin(&edits, MYCO_TYPE_LIST);
+    myco_edit_insert(&edits, (int64_t)found.places[0] + after, call->arguments[4]);
+    if (redis_edit(call, call->arguments[1], &edits, &list))
+        myco_resp_integer(call->out, (int64_t)redis_count(list));
+}
+
+/* lpos KEY value [RANK rank] [COUNT count] [MAXLEN length] */
+void redis_do_lpos(struct redis_call *call)
+{
+    const struct myco_container *list;
+    int64_t rank = 1, count = -1, length = 0;
+    for (uint32_t i = 3; i < call->count; i += 2) {
+        int64_t *number = redis_is_word(call->arguments[i], "rank")     ? &rank
+                          : redis_is_word(call->arguments[i], "count")  ? &count
+                          : redis_is_word(call->arguments[i], "maxlen") ? &length
+                                                                        : NULL;
+        if (!number || i + 1 == call->count) {
+            myco_resp_error(call->out, REDIS_SYNTAX);
+            return;
+        }
+        if (!redis_integer(call, i + 1, number)) return;
+        if (number == &rank ? !rank || rank == INT64_MIN : *number < 0) {
+            myco_resp_error(call->out, number == &rank    ? "ERR RANK can't be zero"
+                                       : number == &count ? "ERR COUNT can't be negative"
+                                                          : "ERR MAXLEN can't be negative");
+            return;
+        }
+    }
+    struct finding found = {.value = call->arguments[2]};
+    if (!open_list(call, &list) || !find_all(call, list, &found)) return;
+    uint64_t skipped = (uint64_t)(rank < 0 ? -rank : rank) - 1, all = redis_count(list), shown = 0;
+    uint64_t wanted = count < 0 ? 1 : count == 0 ? UINT64_MAX : (uint64_t)count;
+    struct myco_buf places = {0};
+    for (uint64_t i = skipped; i < found.count && shown < wanted; i++) {
+        uint64_t place = found.places[rank < 0 ? found.count - i - 1 : i];
+        uint64_t distance = rank < 0 ? all - place - 1 : place;
+        if (length && distance >= (uint64_t)length) break;
+        myco_resp_integer(&places, (int64_t)place);
+        shown++;
+    }
+    if (count >= 0) myco_resp_array(call->out, shown);
+    if (count < 0 && !shown) myco_resp_null(call->out, call->run->version);
+    myco_buf_bytes(call->out, places.data, places.size);
+    myco_buf_free(&places);
+}
+
+/* ── from one to another ── */
+
+/* With one key it turns the list. */
+static void move(struct redis_call *call, bool from_last, bool to_last)
+{
+    const struct myco_container *from, *to;
+    struct myco__element element;
+    struct myco_buf edits = {0};
+    if (!redis_open(call, call->arguments[1], MYCO_TYPE_LIST, &from)) return;
+    if (!from) {
+        myco_resp_null(call->out, call->run->version);
+        return;
+    }
+    if (!redis_open(call, call->arguments[2], MYCO_TYPE_LIST, &to)) return;
+    myco_container_at(from, from_last ? redis_count(from) - 1 : 0, &element);
+    myco_resp_bytes(call->out, element.value);
+    char *kept = redis_make(call->run, element.value.size + 1);
+    if (!kept) return;
+    if (element.value.size) memcpy(kept, element.value.data, element.value.size);
+    struct myco_slice value = {kept, element.value.size};
+    if (!remove_values(call, from_last ? (int64_t)redis_count(from) - 1 : 0, 1)) return;
+    myco_edits_begin(&edits, MYCO_TYPE_LIST);
+    myco_edit_insert(&edits, to_last ? -1 : 0, value);
+    redis_edit(call, call->arguments[2], &edits, &to);
+}
+
+void redis_do_rpoplpush(struct redis_call *call)
+{
+    move(call, true, false);
+}
+
+static bool read_end(const struct redis_call *call, uint32_t argument, bool *last)
+{
+    *last = redis_is_word(call->arguments[argument], "right");
+    if (*last || redis_is_word(call->arguments[argument], "left")) return true;
+    myco_resp_error(call->out, REDIS_SYNTAX);
+    return false;
+}
+
+/* lmove FROM TO LEFT|RIGHT LEFT|RIGHT */
+void redis_do_lmove(struct redis_call *call)
+{
+    bool from_last, to_last;
+    if (read_end(call, 3, &from_last) && read_end(call, 4, &to_last))
+        move(call, from_last, to_last);
+}

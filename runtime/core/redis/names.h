@@ -1,0 +1,265 @@
+/* Redis' commands by name: how many arguments each takes, where its keys stand, and who answers it.
+ * For primaries, which run commands, and for modules/redis, which speaks with clients.
+ *
+ * To add one: a line here, and its function in the file of its family (strings.c, keys.c, …), as
+ * redis_NAME(). What it may use is in run.h. */
+#ifndef MYCO_CORE_REDIS_NAMES_H
+#define MYCO_CORE_REDIS_NAMES_H
+
+#include "mycorrizal.h"
+
+enum redis_flag {
+    REDIS_READ = 1,    /* what is committed is its answer */
+    REDIS_WRITE = 2,   /* may write */
+    REDIS_FAST = 4,    /* takes as long for many keys in the database as for few */
+    REDIS_GROWS = 8,   /* refused first when there is no memory */
+    REDIS_HIDDEN = 16, /* from node to node: clients have no such command */
+    REDIS_ALONE = 32,  /* takes many runs, one after the other: not in a transaction */
+    REDIS_EARLY = 64,  /* also before a client has said who it is */
+};
+
+/* X(name, arity, flags, first, last, step, family, "what it does")
+ *
+ * arity: with the name; negative: at least so many. first, last, step: where keys stand; last -1:
+ * to the end. */
+
+/* The primary of the database runs these. */
+#define REDIS_COMMANDS(X)                                                                          \
+    X(append, 3, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, string,                          \
+        "Appends a string to the value of a key")                                                  \
+    X(decr, 2, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, string,                            \
+        "Takes one from a whole number")                                                           \
+    X(decrby, 3, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, string,                          \
+        "Takes a number from a whole number")                                                      \
+    X(get, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, string, "Returns the value of a key")              \
+    X(getdel, 2, REDIS_WRITE | REDIS_FAST, 1, 1, 1, string,                                        \
+        "Returns the value of a key, and deletes it")                                              \
+    X(getex, -2, REDIS_WRITE | REDIS_FAST, 1, 1, 1, string,                                        \
+        "Returns the value of a key, and sets when it expires")                                    \
+    X(getrange, 4, REDIS_READ, 1, 1, 1, string, "Returns a part of a value")                       \
+    X(getset, 3, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, string,                          \
+        "Returns the former value of a key, and sets another")                                     \
+    X(incr, 2, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, string,                            \
+        "Adds one to a whole number")                                                              \
+    X(incrby, 3, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, string,                          \
+        "Adds a number to a whole number")                                                         \
+    X(incrbyfloat, 3, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, string,                     \
+        "Adds to a number that may have a fraction")                                               \
+    X(mget, -2, REDIS_READ | REDIS_FAST, 1, -1, 1, string, "Returns the values of several keys")   \
+    X(mset, -3, REDIS_WRITE | REDIS_GROWS, 1, -1, 2, string, "Sets several keys at once")          \
+    X(msetnx, -3, REDIS_WRITE | REDIS_GROWS, 1, -1, 2, string,                                     \
+        "Sets several keys at once, if none of them is there")                                     \
+    X(psetex, 4, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, string,                                       \
+        "Sets a key that expires after so many milliseconds")                                      \
+    X(set, -3, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, string, "Sets the value of a key")              \
+    X(setex, 4, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, string,                                        \
+        "Sets a key that expires after so many seconds")                                           \
+    X(setnx, 3, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, string,                           \
+        "Sets a key if it is not there")                                                           \
+    X(setrange, 4, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, string,                                     \
+        "Writes over a part of a value, from an offset on")                                        \
+    X(strlen, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, string, "Returns how long a value is")          \
+    X(substr, 4, REDIS_READ, 1, 1, 1, string, "Returns a part of a value")                         \
+    X(copy, -3, REDIS_WRITE | REDIS_GROWS, 1, 2, 1, generic,                                       \
+        "Copies the value of a key to another")                                                    \
+    X(dbsize, 1, REDIS_READ | REDIS_FAST, 0, 0, 0, server, "Returns how many keys there are")      \
+    X(del, -2, REDIS_WRITE, 1, -1, 1, generic, "Deletes keys")                                     \
+    X(exists, -2, REDIS_READ | REDIS_FAST, 1, -1, 1, generic,                                      \
+        "Returns how many of these keys are there")                                                \
+    X(expire, -3, REDIS_WRITE | REDIS_FAST, 1, 1, 1, generic,                                      \
+        "Sets in how many seconds a key expires")                                                  \
+    X(expireat, -3, REDIS_WRITE | REDIS_FAST, 1, 1, 1, generic,                                    \
+        "Sets at which Unix time a key expires")                                                   \
+    X(expiretime, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, generic,                                    \
+        "Returns the Unix time at which a key expires")                                            \
+    X(object, -2, REDIS_READ, 2, 2, 1, generic, "Tells how a value is kept")                       \
+    X(persist, 2, REDIS_WRITE | REDIS_FAST, 1, 1, 1, generic, "Has a key never expire")            \
+    X(pexpire, -3, REDIS_WRITE | REDIS_FAST, 1, 1, 1, generic,                                     \
+        "Sets in how many milliseconds a key expires")                                             \
+    X(pexpireat, -3, REDIS_WRITE | REDIS_FAST, 1, 1, 1, generic,                                   \
+        "Sets at which Unix time in milliseconds a key expires")                                   \
+    X(pexpiretime, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, generic,                                   \
+        "Returns the Unix time in milliseconds at which a key expires")                            \
+    X(pttl, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, generic,                                          \
+        "Returns in how many milliseconds a key expires")                                          \
+    X(randomkey, 1, REDIS_READ, 0, 0, 0, generic, "Returns any key")                               \
+    X(rename, 3, REDIS_WRITE, 1, 2, 1, generic, "Gives a key another name")                        \
+    X(renamenx, 3, REDIS_WRITE | REDIS_FAST, 1, 2, 1, generic,                                     \
+        "Gives a key another name, if nothing has that")                                           \
+    X(scan, -2, REDIS_READ, 0, 0, 0, generic, "Returns some of the keys, and where to go on")      \
+    X(touch, -2, REDIS_READ | REDIS_FAST, 1, -1, 1, generic,                                       \
+        "Returns how many of these keys are there, and has them count as used")                    \
+    X(ttl, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, generic,                                           \
+        "Returns in how many seconds a key expires")                                               \
+    X(type, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, generic, "Returns what kind of value a key has")  \
+    X(unlink, -2, REDIS_WRITE | REDIS_FAST, 1, -1, 1, generic, "Deletes keys")                     \
+    /* clear CURSOR: deletes some keys; where to go on */                                          \
+    X(clear, 2, REDIS_WRITE | REDIS_HIDDEN, 0, 0, 0, server, "")                                   \
+    /* versions KEY …: of each key its version, 0 when it is absent */                           \
+    X(versions, -2, REDIS_READ | REDIS_HIDDEN, 1, -1, 1, transactions, "")                         \
+    /* unchanged KEY VERSION …: else the whole transaction is refused */                         \
+    X(unchanged, -3, REDIS_READ | REDIS_HIDDEN, 1, -1, 2, transactions, "")
+
+/* Likewise, of containers. */
+#define REDIS_CONTAINERS(X)                                                                        \
+    X(hdel, -3, REDIS_WRITE | REDIS_FAST, 1, 1, 1, hash, "Deletes fields of a hash")               \
+    X(hexists, 3, REDIS_READ | REDIS_FAST, 1, 1, 1, hash, "Returns whether a hash has a field")    \
+    X(hget, 3, REDIS_READ | REDIS_FAST, 1, 1, 1, hash, "Returns the value of a field")             \
+    X(hgetall, 2, REDIS_READ, 1, 1, 1, hash, "Returns all fields and values of a hash")            \
+    X(hincrby, 4, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, hash,                           \
+        "Adds a number to a whole number in a field")                                              \
+    X(hincrbyfloat, 4, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, hash,                      \
+        "Adds to a number in a field that may have a fraction")                                    \
+    X(hkeys, 2, REDIS_READ, 1, 1, 1, hash, "Returns all fields of a hash")                         \
+    X(hlen, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, hash, "Returns how many fields a hash has")       \
+    X(hmget, -3, REDIS_READ | REDIS_FAST, 1, 1, 1, hash, "Returns the values of several fields")   \
+    X(hmset, -4, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, hash, "Sets fields of a hash")   \
+    X(hrandfield, -2, REDIS_READ, 1, 1, 1, hash, "Returns any fields of a hash")                   \
+    X(hscan, -3, REDIS_READ, 1, 1, 1, hash, "Returns some of the fields, and where to go on")      \
+    X(hset, -4, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, hash, "Sets fields of a hash")    \
+    X(hsetnx, 4, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, hash,                            \
+        "Sets a field if it is not there")                                                         \
+    X(hstrlen, 3, REDIS_READ | REDIS_FAST, 1, 1, 1, hash,                                          \
+        "Returns how long the value of a field is")                                                \
+    X(hvals, 2, REDIS_READ, 1, 1, 1, hash, "Returns all values of a hash")                         \
+    X(lindex, 3, REDIS_READ, 1, 1, 1, list, "Returns what stands at a place of a list")            \
+    X(linsert, 5, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, list,                                        \
+        "Inserts a value before or after another")                                                 \
+    X(llen, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, list, "Returns how long a list is")               \
+    X(lmove, 5, REDIS_WRITE | REDIS_GROWS, 1, 2, 1, list,                                          \
+        "Takes a value from one end of a list, and puts it to one of another")                     \
+    X(lpop, -2, REDIS_WRITE | REDIS_FAST, 1, 1, 1, list,                                           \
+        "Takes values from the beginning of a list")                                               \
+    X(lpos, -3, REDIS_READ, 1, 1, 1, list, "Returns where a value stands")                         \
+    X(lpush, -3, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, list,                            \
+        "Puts values to the beginning of a list")                                                  \
+    X(lpushx, -3, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, list,                           \
+        "Puts values to the beginning of a list that is there")                                    \
+    X(lrange, 4, REDIS_READ, 1, 1, 1, list, "Returns a part of a list")                            \
+    X(lrem, 4, REDIS_WRITE, 1, 1, 1, list, "Removes a value from a list")                          \
+    X(lset, 4, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, list,                                           \
+        "Replaces what stands at a place of a list")                                               \
+    X(ltrim, 4, REDIS_WRITE, 1, 1, 1, list, "Keeps a part of a list only")                         \
+    X(rpop, -2, REDIS_WRITE | REDIS_FAST, 1, 1, 1, list, "Takes values from the end of a list")    \
+    X(rpoplpush, 3, REDIS_WRITE | REDIS_GROWS, 1, 2, 1, list,                                      \
+        "Takes the last value of a list, and puts it to the beginning of another")                 \
+    X(rpush, -3, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, list,                            \
+        "Puts values to the end of a list")                                                        \
+    X(rpushx, -3, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, list,                           \
+        "Puts values to the end of a list that is there")                                          \
+    X(sadd, -3, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, set, "Adds members to a set")     \
+    X(scard, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, set, "Returns how many members a set has")       \
+    X(sdiff, -2, REDIS_READ, 1, -1, 1, set, "Returns what the first set has, and no other")        \
+    X(sdiffstore, -3, REDIS_WRITE | REDIS_GROWS, 1, -1, 1, set,                                    \
+        "Keeps what the first set has, and no other")                                              \
+    X(sinter, -2, REDIS_READ, 1, -1, 1, set, "Returns what all sets have")                         \
+    X(sintercard, -3, REDIS_READ, 0, 0, 0, set, "Returns how much all sets have in common")        \
+    X(sinterstore, -3, REDIS_WRITE | REDIS_GROWS, 1, -1, 1, set, "Keeps what all sets have")       \
+    X(sismember, 3, REDIS_READ | REDIS_FAST, 1, 1, 1, set, "Returns whether a set has a member")   \
+    X(smembers, 2, REDIS_READ, 1, 1, 1, set, "Returns all members of a set")                       \
+    X(smismember, -3, REDIS_READ | REDIS_FAST, 1, 1, 1, set, "Returns which members a set has")    \
+    X(smove, 4, REDIS_WRITE | REDIS_FAST, 1, 2, 1, set, "Moves a member from one set to another")  \
+    X(spop, -2, REDIS_WRITE | REDIS_FAST, 1, 1, 1, set, "Takes any members out of a set")          \
+    X(srandmember, -2, REDIS_READ, 1, 1, 1, set, "Returns any members of a set")                   \
+    X(srem, -3, REDIS_WRITE | REDIS_FAST, 1, 1, 1, set, "Removes members from a set")              \
+    X(sscan, -3, REDIS_READ, 1, 1, 1, set, "Returns some of the members, and where to go on")      \
+    X(sunion, -2, REDIS_READ, 1, -1, 1, set, "Returns what any of the sets has")                   \
+    X(sunionstore, -3, REDIS_WRITE | REDIS_GROWS, 1, -1, 1, set, "Keeps what any of the sets has") \
+    X(zadd, -4, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, sorted_set,                       \
+        "Adds members with scores, or changes their scores")                                       \
+    X(zcard, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, sorted_set,                                      \
+        "Returns how many members a sorted set has")                                               \
+    X(zcount, 4, REDIS_READ | REDIS_FAST, 1, 1, 1, sorted_set,                                     \
+        "Returns how many members have a score in a range")                                        \
+    X(zincrby, 4, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, sorted_set,                     \
+        "Adds to the score of a member")                                                           \
+    X(zlexcount, 4, REDIS_READ | REDIS_FAST, 1, 1, 1, sorted_set,                                  \
+        "Returns how many members are in a range of their own order")                              \
+    X(zmscore, -3, REDIS_READ | REDIS_FAST, 1, 1, 1, sorted_set,                                   \
+        "Returns the scores of several members")                                                   \
+    X(zpopmax, -2, REDIS_WRITE | REDIS_FAST, 1, 1, 1, sorted_set,                                  \
+        "Takes the members with the highest scores")                                               \
+    X(zpopmin, -2, REDIS_WRITE | REDIS_FAST, 1, 1, 1, sorted_set,                                  \
+        "Takes the members with the lowest scores")                                                \
+    X(zrandmember, -2, REDIS_READ, 1, 1, 1, sorted_set, "Returns any members of a sorted set")     \
+    X(zrange, -4, REDIS_READ, 1, 1, 1, sorted_set, "Returns a range of members")                   \
+    X(zrangebylex, -4, REDIS_READ, 1, 1, 1, sorted_set,                                            \
+        "Returns members in a range of their own order")                                           \
+    X(zrangebyscore, -4, REDIS_READ, 1, 1, 1, sorted_set,                                          \
+        "Returns members with a score in a range")                                                 \
+    X(zrank, -3, REDIS_READ | REDIS_FAST, 1, 1, 1, sorted_set, "Returns which place a member has") \
+    X(zrem, -3, REDIS_WRITE | REDIS_FAST, 1, 1, 1, sorted_set,                                     \
+        "Removes members from a sorted set")                                                       \
+    X(zremrangebylex, 4, REDIS_WRITE, 1, 1, 1, sorted_set,                                         \
+        "Removes members in a range of their own order")                                           \
+    X(zremrangebyrank, 4, REDIS_WRITE, 1, 1, 1, sorted_set,                                        \
+        "Removes members in a range of places")                                                    \
+    X(zremrangebyscore, 4, REDIS_WRITE, 1, 1, 1, sorted_set,                                       \
+        "Removes members with a score in a range")                                                 \
+    X(zrevrange, -4, REDIS_READ, 1, 1, 1, sorted_set, "Returns a range of members, from the end")  \
+    X(zrevrangebylex, -4, REDIS_READ, 1, 1, 1, sorted_set,                                         \
+        "Returns members in a range of their own order, from the end")                             \
+    X(zrevrangebyscore, -4, REDIS_READ, 1, 1, 1, sorted_set,                                       \
+        "Returns members with a score in a range, from the end")                                   \
+    X(zrevrank, -3, REDIS_READ | REDIS_FAST, 1, 1, 1, sorted_set,                                  \
+        "Returns which place a member has, from the end")                                          \
+    X(zscan, -3, REDIS_READ, 1, 1, 1, sorted_set,                                                  \
+        "Returns some of the members, and where to go on")                                         \
+    X(zscore, 3, REDIS_READ | REDIS_FAST, 1, 1, 1, sorted_set, "Returns the score of a member")
+
+/* The node that the client is connected to answers these. */
+#define REDIS_TALK(X)                                                                              \
+    X(acl, -2, 0, 0, 0, 0, server, "Tells who the user of this connection is, and what there is")  \
+    X(auth, -2, REDIS_FAST | REDIS_EARLY, 0, 0, 0, connection, "Says who the client is")           \
+    X(client, -2, 0, 0, 0, 0, connection, "Names this connection, and lists or ends others")       \
+    X(cluster, -2, 0, 0, 0, 0, cluster, "Says that this is no Redis Cluster")                      \
+    X(command, -1, 0, 0, 0, 0, server, "Describes the commands that there are")                    \
+    X(config, -2, 0, 0, 0, 0, server, "Returns what is configured")                                \
+    X(discard, 1, REDIS_FAST, 0, 0, 0, transactions, "Forgets what was queued since MULTI")        \
+    X(echo, 2, REDIS_FAST, 0, 0, 0, connection, "Returns what was given")                          \
+    X(exec, 1, 0, 0, 0, 0, transactions, "Runs what was queued since MULTI, all at once")          \
+    X(flushall, -1, REDIS_WRITE | REDIS_ALONE, 0, 0, 0, server,                                    \
+        "Deletes all keys of all databases")                                                       \
+    X(flushdb, -1, REDIS_WRITE | REDIS_ALONE, 0, 0, 0, server,                                     \
+        "Deletes all keys of this database")                                                       \
+    X(hello, -1, REDIS_FAST | REDIS_EARLY, 0, 0, 0, connection,                                    \
+        "Chooses the version of the protocol, and tells what this server is")                      \
+    X(info, -1, 0, 0, 0, 0, server, "Returns facts about the server")                              \
+    X(keys, 2, REDIS_READ | REDIS_ALONE, 0, 0, 0, generic, "Returns all keys that fit a pattern")  \
+    X(module, -2, 0, 0, 0, 0, server, "Returns no modules: there are none of Redis'")              \
+    X(multi, 1, REDIS_FAST, 0, 0, 0, transactions, "Begins a transaction")                         \
+    X(ping, -1, REDIS_FAST, 0, 0, 0, connection, "Returns PONG, or what was given")                \
+    X(quit, -1, REDIS_FAST | REDIS_EARLY, 0, 0, 0, connection, "Ends the connection")              \
+    X(reset, 1, REDIS_FAST | REDIS_EARLY, 0, 0, 0, connection,                                     \
+        "Has the connection be as it was at first")                                                \
+    X(select, 2, REDIS_FAST, 0, 0, 0, connection, "Chooses the database")                          \
+    X(time, 1, REDIS_FAST, 0, 0, 0, server, "Returns the time of this node")                       \
+    X(unwatch, 1, REDIS_FAST, 0, 0, 0, transactions, "Forgets what is watched")                    \
+    X(watch, -2, REDIS_FAST, 1, -1, 1, transactions,                                               \
+        "Has the next transaction be refused if one of these keys changes before")
+
+enum redis_command {
+#define X(name, arity, flags, first, last, step, family, doc) REDIS_DO_##name,
+    REDIS_COMMANDS(X) REDIS_CONTAINERS(X) REDIS_TALK(X)
+#undef X
+        REDIS_COMMAND_COUNT
+};
+#define REDIS_FIRST_TALK REDIS_DO_acl
+
+struct redis_name {
+    const char *name;
+    int arity;
+    unsigned flags;
+    int first, last, step;
+    const char *family, *doc;
+};
+
+extern const struct redis_name redis_names[REDIS_COMMAND_COUNT];
+
+/* Upper and lower case are the same. REDIS_COMMAND_COUNT: there is none of that name. */
+enum redis_command redis_find_command(struct myco_slice name);
+bool redis_arity_fits(enum redis_command command, size_t count);
+/* "SET", "set", "Set": the word, in lower case, is this. */
+bool redis_is_word(struct myco_slice given, const char *word);
+
+#endif

@@ -1,0 +1,19 @@
+/* Redis' commands on a septum of one hypha: a run of them goes to its primary as one request, and
+ * comes back as replies that can be sent to a client. Clients are the business of modules/redis. */
+#ifndef MYCO_CORE_REDIS_REDIS_H
+#define MYCO_CORE_REDIS_REDIS_H
+
+#include "core/internal.h"
+
+struct core_hypha;
+struct core_token;
+
+#define MYCO_REQUEST_REDIS ((enum myco_request)108) /* feature redis */
+
+/* At the primary. `commands`: one after the other, as clients send them; flags: MYCO_REDIS_….
+ * Answered with the replies as value, and as count the bytes of commands that were run: the caller
+ * asks for the others again. 0: the token is answered, now or later; else nothing happened. */
+int core_serve_redis(struct myco_core *core, struct core_hypha *copy, struct myco_slice commands,
+    unsigned flags, const struct core_token *token);
+
+#endif

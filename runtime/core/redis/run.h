@@ -1,0 +1,95 @@
+/* For the files of commands (strings.c, keys.c, …): what a command is given, how it looks at keys
+ * and writes them, and how it replies.
+ *
+ * A command computes what comes of it from what is there, in one go, and writes whole values. It
+ * never waits. Whatever it writes becomes one record with the others of its run. */
+#ifndef MYCO_CORE_REDIS_RUN_H
+#define MYCO_CORE_REDIS_RUN_H
+
+#include "base/resp.h"
+#include "core/redis/draft.h"
+#include "core/redis/names.h"
+
+struct core_hypha;
+struct myco_core;
+struct myco_septum_record;
+struct redis_block;
+struct redis_held;
+struct myco_container;
+
+struct redis_run {
+    struct myco_core *core;
+    struct core_hypha *copy;
+    const struct myco_septum_record *septum;
+    unsigned version; /* of the protocol: 2 or 3 */
+    uint64_t now_ms;  /* the log's time */
+    bool writes;  /* it looks at the latest writes, committed or not; else at what is committed */
+    bool refused; /* a transaction: what it watched has changed */
+    uint32_t silent; /* commands of it that reply nothing */
+    int status;      /* ENOMEM, ECORRUPT: the run can't go on */
+    struct myco_buf reply;
+    struct redis_draft draft;
+    /* private */
+    struct redis_block *blocks;
+    struct redis_held *held;   /* containers */
+    struct myco_write *looked; /* keys that it looked at */
+    uint32_t looked_count, looked_capacity;
+};
+
+struct redis_call {
+    struct redis_run *run;
+    struct myco_buf *out; /* the reply goes to its end: myco_resp_…() */
+    enum redis_command command;
+    uint32_t count;
+    const struct myco_slice *arguments; /* [0] is the name */
+};
+
+/* ── Keys ── */
+
+struct redis_entry {
+    struct myco_slice value;                /* lent until the run ends, as its container is */
+    const struct myco_container *container; /* in place of the value; or NULL */
+    uint64_t version;
+    uint64_t expires_ms; /* by the log's time; 0: never */
+};
+
+/* false: absent. */
+bool redis_look(struct redis_run *run, struct myco_slice key, struct redis_entry *entry);
+/* The same for commands of strings. false: the key has another type, and the reply says so. */
+bool redis_string(
+    struct redis_call *call, struct myco_slice key, struct redis_entry *entry, bool *there);
+/* Has `key` hold what an entry has, of whatever type. from: the key of that entry. */
+bool redis_put_entry(struct redis_call *call, struct myco_slice key, struct myco_slice from,
+    const struct redis_entry *entry, uint64_t expires_ms);
+/* Key and value stay until the run ends: they are arguments, of an entry, or from redis_make().
+ * false: the key is none, or the value too long, and the reply says so. */
+bool redis_put(
+    struct redis_call *call, struct myco_slice key, struct myco_slice value, uint64_t expires_ms);
+void redis_del(struct redis_run *run, struct myco_slice key); /* one that is there */
+/* The time at which what is put expires when nobody said so: by the septum's option ttl. */
+uint64_t redis_default_expiry(const struct redis_run *run);
+void redis_hold(struct redis_run *run, struct myco_container *container); /* takes */
+/* Room for a value, until the run ends. NULL: there is no memory, and the run ends. */
+char *redis_make(struct redis_run *run, size_t size);
+
+/* ── Replies that many need ── */
+
+#define REDIS_WRONGTYPE "WRONGTYPE Operation against a key holding the wrong kind of value"
+
+#define REDIS_NO_INTEGER "ERR value is not an integer or out of range"
+#define REDIS_SYNTAX     "ERR syntax error"
+
+/* false: it is none, and the reply says so. */
+bool redis_integer(const struct redis_call *call, uint32_t argument, int64_t *number);
+/* A number with a fraction, and another one added to it; *sum stays until the run ends. before NULL:
+ * none. false: `no_number`, or what came of it, is the reply. */
+bool redis_add_fraction(struct redis_call *call, const struct myco_slice *before,
+    struct myco_slice more, const char *no_number, struct myco_slice *sum);
+
+/* X-macro of names.h: int redis_do_get(struct redis_call *call); … */
+typedef void redis_do(struct redis_call *call);
+#define X(name, arity, flags, first, last, step, family, doc) redis_do redis_do_##name;
+REDIS_COMMANDS(X) REDIS_CONTAINERS(X)
+#undef X
+
+#endif

@@ -1,0 +1,436 @@
+/* Commands of strings. */
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/locale.h"
+#include "core/internal.h"
+#include "core/redis/expiry.h"
+
+#define NUMBER_SIZE_MAX 24
+#define NUMBER_TEXT_MAX (5 * 1024) /* a long double has up to 4,933 digits */
+
+/* ── reading ── */
+
+static void reply_value(const struct redis_call *call, bool there, const struct redis_entry *entry)
+{
+    if (there)
+        myco_resp_bytes(call->out, entry->value);
+    else
+        myco_resp_null(call->out, call->run->version);
+}
+
+void redis_do_get(struct redis_call *call)
+{
+    struct redis_entry entry;
+    bool there;
+    if (!redis_string(call, call->arguments[1], &entry, &there)) return;
+    reply_value(call, there, &entry);
+}
+
+void redis_do_mget(struct redis_call *call)
+{
+    struct redis_entry entry;
+    myco_resp_array(call->out, call->count - 1);
+    for (uint32_t i = 1; i < call->count; i++) {
+        bool there = redis_look(call->run, call->arguments[i], &entry);
+        reply_value(call, there && !entry.container, &entry); /* of another type: none */
+    }
+}
+
+void redis_do_strlen(struct redis_call *call)
+{
+    struct redis_entry entry;
+    bool there;
+    if (redis_string(call, call->arguments[1], &entry, &there))
+        myco_resp_integer(call->out, (int64_t)entry.value.size);
+}
+
+/* From first to last, both included; negative ones are counted from the end. */
+void redis_do_getrange(struct redis_call *call)
+{
+    struct redis_entry entry;
+    int64_t first, last;
+    if (!redis_integer(call, 2, &first) || !redis_integer(call, 3, &last)) return;
+    bool there;
+    if (!redis_string(call, call->arguments[1], &entry, &there)) return;
+    int64_t size = (int64_t)entry.value.size;
+    bool backwards = first < 0 && last < 0 && first > last;
+    if (first < 0) first = first < -size ? 0 : first + size;
+    if (last < 0) last = last < -size ? 0 : last + size;
+    if (last >= size) last = size - 1;
+    bool none = backwards || !size || first > last;
+    const char *from = entry.value.data;
+    myco_resp_bytes(
+        call->out, none ? myco_bytes("", 0) : myco_bytes(from + first, (size_t)(last - first) + 1));
+}
+
+void redis_do_substr(struct redis_call *call)
+{
+    redis_do_getrange(call);
+}
+
+/* ── SET ── */
+
+struct setting {
+    bool if_absent, if_present, gives_former, keeps_expiry, has_time;
+    const struct myco_slice *if_equal;
+    uint64_t expires_ms;
+};
+
+/* What stands behind key and value. false: the reply says what is wrong. */
+static bool read_setting(const struct redis_call *call, struct setting *setting)
+{
+    unsigned how;
+    for (uint32_t i = 3; i < call->count; i++) {
+        struct myco_slice word = call->arguments[i];
+        bool has_next = i + 1 < call->count;
+        if (redis_is_word(word, "nx") && !setting->if_present && !setting->if_equal) {
+            setting->if_absent = true;
+        } else if (redis_is_word(word, "xx") && !setting->if_absent && !setting->if_equal) {
+            setting->if_present = true;
+        } else if (redis_is_word(word, "ifeq") && has_next && !setting->if_absent &&
+                   !setting->if_present) {
+            setting->if_equal = &call->arguments[++i];
+        } else if (redis_is_word(word, "get")) {
+            setting->gives_former = true;
+        } else if (redis_is_word(word, "keepttl") && !setting->has_time) {
+            setting->keeps_expiry = true;
+        } else if (redis_time_word(word, &how) && has_next && !setting->has_time &&
+                   !setting->keeps_expiry) {
+            setting->has_time = true;
+            if (!redis_read_time(call, ++i, how, true, &setting->expires_ms)) return false;
+        } else {
+            myco_resp_error(call->out, REDIS_SYNTAX);
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool is_equal(struct myco_slice a, struct myco_slice b)
+{
+    return a.size == b.size && (!a.size || memcmp(a.data, b.data, a.size) == 0);
+}
+
+/* Without words there is nothing to look at. */
+static bool looks(const struct setting *setting)
+{
+    return setting->if_absent || setting->if_present || setting->if_equal ||
+           setting->gives_former || setting->keeps_expiry;
+}
+
+/* A time that is over has the key go at once. */
+static bool put_or_drop(struct redis_call *call, struct myco_slice value, uint64_t expires_ms)
+{
+    struct redis_entry entry;
+    struct myco_slice key = call->arguments[1];
+    if (!redis_is_over(call->run, expires_ms)) return redis_put(call, key, value, expires_ms);
+    if (redis_look(call->run, key, &entry)) redis_del(call->run, key);
+    return true;
+}
+
+void redis_do_set(struct redis_call *call)
+{
+    struct setting setting = {0};
+    struct redis_entry entry = {0};
+    struct redis_run *run = call->run;
+    if (!read_setting(call, &setting)) return;
+    bool there = looks(&setting) && redis_look(run, call->arguments[1], &entry);
+    if (entry.container && (setting.gives_former || setting.if_equal)) {
+        myco_resp_error(call->out, REDIS_WRONGTYPE);
+        return;
+    }
+    bool refused = (setting.if_absent && there) || (setting.if_present && !there) ||
+                   (setting.if_equal && !(there && is_equal(entry.value, *setting.if_equal)));
+    uint64_t expires_ms = setting.has_time                ? setting.expires_ms
+                          : setting.keeps_expiry && there ? entry.expires_ms
+                                                          : redis_default_expiry(run);
+    if (!refused && !put_or_drop(call, call->arguments[2], expires_ms)) return;
+    if (setting.gives_former)
+        reply_value(call, there, &entry);
+    else if (refused)
+        myco_resp_null(call->out, run->version);
+    else
+        myco_resp_text(call->out, "OK");
+}
+
+void redis_do_setnx(struct redis_call *call)
+{
+    struct redis_entry entry;
+    bool there;
+    if (!redis_string(call, call->arguments[1], &entry, &there)) return;
+    uint64_t expires_ms = redis_default_expiry(call->run);
+    if (!there && !redis_put(call, call->arguments[1], call->arguments[2], expires_ms)) return;
+    myco_resp_integer(call->out, !there);
+}
+
+static void set_for(struct redis_call *call, unsigned how)
+{
+    uint64_t expires_ms;
+    if (!redis_read_time(call, 2, how, true, &expires_ms)) return;
+    if (redis_put(call, call->arguments[1], call->arguments[3], expires_ms))
+        myco_resp_text(call->out, "OK");
+}
+
+void redis_do_setex(struct redis_call *call)
+{
+    set_for(call, REDIS_SECONDS);
+}
+
+void redis_do_psetex(struct redis_call *call)
+{
+    set_for(call, 0);
+}
+
+/* false: the reply says what is wrong. */
+static bool put_all(struct redis_call *call)
+{
+    uint64_t expires_ms = redis_default_expiry(call->run);
+    for (uint32_t i = 1; i < call->count; i += 2)
+        if (!redis_put(call, call->arguments[i], call->arguments[i + 1], expires_ms)) {
+            redis_draft_undo(&call->run->draft); /* all or none */
+            return false;
+        }
+    return true;
+}
+
+static bool are_pairs(const struct redis_call *call)
+{
+    if (call->count % 2) return true;
+    myco_resp_error(call->out, "ERR wrong number of arguments for '%s' command",
+        redis_names[call->command].name);
+    return false;
+}
+
+void redis_do_mset(struct redis_call *call)
+{
+    if (are_pairs(call) && put_all(call)) myco_resp_text(call->out, "OK");
+}
+
+void redis_do_msetnx(struct redis_call *call)
+{
+    struct redis_entry entry;
+    bool there = false;
+    if (!are_pairs(call)) return;
+    for (uint32_t i = 1; i < call->count; i += 2)
+        there |= redis_look(call->run, call->arguments[i], &entry);
+    if (there || put_all(call)) myco_resp_integer(call->out, !there);
+}
+
+/* ── reading and writing ── */
+
+void redis_do_getset(struct redis_call *call)
+{
+    struct redis_entry entry;
+    bool there;
+    if (!redis_string(call, call->arguments[1], &entry, &there)) return;
+    uint64_t expires_ms = redis_default_expiry(call->run);
+    if (redis_put(call, call->arguments[1], call->arguments[2], expires_ms))
+        reply_value(call, there, &entry);
+}
+
+void redis_do_getdel(struct redis_call *call)
+{
+    struct redis_entry entry;
+    bool there;
+    if (!redis_string(call, call->arguments[1], &entry, &there)) return;
+    reply_value(call, there, &entry);
+    if (there) redis_del(call->run, call->arguments[1]);
+}
+
+/* getex KEY [EX seconds | … | PERSIST] */
+void redis_do_getex(struct redis_call *call)
+{
+    struct redis_entry entry;
+    unsigned how;
+    uint64_t expires_ms = 0;
+    bool persists = call->count == 3 && redis_is_word(call->arguments[2], "persist");
+    bool has_time = call->count == 4 && redis_time_word(call->arguments[2], &how);
+    if (call->count > 2 && !persists && !has_time) {
+        myco_resp_error(call->out, REDIS_SYNTAX);
+        return;
+    }
+    if (has_time && !redis_read_time(call, 3, how, true, &expires_ms)) return;
+    bool there;
+    if (!redis_string(call, call->arguments[1], &entry, &there)) return;
+    bool changes = there && (has_time || (persists && entry.expires_ms));
+    if (changes && !put_or_drop(call, entry.value, expires_ms)) return;
+    reply_value(call, there, &entry);
+}
+
+void redis_do_append(struct redis_call *call)
+{
+    struct redis_entry entry;
+    struct redis_run *run = call->run;
+    struct myco_slice more = call->arguments[2];
+    bool there;
+    if (!redis_string(call, call->arguments[1], &entry, &there)) return;
+    size_t size = entry.value.size + more.size;
+    uint64_t expires_ms = there ? entry.expires_ms : redis_default_expiry(run);
+    if (!there || more.size) {
+        char *made = redis_make(run, size);
+        if (!made) return;
+        if (entry.value.size) memcpy(made, entry.value.data, entry.value.size);
+        if (more.size) memcpy(made + entry.value.size, more.data, more.size);
+        if (!redis_put(call, call->arguments[1], myco_bytes(made, size), expires_ms)) return;
+    }
+    myco_resp_integer(call->out, (int64_t)size);
+}
+
+void redis_do_setrange(struct redis_call *call)
+{
+    struct redis_entry entry;
+    struct redis_run *run = call->run;
+    struct myco_slice part = call->arguments[3];
+    int64_t offset;
+    if (!redis_integer(call, 2, &offset)) return;
+    if (offset < 0) {
+        myco_resp_error(call->out, "ERR offset is out of range");
+        return;
+    }
+    bool there;
+    if (!redis_string(call, call->arguments[1], &entry, &there)) return;
+    size_t size = entry.value.size;
+    if (!part.size) {
+        myco_resp_integer(call->out, (int64_t)size);
+        return;
+    }
+    if ((uint64_t)offset + part.size > run->core->options.value_size_max) {
+        myco_resp_error(call->out, "ERR string exceeds maximum allowed size: %u bytes",
+            run->core->options.value_size_max);
+        return;
+    }
+    size_t from = (size_t)offset, end = from + part.size;
+    if (end > size) size = end;
+    char *made = redis_make(run, size);
+    if (!made) return;
+    memset(made, 0, size);
+    if (entry.value.size) memcpy(made, entry.value.data, entry.value.size);
+    memcpy(made + from, part.data, part.size);
+    uint64_t expires_ms = there ? entry.expires_ms : redis_default_expiry(run);
+    if (redis_put(call, call->arguments[1], myco_bytes(made, size), expires_ms))
+        myco_resp_integer(call->out, (int64_t)size);
+}
+
+/* ── counters ── */
+
+/* Its time to live stays. */
+static bool put_number(struct redis_call *call, const struct redis_entry *entry, bool there,
+    const char *text, size_t size)
+{
+    uint64_t expires_ms = there ? entry->expires_ms : redis_default_expiry(call->run);
+    char *made = redis_make(call->run, size);
+    if (!made) return false;
+    memcpy(made, text, size);
+    return redis_put(call, call->arguments[1], myco_bytes(made, size), expires_ms);
+}
+
+static void add(struct redis_call *call, int64_t more)
+{
+    struct redis_entry entry;
+    char text[NUMBER_SIZE_MAX];
+    int64_t number = 0;
+    bool there;
+    if (!redis_string(call, call->arguments[1], &entry, &there)) return;
+    if (there && !myco_resp_number(entry.value, &number)) {
+        myco_resp_error(call->out, REDIS_NO_INTEGER);
+        return;
+    }
+    if (__builtin_add_overflow(number, more, &number)) {
+        myco_resp_error(call->out, "ERR increment or decrement would overflow");
+        return;
+    }
+    int size = snprintf(text, sizeof text, "%lld", (long long)number);
+    if (put_number(call, &entry, there, text, (size_t)size)) myco_resp_integer(call->out, number);
+}
+
+void redis_do_incr(struct redis_call *call)
+{
+    add(call, 1);
+}
+
+void redis_do_decr(struct redis_call *call)
+{
+    add(call, -1);
+}
+
+void redis_do_incrby(struct redis_call *call)
+{
+    int64_t more;
+    if (redis_integer(call, 2, &more)) add(call, more);
+}
+
+void redis_do_decrby(struct redis_call *call)
+{
+    int64_t less;
+    if (!redis_integer(call, 2, &less)) return;
+    if (less == INT64_MIN)
+        myco_resp_error(call->out, "ERR decrement would overflow");
+    else
+        add(call, -less);
+}
+
+#define FRACTION_SIZE_MAX 256
+
+static bool read_fraction(struct myco_slice bytes, long double *number)
+{
+    char text[FRACTION_SIZE_MAX], *end;
+    if (!bytes.size || bytes.size >= sizeof text) return false;
+    memcpy(text, bytes.data, bytes.size);
+    text[bytes.size] = 0;
+    if (text[0] == ' ' || (text[0] >= '\t' && text[0] <= '\r')) return false;
+    *number = strtold(text, &end);
+    return end == text + bytes.size && !isnan(*number);
+}
+
+/* As people write it: 17 digits behind the point, without the zeros at the end. */
+static size_t write_fraction(long double number, char *text, size_t size_max)
+{
+    int size = snprintf(text, size_max, "%.17Lf", number);
+    if (size < 0 || (size_t)size >= size_max) return 0;
+    while (text[size - 1] == '0') size--;
+    if (text[size - 1] == '.') size--;
+    if (size == 2 && memcmp(text, "-0", 2) == 0) return text[0] = '0', 1;
+    return (size_t)size;
+}
+
+static const char *sum_of(const struct myco_slice *before, struct myco_slice more,
+    const char *no_number, char *text, size_t *size)
+{
+    long double number = 0, added;
+    if ((before && !read_fraction(*before, &number)) || !read_fraction(more, &added))
+        return no_number;
+    number += added;
+    if (isnan(number) || isinf(number)) return "ERR increment would produce NaN or Infinity";
+    *size = write_fraction(number, text, NUMBER_TEXT_MAX);
+    return NULL;
+}
+
+bool redis_add_fraction(struct redis_call *call, const struct myco_slice *before,
+    struct myco_slice more, const char *no_number, struct myco_slice *sum)
+{
+    char text[NUMBER_TEXT_MAX];
+    size_t size = 0;
+    locale_t hosts = myco_locale_plain();
+    const char *why = sum_of(before, more, no_number, text, &size);
+    uselocale(hosts);
+    char *made = why ? NULL : redis_make(call->run, size);
+    if (why) myco_resp_error(call->out, "%s", why);
+    if (made) memcpy(made, text, size);
+    *sum = myco_bytes(made, size);
+    return made != NULL;
+}
+
+void redis_do_incrbyfloat(struct redis_call *call)
+{
+    struct redis_entry entry;
+    struct myco_slice sum;
+    bool there;
+    if (!redis_string(call, call->arguments[1], &entry, &there)) return;
+    uint64_t expires_ms = there ? entry.expires_ms : redis_default_expiry(call->run);
+    if (redis_add_fraction(call, there ? &entry.value : NULL, call->arguments[2],
+            "ERR value is not a valid float", &sum) &&
+        redis_put(call, call->arguments[1], sum, expires_ms))
+        myco_resp_bytes(call->out, sum);
+}

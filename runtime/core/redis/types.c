@@ -1,0 +1,363 @@
+/* Containers in a run: what each key has after the edits so far, and these edits as they are to be
+ * logged. */
+#include "core/redis/types.h"
+
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/hash.h"
+#include "base/locale.h"
+#include "base/mem.h"
+#include "core/hypha/copies.h"
+#include "core/internal.h"
+#include "core/redis/glob.h"
+#include "core/serve/serve.h"
+
+/* In front of the edits of a key, as the draft has them. An undone edit leaves bytes behind them,
+ * and a container that is too new: then `seen` is another size than the draft's. */
+struct made {
+    size_t capacity, seen;
+    struct myco_container *now; /* after `seen` bytes of edits */
+};
+
+static struct made *made_of(const struct myco_write *write)
+{
+    return (struct made *)(void *)((char *)(uintptr_t)write->value.data - sizeof(struct made));
+}
+
+static bool compute(struct redis_run *run, const struct myco_container *former,
+    struct myco_slice edits, struct myco_container **next)
+{
+    int rc = myco_hypha_edit(run->copy->hypha, former, edits, next);
+    if (rc)
+        run->status = rc;
+    else if (*next)
+        redis_hold(run, *next);
+    return rc == 0;
+}
+
+const struct myco_container *redis_drafted(struct redis_run *run, const struct myco_write *write)
+{
+    struct made *made = made_of(write);
+    struct myco_table_item item;
+    if (made->seen == write->value.size) return made->now;
+    bool there = core_limits_latest(run->core, run->copy, write->key, &item);
+    if (compute(run, there ? item.container : NULL, write->value, &made->now))
+        made->seen = write->value.size;
+    return made->now;
+}
+
+const char *redis_type_name(const struct redis_entry *entry)
+{
+    static const char *const names[] = {"string", "hash", "list", "set", "zset"};
+    return names[entry->container ? entry->container->type : MYCO_TYPE_STRING];
+}
+
+bool redis_open(struct redis_call *call, struct myco_slice key, enum myco_type type,
+    const struct myco_container **container)
+{
+    struct redis_entry entry;
+    bool there = redis_look(call->run, key, &entry);
+    *container = entry.container;
+    if (!there || (entry.container && entry.container->type == type)) return true;
+    myco_resp_error(call->out, REDIS_WRONGTYPE);
+    return false;
+}
+
+/* ── edits ── */
+
+/* Behind those that the draft has of the key. */
+static struct made *append(
+    struct redis_run *run, const struct myco_write *drafted, struct myco_slice more, size_t *size)
+{
+    bool goes_on = drafted && drafted->op == MYCO_OP_EDIT;
+    struct made *made = goes_on ? made_of(drafted) : NULL;
+    size_t before = goes_on ? drafted->value.size : 0;
+    const void *former = goes_on ? drafted->value.data : NULL;
+    *size = before + more.size;
+    if (!made || made->seen != before || made->capacity < *size) {
+        size_t capacity = goes_on ? *size * 2 : *size;
+        struct made *anew = (struct made *)(void *)redis_make(run, sizeof *made + capacity);
+        if (!anew) return NULL;
+        anew->capacity = capacity;
+        if (former) memcpy(anew + 1, former, before);
+        made = anew;
+    }
+    memcpy((char *)(made + 1) + before, more.data, more.size);
+    return made;
+}
+
+static bool write_edits(struct redis_call *call, struct myco_slice key, struct myco_slice edits,
+    bool anew, const struct myco_container **next)
+{
+    struct redis_run *run = call->run;
+    struct redis_entry entry;
+    struct myco_container *now;
+    bool there = redis_look(run, key, &entry);
+    if (!compute(run, anew ? NULL : entry.container, edits, &now)) return false;
+    const struct myco_write *drafted = redis_draft_find(&run->draft, key);
+    bool goes_on = drafted && drafted->op == MYCO_OP_EDIT && !anew;
+    if (goes_on) edits = myco_bytes((const char *)edits.data + 1, edits.size - 1);
+    size_t size;
+    struct made *made = append(run, goes_on ? drafted : NULL, edits, &size);
+    if (!made) return false;
+    made->now = now;
+    made->seen = size;
+    struct myco_write write = {.op = MYCO_OP_EDIT,
+        .key = key,
+        .value = myco_bytes(made + 1, size),
+        .expires_ms = there && !anew ? entry.expires_ms : redis_default_expiry(run)};
+    redis_draft_write(&run->draft, &write);
+    *next = now;
+    return true;
+}
+
+static bool may_edit(const struct redis_call *call, struct myco_slice key, struct myco_buf *edits)
+{
+    bool right = key.size && key.size <= MYCO_KEY_SIZE_MAX && !edits->failed;
+    if (!call->run->septum->options.types)
+        myco_resp_error(call->out,
+            "ERR the septum of this database has ordinary values only: it takes "
+            "the option types=yes");
+    else if (!right)
+        myco_resp_error(call->out, edits->failed ? "OOM no memory for so many elements"
+                                                 : "ERR a key has 1 byte to 64 KiB");
+    return right && call->run->septum->options.types;
+}
+
+/* Where the draft says that there is nothing, or something else, it is not what the log has. */
+static bool begins_anew(const struct redis_run *run, struct myco_slice key)
+{
+    const struct myco_write *drafted = redis_draft_find(&run->draft, key);
+    return drafted && drafted->op != MYCO_OP_EDIT;
+}
+
+bool redis_edit(struct redis_call *call, struct myco_slice key, struct myco_buf *edits,
+    const struct myco_container **next)
+{
+    struct myco_buf all = {0};
+    bool done = may_edit(call, key, edits);
+    bool anew = done && begins_anew(call->run, key);
+    if (anew) {
+        myco_edits_begin(&all, myco_edits_type(myco_buf_as_slice(edits)));
+        myco_edit_clear(&all);
+        myco_buf_bytes(&all, edits->data + 1, edits->size - 1);
+    }
+    if (done) done = write_edits(call, key, myco_buf_as_slice(anew ? &all : edits), anew, next);
+    myco_buf_free(&all);
+    myco_buf_free(edits);
+    return done;
+}
+
+bool redis_edit_anew(struct redis_call *call, struct myco_slice key, struct myco_buf *edits,
+    const struct myco_container **next)
+{
+    bool done =
+        may_edit(call, key, edits) && write_edits(call, key, myco_buf_as_slice(edits), true, next);
+    myco_buf_free(edits);
+    if (done && !*next) redis_del(call->run, key);
+    return done;
+}
+
+bool redis_put_entry(struct redis_call *call, struct myco_slice key, struct myco_slice from,
+    const struct redis_entry *entry, uint64_t expires_ms)
+{
+    const struct myco_container *next;
+    struct myco_buf edits = {0};
+    bool same = key.size == from.size && memcmp(key.data, from.data, key.size) == 0;
+    if (!entry->container) return redis_put(call, key, entry->value, expires_ms);
+    myco_edits_begin(&edits, entry->container->type);
+    if (!same) { /* all that makes it, behind the type that it begins with */
+        struct myco_buf all = {0};
+        myco_edit_clear(&edits);
+        myco_container_write(entry->container, 0, SIZE_MAX / 2, &all);
+        myco_buf_bytes(&edits, all.data + 1, all.size ? all.size - 1 : 0);
+        edits.failed |= all.failed;
+        myco_buf_free(&all);
+    }
+    bool done =
+        same ? redis_edit(call, key, &edits, &next) : redis_edit_anew(call, key, &edits, &next);
+    if (!done) return false;
+    struct myco_write write = *redis_draft_find(&call->run->draft, key);
+    write.expires_ms = expires_ms;
+    redis_draft_write(&call->run->draft, &write);
+    return true;
+}
+
+/* ── scores ── */
+
+struct myco_slice redis_score_text(double score, char text[40])
+{
+    if (isinf(score)) return myco_str(score > 0 ? "inf" : "-inf");
+    bool whole = score == floor(score) && fabs(score) < 1e17;
+    int size = whole ? snprintf(text, 40, "%.0f", score) : 0;
+    for (int digits = 15; !whole && digits <= 17; digits++) { /* as few as say the same number */
+        size = snprintf(text, 40, "%.*g", digits, score);
+        if (strtod(text, NULL) == score) break;
+    }
+    if (size == 2 && memcmp(text, "-0", 2) == 0) return myco_str("-0");
+    return myco_bytes(text, (size_t)size);
+}
+
+void redis_reply_score(const struct redis_call *call, double score)
+{
+    char text[40];
+    locale_t hosts = myco_locale_plain();
+    struct myco_slice shown = redis_score_text(score, text);
+    uselocale(hosts);
+    myco_resp_double(call->out, shown, call->run->version);
+}
+
+bool redis_read_score(struct myco_slice given, double *score, bool *open)
+{
+    char text[128], *end;
+    const char *from = given.data;
+    bool opens = open && given.size && *from == '(';
+    if (open) *open = opens;
+    if (opens) from++, given.size--;
+    if (!given.size || given.size >= sizeof text || *from == ' ') return false;
+    memcpy(text, from, given.size);
+    text[given.size] = 0;
+    locale_t hosts = myco_locale_plain();
+    *score = strtod(text, &end);
+    uselocale(hosts);
+    return end == text + given.size && !isnan(*score);
+}
+
+/* ── by chance ── */
+
+#define REDIS_RANDOM_MAX (1024 * 1024) /* elements */
+
+uint64_t redis_dice(struct redis_run *run, uint64_t all)
+{
+    return myco_random_below(run->core->env, all);
+}
+
+static void reply_element(const struct redis_call *call, const struct myco_container *container,
+    const struct myco__element *element, bool valued, bool pairs)
+{
+    if (valued && pairs) myco_resp_array(call->out, 2);
+    myco_resp_bytes(call->out, element->key);
+    if (!valued) return;
+    if (container->type == MYCO_TYPE_SORTED)
+        redis_reply_score(call, myco_score_of(element->value));
+    else
+        myco_resp_bytes(call->out, element->value);
+}
+
+/* KEY [count [word]]: without a count one; below 0 one may come several times. */
+void redis_random(struct redis_call *call, enum myco_type type, const char *word)
+{
+    const struct myco_container *container;
+    struct myco__element element;
+    int64_t count = 1;
+    bool valued = call->count == 4 && word && redis_is_word(call->arguments[3], word);
+    bool counts = call->count > 2, pairs = valued && call->run->version == 3;
+    if (call->count > 3 && !valued) {
+        myco_resp_error(call->out, REDIS_SYNTAX);
+        return;
+    }
+    if (counts && !redis_integer(call, 2, &count)) return;
+    if (!redis_open(call, call->arguments[1], type, &container)) return;
+    uint64_t all = redis_count(container);
+    if (!counts && !all) {
+        myco_resp_null(call->out, call->run->version);
+        return;
+    }
+    bool repeats = count < 0;
+    uint64_t wanted = repeats ? 0 - (uint64_t)count : (uint64_t)count;
+    if (!all) wanted = 0;
+    if (!repeats && wanted > all) wanted = all;
+    if (wanted > REDIS_RANDOM_MAX) {
+        myco_resp_error(call->out, "ERR value is out of range");
+        return;
+    }
+    if (counts) myco_resp_array(call->out, valued && !pairs ? wanted * 2 : wanted);
+    for (uint64_t place = 0, left = wanted; left; place++) {
+        uint64_t at = repeats ? redis_dice(call->run, all) : place;
+        if (!repeats && redis_dice(call->run, all - place) >= left) continue;
+        myco_container_at(container, at, &element);
+        reply_element(call, container, &element, valued, pairs);
+        left--;
+    }
+}
+
+/* ── scans ── */
+
+#define SCAN_COUNT 10
+#define MARK_SHIFT 12 /* clients in JavaScript make cursors numbers, which have 53 bits */
+
+struct scanning {
+    struct redis_call call; /* whose reply the elements go to */
+    const struct myco_container *container;
+    struct myco_slice pattern;
+    uint64_t seen, count, found, next; /* next: the cursor at which it goes on */
+    bool valued;
+};
+
+static bool scan_one(const struct myco__element *element, void *data)
+{
+    struct scanning *scanning = data;
+    uint64_t mark = myco_container_mark(element->key) >> MARK_SHIFT;
+    /* all with one mark come together, so that none is missed */
+    bool is_enough = scanning->seen >= scanning->count && mark != scanning->next;
+    scanning->next = mark;
+    if (is_enough) return false;
+    scanning->seen++;
+    if (scanning->pattern.data && !redis_glob_fits(scanning->pattern, element->key)) return true;
+    reply_element(&scanning->call, scanning->container, element, scanning->valued, false);
+    scanning->found += scanning->valued ? 2 : 1;
+    return true;
+}
+
+/* Behind the cursor. false: the reply says what is wrong. */
+static bool read_scan(const struct redis_call *call, enum myco_type type, struct scanning *scanning)
+{
+    int64_t count = SCAN_COUNT;
+    for (uint32_t i = 3; i < call->count; i++) {
+        bool has_next = i + 1 < call->count;
+        if (has_next && redis_is_word(call->arguments[i], "match")) {
+            scanning->pattern = call->arguments[++i];
+        } else if (has_next && redis_is_word(call->arguments[i], "count")) {
+            if (!redis_integer(call, ++i, &count)) return false;
+        } else if (type == MYCO_TYPE_HASH && redis_is_word(call->arguments[i], "novalues")) {
+            scanning->valued = false;
+        } else {
+            count = 0;
+        }
+        if (count < 1) {
+            myco_resp_error(call->out, REDIS_SYNTAX);
+            return false;
+        }
+    }
+    scanning->count = (uint64_t)count;
+    return true;
+}
+
+/* One that fits into a chunk comes whole; others go on where an element stands whatever is edited. */
+void redis_scan_container(struct redis_call *call, enum myco_type type)
+{
+    struct scanning scanning = {.valued = type != MYCO_TYPE_SET};
+    struct myco_buf replies = {0};
+    char text[24];
+    int64_t cursor;
+    if (!myco_resp_number(call->arguments[2], &cursor) || cursor < 0) {
+        myco_resp_error(call->out, "ERR invalid cursor");
+        return;
+    }
+    if (!read_scan(call, type, &scanning)) return;
+    if (!redis_open(call, call->arguments[1], type, &scanning.container)) return;
+    struct redis_run as_text = {.version = 2}; /* scores are text here, in both versions */
+    scanning.call = (struct redis_call){.run = &as_text, .out = &replies};
+    if (scanning.container && !scanning.container->spread) scanning.count = UINT64_MAX;
+    bool over = !scanning.container || myco_container_walk(scanning.container,
+                                           (uint64_t)cursor << MARK_SHIFT, scan_one, &scanning);
+    int size = snprintf(text, sizeof text, "%llu", over ? 0 : (unsigned long long)scanning.next);
+    myco_resp_array(call->out, 2);
+    myco_resp_bytes(call->out, myco_bytes(text, (size_t)size));
+    myco_resp_array(call->out, scanning.found);
+    myco_buf_bytes(call->out, replies.data, replies.size);
+    call->out->failed |= replies.failed;
+    myco_buf_free(&replies);
+}

@@ -1,0 +1,43 @@
+/* For the files of commands whose values are containers (hashes.c, lists.c, sets.c, sorted.c): how
+ * they open one, and edit it. */
+#ifndef MYCO_CORE_REDIS_TYPES_H
+#define MYCO_CORE_REDIS_TYPES_H
+
+#include "core/redis/run.h"
+#include "store/container.h"
+
+const char *redis_type_name(const struct redis_entry *entry); /* "zset" */
+
+/* What the key has, lent until the run ends; NULL: nothing. false: it is of another type, and the
+ * reply says so. */
+bool redis_open(struct redis_call *call, struct myco_slice key, enum myco_type type,
+    const struct myco_container **container);
+/* Edits what the key has: `edits` (taken) were begun with its type. *next, likewise lent: what is
+ * there after it; may be NULL. false: the reply says why. */
+bool redis_edit(struct redis_call *call, struct myco_slice key, struct myco_buf *edits,
+    const struct myco_container **next);
+/* Has the key hold what `edits` make, in place of whatever it had; without any it goes. */
+bool redis_edit_anew(struct redis_call *call, struct myco_slice key, struct myco_buf *edits,
+    const struct myco_container **next);
+/* Of a key that this run has edited: what is there now. */
+const struct myco_container *redis_drafted(struct redis_run *run, const struct myco_write *write);
+static inline uint64_t redis_count(const struct myco_container *container)
+{
+    return container ? container->count : 0;
+}
+
+/* A score as Redis writes it: "3", "2.5", "inf"; in version 3 as a double. */
+void redis_reply_score(const struct redis_call *call, double score);
+/* Its bytes. */
+struct myco_slice redis_score_text(double score, char text[40]);
+/* "1.5", "inf", "-inf"; with `open` (may be NULL) also "(1.5". false: it is none. */
+bool redis_read_score(struct myco_slice text, double *score, bool *open);
+
+uint64_t redis_dice(struct redis_run *run, uint64_t all); /* 0 … all-1 */
+/* KEY [count [word]]: elements by chance; the word has their values come, too. */
+void redis_random(struct redis_call *call, enum myco_type type, const char *word);
+
+/* KEY cursor [MATCH pattern] [COUNT count]: of hashes, sets and sorted sets. */
+void redis_scan_container(struct redis_call *call, enum myco_type type);
+
+#endif

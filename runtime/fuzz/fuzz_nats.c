@@ -1,0 +1,113 @@
+/* What clients of the module nats say: the same messages are understood however the bytes are cut, nothing is read beyond
+ * them, and headers that go out as they came in mean the same. */
+#include <assert.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/mem.h"
+#include "fuzz.h"
+#include "nats/nats.h"
+
+static struct myco_buf heard; /* what the server was asked for */
+
+static void note(char verb, struct myco_slice a, struct myco_slice b)
+{
+    myco_buf_u8(&heard, (uint8_t)verb);
+    myco_buf_slice(&heard, a);
+    myco_buf_slice(&heard, b);
+}
+
+/* ── In place of the door and the bus ── */
+
+void door_send(struct door_client *client)
+{
+    (void)client;
+}
+
+void door_hold(struct door_client *client)
+{
+    client->is_held = true;
+}
+
+void door_go_on(struct door_client *client)
+{
+    client->is_held = false;
+}
+
+void door_end(struct door_client *client)
+{
+    client->is_ending = true;
+}
+
+void nats_publish(struct nats_client *client, struct myco_slice subject, struct myco_slice reply,
+    struct myco_slice headers, struct myco_slice data)
+{
+    struct myco_buf ours = {0}, theirs = {0}, again = {0};
+    struct myco_err err;
+    (void)client;
+    note('p', subject, data);
+    note('r', reply, headers);
+    if (headers.size && nats_read_headers(&ours, headers, NULL, &err) == 0) {
+        struct myco_msg msg = {.headers = myco_buf_as_slice(&ours)};
+        nats_write_headers(&theirs, &msg);
+        struct myco_slice written = myco_buf_as_slice(&theirs);
+        assert(!written.size || nats_read_headers(&again, written, NULL, &err) == 0);
+        assert(!written.size ||
+               (again.size == ours.size && !memcmp(again.data, ours.data, again.size)));
+    }
+    myco_buf_free(&ours);
+    myco_buf_free(&theirs);
+    myco_buf_free(&again);
+}
+
+bool nats_subscribe(struct nats_client *client, struct myco_slice subject, struct myco_slice queue,
+    struct myco_slice sid)
+{
+    (void)client;
+    note('s', subject, queue);
+    note('i', sid, myco_bytes(NULL, 0));
+    return true;
+}
+
+void nats_unsubscribe(struct nats_client *client, struct myco_slice sid, uint64_t most)
+{
+    (void)client;
+    note('u', sid, myco_bytes(&most, sizeof most));
+}
+
+static void on_connect(struct nats_client *client, struct myco_slice options, void *data)
+{
+    struct nats_admission admission = {.user = "", .may_all = true, .wants_headers = true};
+    (void)data;
+    note('c', options, myco_bytes(NULL, 0));
+    nats_admit(client, &admission);
+}
+
+/* ── Reading ── */
+
+static uint64_t listen_to(const uint8_t *bytes, size_t size, size_t step)
+{
+    struct nats_server server = {.options.payload_max = 1000, .events.connect = on_connect};
+    struct nats_client client = {.server = &server};
+    size_t at = 0, end = 0;
+    heard.size = 0;
+    while (end < size && !client.door.is_ending) {
+        end = end + step < size ? end + step : size;
+        uint8_t *part =
+            myco_memdup(bytes + at, end - at ? end - at : 1); /* so that a byte too much is seen */
+        size_t taken = nats_received(&client.door, part, end - at);
+        myco_free(part);
+        assert(taken <= end - at);
+        at += taken;
+    }
+    myco_buf_free(&client.door.out);
+    return myco_hash(heard.data, heard.size);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    uint64_t whole = listen_to(data, size, size ? size : 1);
+    uint64_t bytewise = listen_to(data, size, 1), cut = listen_to(data, size, 7);
+    assert(bytewise == whole && cut == whole);
+    return 0;
+}

@@ -1,0 +1,90 @@
+/* Commands of Redis' clients. Promises: what comes in two parts is read as the same commands; an
+ * argument lies within the bytes that came; an inline command becomes an array that can be read. */
+#include <assert.h>
+#include <string.h>
+
+#include "base/resp.h"
+#include "fuzz.h"
+
+static void add(struct myco_buf *seen, const struct myco_resp_reader *reader, struct myco_slice in)
+{
+    myco_buf_u32(seen, reader->count);
+    for (uint32_t i = 0; i < reader->count; i++) {
+        const struct myco_resp_argument *argument = &reader->arguments[i];
+        assert(argument->at + argument->size <= in.size || argument->size == 0);
+        myco_buf_slice(seen, myco_bytes((const char *)in.data + argument->at, argument->size));
+    }
+}
+
+static void add_line(struct myco_buf *seen, struct myco_slice line)
+{
+    struct myco_buf array = {0};
+    struct myco_resp_reader reader = {
+        .argument_max = SIZE_MAX / 4, .command_max = SIZE_MAX / 4, .count_max = 65536};
+    bool closed = myco_resp_inline(line, &array);
+    myco_buf_u8(seen, closed);
+    if (closed && array.size) {
+        assert(myco_resp_read(&reader, myco_buf_as_slice(&array)) == MYCO_RESP_COMMAND);
+        assert(reader.at == array.size);
+    }
+    myco_resp_reader_free(&reader);
+    myco_buf_free(&array);
+}
+
+/* All commands, read as they come: first `cut` bytes, then the rest. */
+static void read_all(const uint8_t *bytes, size_t size, size_t cut, struct myco_buf *seen)
+{
+    struct myco_resp_reader reader = {.argument_max = 64, .command_max = 256, .count_max = 32};
+    size_t from = 0;
+    for (int part = 0; part < 2; part++) {
+        size_t end = part ? size : cut;
+        for (;;) {
+            size_t at = from + reader.at;
+            if (reader.skip && at + reader.skip > end) break;
+            if (reader.skip) { /* here it stays, and the reader goes on behind it */
+                from = at + reader.skip - reader.at;
+                reader.skip = 0;
+            }
+            struct myco_slice in = {bytes + from, end - from};
+            enum myco_resp_found found = myco_resp_read(&reader, in);
+            if (found == MYCO_RESP_BAD) {
+                myco_buf_str(seen, reader.why);
+                goto over;
+            }
+            if (found == MYCO_RESP_MORE && reader.skip) continue;
+            if (found == MYCO_RESP_MORE) break;
+            if (found == MYCO_RESP_COMMAND && !reader.too_large) add(seen, &reader, in);
+            if (found == MYCO_RESP_INLINE) add_line(seen, myco_bytes(in.data, reader.at - 1));
+            size_t skip = reader.skip;
+            from += reader.at;
+            myco_resp_next(&reader);
+            reader.skip = skip;
+        }
+    }
+over:
+    myco_resp_reader_free(&reader);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t size)
+{
+    struct myco_buf whole = {0}, halves = {0};
+    if (size < 2 || size > 4096) return 0;
+    read_all(bytes, size, size, &whole);
+    read_all(bytes, size, (bytes[0] | (size_t)bytes[1] << 8) % size, &halves);
+    assert(whole.size == halves.size);
+    assert(!whole.size || memcmp(whole.data, halves.data, whole.size) == 0);
+    myco_buf_free(&whole);
+    myco_buf_free(&halves);
+    return 0;
+}
+
+size_t myco_fuzz_sample(unsigned index, uint8_t *bytes, size_t size_max)
+{
+    static const char *const samples[] = {"*2\r\n$3\r\nGET\r\n$4\r\na\r\nb\r\n*1\r\n$4\r\nPING\r\n",
+        "set 'a b' \"\\x41\\n\"\r\n\r\n*0\r\nping\n", "*1\r\n$100\r\n", "*-1\r\n*33\r\n"};
+    if (index >= sizeof samples / sizeof *samples) return 0;
+    size_t size = strlen(samples[index]);
+    if (size > size_max) return 0;
+    memcpy(bytes, samples[index], size);
+    return size;
+}

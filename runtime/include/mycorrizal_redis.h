@@ -1,0 +1,29 @@
+/* Redis' commands on a septum: what the module `redis` serves its clients by. */
+#ifndef MYCORRIZAL_REDIS_H
+#define MYCORRIZAL_REDIS_H
+
+#include <mycorrizal.h>
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+#define MYCO_REDIS_VERSION_3 1u /* replies as of RESP3; else RESP2 */
+#define MYCO_REDIS_READS     2u /* none of the commands writes: what is committed answers them */
+#define MYCO_REDIS_ATOMIC    4u /* all or none, and nothing comes between: as MULTI … EXEC */
+
+/* Runs commands (borrowed), one after the other as Redis' clients send them, at the primary of a
+ * septum with hyphae=1. result->value: their replies, likewise; result->count: how many bytes of
+ * commands they answer. The others did not happen, and are to be asked for again.
+ *
+ * What a command refuses is in its reply, and the status 0. EUNAVAILABLE: there was no primary in
+ * timeout_ms (0: the node's default), and nothing happened; EUNKNOWN: all of it may have happened,
+ * or some; EINVAL: the septum has several hyphae, or these are no commands; ENOTFOUND. On the loop's
+ * thread (else EBUSY): cb may be called before this returns. */
+MYCO_API int myco_redis(struct myco_septum *septum, struct myco_slice commands, unsigned flags,
+    unsigned timeout_ms, myco_result_cb cb, void *data);
+
+#ifdef __cplusplus
+}
+#endif
+#endif

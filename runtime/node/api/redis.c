@@ -1,0 +1,16 @@
+/* The public call for Redis' commands. */
+#include "mycorrizal_redis.h"
+
+#include "node/call.h"
+
+int myco_redis(struct myco_septum *septum, struct myco_slice commands, unsigned flags,
+    unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    struct myco *node = septum->node;
+    if (node_is_forked(node)) return MYCO_EFORKED;
+    if (!node_on_loop(node))
+        return node_refuse(MYCO_EBUSY, "only on the thread of the node's loop");
+    if (!node->core || node->closing) return node_refuse(MYCO_ECLOSED, "the node closes");
+    myco_core_redis(node->core, septum->id, commands, flags, timeout_ms, cb, data);
+    return 0;
+}

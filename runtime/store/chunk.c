@@ -1,0 +1,120 @@
+/* The memory of chunks, and elements as bytes. */
+#include "store/chunk.h"
+
+#include "base/assert.h"
+#include "base/hash.h"
+#include "store/table_internal.h"
+
+/* ── References ──────────────────────────────────────────────────────────────────────────────── */
+
+static void chunk_free(struct myco__chunks *chunks, struct myco__chunk *chunk)
+{
+    myco__slabs_free(chunks->slabs, chunk, sizeof(*chunk) + chunk->size);
+}
+
+void myco__chunk_drop(struct myco__chunks *chunks, struct myco__chunk *chunk)
+{
+    if (chunk == NULL || --chunk->refs > 0) return;
+    if (chunk->level == 0) {
+        chunk_free(chunks, chunk);
+        return;
+    }
+    chunk->dead = chunks->dead;
+    chunks->dead = chunk;
+}
+
+bool myco__chunks_free_some(struct myco__chunks *chunks, size_t *budget)
+{
+    while (chunks->dead != NULL) {
+        if (*budget == 0) return false;
+        struct myco__chunk *chunk = chunks->dead;
+        const struct myco__link *links = myco__chunk_links(chunk);
+        chunks->dead = chunk->dead;
+        for (unsigned i = 0; i < chunk->count; i++) {
+            myco__chunk_drop(chunks, links[i].chunk);
+            myco__slabs_spend(chunks->slabs, budget);
+        }
+        chunk_free(chunks, chunk);
+    }
+    return true;
+}
+
+/* ── Elements as bytes ───────────────────────────────────────────────────────────────────────── */
+
+uint8_t *myco__number_write(uint8_t *to, uint64_t number)
+{
+    for (; number >= 0x80; number >>= 7) *to++ = (uint8_t)(number | 0x80);
+    *to++ = (uint8_t)number;
+    return to;
+}
+
+/* Each number has one form: no zeros at its end. */
+const uint8_t *myco__number_read(const uint8_t *at, const uint8_t *end, uint64_t *number)
+{
+    if (at < end && *at < 0x80) { /* most */
+        *number = *at;
+        return at + 1;
+    }
+    *number = 0;
+    for (unsigned shift = 0; at < end && shift < 64; shift += 7) {
+        uint8_t byte = *at++;
+        *number |= (uint64_t)(byte & 0x7f) << shift;
+        if (byte < 0x80) return byte == 0 || (shift == 63 && byte > 1) ? NULL : at;
+    }
+    return NULL;
+}
+
+static size_t number_size(uint64_t number)
+{
+    size_t size = 1;
+    for (; number >= 0x80; number >>= 7) size++;
+    return size;
+}
+
+size_t myco__element_size(const struct myco__element *element)
+{
+    size_t sizes = number_size(element->key.size * 2) + number_size(element->value.size);
+    return sizes + element->key.size + element->value.size;
+}
+
+uint8_t *myco__element_write(uint8_t *to, const struct myco__element *element)
+{
+    to = myco__number_write(to, element->key.size * 2);
+    to = myco__number_write(to, element->value.size);
+    if (element->key.size > 0) memcpy(to, element->key.data, element->key.size);
+    to += element->key.size;
+    if (element->value.size > 0) memcpy(to, element->value.data, element->value.size);
+    return to + element->value.size;
+}
+
+const uint8_t *myco__element_read(
+    const uint8_t *at, const uint8_t *end, struct myco__element *element)
+{
+    uint64_t key_size = 0, value_size = 0;
+    at = myco__number_read(at, end, &key_size);
+    if (at != NULL) at = myco__number_read(at, end, &value_size);
+    if (at == NULL || (key_size & 1) != 0) return NULL;
+    key_size /= 2;
+    size_t left = (size_t)(end - at);
+    if (key_size > left || value_size > left - key_size) return NULL;
+    element->key = myco_bytes(at, key_size);
+    element->value = myco_bytes(at + key_size, value_size);
+    return at + key_size + value_size;
+}
+
+/* As numbers without a sign that have the order of the scores; both zeros are one. */
+static uint64_t score_rank(struct myco_slice value)
+{
+    double score = myco_score_of(value);
+    uint64_t bits, sign = UINT64_C(1) << 63;
+    if (score == 0) return sign;
+    memcpy(&bits, &score, sizeof(bits));
+    return (bits & sign) != 0 ? ~bits : bits | sign;
+}
+
+uint64_t myco__element_rank(enum myco__order order, const struct myco__element *element)
+{
+    if (order == MYCO__BY_PLACE) return 0;
+    if (order == MYCO__BY_SCORE) return score_rank(element->value);
+    return myco_hash(element->key.data, element->key.size);
+}

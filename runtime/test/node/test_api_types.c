@@ -1,0 +1,130 @@
+/* Hashes, lists, sets and sorted sets by the public C calls, from a node that leads them and from
+ * one that does not. Would catch: fields and scores that change places on the way, elements that are
+ * counted wrongly, a transaction whose edits see something else than was there before all, and
+ * memory that an answer does not give back. */
+#include "api_kit.h"
+
+static struct myco_err err;
+
+static bool is_text(struct myco_slice slice, const char *text)
+{
+    return slice.size == strlen(text) && memcmp(slice.data, text, slice.size) == 0;
+}
+
+static struct myco_edit put(const char *key, const char *value, double score)
+{
+    return (struct myco_edit){
+        .kind = MYCO_EDIT_PUT, .element = {myco_str(key), myco_str(value), score}};
+}
+
+static void test_hash(struct myco_septum *septum, const char *who)
+{
+    struct myco_slice key = myco_str(who), wanted[] = {myco_str("milk"), myco_str("nobody")};
+    struct myco_edit edits[] = {put("tea", "2", 0), put("milk", "1", 0)};
+    struct myco_edited edited;
+    struct myco_elements elements;
+    struct myco_value value;
+    is_int(myco_edit(septum, key, MYCO_TYPE_HASH, edits, 2, NULL, &edited, &err), 0,
+        "%s: two fields", who);
+    ok(edited.before == 0 && edited.total == 2 && edited.version > 0, "both are new");
+    myco_elements_release(&edited.taken);
+    is_int(myco_elements(septum, key, NULL, NULL, &elements, &err), 0, "all of it");
+    ok(elements.type == MYCO_TYPE_HASH && elements.count == 2 && elements.total == 2 &&
+            is_text(elements.items[0].key, "tea") && is_text(elements.items[0].value, "2") &&
+            is_text(elements.items[1].key, "milk") && is_text(elements.items[1].value, "1"),
+        "as they came");
+    myco_elements_release(&elements);
+    struct myco_query query = {.keys = wanted, .key_count = 2};
+    is_int(myco_elements(septum, key, &query, NULL, &elements, &err), 0, "by field");
+    ok(elements.count == 1 && is_text(elements.items[0].key, "milk"), "what is there of them");
+    myco_elements_release(&elements);
+    is_int(myco_get(septum, key, &value, &err), MYCO_EINVAL, "no bytes: %s", err.message);
+    is_int(myco_edit(septum, key, MYCO_TYPE_LIST, edits, 0, NULL, NULL, &err), MYCO_EINVAL,
+        "no list: %s", err.message);
+    is_int(myco_edit(septum, key, MYCO_TYPE_SET, edits, 2, NULL, NULL, &err), MYCO_EINVAL,
+        "members with values: %s", err.message);
+    is_int(myco_del(septum, key, NULL, &err), 0, "gone");
+    is_int(myco_elements(septum, key, NULL, NULL, &elements, &err), MYCO_ENOTFOUND, "really");
+}
+
+static void test_sorted(struct myco_septum *septum)
+{
+    struct myco_slice key = myco_str("best");
+    struct myco_edit edits[] = {put("ann", "", 7.5), put("bob", "", -2), put("cid", "", 9)};
+    struct myco_edit first = {.kind = MYCO_EDIT_REMOVE, .place = 0, .count = 1};
+    struct myco_query query = {.scored = true, .low = 0, .high = 8};
+    struct myco_elements elements;
+    struct myco_edited edited;
+    is_int(myco_edit(septum, key, MYCO_TYPE_SORTED, edits, 3, NULL, NULL, &err), 0, "three scores");
+    is_int(myco_elements(septum, key, &query, NULL, &elements, &err), 0, "from 0 to 8");
+    ok(elements.count == 1 && elements.place == 1 && elements.items[0].score == 7.5 &&
+            is_text(elements.items[0].key, "ann"),
+        "one, and where it stands");
+    myco_elements_release(&elements);
+    is_int(
+        myco_edit(septum, key, MYCO_TYPE_SORTED, &first, 1, NULL, &edited, &err), 0, "the lowest");
+    ok(edited.taken.count == 1 && edited.taken.items[0].score == -2 && edited.total == 2,
+        "is given when it is taken");
+    myco_elements_release(&edited.taken);
+}
+
+/* As one: a list, a counter and a hash. */
+static void test_commit(struct myco_septum *septum)
+{
+    struct myco_edit push = {
+        .kind = MYCO_EDIT_INSERT, .element.value = myco_str("job"), .place = -1};
+    struct myco_edit state = put("state", "waiting", 0);
+    struct myco_value bytes[2] = {0};
+    struct myco_changed changed[3];
+    is_int(myco_edits_pack(MYCO_TYPE_LIST, &push, 1, &bytes[0], &err), 0, "packed");
+    is_int(myco_edits_pack(MYCO_TYPE_HASH, &state, 1, &bytes[1], &err), 0, "packed");
+    struct myco_change changes[] = {{.kind = MYCO_CHANGE_EDIT,
+                                        .key = myco_str("{q}list"),
+                                        .value = myco_bytes(bytes[0].data, bytes[0].size)},
+        {.kind = MYCO_CHANGE_EDIT,
+            .key = myco_str("{q}1"),
+            .value = myco_bytes(bytes[1].data, bytes[1].size)},
+        {.kind = MYCO_CHANGE_INCR, .key = myco_str("{q}count"), .delta = 1}};
+    for (int round = 1; round <= 2; round++) {
+        is_int(myco_commit(septum, changes, 3, NULL, changed, &err), 0, "round %d", round);
+        ok((int)changed[0].count == round && changed[1].count == 1 &&
+                (int)changed[2].count == round,
+            "each says how many there are");
+        for (int i = 0; i < 3; i++) myco_value_release(&changed[i].value);
+    }
+    changes[2].if_absent = true;
+    is_int(myco_commit(septum, changes, 3, NULL, NULL, &err), MYCO_ECONFLICT, "refused");
+    struct myco_elements elements;
+    is_int(myco_elements(septum, myco_str("{q}list"), NULL, NULL, &elements, &err), 0, "the list");
+    ok(elements.count == 2 && is_text(elements.items[1].value, "job"), "is as it was");
+    myco_elements_release(&elements);
+    myco_value_release(&bytes[0]);
+    myco_value_release(&bytes[1]);
+}
+
+/* Refused until all members are known to have the feature: soon after the birth. */
+static struct myco_septum *typed_septum(struct myco *node)
+{
+    struct myco_septum *septum = NULL;
+    uint64_t until_ms = kit_now_ms() + KIT_WAIT_MS;
+    while (myco_septum(node, "boxes", "kind=durable hyphae=4 types=yes", &septum, &err)) {
+        if (err.code != MYCO_EVERSION || kit_now_ms() > until_ms) bail_out("%s", err.message);
+        usleep(10000);
+    }
+    return septum;
+}
+
+int main(void)
+{
+    struct myco *nodes[KIT_NODES];
+    kit_cluster(nodes);
+    struct myco_septum *plain = kit_septum(nodes[0], "plain", "kind=durable hyphae=1");
+    struct myco_edit edit = put("a", "b", 0);
+    for (unsigned i = 0; i < KIT_NODES; i++) test_hash(typed_septum(nodes[i]), kit_names[i]);
+    test_sorted(typed_septum(nodes[0]));
+    test_commit(typed_septum(nodes[1]));
+    is_int(myco_edit(plain, myco_str("k"), MYCO_TYPE_HASH, &edit, 1, NULL, NULL, &err), MYCO_EINVAL,
+        "without types=yes: %s", err.message);
+    for (unsigned i = 0; i < KIT_NODES; i++) myco_close(nodes[i]);
+    return plan_done();
+}

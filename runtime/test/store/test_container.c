@@ -1,0 +1,448 @@
+/* Containers under random edits, beside a list that can't be wrong. Catches: elements lost, doubled
+ * or out of order when chunks are split, joined, shared out or cut, at every size around that of a
+ * chunk; a former version that an edit changed; an edit without memory that leaves traces; another
+ * order after a container was written and read; chunks that nobody refers to and that stay. */
+#include "base/fault.h"
+#include "base/hash.h"
+#include "base/mem.h"
+#include "store/chunk.h"
+#include "store/table_internal.h"
+#include "tap.h"
+
+#define ITEMS_MAX  6000
+#define FORMER_MAX 4
+
+/* ── The model ───────────────────────────────────────────────────────────────────────────────── */
+
+struct item {
+    uint32_t number; /* of the key */
+    uint64_t key, value;
+    size_t size;
+    double score;
+};
+
+struct model {
+    enum myco_type type;
+    bool spread;
+    size_t count, size;
+    struct item items[ITEMS_MAX];
+};
+
+static size_t size_of_number(size_t number)
+{
+    return number < 0x80 ? 1 : number < 0x4000 ? 2 : 3;
+}
+
+static int by_order(const struct model *model, const struct item *a, const struct item *b)
+{
+    if (model->type == MYCO_TYPE_SORTED && a->score != b->score)
+        return a->score < b->score ? -1 : 1;
+    if (model->type != MYCO_TYPE_SORTED && a->key != b->key) return a->key < b->key ? -1 : 1;
+    return (a->number > b->number) - (a->number < b->number); /* as their bytes are */
+}
+
+static void model_cut(struct model *model, size_t at, size_t count)
+{
+    for (size_t i = at; i < at + count; i++) model->size -= model->items[i].size;
+    model->count -= count;
+    memmove(
+        &model->items[at], &model->items[at + count], (model->count - at) * sizeof(struct item));
+}
+
+static void model_insert(struct model *model, size_t at, const struct item *item)
+{
+    memmove(&model->items[at + 1], &model->items[at], (model->count - at) * sizeof(struct item));
+    model->items[at] = *item;
+    model->size += item->size;
+    model->count++;
+}
+
+static size_t model_find(const struct model *model, uint32_t number)
+{
+    size_t at = 0;
+    while (at < model->count && model->items[at].number != number) at++;
+    return at;
+}
+
+static void model_insert_ordered(struct model *model, const struct item *item)
+{
+    size_t at = 0;
+    while (at < model->count && by_order(model, &model->items[at], item) < 0) at++;
+    model_insert(model, at, item);
+}
+
+static void model_spread(struct model *model)
+{
+    static struct model former;
+    if (model->spread || model->size <= MYCO__LEAF_SIZE) return;
+    model->spread = true;
+    former = *model;
+    model->count = model->size = 0;
+    for (size_t i = 0; i < former.count; i++) model_insert_ordered(model, &former.items[i]);
+}
+
+static void model_put(struct model *model, const struct item *item)
+{
+    size_t at = model_find(model, item->number);
+    bool there = at < model->count;
+    if (there) model_cut(model, at, 1);
+    if (model->type == MYCO_TYPE_SORTED || model->spread)
+        model_insert_ordered(model, item);
+    else
+        model_insert(model, at, item);
+    model_spread(model);
+}
+
+static uint64_t model_digest(const struct model *model)
+{
+    if (model->count == 0) return 0;
+    uint64_t digest = myco_hash_mix(model->type, model->spread);
+    for (size_t i = 0; i < model->count; i++) {
+        digest = myco_hash_mix(digest, model->items[i].key);
+        digest = myco_hash_mix(digest, model->items[i].value);
+    }
+    return digest;
+}
+
+/* ── What happens ────────────────────────────────────────────────────────────────────────────── */
+
+struct former {
+    struct myco_container *container; /* or NULL */
+    uint64_t digest;
+};
+
+struct fixture {
+    struct myco__slabs slabs;
+    struct myco__chunks chunks;
+    struct myco_container *container; /* or NULL */
+    struct model model;
+    struct former former[FORMER_MAX];
+    uint64_t random;
+    size_t value_max, wrong, starved, levels;
+    uint32_t keys;
+    uint8_t key[400], value[20000];
+};
+
+static uint64_t draw(struct fixture *f, uint64_t bound)
+{
+    f->random ^= f->random << 13;
+    f->random ^= f->random >> 7;
+    f->random ^= f->random << 17;
+    return f->random % bound;
+}
+
+/* The number comes first, highest byte first: so keys have the order of their numbers. */
+static struct myco_slice make_key(struct fixture *f, uint32_t number)
+{
+    size_t size = 3 + (number % 17 == 0 ? 300 : number % 30);
+    memset(f->key, 'k', size);
+    for (int i = 0; i < 3; i++) f->key[i] = (uint8_t)(number >> (16 - 8 * i));
+    return myco_bytes(f->key, size);
+}
+
+static struct myco_slice make_value(struct fixture *f, struct item *item)
+{
+    size_t size = draw(f, f->value_max);
+    if (f->model.type == MYCO_TYPE_SET) size = 0;
+    if (f->model.type == MYCO_TYPE_SORTED) {
+        item->score = (double)draw(f, 40) / 4 - 5;
+        myco_score_bytes(item->score, f->value);
+        return myco_bytes(f->value, MYCO_SCORE_SIZE);
+    }
+    if (size > 0 && draw(f, 20) == 0) size = MYCO__LEAF_SIZE - 20 + draw(f, 40);
+    if (size > 0 && draw(f, 300) == 0) size = draw(f, sizeof(f->value));
+    memset(f->value, (int)draw(f, 256), size);
+    return myco_bytes(f->value, size);
+}
+
+static struct myco__element make_element(struct fixture *f, struct item *item)
+{
+    struct myco__element element = {.value = make_value(f, item)};
+    if (f->model.type != MYCO_TYPE_LIST) {
+        item->number = (uint32_t)draw(f, f->keys);
+        element.key = make_key(f, item->number);
+    }
+    item->key = myco_hash(element.key.data, element.key.size);
+    item->value = myco_hash(element.value.data, element.value.size);
+    item->size = size_of_number(element.key.size * 2) + size_of_number(element.value.size) +
+                 element.key.size + element.value.size;
+    return element;
+}
+
+/* A place as edits have it, for one that the model has. */
+static int64_t either_way(struct fixture *f, size_t place, size_t count)
+{
+    return draw(f, 2) ? (int64_t)place : (int64_t)place - (int64_t)count;
+}
+
+static void edit_list(struct fixture *f, struct myco_buf *edits, bool grow)
+{
+    struct model *model = &f->model;
+    struct item item = {0};
+    uint64_t what = draw(f, 10);
+    if (model->count > 0 && what == 0) {
+        size_t place = draw(f, model->count);
+        myco_edit_set(edits, either_way(f, place, model->count), make_element(f, &item).value);
+        model_cut(model, place, 1);
+        model_insert(model, place, &item);
+    } else if (grow && model->count < ITEMS_MAX) {
+        size_t place = what < 4 ? 0 : what < 8 ? model->count : draw(f, model->count + 1);
+        int64_t said = either_way(f, place, model->count + 1);
+        myco_edit_insert(edits, said, make_element(f, &item).value);
+        model_insert(model, place, &item);
+    }
+}
+
+static void edit_remove(struct fixture *f, struct myco_buf *edits)
+{
+    struct model *model = &f->model;
+    if (model->count == 0) return;
+    size_t most = draw(f, 10) ? 3 : model->count, place = draw(f, model->count);
+    if (draw(f, 2)) place = 0;
+    size_t count = 1 + draw(f, most), left = model->count - place;
+    if (draw(f, 2)) {
+        myco_edit_remove(edits, (int64_t)place, count);
+        if (count > left) count = left;
+    } else {
+        if (count > left) count = left;
+        int64_t last = (int64_t)(place + count) - (int64_t)model->count - 1;
+        myco_edit_remove(edits, last, count);
+    }
+    model_cut(model, place, count);
+}
+
+static void edit_keyed(struct fixture *f, struct myco_buf *edits, bool grow)
+{
+    struct model *model = &f->model;
+    struct item item = {0};
+    struct myco__element element = make_element(f, &item);
+    if (grow && model->count < ITEMS_MAX) {
+        myco_edit_put(edits, &element);
+        model_put(model, &item);
+        return;
+    }
+    size_t at = model_find(model, item.number);
+    myco_edit_drop(edits, element.key);
+    if (at < model->count) model_cut(model, at, 1);
+}
+
+static void edit_once(struct fixture *f, struct myco_buf *edits, bool grow)
+{
+    bool list = f->model.type == MYCO_TYPE_LIST;
+    if ((list || f->model.type == MYCO_TYPE_SORTED) && draw(f, grow ? 40 : 3) == 0)
+        edit_remove(f, edits);
+    else if (list)
+        edit_list(f, edits, grow);
+    else
+        edit_keyed(f, edits, grow);
+}
+
+/* ── What must hold ──────────────────────────────────────────────────────────────────────────── */
+
+static void check_places(struct fixture *f)
+{
+    const struct model *model = &f->model;
+    struct myco__element element;
+    uint64_t place;
+    size_t at = draw(f, model->count);
+    const struct item *item = &model->items[at];
+    f->wrong += !myco_container_at(f->container, at, &element) ||
+                myco_hash(element.value.data, element.value.size) != item->value;
+    f->wrong += myco_container_at(f->container, model->count, &element);
+    if (model->type == MYCO_TYPE_LIST) return;
+    f->wrong += !myco_container_find(f->container, make_key(f, item->number), &element, &place) ||
+                place != at || myco_hash(element.value.data, element.value.size) != item->value;
+    uint32_t other = (uint32_t)draw(f, f->keys);
+    bool there = myco_container_find(f->container, make_key(f, other), &element, NULL);
+    f->wrong += there != (model_find(model, other) < model->count);
+    if (model->type != MYCO_TYPE_SORTED) return;
+    size_t below = 0, through = 0;
+    for (size_t i = 0; i < model->count; i++) {
+        below += model->items[i].score < item->score;
+        through += model->items[i].score <= item->score;
+    }
+    f->wrong += myco_container_below(f->container, item->score, false) != below;
+    f->wrong += myco_container_below(f->container, item->score, true) != through;
+}
+
+static void check(struct fixture *f)
+{
+    const struct myco_container *container = f->container;
+    f->wrong += (container == NULL) != (f->model.count == 0);
+    if (container == NULL || f->model.count == 0) return;
+    f->wrong += container->count != f->model.count || container->size != f->model.size;
+    if (f->model.count < 100 || draw(f, 8) == 0)
+        f->wrong += myco_container_digest(container) != model_digest(&f->model);
+    if (container->tree->level > f->levels) f->levels = container->tree->level;
+    check_places(f);
+}
+
+/* Former versions stay as they were, until they are let go in any order. */
+static void keep_former(struct fixture *f)
+{
+    struct former *former = &f->former[draw(f, FORMER_MAX)];
+    f->wrong += myco_container_digest(former->container) != former->digest;
+    myco__container_drop(&f->chunks, former->container);
+    former->container = myco__container_hold(f->container);
+    former->digest = myco_container_digest(f->container);
+}
+
+/* Written in parts and read again it is the same, also after the next edits. */
+static void write_and_read(struct fixture *f)
+{
+    struct myco_container *copy = NULL, *next;
+    for (uint64_t from = 0; f->container != NULL && from < f->container->count;) {
+        struct myco_buf part = {0};
+        from = myco_container_write(f->container, from, 1 + draw(f, 5000), &part);
+        f->wrong += !myco_edits_right(myco_buf_as_slice(&part));
+        int rc = myco__container_edit(&f->chunks, copy, myco_buf_as_slice(&part), &next);
+        f->wrong += rc != 0;
+        myco__container_drop(&f->chunks, copy);
+        copy = next;
+        myco_buf_free(&part);
+    }
+    f->wrong += myco_container_digest(copy) != myco_container_digest(f->container);
+    myco__container_drop(&f->chunks, f->container);
+    f->container = copy;
+}
+
+static void apply(struct fixture *f, struct myco_slice edits)
+{
+    struct myco_container *next;
+    f->wrong += !myco_edits_right(edits) || myco_edits_type(edits) != f->model.type;
+#ifdef MYCO_FAULTS
+    if (draw(f, 4) == 0) myco_fault_arm("table.alloc", (long)draw(f, 12), 1);
+#endif
+    int rc = myco__container_edit(&f->chunks, f->container, edits, &next);
+    myco_fault_disarm_all();
+    if (rc == MYCO_ENOMEM) {
+        f->starved++;
+        rc = myco__container_edit(&f->chunks, f->container, edits, &next);
+    }
+    if (rc != 0) bail_out("an edit ended with %d", rc);
+    myco__container_drop(&f->chunks, f->container);
+    f->container = next;
+}
+
+static void run(struct fixture *f, unsigned rounds)
+{
+    bool grow = true;
+    for (unsigned round = 0; round < rounds; round++) {
+        struct myco_buf edits = {0};
+        if (draw(f, 400) == 0) grow = !grow;
+        myco_edits_begin(&edits, f->model.type);
+        for (uint64_t count = draw(f, 30) ? 1 + draw(f, 4) : 200; count > 0; count--)
+            edit_once(f, &edits, grow);
+        if (f->model.count == 0) f->model.spread = false;
+        apply(f, myco_buf_as_slice(&edits));
+        myco_buf_free(&edits);
+        check(f);
+        if (draw(f, 10) == 0) keep_former(f);
+        if (draw(f, 200) == 0) write_and_read(f);
+        size_t budget = draw(f, 200);
+        myco__chunks_free_some(&f->chunks, &budget);
+    }
+}
+
+static bool all_free(struct fixture *f)
+{
+    size_t budget = SIZE_MAX;
+    bool free = myco__chunks_free_some(&f->chunks, &budget) && f->slabs.large_size == 0;
+    for (unsigned i = 0; i < MYCO__SLAB_CLASSES; i++) {
+        free = free && myco_list_empty(&f->slabs.classes[i].partial);
+        free = free && myco_list_empty(&f->slabs.classes[i].evacuating);
+    }
+    return free;
+}
+
+static void test_random(enum myco_type type, size_t value_max, uint32_t keys, uint64_t seed)
+{
+    struct fixture *f = myco_alloc(sizeof(*f));
+    myco__slabs_init(&f->slabs);
+    f->chunks.slabs = &f->slabs;
+    f->model.type = type;
+    f->random = seed;
+    f->value_max = value_max;
+    f->keys = keys;
+    run(f, 1500);
+    is_int(f->wrong, 0, "%s of %u keys, values below %zu bytes: as the model says",
+        myco_type_name(type), keys, value_max);
+    note("%zu levels, %zu edits without memory", f->levels, f->starved);
+    for (int i = 0; i < FORMER_MAX; i++) myco__container_drop(&f->chunks, f->former[i].container);
+    myco__container_drop(&f->chunks, f->container);
+    ok(all_free(f), "%s: all memory came back", myco_type_name(type));
+    myco__slabs_close(&f->slabs);
+    myco_free(f);
+}
+
+/* Around the size of a chunk, byte by byte: one leaf, then two; spread, then for ever. */
+static void test_boundary(void)
+{
+    struct fixture *f = myco_alloc(sizeof(*f));
+    size_t wrong = 0;
+    myco__slabs_init(&f->slabs);
+    f->chunks.slabs = &f->slabs;
+    for (size_t size = MYCO__LEAF_SIZE - 40; size < MYCO__LEAF_SIZE + 40; size++) {
+        struct myco_container *container;
+        struct myco_buf edits = {0};
+        struct myco__element a = {myco_str("a"), myco_bytes(f->value, size)},
+                             b = {myco_str("b"), {0}};
+        myco_edits_begin(&edits, MYCO_TYPE_HASH);
+        myco_edit_put(&edits, &a);
+        myco_edit_put(&edits, &b);
+        wrong += myco__container_edit(&f->chunks, NULL, myco_buf_as_slice(&edits), &container) != 0;
+        bool beyond = myco__element_size(&a) + myco__element_size(&b) > MYCO__LEAF_SIZE;
+        wrong += container->spread != beyond || (container->tree->level == 1) != beyond;
+        wrong += container->count != 2;
+        myco__container_drop(&f->chunks, container);
+        myco_buf_free(&edits);
+    }
+    is_int(wrong, 0, "one chunk up to its last byte, then two");
+    ok(all_free(f), "and all memory came back");
+    myco__slabs_close(&f->slabs);
+    myco_free(f);
+}
+
+/* What is not written as edits are is refused, and never read beyond its end. */
+static void test_wrong_edits(void)
+{
+    static const struct {
+        const char *bytes;
+        size_t size;
+        const char *why;
+    } wrong[] = {
+        {"", 0, "nothing"},
+        {"\0", 1, "a string"},
+        {"\x05", 1, "a type that is not known"},
+        {"\x01\x07\0\0", 4, "an edit that is not known"},
+        {"\x01\x01\x04", 3, "an element that is cut off"},
+        {"\x01\x01\x04\x03key", 7, "a value that is cut off"},
+        {"\x01\x01\x03\0k", 5, "an element with a time to live, which there is not yet"},
+        {"\x01\x01\x82\0\0k", 6, "a number with a zero at its end"},
+        {"\x01\x03\0\0\0", 5, "an insert into a hash"},
+        {"\x02\x01\0\0", 4, "a put into a list"},
+        {"\x03\x01\x02\x01kv", 6, "a member of a set with a value"},
+        {"\x04\x01\x02\x01kv", 6, "a score of one byte"},
+        {"\x04\x01\x02\x08k\0\0\0\0\0\0\xf8\x7f", 13, "a score that is no number"},
+        {"\x01\x05\0\x01", 4, "places of a hash"},
+    };
+    for (size_t i = 0; i < sizeof(wrong) / sizeof(*wrong); i++) {
+        bool right = myco_edits_right(myco_bytes(wrong[i].bytes, wrong[i].size));
+        ok(!right, "refused: %s", wrong[i].why);
+    }
+}
+
+int main(void)
+{
+    test_boundary();
+    test_wrong_edits();
+    test_random(MYCO_TYPE_HASH, 40, 50, 1);
+    test_random(MYCO_TYPE_HASH, 100, 4000, 2);
+    test_random(MYCO_TYPE_HASH, 700, 4000, 3);
+    test_random(MYCO_TYPE_SET, 1, 4000, 4);
+    test_random(MYCO_TYPE_SORTED, 1, 60, 5);
+    test_random(MYCO_TYPE_SORTED, 1, 4000, 6);
+    test_random(MYCO_TYPE_LIST, 30, 1, 7);
+    test_random(MYCO_TYPE_LIST, 700, 1, 8);
+    return plan_done();
+}

@@ -1,0 +1,225 @@
+/* Containers in a hypha. Would catch: an edit that is computed from the table while the one before
+ * it is pending; an edit of what has another type; a plain write that leaves elements behind; a
+ * state that is written while edits go on and shows some of them; a part of a large container that
+ * is missing, or comes twice; malformed parts that are taken. */
+#include "tap.h"
+
+#include "base/err.h"
+#include "hypha_world.h"
+
+static struct world *three(void)
+{
+    struct world *world = world_new(3, MYCO_LEVEL_DISK, 25);
+    world->unjudged = true;
+    world_start(world, true);
+    world_run(world, 200);
+    return world;
+}
+
+/* Gives the token; takes what was written. */
+static uint64_t write_edits(
+    struct world *world, const char *key, struct myco_buf *edits, uint64_t expires_ms, int rc)
+{
+    uint64_t token = world_twins(world, 0, MYCO_OP_GROUP); /* refused: only a name */
+    struct op *op = &world->ops[token - 1];
+    struct myco_write write = {.op = MYCO_OP_EDIT,
+        .key = myco_str(key),
+        .value = myco_buf_as_slice(edits),
+        .expires_ms = expires_ms};
+    op->outcome = OUTCOME_NONE;
+    is_int(myco_hypha_write(world->nodes[0].hypha, &write, token), rc, "an edit of %s", key);
+    myco_buf_free(edits);
+    return token;
+}
+
+static struct myco_buf put_field(const char *field, const char *value)
+{
+    struct myco_buf edits = {0};
+    struct myco__element element = {myco_str(field), myco_str(value)};
+    myco_edits_begin(&edits, MYCO_TYPE_HASH);
+    myco_edit_put(&edits, &element);
+    return edits;
+}
+
+static struct myco_buf push(const char *value)
+{
+    struct myco_buf edits = {0};
+    myco_edits_begin(&edits, MYCO_TYPE_LIST);
+    myco_edit_insert(&edits, -1, myco_str(value));
+    return edits;
+}
+
+static const struct myco_container *container_of(const struct myco_hypha *hypha, const char *key)
+{
+    struct myco_table_item item = {0};
+    myco_table_find(hypha->table, myco_str(key), &item);
+    return item.container;
+}
+
+static bool has_field(const struct myco_hypha *hypha, const char *field, const char *value)
+{
+    const struct myco_container *container = container_of(hypha, "h");
+    struct myco__element element;
+    return container != NULL && myco_container_find(container, myco_str(field), &element, NULL) &&
+           element.value.size == strlen(value) &&
+           memcmp(element.value.data, value, element.value.size) == 0;
+}
+
+static void test_pending(void)
+{
+    struct world *world = three();
+    struct myco_buf edits = put_field("a", "1");
+    uint64_t first = write_edits(world, "h", &edits, 0, 0);
+    edits = put_field("b", "2");
+    uint64_t second = write_edits(world, "h", &edits, 0, 0); /* the first is not committed yet */
+    struct myco_table_item latest;
+    ok(myco_hypha_latest(world->nodes[0].hypha, myco_str("h"), &latest) &&
+            latest.container->count == 2,
+        "the latest has both fields at once");
+    ok(container_of(world->nodes[0].hypha, "h") == NULL, "the table has none of them yet");
+    edits = push("x");
+    uint64_t third = write_edits(world, "h", &edits, 0, 0);
+    world_run(world, 100);
+    ok(world_done(world, first, 0) && world_done(world, second, 0), "both are written");
+    ok(world_done(world, third, MYCO_EINVAL), "a push into a hash is refused");
+    for (unsigned i = 0; i < 3; i++) {
+        const struct myco_hypha *hypha = world->nodes[i].hypha;
+        ok(has_field(hypha, "a", "1") && has_field(hypha, "b", "2"), "node %u has them", i + 1);
+    }
+    ok(world_equal(world), "all copies are equal");
+    world_free(world);
+}
+
+static void test_plain_writes(void)
+{
+    struct world *world = three();
+    struct myco_hypha *hypha = world->nodes[0].hypha;
+    struct myco_buf edits = put_field("a", "1");
+    write_edits(world, "h", &edits, 0, 0);
+    struct myco_write put = {.op = MYCO_OP_PUT, .key = myco_str("h"), .value = myco_str("plain")};
+    uint64_t token = world_twins(world, 0, MYCO_OP_GROUP);
+    world->ops[token - 1].outcome = OUTCOME_NONE;
+    is_int(myco_hypha_write(hypha, &put, token), 0, "a put in its place");
+    edits = put_field("a", "1");
+    uint64_t refused = write_edits(world, "h", &edits, 0, 0);
+    world_run(world, 100);
+    ok(world_done(world, token, 0) && container_of(hypha, "h") == NULL, "replaces the hash");
+    ok(world_done(world, refused, MYCO_EINVAL), "and takes no fields");
+
+    struct myco_buf anew = {0};
+    myco_edits_begin(&anew, MYCO_TYPE_LIST);
+    myco_edit_clear(&anew);
+    myco_edit_insert(&anew, 0, myco_str("x"));
+    token = write_edits(world, "h", &anew, 0, 0);
+    world_run(world, 100);
+    ok(world_done(world, token, 0) && container_of(hypha, "h")->type == MYCO_TYPE_LIST,
+        "edits that begin anew replace it");
+    myco_edits_begin(&anew, MYCO_TYPE_LIST);
+    myco_edit_remove(&anew, 0, 1);
+    write_edits(world, "h", &anew, 0, 0);
+    world_run(world, 100);
+    is_int(myco_table_count(hypha->table), 0, "the key goes with the last element");
+    edits = (struct myco_buf){0};
+    myco_buf_u16(&edits, 0x7701);
+    write_edits(world, "h", &edits, 0, MYCO_EINVAL);
+    ok(world_equal(world), "all copies are equal");
+    world_free(world);
+}
+
+/* What had expired is no part of the next one, on any copy. */
+static void test_expired(void)
+{
+    struct world *world = three();
+    uint64_t now_ms = myco_hypha_log_time_ms(world->nodes[0].hypha);
+    struct myco_buf edits = put_field("a", "1");
+    write_edits(world, "h", &edits, now_ms + 500, 0);
+    world_run(world, 1000);
+    ok(has_field(world->nodes[1].hypha, "a", "1"), "it lies there, as nobody swept");
+    edits = put_field("b", "2");
+    write_edits(world, "h", &edits, 0, 0);
+    world_run(world, 100);
+    for (unsigned i = 0; i < 3; i++) {
+        const struct myco_hypha *hypha = world->nodes[i].hypha;
+        ok(!has_field(hypha, "a", "1") && has_field(hypha, "b", "2"), "node %u begins anew", i + 1);
+    }
+    world_free(world);
+}
+
+static void fill(struct world *world, const char *key, unsigned from, unsigned count)
+{
+    struct myco_buf edits = {0};
+    char field[16];
+    myco_edits_begin(&edits, MYCO_TYPE_HASH);
+    for (unsigned i = from; i < from + count; i++) {
+        struct myco__element element = {myco_bytes(field, 8), myco_str("some value of a field")};
+        snprintf(field, sizeof(field), "f%07u", i);
+        myco_edit_put(&edits, &element);
+    }
+    write_edits(world, key, &edits, 0, 0);
+}
+
+#define HASHES 40 /* the first is large */
+
+static const char *name_of(unsigned number)
+{
+    static char name[16];
+    snprintf(name, sizeof(name), "hash %u", number);
+    return name;
+}
+
+static unsigned count_other(const struct myco_hypha *hypha, const uint64_t *digests)
+{
+    unsigned others = 0;
+    for (unsigned i = 0; i < HASHES; i++)
+        others += myco_container_digest(container_of(hypha, name_of(i))) != digests[i];
+    return others;
+}
+
+/* A state is that of the moment in which it began, though the containers change under it. */
+static void test_image(void)
+{
+    struct world *world = three();
+    struct myco_hypha *hypha = world->nodes[0].hypha;
+    struct myco_buf state = {0};
+    uint64_t digests[HASHES];
+    for (unsigned i = 0; i < HASHES; i++) fill(world, name_of(i), 0, i ? 5 : 5000);
+    world_run(world, 200);
+    for (unsigned i = 0; i < HASHES; i++)
+        digests[i] = myco_container_digest(container_of(hypha, name_of(i)));
+    struct myco_image *image = myco_hypha_save_begin(hypha, &state);
+    unsigned steps = 0, failed = 0;
+    for (bool whole = false; !whole && !failed; steps++) {
+        failed += myco_image_read(image, 100, &state, &whole) != 0;
+        for (unsigned i = 0; i < HASHES && steps == 0; i++) fill(world, name_of(i), 10000, 5);
+        fill(world, name_of(0), steps * 10, 10);
+        world_run(world, 50);
+    }
+    myco_image_free(image);
+    is_int(failed, 0, "a state of %zu bytes in %u steps", state.size, steps);
+    is_int(count_other(hypha, digests), HASHES, "all hashes are others now");
+    struct myco_hypha *read = myco_hypha_new(&hypha->options, &hypha->effects);
+    struct myco_err err = {0};
+    is_int(myco_hypha_load_snapshot(read, myco_buf_as_slice(&state), &err), 0, "it can be read: %s",
+        err.message);
+    is_int(count_other(read, digests), 0, "and has each as it was");
+    myco_hypha_free(read);
+
+    unsigned taken = 0; /* cut off anywhere, it is damaged */
+    for (size_t size = 8; size < state.size; size += 997) {
+        read = myco_hypha_new(&hypha->options, &hypha->effects);
+        taken += myco_hypha_load_snapshot(read, myco_bytes(state.data, size), NULL) == 0;
+        myco_hypha_free(read);
+    }
+    is_int(taken, 0, "no part of it is taken for the whole");
+    myco_buf_free(&state);
+    world_free(world);
+}
+
+int main(void)
+{
+    test_pending();
+    test_plain_writes();
+    test_expired();
+    test_image();
+    return plan_done();
+}

@@ -1,0 +1,207 @@
+-- Catches: bytes that are others than NATS' own protocol has; a client that sends garbage, half a message or too much,
+-- or takes nothing, and others that notice; a stranger who hears something; and rights that count after they were taken
+-- back.
+
+local certificates <const> = require "spec.support.certificates"
+local client <const> = require "pulse.client"
+local helper <const> = require "spec.support.helper"
+local secured <const> = require "mycorrizal.io.secured"
+local stream <const> = require "mycorrizal.io.stream"
+local task <const> = require "mycorrizal.task"
+
+local function address_of(node)
+  local connected <const> = assert(client.connect(node.socket))
+  local code <const> = "local m = node.modules.nats return m.handle and m.handle.address or m.error"
+  local address <const> = helper.wait_until("nats", 20, function()
+    local text = assert(connected:request({ op = "eval", code = code })).text
+    return text ~= "nil" and text:gsub('^"(.*)"$', "%1")
+  end)
+  connected:close()
+  return address
+end
+
+local function start(folder, options)
+  local config <const> = ('return { modules = { { "nats", listen = "127.0.0.1:0", %s } } }'):format(options or "")
+  local node <const> = helper.start_node(folder, "--config", helper.write(folder .. "/config.lua", config))
+  return node, address_of(node)
+end
+
+-- ── A client that says what it is told ──
+
+local Talk <const> = {}
+Talk.__index = Talk
+
+local function talk(address, options)
+  local self <const> = setmetatable({ connection = assert(stream.connect(address)), said = "" }, Talk)
+  self.info = self:line()
+  if options then self:send(("CONNECT %s\r\n"):format(options)) end
+  return self
+end
+
+function Talk:send(bytes) return self.connection:write(bytes) end
+
+-- Up to a pattern; nil: the server closed it before.
+function Talk:read(pattern)
+  return (task.deadline("20s", function()
+    while true do
+      local _, to = self.said:find(pattern)
+      if to then
+        local found <const> = self.said:sub(1, to)
+        self.said = self.said:sub(to + 1)
+        return found
+      end
+      local bytes <const> = self.connection:read()
+      if not bytes then return nil end
+      self.said = self.said .. bytes
+    end
+  end))
+end
+
+function Talk:line() return self:read "\r\n" end
+
+-- What came until now.
+function Talk:ask(bytes)
+  self:send(bytes .. "PING\r\n")
+  return self:read "PONG\r\n"
+end
+
+function Talk:close() self.connection:close() end
+Talk.__close = Talk.close
+
+describe("the nats module", function()
+  local folder, node, address
+
+  setup(function()
+    folder = helper.new_folder()
+    node, address = start(folder, 'unread = "3MiB"')
+  end)
+
+  teardown(function()
+    assert.equal(0, helper.stop_node(node))
+    helper.remove(folder)
+  end)
+
+  it("speaks as it is written down", function()
+    local one <close> = talk(address, '{"verbose":true,"headers":true,"no_responders":true}')
+    assert.matches('^INFO {.*"max_payload":1048576.*"client_id":%d+,"client_ip":"127.0.0.1"}\r\n$', one.info)
+    assert.equal("+OK\r\nPONG\r\n", one:ask "")
+    assert.equal("+OK\r\n+OK\r\n+OK\r\nPONG\r\n", one:ask "SUB a.* 1\r\nsub  _INBOX.q.>\t2\r\nSUB b workers 3\r\n")
+    local two <close> = talk(address, '{"verbose":false}')
+    assert.equal("PONG\r\n", two:ask "PUB a.b 5\r\nhe\r\no\r\nPUB a.c _INBOX.w 0\r\n\r\nPUB b 1\r\n!\r\n")
+    two:ask "HPUB a.d 18 19\r\nNATS/1.0\r\nA: b\r\n\r\n?\r\n"
+    assert.equal("MSG a.b 1 5\r\nhe\r\no\r\nMSG a.c 1 _INBOX.w 0\r\n\r\nMSG b 3 1\r\n!\r\n"
+      .. "HMSG a.d 1 18 19\r\nNATS/1.0\r\nA: b\r\n\r\n?\r\nPONG\r\n", one:ask "")
+    local nobody <const> = one:ask "PUB nobody _INBOX.q.7 0\r\n\r\n"
+    assert.equal("+OK\r\nHMSG _INBOX.q.7 2 16 16\r\nNATS/1.0 503\r\n\r\n\r\nPONG\r\n", nobody)
+    assert.equal("+OK\r\nPONG\r\n", one:ask "UNSUB 1\r\n")
+    two:ask "PUB a.b 1\r\nx\r\n"
+    assert.equal("PONG\r\n", one:ask "")
+  end)
+
+  it("ends a subscription after as many messages as were asked for", function()
+    local one <close> = talk(address, "{}")
+    one:ask "SUB n 1\r\nUNSUB 1 2\r\n"
+    local heard <const> = one:ask "PUB n 1\r\n1\r\nPUB n 1\r\n2\r\nPUB n 1\r\n3\r\n"
+    assert.equal("MSG n 1 1\r\n1\r\nMSG n 1 1\r\n2\r\nPONG\r\n", heard)
+  end)
+
+  it("takes a message in whatever pieces it comes", function()
+    local one <close> = talk(address, "{}")
+    one:ask "SUB cut 1\r\n"
+    local message <const> = "PUB cut 12\r\nhello\r\nworld\r\n"
+    for at = 1, #message - 1 do
+      one:send(message:sub(1, at))
+      assert.equal("MSG cut 1 12\r\nhello\r\nworld\r\nPONG\r\n", one:ask(message:sub(at + 1)))
+    end
+    local long <const> = ("x"):rep(1 << 20)
+    one:send("PUB cut 1048576\r\n" .. long .. "\r\n")
+    assert.is_true("MSG cut 1 1048576\r\n" .. long .. "\r\n" == one:read "x\r\n")
+  end)
+
+  it("says what is wrong, and others do not notice", function()
+    local other <close> = talk(address, "{}")
+    local half <close> = talk(address, "{}")
+    half:send "PUB half 10\r\nhel"
+    for bytes, error in pairs {
+      ["GET / HTTP/1.1\r\n"] = "Unknown Protocol Operation", [("x"):rep(5000)] = "Maximum Control Line Exceeded",
+      ["PUB a 1048577\r\n"] = "Maximum Payload Violation", ["PUB a 1\r\nxyz\r\n"] = "Parser Error",
+      ["PUB a x\r\n"] = "Parser Error", ["PUB\r\n"] = "Parser Error", ["PUB a b c 1\r\n"] = "Parser Error",
+      ["HPUB a 9 8\r\n"] = "Parser Error", ["SUB a\r\n"] = "Parser Error", ["UNSUB\r\n"] = "Parser Error",
+      ["CONNECT {\r\n"] = "Parser Error", ["PUB a 99999999999999999999\r\n"] = "Parser Error",
+    } do
+      local bad <close> = talk(address, "{}")
+      bad:send(bytes)
+      assert.equal(("-ERR '%s'\r\n"):format(error), bad:line(), bytes:sub(1, 20))
+      assert.is_nil(bad:line())
+      assert.equal("PONG\r\n", other:ask "")
+    end
+    assert.matches("^%-ERR 'Invalid Subject.*PONG", other:ask "SUB a..b 1\r\n")
+    assert.matches("^%-ERR 'subject must not have wildcards'.*PONG", other:ask "PUB a.* 0\r\n\r\n")
+    other:ask "SUB half 9\r\n"
+    half:ask "lo, all\r\n"
+    assert.equal("MSG half 9 10\r\nhello, all\r\nPONG\r\n", other:ask "")
+  end)
+
+  it("closes who takes nothing, and serves the others", function()
+    local script <const> = [[exec 3<>"/dev/tcp/$1/$2"; printf 'SUB much 1\r\nPING\r\n' >&3
+      while [ "${line:0:4}" != PONG ]; do read -r line <&3; done; echo asked; read -r _]]
+    local slow <const> = helper.spawn({ "bash", "-c", script, "-", address:match "^(.*):(%d+)$" }, { talk = true })
+    helper.wait_until("a slow one", 20, function() return slow.out == "asked\n" end)
+    local other <close> = talk(address, "{}")
+    other:ask "SUB much.last 1\r\n"
+    local message <const> = "PUB much 1000000\r\n" .. ("x"):rep(1000000) .. "\r\n"
+    helper.wait_until("the slow one to be closed", 30, function()
+      other:ask(message)
+      local shown = helper.pulse(node, { "-e", "return node.modules.nats.handle.counts().slow" }).out
+      return shown:match "%d+" == "1"
+    end)
+    assert.equal("MSG much.last 1 2\r\nhi\r\nPONG\r\n", other:ask "PUB much.last 2\r\nhi\r\n")
+    slow:hang_up()
+    slow:wait_end()
+  end)
+end)
+
+describe("clients of the nats module", function()
+  it("say who they are, by TLS, and may what their user may", function()
+    local folder <const> = helper.new_folder()
+    local tls <const> = folder .. "/tls"
+    certificates.make(tls, "localhost")
+    local node <const>, address = start(folder,
+      ('certificate = "%s/localhost/node.pem", key = "%s/localhost/node.key"'):format(tls, tls))
+    finally(function()
+      helper.stop_node(node)
+      helper.remove(folder)
+    end)
+    helper.pulse(node, { "role", "set", "shop", "--", "cytoplasm:read:shop.>", "cytoplasm:write:shop.orders" })
+    local secret <const> = helper.pulse(node, { "user", "set", "alice", "--role", "shop" }).out:match "alice:(%S+)"
+
+    helper.pulse(node, { "user", "set", "bob", "--role", "reader" })
+
+    local function login(options)
+      local plain <const> = talk(address)
+      assert.matches('"tls_required":true', plain.info)
+      plain.connection = assert(secured.connect(plain.connection, "localhost", { ca = tls .. "/ca.pem" }))
+      plain:send(("CONNECT %s\r\n"):format(options))
+      return plain
+    end
+    helper.wait_until("strangers to be refused", 20, function()
+      local stranger <close> = login "{}"
+      return stranger:ask "" == nil
+    end)
+    local wrong <close> = login '{"user":"alice","pass":"no"}'
+    assert.equal("-ERR 'Authorization Violation'\r\n", wrong:line())
+    local alice <close> = login(('{"user":"alice","pass":"%s"}'):format(secret))
+    assert.equal("MSG shop.orders 1 1\r\n1\r\nPONG\r\n", alice:ask "SUB shop.* 1\r\nPUB shop.orders 1\r\n1\r\n")
+    local function refused(asked, what)
+      assert.equal(("-ERR 'Permissions Violation for %s'\r\nPONG\r\n"):format(what), alice:ask(asked))
+    end
+    refused("PUB shop.other 0\r\n\r\n", 'Publish to "shop.other"')
+    refused("SUB > 2\r\n", 'Subscription to ">"')
+    refused("SUB _INBOX.> 2\r\n", 'Subscription to "_INBOX.>"')
+    assert.equal("PONG\r\n", alice:ask "SUB _INBOX.mine.* 3\r\n")
+    helper.pulse(node, { "role", "set", "shop", "--", "cytoplasm:write:shop.orders" })
+    assert.matches('Permissions Violation for Subscription to "shop.%*"', alice:read "-ERR.-\r\n")
+    helper.pulse(node, { "user", "remove", "alice", "--yes" })
+    assert.matches("User Authentication Revoked", alice:read "Revoked'\r\n")
+  end)
+end)

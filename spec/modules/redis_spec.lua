@@ -1,0 +1,192 @@
+-- Catches: a reply that is another one than Redis' own, in either version of the protocol; replies that change places
+-- in a pipeline; a client that sends garbage, half a command or too much, and others that notice; a transaction that
+-- runs though what it watched has changed; a walk over keys that misses some; and a stranger who reads.
+
+local certificates <const> = require "spec.support.certificates"
+local helper <const> = require "spec.support.helper"
+local redis <const> = require "spec.support.redis"
+local resp <const> = require "spec.support.resp"
+local task <const> = require "mycorrizal.task"
+
+-- A line each. What is random, or a time, is not asked for.
+local COMMANDS <const> = "spec/support/redis_commands.txt"
+
+-- Programs compare the first word of an error, and show the others.
+local function comparable(reply)
+  return (reply:gsub("^%-(%u+).*", "-%1"):gsub("([ %[])%-(%u+)[^%]]*", "%1-%2"))
+end
+
+local function transcript(address, protocol)
+  local client <close> = resp.connect(address)
+  local lines = {}
+  if protocol == 3 then client:ask("hello", 3) end
+  for line in io.lines(COMMANDS) do
+    lines[#lines + 1] = ("%-30s %s"):format(line, comparable(client:ask(table.unpack(resp.words(line)))))
+  end
+  return lines
+end
+
+local function address_of(node, folder)
+  return helper.wait_until("the module to listen", 20, function()
+    if node.process.status then error "the node ended" end
+    local file <close> = assert(io.open(folder .. "/api-1.log"))
+    return file:read("a"):match "listening on rediss?://(%S+)"
+  end)
+end
+
+local function start(folder, options)
+  local config <const> = ('return { modules = { { "redis", listen = "127.0.0.1:0", %s } } }'):format(options or "")
+  local node = helper.start_node(folder, "--config", helper.write(folder .. "/config.lua", config))
+  return node, address_of(node, folder)
+end
+
+describe("the redis module", function()
+  local folder, node, address
+
+  setup(function()
+    folder = helper.new_folder()
+    node, address = start(folder, 'databases = "redis*"')
+  end)
+
+  teardown(function()
+    helper.stop_node(node)
+    helper.remove(folder)
+  end)
+
+  it("answers as Redis does, in both versions of the protocol", function()
+    local real <const> = redis.start()
+    for protocol = 2, 3 do
+      local theirs <const> = transcript("127.0.0.1:" .. real.port, protocol)
+      local ours <const> = transcript(address, protocol)
+      for i = 1, #theirs do assert.equal(theirs[i], ours[i]) end
+    end
+    real:stop()
+  end)
+
+  it("keeps the order of a pipeline, however it is cut", function()
+    local client <close> = resp.connect(address)
+    local sent, wanted = {}, {}
+    for i = 1, 3000 do
+      sent[#sent + 1] = resp.command { "set", "p" .. i % 7, tostring(i) }
+      sent[#sent + 1] = i % 3 == 0 and "PING\r\n" or resp.command { "get", "p" .. i % 7 }
+      wanted[#wanted + 1], wanted[#wanted + 2] = "+OK", i % 3 == 0 and "+PONG" or ('"%d"'):format(i)
+    end
+    local bytes <const> = table.concat(sent)
+    local writer <const> = task.start(function()
+      for at = 1, #bytes, 7919 do client:send(bytes:sub(at, at + 7918)) end
+    end)
+    for i = 1, #wanted do assert.equal(wanted[i], client:read()) end
+    writer:join()
+  end)
+
+  it("tells what it can't take, and others do not notice", function()
+    local other <close> = resp.connect(address)
+    local half <close> = resp.connect(address)
+    half:send "*2\r\n$3\r\nGET\r\n$5\r\nca"
+    for _, bad in ipairs { "*x\r\n", "*2\r\n:1\r\n", "*1\r\n$x\r\n", ("x"):rep(70000), "*2000000\r\n", 'get "a\r\n' } do
+      local client <close> = resp.connect(address)
+      client:send(bad)
+      assert.matches("^%-ERR Protocol error", client:read(), bad:sub(1, 10))
+      assert.is_true(client:is_over())
+      assert.equal("+PONG", other:ask "ping")
+    end
+    local client <close> = resp.connect(address)
+    local too_long <const> = ("y"):rep(8 * 1024 * 1024 + 1)
+    assert.matches("^%-ERR too large", client:ask("set", "long", too_long))
+    assert.equal(":0", client:ask("exists", "long"))
+    assert.equal("+OK", client:ask("set", "long", too_long:sub(2)))
+    assert.equal(":8388608", client:ask("strlen", "long"))
+    assert.matches("^%-ERR", client:ask("append", "long", "z"))
+    half:send "rts\r\n"
+    assert.equal("$-1", half:read())
+  end)
+
+  it("refuses a transaction when what it watches has changed", function()
+    local client <close> = resp.connect(address)
+    local other <close> = resp.connect(address)
+    client:ask("set", "w", 1)
+    client:ask("watch", "w", "absent")
+    other:ask("set", "absent", 1)
+    client:ask "multi"
+    assert.equal("+QUEUED", client:ask("incr", "w"))
+    assert.equal("*-1", client:ask "exec")
+    assert.equal('"1"', client:ask("get", "w"))
+    client:ask("watch", "w")
+    client:ask "multi"
+    client:ask("incr", "w")
+    assert.equal("*[:2]", client:ask "exec")
+  end)
+
+  it("finds each key, and deletes all", function()
+    local client <close> = resp.connect(address)
+    client:ask("select", 5)
+    local wanted = {}
+    for from = 1, 3000, 100 do
+      local words = { "mset" }
+      for i = from, from + 99 do
+        words[#words + 1], words[#words + 2] = "key:" .. i, "v"
+        wanted["key:" .. i] = true
+      end
+      assert.equal("+OK", client:ask(table.unpack(words)))
+    end
+    local cursor, found = "0", 0
+    repeat
+      local reply <const> = client:ask("scan", cursor, "match", "key:*", "count", 100)
+      cursor = reply:match '^%*%["(%d+)"'
+      for key in reply:gmatch '"(key:%d+)"' do
+        found, wanted[key] = found + (wanted[key] and 1 or 0), nil
+      end
+    until cursor == "0"
+    assert.equal(3000, found)
+    local _, count = client:ask("keys", "key:*"):gsub('"key:%d+"', "")
+    assert.equal(3000, count)
+    for from = 1, 3000, 100 do
+      local words = { "hset", "large" }
+      for i = from, from + 99 do
+        words[#words + 1], words[#words + 2] = "field:" .. i, "v"
+        wanted["field:" .. i] = true
+      end
+      assert.equal(":100", client:ask(table.unpack(words)))
+    end
+    repeat
+      local reply <const> = client:ask("hscan", "large", cursor, "count", 100)
+      cursor = reply:match '^%*%["(%d+)"'
+      for field in reply:gmatch '"(field:%d+)"' do wanted[field] = nil end
+    until cursor == "0"
+    assert.is_nil(next(wanted))
+    assert.equal("+OK", client:ask "flushdb")
+    assert.equal(":0", client:ask "dbsize")
+  end)
+
+  it("does what redis-cli asks", function()
+    local cli <const> = redis.cli(address:match "%d+$")
+    assert.equal("OK", cli:ask("set", "cli", "1"))
+    assert.matches("redis_version:7", cli:ask("info", "server"))
+    assert.matches("db0:keys=%d+", cli:ask "info")
+    assert.matches("get", cli:ask("command", "docs", "get"))
+    assert.equal("PONG", cli:ask("-3", "ping"))
+  end)
+end)
+
+describe("clients of the redis module", function()
+  it("say who they are, by TLS, once there are users", function()
+    local folder <const> = helper.new_folder()
+    local tls <const> = folder .. "/tls"
+    certificates.make(tls, "server")
+    local files <const> = ('certificate = "%s/server/node.pem", key = "%s/server/node.key"'):format(tls, tls)
+    local node <const>, address = start(folder, files)
+    finally(function()
+      helper.stop_node(node)
+      helper.remove(folder)
+    end)
+    local cli <const> = redis.cli(address:match "%d+$")
+    local function ask(...) return cli:ask("--tls", "--cacert", tls .. "/ca.pem", "--no-auth-warning", ...) end
+    assert.equal("OK", ask("set", "k", "1"))
+    local made <const> = helper.pulse(node, { "user", "set", "alice", "--role", "reader" })
+    local secret <const> = made.out:match "alice:(%S+)"
+    helper.wait_until("strangers to be refused", 10, function() return ask("get", "k"):find "NOAUTH" end)
+    assert.equal("1", ask("--user", "alice", "--pass", secret, "get", "k"))
+    assert.matches("NOPERM", ask("--user", "alice", "--pass", secret, "set", "k", "2"))
+    assert.matches("WRONGPASS", ask("auth", "alice", "wrong"))
+  end)
+end)

@@ -1,0 +1,108 @@
+-- A client of Redis' protocol for specs: it sends what it is told, and shows replies as text, with their types.
+
+local stream <const> = require "mycorrizal.io.stream"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+---@class spec.resp
+---@field private connection any
+---@field private buffer string
+local Client <const> = {}
+Client.__index = Client
+Client.__close = function(self) self:close() end
+
+---@param address string
+---@return spec.resp
+function M.connect(address)
+  return (setmetatable({ connection = assert(stream.connect(address)), buffer = "" }, Client))
+end
+
+function Client:close() self.connection:close() end
+
+--- Words of a line, as a shell has them: 'a b' and "a\0b".
+---@param line string
+---@return string[]
+function M.words(line)
+  local words, at = {}, 1
+  while at <= #line do
+    local quote <const> = line:match("^[\"']", at)
+    local word, next_at
+    if quote then
+      word, next_at = line:match("^.([^" .. quote .. "]*)" .. quote .. "()", at)
+      word = word:gsub("\\x(%x%x)", function(digits) return string.char(tonumber(digits, 16)) end)
+    else
+      word, next_at = line:match("^(%S+)()", at)
+    end
+    words[#words + 1], at = word, line:match("^%s*()", next_at)
+  end
+  return words
+end
+
+--- A command as bytes.
+---@param words string[]
+---@return string
+function M.command(words)
+  local parts = { ("*%d\r\n"):format(#words) }
+  for _, word in ipairs(words) do parts[#parts + 1] = ("$%d\r\n%s\r\n"):format(#word, word) end
+  return table.concat(parts)
+end
+
+---@param bytes string
+function Client:send(bytes) return self.connection:write(bytes) end
+
+local function more(self)
+  local bytes <const> = self.connection:read()
+  if not bytes then error("the server hung up", 0) end
+  self.buffer = self.buffer .. bytes
+end
+
+local function take(self, size)
+  while #self.buffer < size do more(self) end
+  local bytes <const> = self.buffer:sub(1, size)
+  self.buffer = self.buffer:sub(size + 1)
+  return bytes
+end
+
+local function line(self)
+  while not self.buffer:find("\r\n", 1, true) do more(self) end
+  return take(self, self.buffer:find("\r\n", 1, true) + 1):sub(1, -3)
+end
+
+local function read(self)
+  local head <const> = line(self)
+  local sign <const>, rest <const> = head:sub(1, 1), head:sub(2)
+  local size = tonumber(rest)
+  if sign == "$" and size >= 0 then return '"' .. take(self, size + 2):sub(1, -3) .. '"' end
+  if not ("*~%>"):find(sign, 1, true) or size < 0 then return head end
+  local items = {}
+  for i = 1, sign == "%" and size * 2 or size do items[i] = read(self) end
+  return ("%s[%s]"):format(sign, table.concat(items, " "))
+end
+
+--- The next reply: +OK, :1, "value", $-1, -ERR text, *[:1 "a"].
+---@return string
+function Client:read()
+  return task.deadline(10, read, self) or error("no reply", 2)
+end
+
+--- Sends a command, and returns its reply.
+---@param ... string|integer
+---@return string
+function Client:ask(...)
+  local words = {}
+  for i, word in ipairs { ... } do words[i] = tostring(word) end
+  self:send(M.command(words))
+  return self:read()
+end
+
+--- Whether the server ends the connection.
+---@return boolean
+function Client:is_over()
+  return task.deadline(10, function()
+    while self.connection:read() do self.buffer = "" end
+    return true
+  end) == true
+end
+
+return M

@@ -3,15 +3,15 @@
 
 #include <pthread.h>
 
-#define NAME_SIZE_MAX 16
-#define INDEX_SIZE    512 /* a power of two, some times the number of commands */
+#define NAME_SIZE_MAX 24
+#define INDEX_SIZE    1024 /* a power of two, some times the number of commands */
 
 _Static_assert(REDIS_COMMAND_COUNT * 2 < INDEX_SIZE, "names are found at their place, or near it");
 
 const struct redis_name redis_names[REDIS_COMMAND_COUNT] = {
 #define X(name, arity, flags, first, last, step, family, doc)                                      \
     {#name, arity, flags, first, last, step, #family, doc},
-    REDIS_COMMANDS(X) REDIS_CONTAINERS(X) REDIS_TALK(X)
+    REDIS_AT_PRIMARY(X) REDIS_TALK(X) REDIS_SCRIPT_TALK(X)
 #undef X
 };
 

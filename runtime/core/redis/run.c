@@ -194,15 +194,16 @@ static void refuse_call(struct redis_call *call)
             call->out, "ERR %s writes, and this run is to read", redis_names[call->command].name);
 }
 
-static void run_call(struct redis_run *run, uint32_t count, const struct myco_slice *arguments)
+void redis_run_call(
+    struct redis_run *run, struct myco_buf *out, uint32_t count, const struct myco_slice *arguments)
 {
     static redis_do *const calls[] = {
 #define X(name, arity, flags, first, last, step, family, doc) redis_do_##name,
-        REDIS_COMMANDS(X) REDIS_CONTAINERS(X)
+        REDIS_AT_PRIMARY(X)
 #undef X
     };
     struct redis_call call = {.run = run,
-        .out = &run->reply,
+        .out = out,
         .command = redis_find_command(arguments[0]),
         .count = count,
         .arguments = arguments};
@@ -212,6 +213,11 @@ static void run_call(struct redis_run *run, uint32_t count, const struct myco_sl
         calls[call.command](&call);
     else
         refuse_call(&call);
+}
+
+void redis_undo(struct redis_run *run)
+{
+    redis_draft_undo(&run->draft);
 }
 
 /* Can all of it be one record, and one answer? */
@@ -267,9 +273,9 @@ static struct taken take(
         size_t replied = run->reply.size;
         uint32_t looked = run->looked_count;
         redis_draft_mark(&run->draft);
-        run_call(run, reader.count, arguments);
+        redis_run_call(run, &run->reply, reader.count, arguments);
         if (!fits(run)) {
-            redis_draft_undo(&run->draft);
+            redis_undo(run);
             run->reply.size = replied;
             run->looked_count = looked;
             taken.too_large = atomic || !taken.count;

@@ -44,6 +44,13 @@ struct redis_call {
     const struct myco_slice *arguments; /* [0] is the name */
 };
 
+/* Runs a command within another one, and has its reply go to `out`. What the arguments show stays
+ * until the run ends. */
+void redis_run_call(struct redis_run *run, struct myco_buf *out, uint32_t count,
+    const struct myco_slice *arguments);
+/* Nothing of the command happened that the client sent and that is running. Its reply stays. */
+void redis_undo(struct redis_run *run);
+
 /* ── Keys ── */
 
 struct redis_entry {
@@ -89,7 +96,7 @@ bool redis_add_fraction(struct redis_call *call, const struct myco_slice *before
 /* X-macro of names.h: int redis_do_get(struct redis_call *call); … */
 typedef void redis_do(struct redis_call *call);
 #define X(name, arity, flags, first, last, step, family, doc) redis_do redis_do_##name;
-REDIS_COMMANDS(X) REDIS_CONTAINERS(X)
+REDIS_AT_PRIMARY(X)
 #undef X
 
 #endif

@@ -1,0 +1,111 @@
+/* Commands of values that are more than a string, as names.h has them. */
+#ifndef MYCO_CORE_REDIS_NAMES_TYPES_H
+#define MYCO_CORE_REDIS_NAMES_TYPES_H
+
+#define REDIS_CONTAINERS(X)                                                                        \
+    X(hdel, -3, REDIS_WRITE | REDIS_FAST, 1, 1, 1, hash, "Deletes fields of a hash")               \
+    X(hexists, 3, REDIS_READ | REDIS_FAST, 1, 1, 1, hash, "Returns whether a hash has a field")    \
+    X(hget, 3, REDIS_READ | REDIS_FAST, 1, 1, 1, hash, "Returns the value of a field")             \
+    X(hgetall, 2, REDIS_READ, 1, 1, 1, hash, "Returns all fields and values of a hash")            \
+    X(hincrby, 4, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, hash,                           \
+        "Adds a number to a whole number in a field")                                              \
+    X(hincrbyfloat, 4, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, hash,                      \
+        "Adds to a number in a field that may have a fraction")                                    \
+    X(hkeys, 2, REDIS_READ, 1, 1, 1, hash, "Returns all fields of a hash")                         \
+    X(hlen, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, hash, "Returns how many fields a hash has")       \
+    X(hmget, -3, REDIS_READ | REDIS_FAST, 1, 1, 1, hash, "Returns the values of several fields")   \
+    X(hmset, -4, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, hash, "Sets fields of a hash")   \
+    X(hrandfield, -2, REDIS_READ, 1, 1, 1, hash, "Returns any fields of a hash")                   \
+    X(hscan, -3, REDIS_READ, 1, 1, 1, hash, "Returns some of the fields, and where to go on")      \
+    X(hset, -4, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, hash, "Sets fields of a hash")    \
+    X(hsetnx, 4, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, hash,                            \
+        "Sets a field if it is not there")                                                         \
+    X(hstrlen, 3, REDIS_READ | REDIS_FAST, 1, 1, 1, hash,                                          \
+        "Returns how long the value of a field is")                                                \
+    X(hvals, 2, REDIS_READ, 1, 1, 1, hash, "Returns all values of a hash")                         \
+    X(lindex, 3, REDIS_READ, 1, 1, 1, list, "Returns what stands at a place of a list")            \
+    X(linsert, 5, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, list,                                        \
+        "Inserts a value before or after another")                                                 \
+    X(llen, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, list, "Returns how long a list is")               \
+    X(lmove, 5, REDIS_WRITE | REDIS_GROWS, 1, 2, 1, list,                                          \
+        "Takes a value from one end of a list, and puts it to one of another")                     \
+    X(lpop, -2, REDIS_WRITE | REDIS_FAST, 1, 1, 1, list,                                           \
+        "Takes values from the beginning of a list")                                               \
+    X(lpos, -3, REDIS_READ, 1, 1, 1, list, "Returns where a value stands")                         \
+    X(lpush, -3, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, list,                            \
+        "Puts values to the beginning of a list")                                                  \
+    X(lpushx, -3, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, list,                           \
+        "Puts values to the beginning of a list that is there")                                    \
+    X(lrange, 4, REDIS_READ, 1, 1, 1, list, "Returns a part of a list")                            \
+    X(lrem, 4, REDIS_WRITE, 1, 1, 1, list, "Removes a value from a list")                          \
+    X(lset, 4, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, list,                                           \
+        "Replaces what stands at a place of a list")                                               \
+    X(ltrim, 4, REDIS_WRITE, 1, 1, 1, list, "Keeps a part of a list only")                         \
+    X(rpop, -2, REDIS_WRITE | REDIS_FAST, 1, 1, 1, list, "Takes values from the end of a list")    \
+    X(rpoplpush, 3, REDIS_WRITE | REDIS_GROWS, 1, 2, 1, list,                                      \
+        "Takes the last value of a list, and puts it to the beginning of another")                 \
+    X(rpush, -3, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, list,                            \
+        "Puts values to the end of a list")                                                        \
+    X(rpushx, -3, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, list,                           \
+        "Puts values to the end of a list that is there")                                          \
+    X(sadd, -3, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, set, "Adds members to a set")     \
+    X(scard, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, set, "Returns how many members a set has")       \
+    X(sdiff, -2, REDIS_READ, 1, -1, 1, set, "Returns what the first set has, and no other")        \
+    X(sdiffstore, -3, REDIS_WRITE | REDIS_GROWS, 1, -1, 1, set,                                    \
+        "Keeps what the first set has, and no other")                                              \
+    X(sinter, -2, REDIS_READ, 1, -1, 1, set, "Returns what all sets have")                         \
+    X(sintercard, -3, REDIS_READ, 0, 0, 0, set, "Returns how much all sets have in common")        \
+    X(sinterstore, -3, REDIS_WRITE | REDIS_GROWS, 1, -1, 1, set, "Keeps what all sets have")       \
+    X(sismember, 3, REDIS_READ | REDIS_FAST, 1, 1, 1, set, "Returns whether a set has a member")   \
+    X(smembers, 2, REDIS_READ, 1, 1, 1, set, "Returns all members of a set")                       \
+    X(smismember, -3, REDIS_READ | REDIS_FAST, 1, 1, 1, set, "Returns which members a set has")    \
+    X(smove, 4, REDIS_WRITE | REDIS_FAST, 1, 2, 1, set, "Moves a member from one set to another")  \
+    X(spop, -2, REDIS_WRITE | REDIS_FAST, 1, 1, 1, set, "Takes any members out of a set")          \
+    X(srandmember, -2, REDIS_READ, 1, 1, 1, set, "Returns any members of a set")                   \
+    X(srem, -3, REDIS_WRITE | REDIS_FAST, 1, 1, 1, set, "Removes members from a set")              \
+    X(sscan, -3, REDIS_READ, 1, 1, 1, set, "Returns some of the members, and where to go on")      \
+    X(sunion, -2, REDIS_READ, 1, -1, 1, set, "Returns what any of the sets has")                   \
+    X(sunionstore, -3, REDIS_WRITE | REDIS_GROWS, 1, -1, 1, set, "Keeps what any of the sets has") \
+    X(zadd, -4, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, sorted_set,                       \
+        "Adds members with scores, or changes their scores")                                       \
+    X(zcard, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, sorted_set,                                      \
+        "Returns how many members a sorted set has")                                               \
+    X(zcount, 4, REDIS_READ | REDIS_FAST, 1, 1, 1, sorted_set,                                     \
+        "Returns how many members have a score in a range")                                        \
+    X(zincrby, 4, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, sorted_set,                     \
+        "Adds to the score of a member")                                                           \
+    X(zlexcount, 4, REDIS_READ | REDIS_FAST, 1, 1, 1, sorted_set,                                  \
+        "Returns how many members are in a range of their own order")                              \
+    X(zmscore, -3, REDIS_READ | REDIS_FAST, 1, 1, 1, sorted_set,                                   \
+        "Returns the scores of several members")                                                   \
+    X(zpopmax, -2, REDIS_WRITE | REDIS_FAST, 1, 1, 1, sorted_set,                                  \
+        "Takes the members with the highest scores")                                               \
+    X(zpopmin, -2, REDIS_WRITE | REDIS_FAST, 1, 1, 1, sorted_set,                                  \
+        "Takes the members with the lowest scores")                                                \
+    X(zrandmember, -2, REDIS_READ, 1, 1, 1, sorted_set, "Returns any members of a sorted set")     \
+    X(zrange, -4, REDIS_READ, 1, 1, 1, sorted_set, "Returns a range of members")                   \
+    X(zrangebylex, -4, REDIS_READ, 1, 1, 1, sorted_set,                                            \
+        "Returns members in a range of their own order")                                           \
+    X(zrangebyscore, -4, REDIS_READ, 1, 1, 1, sorted_set,                                          \
+        "Returns members with a score in a range")                                                 \
+    X(zrank, -3, REDIS_READ | REDIS_FAST, 1, 1, 1, sorted_set, "Returns which place a member has") \
+    X(zrem, -3, REDIS_WRITE | REDIS_FAST, 1, 1, 1, sorted_set,                                     \
+        "Removes members from a sorted set")                                                       \
+    X(zremrangebylex, 4, REDIS_WRITE, 1, 1, 1, sorted_set,                                         \
+        "Removes members in a range of their own order")                                           \
+    X(zremrangebyrank, 4, REDIS_WRITE, 1, 1, 1, sorted_set,                                        \
+        "Removes members in a range of places")                                                    \
+    X(zremrangebyscore, 4, REDIS_WRITE, 1, 1, 1, sorted_set,                                       \
+        "Removes members with a score in a range")                                                 \
+    X(zrevrange, -4, REDIS_READ, 1, 1, 1, sorted_set, "Returns a range of members, from the end")  \
+    X(zrevrangebylex, -4, REDIS_READ, 1, 1, 1, sorted_set,                                         \
+        "Returns members in a range of their own order, from the end")                             \
+    X(zrevrangebyscore, -4, REDIS_READ, 1, 1, 1, sorted_set,                                       \
+        "Returns members with a score in a range, from the end")                                   \
+    X(zrevrank, -3, REDIS_READ | REDIS_FAST, 1, 1, 1, sorted_set,                                  \
+        "Returns which place a member has, from the end")                                          \
+    X(zscan, -3, REDIS_READ, 1, 1, 1, sorted_set,                                                  \
+        "Returns some of the members, and where to go on")                                         \
+    X(zscore, 3, REDIS_READ | REDIS_FAST, 1, 1, 1, sorted_set, "Returns the score of a member")
+
+#endif

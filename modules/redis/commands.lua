@@ -5,10 +5,12 @@ local describe <const> = require "redis.describe"
 local facts <const> = require "redis.facts"
 local loop <const> = require "mycorrizal.io.loop"
 local reply <const> = require "redis.reply"
+local scripts <const> = require "redis.scripts"
 
 local OK <const> = reply.text "OK"
 
 local M <const> = {}
+for name, command in pairs(scripts.commands) do M[name] = command end
 
 local function unknown(command, what)
   return reply.error(("ERR unknown subcommand '%s' of %s"):format(what:sub(1, 64), command))

@@ -1,7 +1,9 @@
 -- Commands that concern the server, or who its clients are. What reads and writes keys, and all that comes often, is in
 -- C. Each gets the server, the client as it is now, and the arguments, and returns the bytes of its reply.
 
+local clients <const> = require "redis.clients"
 local describe <const> = require "redis.describe"
+local events <const> = require "redis.events"
 local facts <const> = require "redis.facts"
 local loop <const> = require "mycorrizal.io.loop"
 local reply <const> = require "redis.reply"
@@ -65,83 +67,6 @@ function M.hello(self, client, version, ...)
   })
 end
 
--- ── CLIENT ──
-
-local clients <const> = {}
-
-local function is_name(text) return not text:find "[^!-~]" and #text < 64 end
-
-local function line_of(client)
-  return ("id=%d addr=%s name=%s age=%d idle=%d db=%d multi=%d watch=%d qbuf=%d omem=%d cmd=%s user=%s resp=%d "
-    .. "lib-name=%s lib-ver=%s"):format(client.id, client.address, client.name, client.age, client.idle,
-    client.database, client.queued or -1, client.watched, client.received, client.unread, client.last or "NULL",
-    client.user or "default", client.protocol, client.library, client.library_version)
-end
-
-function clients.id(_, client) return reply.integer(client.id) end
-
-function clients.getname(_, client)
-  return client.name ~= "" and reply.bytes(client.name) or reply.null(client.protocol)
-end
-
-function clients.setname(self, client, name)
-  if not name or not is_name(name) then
-    return reply.error "ERR Client names cannot contain spaces, newlines or special characters."
-  end
-  self.server:name(client.id, "name", name)
-  return OK
-end
-
-local LIBRARY <const> = { ["lib-name"] = "library", ["lib-ver"] = "library_version" }
-
-function clients.setinfo(self, client, what, text)
-  local place <const> = LIBRARY[(what or ""):lower()]
-  if not place or not text then
-    return reply.error(("ERR Unrecognized option '%s'"):format((what or ""):sub(1, 64)))
-  end
-  if not is_name(text) then
-    return reply.error(("ERR %s cannot contain spaces, newlines or special characters."):format(what))
-  end
-  self.server:name(client.id, place, text)
-  return OK
-end
-
-function clients.info(_, client) return reply.bytes(line_of(client) .. "\n") end
-
-function clients.list(self, client)
-  local lines = {}
-  for i, other in ipairs(self.server:clients()) do lines[i] = line_of(other) .. "\n" end
-  if not self.who:may(client, "read") then lines = { line_of(client) .. "\n" } end
-  return reply.bytes(table.concat(lines))
-end
-
--- ID id, ADDR address, USER name; or only an address. Which ones it means, and whether it is the old form.
-local function chosen(self, client, words)
-  local wanted, found = {}, {}
-  if #words == 1 then wanted.address = words[1] end
-  for i = 1, #words - 1, 2 do wanted[words[i]:lower()] = words[i + 1] end
-  local address <const> = wanted.address or wanted.addr
-  local skips_me <const> = #words > 1 and (wanted.skipme or "yes"):lower() == "yes"
-  for _, other in ipairs(self.server:clients()) do
-    local is_meant <const> = (not address or other.address == address)
-      and (not wanted.id or tostring(other.id) == wanted.id) and (not wanted.user or other.user == wanted.user)
-    if is_meant and not (skips_me and other.id == client.id) then found[#found + 1] = other.id end
-  end
-  return found, #words == 1
-end
-
-function clients.kill(self, client, ...)
-  if not ... then return reply.error "ERR syntax error" end
-  if not self.who:may(client, "manage") then return reply.error "NOPERM that takes the right hypha:manage:clients" end
-  local found <const>, is_old = chosen(self, client, { ... })
-  if is_old and not found[1] then return reply.error "ERR No such client" end
-  -- Who ends itself still hears that it did.
-  loop.defer(function()
-    for _, id in ipairs(found) do self.server:kill(id) end
-  end)
-  return is_old and OK or reply.integer(#found)
-end
-
 function M.client(self, client, what, ...)
   local answer <const> = clients[what:lower()]
   return answer and answer(self, client, ...) or unknown("CLIENT", what)
@@ -153,20 +78,32 @@ function M.info(self, _, ...) return reply.bytes(facts.info(self, { ... })) end
 
 function M.config(self, client, what, ...)
   if what:lower() == "get" and ... then return facts.config(self, client.protocol, { ... }) end
-  if what:lower() == "set" then
-    return reply.error "ERR CONFIG SET: the options of the module redis are those of the node"
+  if what:lower() ~= "set" then return unknown("CONFIG", what) end
+  local name <const>, value <const>, more <const> = ...
+  if not value or more or name:lower() ~= "notify-keyspace-events" then
+    return reply.error "ERR CONFIG SET takes notify-keyspace-events alone: all else are options of the node"
   end
-  return unknown("CONFIG", what)
+  if client.writes == 0 then return reply.error "NOPERM that takes the right to write to a database" end
+  local done <const>, message = events.choose(self, value)
+  return done and OK or reply.error("ERR " .. message)
 end
 
 function M.command(self, client, what, ...)
-  return describe.answer(self.names, client.protocol, what and what:lower(), ...)
+  return describe.answer(self, client.protocol, what and what:lower(), ...)
 end
 
 function M.cluster() return reply.error "ERR This instance has cluster support disabled" end
 
 function M.module(_, _, what)
   return what:lower() == "list" and reply.array {} or unknown("MODULE", what)
+end
+
+-- What was acknowledged is at all copies that are in sync: there is nothing to wait for.
+function M.wait(self, client, copies, timeout)
+  if not math.tointeger(tonumber(copies)) or not math.tointeger(tonumber(timeout)) then
+    return reply.error "ERR value is not an integer or out of range"
+  end
+  return reply.integer(facts.replicas(self, client.database))
 end
 
 function M.time()

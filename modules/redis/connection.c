@@ -19,6 +19,7 @@ void redis_connection_free(struct redis_connection *connection)
     myco_buf_free(&connection->out);
     myco_buf_free(&connection->sending);
     myco_buf_free(&connection->cipher);
+    myco_buf_free(&connection->pushes);
     myco_buf_free(&connection->queue.commands);
     myco_buf_free(&connection->queue.watched);
     myco_buf_free(&connection->walk.keys);
@@ -42,7 +43,11 @@ void redis_connection_close(struct redis_connection *connection)
     connection->end = REDIS_ENDING;
     connection->sent_ms = 0;
     myco_list_remove(&connection->link);
-    myco_list_remove(&connection->walking);
+    myco_list_remove(&connection->due_link);
+    myco_map_del(&connection->server->by_id, connection->id);
+    redis_wait_forget(connection);
+    redis_pubsub_forget(connection);
+    redis_tracking_stop(connection);
     connection->server->connection_count--;
     uv_close((uv_handle_t *)&connection->socket, on_closed);
 }
@@ -58,7 +63,7 @@ static void on_written(uv_write_t *write, int status)
     if (status < 0)
         redis_connection_close(connection);
     else
-        redis_talk(connection); /* which sends what there is */
+        redis_talk_freely(connection); /* which sends what there is */
 }
 
 /* What the system does not take at once. */
@@ -147,7 +152,7 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *room)
     if (connection->in.failed)
         redis_connection_close(connection);
     else if (size)
-        redis_talk(connection);
+        redis_talk_freely(connection);
 }
 
 void redis_connection_read(struct redis_connection *connection)
@@ -202,7 +207,10 @@ void redis_connection_accept(struct redis_server *server)
     server->handle_count++;
     server->connection_count++;
     myco_list_append(&server->connections, &connection->link);
-    myco_list_init(&connection->walking);
+    myco_map_put(&server->by_id, connection->id, connection);
+    myco_list_init(&connection->due_link);
+    myco_list_init(&connection->wait.link);
+    redis_rolls_init(connection->places);
     if (uv_accept((uv_stream_t *)&server->socket, (uv_stream_t *)&connection->socket)) {
         redis_connection_close(connection);
         return;

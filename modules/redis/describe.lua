@@ -6,6 +6,7 @@ local M <const> = {}
 
 -- As in names.h.
 local READ <const>, WRITE <const>, FAST <const>, GROWS <const>, EARLY <const> = 1, 2, 4, 8, 64
+local WAITS <const>, NO_SCRIPT <const> = 128, 256
 
 local FAMILIES <const> = { generic = "keyspace", server = "dangerous", transactions = "transaction" }
 
@@ -17,6 +18,10 @@ local function flags_of(command)
   add(GROWS, "denyoom")
   add(EARLY, "no_auth")
   add(FAST, "fast")
+  add(WAITS, "blocking")
+  add(NO_SCRIPT, "noscript")
+  if command.family == "pubsub" then flags[#flags + 1] = reply.text "pubsub" end
+  if command.moves then flags[#flags + 1] = reply.text "movablekeys" end
   return flags
 end
 
@@ -43,29 +48,21 @@ local function docs(command, protocol)
   })
 end
 
--- Where the keys of a command with these arguments stand.
-local function keys_of(command, arguments)
-  local keys, last = {}, command.last
-  if last < 0 then last = #arguments + last end
-  for i = command.first, command.first > 0 and last or -1, math.max(command.step, 1) do
-    keys[#keys + 1] = arguments[i + 1]
-  end
-  return keys
-end
-
 --- Answers COMMAND.
----@param names table[] as the module in C tells them
+---@param self redis.server
 ---@param protocol integer
 ---@param what string? in lower case
 ---@param ... string
 ---@return string
-function M.answer(names, protocol, what, ...)
+function M.answer(self, protocol, what, ...)
+  local names <const> = self.names
   local by_name, given, items = {}, { ... }, {}
   for _, command in ipairs(names) do by_name[command.name] = command end
   if what == "count" then return reply.integer(#names) end
   if what == "getkeys" then
-    local command <const> = by_name[(given[1] or ""):lower()]
-    local keys <const> = command and keys_of(command, given) or {}
+    if not by_name[(given[1] or ""):lower()] then return reply.error "ERR Invalid command specified" end
+    local keys <const> = self.native.keys(...)
+    if not keys then return reply.error "ERR Invalid number of arguments specified for command" end
     return keys[1] and reply.strings(keys) or reply.error "ERR The command has no key arguments"
   end
   local chosen = names ---@type (table|false)[]

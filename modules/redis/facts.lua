@@ -1,9 +1,9 @@
 -- INFO and CONFIG GET: what clients look at before they begin. Some go by the version, or wait for loading:0.
 
+local databases <const> = require "redis.databases"
 local loop <const> = require "mycorrizal.io.loop"
 local mycorrizal <const> = require "mycorrizal"
 local reply <const> = require "redis.reply"
-local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
@@ -35,12 +35,20 @@ end
 
 -- How many keys are in a database; nil: nobody used it here.
 local function count_keys(self, database)
-  local replies <const> = task.await(function(callback)
-    local now <const> = self.server:ask(database, "*1\r\n$6\r\nDBSIZE\r\n", callback)
-    if now then loop.defer(function() callback(now) end) end
-    return true
-  end)
-  return tonumber(replies:match "^:(%d+)")
+  return tonumber(databases.ask(self, database, "DBSIZE"):match "^:(%d+)")
+end
+
+--- How many copies of a database, besides its primary, have all that was acknowledged.
+---@param self redis.server
+---@param database integer
+---@return integer
+function M.replicas(self, database)
+  local options <const> = options_of(self, database)
+  if options.level == "memory" or options.kind == "cache" and options.level == "auto" then return 0 end
+  for _, hypha in ipairs(self.node:inspect "hyphae" or {}) do
+    if hypha.septum == self.septa[database + 1] then return math.max(#hypha.in_sync - 1, 0) end
+  end
+  return 0
 end
 
 local facts <const> = {}
@@ -56,7 +64,11 @@ end
 
 ---@param self redis.server
 function facts.clients(self)
-  return { { "connected_clients", self.server:counts().open }, { "maxclients", self.options.connections } }
+  local counts <const> = self.server:counts()
+  return {
+    { "connected_clients", counts.open }, { "blocked_clients", counts.waiting },
+    { "maxclients", self.options.connections },
+  }
 end
 
 ---@param self redis.server
@@ -75,7 +87,9 @@ function facts.stats(self)
   local counts <const> = self.server:counts()
   return {
     { "total_connections_received", counts.connections }, { "total_commands_processed", counts.commands },
-    { "rejected_connections", counts.refused },
+    { "rejected_connections", counts.refused }, { "pubsub_channels", counts.channels },
+    { "pubsub_patterns", counts.patterns }, { "tracking_total_keys", counts.cached },
+    { "client_output_buffer_limit_disconnections", counts.slow },
   }
 end
 
@@ -118,7 +132,7 @@ local function settings(self)
   return {
     { "appendonly", options_of(self, 0).kind == "cache" and "no" or "yes" }, { "bind", host },
     { "databases", #self.septa }, { "maxclients", self.options.connections }, { "maxmemory", 0 },
-    { "maxmemory-policy", policy_of(self) }, { "notify-keyspace-events", "" }, { "port", port },
+    { "maxmemory-policy", policy_of(self) }, { "notify-keyspace-events", self.events }, { "port", port },
     { "proto-max-bulk-len", self.value_max }, { "save", "" }, { "timeout", 0 },
   }
 end

@@ -2,6 +2,8 @@
 
 local commands <const> = require "redis.commands"
 local core <const> = require "mycorrizal.core"
+local databases <const> = require "redis.databases"
+local events <const> = require "redis.events"
 local loop <const> = require "mycorrizal.io.loop"
 local native <const> = require "mycorrizal.native"
 local reply <const> = require "redis.reply"
@@ -24,6 +26,7 @@ local VALUE_MAX <const> = 8 * 1024 * 1024
 ---@field address string
 ---@field since_ms number
 ---@field value_max integer
+---@field events string notify-keyspace-events
 
 -- "shop,sessions" or "redis*": the septa of databases 0, 1, …
 local function read_databases(list)
@@ -54,26 +57,6 @@ local function read_limits(options)
 end
 
 -- ── What the module in C asks ──
-
--- A septum of several hyphae can't be one: what is to be atomic has to lie together.
-local function open(self, database, makes)
-  local name <const> = self.septa[database + 1]
-  local is_there = false
-  for _, septum in ipairs(self.node:inspect "septa" or {}) do
-    if septum.name == name then is_there = septum end
-  end
-  if not is_there and not makes then return self.server:opened(database, nil, "", true) end
-  local septum, message = self.node.mycel:septum(name, not is_there and self.options.septum .. " hyphae=1" or nil)
-  for _, option in ipairs(is_there and is_there.options or {}) do
-    if option.option == "hyphae" and tostring(option.value) ~= "1" then
-      septum, message = nil, ("the septum %s has hyphae=%s, and a database takes hyphae=1"):format(name, option.value)
-    elseif option.option == "stream" and option.value == "yes" then
-      septum, message = nil, ("%s is a stream, and no database"):format(name)
-    end
-  end
-  if not septum then return self.server:opened(database, nil, message) end
-  self.server:opened(database, core.redis_septum(septum.handle))
-end
 
 local function run(self, id, name, ...)
   local client <const> = self.server:clients(id)
@@ -120,6 +103,7 @@ return {
       type = "boolean", default = false,
       doc = "while there are no users, clients of other machines may do all, too",
     },
+    events = { type = "string", default = "", doc = "what is told of keys, as notify-keyspace-events says it: KEA" },
     connections = { type = "integer", default = 10000, doc = "open at once; one more is refused" },
     timeout = { type = "string", default = "5s", doc = "that a command waits for a primary, before it is refused" },
     unread = {
@@ -133,6 +117,8 @@ return {
     if not septa then return nil, message, code end
     local limits <const>, wrong, why = read_limits(options)
     if not limits then return nil, wrong, why end
+    local classes <const>, no_classes = events.read(options.events)
+    if not classes then return nil, "option events: " .. no_classes, "EINVAL" end
     local host <const>, port <const> = options.listen:match "^%[?(.-)%]?:(%d+)$"
     if not host then return nil, ("option listen: '%s' is no HOST:PORT"):format(options.listen), "EINVAL" end
     local module <const>, missing, missing_code = native.load "redis"
@@ -142,21 +128,24 @@ return {
       node = node, options = options, native = module, names = module.names(), septa = septa,
       since_ms = loop.now_ms(), value_max = VALUE_MAX,
     }
-    local calls <const>, ours = core.redis_calls(node.handle)
+    local calls <const>, ours, handle = core.redis_calls(node.handle)
     if not calls then return nil, ours end
     local function given(name) return options[name] ~= "" and options[name] or nil end
     local on_closed
     self.server, message, code = module.open {
-      calls = calls, loop = ours, host = host, port = math.tointeger(tonumber(port)), certificate = given "certificate",
+      calls = calls, node = handle, loop = ours, host = host, port = math.tointeger(tonumber(port)),
+      certificate = given "certificate",
       key = given "key", clients = given "clients", everybody = options.everybody, connections = options.connections,
       databases = #septa, value = VALUE_MAX, timeout = limits.timeout, patience = limits.patience,
       unread = limits.unread,
       on_command = function(...) start(self, ...) end,
-      on_open = function(database, makes) task.start(open, self, database, makes) end,
+      on_open = function(database, makes) task.start(databases.open, self, database, makes) end,
       on_closed = function() if on_closed then on_closed() end end,
       on_trouble = function(trouble) core.report("redis: " .. trouble) end,
     }
     if not self.server then return nil, message, code end
+    for i, name in ipairs(septa) do self.server:database(i - 1, name) end
+    assert(events.choose(self, options.events))
     self.address, self.who = self.server:address(), who.new(node, self.server, septa)
     local watching <const> = task.start(watch_users, self)
     core.note("redis", ("listening on %s://%s"):format(given "certificate" and "rediss" or "redis", self.address))

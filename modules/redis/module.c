@@ -127,7 +127,7 @@ static int get_function(lua_State *L, const char *name)
     return luaL_ref(L, LUA_REGISTRYINDEX);
 }
 
-/* open { calls =, loop =, host =, port =, certificate =, key =, clients =, connections =, databases =, value =,
+/* open { calls =, node =, loop =, host =, port =, certificate =, key =, clients =, connections =, databases =, value =,
  * timeout =, patience =, unread =, everybody =, on_command =, on_open =, on_closed =, on_trouble = } */
 static int open_server(lua_State *L)
 {
@@ -146,6 +146,7 @@ static int open_server(lua_State *L)
     luaL_argcheck(
         L, options.database_count && options.database_count <= REDIS_DATABASES_MAX, 1, "databases");
     const struct myco_redis_calls *calls = get_pointer(L, "calls");
+    struct myco *node = get_pointer(L, "node");
     uv_loop_t *loop = get_pointer(L, "loop");
     struct holder given = {.on_command = get_function(L, "on_command"),
         .on_open = get_function(L, "on_open"),
@@ -160,7 +161,7 @@ static int open_server(lua_State *L)
     lua_pop(L, 1);
     struct redis_events events = {
         .command = on_command, .open = on_open, .closed = on_closed, .data = holder};
-    holder->server = redis_server_open(loop, calls, &options, &events, &err);
+    holder->server = redis_server_open(node, loop, calls, &options, &events, &err);
     if (holder->server) {
         *place = holder;
         lua_getfield(L, 1, "everybody");
@@ -205,6 +206,16 @@ static int push_address(lua_State *L)
 
 /* ── databases, and who may use them ── */
 
+/* database(number, name of its septum) */
+static int name_database(lua_State *L)
+{
+    struct redis_server *server = check_server(L);
+    unsigned number = (unsigned)luaL_checkinteger(L, 2);
+    luaL_argcheck(L, number < server->options.database_count, 2, "there is no such database");
+    snprintf(server->databases[number].name, REDIS_SEPTUM_SIZE, "%s", luaL_checkstring(L, 3));
+    return 0;
+}
+
 /* opened(database, septum or nil, message, is_absent) */
 static int note_opened(lua_State *L)
 {
@@ -216,14 +227,41 @@ static int note_opened(lua_State *L)
     return 0;
 }
 
-/* strangers(secured, reads, writes) */
+/* reads, writes, listens, tells */
+static struct redis_rights check_rights(lua_State *L, int first)
+{
+    return (struct redis_rights){(uint64_t)luaL_checkinteger(L, first),
+        (uint64_t)luaL_checkinteger(L, first + 1), lua_toboolean(L, first + 2),
+        lua_toboolean(L, first + 3)};
+}
+
+/* Who may not listen any more is closed, as Redis does it. */
+static void judge_listener(struct redis_connection *connection)
+{
+    bool may = redis_rights_of(connection)->listens &&
+               (connection->is_known || !connection->server->secured);
+    if (!may && redis_listens(connection)) redis_later(connection, REDIS_DUE_CLOSE);
+}
+
+/* strangers(secured, rights…) */
 static int set_strangers(lua_State *L)
 {
     struct redis_server *server = check_server(L);
     server->secured = lua_toboolean(L, 2);
-    server->strangers =
-        (struct redis_rights){(uint64_t)luaL_checkinteger(L, 3), (uint64_t)luaL_checkinteger(L, 4)};
+    server->strangers = check_rights(L, 3);
+    MYCO_LIST_EACH (link, &server->connections)
+        judge_listener(MYCO_CONTAINER(link, struct redis_connection, link));
     return 0;
+}
+
+/* events(classes): true, or nil and why not */
+static int choose_events(lua_State *L)
+{
+    struct redis_server *server = check_server(L);
+    int rc = redis_events_choose(server, luaL_checkstring(L, 2));
+    lua_pushboolean(L, rc == 0);
+    lua_pushstring(L, server->calls->strerror(rc));
+    return 2;
 }
 
 /* ── connections ── */
@@ -244,7 +282,7 @@ static int answer(lua_State *L)
     return 0;
 }
 
-/* user(id, name, since, reads, writes) */
+/* user(id, name, since, rights…) */
 static int set_user(lua_State *L)
 {
     struct redis_connection *connection = find_connection(L);
@@ -252,9 +290,9 @@ static int set_user(lua_State *L)
     if (!connection) return 0;
     snprintf(connection->user, sizeof connection->user, "%s", name);
     connection->user_since = (uint64_t)luaL_optinteger(L, 4, 0);
-    connection->rights =
-        (struct redis_rights){(uint64_t)luaL_checkinteger(L, 5), (uint64_t)luaL_checkinteger(L, 6)};
+    connection->rights = check_rights(L, 5);
     connection->is_known = true;
+    judge_listener(connection);
     return 0;
 }
 
@@ -288,6 +326,57 @@ static int kill_connection(lua_State *L)
     return 1;
 }
 
+/* unblock(id, as_error): whether it waited */
+static int unblock(lua_State *L)
+{
+    struct redis_connection *connection = find_connection(L);
+    lua_pushboolean(L, connection && redis_wait_end(connection, lua_toboolean(L, 3)));
+    return 1;
+}
+
+static const char *const modes[] = {
+    "off", "on", "optin", "optout", "bcast", NULL}; /* redis_tracks */
+
+/* track(id, mode, redirect or 0, prefix…) */
+static int track(lua_State *L)
+{
+    struct redis_connection *connection = find_connection(L);
+    enum redis_tracks mode = (enum redis_tracks)luaL_checkoption(L, 3, NULL, modes);
+    if (connection && !mode) redis_tracking_stop(connection);
+    if (!connection || !mode) return 0;
+    redis_tracking_start(connection, mode, (uint64_t)luaL_checkinteger(L, 4));
+    for (int i = 5; i <= lua_gettop(L); i++) {
+        struct myco_slice prefix;
+        prefix.data = luaL_checklstring(L, i, &prefix.size);
+        if (!redis_line_join(connection, REDIS_PREFIX, 0, prefix))
+            return luaL_error(L, "no memory");
+    }
+    return 0;
+}
+
+/* except(id): its next command is the exception to optin or optout */
+static int except(lua_State *L)
+{
+    struct redis_connection *connection = find_connection(L);
+    if (connection) connection->tracking.is_exception = true;
+    return 0;
+}
+
+/* prefixes(id): those that it tracks */
+static int push_prefixes(lua_State *L)
+{
+    struct redis_connection *connection = find_connection(L);
+    lua_Integer count = 0;
+    lua_newtable(L);
+    if (!connection) return 1;
+    MYCO_LIST_EACH (item, &connection->places[REDIS_PREFIX].all) {
+        struct myco_slice prefix = REDIS_OWN_PLACE(item)->line->name;
+        lua_pushlstring(L, prefix.data, prefix.size);
+        lua_rawseti(L, -2, ++count);
+    }
+    return 1;
+}
+
 static void set_field(lua_State *L, const char *name, uint64_t number)
 {
     lua_pushinteger(L, (lua_Integer)number);
@@ -314,6 +403,14 @@ static void push_connection(lua_State *L, const struct redis_connection *connect
     set_field(L, "received", connection->in.size);
     set_field(L, "watched", connection->queue.watched_count);
     set_field(L, "since", connection->user_since);
+    set_field(L, "channels", connection->places[REDIS_CHANNEL].count);
+    set_field(L, "patterns", connection->places[REDIS_PATTERN].count);
+    set_field(L, "shards", connection->places[REDIS_SHARD].count);
+    set_field(L, "redirect", connection->tracking.redirect);
+    set_field(L, "reads", redis_rights_of(connection)->reads);
+    set_field(L, "writes", redis_rights_of(connection)->writes);
+    set_text(L, "tracking", modes[connection->tracking.mode]);
+    if (connection->wait.has_waited) set_text(L, "waits", redis_names[connection->wait.name].name);
     set_text(L, "address", connection->address);
     set_text(L, "name", connection->name);
     set_text(L, "library", connection->library);
@@ -345,7 +442,7 @@ static int push_clients(lua_State *L)
     return 1;
 }
 
-/* counts(): { connections =, open =, refused =, commands = } */
+/* counts(): { connections =, open =, refused =, commands =, slow =, waiting =, channels =, patterns =, cached = } */
 static int push_counts(lua_State *L)
 {
     const struct redis_server *server = check_server(L);
@@ -354,6 +451,14 @@ static int push_counts(lua_State *L)
     set_field(L, "open", server->connection_count);
     set_field(L, "refused", server->counts.refused);
     set_field(L, "commands", server->counts.commands);
+    set_field(L, "slow", server->counts.slow);
+    set_field(L, "channels", server->lines[REDIS_CHANNEL].count);
+    set_field(L, "patterns", server->lines[REDIS_PATTERN].count);
+    set_field(L, "cached", server->lines[REDIS_CACHED].count);
+    size_t waiting = 0;
+    for (const struct myco_list *at = server->waiting.next; at != &server->waiting; at = at->next)
+        waiting++;
+    set_field(L, "waiting", waiting);
     return 1;
 }
 
@@ -442,7 +547,28 @@ static int push_names(lua_State *L)
         lua_pushinteger(L, name->last);
         lua_setfield(L, -2, "last");
         set_field(L, "step", (uint64_t)name->step);
+        lua_pushboolean(L, redis_keys_move((enum redis_command)i));
+        lua_setfield(L, -2, "moves");
         lua_rawseti(L, -2, ++count);
+    }
+    return 1;
+}
+
+/* keys(name, argument, …): the keys of a command; nil: there is none such, or not with so many arguments */
+static int push_keys(lua_State *L)
+{
+    uint32_t count = (uint32_t)lua_gettop(L);
+    luaL_checkstring(L, 1);
+    struct myco_slice *arguments = lua_newuserdatauv(L, count * sizeof *arguments, 0);
+    for (uint32_t i = 0; i < count; i++)
+        arguments[i].data = luaL_checklstring(L, (int)i + 1, &arguments[i].size);
+    enum redis_command command = redis_find_command(arguments[0]);
+    if (command == REDIS_COMMAND_COUNT || !redis_arity_fits(command, count)) return 0;
+    struct redis_keys keys = redis_keys_of(command, arguments, count);
+    lua_newtable(L);
+    for (uint32_t i = 0; i < redis_keys_count(keys); i++) {
+        lua_pushvalue(L, (int)redis_keys_at(keys, i) + 1);
+        lua_rawseti(L, -2, i + 1);
     }
     return 1;
 }
@@ -460,12 +586,14 @@ static int fits(lua_State *L)
 int luaopen_redis(lua_State *L)
 {
     static const luaL_Reg methods[] = {{"address", push_address}, {"opened", note_opened},
+        {"database", name_database}, {"events", choose_events}, {"unblock", unblock},
+        {"track", track}, {"except", except}, {"prefixes", push_prefixes},
         {"strangers", set_strangers}, {"answer", answer}, {"user", set_user},
         {"protocol", set_protocol}, {"name", set_name}, {"kill", kill_connection},
         {"clients", push_clients}, {"counts", push_counts}, {"ask", ask}, {"close", close_server},
         {"__gc", forget_server}, {NULL, NULL}};
-    static const luaL_Reg functions[] = {
-        {"open", open_server}, {"names", push_names}, {"fits", fits}, {NULL, NULL}};
+    static const luaL_Reg functions[] = {{"open", open_server}, {"names", push_names},
+        {"keys", push_keys}, {"fits", fits}, {NULL, NULL}};
     luaL_newmetatable(L, SERVER);
     luaL_setfuncs(L, methods, 0);
     lua_pushvalue(L, -1);

@@ -18,10 +18,7 @@ static void on_executed(const struct myco_result *result, void *data)
 {
     struct redis_connection *connection = data;
     if (!redis_answered(connection)) return;
-    if (result->status)
-        redis_reply_failure(connection, result, 1);
-    else
-        myco_buf_bytes(&connection->out, result->value.data, result->value.size);
+    redis_reply(connection, result, 1);
     redis_queue_clear(&connection->queue);
     redis_done(connection);
 }
@@ -102,10 +99,8 @@ static void on_versions(const struct myco_result *result, void *data)
     myco_buf_free(&queue->commands);
     if (whole)
         myco_resp_text(&connection->out, "OK");
-    else if (result->status)
-        redis_reply_failure(connection, result, 1);
-    else /* the primary's own word on it */
-        myco_buf_bytes(&connection->out, result->value.data, result->value.size);
+    else
+        redis_reply(connection, result, 1);
     redis_done(connection);
 }
 

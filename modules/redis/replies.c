@@ -1,23 +1,6 @@
 /* What the core says, as clients hear it. */
 #include "redis/server.h"
 
-size_t redis_count_commands(struct myco_slice commands)
-{
-    struct myco_resp_reader reader = {.argument_max = SIZE_MAX / 4,
-        .command_max = SIZE_MAX / 4,
-        .count_max = MYCO_RESP_ARGUMENTS_MAX};
-    size_t count = 0, at = 0;
-    while (at < commands.size) {
-        struct myco_slice rest = {(const char *)commands.data + at, commands.size - at};
-        if (myco_resp_read(&reader, rest) != MYCO_RESP_COMMAND) break;
-        at += reader.at;
-        count++;
-        myco_resp_next(&reader);
-    }
-    myco_resp_reader_free(&reader);
-    return count;
-}
-
 /* LOADING is what clients try again: so it is only said of what certainly did not happen. */
 static const char *code_of(int status)
 {
@@ -34,10 +17,16 @@ static const char *code_of(int status)
     }
 }
 
-void redis_reply_failure(
+void redis_reply(
     struct redis_connection *connection, const struct myco_result *result, size_t count)
 {
     const char *message = result->message ? result->message : "";
+    if (!result->status) {
+        myco_buf_bytes(&connection->out, result->value.data, result->value.size);
+        return;
+    }
+    if (result->status == MYCO_ECLOSED) /* the node does, or its septum was deleted */
+        redis_database_forget(connection->server, connection->asked_database);
     while (count--) {
         if (result->status == MYCO_EUNKNOWN)
             myco_resp_error(&connection->out, "ERR outcome unknown: %s", message);

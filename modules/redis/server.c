@@ -22,6 +22,8 @@ void redis_server_drop(struct redis_server *server)
     if (--server->handle_count) return;
     struct redis_events events = server->events;
     door_tls_free(server->tls);
+    myco_map_free(&server->by_id);
+    myco_map_free(&server->lines_by_hash);
     myco_free(server);
     if (events.closed) events.closed(events.data);
 }
@@ -54,7 +56,7 @@ static void look(uv_timer_t *timer)
         else
             waiting++;
     }
-    if (!waiting) uv_timer_stop(timer);
+    if (!redis_feeds_look(server) && !waiting) uv_timer_stop(timer);
 }
 
 void redis_server_watch(struct redis_server *server)
@@ -102,8 +104,9 @@ static int listen_at(
     return 0;
 }
 
-struct redis_server *redis_server_open(uv_loop_t *loop, const struct myco_redis_calls *calls,
-    const struct redis_options *options, const struct redis_events *events, struct myco_err *err)
+struct redis_server *redis_server_open(struct myco *node, uv_loop_t *loop,
+    const struct myco_redis_calls *calls, const struct redis_options *options,
+    const struct redis_events *events, struct myco_err *err)
 {
     struct sockaddr_storage address;
     struct door_tls *tls = NULL;
@@ -112,18 +115,23 @@ struct redis_server *redis_server_open(uv_loop_t *loop, const struct myco_redis_
         !(tls = door_tls_new(options->certificate, options->key, options->clients, err)))
         return NULL;
     struct redis_server *server = myco_alloc(sizeof *server);
+    server->node = node;
     server->loop = loop;
     server->calls = calls;
     server->events = *events;
     server->options = *options;
     server->tls = tls;
     myco_list_init(&server->connections);
-    myco_list_init(&server->walking);
-    server->handle_count = 3;
+    myco_list_init(&server->due);
+    myco_list_init(&server->waiting);
+    redis_rolls_init(server->lines);
+    for (unsigned i = 0; i < REDIS_DATABASES_MAX; i++) server->databases[i].server = server;
+    server->handle_count = 4;
     uv_tcp_init(loop, &server->socket);
     uv_timer_init(loop, &server->look);
-    uv_timer_init(loop, &server->turn);
-    server->socket.data = server->look.data = server->turn.data = server;
+    uv_timer_init(loop, &server->patience);
+    uv_idle_init(loop, &server->turn);
+    server->socket.data = server->look.data = server->patience.data = server->turn.data = server;
     if (listen_at(server, &address, err) == 0) return server;
     server->events.closed = NULL;
     redis_server_close(server);
@@ -135,6 +143,9 @@ void redis_server_close(struct redis_server *server)
     server->closing = true;
     MYCO_LIST_EACH (link, &server->connections)
         redis_connection_close(MYCO_CONTAINER(link, struct redis_connection, link));
+    for (unsigned i = 0; i < server->options.database_count; i++) redis_database_forget(server, i);
+    redis_events_choose(server, "");
+    uv_close((uv_handle_t *)&server->patience, on_closed);
     uv_close((uv_handle_t *)&server->look, on_closed);
     uv_close((uv_handle_t *)&server->turn, on_closed);
     uv_close((uv_handle_t *)&server->socket, on_closed);
@@ -144,18 +155,22 @@ void redis_server_close(struct redis_server *server)
 
 struct redis_connection *redis_server_find(struct redis_server *server, uint64_t id)
 {
-    MYCO_LIST_EACH (link, &server->connections) {
-        struct redis_connection *connection = MYCO_CONTAINER(link, struct redis_connection, link);
-        if (connection->id == id) return connection;
-    }
-    return NULL;
+    return myco_map_get(&server->by_id, id);
+}
+
+unsigned redis_database_shown(const struct redis_server *server, unsigned database)
+{
+    (void)server;
+    return database;
 }
 
 void redis_server_opened(struct redis_server *server, unsigned database, struct myco_septum *septum,
     int status, const char *why)
 {
     struct myco_result failed = {.status = status, .message = why};
-    server->databases[database] = (struct redis_database){.septum = septum};
+    server->databases[database].septum = septum;
+    server->databases[database].opening = false;
+    redis_feed_start(server, database);
     MYCO_LIST_EACH (link, &server->connections) {
         struct redis_connection *connection = MYCO_CONTAINER(link, struct redis_connection, link);
         if (connection->waits_for != (int)database) continue;

@@ -5,7 +5,10 @@
  *        └──────── replies ──────┴─→ what concerns the connection alone: here, or by a function of Lua
  *
  * A connection has one thing under way, so replies are in order. While it waits for one, or while
- * its client does not take what was sent, nothing more of it is read than fits into its buffer. */
+ * its client does not take what was sent, nothing more of it is read than fits into its buffer.
+ *
+ * What clients hear without asking comes from the cluster's messages (pubsub.c, events.c), or from
+ * a watch of their database (feed.c, for waits.c and tracking.c); roll.h says who wants what. */
 #ifndef MYCO_MODULES_REDIS_SERVER_H
 #define MYCO_MODULES_REDIS_SERVER_H
 
@@ -16,22 +19,28 @@
 #include "bridge/redis.h"
 #include "core/redis/names.h"
 #include "door/tls.h"
+#include "redis/roll.h"
 
 #define REDIS_DATABASES_MAX 64
 #define REDIS_COMMAND_MAX   (12u * 1024 * 1024) /* bytes of all arguments of one command */
 #define REDIS_TEXT_MAX      64                  /* names of connections, users, libraries */
-
-struct redis_connection;
+#define REDIS_SEPTUM_SIZE   128
 
 /* A database: a septum, once somebody needed it. */
 struct redis_database {
+    struct redis_server *server;
+    char name[REDIS_SEPTUM_SIZE];
     struct myco_septum *septum; /* NULL: not open */
     bool opening;
+    struct myco_watch *watch; /* of its keys; NULL: none */
+    unsigned users;           /* of that */
+    uint64_t used_ms;
 };
 
 /* Databases that somebody may read, or write: a bit each. */
 struct redis_rights {
     uint64_t reads, writes;
+    bool listens, tells; /* on channels */
 };
 
 struct redis_options {
@@ -59,20 +68,30 @@ struct redis_events {
 
 struct redis_counts {
     uint64_t connections, refused, commands; /* refused: one too many */
+    uint64_t slow;                           /* closed, since they did not take their messages */
 };
 
 struct redis_server {
     uv_tcp_t socket;
-    uv_timer_t look; /* after clients that take nothing, while there are some that wait to */
-    uv_timer_t turn; /* the next one of the loop, for walks that go on */
+    uv_timer_t look;     /* after clients that take nothing, and feeds that nobody uses */
+    uv_timer_t patience; /* of the next one of those that wait */
+    uint64_t patience_ms;
+    uv_idle_t turn; /* the next one of the loop: later.c */
     uv_loop_t *loop;
+    struct myco *node;
     const struct myco_redis_calls *calls;
     struct redis_events events;
     struct redis_options options;
     struct door_tls *tls; /* NULL: plain */
     char address[80];     /* as bound */
-    struct myco_list connections, walking;
-    unsigned connection_count, handle_count; /* handles: what keeps it */
+    struct myco_list connections, due, waiting;
+    struct myco_map by_id; /* the same connections */
+    struct myco_map lines_by_hash;
+    struct redis_roll lines[REDIS_KIND_COUNT];
+    size_t place_bytes[REDIS_KIND_COUNT];
+    struct myco_sub *all_channels, *key_events; /* NULL: nobody wants them */
+    char classes[24];                           /* of the events that are wanted, as letters */
+    unsigned connection_count, handle_count;    /* handles: what keeps it */
     uint64_t next_id;
     struct redis_database databases[REDIS_DATABASES_MAX];
     struct redis_rights strangers; /* who has not said who they are */
@@ -105,9 +124,43 @@ struct redis_walk {
     struct myco_buf pattern;
 };
 
+/* A command that waits: waits.c. */
+struct redis_wait {
+    struct myco_list link;   /* server->waiting */
+    struct myco_buf command; /* empty: there is none */
+    enum redis_command name;
+    uint64_t until_ms; /* 0: for ever */
+    uint64_t rivals;   /* who has the same would take the same; 0: it takes nothing */
+    bool has_waited;   /* a reply was none */
+    bool is_parked;    /* and nothing of it is under way */
+    bool is_stale;     /* a key has changed since it was asked */
+    bool is_over, is_unblocked;
+    bool outwaits_types; /* a key that gets another type is as none */
+};
+
+enum redis_tracks {
+    REDIS_TRACKS_NOTHING,
+    REDIS_TRACKS_ALL,
+    REDIS_TRACKS_OPTIN,
+    REDIS_TRACKS_OPTOUT,
+    REDIS_TRACKS_PREFIXES
+};
+
+/* What a client caches: tracking.c. */
+struct redis_tracking {
+    enum redis_tracks mode;
+    bool is_exception; /* CLIENT CACHING was said for the next command */
+    bool has_read;
+    uint64_t redirect;  /* the connection that hears of it; 0: this one */
+    uint64_t databases; /* whose feeds it uses, a bit each */
+};
+
+enum redis_due { REDIS_DUE_TALK = 1, REDIS_DUE_WALK = 2, REDIS_DUE_WAIT = 4, REDIS_DUE_CLOSE = 8 };
+
 struct redis_connection {
     uv_tcp_t socket;
-    struct myco_list link, walking;
+    struct myco_list link, due_link;
+    unsigned due; /* REDIS_DUE_… */
     struct redis_server *server;
     struct door_session *session; /* of TLS; NULL: plain */
     uint64_t id, since_ms, last_ms;
@@ -115,6 +168,7 @@ struct redis_connection {
     bool busy;     /* something of it is under way */
     bool asked;    /* … at the core, which calls back: it stays until then */
     bool talking;  /* it is in redis_talk() */
+    bool is_free;  /* … and neither the node nor Lua has called it */
     bool reading;  /* the socket is read */
     bool is_read;  /* the command at `at` was read already */
     bool is_far;   /* its client is on another machine */
@@ -124,6 +178,7 @@ struct redis_connection {
     size_t at;      /* `in` begins with commands for one run, which end here */
     bool at_writes; /* some of them may write */
     struct myco_buf in, out, sending;
+    struct myco_buf pushes;         /* come behind the reply that it waits for */
     struct myco_buf cipher;         /* what the socket is to send, with TLS */
     struct myco_resp_reader reader; /* of the command at `at` */
     uv_write_t write;
@@ -140,21 +195,34 @@ struct redis_connection {
     enum redis_command last;
     uint64_t commands;
     struct redis_queue queue;
+    unsigned asked_database;
+    int64_t listeners; /* of the message that it publishes */
     struct redis_walk walk;
+    struct redis_wait wait;
+    struct redis_tracking tracking;
+    struct redis_roll places[REDIS_KIND_COUNT];
 };
+
+static inline const struct redis_rights *redis_rights_of(const struct redis_connection *connection)
+{
+    return connection->is_known ? &connection->rights : &connection->server->strangers;
+}
 
 /* ── server.c ── */
 
 /* Listens. NULL: see err. EADDRINUSE, EDENIED, EINVAL, ENOTFOUND. */
-struct redis_server *redis_server_open(uv_loop_t *loop, const struct myco_redis_calls *calls,
-    const struct redis_options *options, const struct redis_events *events, struct myco_err *err);
+struct redis_server *redis_server_open(struct myco *node, uv_loop_t *loop,
+    const struct myco_redis_calls *calls, const struct redis_options *options,
+    const struct redis_events *events, struct myco_err *err);
 void redis_server_close(struct redis_server *server); /* `closed` follows; then it is gone */
 /* septum NULL: it can't be opened, as `status` and `why` say. */
 void redis_server_opened(struct redis_server *server, unsigned database, struct myco_septum *septum,
     int status, const char *why);
 struct redis_connection *redis_server_find(struct redis_server *server, uint64_t id); /* or NULL */
 void redis_server_drop(struct redis_server *server);  /* a handle of it is closed */
-void redis_server_watch(struct redis_server *server); /* somebody does not take its replies */
+void redis_server_watch(struct redis_server *server); /* there is something to look after */
+/* The number by which clients know a database. */
+unsigned redis_database_shown(const struct redis_server *server, unsigned database);
 
 /* ── connection.c ── */
 
@@ -170,6 +238,8 @@ void redis_connection_free(struct redis_connection *connection); /* closed, and 
 
 /* Does what it can of what came. */
 void redis_talk(struct redis_connection *connection);
+/* The same for who was called by the loop itself: only there can messages be published at once. */
+void redis_talk_freely(struct redis_connection *connection);
 /* Of the core: it calls back. false: the connection is gone, and nobody wants the answer. */
 bool redis_answered(struct redis_connection *connection);
 /* The answer to what was under way lies in `out`. */
@@ -187,11 +257,35 @@ bool redis_may(struct redis_connection *connection, enum redis_command command);
 
 /* ── replies.c ── answers of the core, as clients hear them */
 
-void redis_reply_failure(
+/* Its replies; or why there are none, for each of `count` commands. */
+void redis_reply(
     struct redis_connection *connection, const struct myco_result *result, size_t count);
-size_t redis_count_commands(struct myco_slice commands);
 /* A reply of the core, read back: the number behind `sign`; false: it is another. */
 bool redis_read_head(struct myco_reader *in, char sign, int64_t *number);
+
+/* ── commands.c ── commands that were judged before, read again */
+
+struct redis_commands {
+    enum redis_command name;
+    uint32_t count;
+    struct myco_slice *arguments;
+    /* private */
+    struct myco_slice rest;
+    struct myco_resp_reader reader;
+    uint32_t capacity;
+};
+struct redis_commands redis_commands(struct myco_slice bytes); /* borrows them until it is freed */
+bool redis_commands_next(struct redis_commands *commands);     /* false: there are no more */
+void redis_commands_free(struct redis_commands *commands);
+size_t redis_count_commands(struct myco_slice bytes);
+
+/* ── later.c ── */
+
+void redis_later(struct redis_connection *connection, unsigned due);
+/* Begins what a client did not ask for, with a word; `count` replies are to follow it in what is
+ * returned. NULL: it hears nothing any more. */
+struct myco_buf *redis_push(struct redis_connection *connection, const char *word, size_t count);
+void redis_pushes_release(struct redis_connection *connection); /* nothing is under way now */
 
 /* ── queue.c ── transactions */
 
@@ -204,6 +298,55 @@ void redis_queue_clear(struct redis_queue *queue); /* also what is watched */
 
 void redis_walk_start(struct redis_connection *connection, enum redis_command command,
     const struct myco_slice *arguments, uint32_t count);
-void redis_walk_turn(uv_timer_t *turn); /* all that wait for it go on */
+void redis_walk_go_on(struct redis_connection *connection);
+
+/* ── feed.c ── */
+
+void redis_feed_use(struct redis_server *server, unsigned database);
+void redis_feed_leave(struct redis_server *server, unsigned database);
+void redis_feed_start(struct redis_server *server, unsigned database); /* if it is used, and open */
+bool redis_feeds_look(struct redis_server *server); /* ends those not used; true: look again */
+/* Its septum is gone: who needs it next opens it anew. */
+void redis_database_forget(struct redis_server *server, unsigned database);
+
+/* ── waits.c ── */
+
+bool redis_waits(enum redis_command command, const struct myco_slice *arguments, uint32_t count);
+void redis_wait_start(struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments, uint32_t count, struct myco_slice bytes);
+void redis_wait_go_on(struct redis_connection *connection);
+/* As if its time was over. false: it does not wait. */
+bool redis_wait_end(struct redis_connection *connection, bool as_error);
+void redis_wait_forget(struct redis_connection *connection); /* the client is gone */
+void redis_waits_changed(struct redis_server *server, unsigned database, struct myco_slice key);
+void redis_waits_missed(struct redis_server *server, unsigned database); /* any may have changed */
+
+/* ── tracking.c ── */
+
+void redis_tracking_start(
+    struct redis_connection *connection, enum redis_tracks mode, uint64_t redirect);
+void redis_tracking_stop(struct redis_connection *connection);
+/* Before these are sent; is_one: as a transaction. */
+void redis_tracking_note(struct redis_connection *connection, unsigned database,
+    struct myco_slice commands, bool is_one);
+void redis_tracking_changed(struct redis_server *server, unsigned database, struct myco_slice key);
+/* Changes were missed; or, when that is not certain, those that came before its feed began. */
+void redis_tracking_missed(struct redis_server *server, unsigned database, bool is_certain);
+
+/* ── pubsub.c ── */
+
+/* false: the command is none of publish and subscribe. */
+bool redis_pubsub_take(struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments, uint32_t count);
+bool redis_listens(const struct redis_connection *connection);
+void redis_pubsub_forget(struct redis_connection *connection);
+/* To the clients here that listen, and that may read the database. */
+void redis_deliver(struct redis_server *server, struct myco_slice channel,
+    struct myco_slice message, unsigned database);
+
+/* ── events.c ── */
+
+/* classes: letters as of notify-keyspace-events, without A. 0, or why the node can't listen. */
+int redis_events_choose(struct redis_server *server, const char *classes);
 
 #endif

@@ -16,6 +16,10 @@ static void ask_now(struct redis_connection *connection, struct myco_septum *sep
 {
     struct redis_server *server = connection->server;
     connection->asked = true;
+    if (connection->tracking.mode)
+        redis_tracking_note(
+            connection, connection->asked_database, commands, flags & MYCO_REDIS_ATOMIC);
+    if (!redis_rights_of(connection)->tells) flags |= MYCO_REDIS_MUTE;
     if (connection->version == 3) flags |= MYCO_REDIS_VERSION_3;
     int rc = server->calls->run(
         septum, commands, flags, server->options.timeout_ms, connection->answered, connection);
@@ -31,6 +35,7 @@ void redis_ask(struct redis_connection *connection, unsigned number, bool makes,
     struct redis_server *server = connection->server;
     struct redis_database *database = &server->databases[number];
     connection->busy = true;
+    connection->asked_database = number;
     connection->again = again;
     connection->answered = answered;
     if (database->septum) {
@@ -46,14 +51,15 @@ void redis_ask(struct redis_connection *connection, unsigned number, bool makes,
 bool redis_answered(struct redis_connection *connection)
 {
     connection->asked = false;
-    if (connection->end != REDIS_CLOSED) return true;
-    redis_connection_free(connection);
+    if (!uv_is_closing((uv_handle_t *)&connection->socket)) return true;
+    if (connection->end == REDIS_CLOSED) redis_connection_free(connection);
     return false;
 }
 
 void redis_done(struct redis_connection *connection)
 {
     connection->busy = false;
+    redis_pushes_release(connection);
     if (!connection->talking) redis_talk(connection);
 }
 
@@ -73,12 +79,8 @@ static void on_replies(const struct myco_result *result, void *data)
     struct redis_connection *connection = data;
     if (!redis_answered(connection)) return;
     size_t done = result->status ? connection->at : result->count;
-    if (result->status) {
-        struct myco_slice run = {connection->in.data, connection->at};
-        redis_reply_failure(connection, result, redis_count_commands(run));
-    } else {
-        myco_buf_bytes(&connection->out, result->value.data, result->value.size);
-    }
+    struct myco_slice run = {connection->in.data, connection->at};
+    redis_reply(connection, result, result->status ? redis_count_commands(run) : 0);
     drop(connection, done);
     connection->at -= done;
     redis_done(connection);
@@ -97,7 +99,7 @@ bool redis_may(struct redis_connection *connection, enum redis_command command)
 {
     const struct redis_server *server = connection->server;
     const struct redis_name *name = &redis_names[command];
-    struct redis_rights rights = connection->is_known ? connection->rights : server->strangers;
+    const struct redis_rights *rights = redis_rights_of(connection);
     uint64_t bit = UINT64_C(1) << connection->database;
     if (name->flags & REDIS_EARLY) return true;
     if (!connection->is_known && server->secured)
@@ -107,19 +109,38 @@ bool redis_may(struct redis_connection *connection, enum redis_command command)
             "DENIED nobody has to say who they are here, so clients of other machines are not "
             "served: "
             "make a user (pulse user set), or set the option everybody of the module redis");
-    else if ((name->flags & REDIS_WRITE && !(rights.writes & bit)) ||
-             (name->flags & REDIS_READ && !(rights.reads & bit)))
+    else if ((name->flags & REDIS_WRITE && !(rights->writes & bit)) ||
+             (name->flags & REDIS_READ && !(rights->reads & bit)))
         myco_resp_error(&connection->out, "NOPERM %s may not run the '%s' command in this database",
             connection->is_known ? connection->user : "who has no name", name->name);
+    else if ((name->flags & REDIS_TELLS && !rights->tells) ||
+             (name->flags & REDIS_LISTENS && !rights->listens))
+        myco_resp_error(&connection->out, "NOPERM '%s' takes the right cytoplasm:%s:_redis",
+            name->name, name->flags & REDIS_TELLS ? "write" : "read");
     else
         return true;
     return false;
 }
 
+/* In version 2 a client can't tell replies from messages: so who listens does nothing else. */
+static bool only_listens(const struct redis_connection *connection)
+{
+    return connection->version == 2 && redis_listens(connection);
+}
+
+static bool is_for_listeners(enum redis_command command)
+{
+    return command == REDIS_DO_ping || command == REDIS_DO_quit || command == REDIS_DO_reset ||
+           strstr(redis_names[command].name, "subscribe");
+}
+
 static void ping(
     struct redis_connection *connection, const struct myco_slice *arguments, uint32_t count)
 {
-    if (count == 1)
+    if (only_listens(connection) && count <= 2) {
+        struct myco_slice words[] = {myco_str("pong"), count == 2 ? arguments[1] : myco_str("")};
+        myco_resp_command(&connection->out, words, 2);
+    } else if (count == 1)
         myco_resp_text(&connection->out, "PONG");
     else if (count == 2)
         myco_resp_bytes(&connection->out, arguments[1]);
@@ -143,6 +164,8 @@ static void choose(struct redis_connection *connection, struct myco_slice number
 static void reset(struct redis_connection *connection)
 {
     redis_queue_clear(&connection->queue);
+    redis_pubsub_forget(connection);
+    redis_tracking_stop(connection);
     connection->version = 2;
     connection->database = 0;
     connection->is_known = false;
@@ -188,8 +211,13 @@ static void refuse_unknown(
 
 /* A command that is there, whose client may run it, and that is none for a run. */
 static void answer(struct redis_connection *connection, enum redis_command command,
-    const struct myco_slice *arguments, uint32_t count)
+    const struct myco_slice *arguments, uint32_t count, struct myco_slice bytes)
 {
+    if (redis_names[command].flags & REDIS_WAITS) {
+        redis_wait_start(connection, command, arguments, count, bytes);
+        return;
+    }
+    if (redis_pubsub_take(connection, command, arguments, count)) return;
     switch (command) {
     case REDIS_DO_ping: ping(connection, arguments, count); break;
     case REDIS_DO_echo: myco_resp_bytes(&connection->out, arguments[1]); break;
@@ -209,15 +237,19 @@ static void answer(struct redis_connection *connection, enum redis_command comma
 /* ── one command after the other ── */
 
 /* What it is; REDIS_COMMAND_COUNT: none that this client may run now, and it heard why. */
-static enum redis_command judge(
-    struct redis_connection *connection, const struct myco_slice *arguments, uint32_t count)
+static enum redis_command judge(struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments, uint32_t count)
 {
-    enum redis_command command = redis_find_command(arguments[0]);
     bool hidden = command < REDIS_COMMAND_COUNT && redis_names[command].flags & REDIS_HIDDEN;
     if (command == REDIS_COMMAND_COUNT || hidden)
         refuse_unknown(connection, arguments, count);
     else if (!redis_arity_fits(command, count))
         myco_resp_error(&connection->out, "ERR wrong number of arguments for '%s' command",
+            redis_names[command].name);
+    else if (only_listens(connection) && !is_for_listeners(command))
+        myco_resp_error(&connection->out,
+            "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET "
+            "are allowed in this context",
             redis_names[command].name);
     else if (redis_may(connection, command))
         return command;
@@ -256,6 +288,16 @@ static void note_command(struct redis_connection *connection, enum redis_command
 
 enum step { GO_ON, SEND_RUN, STOP };
 
+/* Whether it goes to the primary together with those around it. */
+static bool is_for_run(const struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments, uint32_t count)
+{
+    if (command >= REDIS_FIRST_TALK || connection->queue.open) return false;
+    unsigned flags = redis_names[command].flags;
+    return !(flags & REDIS_HERE) &&
+           !(flags & REDIS_WAITS && redis_waits(command, arguments, count));
+}
+
 /* A whole command stands at `at`. */
 static enum step take_command(struct redis_connection *connection)
 {
@@ -279,16 +321,20 @@ static enum step take_command(struct redis_connection *connection)
     }
     enum step step = GO_ON;
     enum redis_command command = redis_find_command(arguments[0]);
-    bool runs = command < REDIS_FIRST_TALK && !connection->queue.open;
+    bool runs = is_for_run(connection, command, arguments, reader->count);
     if (!runs && connection->at) {
         step = SEND_RUN; /* replies are in order */
+    } else if (!connection->is_free &&
+               (command == REDIS_DO_publish || command == REDIS_DO_spublish)) {
+        redis_later(connection, REDIS_DUE_TALK);
+        step = STOP;
     } else {
         size_t replied = connection->out.size;
-        command = judge(connection, arguments, reader->count);
+        command = judge(connection, command, arguments, reader->count);
         if (command == REDIS_COMMAND_COUNT && connection->at) {
             connection->out.size = replied; /* … also this one: it is judged again then */
             step = SEND_RUN;
-        } else if (command < REDIS_FIRST_TALK && !connection->queue.open) {
+        } else if (runs && command != REDIS_COMMAND_COUNT) {
             connection->at_writes |= (redis_names[command].flags & REDIS_WRITE) != 0;
             connection->at += reader->at;
             myco_resp_next(reader);
@@ -296,7 +342,7 @@ static enum step take_command(struct redis_connection *connection)
             struct myco_slice bytes = {connection->in.data, reader->at};
             if (command != REDIS_COMMAND_COUNT &&
                 !redis_queue_take(connection, command, arguments, reader->count, bytes))
-                answer(connection, command, arguments, reader->count);
+                answer(connection, command, arguments, reader->count, bytes);
             drop_command(connection);
         }
         if (step == GO_ON) note_command(connection, command);
@@ -351,7 +397,7 @@ static enum step take(struct redis_connection *connection)
     connection->is_read = false;
     if (found == MYCO_RESP_COMMAND) {
         step = take_command(connection);
-        connection->is_read = step == SEND_RUN;
+        connection->is_read = step != GO_ON;
     } else if (found == MYCO_RESP_MORE && reader->skip && rest.size > reader->at) {
         step = GO_ON;
     } else if (connection->at) {
@@ -399,4 +445,11 @@ void redis_talk(struct redis_connection *connection)
     connection->talking = false;
     redis_connection_send(connection);
     redis_connection_read(connection);
+}
+
+void redis_talk_freely(struct redis_connection *connection)
+{
+    connection->is_free = true;
+    redis_talk(connection);
+    connection->is_free = false;
 }

@@ -2,8 +2,6 @@
  * goes on meanwhile. What is there from the beginning to the end is found, or deleted. */
 #include "redis/server.h"
 
-static void ask_next(struct redis_connection *connection);
-
 #define KEYS_MAX (64u * 1024 * 1024) /* bytes of all that KEYS returns */
 
 static void finish(struct redis_connection *connection)
@@ -25,7 +23,7 @@ static void fail(struct redis_connection *connection, const struct myco_result *
 {
     myco_buf_free(&connection->walk.keys);
     myco_buf_free(&connection->walk.pattern);
-    redis_reply_failure(connection, result, 1);
+    redis_reply(connection, result, 1);
     redis_done(connection);
 }
 
@@ -40,25 +38,6 @@ static bool read_cursor(struct myco_reader *in, uint64_t *cursor)
     return right && !in->bad;
 }
 
-/* On the next turn of the loop: this one was long enough. */
-static void ask_later(struct redis_connection *connection)
-{
-    struct redis_server *server = connection->server;
-    myco_list_append(&server->walking, &connection->walking);
-    if (!uv_is_active((uv_handle_t *)&server->turn) && !server->closing)
-        uv_timer_start(&server->turn, redis_walk_turn, 0, 0);
-}
-
-void redis_walk_turn(uv_timer_t *turn)
-{
-    struct redis_server *server = turn->data;
-    struct myco_list now, *link;
-    myco_list_init(&now);
-    while ((link = myco_list_pop(&server->walking))) myco_list_append(&now, link);
-    while ((link = myco_list_pop(&now)))
-        ask_next(MYCO_CONTAINER(link, struct redis_connection, walking));
-}
-
 /* One database is done. */
 static void go_on(struct redis_connection *connection)
 {
@@ -66,7 +45,7 @@ static void go_on(struct redis_connection *connection)
     walk->cursor = 0;
     bool all = walk->command == REDIS_DO_flushall;
     if (all && ++walk->database < connection->server->options.database_count)
-        ask_later(connection);
+        redis_later(connection, REDIS_DUE_WALK);
     else
         finish(connection);
 }
@@ -96,12 +75,12 @@ static void on_part(const struct myco_result *result, void *data)
     if (walk->keys.size > KEYS_MAX)
         fail(connection, &too_many);
     else if (walk->cursor)
-        ask_later(connection);
+        redis_later(connection, REDIS_DUE_WALK);
     else
         go_on(connection);
 }
 
-static void ask_next(struct redis_connection *connection)
+void redis_walk_go_on(struct redis_connection *connection)
 {
     struct redis_walk *walk = &connection->walk;
     struct myco_buf command = {0}, cursor = {0};
@@ -112,7 +91,7 @@ static void ask_next(struct redis_connection *connection)
     struct myco_slice clear[] = {myco_str("clear"), myco_buf_as_slice(&cursor)};
     myco_resp_command(&command, keys ? scan : clear, keys ? 6 : 2);
     redis_ask(connection, walk->database, false, myco_buf_as_slice(&command),
-        keys ? MYCO_REDIS_READS : 0, ask_next, on_part);
+        keys ? MYCO_REDIS_READS : 0, redis_walk_go_on, on_part);
     myco_buf_free(&command);
     myco_buf_free(&cursor);
 }
@@ -121,8 +100,6 @@ void redis_walk_start(struct redis_connection *connection, enum redis_command co
     const struct myco_slice *arguments, uint32_t count)
 {
     struct redis_walk *walk = &connection->walk;
-    struct redis_rights rights =
-        connection->is_known ? connection->rights : connection->server->strangers;
     bool all = command == REDIS_DO_flushall;
     uint64_t wanted = (UINT64_C(2) << (connection->server->options.database_count - 1)) - 1;
     bool is_word =
@@ -131,7 +108,7 @@ void redis_walk_start(struct redis_connection *connection, enum redis_command co
         myco_resp_error(&connection->out, "ERR syntax error");
         return;
     }
-    if (all && (rights.writes & wanted) != wanted) {
+    if (all && (redis_rights_of(connection)->writes & wanted) != wanted) {
         myco_resp_error(
             &connection->out, "NOPERM FLUSHALL takes the right to write to all databases");
         return;
@@ -141,5 +118,5 @@ void redis_walk_start(struct redis_connection *connection, enum redis_command co
     walk->cursor = walk->count = 0;
     if (command == REDIS_DO_keys)
         myco_buf_bytes(&walk->pattern, arguments[1].data, arguments[1].size);
-    ask_next(connection);
+    redis_walk_go_on(connection);
 }

@@ -9,18 +9,19 @@ local M <const> = {}
 ---@field private septa string[] by database, from 1 on
 ---@field private server any
 ---@field private version integer? of what was agreed on
----@field private known table<string, integer[]> rights by user
+---@field private known table<string, table> rights by user
 local Who <const> = {}
 Who.__index = Who
 
--- A bit for each database.
+-- A bit for each database that it may read, and write; whether it may subscribe, and publish.
 local function rights_of(self, who)
   local reads, writes = 0, 0
   for i, septum in ipairs(self.septa) do
     if self.node.access:may(who, "mycel", "read", septum) then reads = reads | 1 << (i - 1) end
     if self.node.access:may(who, "mycel", "write", septum) then writes = writes | 1 << (i - 1) end
   end
-  return reads, writes
+  local function may(method) return self.node.access:may(who, "cytoplasm", method, "_redis") ~= nil end
+  return reads, writes, may "read", may "write"
 end
 
 local function rights_of_user(self, name, since)

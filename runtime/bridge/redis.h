@@ -16,6 +16,18 @@ struct myco_redis_calls {
         unsigned timeout_ms, myco_result_cb cb, void *data); /* myco_redis() */
     const char *(*strerror)(int code);                       /* myco_strerror() */
     const char *(*errname)(int code);                        /* myco_errname() */
+    int (*watch_keys)(struct myco_septum *septum, struct myco_slice prefix, myco_watch_cb cb,
+        void *data, struct myco_watch **watch, struct myco_err *err);
+    void (*unwatch)(struct myco_watch *watch, void (*done)(void *data), void *data);
+    int (*publish_now)(
+        struct myco *node, const struct myco_msg *msg, size_t *receivers, struct myco_err *err);
+    int (*publish_async)(struct myco *node, const char *subject, struct myco_slice data,
+        const struct myco_publish_options *options, myco_result_cb cb, void *data_of_cb);
+    int (*subscribe)(struct myco *node, const char *subject,
+        const struct myco_subscribe_options *options, myco_msg_cb cb, void *data,
+        struct myco_sub **sub, struct myco_err *err);
+    void (*unsubscribe)(struct myco_sub *sub, void (*done)(void *data), void *data);
+    int (*flush)(struct myco *node, unsigned timeout_ms, myco_result_cb cb, void *data);
 };
 
 #endif

@@ -11,6 +11,7 @@ extern "C" {
 #define MYCO_REDIS_VERSION_3 1u /* replies as of RESP3; else RESP2 */
 #define MYCO_REDIS_READS     2u /* none of the commands writes: what is committed answers them */
 #define MYCO_REDIS_ATOMIC    4u /* all or none, and nothing comes between: as MULTI … EXEC */
+#define MYCO_REDIS_MUTE      8u /* PUBLISH is refused, also within scripts */
 
 /* Runs commands (borrowed), one after the other as Redis' clients send them, at the primary of a
  * septum with hyphae=1. result->value: their replies, likewise; result->count: how many bytes of

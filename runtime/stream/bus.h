@@ -87,6 +87,8 @@ void myco_bus_costs_changed(struct myco_bus *bus);
 /* All interest that is known here, its own and that of the nodes that are up. */
 void myco_bus_interests(const struct myco_bus *bus,
     void (*cb)(const struct myco_bus_interest *interest, void *data), void *data);
+/* How many want a subject: subscriptions here, and interests of other nodes. */
+size_t myco_bus_wanted(const struct myco_bus *bus, struct myco_slice subject);
 /* No callback after it; may be called from one. */
 void myco_bus_unsubscribe(struct myco_bus *bus, struct myco_bus_sub *sub);
 /* Local deliveries run on a later turn of the loop, in order. *receivers (may be NULL): local

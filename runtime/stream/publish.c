@@ -426,3 +426,14 @@ void myco__publish_receive(
     myco__deliver_now(bus, &msg);
     myco__once_answer(bus, from, msg.id);
 }
+
+static void pass(void *value, void *data)
+{
+    (void)value, (void)data;
+}
+
+size_t myco_bus_wanted(const struct myco_bus *bus, struct myco_slice subject)
+{
+    return myco_trie_match(bus->local, subject, pass, NULL) +
+           myco_trie_match(bus->remote, subject, pass, NULL);
+}

@@ -3,6 +3,7 @@
 -- runs though what it watched has changed; a walk over keys that misses some; and a stranger who reads.
 
 local certificates <const> = require "spec.support.certificates"
+local door <const> = require "spec.support.redis_door"
 local helper <const> = require "spec.support.helper"
 local redis <const> = require "spec.support.redis"
 local resp <const> = require "spec.support.resp"
@@ -26,26 +27,12 @@ local function transcript(address, protocol)
   return lines
 end
 
-local function address_of(node, folder)
-  return helper.wait_until("the module to listen", 20, function()
-    if node.process.status then error "the node ended" end
-    local file <close> = assert(io.open(folder .. "/api-1.log"))
-    return file:read("a"):match "listening on rediss?://(%S+)"
-  end)
-end
-
-local function start(folder, options)
-  local config <const> = ('return { modules = { { "redis", listen = "127.0.0.1:0", %s } } }'):format(options or "")
-  local node = helper.start_node(folder, "--config", helper.write(folder .. "/config.lua", config))
-  return node, address_of(node, folder)
-end
-
 describe("the redis module", function()
   local folder, node, address
 
   setup(function()
     folder = helper.new_folder()
-    node, address = start(folder, 'databases = "redis*"')
+    node, address = door.start(folder, 'databases = "redis*"')
   end)
 
   teardown(function()
@@ -174,7 +161,7 @@ describe("clients of the redis module", function()
     local tls <const> = folder .. "/tls"
     certificates.make(tls, "server")
     local files <const> = ('certificate = "%s/server/node.pem", key = "%s/server/node.key"'):format(tls, tls)
-    local node <const>, address = start(folder, files)
+    local node <const>, address = door.start(folder, files)
     finally(function()
       helper.stop_node(node)
       helper.remove(folder)

@@ -40,6 +40,8 @@ void core_ops_response(struct myco_core *core, uint64_t from, struct myco_slice 
 
 /* ── watch.c ── */
 
+/* From its next question on the changes come without their values. */
+void core_watch_keys_only(struct core_watch *watch);
 void core_watches_close(struct myco_core *core);
 /* What an answer to MYCO_REQUEST_WATCH says; the array is given: myco_free(), its slices are lent.
  * NULL: malformed. */

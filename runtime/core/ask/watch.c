@@ -28,7 +28,7 @@ struct core_watch {
     struct myco_buf prefix;
     myco_watch_cb cb;
     void *data;
-    bool paused, ended, freed, ready;
+    bool paused, ended, freed, ready, keys_only;
     unsigned held; /* calls under way that need it; freed after them */
     uint32_t count;
     struct part parts[];
@@ -42,6 +42,7 @@ static void ask(struct part *part)
     struct core_op *op = core_op_new(watch->core, MYCO_REQUEST_WATCH, watch->septum,
         WAIT_MS + watch->core->options.timeout_ms, on_answer, part);
     op->hypha = (uint32_t)(part - watch->parts);
+    op->keys_only = watch->keys_only;
     myco_buf_bytes(&op->key, watch->prefix.data, watch->prefix.size);
     myco_buf_u64(&op->value, part->epoch);
     myco_buf_u64(&op->value, part->offset);
@@ -232,6 +233,11 @@ struct core_watch *myco_core_watch(struct myco_core *core, uint64_t septum,
     }
     for (uint32_t i = 0; i < count; i++) ask(&watch->parts[i]);
     return watch;
+}
+
+void core_watch_keys_only(struct core_watch *watch)
+{
+    watch->keys_only = true;
 }
 
 void myco_core_watch_resume(struct core_watch *watch)

@@ -98,22 +98,40 @@ void redis_draft_write(struct redis_draft *draft, const struct myco_write *write
     *there = *write;
 }
 
-void redis_draft_mark(struct redis_draft *draft)
+struct redis_mark redis_draft_mark(struct redis_draft *draft)
 {
-    draft->marked_count = draft->count;
+    struct redis_mark former = draft->mark;
+    draft->mark = (struct redis_mark){draft->count, draft->undo_count};
+    return former;
+}
+
+void redis_draft_settle(struct redis_draft *draft)
+{
     draft->undo_count = 0;
+    redis_draft_mark(draft);
+}
+
+const struct myco_write *redis_draft_next(const struct redis_draft *draft, uint32_t *at)
+{
+    uint32_t again = draft->undo_count - draft->mark.undo_count;
+    while (*at < again) {
+        uint32_t place = draft->undos[draft->mark.undo_count + (*at)++].at;
+        if (place < draft->mark.count) return &draft->writes[place];
+    }
+    uint32_t place = draft->mark.count + (*at)++ - again;
+    return place < draft->count ? &draft->writes[place] : NULL;
 }
 
 /* The newest first: nobody stands behind its place in the index because of it. */
 void redis_draft_undo(struct redis_draft *draft)
 {
-    while (draft->undo_count) {
+    while (draft->undo_count > draft->mark.undo_count) {
         const struct redis_undo *undo = &draft->undos[--draft->undo_count];
         struct myco_write *there = &draft->writes[undo->at];
         draft->size += size_of(&undo->before) - size_of(there);
         *there = undo->before;
     }
-    while (draft->count > draft->marked_count) {
+    while (draft->count > draft->mark.count) {
         struct myco_write *last = &draft->writes[draft->count - 1];
         if (draft->index_size) *slot_of(draft, last->key) = 0;
         draft->size -= size_of(last);

@@ -1,7 +1,12 @@
 /* The table of Redis' commands, and finding one in it. */
 #include "core/redis/names.h"
 
+#include <math.h>
 #include <pthread.h>
+#include <stdlib.h>
+
+#include "base/locale.h"
+#include "base/resp.h"
 
 #define NAME_SIZE_MAX 24
 #define INDEX_SIZE    1024 /* a power of two, some times the number of commands */
@@ -15,7 +20,19 @@ const struct redis_name redis_names[REDIS_COMMAND_COUNT] = {
 #undef X
 };
 
+/* Commands that say themselves where their keys are. */
+static const struct moving {
+    const char *name;
+    uint32_t at;      /* the argument that says how many follow; or from which on the word stands */
+    const char *word; /* "streams": half of what follows it; "store": one more follows it */
+} movings[] = {{"blmpop", 2}, {"bzmpop", 2}, {"eval", 2}, {"eval_ro", 2}, {"evalsha", 2},
+    {"evalsha_ro", 2}, {"fcall", 2}, {"fcall_ro", 2}, {"lmpop", 1}, {"sintercard", 1}, {"zdiff", 1},
+    {"zdiffstore", 2}, {"zinter", 1}, {"zintercard", 1}, {"zinterstore", 2}, {"zmpop", 1},
+    {"zunion", 1}, {"zunionstore", 2}, {"xread", 1, "streams"}, {"xreadgroup", 4, "streams"},
+    {"sort", 2, "store"}, {"georadius", 6, "store"}, {"georadiusbymember", 5, "store"}};
+
 static uint16_t places[INDEX_SIZE]; /* command + 1; 0 is free */
+static const struct moving *moving_of[REDIS_COMMAND_COUNT];
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 
 static uint32_t place_of(const char *name, size_t size)
@@ -31,6 +48,8 @@ static void fill_index(void)
         uint32_t place = place_of(redis_names[i].name, strlen(redis_names[i].name));
         while (places[place]) place = (place + 1) % INDEX_SIZE;
         places[place] = (uint16_t)(i + 1);
+        for (size_t k = 0; k < sizeof movings / sizeof *movings; k++)
+            if (strcmp(movings[k].name, redis_names[i].name) == 0) moving_of[i] = &movings[k];
     }
 }
 
@@ -59,4 +78,59 @@ bool redis_arity_fits(enum redis_command command, size_t count)
 {
     int arity = redis_names[command].arity;
     return arity < 0 ? count >= (size_t)-arity : count == (size_t)arity;
+}
+
+/* ── keys ── */
+
+bool redis_keys_move(enum redis_command command)
+{
+    pthread_once(&once, fill_index);
+    return moving_of[command] != NULL;
+}
+
+static struct redis_keys fixed_keys(const struct redis_name *name, uint32_t count)
+{
+    int64_t last = name->last < 0 ? (int64_t)count + name->last : name->last;
+    if (last >= count) last = (int64_t)count - 1;
+    if (!name->first || last < name->first) return (struct redis_keys){0};
+    uint32_t first = (uint32_t)name->first, step = (uint32_t)name->step;
+    return (struct redis_keys){first, ((uint32_t)last - first) / step + 1, step};
+}
+
+struct redis_keys redis_keys_of(
+    enum redis_command command, const struct myco_slice *arguments, uint32_t count)
+{
+    struct redis_keys fixed = fixed_keys(&redis_names[command], count);
+    if (!redis_keys_move(command)) return fixed;
+    const struct moving *moving = moving_of[command];
+    uint32_t at = moving->at;
+    if (!moving->word) {
+        int64_t said;
+        if (!myco_resp_number(arguments[at], &said) || said < 0 || said >= count - at) return fixed;
+        return (struct redis_keys){at + 1, (uint32_t)said, 1, fixed.first};
+    }
+    while (at + 1 < count && !redis_is_word(arguments[at], moving->word)) at++;
+    if (at + 1 >= count) return fixed;
+    if (fixed.count) return (struct redis_keys){fixed.first, 1, 1, at + 1};
+    return (struct redis_keys){at + 1, (count - at - 1) / 2, 1};
+}
+
+/* ── waiting ── */
+
+const char *redis_read_patience(struct myco_slice seconds, uint64_t *ms)
+{
+    static const char none[] = "ERR timeout is not a float or out of range";
+    char text[64], *end;
+    if (!seconds.size || seconds.size >= sizeof text) return none;
+    memcpy(text, seconds.data, seconds.size);
+    text[seconds.size] = 0;
+    locale_t hosts = myco_locale_plain();
+    double said = strtod(text, &end) * 1000;
+    uselocale(hosts);
+    if (end != text + seconds.size || *text == ' ' || isnan(said)) return none;
+    if (said < 0) return "ERR timeout is negative";
+    if (said >= 9e18) return "ERR timeout is out of range";
+    *ms = (uint64_t)said;
+    if (said > (double)*ms) ++*ms; /* 0.0001 is not for ever */
+    return NULL;
 }

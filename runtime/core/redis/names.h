@@ -20,6 +20,10 @@ enum redis_flag {
     REDIS_EARLY = 64,  /* also before a client has said who it is */
     REDIS_WAITS = 128, /* when its reply is none, the node of the client may ask again: waits.c */
     REDIS_NO_SCRIPT = 256, /* scripts can't call it */
+    REDIS_HERE = 512,   /* outside of transactions and scripts the node of the client answers it */
+    REDIS_WHOLE = 1024, /* goes over the keys that are committed: it begins a run of its own */
+    REDIS_TELLS = 2048, /* takes the right to publish */
+    REDIS_LISTENS = 4096, /* … to subscribe */
 };
 
 /* X(name, arity, flags, first, last, step, family, "what it does")
@@ -66,7 +70,8 @@ enum redis_flag {
     X(substr, 4, REDIS_READ, 1, 1, 1, string, "Returns a part of a value")                         \
     X(copy, -3, REDIS_WRITE | REDIS_GROWS, 1, 2, 1, generic,                                       \
         "Copies the value of a key to another")                                                    \
-    X(dbsize, 1, REDIS_READ | REDIS_FAST, 0, 0, 0, server, "Returns how many keys there are")      \
+    X(dbsize, 1, REDIS_READ | REDIS_FAST | REDIS_WHOLE, 0, 0, 0, server,                           \
+        "Returns how many keys there are")                                                         \
     X(del, -2, REDIS_WRITE, 1, -1, 1, generic, "Deletes keys")                                     \
     X(exists, -2, REDIS_READ | REDIS_FAST, 1, -1, 1, generic,                                      \
         "Returns how many of these keys are there")                                                \
@@ -86,11 +91,12 @@ enum redis_flag {
         "Returns the Unix time in milliseconds at which a key expires")                            \
     X(pttl, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, generic,                                          \
         "Returns in how many milliseconds a key expires")                                          \
-    X(randomkey, 1, REDIS_READ, 0, 0, 0, generic, "Returns any key")                               \
+    X(randomkey, 1, REDIS_READ | REDIS_WHOLE, 0, 0, 0, generic, "Returns any key")                 \
     X(rename, 3, REDIS_WRITE, 1, 2, 1, generic, "Gives a key another name")                        \
     X(renamenx, 3, REDIS_WRITE | REDIS_FAST, 1, 2, 1, generic,                                     \
         "Gives a key another name, if nothing has that")                                           \
-    X(scan, -2, REDIS_READ, 0, 0, 0, generic, "Returns some of the keys, and where to go on")      \
+    X(scan, -2, REDIS_READ | REDIS_WHOLE, 0, 0, 0, generic,                                        \
+        "Returns some of the keys, and where to go on")                                            \
     X(touch, -2, REDIS_READ | REDIS_FAST, 1, -1, 1, generic,                                       \
         "Returns how many of these keys are there, and has them count as used")                    \
     X(ttl, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, generic,                                           \
@@ -104,7 +110,40 @@ enum redis_flag {
     /* unchanged KEY VERSION …: else the whole transaction is refused */                         \
     X(unchanged, -3, REDIS_READ | REDIS_HIDDEN, 1, -1, 2, transactions, "")
 
-#define REDIS_AT_PRIMARY(X) REDIS_COMMANDS(X) REDIS_CONTAINERS(X) REDIS_SCRIPTS(X)
+/* Likewise: each is a command that does not wait, whose reply may be none. */
+#define REDIS_WAITING(X)                                                                           \
+    X(blmove, 6, REDIS_WRITE | REDIS_GROWS | REDIS_WAITS, 1, 2, 1, list,                           \
+        "LMOVE, once there is something")                                                          \
+    X(blpop, -3, REDIS_WRITE | REDIS_WAITS, 1, -2, 1, list,                                        \
+        "LPOP of the first list that has something, once one has")                                 \
+    X(blmpop, -5, REDIS_WRITE | REDIS_WAITS, 0, 0, 0, list, "LMPOP, once there is something")      \
+    X(brpop, -3, REDIS_WRITE | REDIS_WAITS, 1, -2, 1, list,                                        \
+        "RPOP of the first list that has something, once one has")                                 \
+    X(brpoplpush, 4, REDIS_WRITE | REDIS_GROWS | REDIS_WAITS, 1, 2, 1, list,                       \
+        "RPOPLPUSH, once there is something")                                                      \
+    X(bzmpop, -5, REDIS_WRITE | REDIS_WAITS, 0, 0, 0, sorted_set,                                  \
+        "ZMPOP, once there is something")                                                          \
+    X(bzpopmax, -3, REDIS_WRITE | REDIS_FAST | REDIS_WAITS, 1, -2, 1, sorted_set,                  \
+        "ZPOPMAX of the first sorted set that has something, once one has")                        \
+    X(bzpopmin, -3, REDIS_WRITE | REDIS_FAST | REDIS_WAITS, 1, -2, 1, sorted_set,                  \
+        "ZPOPMIN of the first sorted set that has something, once one has")
+
+/* Likewise, but only in transactions and scripts. */
+#define REDIS_INSIDE(X)                                                                            \
+    X(echo, 2, REDIS_HERE | REDIS_FAST, 0, 0, 0, connection, "Returns what was given")             \
+    X(flushdb, -1, REDIS_HERE | REDIS_WRITE, 0, 0, 0, server, "Deletes all keys of this database") \
+    X(keys, 2, REDIS_HERE | REDIS_READ, 0, 0, 0, generic, "Returns all keys that fit a pattern")   \
+    X(ping, -1, REDIS_HERE | REDIS_FAST, 0, 0, 0, connection, "Returns PONG, or what was given")   \
+    X(publish, 3, REDIS_HERE | REDIS_FAST | REDIS_TELLS, 0, 0, 0, pubsub,                          \
+        "Sends a message to who listens to a channel")                                             \
+    X(spublish, 3, REDIS_HERE | REDIS_FAST | REDIS_TELLS, 1, 1, 1, pubsub,                         \
+        "Sends a message to who listens to a channel of a shard")                                  \
+    X(time, 1, REDIS_HERE | REDIS_FAST, 0, 0, 0, server, "Returns the time")                       \
+    X(unwatch, 1, REDIS_HERE | REDIS_FAST | REDIS_NO_SCRIPT, 0, 0, 0, transactions,                \
+        "Forgets what is watched")
+
+#define REDIS_AT_PRIMARY(X)                                                                        \
+    REDIS_COMMANDS(X) REDIS_CONTAINERS(X) REDIS_WAITING(X) REDIS_INSIDE(X) REDIS_SCRIPTS(X)
 
 /* The node that the client is connected to answers these. */
 #define REDIS_TALK(X)                                                                              \
@@ -113,27 +152,29 @@ enum redis_flag {
     X(client, -2, 0, 0, 0, 0, connection, "Names this connection, and lists or ends others")       \
     X(cluster, -2, 0, 0, 0, 0, cluster, "Says that this is no Redis Cluster")                      \
     X(command, -1, 0, 0, 0, 0, server, "Describes the commands that there are")                    \
-    X(config, -2, 0, 0, 0, 0, server, "Returns what is configured")                                \
+    X(config, -2, 0, 0, 0, 0, server,                                                              \
+        "Returns what is configured, and says which events are told")                              \
     X(discard, 1, REDIS_FAST, 0, 0, 0, transactions, "Forgets what was queued since MULTI")        \
-    X(echo, 2, REDIS_FAST, 0, 0, 0, connection, "Returns what was given")                          \
     X(exec, 1, 0, 0, 0, 0, transactions, "Runs what was queued since MULTI, all at once")          \
     X(flushall, -1, REDIS_WRITE | REDIS_ALONE, 0, 0, 0, server,                                    \
         "Deletes all keys of all databases")                                                       \
-    X(flushdb, -1, REDIS_WRITE | REDIS_ALONE, 0, 0, 0, server,                                     \
-        "Deletes all keys of this database")                                                       \
     X(hello, -1, REDIS_FAST | REDIS_EARLY, 0, 0, 0, connection,                                    \
         "Chooses the version of the protocol, and tells what this server is")                      \
     X(info, -1, 0, 0, 0, 0, server, "Returns facts about the server")                              \
-    X(keys, 2, REDIS_READ | REDIS_ALONE, 0, 0, 0, generic, "Returns all keys that fit a pattern")  \
     X(module, -2, 0, 0, 0, 0, server, "Returns no modules: there are none of Redis'")              \
     X(multi, 1, REDIS_FAST, 0, 0, 0, transactions, "Begins a transaction")                         \
-    X(ping, -1, REDIS_FAST, 0, 0, 0, connection, "Returns PONG, or what was given")                \
+    X(psubscribe, -2, REDIS_LISTENS, 0, 0, 0, pubsub, "Listens to channels that fit patterns")     \
+    X(pubsub, -2, REDIS_LISTENS, 0, 0, 0, pubsub, "Tells who listens to what at this node")        \
+    X(punsubscribe, -1, 0, 0, 0, 0, pubsub, "Listens to patterns no more")                         \
     X(quit, -1, REDIS_FAST | REDIS_EARLY, 0, 0, 0, connection, "Ends the connection")              \
     X(reset, 1, REDIS_FAST | REDIS_EARLY, 0, 0, 0, connection,                                     \
         "Has the connection be as it was at first")                                                \
     X(select, 2, REDIS_FAST, 0, 0, 0, connection, "Chooses the database")                          \
-    X(time, 1, REDIS_FAST, 0, 0, 0, server, "Returns the time of this node")                       \
-    X(unwatch, 1, REDIS_FAST, 0, 0, 0, transactions, "Forgets what is watched")                    \
+    X(ssubscribe, -2, REDIS_LISTENS, 1, -1, 1, pubsub, "Listens to channels of a shard")           \
+    X(subscribe, -2, REDIS_LISTENS, 0, 0, 0, pubsub, "Listens to channels")                        \
+    X(sunsubscribe, -1, 0, 1, -1, 1, pubsub, "Listens to channels of a shard no more")             \
+    X(unsubscribe, -1, 0, 0, 0, 0, pubsub, "Listens to channels no more")                          \
+    X(wait, 3, 0, 0, 0, 0, generic, "Returns how many copies have what was acknowledged")          \
     X(watch, -2, REDIS_FAST, 1, -1, 1, transactions,                                               \
         "Has the next transaction be refused if one of these keys changes before")
 
@@ -158,6 +199,28 @@ extern const struct redis_name redis_names[REDIS_COMMAND_COUNT];
 /* Upper and lower case are the same. REDIS_COMMAND_COUNT: there is none of that name. */
 enum redis_command redis_find_command(struct myco_slice name);
 bool redis_arity_fits(enum redis_command command, size_t count);
+
+/* Which arguments are keys: `count` of them, from `first` on; and `also`, unless that is 0. */
+struct redis_keys {
+    uint32_t first, count, step, also;
+};
+/* Of a command whose arity fits. Where its arguments make no sense there are none. */
+struct redis_keys redis_keys_of(
+    enum redis_command command, const struct myco_slice *arguments, uint32_t count);
+bool redis_keys_move(enum redis_command command); /* the table alone does not say where they are */
+static inline uint32_t redis_keys_count(struct redis_keys keys)
+{
+    return keys.count + (keys.also != 0);
+}
+/* The argument that is the key of that number, from 0 on. */
+static inline uint32_t redis_keys_at(struct redis_keys keys, uint32_t number)
+{
+    return number < keys.count ? keys.first + number * keys.step : keys.also;
+}
+
+/* How long a command that waits may do so: "0.5", in seconds. NULL, or the error for its client. */
+const char *redis_read_patience(struct myco_slice seconds, uint64_t *ms);
+
 /* "SET", "set", "Set": the word, in lower case, is this. */
 bool redis_is_word(struct myco_slice given, const char *word);
 

@@ -16,4 +16,11 @@ struct core_token;
 int core_serve_redis(struct myco_core *core, struct core_hypha *copy, struct myco_slice commands,
     unsigned flags, const struct core_token *token);
 
+/* Publishes what a run has told, now that it is committed. */
+void core_redis_tell(struct myco_core *core, struct myco_slice told);
+/* Whether somebody listens to what happens to the keys of a septum. */
+bool core_redis_has_events(const struct myco_core *core, const struct myco_septum_record *septum);
+/* Deletes a key that has expired, or is evicted, and has that told. As core_give_token(). */
+int core_redis_drop(struct myco_core *core, struct core_hypha *copy, const struct myco_write *del);
+
 #endif

@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "core/hypha/copies.h"
 #include "core/redis/redis.h"
+#include "core/redis/tell.h"
 #include "core/redis/types.h"
 #include "core/serve/serve.h"
 #include "core/serve/stored.h"
@@ -21,6 +22,8 @@
 #define REPLY_MAX    (12u * 1024 * 1024) /* bytes: a message between nodes has 16 MiB */
 #define ENOUGH_SIZE  (1024u * 1024)      /* bytes of replies or of writes: the rest comes next */
 #define ENOUGH_COUNT 4096                /* commands, likewise: a turn of the loop is short */
+#define ENOUGH_KEYS  512                 /* that are written, likewise */
+#define LOOKED_MAX   256                 /* keys that are noted */
 #define ALL          UINT32_MAX
 
 struct redis_block {
@@ -68,6 +71,7 @@ static void run_free(struct redis_run *run)
     redis_draft_free(&run->draft);
     myco_free(run->looked);
     myco_buf_free(&run->reply);
+    myco_buf_free(&run->told);
 }
 
 /* ── keys ── */
@@ -95,6 +99,10 @@ static bool load(struct redis_run *run, struct myco_slice *value)
 /* If nothing comes to be written, the answer waits until what it rests on is committed. */
 static void note_look(struct redis_run *run, struct myco_slice key)
 {
+    if (run->draft.count || run->looked_count == LOOKED_MAX) {
+        run->looked_at_more = true;
+        return;
+    }
     if (run->looked_count == run->looked_capacity) {
         run->looked_capacity = run->looked_capacity ? run->looked_capacity * 2 : 4;
         run->looked = myco_realloc(run->looked, run->looked_capacity * sizeof *run->looked);
@@ -209,21 +217,31 @@ void redis_run_call(
         .arguments = arguments};
     bool runs = call.command < REDIS_FIRST_TALK && redis_arity_fits(call.command, count) &&
                 (run->writes || !(redis_names[call.command].flags & REDIS_WRITE));
-    if (runs)
-        calls[call.command](&call);
-    else
+    if (!runs) {
         refuse_call(&call);
+        return;
+    }
+    struct redis_mark outer = redis_draft_mark(&run->draft);
+    size_t outer_told = run->told_before;
+    uint32_t number = ++run->calls;
+    run->told_before = run->told.size;
+    calls[call.command](&call);
+    if (run->has_events && number == run->calls)
+        redis_tell_events(&call); /* else those within have */
+    run->told_before = outer_told;
+    run->draft.mark = outer;
 }
 
 void redis_undo(struct redis_run *run)
 {
     redis_draft_undo(&run->draft);
+    run->told.size = run->told_before;
 }
 
 /* Can all of it be one record, and one answer? */
 static bool fits(const struct redis_run *run)
 {
-    return run->draft.count <= MYCO_GROUP_MAX && run->looked_count <= MYCO_GROUP_MAX &&
+    return run->draft.count <= MYCO_GROUP_MAX && run->told.size <= REPLY_MAX &&
            (run->draft.count < 2 || run->draft.size <= MYCO_VALUE_SIZE_MAX) &&
            run->reply.size <= REPLY_MAX;
 }
@@ -231,7 +249,7 @@ static bool fits(const struct redis_run *run)
 static bool is_enough(const struct redis_run *run)
 {
     return run->reply.size >= ENOUGH_SIZE || run->draft.size >= ENOUGH_SIZE ||
-           run->draft.count >= MYCO_GROUP_MAX / 2 || run->looked_count >= MYCO_GROUP_MAX / 2;
+           run->draft.count >= ENOUGH_KEYS || run->told.size >= ENOUGH_SIZE;
 }
 
 struct taken {
@@ -256,6 +274,12 @@ static struct myco_slice *read_call(struct redis_run *run, struct myco_resp_read
     return arguments;
 }
 
+static bool sees_whole(struct myco_slice name)
+{
+    enum redis_command command = redis_find_command(name);
+    return command < REDIS_COMMAND_COUNT && redis_names[command].flags & REDIS_WHOLE;
+}
+
 /* Takes commands from the beginning, as many as one record has room for. */
 static struct taken take(
     struct redis_run *run, struct myco_slice commands, uint32_t count_max, bool atomic)
@@ -270,14 +294,17 @@ static struct taken take(
         const struct myco_slice *arguments = read_call(run, &reader, rest, few, 8);
         taken.bad = !arguments && !run->status;
         if (!arguments) break;
+        if (!atomic && run->draft.count && sees_whole(arguments[0])) break;
         size_t replied = run->reply.size;
-        uint32_t looked = run->looked_count;
-        redis_draft_mark(&run->draft);
+        redis_draft_settle(&run->draft);
+        run->told_before = run->told.size;
         redis_run_call(run, &run->reply, reader.count, arguments);
-        if (!fits(run)) {
+        bool later =
+            run->status == MYCO_EUNAVAILABLE && taken.count && !atomic; /* without those before */
+        if (later) run->status = 0;
+        if (later || !fits(run)) {
             redis_undo(run);
             run->reply.size = replied;
-            run->looked_count = looked;
             taken.too_large = atomic || !taken.count;
             break;
         }
@@ -321,18 +348,21 @@ static int store_all(struct redis_run *run)
 static bool is_single(const struct redis_run *run, const struct myco_write *writes, uint32_t count)
 {
     struct myco_table_item item;
-    return count == 1 && (writes->op == MYCO_OP_PUT || writes->look ||
+    return count == 1 && (writes->op == MYCO_OP_PUT || writes->op == MYCO_OP_NOOP || writes->look ||
                              myco_hypha_latest(run->copy->hypha, writes->key, &item));
 }
 
 /* 0: the token is answered once that is committed. */
 static int give(struct redis_run *run, size_t done, const struct core_token *token)
 {
+    static const struct myco_write behind_all = {.op = MYCO_OP_NOOP};
     bool look = !run->draft.count;
     const struct myco_write *writes = look ? run->looked : run->draft.writes;
     uint32_t count = look ? run->looked_count : run->draft.count;
     struct core_token replies = *token;
+    if (look && run->looked_at_more) writes = &behind_all, count = 1;
     if (!count) {
+        core_redis_tell(run->core, myco_buf_as_slice(&run->told));
         answer_now(run, done, token);
         return 0;
     }
@@ -342,6 +372,7 @@ static int give(struct redis_run *run, size_t done, const struct core_token *tok
     replies.reply->look = look;
     replies.reply->count = done;
     myco_buf_move(&replies.reply->value, &run->reply);
+    myco_buf_move(&replies.reply->told, &run->told);
     rc = is_single(run, writes, count)
              ? core_give_token(run->core, run->copy, writes, &replies)
              : core_give_group(run->core, run->copy, writes, count, &replies);
@@ -413,7 +444,10 @@ static void begin(struct redis_run *run, struct myco_core *core, struct core_hyp
         .septum = septum,
         .version = flags & MYCO_REDIS_VERSION_3 ? 3 : 2,
         .now_ms = core_expiry_now(copy),
-        .writes = !(flags & MYCO_REDIS_READS)};
+        .writes = !(flags & MYCO_REDIS_READS),
+        .atomic = flags & MYCO_REDIS_ATOMIC,
+        .is_mute = flags & MYCO_REDIS_MUTE};
+    run->has_events = run->writes && core_redis_has_events(core, septum);
 }
 
 /* The first one alone has this to say. */
@@ -434,7 +468,8 @@ static int serve(struct redis_run *run, struct myco_slice commands, unsigned fla
     struct taken taken = take(run, commands, count_max, atomic);
     *count = taken.count;
     if (taken.bad && (atomic || !taken.count)) return MYCO_EPROTO;
-    if (run->status || run->reply.failed) return run->status ? run->status : MYCO_ENOMEM;
+    if (run->status || run->reply.failed || run->told.failed)
+        return run->status ? run->status : MYCO_ENOMEM;
     if (taken.too_large) {
         explain_size(run);
         return answer_error(run, commands, flags, token);

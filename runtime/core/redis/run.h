@@ -25,15 +25,23 @@ struct redis_run {
     uint64_t now_ms;  /* the log's time */
     bool writes;  /* it looks at the latest writes, committed or not; else at what is committed */
     bool refused; /* a transaction: what it watched has changed */
-    uint32_t silent; /* commands of it that reply nothing */
-    int status;      /* ENOMEM, ECORRUPT: the run can't go on */
+    uint32_t silent;     /* commands of it that reply nothing */
+    int status;          /* ENOMEM, ECORRUPT: the run can't go on */
+    bool atomic;         /* it is a transaction */
+    bool is_mute;        /* its client may not publish */
+    bool has_events;     /* somebody listens to what happens to keys */
+    uint64_t scripts_ns; /* that its scripts computed */
     struct myco_buf reply;
+    struct myco_buf told; /* what is published once it is committed: tell.h */
     struct redis_draft draft;
     /* private */
     struct redis_block *blocks;
     struct redis_held *held;   /* containers */
     struct myco_write *looked; /* keys that it looked at */
     uint32_t looked_count, looked_capacity;
+    bool looked_at_more; /* than are noted there */
+    size_t told_before;  /* the command that is running */
+    uint32_t calls;      /* commands that have begun */
 };
 
 struct redis_call {
@@ -48,7 +56,7 @@ struct redis_call {
  * until the run ends. */
 void redis_run_call(struct redis_run *run, struct myco_buf *out, uint32_t count,
     const struct myco_slice *arguments);
-/* Nothing of the command happened that the client sent and that is running. Its reply stays. */
+/* Nothing happened of the command that is running, nor of those within it. Its reply stays. */
 void redis_undo(struct redis_run *run);
 
 /* ── Keys ── */

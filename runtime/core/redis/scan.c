@@ -120,12 +120,6 @@ void redis_do_clear(struct redis_call *call)
     reply_cursor(call, cursor);
 }
 
-void redis_do_dbsize(struct redis_call *call)
-{
-    const struct myco_table *table = myco_hypha_table(call->run->copy->hypha);
-    myco_resp_integer(call->out, (int64_t)myco_table_count(table));
-}
-
 /* ── any key ── */
 
 struct pick {

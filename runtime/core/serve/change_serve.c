@@ -18,6 +18,7 @@ void core_reply_free(struct core_reply *reply)
 {
     if (!reply) return;
     myco_buf_free(&reply->value);
+    myco_buf_free(&reply->told);
     core_trace_free(reply->trace);
     myco_free(reply);
 }

@@ -12,6 +12,7 @@
 
 #include "core/hypha/copies.h"
 #include "core/internal.h"
+#include "core/redis/redis.h"
 #include "core/serve/hot.h"
 #include "core/serve/serve.h"
 #include "core/serve/stored.h"
@@ -93,8 +94,7 @@ static int drop(
         .expires_ms = expired || idle ? now : 0,
         .if_version = expired ? 0 : item->version,
         .if_expired = expired};
-    struct core_token token = {0}; /* nobody waits */
-    return core_give_token(core, copy, &write, &token);
+    return core_redis_drop(core, copy, &write);
 }
 
 static int put_again(

@@ -17,6 +17,8 @@
 
 #define SWEEP_PARTS    5             /* of all hyphae, one after the other, a tick each */
 #define SWEEP_BUCKETS  64            /* of each hypha, each time */
+#define SWEEP_SHARE    160           /* a bucket more for so many keys: all within 10 s */
+#define SWEEP_MORE_MAX 8192          /* some milliseconds */
 #define PAGE_BYTES_MAX (512u * 1024) /* of one answer to a scan */
 
 /* Expiry is judged by the log's time, which never runs back when the primary changes. */
@@ -203,6 +205,7 @@ void core_serve_complete_with(
         result.expires_in_ms = reply->expires_in_ms;
     }
     if (reply && reply->placed && status != MYCO_EFENCED) result.version = reply->offset;
+    if (reply && !status) core_redis_tell(core, myco_buf_as_slice(&reply->told));
     if (token->answered) token->answered(token, &result);
     core_token_free(token);
 }
@@ -443,14 +446,23 @@ struct sweep {
     struct myco_core *core;
     struct core_hypha *copy;
     struct myco_buf keys; /* the table must not change while it is swept */
-    uint32_t count;
+    size_t count, count_max;
 };
 
 static bool collect(const struct myco_table_item *item, void *data)
 {
     struct sweep *sweep = data;
     myco_buf_slice(&sweep->keys, item->key);
-    return ++sweep->count < 256;
+    return ++sweep->count < sweep->count_max;
+}
+
+/* A hypha that is a whole septum may be a database of Redis' clients, which wait for what expires. */
+static size_t sweep_buckets(const struct core_hypha *copy)
+{
+    const struct myco_septum_record *septum = myco_state_septum(copy->core->state, copy->septum);
+    bool is_whole = septum && septum->options.types && septum->options.hyphae == 1;
+    size_t share = myco_table_count(myco_hypha_table(copy->hypha)) / SWEEP_SHARE;
+    return SWEEP_BUCKETS + (!is_whole ? 0 : share < SWEEP_MORE_MAX ? share : SWEEP_MORE_MAX);
 }
 
 void core_serve_sweep(struct myco_core *core)
@@ -463,9 +475,11 @@ void core_serve_sweep(struct myco_core *core)
         core_part_tick(copy);
         if (copy->loading_epoch || !myco_hypha_serving(copy->hypha)) continue;
         core->serve->swept_keys += myco_table_count(myco_hypha_table(copy->hypha));
-        struct sweep sweep = {.core = core, .copy = copy};
+        size_t buckets = sweep_buckets(copy);
+        struct sweep sweep = {
+            .core = core, .copy = copy, .count_max = buckets > 256 ? buckets : 256};
         myco_table_sweep(
-            myco_hypha_table(copy->hypha), core_expiry_now(copy), SWEEP_BUCKETS, collect, &sweep);
+            myco_hypha_table(copy->hypha), core_expiry_now(copy), buckets, collect, &sweep);
         struct myco_reader in = myco_reader(sweep.keys.data, sweep.keys.size);
         /* a del with a time is one by expiry: what watches tell it by */
         uint64_t now_log = core_expiry_now(copy);
@@ -474,9 +488,7 @@ void core_serve_sweep(struct myco_core *core)
                 .key = myco_read_slice(&in),
                 .if_expired = true,
                 .expires_ms = now_log};
-            struct core_token token = {0}; /* nobody waits */
-            core_use(core, copy->septum)->expirations +=
-                core_give_token(core, copy, &write, &token) == 0;
+            core_use(core, copy->septum)->expirations += core_redis_drop(core, copy, &write) == 0;
         }
         myco_buf_free(&sweep.keys);
     }

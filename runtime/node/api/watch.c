@@ -3,6 +3,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "core/ask/ask.h"
 #include "node/call.h"
 
 struct myco_watch {
@@ -17,6 +18,7 @@ struct asked {
     void *data;
     struct core_watch *watch;
     struct myco_err *err;
+    bool keys_only;
 };
 
 static int do_watch(struct myco *node, void *arg)
@@ -24,14 +26,15 @@ static int do_watch(struct myco *node, void *arg)
     struct asked *asked = arg;
     asked->watch = myco_core_watch(node->core, asked->septum->id, asked->prefix, asked->token,
         asked->cb, asked->data, asked->err);
+    if (asked->watch && asked->keys_only) core_watch_keys_only(asked->watch);
     return asked->watch ? 0 : MYCO_EINVAL;
 }
 
-int myco_watch(struct myco_septum *septum, struct myco_slice prefix, struct myco_slice token,
-    myco_watch_cb cb, void *data, struct myco_watch **watch, struct myco_err *err)
+static int begin(struct asked asked, struct myco_watch **watch)
 {
-    struct asked asked = {septum, prefix, token, cb, data, NULL, err};
-    if (prefix.size > MYCO_KEY_SIZE_MAX)
+    struct myco_septum *septum = asked.septum;
+    struct myco_err *err = asked.err;
+    if (asked.prefix.size > MYCO_KEY_SIZE_MAX)
         return myco_err(err, MYCO_ETOOBIG, "watch: the prefix is longer than a key may be");
     *watch = myco_alloc(sizeof **watch); /* before: the callback may want it at once */
     int rc = node_call(septum->node, do_watch, &asked);
@@ -43,6 +46,18 @@ int myco_watch(struct myco_septum *septum, struct myco_slice prefix, struct myco
     (*watch)->watch = asked.watch;
     node_handle_keep(&(*watch)->handle, septum->node);
     return 0;
+}
+
+int myco_watch(struct myco_septum *septum, struct myco_slice prefix, struct myco_slice token,
+    myco_watch_cb cb, void *data, struct myco_watch **watch, struct myco_err *err)
+{
+    return begin((struct asked){septum, prefix, token, cb, data, NULL, err, false}, watch);
+}
+
+int myco_watch_keys(struct myco_septum *septum, struct myco_slice prefix, myco_watch_cb cb,
+    void *data, struct myco_watch **watch, struct myco_err *err)
+{
+    return begin((struct asked){septum, prefix, {NULL, 0}, cb, data, NULL, err, true}, watch);
 }
 
 struct token {

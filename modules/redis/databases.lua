@@ -1,0 +1,48 @@
+-- The septa of databases: opened when they are needed, and asked by the server itself.
+
+local core <const> = require "mycorrizal.core"
+local loop <const> = require "mycorrizal.io.loop"
+local reply <const> = require "redis.reply"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+--- Opens a database, and tells the server. A septum of several hyphae can't be one: what is to be atomic has to lie
+--- together.
+---@param self redis.server
+---@param database integer
+---@param makes boolean else only one that is there
+function M.open(self, database, makes)
+  local name <const> = self.septa[database + 1]
+  local is_there = false
+  for _, septum in ipairs(self.node:inspect "septa" or {}) do
+    if septum.name == name then is_there = septum end
+  end
+  if not is_there and not makes then return self.server:opened(database, nil, "", true) end
+  local septum, message = self.node.mycel:septum(name, not is_there and self.options.septum .. " hyphae=1" or nil)
+  for _, option in ipairs(is_there and is_there.options or {}) do
+    if option.option == "hyphae" and tostring(option.value) ~= "1" then
+      septum, message = nil, ("the septum %s has hyphae=%s, and a database takes hyphae=1"):format(name, option.value)
+    elseif option.option == "stream" and option.value == "yes" then
+      septum, message = nil, ("%s is a stream, and no database"):format(name)
+    end
+  end
+  if not septum then return self.server:opened(database, nil, message) end
+  self.server:opened(database, core.redis_septum(septum.handle))
+end
+
+--- The reply to a command that only reads; "" of a database that is not open.
+---@param self redis.server
+---@param database integer
+---@param ... string
+---@return string
+function M.ask(self, database, ...)
+  local command <const> = reply.strings { ... }
+  return (task.await(function(callback)
+    local now <const> = self.server:ask(database, command, callback)
+    if now then loop.defer(function() callback(now) end) end
+    return true
+  end))
+end
+
+return M

@@ -1,0 +1,70 @@
+/* Which keys of a database change: one watch of this node, for as long as somebody here waits for
+ * keys or caches them. It goes on over failovers, and sees what pulse, C and Lua write, too. */
+#include "redis/server.h"
+
+#define LINGER_MS 10000 /* who waited will soon wait again */
+
+static void stop(struct redis_database *database)
+{
+    if (database->watch) database->server->calls->unwatch(database->watch, NULL, NULL);
+    database->watch = NULL;
+}
+
+static bool on_page(const struct myco_watch_page *page, void *data)
+{
+    struct redis_database *database = data;
+    struct redis_server *server = database->server;
+    unsigned number = (unsigned)(database - server->databases);
+    for (size_t i = 0; i < page->count; i++) {
+        redis_waits_changed(server, number, page->events[i].key);
+        redis_tracking_changed(server, number, page->events[i].key);
+    }
+    if (page->count && !page->status) return true;
+    /* It begins only now, or it missed something. */
+    redis_waits_missed(server, number);
+    redis_tracking_missed(server, number, page->status != 0);
+    if (page->status && page->status != MYCO_ECOMPACTED) redis_database_forget(server, number);
+    return true;
+}
+
+void redis_feed_start(struct redis_server *server, unsigned number)
+{
+    struct redis_database *database = &server->databases[number];
+    if (database->watch || !database->septum || !database->users || server->closing) return;
+    /* It fails only while the node closes, and then nothing changes here any more. */
+    server->calls->watch_keys(
+        database->septum, myco_bytes(NULL, 0), on_page, database, &database->watch, NULL);
+}
+
+void redis_feed_use(struct redis_server *server, unsigned number)
+{
+    server->databases[number].users++;
+    redis_feed_start(server, number);
+}
+
+void redis_feed_leave(struct redis_server *server, unsigned number)
+{
+    struct redis_database *database = &server->databases[number];
+    database->used_ms = uv_now(server->loop);
+    if (!--database->users) redis_server_watch(server);
+}
+
+bool redis_feeds_look(struct redis_server *server)
+{
+    bool lingers = false;
+    for (unsigned i = 0; i < server->options.database_count; i++) {
+        struct redis_database *database = &server->databases[i];
+        if (!database->watch || database->users) continue;
+        if (uv_now(server->loop) - database->used_ms >= LINGER_MS)
+            stop(database);
+        else
+            lingers = true;
+    }
+    return lingers;
+}
+
+void redis_database_forget(struct redis_server *server, unsigned number)
+{
+    stop(&server->databases[number]);
+    server->databases[number].septum = NULL;
+}

@@ -1,0 +1,65 @@
+/* What connections do in the next turn of the loop. So a callback of the node, or a walk over a
+ * line, never runs commands or closes a socket; and many messages for one client are one write. */
+#include "redis/server.h"
+
+static void run(struct redis_connection *connection)
+{
+    unsigned due = connection->due;
+    connection->due = 0;
+    if (due & REDIS_DUE_CLOSE) {
+        redis_connection_close(connection);
+        return;
+    }
+    if (due & REDIS_DUE_WALK) redis_walk_go_on(connection);
+    if (due & REDIS_DUE_WAIT) redis_wait_go_on(connection);
+    redis_talk_freely(connection); /* which sends what there is */
+}
+
+static void on_turn(uv_idle_t *turn)
+{
+    struct redis_server *server = turn->data;
+    struct myco_list now, *link;
+    myco_list_init(&now);
+    uv_idle_stop(turn);
+    while ((link = myco_list_pop(&server->due))) myco_list_append(&now, link);
+    while ((link = myco_list_pop(&now)))
+        run(MYCO_CONTAINER(link, struct redis_connection, due_link));
+}
+
+void redis_later(struct redis_connection *connection, unsigned due)
+{
+    struct redis_server *server = connection->server;
+    if (server->closing || uv_is_closing((uv_handle_t *)&connection->socket)) return;
+    if (!connection->due) myco_list_append(&server->due, &connection->due_link);
+    connection->due |= due;
+    uv_idle_start(&server->turn, on_turn);
+}
+
+/* ── what a client did not ask for ── */
+
+struct myco_buf *redis_push(struct redis_connection *connection, const char *word, size_t count)
+{
+    struct myco_buf *out = connection->asked ? &connection->pushes : &connection->out;
+    size_t unread = connection->out.size + connection->pushes.size;
+    if (unread > connection->server->options.unread_max && !(connection->due & REDIS_DUE_CLOSE)) {
+        connection->server->counts.slow++;
+        redis_later(connection, REDIS_DUE_CLOSE);
+    }
+    if (connection->due & REDIS_DUE_CLOSE || connection->end != REDIS_OPEN) return NULL;
+    size_t at = out->size;
+    myco_resp_array(out, 1 + count);
+    if (connection->version == 3 && !out->failed) out->data[at] = '>';
+    myco_resp_bytes(out, myco_str(word));
+    if (!connection->asked) redis_later(connection, REDIS_DUE_TALK);
+    return out;
+}
+
+void redis_pushes_release(struct redis_connection *connection)
+{
+    struct myco_buf *pushes = &connection->pushes;
+    if (!pushes->size && !pushes->failed) return;
+    myco_buf_bytes(&connection->out, pushes->data, pushes->size);
+    connection->out.failed |= pushes->failed;
+    myco_buf_free(pushes);
+    redis_later(connection, REDIS_DUE_TALK);
+}

@@ -1,0 +1,11 @@
+/* What a run tells besides its replies: messages, and what happened to keys. It is gathered in
+ * run->told, as slices of subject and data in turn, and published once the run is committed. */
+#ifndef MYCO_CORE_REDIS_TELL_H
+#define MYCO_CORE_REDIS_TELL_H
+
+#include "core/redis/run.h"
+
+/* The events of a command that has just run, by what it wrote. */
+void redis_tell_events(const struct redis_call *call);
+
+#endif

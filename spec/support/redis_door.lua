@@ -1,0 +1,64 @@
+-- Nodes with the module redis, for specs.
+
+local helper <const> = require "spec.support.helper"
+
+local M <const> = {}
+
+--- Starts one in a folder; returns it, and the address of its door.
+---@param folder string
+---@param options string? of the module, as Lua
+---@return table node
+---@return string address
+function M.start(folder, options)
+  local config <const> = ('return { modules = { { "redis", listen = "127.0.0.1:0", %s } } }'):format(options or "")
+  local node = helper.start_node(folder, "--config", helper.write(folder .. "/config.lua", config))
+  return node, helper.wait_until("the module to listen", 20, function()
+    if node.process.status then error "the node ended" end
+    local file <close> = assert(io.open(folder .. "/api-1.log"))
+    return file:read("a"):match "listening on rediss?://(%S+)"
+  end)
+end
+
+--- Starts all nodes of a cluster with it; returns the addresses of their doors, by name.
+---@param cluster table
+---@param options string|fun(name: string): string of the module, as Lua
+---@return table<string, string>
+function M.start_all(cluster, options)
+  local addresses = {}
+  for _, name in ipairs(cluster.names) do
+    local own <const> = type(options) == "function" and options(name) or options
+    local config <const> = ('return { modules = { { "redis", listen = "127.0.0.1:0", %s } } }'):format(own)
+    cluster:spawn(name, { args = { "--config", helper.write(("%s/%s.lua"):format(cluster.folder, name), config) } })
+  end
+  for _, name in ipairs(cluster.names) do
+    cluster:wait_ready(name)
+    addresses[name] = helper.wait_until("the module to listen", 20, function()
+      return cluster:log(name):match "listening on rediss?://(%S+)"
+    end)
+  end
+  return addresses
+end
+
+--- The node that leads a septum of one hypha, once it has a copy in sync.
+---@param cluster table
+---@param asked string a node
+---@param septum string
+---@return string
+function M.primary(cluster, asked, septum)
+  return helper.wait_until("a primary of " .. septum, 20, function()
+    for _, hypha in ipairs(cluster:ask(asked, "hyphae") or {}) do
+      if hypha.septum == septum and #hypha.in_sync == 2 and cluster.nodes[hypha.primary] then return hypha.primary end
+    end
+  end)
+end
+
+--- Waits until so many clients wait at the server of this one.
+---@param client spec.resp
+---@param count integer
+function M.until_blocked(client, count)
+  helper.wait_until(count .. " clients to wait", 20, function()
+    return client:ask("info", "clients"):find(("blocked_clients:%d\r"):format(count), 1, true)
+  end)
+end
+
+return M

@@ -28,6 +28,7 @@ local check_fetch <const> = known("fetch", {}, { "wait" })
 ---@field attempt integer? of a consumer: 1, then one more for each that failed
 ---@field private consumer myco.consumer?
 ---@field private came_ms number?
+---@field private failure string? that nack() was told
 local Kept <const> = {}
 Kept.__index = Kept
 
@@ -87,7 +88,7 @@ end
 ---@param reason string?
 function Kept:nack(after, reason)
   settle(self, "nack", after and math.tointeger(text.duration_ms(after)), reason)
-  self.settled = true
+  self.settled, self.failure = true, reason or ""
 end
 
 --- It takes longer than `ack`: the time begins anew.
@@ -128,12 +129,20 @@ end
 
 local function has_work(consumer) return consumer.held and consumer.first <= consumer.last end
 
+local function handle(consumer, msg)
+  local stream <const> = consumer.stream
+  local traced <const> = stream.node.traces.on
+  local span <close> = traced and traced:consume(stream.name, consumer.name, msg)
+  consumer.handler(msg)
+  if span and msg.failure then span:fail(msg.failure, "nack") end
+end
+
 local function work(consumer)
   while has_work(consumer) do
     local msg = take(consumer)
     consumer.began_ms = loop.now_ms()
     if consumer.began_ms - msg.came_ms > consumer.ack_ms / 4 then msg:working() end
-    local ok, raised = xpcall(consumer.handler, explain, msg)
+    local ok, raised = xpcall(handle, explain, consumer, msg)
     if ok then msg:ack() else msg:nack(nil, raised) end
   end
 end

@@ -7,6 +7,7 @@ local later <const> = require "mycorrizal.later"
 local subscription <const> = require "mycorrizal.subscription"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
+local traces <const> = require "mycorrizal.traces"
 local value <const> = require "mycorrizal.value"
 
 local M <const> = {}
@@ -67,7 +68,7 @@ end
 ---@return string? message
 ---@return string? code
 function Cytoplasm:subscribe(subject, handler, options)
-  return subscription.new(self.node.handle, subject, handler, options, function(msg) return self:message(msg) end)
+  return subscription.new(self.node, subject, handler, options, function(msg) return self:message(msg) end)
 end
 
 --- What C gives, as a message.
@@ -98,11 +99,18 @@ function Cytoplasm:publish(subject, item, options)
   if options and (options.delay or options.at) then return self:publish_later(subject, bytes, options) end
   local name, epoch = fence.of(options)
   local reply, id, headers = options and options.reply, options and options.id, options and options.headers
+  local traced, begun = self.node.traces.on, nil
+  if traced then begun, headers = traced:send("publish", subject, bytes, options) end
+  local span <close> = begun
   local done
   done, message, code = core.publish(self.node.handle, subject, bytes, reply, name, epoch, id, headers)
   local waits = code == "EFULL" or code == "EBUSY" -- there is no room yet, or a stream keeps it first
-  if done or not waits or not task.current() then return done, message, code end
-  return task.await(core.publish_async, self.node.handle, subject, bytes, reply, name, epoch, id, headers)
+  if not done and waits and task.current() then
+    return traces.outcome(
+      span, task.await(core.publish_async, self.node.handle, subject, bytes, reply, name, epoch, id, headers))
+  end
+  if span and not done then span:fail(message, code) end
+  return done, message, code
 end
 
 --- Asks all who subscribe, and returns their answers as messages, in the order in which they come:
@@ -118,13 +126,16 @@ function Cytoplasm:gather(subject, item, options)
   check_request(options)
   local bytes, message, code = value.encode(item)
   if not bytes then return nil, message, code end
-  local answers = {}
+  local answers, headers = {}, options and options.headers
+  local traced, begun = self.node.traces.on, nil
+  if traced then begun, headers = traced:send("request", subject, bytes, options) end
+  local span <close> = begun
   local done
   done, message, code = task.await(core.gather, self.node.handle, subject, bytes, text.optional_ms(options, "timeout"),
-    options and options.count, options and options.headers, function(msg)
+    options and options.count, headers, function(msg)
       answers[#answers + 1] = self:message(msg)
     end)
-  if not done then return nil, message, code end
+  if not done then return traces.outcome(span, nil, message, code) end
   return answers
 end
 

@@ -18,6 +18,7 @@ local STOP_LIMIT <const> = "1s"
 ---@field name string
 ---@field doc string
 ---@field options table
+---@field given table those of them that were given
 ---@field status "starting"|"running"|"failed"|"stopped"
 ---@field error string? why it failed
 ---@field handle table? what its start returned

@@ -9,6 +9,7 @@ local mycel <const> = require "mycorrizal.mycel"
 local nodosum <const> = require "mycorrizal.nodosum"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
+local traces <const> = require "mycorrizal.traces"
 
 local M <const> = {}
 
@@ -24,6 +25,7 @@ local M <const> = {}
 ---@field nodosum myco.nodosum
 ---@field hypha myco.hypha
 ---@field jobs myco.jobs
+---@field traces myco.traces
 ---@field access myco.access who may do what by way of pulse
 ---@field modules table<string, myco.running_module>
 ---@field workflows myco.workflows? that its configuration names
@@ -82,6 +84,7 @@ end
 ---@return string? code
 function Node:close()
   if not self.owned or not core.is_open(self.handle) then return true end
+  if self.traces.on then task.shield(self.traces.stop, self.traces) end
   return task.shield(task.await, core.close, self.handle)
 end
 
@@ -95,6 +98,7 @@ Node.__tostring = function(self) return ("node %s (%s)"):format(self.name, self.
 function M.new(handle, owned)
   local self = setmetatable(core.about(handle), Node)
   self.handle, self.owned, self.modules = handle, owned, {}
+  self.traces = traces.new(self)
   self.mycel, self.cytoplasm = mycel.new(self), cytoplasm.new(self)
   self.nodosum, self.hypha = nodosum.new(self), hypha.new(self)
   self.jobs, self.access = jobs.new(self), access.new(self)

@@ -8,6 +8,7 @@ local msgpack <const> = require "mycorrizal.msgpack"
 local mycel <const> = require "mycorrizal.mycel"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
+local traces <const> = require "mycorrizal.traces"
 local value <const> = require "mycorrizal.value"
 
 local check_publish <const> = known("publish of a stream", {
@@ -48,8 +49,11 @@ function Stream:publish(subject, item, options)
   if not options.bytes then bytes, message, code = value.encode(item) end
   if not bytes then return nil, message, code end
   local name, epoch = fence.of(options)
-  return task.await(core.stream_publish, self.handle, subject, bytes, options.key, options.id,
-    options.headers, options.if_next, text.optional_ms(options, "timeout"), name, epoch)
+  local traced, begun, headers = self.node.traces.on, nil, options.headers
+  if traced then begun, headers = traced:send("publish", subject, bytes, options) end
+  local span <close> = begun
+  return traces.outcome(span, task.await(core.stream_publish, self.handle, subject, bytes, options.key, options.id,
+    headers, options.if_next, text.optional_ms(options, "timeout"), name, epoch))
 end
 
 --- Appends several messages, all or none, with one commit and one answer. They lie one behind the other in one
@@ -73,8 +77,11 @@ function Stream:publish_many(messages, options)
     end
   end
   local name, epoch = fence.of(options)
-  return task.await(core.stream_publish_many, self.handle, list, options.key, options.id, options.if_next,
-    text.optional_ms(options, "timeout"), name, epoch)
+  local traced, begun = self.node.traces.on, nil
+  if traced then begun, list = traced:send_many(self.name, list) end
+  local span <close> = begun
+  return traces.outcome(span, task.await(core.stream_publish_many, self.handle, list, options.key, options.id,
+    options.if_next, text.optional_ms(options, "timeout"), name, epoch))
 end
 
 --- Appends messages that a producer numbered, each once, however often and however late they are sent: the partitions

@@ -17,6 +17,7 @@ local M <const> = {}
 
 ---@class myco.subscription
 ---@field subject string
+---@field group string? its queue group
 ---@field missed integer messages that were dropped because its handler, or its node, was too slow
 local Subscription <const> = {}
 Subscription.__index = Subscription
@@ -31,6 +32,8 @@ local function handle(subscription, item)
     if subscription.on_gap then subscription.on_gap(item.missed, item.ended) end
     return
   end
+  local traced <const> = subscription.traces.on
+  local _ <close> = traced and traced:handle(subscription, item)
   local answer = subscription.handler(item)
   if answer ~= nil and item.reply then item:respond(answer) end
 end
@@ -64,7 +67,7 @@ local function note_gap(subscription, missed, ended)
 end
 
 --- Subscribes; `wrap` makes a message of what C gives.
----@param node userdata
+---@param node myco.node
 ---@param subject string
 ---@param handler fun(msg: myco.message): any
 ---@param options table?
@@ -81,9 +84,9 @@ function M.new(node, subject, handler, options, wrap)
   end
   local subscription = setmetatable({
     subject = subject, handler = handler, on_gap = options.on_gap, queue = {}, first = 1, last = 0, missed = 0,
-    working = 0,
+    working = 0, group = options.queue, traces = node.traces,
   }, Subscription)
-  local held, message, code = core.subscribe(node, subject, options.queue, WINDOW, slow or 0,
+  local held, message, code = core.subscribe(node.handle, subject, options.queue, WINDOW, slow or 0,
     options.waiting and text.size_bytes(options.waiting) or 0,
     function(msg) receive(subscription, wrap(msg)) end,
     function(missed, ended) note_gap(subscription, missed, ended) end)

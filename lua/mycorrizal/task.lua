@@ -15,6 +15,7 @@ local text <const> = require "mycorrizal.text"
 ---@field results table? what its function returned, as table.pack
 ---@field error any what it raised
 ---@field traceback string?
+---@field span myco.span? that it is in: see mycorrizal.traces
 ---@field private co thread
 ---@field private parent myco.task?
 ---@field private children myco.task[]
@@ -249,7 +250,7 @@ local function new(parent, guard, fn, ...)
     { status = "running", parent = parent, guard = guard, children = {}, on_end = {}, shields = 0 }, Task)
   task.owner = belongings.of()
   task.co = coroutine.create(body)
-  if parent then parent.children[#parent.children + 1] = task end
+  if parent then parent.children[#parent.children + 1], task.span = task, parent.span end
   schedule(task, task, fn, ...)
   return task
 end

@@ -16,16 +16,18 @@ local rates <const> = require "control.rate"
 local routes <const> = require "control.routes"
 local sessions <const> = require "control.session"
 local task <const> = require "mycorrizal.task"
+local traced <const> = require "control.traced"
 
 local API <const> = "/api/v1"
 
-local function serve(node, server, who_asks, rate)
+local function serve(node, server, scheme, who_asks, rate)
   local function route(method, path, handle, limits)
-    server:route(method, API .. path, limits or { body = "1MiB" }, function(request)
+    local handler <const> = traced.handler(node.traces, scheme, API .. path, function(request)
       local who, refusal = who_asks:who(request)
       if who then refusal = rate:refusal(who) end
       return refusal or handle(who, request)
     end)
+    server:route(method, API .. path, limits or { body = "1MiB" }, handler)
   end
   for _, call in ipairs(calls) do
     local is_secret = assert(command.find(call[3])).secret ~= nil
@@ -100,8 +102,9 @@ return {
     }
     if not server then return nil, message, code end
     local who_asks = sessions.new(node, has_tls)
-    serve(node, server, who_asks, rates.new(options.rate))
-    local address = ("%s://%s%s"):format(has_tls and "https" or "http", server.address, API)
+    local scheme <const> = has_tls and "https" or "http"
+    serve(node, server, scheme, who_asks, rates.new(options.rate))
+    local address = ("%s://%s%s"):format(scheme, server.address, API)
     core.note("control", "listening on " .. address)
     local tasks <const> = {
       task.start(greet, node, address, who_asks), task.start(report, node, options), task.start(history.keep, node),

@@ -198,6 +198,16 @@ local function write_steps(out, workflows)
     by_step(function(step) return step.took_ms / 1000 end))
 end
 
+local function write_spans(out, spans)
+  local dropped <const> = spans.dropped
+  write_family(out, "mycorrizal_spans_sent_total", "counter", "Spans that a collector took.", { { spans.sent } })
+  write_family(out, "mycorrizal_spans_waiting", "gauge", "Spans that wait to be sent.", { { spans.waiting } })
+  write_family(out, "mycorrizal_spans_dropped_total", "counter",
+    "Spans that found the queue full, that the collector refused, or that it was away for.", {
+      { dropped.full, "reason", "full" }, { dropped.refused, "reason", "refused" }, { dropped.late, "reason", "late" },
+    })
+end
+
 local function write_server(out, server)
   local responses, statuses = {}, {}
   for status in pairs(server.answered) do statuses[#statuses + 1] = status end
@@ -224,6 +234,7 @@ function M.text(facts)
   write_septa(out, facts)
   write_workflows(out, facts.workflows or {})
   write_steps(out, facts.workflows or {})
+  if facts.spans then write_spans(out, facts.spans) end
   write_server(out, facts.server)
   return table.concat(out, "\n") .. "\n"
 end

@@ -17,11 +17,13 @@ local TOPICS <const> = { "metrics", "status", "leaders", "septa", "hyphae" }
 ---@field resident_bytes integer
 ---@field lua_bytes integer
 ---@field workflows table[]? as node.workflows:list() gives them
+---@field spans myco.traces.counts? while traces are on
 ---@field server table { connections, refused, answered } of the server of these pages
 
 local function gather(node)
   local found = { resident_bytes = loop.memory(), lua_bytes = core.memory() }
   found.workflows = node.workflows and node.workflows:list() or {}
+  found.spans = node.traces:counts()
   for _, topic in ipairs(TOPICS) do
     local document, message = node:inspect(topic)
     if not document then return nil, message end

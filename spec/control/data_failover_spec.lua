@@ -1,5 +1,5 @@
 -- Would catch: a change or a message that who listens by HTTP misses, or hears twice, when its node is killed; and a
--- conditional put that is lost, or done twice.
+-- conditional put that is lost, or done twice; a key that a scan misses; a subject that is not heard any more.
 
 local clusters = require "spec.support.cluster"
 local control = require "spec.support.control"
@@ -82,6 +82,12 @@ describe("data over HTTP, when a node is killed", function()
     local function key_of(item) return item.version and item.key .. item.value end
     local function data_of(item) return item.data end
     local changes, messages = listen(apis[1], "/changes/carts"), listen(apis[1], "/streams/orders/follow")
+    local ticks <const> = listen(apis[2], "/subjects/ticks.*")
+    local function tick(api, word)
+      assert.equal(200, (ask(api, "/subjects/ticks." .. word, "-d", word)))
+      helper.wait_until("the tick", 20, function() return ticks.out:find(('"data":"%s"'):format(word), 1, true) end)
+    end
+    tick(apis[1], "before")
     for number = 1, NUMBERS do
       if number == KILL_AT then cluster:stop("n1", "sigkill") end
       append("k" .. number % KEYS, number)
@@ -114,7 +120,15 @@ describe("data over HTTP, when a node is killed", function()
     table.sort(numbers, function(a, b) return tonumber(a) < tonumber(b) end)
     assert.equal(NUMBERS, #numbers)
     for number = 1, NUMBERS do assert.equal(tostring(number), numbers[number]) end
-    for _, process in ipairs { changes, messages } do
+    tick(apis[3], "after")
+    assert.equal(200, (ask(apis[3], "/values/carts/k0", "-X", "DELETE")))
+    local keys <const> = {}
+    for i, item in ipairs(json.decode((select(2, ask(apis[2], "/values/carts?prefix=k")))).items) do
+      keys[i] = item.key
+    end
+    table.sort(keys)
+    assert.same({ "k1", "k2", "k3", "k4", "k5", "k6", "k7", "k8", "k9" }, keys)
+    for _, process in ipairs { changes, messages, ticks } do
       process:kill "sigterm"
       process:wait_end()
     end

@@ -105,7 +105,7 @@ local function new_env(self, node)
   local own = {
     os = tame_os(),
     node = node, mycel = node.mycel, cytoplasm = node.cytoplasm, nodosum = node.nodosum, hypha = node.hypha,
-    jobs = node.jobs,
+    jobs = node.jobs, traces = node.traces,
     myco = require "mycorrizal", task = require "mycorrizal.task", runtime = new_runtime(node), show = show.value,
     print = new_print(self), help = help, keep = new_keep(self),
   }

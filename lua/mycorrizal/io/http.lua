@@ -2,14 +2,17 @@
 
 local base64 <const> = require "mycorrizal.base64"
 local hosts <const> = require "mycorrizal.io.host"
+local loop <const> = require "mycorrizal.io.loop"
 local secured <const> = require "mycorrizal.io.secured"
 local task <const> = require "mycorrizal.task"
+local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
 
 local HEAD_MAX <const> = 16 << 10
 local BODY_MAX <const> = 1 << 20
 local TIMEOUT <const> = "5s"
+local WAIT_MAX <const> = 3600 -- seconds that a server may ask for
 
 ---@class myco.http.response
 ---@field status integer
@@ -120,6 +123,27 @@ end
 local function is_last(response)
   local said = (response.fields.connection or ""):lower()
   return said:find("close", 1, true) ~= nil or response.is_old and not said:find("keep-alive", 1, true)
+end
+
+-- "Wed, 21 Oct 2026 07:28:00 GMT" as ms since 1970; nil: it is no date.
+local function read_date(said)
+  local day, month, year, clock = said:match "^%a+, (%d%d) (%a%a%a) (%d%d%d%d) (%d%d:%d%d:%d%d) GMT$"
+  local place = month and ("JanFebMarAprMayJunJulAugSepOctNovDec"):find(month, 1, true)
+  return place and text.read_time(("%s-%02d-%sT%sZ"):format(year, (place + 2) // 3, day, clock))
+end
+
+--- Seconds that a server asks to be left alone for, in numbers or as a date; nil: it does not.
+---@param response myco.http.response
+---@return number?
+function M.retry_after(response)
+  local said <const> = response.fields["retry-after"]
+  if not said then return nil end
+  local seconds = tonumber(said)
+  if not seconds then
+    local at_ms <const> = read_date(said)
+    seconds = at_ms and (at_ms - loop.wall_ms()) / 1000
+  end
+  return seconds and math.max(0, math.min(seconds, WAIT_MAX))
 end
 
 -- ── Proxies ──

@@ -16,7 +16,6 @@ local text <const> = require "mycorrizal.text"
 local M <const> = {}
 
 local WORDS_MAX <const> = 200 -- of an answer, in a reason
-local WAIT_MAX <const> = 3600 -- seconds that a server may ask for
 
 local PASSING <const> = { [408] = true, [425] = true, [429] = true }
 local FOR_PEOPLE <const> = { [401] = true, [403] = true, [404] = true, [405] = true, [407] = true, [410] = true }
@@ -47,25 +46,6 @@ function M.new(options, context)
     options = options, ca = beside(options.ca, context), target = address.target, fields = fields, until_ms = 0,
   }, Requests)
   return self
-end
-
--- "Wed, 21 Oct 2026 07:28:00 GMT" as ms since 1970; nil: it is no date.
-local function read_date(said)
-  local day, month, year, clock = said:match "^%a+, (%d%d) (%a%a%a) (%d%d%d%d) (%d%d:%d%d:%d%d) GMT$"
-  local place = month and ("JanFebMarAprMayJunJulAugSepOctNovDec"):find(month, 1, true)
-  return place and text.read_time(("%s-%02d-%sT%sZ"):format(year, (place + 2) // 3, day, clock))
-end
-
--- Seconds that it asks for, in numbers or as a date; nil: it does not.
-local function retry_after(response)
-  local said <const> = response.fields["retry-after"]
-  if not said then return nil end
-  local seconds = tonumber(said)
-  if not seconds then
-    local at_ms <const> = read_date(said)
-    seconds = at_ms and (at_ms - loop.wall_ms()) / 1000
-  end
-  return seconds and math.max(0, math.min(seconds, WAIT_MAX))
 end
 
 -- What a server says in an answer, as a part of a sentence.
@@ -104,7 +84,7 @@ function Requests:send(body, kind, key)
   if status >= 200 and status < 300 then return true end
   local words <const> = words_of(response)
   if PASSING[status] or status >= 500 then
-    self.until_ms = loop.now_ms() + (retry_after(response) or 0) * 1000
+    self.until_ms = loop.now_ms() + (http.retry_after(response) or 0) * 1000
     self.refusal = ("%s answers %s"):format(self.options.url, words)
     return nil, self.refusal, "EBUSY"
   elseif FOR_PEOPLE[status] or status < 400 then

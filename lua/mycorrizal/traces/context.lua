@@ -1,0 +1,65 @@
+-- What goes from a span to those that it causes, in two headers, as https://www.w3.org/TR/trace-context/ has it:
+--
+--     traceparent: 00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01     version, trace, span, flags
+--     tracestate:  congo=t61rcWkgMzE                                           what others keep there
+
+local M <const> = {}
+
+local PARENT <const> = "^(%x%x)%-(" .. ("%x"):rep(32) .. ")%-(" .. ("%x"):rep(16) .. ")%-(%x%x)(.?)"
+local STATE_MAX <const> = 512 -- bytes that everybody has to pass on
+
+M.SAMPLED = 1
+M.RANDOM = 2 -- the last 7 bytes of the trace's id are
+
+---@class myco.traces.context
+---@field trace_id string 32 hex digits
+---@field span_id string 16
+---@field flags integer
+---@field state string?
+
+-- Clients of NATS that keep headers as HTTP's write "Traceparent".
+local function find(headers, wanted)
+  if headers[wanted] then return headers[wanted] end
+  for name, value in pairs(headers) do
+    if type(name) == "string" and #name == #wanted and name:lower() == wanted then return value end
+  end
+end
+
+-- What is too long loses whole entries, the oldest first: these stand at its end.
+local function read_state(state)
+  if type(state) ~= "string" or not state:find("=", 1, true) or state:find "[^\t -~]" then return nil end
+  return #state <= STATE_MAX and state or state:sub(1, STATE_MAX + 1):match "^(.+),"
+end
+
+--- What headers say; nil: nothing, or nothing that is valid, and a new trace begins.
+---@param headers table<string, string>?
+---@return myco.traces.context?
+function M.read(headers)
+  local parent <const> = type(headers) == "table" and find(headers, "traceparent")
+  if type(parent) ~= "string" then return nil end
+  local version, trace_id, span_id, flags, more = parent:match(PARENT)
+  if not version or version == "ff" or parent:sub(1, 55):find "%u" then return nil end
+  if more ~= "" and (version == "00" or more ~= "-") then return nil end -- later versions may say more
+  if not trace_id:find "[^0]" or not span_id:find "[^0]" then return nil end
+  return {
+    trace_id = trace_id, span_id = span_id, flags = tonumber(flags, 16) & (M.SAMPLED | M.RANDOM),
+    state = read_state(find(headers, "tracestate")),
+  }
+end
+
+--- A copy of headers that has this context in place of any other.
+---@param context myco.traces.context
+---@param headers table<string, string>?
+---@return table<string, string>
+function M.write(context, headers)
+  local out <const> = {}
+  for name, value in pairs(headers or {}) do
+    local lower <const> = type(name) == "string" and name:lower()
+    if lower ~= "traceparent" and lower ~= "tracestate" then out[name] = value end
+  end
+  out.traceparent = ("00-%s-%s-%02x"):format(context.trace_id, context.span_id, context.flags)
+  out.tracestate = context.state
+  return out
+end
+
+return M

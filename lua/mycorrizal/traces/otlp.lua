@@ -1,0 +1,136 @@
+-- Spans as the bytes of OTLP: Protocol Buffers, by the numbers of opentelemetry/proto/trace/v1/trace.proto. A field is
+-- its number times 8 plus its kind (0 a varint, 1 eight bytes, 2 a length and so many bytes, 5 four bytes), and that.
+
+local M <const> = {}
+
+local ATTRIBUTES_MAX <const> = 128 -- of a span, and of an event
+local TEXT_MAX <const> = 4096 -- bytes of a name or a value
+local REMOTE_KNOWN <const>, REMOTE <const> = 0x100, 0x200 -- in a span's flags: of its parent
+local FAILED <const> = 2
+
+M.KINDS = { internal = 1, server = 2, client = 3, producer = 4, consumer = 5 }
+
+-- ── Writing ──
+
+local function varint(number)
+  if number >> 7 == 0 then return string.char(number) end
+  return string.char(number & 0x7f | 0x80) .. varint(number >> 7)
+end
+
+local function number_field(field, number) return number ~= 0 and varint(field << 3) .. varint(number) or "" end
+local function bytes_field(field, bytes) return string.char(field << 3 | 2) .. varint(#bytes) .. bytes end
+local function time_field(field, ns) return string.pack("<Bi8", field << 3 | 1, ns) end
+
+-- A collector may refuse a whole batch for one text that is no UTF-8.
+local function text_field(field, value)
+  value = tostring(value):sub(1, TEXT_MAX)
+  local _, wrong = utf8.len(value)
+  while wrong do
+    value = value:sub(1, wrong - 1) .. "?" .. value:sub(wrong + 1)
+    _, wrong = utf8.len(value, wrong)
+  end
+  return bytes_field(field, value)
+end
+
+local function id_field(field, digits)
+  local first <const> = string.pack(">i8", tonumber(digits:sub(1, 16), 16))
+  return bytes_field(field, #digits == 16 and first or first .. string.pack(">i8", tonumber(digits:sub(17), 16)))
+end
+
+local function any_value(value)
+  if type(value) == "boolean" then return value and "\16\1" or "\16\0" end
+  if math.type(value) == "integer" then return "\24" .. varint(value) end
+  if math.type(value) == "float" then return string.pack("<Bd", 4 << 3 | 1, value) end
+  return text_field(1, value)
+end
+
+-- The field behind theirs says how many were too many.
+local function attribute_fields(field, attributes)
+  local out, dropped = {}, 0
+  for name, value in pairs(attributes) do
+    if #out == ATTRIBUTES_MAX then
+      dropped = dropped + 1
+    else
+      out[#out + 1] = bytes_field(field, text_field(1, name) .. bytes_field(2, any_value(value)))
+    end
+  end
+  return table.concat(out) .. number_field(field + 1, dropped)
+end
+
+--- A span that ended, as it stands in a request.
+---@param span myco.span
+---@return string
+function M.span(span)
+  local out <const> = {
+    id_field(1, span.trace_id), id_field(2, span.span_id), span.state and text_field(3, span.state) or "",
+    span.parent_id and id_field(4, span.parent_id) or "", text_field(5, span.name), number_field(6, M.KINDS[span.kind]),
+    time_field(7, span.began_ns), time_field(8, span.began_ns + span.took_ns), attribute_fields(9, span.attributes),
+  }
+  for _, event in ipairs(span.events or {}) do
+    out[#out + 1] = bytes_field(11,
+      time_field(1, event.at_ns) .. text_field(2, event.name) .. attribute_fields(3, event.attributes))
+  end
+  out[#out + 1] = number_field(12, span.dropped_events or 0)
+  if span.failure then out[#out + 1] = bytes_field(15, text_field(2, span.failure) .. number_field(3, FAILED)) end
+  local flags <const> = span.flags | REMOTE_KNOWN | (span.is_parent_remote and REMOTE or 0)
+  out[#out + 1] = varint(16 << 3 | 5) .. string.pack("<I4", flags)
+  return bytes_field(2, table.concat(out))
+end
+
+--- An ExportTraceServiceRequest.
+---@param resource table<string, any> attributes of who made them
+---@param version string of this library
+---@param spans string[] as span() gives them
+---@return string
+function M.request(resource, version, spans)
+  local scope <const> = bytes_field(1, text_field(1, "mycorrizal") .. text_field(2, version))
+  return bytes_field(1, bytes_field(1, attribute_fields(1, resource)) .. bytes_field(2, scope .. table.concat(spans)))
+end
+
+-- ── Reading ──
+
+local function read_varint(bytes, at)
+  local number = 0
+  for shift = 0, 63, 7 do
+    local byte <const> = bytes:byte(at)
+    if not byte then return nil end
+    number, at = number | (byte & 0x7f) << shift, at + 1
+    if byte < 0x80 then return number, at end
+  end
+end
+
+local FIXED <const> = { [1] = 8, [5] = 4 }
+
+-- The last of each field by its number, as far as it is a message.
+local function fields_of(bytes)
+  local found, at = {}, 1
+  while true do
+    local tag, value
+    tag, at = read_varint(bytes, at)
+    if not tag then return found end
+    local size = FIXED[tag & 7]
+    if not size then value, at = read_varint(bytes, at) end
+    if tag & 7 == 2 then size = value end
+    if not at or size and (size < 0 or size > #bytes - at + 1) then return found end
+    if size then value, at = bytes:sub(at, at + size - 1), at + size end
+    found[tag >> 3] = value
+  end
+end
+
+local function text_of(value) return type(value) == "string" and value or "" end
+
+--- Of an ExportTraceServiceResponse: how many spans the collector did not take, and what it says.
+---@param bytes string
+---@return integer rejected
+---@return string message
+function M.response(bytes)
+  local partial <const> = fields_of(text_of(fields_of(bytes)[1]))
+  return math.type(partial[1]) and partial[1] or 0, text_of(partial[2])
+end
+
+--- Of the Status that comes with a failure: its message.
+---@param bytes string
+---@return string
+function M.status(bytes) return text_of(fields_of(bytes)[2]) end
+
+return M

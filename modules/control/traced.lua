@@ -1,0 +1,31 @@
+-- The span of a call, named as OpenTelemetry's conventions for HTTP have it. That of events as they come ends where
+-- they begin.
+
+local M <const> = {}
+
+--- A handler that does the same, in a span while traces are on.
+---@param traces myco.traces
+---@param scheme "http"|"https"
+---@param route string "/api/v1/values/:septum/*key"
+---@param handle fun(request: myco.http.request): myco.http.answer
+---@return fun(request: myco.http.request): myco.http.answer
+function M.handler(traces, scheme, route, handle)
+  return function(request)
+    if not traces.on then return handle(request) end
+    local span <close> = traces:span(request.method .. " " .. route, {
+      kind = "server", parent = request.headers,
+      attributes = {
+        ["http.request.method"] = request.method, ["http.route"] = route, ["url.scheme"] = scheme,
+        ["url.path"] = request.path, ["client.address"] = request.client,
+        ["user_agent.original"] = request.headers["user-agent"],
+      },
+    })
+    local answer <const> = handle(request)
+    local status <const> = answer.status or answer.body and 200 or 204
+    span:set("http.response.status_code", status)
+    if status >= 500 then span:fail(nil, tostring(status)) end
+    return answer
+  end
+end
+
+return M

@@ -24,6 +24,8 @@ static bool see(const struct myco__element *element, void *data)
     assert(there == !list && place == seen->count);
     assert(myco_container_at(seen->container, place, &found));
     assert(found.key.data == element->key.data && found.value.size == element->value.size);
+    if (seen->container->type == MYCO_TYPE_STREAM)
+        assert(myco_container_lower(seen->container, element->key) == place);
     seen->count++;
     seen->size += myco__element_size(element);
     return true;
@@ -99,7 +101,8 @@ static void sample(struct myco_buf *out, enum myco_type type)
         struct myco__element element = {.key = myco_bytes(key, sizeof(key))};
         key[7] = (uint8_t)(i * 37);
         myco_score_bytes(i % 10, score);
-        if (type == MYCO_TYPE_HASH) element.value = myco_str("some value or other");
+        if (type == MYCO_TYPE_HASH || type == MYCO_TYPE_STREAM)
+            element.value = myco_str("some value or other");
         if (type == MYCO_TYPE_SORTED) element.value = myco_bytes(score, sizeof(score));
         if (i % 20 == 0) myco_edits_begin(&edits, type);
         if (type == MYCO_TYPE_LIST)
@@ -109,7 +112,7 @@ static void sample(struct myco_buf *out, enum myco_type type)
         if (i % 20 == 19) add(out, &edits);
     }
     myco_edits_begin(&edits, type);
-    if (type == MYCO_TYPE_LIST || type == MYCO_TYPE_SORTED) myco_edit_remove(&edits, 10, 90);
+    if (type != MYCO_TYPE_HASH && type != MYCO_TYPE_SET) myco_edit_remove(&edits, 10, 90);
     if (type == MYCO_TYPE_LIST) myco_edit_set(&edits, -2, myco_str("another"));
     if (type != MYCO_TYPE_LIST) myco_edit_drop(&edits, myco_bytes(key, sizeof(key)));
     add(out, &edits);
@@ -118,7 +121,7 @@ static void sample(struct myco_buf *out, enum myco_type type)
 size_t myco_fuzz_sample(unsigned index, uint8_t *bytes, size_t size_max)
 {
     struct myco_buf out = {0};
-    if (index >= MYCO_TYPE_SORTED) return 0;
+    if (index >= MYCO_TYPE_STREAM) return 0;
     sample(&out, (enum myco_type)(index + 1));
     size_t size = out.size < size_max ? out.size : size_max;
     memcpy(bytes, out.data, size);

@@ -23,6 +23,7 @@ enum myco_type {
     MYCO_TYPE_LIST,   /* values by place */
     MYCO_TYPE_SET,    /* members */
     MYCO_TYPE_SORTED, /* members with scores: by score, then by their bytes */
+    MYCO_TYPE_STREAM, /* as Redis' clients make them: entries by id, then what its groups keep */
 };
 /* "hash"; NULL: no such type. Static. */
 MYCO_API const char *myco_type_name(unsigned type);
@@ -60,6 +61,13 @@ struct myco_elements {
     void *owner; /* private */
 };
 MYCO_API void myco_elements_release(struct myco_elements *elements);
+
+/* An element of a stream: the id of its entry, which is a time in ms and a number. false: it is no
+ * entry, and none follows. */
+MYCO_API bool myco_element_id(const struct myco_element *element, uint64_t id[2]);
+/* Takes the next field with its value from *rest, which is the entry's value at first, and lends
+ * them as long as that. false: there is no more. */
+MYCO_API bool myco_element_field(struct myco_slice *rest, struct myco_element *field);
 
 struct myco_edited {
     uint64_t version;

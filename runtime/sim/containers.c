@@ -1,7 +1,8 @@
-/* Those who use containers: one client on each node. Two lists are queues: numbers that are pushed
- * once are taken from their beginning. Whatever dies meanwhile, each is taken once at most, none
- * that was acknowledged is lost but by a take that nobody heard of, and none comes from nowhere.
- * Two hashes have fields that one edit writes always: whoever reads them sees one value in all. */
+/* Those who use containers: one client on each node. A list and a stream are queues: numbers that
+ * are pushed once are taken from their beginning. Whatever dies meanwhile, each is taken once at
+ * most, none that was acknowledged is lost but by a take that nobody heard of, and none comes from
+ * nowhere. Two hashes have fields that one edit writes always: whoever reads them sees one value in
+ * all. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -152,17 +153,24 @@ static void answered(const struct myco_result *result, void *data)
 
 /* ── asking ── */
 
+static void write_push(struct myco_buf *out, enum myco_type type, struct myco_slice value)
+{
+    myco_edits_begin(out, type);
+    if (type == MYCO_TYPE_LIST)
+        myco_edit_insert(out, -1, value);
+    else
+        myco_edit_put(out, &(struct myco__element){value, value});
+}
+
 static void write_change(struct client *client, struct myco_buf *out)
 {
     struct myco_slice value = myco_bytes(&client->number, sizeof client->number);
+    enum myco_type queue = client->object ? MYCO_TYPE_STREAM : MYCO_TYPE_LIST;
     char field[16];
     switch (client->what) {
-    case PUSH:
-        myco_edits_begin(out, MYCO_TYPE_LIST);
-        myco_edit_insert(out, -1, value);
-        break;
+    case PUSH: write_push(out, queue, value); break;
     case TAKE:
-        myco_edits_begin(out, MYCO_TYPE_LIST);
+        myco_edits_begin(out, queue);
         myco_edit_remove(out, 0, 1);
         break;
     case WRITE:

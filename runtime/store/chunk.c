@@ -112,9 +112,19 @@ static uint64_t score_rank(struct myco_slice value)
     return (bits & sign) != 0 ? ~bits : bits | sign;
 }
 
+/* Its first 8 bytes, as a number that has their order. */
+static uint64_t key_rank(struct myco_slice key)
+{
+    const uint8_t *bytes = key.data;
+    uint64_t rank = 0;
+    for (size_t i = 0; i < sizeof(rank); i++) rank = rank << 8 | (i < key.size ? bytes[i] : 0);
+    return rank;
+}
+
 uint64_t myco__element_rank(enum myco__order order, const struct myco__element *element)
 {
     if (order == MYCO__BY_PLACE) return 0;
     if (order == MYCO__BY_SCORE) return score_rank(element->value);
+    if (order == MYCO__BY_KEY) return key_rank(element->key);
     return myco_hash(element->key.data, element->key.size);
 }

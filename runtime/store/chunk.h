@@ -30,6 +30,7 @@ enum myco__order {
     MYCO__BY_PLACE, /* as they were put */
     MYCO__BY_HASH,  /* of the key, then by its bytes */
     MYCO__BY_SCORE, /* the value is one; then by the key's bytes */
+    MYCO__BY_KEY,   /* its bytes */
 };
 
 struct myco__chunk {
@@ -44,7 +45,7 @@ _Static_assert(sizeof(struct myco__chunk) == MYCO__CHUNK_HEAD, "no padding");
 
 struct myco__link {
     struct myco__chunk *chunk;
-    uint64_t rank;        /* of the first element below: its hash or score; 0 by place */
+    uint64_t rank;        /* of the first element below: its hash, score or first bytes; or 0 */
     uint64_t count, size; /* elements below, and their bytes */
 };
 

@@ -6,7 +6,7 @@
 
 const char *myco_type_name(unsigned type)
 {
-    static const char *const names[] = {"string", "hash", "list", "set", "sorted"};
+    static const char *const names[] = {"string", "hash", "list", "set", "sorted", "stream"};
     return type < sizeof(names) / sizeof(*names) ? names[type] : NULL;
 }
 
@@ -39,7 +39,7 @@ bool myco_container_find(const struct myco_container *container, struct myco_sli
     struct myco__element wanted = {.key = key};
     uint64_t there;
     if (container->type == MYCO_TYPE_LIST) return false;
-    enum myco__order order = container->spread ? MYCO__BY_HASH : MYCO__BY_PLACE;
+    enum myco__order order = myco__order_of_keys(container);
     const struct myco__chunk *tree = container->members ? container->members : container->tree;
     uint64_t rank = myco__element_rank(order, &wanted);
     if (!myco__tree_find(tree, order, rank, key, &there, element)) return false;
@@ -82,6 +82,14 @@ uint64_t myco_container_before(
     uint64_t place, rank = rank_of(score);
     bool found = myco__tree_find(container->tree, MYCO__BY_SCORE, rank, member, &place, &there);
     return place + (found && through);
+}
+
+uint64_t myco_container_lower(const struct myco_container *container, struct myco_slice key)
+{
+    struct myco__element there = {.key = key};
+    uint64_t place, rank = myco__element_rank(MYCO__BY_KEY, &there);
+    myco__tree_find(container->tree, MYCO__BY_KEY, rank, key, &place, &there);
+    return place;
 }
 
 void myco_container_each(

@@ -5,6 +5,7 @@
  *     set      the same without values
  *     sorted   members with scores    by score, then by the member's bytes
  *     list     values                 by place
+ *     stream   keys with values       by the key's bytes; what they mean: core/redis/stream.h
  *
  * Edits are bytes: what the primary computed from a command, as it stands in the log. Each copy,
  * and each recovery, applies the same edits to the same container by the same function, and so gets
@@ -39,8 +40,8 @@ struct myco__chunks;
 struct myco_container {
     uint64_t refs; /* the writer's */
     enum myco_type type;
-    bool spread;                 /* it was larger than one chunk once, and stays so; not a list */
-    uint64_t count, size;        /* elements, and their bytes */
+    bool spread;          /* it was larger than one chunk once, and stays so; no list or stream */
+    uint64_t count, size; /* elements, and their bytes */
     struct myco__chunk *tree;    /* of the elements */
     struct myco__chunk *members; /* of a sorted set that is spread: the same, by hash */
 };
@@ -59,6 +60,11 @@ uint64_t myco_container_below(const struct myco_container *container, double sco
 /* The same among those of that score, by member. */
 uint64_t myco_container_before(
     const struct myco_container *container, double score, struct myco_slice member, bool through);
+/* Of a stream: how many elements have a lower key. Its entries come first: their keys are that
+ * byte, and two numbers of 8 bytes, the highest first. */
+uint64_t myco_container_lower(const struct myco_container *container, struct myco_slice key);
+#define MYCO_STREAM_ENTRY   0
+#define MYCO_STREAM_ID_SIZE 16
 typedef bool (*myco__element_cb)(const struct myco__element *element, void *data);
 /* From a place on, until the callback says false. */
 void myco_container_each(
@@ -75,13 +81,13 @@ uint64_t myco_container_digest(const struct myco_container *container);
 /* ── Edits ── written one after the other into one buffer, which begins with the type. Places are
  * 0, 1, … from the first, or -1, -2, … from the last. */
 void myco_edits_begin(struct myco_buf *edits, enum myco_type type);
-/* Hash, set, sorted: replaces. */
+/* All but lists: replaces. */
 void myco_edit_put(struct myco_buf *edits, const struct myco__element *element);
 void myco_edit_drop(struct myco_buf *edits, struct myco_slice key);
 /* List: the value will stand at that place. */
 void myco_edit_insert(struct myco_buf *edits, int64_t place, struct myco_slice value);
 void myco_edit_set(struct myco_buf *edits, int64_t place, struct myco_slice value);
-/* List, sorted: `count` elements from a place on; below 0: those up to it. */
+/* List, sorted, stream: `count` elements from a place on; below 0: those up to it. */
 void myco_edit_remove(struct myco_buf *edits, int64_t place, uint64_t count);
 /* All go. Edits that begin with it may come to a key of any type. */
 void myco_edit_clear(struct myco_buf *edits);

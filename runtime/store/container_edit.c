@@ -4,7 +4,7 @@
  * by their scores, and a look at all members of one chunk is cheap. What grows beyond that is
  * spread, and stays so: the first two are ordered by hash from then on, the third gets a second
  * tree, from member to score. When that happens follows from the elements alone, so that each copy
- * has the same order. */
+ * has the same order. Lists and streams have one order at any size. */
 #include <math.h>
 
 #include "base/assert.h"
@@ -57,14 +57,14 @@ static bool element_fits(enum myco_type type, const struct edit *edit)
 
 static bool edit_fits(enum myco_type type, const struct edit *edit)
 {
-    bool list = type == MYCO_TYPE_LIST;
+    bool list = type == MYCO_TYPE_LIST, stream = type == MYCO_TYPE_STREAM;
     switch (edit->what) {
     case MYCO__EDIT_PUT:
     case MYCO__EDIT_DROP: return !list && element_fits(type, edit);
     case MYCO__EDIT_INSERT:
     case MYCO__EDIT_SET: return list && element_fits(type, edit);
-    case MYCO__EDIT_REMOVE: return list || type == MYCO_TYPE_SORTED;
-    case MYCO__EDIT_SPREAD: return !list;
+    case MYCO__EDIT_REMOVE: return list || stream || type == MYCO_TYPE_SORTED;
+    case MYCO__EDIT_SPREAD: return !list && !stream;
     case MYCO__EDIT_CLEAR: return true;
     }
     return false;
@@ -73,7 +73,7 @@ static bool edit_fits(enum myco_type type, const struct edit *edit)
 bool myco_edits_right(struct myco_slice edits)
 {
     const uint8_t *at = edits.data, *end = at + edits.size;
-    if (edits.size == 0 || *at < MYCO_TYPE_HASH || *at > MYCO_TYPE_SORTED) return false;
+    if (edits.size == 0 || *at < MYCO_TYPE_HASH || *at > MYCO_TYPE_STREAM) return false;
     enum myco_type type = (enum myco_type)at[0];
     at++;
     while (at < end) {
@@ -88,8 +88,7 @@ bool myco_edits_right(struct myco_slice edits)
 
 static enum myco__order order_of(const struct myco_container *container)
 {
-    if (container->type == MYCO_TYPE_SORTED) return MYCO__BY_SCORE;
-    return container->spread && container->type != MYCO_TYPE_LIST ? MYCO__BY_HASH : MYCO__BY_PLACE;
+    return container->type == MYCO_TYPE_SORTED ? MYCO__BY_SCORE : myco__order_of_keys(container);
 }
 
 static int put_in_order(struct myco__chunks *chunks, struct myco__chunk **tree,
@@ -162,7 +161,8 @@ static int put(
                      ? myco_container_find(container, element->key, &former, NULL)
                      : myco__tree_find(container->tree, order, rank, element->key, &place, &former);
     size_t size = there ? myco__element_size(&former) : 0;
-    if (!container->spread && container->size - size + edit->size > MYCO__LEAF_SIZE) {
+    bool may_spread = !container->spread && container->type != MYCO_TYPE_STREAM;
+    if (may_spread && container->size - size + edit->size > MYCO__LEAF_SIZE) {
         int rc = spread(chunks, container);
         return rc != 0 ? rc : put(chunks, container, edit);
     }
@@ -181,8 +181,7 @@ static int drop(
         int rc = cut_one(chunks, &container->tree, MYCO__BY_SCORE, &former);
         if (rc != 0) return rc;
     }
-    enum myco__order order = container->spread ? MYCO__BY_HASH : MYCO__BY_PLACE;
-    return cut_one(chunks, shown, order, &former);
+    return cut_one(chunks, shown, myco__order_of_keys(container), &former);
 }
 
 /* ── Places ──────────────────────────────────────────────────────────────────────────────────── */

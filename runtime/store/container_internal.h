@@ -14,4 +14,11 @@ enum myco__edit { /* for ever */
     MYCO__EDIT_CLEAR,
 };
 
+/* In which order a key is looked for: in `members` where there are such, else in `tree`. */
+static inline enum myco__order myco__order_of_keys(const struct myco_container *container)
+{
+    if (container->type == MYCO_TYPE_STREAM) return MYCO__BY_KEY;
+    return container->spread ? MYCO__BY_HASH : MYCO__BY_PLACE;
+}
+
 #endif

@@ -94,6 +94,20 @@ describe("containers", function()
     assert.equal("EINVAL", select(3, best:put("x", 0 / 0)))
   end)
 
+  it("are streams, to be read", function()
+    local entries <const> = { { id = "1-0", fields = { "a", "1" } }, { id = "2-5", fields = { "b", ("x"):rep(300) } } }
+    assert(septum:put_whole("events", "stream", { entries = entries, state = "020001" }))
+    local events <const> = septum:entries("events")
+    assert.equal(2, events:count())
+    assert.same(entries, events:range(1, 9))
+    assert.same({ entries[2] }, events:range(-1, -1))
+    assert.same({}, events:range(3, -1))
+    assert.same({}, septum:entries("nothing"):range(1, -1))
+    assert.same({ { entries = entries, state = "020001" }, "stream" }, { septum:whole("events") })
+    assert.equal("the key has a stream: it is read by its entries", select(2, septum:get("events")))
+    assert.equal("EINVAL", select(3, septum:put_whole("events", "stream", { entries = { { id = "x" } }, state = "" })))
+  end)
+
   it("come in parts when they are large, and are there when the node starts again", function()
     local fields, items = {}, {}
     for i = 1, 40000 do fields[("field %d"):format(i)] = ("value %d"):format(i) end

@@ -12,6 +12,7 @@ local KINDS <const> = {
   list = require "mycorrizal.containers.list",
   set = require "mycorrizal.containers.set",
   sorted = require "mycorrizal.containers.sorted",
+  stream = require "mycorrizal.containers.stream",
 }
 local METAS <const> = {}
 for kind, methods in pairs(KINDS) do
@@ -26,6 +27,7 @@ end
 -- The edits that make it, whatever was there.
 local function edits_of(kind, items)
   local edits <const> = { { kind = "clear" } }
+  if kind == "stream" then return KINDS.stream.edits_of(items, edits) end
   if kind == "hash" then
     for field, item in pairs(items) do
       local bytes, message, code = value.encode(item)
@@ -77,10 +79,15 @@ return function(methods)
   ---@return myco.sorted
   function Septum:sorted(key) return new(self, "sorted", key) end
 
+  --- The stream of a key, as clients of Redis make it with XADD.
+  ---@param key string
+  ---@return myco.entries
+  function Septum:entries(key) return new(self, "stream", key) end
+
   --- Puts a whole container in the place of what a key has: a table of fields, a list of values or members, or a list
   --- of { member, score }. A large one comes in parts.
   ---@param key string
-  ---@param kind string "hash", "list", "set" or "sorted"
+  ---@param kind string "hash", "list", "set", "sorted"; or "stream", with what `whole` gave
   ---@param items table
   ---@param options myco.change.options?
   ---@return true?
@@ -100,7 +107,7 @@ return function(methods)
   end
 
   --- What a key has, whatever its type, and the type: of a hash a table, of a list and a set a list, of a sorted set a
-  --- list of { member, score }.
+  --- list of { member, score }, of a stream { entries =, state = }.
   ---@param key string
   ---@param options table?
   ---@return any

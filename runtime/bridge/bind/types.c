@@ -3,7 +3,7 @@
 
 #include "bridge/bind/bind.h"
 
-static const char *const types[] = {"string", "hash", "list", "set", "sorted", NULL};
+static const char *const types[] = {"string", "hash", "list", "set", "sorted", "stream", NULL};
 static const char *const kinds[] = {"put", "drop", "insert", "set", "remove", "clear", NULL};
 
 /* Lent as long as the table lies on the stack; nil: empty. */

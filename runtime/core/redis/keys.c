@@ -117,6 +117,7 @@ static const char *encoding_of(const struct redis_entry *entry)
         [MYCO_TYPE_SORTED] = "skiplist"};
     struct myco_slice value = entry->value;
     int64_t number;
+    if (entry->container && entry->container->type == MYCO_TYPE_STREAM) return "stream";
     if (entry->container) {
         bool is_large = entry->container->spread || entry->container->count > 128;
         return is_large ? large[entry->container->type] : "listpack";
@@ -125,19 +126,32 @@ static const char *encoding_of(const struct redis_entry *entry)
     return value.size <= SMALL ? "embstr" : "raw";
 }
 
-void redis_do_object(struct redis_call *call)
+/* false: there is no such key, and the reply says so. */
+static bool look_at_object(struct redis_call *call, struct redis_entry *entry)
+{
+    bool there = redis_look(call->run, call->arguments[2], entry);
+    if (!there) myco_resp_null(call->out, call->run->version);
+    return there;
+}
+
+static void tell_encoding(struct redis_call *call)
 {
     struct redis_entry entry;
-    struct myco_slice what = call->arguments[1];
-    bool encoding = redis_is_word(what, "encoding"), references = redis_is_word(what, "refcount");
-    if (call->count != 3 || (!encoding && !references)) {
-        myco_resp_error(call->out, "ERR there are OBJECT ENCODING and OBJECT REFCOUNT, with a key");
-        return;
-    }
-    if (!redis_look(call->run, call->arguments[2], &entry))
-        myco_resp_null(call->out, call->run->version);
-    else if (references)
-        myco_resp_integer(call->out, 1);
-    else
-        myco_resp_bytes(call->out, myco_str(encoding_of(&entry)));
+    if (look_at_object(call, &entry)) myco_resp_bytes(call->out, myco_str(encoding_of(&entry)));
+}
+
+static void tell_references(struct redis_call *call)
+{
+    struct redis_entry entry;
+    if (look_at_object(call, &entry)) myco_resp_integer(call->out, 1);
+}
+
+void redis_do_object(struct redis_call *call)
+{
+    static const struct redis_subcommand all[] = {
+        {"encoding", 3, tell_encoding, "ENCODING <key>: how Redis would keep such a value"},
+        {"refcount", 3, tell_references, "REFCOUNT <key>: 1, since keys share no values"},
+        {0},
+    };
+    redis_run_subcommand(call, all);
 }

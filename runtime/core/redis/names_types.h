@@ -2,7 +2,9 @@
 #ifndef MYCO_CORE_REDIS_NAMES_TYPES_H
 #define MYCO_CORE_REDIS_NAMES_TYPES_H
 
-#define REDIS_CONTAINERS(X)                                                                        \
+#define REDIS_CONTAINERS(X) REDIS_COLLECTIONS(X) REDIS_STREAMS(X)
+
+#define REDIS_COLLECTIONS(X)                                                                       \
     X(hdel, -3, REDIS_WRITE | REDIS_FAST, 1, 1, 1, hash, "Deletes fields of a hash")               \
     X(hexists, 3, REDIS_READ | REDIS_FAST, 1, 1, 1, hash, "Returns whether a hash has a field")    \
     X(hget, 3, REDIS_READ | REDIS_FAST, 1, 1, 1, hash, "Returns the value of a field")             \
@@ -107,5 +109,32 @@
     X(zscan, -3, REDIS_READ, 1, 1, 1, sorted_set,                                                  \
         "Returns some of the members, and where to go on")                                         \
     X(zscore, 3, REDIS_READ | REDIS_FAST, 1, 1, 1, sorted_set, "Returns the score of a member")
+
+#define REDIS_STREAMS(X)                                                                           \
+    X(xack, -4, REDIS_WRITE | REDIS_FAST, 1, 1, 1, stream, "Has entries be pending no longer")     \
+    X(xadd, -5, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, stream,                           \
+        "Appends an entry to a stream")                                                            \
+    X(xautoclaim, -6, REDIS_WRITE | REDIS_FAST, 1, 1, 1, stream,                                   \
+        "Gives a consumer entries that have been pending for long")                                \
+    X(xclaim, -6, REDIS_WRITE | REDIS_FAST, 1, 1, 1, stream,                                       \
+        "Gives pending entries to another consumer")                                               \
+    X(xdel, -3, REDIS_WRITE | REDIS_FAST, 1, 1, 1, stream, "Deletes entries of a stream")          \
+    X(xgroup, -2, REDIS_WRITE, 2, 2, 1, stream, "Makes and deletes groups and their consumers")    \
+    X(xinfo, -2, REDIS_READ, 2, 2, 1, stream, "Describes a stream, its groups or their consumers") \
+    X(xlen, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, stream, "Returns how many entries a stream has")  \
+    X(xpending, -3, REDIS_READ, 1, 1, 1, stream,                                                   \
+        "Returns what a group got, and did not acknowledge")                                       \
+    X(xrange, -4, REDIS_READ, 1, 1, 1, stream, "Returns the entries in a range of ids")            \
+    X(xread, -4, REDIS_READ | REDIS_WAITS, 0, 0, 0, stream,                                        \
+        "Returns the entries of streams behind an id")                                             \
+    X(xreadgroup, -7, REDIS_WRITE | REDIS_WAITS, 0, 0, 0, stream,                                  \
+        "Returns entries that nobody of a group got, or those that a consumer has")                \
+    X(xrevrange, -4, REDIS_READ, 1, 1, 1, stream,                                                  \
+        "Returns the entries in a range of ids, from the end")                                     \
+    X(xsetid, -3, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, stream,                         \
+        "Sets the last id of a stream")                                                            \
+    X(xtrim, -4, REDIS_WRITE, 1, 1, 1, stream, "Deletes the oldest entries of a stream")           \
+    /* lastids KEY ...: of each stream its last id, 0-0 when it is absent */                       \
+    X(lastids, -2, REDIS_READ | REDIS_HIDDEN, 1, -1, 1, stream, "")
 
 #endif

@@ -50,7 +50,7 @@ const struct myco_container *redis_drafted(struct redis_run *run, const struct m
 
 const char *redis_type_name(const struct redis_entry *entry)
 {
-    static const char *const names[] = {"string", "hash", "list", "set", "zset"};
+    static const char *const names[] = {"string", "hash", "list", "set", "zset", "stream"};
     return names[entry->container ? entry->container->type : MYCO_TYPE_STRING];
 }
 
@@ -63,6 +63,72 @@ bool redis_open(struct redis_call *call, struct myco_slice key, enum myco_type t
     if (!there || (entry.container && entry.container->type == type)) return true;
     myco_resp_error(call->out, REDIS_WRONGTYPE);
     return false;
+}
+
+/* ── replies ── */
+
+void redis_reply_before(struct myco_buf *out, size_t at, bool map, size_t count, unsigned version)
+{
+    uint8_t head[32];
+    size_t end = out->size;
+    if (map)
+        myco_resp_map(out, count, version);
+    else
+        myco_resp_array(out, count);
+    if (out->failed) return;
+    size_t size = out->size - end;
+    memcpy(head, out->data + end, size);
+    memmove(out->data + at + size, out->data + at, end - at);
+    memcpy(out->data + at, head, size);
+}
+
+bool redis_refuse(const struct redis_call *call, const char *error)
+{
+    myco_resp_error(call->out, "%s", error);
+    return false;
+}
+
+static void refuse_subcommand(const struct redis_call *call, const char *why)
+{
+    char name[16] = "";
+    const char *lower = redis_names[call->command].name;
+    for (size_t i = 0; lower[i] && i + 1 < sizeof name; i++) name[i] = (char)(lower[i] & ~32);
+    myco_resp_error(
+        call->out, "ERR %s '%.*s'. Try %s HELP.", why, REDIS_SHOWN(call->arguments[1]), name);
+}
+
+bool redis_refuse_options(const struct redis_call *call)
+{
+    refuse_subcommand(call, "unknown subcommand or wrong number of arguments for");
+    return false;
+}
+
+static void reply_help(const struct redis_call *call, const struct redis_subcommand *all)
+{
+    size_t at = call->out->size, count = 1;
+    myco_buf_printf(call->out, "+%s <subcommand> [<arg> ...]. Subcommands are:\r\n",
+        redis_names[call->command].name);
+    for (size_t i = at + 1; !call->out->failed && call->out->data[i] != ' '; i++)
+        call->out->data[i] &= (uint8_t)~32u;
+    for (; all->name; all++, count++) myco_resp_text(call->out, all->help);
+    redis_reply_before(call->out, at, false, count, call->run->version);
+}
+
+void redis_run_subcommand(struct redis_call *call, const struct redis_subcommand *all)
+{
+    static const struct redis_subcommand help = {.name = "help", .arity = 2};
+    const struct redis_subcommand *it = all;
+    while (it->name && !redis_is_word(call->arguments[1], it->name)) it++;
+    if (redis_is_word(call->arguments[1], help.name)) it = &help;
+    if (!it->name)
+        refuse_subcommand(call, "unknown subcommand");
+    else if (it->arity < 0 ? (int)call->count < -it->arity : (int)call->count != it->arity)
+        myco_resp_error(call->out, "ERR wrong number of arguments for '%s|%s' command",
+            redis_names[call->command].name, it->name);
+    else if (it == &help)
+        reply_help(call, all);
+    else
+        it->run(call);
 }
 
 /* ── edits ── */

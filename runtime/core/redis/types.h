@@ -26,6 +26,23 @@ static inline uint64_t redis_count(const struct myco_container *container)
     return container ? container->count : 0;
 }
 
+/* The head of an array or a map, in front of what was replied since out->size was `at`. */
+void redis_reply_before(struct myco_buf *out, size_t at, bool map, size_t count, unsigned version);
+bool redis_refuse(const struct redis_call *call, const char *error); /* replies it; false */
+/* An argument for "%.*s" in an error. */
+#define REDIS_SHOWN(slice)                                                                         \
+    (int)((slice).size < 128 ? (slice).size : 128), (const char *)(slice).data
+
+/* XGROUP CREATE …; HELP is there by itself. A list of them ends with one that has no name. */
+struct redis_subcommand {
+    const char *name;
+    int arity; /* as of commands */
+    redis_do *run;
+    const char *help;
+};
+void redis_run_subcommand(struct redis_call *call, const struct redis_subcommand *all);
+bool redis_refuse_options(const struct redis_call *call); /* of a subcommand; false */
+
 /* A score as Redis writes it: "3", "2.5", "inf"; in version 3 as a double. */
 void redis_reply_score(const struct redis_call *call, double score);
 /* Its bytes. */

@@ -28,6 +28,7 @@ const char *core_type_why(const struct myco_container *container)
         [MYCO_TYPE_LIST] = "the key has a list: it is read by its places",
         [MYCO_TYPE_SET] = "the key has a set: it is read by its members",
         [MYCO_TYPE_SORTED] = "the key has a sorted set: it is read by its members",
+        [MYCO_TYPE_STREAM] = "the key has a stream: it is read by its entries",
     };
     return whys[container->type];
 }

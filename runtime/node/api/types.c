@@ -136,6 +136,27 @@ void myco_elements_release(struct myco_elements *elements)
     *elements = (struct myco_elements){0};
 }
 
+/* ── Entries of streams ── */
+
+bool myco_element_id(const struct myco_element *element, uint64_t id[2])
+{
+    const uint8_t *key = element->key.data;
+    if (element->key.size != 1 + MYCO_STREAM_ID_SIZE || key[0] != MYCO_STREAM_ENTRY) return false;
+    id[0] = id[1] = 0;
+    for (unsigned i = 0; i < MYCO_STREAM_ID_SIZE; i++) id[i / 8] = id[i / 8] << 8 | key[1 + i];
+    return true;
+}
+
+bool myco_element_field(struct myco_slice *rest, struct myco_element *field)
+{
+    struct myco_reader in = myco_reader(rest->data, rest->size);
+    struct myco__element element;
+    if (!myco_element_read(&in, &element)) return false;
+    *field = (struct myco_element){element.key, element.value, 0};
+    *rest = myco_bytes(in.at, myco_read_left(&in));
+    return true;
+}
+
 /* ── Waiting ── */
 
 /* Takes the value of the change. */

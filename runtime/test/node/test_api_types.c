@@ -102,6 +102,26 @@ static void test_commit(struct myco_septum *septum)
     myco_value_release(&bytes[1]);
 }
 
+static void test_stream(struct myco_septum *septum)
+{
+    static const char id_key[] = "\0\0\0\0\0\0\0\1\2\0\0\0\0\0\0\0\7";
+    struct myco_slice key = myco_str("events");
+    struct myco_edit edits[] = {put("\1", "", 0), put("", "\2\3atea", 0)};
+    struct myco_elements elements;
+    struct myco_element field;
+    uint64_t id[2];
+    edits[1].element.key = myco_bytes(id_key, sizeof id_key - 1);
+    is_int(myco_edit(septum, key, MYCO_TYPE_STREAM, edits, 2, NULL, NULL, &err), 0, "a stream");
+    if (myco_elements(septum, key, NULL, NULL, &elements, &err)) bail_out("%s", err.message);
+    ok(myco_element_id(&elements.items[0], id) && id[0] == 258 && id[1] == 7, "its entry is first");
+    struct myco_slice rest = elements.items[0].value;
+    ok(myco_element_field(&rest, &field) && is_text(field.key, "a") &&
+            is_text(field.value, "tea") && !myco_element_field(&rest, &field),
+        "with one field");
+    ok(!myco_element_id(&elements.items[1], id), "its head is no entry");
+    myco_elements_release(&elements);
+}
+
 /* Refused until all members are known to have the feature: soon after the birth. */
 static struct myco_septum *typed_septum(struct myco *node)
 {
@@ -122,6 +142,7 @@ int main(void)
     struct myco_edit edit = put("a", "b", 0);
     for (unsigned i = 0; i < KIT_NODES; i++) test_hash(typed_septum(nodes[i]), kit_names[i]);
     test_sorted(typed_septum(nodes[0]));
+    test_stream(typed_septum(nodes[0]));
     test_commit(typed_septum(nodes[1]));
     is_int(myco_edit(plain, myco_str("k"), MYCO_TYPE_HASH, &edit, 1, NULL, NULL, &err), MYCO_EINVAL,
         "without types=yes: %s", err.message);

@@ -37,7 +37,8 @@ static int by_order(const struct model *model, const struct item *a, const struc
 {
     if (model->type == MYCO_TYPE_SORTED && a->score != b->score)
         return a->score < b->score ? -1 : 1;
-    if (model->type != MYCO_TYPE_SORTED && a->key != b->key) return a->key < b->key ? -1 : 1;
+    bool by_hash = model->type == MYCO_TYPE_HASH || model->type == MYCO_TYPE_SET;
+    if (by_hash && a->key != b->key) return a->key < b->key ? -1 : 1;
     return (a->number > b->number) - (a->number < b->number); /* as their bytes are */
 }
 
@@ -74,7 +75,7 @@ static void model_insert_ordered(struct model *model, const struct item *item)
 static void model_spread(struct model *model)
 {
     static struct model former;
-    if (model->spread || model->size <= MYCO__LEAF_SIZE) return;
+    if (model->spread || model->type == MYCO_TYPE_STREAM || model->size <= MYCO__LEAF_SIZE) return;
     model->spread = true;
     former = *model;
     model->count = model->size = 0;
@@ -86,7 +87,7 @@ static void model_put(struct model *model, const struct item *item)
     size_t at = model_find(model, item->number);
     bool there = at < model->count;
     if (there) model_cut(model, at, 1);
-    if (model->type == MYCO_TYPE_SORTED || model->spread)
+    if (model->type == MYCO_TYPE_SORTED || model->type == MYCO_TYPE_STREAM || model->spread)
         model_insert_ordered(model, item);
     else
         model_insert(model, at, item);
@@ -131,12 +132,13 @@ static uint64_t draw(struct fixture *f, uint64_t bound)
     return f->random % bound;
 }
 
-/* The number comes first, highest byte first: so keys have the order of their numbers. */
+/* The number comes first, highest byte first: so keys have the order of their numbers. Those of a stream begin alike for so long that most have one rank. */
 static struct myco_slice make_key(struct fixture *f, uint32_t number)
 {
-    size_t size = 3 + (number % 17 == 0 ? 300 : number % 30);
+    size_t alike = f->model.type == MYCO_TYPE_STREAM ? 6 : 0;
+    size_t size = alike + 3 + (number % 17 == 0 ? 300 : number % 30);
     memset(f->key, 'k', size);
-    for (int i = 0; i < 3; i++) f->key[i] = (uint8_t)(number >> (16 - 8 * i));
+    for (size_t i = 0; i < 3; i++) f->key[alike + i] = (uint8_t)(number >> (16 - 8 * i));
     return myco_bytes(f->key, size);
 }
 
@@ -229,7 +231,8 @@ static void edit_keyed(struct fixture *f, struct myco_buf *edits, bool grow)
 static void edit_once(struct fixture *f, struct myco_buf *edits, bool grow)
 {
     bool list = f->model.type == MYCO_TYPE_LIST;
-    if ((list || f->model.type == MYCO_TYPE_SORTED) && draw(f, grow ? 40 : 3) == 0)
+    bool placed = f->model.type != MYCO_TYPE_HASH && f->model.type != MYCO_TYPE_SET;
+    if (placed && draw(f, grow ? 40 : 3) == 0)
         edit_remove(f, edits);
     else if (list)
         edit_list(f, edits, grow);
@@ -255,6 +258,11 @@ static void check_places(struct fixture *f)
     uint32_t other = (uint32_t)draw(f, f->keys);
     bool there = myco_container_find(f->container, make_key(f, other), &element, NULL);
     f->wrong += there != (model_find(model, other) < model->count);
+    if (model->type == MYCO_TYPE_STREAM) {
+        size_t lower = 0;
+        while (lower < model->count && model->items[lower].number < other) lower++;
+        f->wrong += myco_container_lower(f->container, make_key(f, other)) != lower;
+    }
     if (model->type != MYCO_TYPE_SORTED) return;
     size_t below = 0, through = 0;
     for (size_t i = 0; i < model->count; i++) {
@@ -413,7 +421,8 @@ static void test_wrong_edits(void)
     } wrong[] = {
         {"", 0, "nothing"},
         {"\0", 1, "a string"},
-        {"\x05", 1, "a type that is not known"},
+        {"\x06", 1, "a type that is not known"},
+        {"\x05\x06", 2, "a stream that is spread"},
         {"\x01\x07\0\0", 4, "an edit that is not known"},
         {"\x01\x01\x04", 3, "an element that is cut off"},
         {"\x01\x01\x04\x03key", 7, "a value that is cut off"},
@@ -444,5 +453,7 @@ int main(void)
     test_random(MYCO_TYPE_SORTED, 1, 4000, 6);
     test_random(MYCO_TYPE_LIST, 30, 1, 7);
     test_random(MYCO_TYPE_LIST, 700, 1, 8);
+    test_random(MYCO_TYPE_STREAM, 40, 60, 9);
+    test_random(MYCO_TYPE_STREAM, 300, 4000, 10);
     return plan_done();
 }

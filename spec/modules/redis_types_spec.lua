@@ -1,0 +1,144 @@
+-- Redis' commands of streams, and of the other values that take more than a line of spec/modules/redis_spec.lua. Would
+-- catch: a reply that is not Redis' own, a group that loses or doubles an entry, a reader that writes though it found
+-- nothing, and a stream that is another one after a start, or after pulse has carried it elsewhere.
+
+local helper <const> = require "spec.support.helper"
+local redis <const> = require "spec.support.redis"
+local resp <const> = require "spec.support.resp"
+
+local FILES <const> = { "streams" } -- spec/support/redis_NAME.txt: a command in each line
+
+--- Of an error its code; nothing of how Redis keeps its memory.
+local function comparable(reply)
+  reply = reply:gsub('("radix%-tree%-%a+") :%d+', "%1")
+  return (reply:gsub("^%-(%u+).*", "-%1"):gsub("([ %[])%-(%u+)[^%]]*", "%1-%2"))
+end
+
+local function transcript(address, protocol, commands)
+  local client <close> = resp.connect(address)
+  local sent, lines = {}, {}
+  if protocol == 3 then client:ask("hello", 3) end
+  for i, line in ipairs(commands) do sent[i] = resp.command(resp.words(line)) end
+  client:send(table.concat(sent))
+  for i, line in ipairs(commands) do lines[i] = ("%-30s %s"):format(line, comparable(client:read())) end
+  return lines
+end
+
+--- Each # is a small number. Ids rise, and are added before they are named.
+local function random_commands(forms, count)
+  local commands, added = { "flushall", "xgroup create s g0 0 mkstream" }, 0
+  local fill <const> = {
+    ["#"] = function() return math.random(0, 2) end,
+    ["@"] = function() return math.random(math.max(added - 40, 1), added + 1) end,
+    ["!"] = function()
+      added = added + 1
+      return added
+    end,
+  }
+  for _ = 1, count do
+    commands[#commands + 1] = forms[math.random(#forms)]:gsub("[#@!]", function(sign) return fill[sign]() end)
+  end
+  return commands
+end
+
+describe("the redis module's types", function()
+  local folder, node, address, real
+
+  local function start()
+    local config <const> = 'return { modules = { { "redis", listen = "127.0.0.1:0" } } }'
+    os.remove(folder .. "/api-1.log")
+    node = helper.start_node(folder, "--config", helper.write(folder .. "/config.lua", config))
+    address = helper.wait_until("the module to listen", 20, function()
+      local file <close> = assert(io.open(folder .. "/api-1.log"))
+      return file:read("a"):match "listening on redis://(%S+)"
+    end)
+  end
+
+  local function compare(commands, protocol)
+    local theirs <const> = transcript("127.0.0.1:" .. real.port, protocol, commands)
+    local ours <const> = transcript(address, protocol, commands)
+    for i = 1, #theirs do assert.equal(theirs[i], ours[i]) end
+  end
+
+  setup(function()
+    folder, real = helper.new_folder(), redis.start()
+    start()
+  end)
+
+  teardown(function()
+    real:stop()
+    helper.stop_node(node)
+    helper.remove(folder)
+  end)
+
+  for _, name in ipairs(FILES) do
+    it("answer as Redis does: " .. name, function()
+      local commands <const> = {}
+      for line in io.lines(("spec/support/redis_%s.txt"):format(name)) do commands[#commands + 1] = line end
+      for protocol = 2, 3 do compare(commands, protocol) end
+    end)
+  end
+
+  it("have groups that go the way of Redis' own, whatever is done to them", function()
+    compare(random_commands({
+      "xadd s ! field value", "xadd s ! a # b #", "xadd s maxlen 30# ! long " .. ("x"):rep(300), "xdel s @",
+      "xreadgroup group g# c# count 1# streams s >", "xreadgroup group g# c# count 5 streams s @", "xack s g# @ @ @",
+      "xclaim s g# c# 0 @ @ @ justid", "xclaim s g# c# 0 @ force", "xautoclaim s g# c# 0 @ count 3", "xpending s g#",
+      "xgroup create s g# @", "xgroup setid s g# @", "xgroup destroy s g2", "xrevrange s @ - count 2", "xlen s",
+    }, 3000), 2)
+  end)
+
+  it("trim roughly by whole batches, and no more than the limit", function()
+    local client <close> = resp.connect(address)
+    for i = 1, 450 do client:ask("xadd", "rough", "maxlen", "~", 255, "*", "n", i) end
+    assert.equal(":350", client:ask("xlen", "rough"))
+    assert.equal(":0", client:ask("xtrim", "rough", "maxlen", "~", 1, "limit", 99))
+    assert.equal(":100", client:ask("xtrim", "rough", "maxlen", "~", 1, "limit", 150))
+    assert.equal(":200", client:ask("xtrim", "rough", "maxlen", "~", 1))
+  end)
+
+  it("write nothing for a reader that finds nothing, but its name", function()
+    local client <close> = resp.connect(address)
+    client:ask("xgroup", "create", "calm", "g", "$", "mkstream")
+    assert.equal("*-1", client:ask("xreadgroup", "group", "g", "ann", "streams", "calm", ">"))
+    assert.matches('^%*%[%*%["name" "ann" "pending" :0 "idle" :%d+ "inactive" :%-1%]%]$',
+      client:ask("xinfo", "consumers", "calm", "g"))
+    client:ask("watch", "calm")
+    assert.equal("*-1", client:ask("xreadgroup", "group", "g", "ann", "streams", "calm", ">"))
+    assert.equal('*[*["calm" *[]]]', client:ask("xreadgroup", "group", "g", "ann", "streams", "calm", "0"))
+    client:ask("multi")
+    assert.equal("*[]", client:ask("exec"))
+  end)
+
+  it("tell how often an entry was delivered, and how long ago", function()
+    local client <close> = resp.connect(address)
+    client:ask("xgroup", "create", "jobs", "g", "$", "mkstream")
+    client:ask("xadd", "jobs", "1-0", "n", 1)
+    client:ask("xreadgroup", "group", "g", "ann", "streams", "jobs", ">")
+    client:ask("xreadgroup", "group", "g", "ann", "streams", "jobs", "0")
+    client:ask("xclaim", "jobs", "g", "bob", 0, "1-0", "idle", 7000000)
+    assert.matches('^%*%[%*%["1%-0" "bob" :70%d%d%d%d%d :3%]%]$', client:ask("xpending", "jobs", "g", "-", "+", 9))
+    client:ask("xclaim", "jobs", "g", "ann", 0, "1-0", "time", 5, "retrycount", 9)
+    assert.matches('"pending" *[*["1-0" "ann" :5 :9]]', client:ask("xinfo", "stream", "jobs", "full"), 1, true)
+  end)
+
+  it("keep a stream with its groups over a start, and in what pulse scans and loads", function()
+    local function full(database)
+      local client <close> = resp.connect(address)
+      client:ask("select", database)
+      return client:ask("xinfo", "stream", "kept", "full", "count", 0)
+    end
+    transcript(address, 2, { "select 2", "set made 1", "select 1", "xadd kept 1-1 a 1 b " .. ("x"):rep(200),
+      "xadd kept 18446744073709551615-7 c 3", "xgroup create kept g 0", "xreadgroup group g ann streams kept >" })
+    local before <const> = full(1)
+    assert.matches('"pel-count" :2', before, 1, true)
+    helper.stop_node(node)
+    start()
+    assert.equal(before, full(1))
+    local got <const> = helper.pulse(node, { "get", "redis1", "kept" }).out
+    assert.matches('{"fields":["c","3"],"id":"18446744073709551615-7"}', got, 1, true)
+    local lines <const> = helper.pulse(node, { "scan", "redis1", "--json" }).out
+    assert.equal(0, helper.pulse(node, { "load", "redis2", "-" }, lines).status)
+    assert.equal(before, full(2))
+  end)
+end)

@@ -2,6 +2,7 @@
 -- C. Each gets the server, the client as it is now, and the arguments, and returns the bytes of its reply.
 
 local clients <const> = require "redis.clients"
+local cluster <const> = require "redis.cluster"
 local describe <const> = require "redis.describe"
 local events <const> = require "redis.events"
 local facts <const> = require "redis.facts"
@@ -12,6 +13,7 @@ local scripts <const> = require "redis.scripts"
 local OK <const> = reply.text "OK"
 
 local M <const> = {}
+for name, command in pairs(cluster.commands) do M[name] = command end
 for name, command in pairs(scripts.commands) do M[name] = command end
 
 local function unknown(command, what)
@@ -62,8 +64,8 @@ function M.hello(self, client, version, ...)
   return reply.map(protocol, {
     reply.bytes "server", reply.bytes "redis", reply.bytes "version", reply.bytes(facts.VERSION),
     reply.bytes "proto", reply.integer(protocol), reply.bytes "id", reply.integer(client.id),
-    reply.bytes "mode", reply.bytes "standalone", reply.bytes "role", reply.bytes "master",
-    reply.bytes "modules", reply.array {},
+    reply.bytes "mode", reply.bytes(self.doors and "cluster" or "standalone"),
+    reply.bytes "role", reply.bytes "master", reply.bytes "modules", reply.array {},
   })
 end
 
@@ -92,8 +94,6 @@ function M.command(self, client, what, ...)
   return describe.answer(self, client.protocol, what and what:lower(), ...)
 end
 
-function M.cluster() return reply.error "ERR This instance has cluster support disabled" end
-
 function M.module(_, _, what)
   return what:lower() == "list" and reply.array {} or unknown("MODULE", what)
 end
@@ -103,7 +103,7 @@ function M.wait(self, client, copies, timeout)
   if not math.tointeger(tonumber(copies)) or not math.tointeger(tonumber(timeout)) then
     return reply.error "ERR value is not an integer or out of range"
   end
-  return reply.integer(facts.replicas(self, client.database))
+  return reply.integer((select(2, self.server:place(client.database))))
 end
 
 function M.time()

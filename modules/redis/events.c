@@ -11,7 +11,7 @@ static void deliver(struct redis_server *server, const char *space, unsigned dat
     struct myco_slice name, struct myco_slice message)
 {
     struct myco_buf channel = {0};
-    myco_buf_printf(&channel, "__%s@%u__:", space, redis_database_shown(server, database));
+    myco_buf_printf(&channel, "__%s@%u__:", space, server->options.is_cluster ? 0 : database);
     myco_buf_bytes(&channel, name.data, name.size);
     if (!channel.failed) redis_deliver(server, myco_buf_as_slice(&channel), message, database);
     myco_buf_free(&channel);
@@ -27,7 +27,7 @@ static void on_event(const struct myco_msg *msg, void *data)
     struct myco_slice event = myco_read_slice(&in), key = myco_read_bytes(&in, myco_read_left(&in));
     if (in.bad || !class || !strchr(server->classes, class)) return;
     for (unsigned i = 0; i < server->options.database_count; i++) {
-        if (strcmp(server->databases[i].name, septum) != 0) continue;
+        if (strcmp(server->databases[i].name, septum) != 0 || !redis_is_own(server, i)) continue;
         if (strchr(server->classes, 'K')) deliver(server, "keyspace", i, key, event);
         if (strchr(server->classes, 'E')) deliver(server, "keyevent", i, event, key);
     }

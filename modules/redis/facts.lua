@@ -38,25 +38,13 @@ local function count_keys(self, database)
   return tonumber(databases.ask(self, database, "DBSIZE"):match "^:(%d+)")
 end
 
---- How many copies of a database, besides its primary, have all that was acknowledged.
----@param self redis.server
----@param database integer
----@return integer
-function M.replicas(self, database)
-  local options <const> = options_of(self, database)
-  if options.level == "memory" or options.kind == "cache" and options.level == "auto" then return 0 end
-  for _, hypha in ipairs(self.node:inspect "hyphae" or {}) do
-    if hypha.septum == self.septa[database + 1] then return math.max(#hypha.in_sync - 1, 0) end
-  end
-  return 0
-end
-
 local facts <const> = {}
 
 ---@param self redis.server
 function facts.server(self)
   return {
-    { "redis_version", M.VERSION }, { "redis_mode", "standalone" }, { "mycorrizal_version", mycorrizal.version },
+    { "redis_version", M.VERSION }, { "redis_mode", self.doors and "cluster" or "standalone" },
+    { "mycorrizal_version", mycorrizal.version },
     { "node", self.node.name }, { "arch_bits", 64 }, { "tcp_port", self.address:match "%d+$" },
     { "uptime_in_seconds", (loop.now_ms() - self.since_ms) // 1000 | 0 },
   }
@@ -95,14 +83,20 @@ end
 
 function facts.replication() return { { "role", "master" }, { "connected_slaves", 0 } } end
 
-function facts.cluster() return { { "cluster_enabled", 0 } } end
+---@param self redis.server
+function facts.cluster(self) return { { "cluster_enabled", self.doors and 1 or 0 } } end
 
 ---@param self redis.server
 function facts.keyspace(self)
-  local lines = {}
+  local lines, counts = {}, {}
   for database = 0, #self.septa - 1 do
-    local count <const> = count_keys(self, database)
-    if count and count > 0 then lines[#lines + 1] = { "db" .. database, ("keys=%d"):format(count) } end
+    local shown <const> = self.doors and 0 or database
+    local is_own <const> = not self.doors or self.server:place(database) == self.id
+    counts[shown] = (counts[shown] or 0) + (is_own and count_keys(self, database) or 0)
+  end
+  for database = 0, #counts do
+    local count <const> = counts[database]
+    if count > 0 then lines[#lines + 1] = { "db" .. database, ("keys=%d"):format(count) } end
   end
   return lines
 end
@@ -131,7 +125,8 @@ local function settings(self)
   local host <const>, port <const> = self.address:match "^%[?(.-)%]?:(%d+)$"
   return {
     { "appendonly", options_of(self, 0).kind == "cache" and "no" or "yes" }, { "bind", host },
-    { "databases", #self.septa }, { "maxclients", self.options.connections }, { "maxmemory", 0 },
+    { "databases", self.doors and 1 or #self.septa },
+    { "maxclients", self.options.connections }, { "maxmemory", 0 },
     { "maxmemory-policy", policy_of(self) }, { "notify-keyspace-events", self.events }, { "port", port },
     { "proto-max-bulk-len", self.value_max }, { "save", "" }, { "timeout", 0 },
   }

@@ -1,5 +1,6 @@
 -- Speaks with Redis' clients: a database is a septum of one hypha, and every node answers for all keys.
 
+local cluster <const> = require "redis.cluster"
 local commands <const> = require "redis.commands"
 local core <const> = require "mycorrizal.core"
 local databases <const> = require "redis.databases"
@@ -27,6 +28,9 @@ local VALUE_MAX <const> = 8 * 1024 * 1024
 ---@field since_ms number
 ---@field value_max integer
 ---@field events string notify-keyspace-events
+---@field doors table<integer, redis.door>? only where it speaks as a cluster: of all nodes, by their ids
+---@field id integer? of this node, there
+---@field advertised string? the address of this one, there
 
 -- "shop,sessions" or "redis*": the septa of databases 0, 1, …
 local function read_databases(list)
@@ -80,6 +84,61 @@ local function watch_users(self)
   end
 end
 
+-- Listens, and returns the server with what ends it.
+local function open_door(node, options, limits, listen, septa)
+  local host <const>, port <const> = options[listen]:match "^%[?(.-)%]?:(%d+)$"
+  if not host then return nil, ("option %s: '%s' is no HOST:PORT"):format(listen, options[listen]), "EINVAL" end
+  local module <const>, missing, missing_code = native.load "redis"
+  if not module then return nil, missing, missing_code end
+  local calls <const>, ours, handle = core.redis_calls(node.handle)
+  if not calls then return nil, ours end
+  local self = {
+    node = node, options = options, native = module, names = module.names(), septa = septa,
+    since_ms = loop.now_ms(), value_max = VALUE_MAX,
+  }
+  local is_cluster <const> = listen == "cluster_listen"
+  local function given(name) return options[name] ~= "" and options[name] or nil end
+  local on_closed, message, code
+  self.server, message, code = module.open {
+    calls = calls, node = handle, loop = ours, host = host, port = math.tointeger(tonumber(port)),
+    certificate = given "certificate", key = given "key", clients = given "clients", everybody = options.everybody,
+    cluster = is_cluster, connections = options.connections, databases = #septa, value = VALUE_MAX,
+    timeout = limits.timeout, patience = limits.patience, unread = limits.unread,
+    on_command = function(...) start(self, ...) end,
+    on_open = function(database, makes) task.start(databases.open, self, database, makes) end,
+    on_closed = function() if on_closed then on_closed() end end,
+    on_trouble = function(trouble) core.report("redis: " .. trouble) end,
+  }
+  if not self.server then return nil, message, code end
+  for i, name in ipairs(septa) do self.server:database(i - 1, name) end
+  self.address, self.who, self.events = self.server:address(), who.new(node, self.server, septa), ""
+  local leave <const> = is_cluster and cluster.start(self)
+  assert(events.choose(self, options.events))
+  local watching <const> = task.start(watch_users, self)
+  core.note("redis", ("listening %son %s://%s"):format(is_cluster and "as a cluster " or "",
+    given "certificate" and "rediss" or "redis", self.address))
+  return self, function()
+    watching:cancel()
+    if leave then leave() end
+    task.await(function(callback)
+      on_closed = callback
+      self.server:close()
+      return true
+    end)
+  end
+end
+
+-- The septa of the cluster's door; false: there is none.
+local function read_shards(node, options)
+  if options.cluster_listen == "" then return false end
+  if options.shards < 1 or options.shards > DATABASES_MAX then return nil, "option shards: 1 to 64 can be" end
+  local address <const> = options.advertise ~= "" and options.advertise or options.cluster_listen
+  if not address:find ":%d+$" or address:find "^0%.0%.0%.0:" or address:find "^%[::%]:" then
+    return nil, ("option advertise: clients of a cluster can't be sent to '%s': name a HOST:PORT"):format(address)
+  end
+  return cluster.septa(node, options.shards)
+end
+
 return {
   name = "redis",
   doc = "Speaks with Redis' clients: databases are septa, and every node answers for all keys.",
@@ -87,6 +146,9 @@ return {
     listen = {
       type = "string", default = "127.0.0.1:6379", doc = "numeric HOST:PORT; port 0 is any free one, see the log",
     },
+    cluster_listen = { type = "string", default = "", doc = "the same for a second door, that of a Redis Cluster" },
+    advertise = { type = "string", default = "", doc = "HOST:PORT by which clients find that one; default: its own" },
+    shards = { type = "integer", default = 16, doc = "septa that its keys are spread over, 1 to 64, for ever" },
     databases = {
       type = "string", default = "redis*",
       doc = "septa of the databases 0, 1, …, with commas between; NAME* is NAME0 to NAME15",
@@ -119,45 +181,22 @@ return {
     if not limits then return nil, wrong, why end
     local classes <const>, no_classes = events.read(options.events)
     if not classes then return nil, "option events: " .. no_classes, "EINVAL" end
-    local host <const>, port <const> = options.listen:match "^%[?(.-)%]?:(%d+)$"
-    if not host then return nil, ("option listen: '%s' is no HOST:PORT"):format(options.listen), "EINVAL" end
-    local module <const>, missing, missing_code = native.load "redis"
-    if not module then return nil, missing, missing_code end
     assert(node:ready "1h")
-    local self = {
-      node = node, options = options, native = module, names = module.names(), septa = septa,
-      since_ms = loop.now_ms(), value_max = VALUE_MAX,
-    }
-    local calls <const>, ours, handle = core.redis_calls(node.handle)
-    if not calls then return nil, ours end
-    local function given(name) return options[name] ~= "" and options[name] or nil end
-    local on_closed
-    self.server, message, code = module.open {
-      calls = calls, node = handle, loop = ours, host = host, port = math.tointeger(tonumber(port)),
-      certificate = given "certificate",
-      key = given "key", clients = given "clients", everybody = options.everybody, connections = options.connections,
-      databases = #septa, value = VALUE_MAX, timeout = limits.timeout, patience = limits.patience,
-      unread = limits.unread,
-      on_command = function(...) start(self, ...) end,
-      on_open = function(database, makes) task.start(databases.open, self, database, makes) end,
-      on_closed = function() if on_closed then on_closed() end end,
-      on_trouble = function(trouble) core.report("redis: " .. trouble) end,
-    }
-    if not self.server then return nil, message, code end
-    for i, name in ipairs(septa) do self.server:database(i - 1, name) end
-    assert(events.choose(self, options.events))
-    self.address, self.who = self.server:address(), who.new(node, self.server, septa)
-    local watching <const> = task.start(watch_users, self)
-    core.note("redis", ("listening on %s://%s"):format(given "certificate" and "rediss" or "redis", self.address))
+    local shards <const>, no_shards = read_shards(node, options)
+    if shards == nil then return nil, no_shards, "EINVAL" end
+    local single <const>, stop, refused = open_door(node, options, limits, "listen", septa)
+    if not single then return nil, stop, refused end
+    if not shards then return { address = single.address, stop = stop } end
+    local sharded <const>, stop_sharded, also_refused = open_door(node, options, limits, "cluster_listen", shards)
+    if not sharded then
+      stop()
+      return nil, stop_sharded, also_refused
+    end
     return {
-      address = self.address,
+      address = single.address, cluster_address = sharded.address,
       stop = function()
-        watching:cancel()
-        task.await(function(callback)
-          on_closed = callback
-          self.server:close()
-          return true
-        end)
+        stop_sharded()
+        stop()
       end,
     }
   end,

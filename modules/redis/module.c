@@ -103,6 +103,14 @@ static lua_Integer get_integer(lua_State *L, const char *name)
     return value;
 }
 
+static bool get_boolean(lua_State *L, const char *name)
+{
+    lua_getfield(L, 1, name);
+    bool value = lua_toboolean(L, -1);
+    lua_pop(L, 1);
+    return value;
+}
+
 /* Lent until the table changes. */
 static const char *get_text(lua_State *L, const char *name)
 {
@@ -128,7 +136,7 @@ static int get_function(lua_State *L, const char *name)
 }
 
 /* open { calls =, node =, loop =, host =, port =, certificate =, key =, clients =, connections =, databases =, value =,
- * timeout =, patience =, unread =, everybody =, on_command =, on_open =, on_closed =, on_trouble = } */
+ * timeout =, patience =, unread =, everybody =, cluster =, on_command =, on_open =, on_closed =, on_trouble = } */
 static int open_server(lua_State *L)
 {
     struct myco_err err = {0};
@@ -139,6 +147,7 @@ static int open_server(lua_State *L)
         .clients = get_text(L, "clients"),
         .connections_max = (unsigned)get_integer(L, "connections"),
         .database_count = (unsigned)get_integer(L, "databases"),
+        .is_cluster = get_boolean(L, "cluster"),
         .value_max = (unsigned)get_integer(L, "value"),
         .timeout_ms = (unsigned)get_integer(L, "timeout"),
         .patience_ms = (unsigned)get_integer(L, "patience"),
@@ -164,9 +173,7 @@ static int open_server(lua_State *L)
     holder->server = redis_server_open(node, loop, calls, &options, &events, &err);
     if (holder->server) {
         *place = holder;
-        lua_getfield(L, 1, "everybody");
-        holder->server->serves_all = lua_toboolean(L, -1);
-        lua_pop(L, 1);
+        holder->server->serves_all = get_boolean(L, "everybody");
         return 1;
     }
     myco_free(holder);
@@ -206,12 +213,18 @@ static int push_address(lua_State *L)
 
 /* ── databases, and who may use them ── */
 
+static unsigned check_database(lua_State *L, const struct redis_server *server)
+{
+    unsigned database = (unsigned)luaL_checkinteger(L, 2);
+    luaL_argcheck(L, database < server->options.database_count, 2, "there is no such database");
+    return database;
+}
+
 /* database(number, name of its septum) */
 static int name_database(lua_State *L)
 {
     struct redis_server *server = check_server(L);
-    unsigned number = (unsigned)luaL_checkinteger(L, 2);
-    luaL_argcheck(L, number < server->options.database_count, 2, "there is no such database");
+    unsigned number = check_database(L, server);
     snprintf(server->databases[number].name, REDIS_SEPTUM_SIZE, "%s", luaL_checkstring(L, 3));
     return 0;
 }
@@ -220,10 +233,31 @@ static int name_database(lua_State *L)
 static int note_opened(lua_State *L)
 {
     struct redis_server *server = check_server(L);
-    unsigned database = (unsigned)luaL_checkinteger(L, 2);
-    luaL_argcheck(L, database < server->options.database_count, 2, "there is no such database");
-    redis_server_opened(server, database, lua_touserdata(L, 3),
+    redis_server_opened(server, check_database(L, server), lua_touserdata(L, 3),
         lua_toboolean(L, 5) ? MYCO_ENOTFOUND : MYCO_EUNAVAILABLE, luaL_optstring(L, 4, ""));
+    return 0;
+}
+
+/* place(database): the node at whose door it is, and how many replicas it has */
+static int push_place(lua_State *L)
+{
+    struct redis_server *server = check_server(L);
+    unsigned database = check_database(L, server);
+    lua_pushinteger(L, (lua_Integer)redis_owner_of(server, database));
+    lua_pushinteger(L, redis_place_of(server, database).replicas);
+    return 2;
+}
+
+/* doors { [id of a node] = { address = }, … } */
+static int set_doors(lua_State *L)
+{
+    struct redis_server *server = check_server(L);
+    luaL_checktype(L, 2, LUA_TTABLE);
+    redis_doors_clear(server);
+    for (lua_pushnil(L); lua_next(L, 2); lua_pop(L, 2)) {
+        lua_getfield(L, -1, "address");
+        redis_door_add(server, (uint64_t)luaL_checkinteger(L, -3), luaL_checkstring(L, -1));
+    }
     return 0;
 }
 
@@ -442,7 +476,7 @@ static int push_clients(lua_State *L)
     return 1;
 }
 
-/* counts(): { connections =, open =, refused =, commands =, slow =, waiting =, channels =, patterns =, cached = } */
+/* counts(): { node =, connections =, open =, refused =, commands =, slow =, waiting =, channels =, patterns =, cached = } */
 static int push_counts(lua_State *L)
 {
     const struct redis_server *server = check_server(L);
@@ -451,6 +485,7 @@ static int push_counts(lua_State *L)
     set_field(L, "open", server->connection_count);
     set_field(L, "refused", server->counts.refused);
     set_field(L, "commands", server->counts.commands);
+    set_field(L, "node", server->self);
     set_field(L, "slow", server->counts.slow);
     set_field(L, "channels", server->lines[REDIS_CHANNEL].count);
     set_field(L, "patterns", server->lines[REDIS_PATTERN].count);
@@ -504,10 +539,9 @@ static void on_replies(const struct myco_result *result, void *data)
 static int ask(lua_State *L)
 {
     struct redis_server *server = check_server(L);
-    unsigned database = (unsigned)luaL_checkinteger(L, 2);
+    unsigned database = check_database(L, server);
     struct myco_slice commands;
     commands.data = luaL_checklstring(L, 3, &commands.size);
-    luaL_argcheck(L, database < server->options.database_count, 2, "there is no such database");
     struct myco_septum *septum = server->databases[database].septum;
     lua_pushliteral(L, "");
     if (!septum) return 1;
@@ -573,6 +607,15 @@ static int push_keys(lua_State *L)
     return 1;
 }
 
+/* slot(key) */
+static int push_slot(lua_State *L)
+{
+    struct myco_slice key;
+    key.data = luaL_checklstring(L, 1, &key.size);
+    lua_pushinteger(L, redis_slot_of(key));
+    return 1;
+}
+
 /* fits(pattern, text) */
 static int fits(lua_State *L)
 {
@@ -586,14 +629,14 @@ static int fits(lua_State *L)
 int luaopen_redis(lua_State *L)
 {
     static const luaL_Reg methods[] = {{"address", push_address}, {"opened", note_opened},
-        {"database", name_database}, {"events", choose_events}, {"unblock", unblock},
-        {"track", track}, {"except", except}, {"prefixes", push_prefixes},
-        {"strangers", set_strangers}, {"answer", answer}, {"user", set_user},
-        {"protocol", set_protocol}, {"name", set_name}, {"kill", kill_connection},
-        {"clients", push_clients}, {"counts", push_counts}, {"ask", ask}, {"close", close_server},
-        {"__gc", forget_server}, {NULL, NULL}};
+        {"place", push_place}, {"doors", set_doors}, {"database", name_database},
+        {"events", choose_events}, {"unblock", unblock}, {"track", track}, {"except", except},
+        {"prefixes", push_prefixes}, {"strangers", set_strangers}, {"answer", answer},
+        {"user", set_user}, {"protocol", set_protocol}, {"name", set_name},
+        {"kill", kill_connection}, {"clients", push_clients}, {"counts", push_counts}, {"ask", ask},
+        {"close", close_server}, {"__gc", forget_server}, {NULL, NULL}};
     static const luaL_Reg functions[] = {{"open", open_server}, {"names", push_names},
-        {"keys", push_keys}, {"fits", fits}, {NULL, NULL}};
+        {"keys", push_keys}, {"slot", push_slot}, {"fits", fits}, {NULL, NULL}};
     luaL_newmetatable(L, SERVER);
     luaL_setfuncs(L, methods, 0);
     lua_pushvalue(L, -1);

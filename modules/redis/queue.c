@@ -131,7 +131,7 @@ static void keep(
     struct redis_connection *connection, enum redis_command command, struct myco_slice bytes)
 {
     struct redis_queue *queue = &connection->queue;
-    if (command >= REDIS_FIRST_TALK) {
+    if (command >= REDIS_FIRST_TALK || redis_is_of_node(connection, command)) {
         const char *name = command < REDIS_COMMAND_COUNT ? redis_names[command].name : "it";
         myco_resp_error(&connection->out, "ERR '%s' is not allowed in transactions", name);
         queue->spoiled = true;
@@ -156,7 +156,7 @@ static void begin(struct redis_connection *connection)
         return;
     }
     queue->open = true;
-    queue->spoiled = queue->writes = false;
+    queue->spoiled = queue->writes = queue->has_slot = false;
     queue->count = 0;
     myco_resp_text(&connection->out, "OK");
 }

@@ -22,6 +22,7 @@ void redis_server_drop(struct redis_server *server)
     if (--server->handle_count) return;
     struct redis_events events = server->events;
     door_tls_free(server->tls);
+    redis_doors_clear(server);
     myco_map_free(&server->by_id);
     myco_map_free(&server->lines_by_hash);
     myco_free(server);
@@ -116,6 +117,7 @@ struct redis_server *redis_server_open(struct myco *node, uv_loop_t *loop,
         return NULL;
     struct redis_server *server = myco_alloc(sizeof *server);
     server->node = node;
+    server->self = server->first_door = calls->id(node);
     server->loop = loop;
     server->calls = calls;
     server->events = *events;
@@ -156,12 +158,6 @@ void redis_server_close(struct redis_server *server)
 struct redis_connection *redis_server_find(struct redis_server *server, uint64_t id)
 {
     return myco_map_get(&server->by_id, id);
-}
-
-unsigned redis_database_shown(const struct redis_server *server, unsigned database)
-{
-    (void)server;
-    return database;
 }
 
 void redis_server_opened(struct redis_server *server, unsigned database, struct myco_septum *septum,

@@ -49,6 +49,7 @@ struct redis_options {
     const char *certificate, *key, *clients; /* files in PEM, or NULL */
     unsigned connections_max;
     unsigned database_count;
+    bool is_cluster;      /* it speaks as a Redis Cluster, and its databases are shards: slots.c */
     unsigned value_max;   /* bytes */
     unsigned timeout_ms;  /* that a command waits for a primary */
     unsigned patience_ms; /* for a client to take its replies */
@@ -79,6 +80,8 @@ struct redis_server {
     uv_idle_t turn; /* the next one of the loop: later.c */
     uv_loop_t *loop;
     struct myco *node;
+    uint64_t self, first_door; /* ids of nodes: this one, and the lowest with a door */
+    struct myco_map doors;     /* of a cluster: id of a node → its address */
     const struct myco_redis_calls *calls;
     struct redis_events events;
     struct redis_options options;
@@ -107,6 +110,8 @@ enum redis_end { REDIS_OPEN, REDIS_ENDING, REDIS_CLOSED }; /* ending: once all w
 /* What was queued since MULTI, and what is watched: queue.c. */
 struct redis_queue {
     bool open, spoiled, writes;
+    bool has_slot; /* of a cluster: all its keys have `slot` */
+    unsigned slot;
     struct myco_buf commands;
     uint32_t count;
     unsigned database;       /* of what is watched */
@@ -117,6 +122,7 @@ struct redis_queue {
 /* A command that takes many runs: walk.c. */
 struct redis_walk {
     enum redis_command command;
+    uint64_t databases; /* that it goes over, a bit each */
     unsigned database;
     uint64_t cursor;
     struct myco_buf keys; /* replies, one behind the other */
@@ -221,8 +227,6 @@ void redis_server_opened(struct redis_server *server, unsigned database, struct 
 struct redis_connection *redis_server_find(struct redis_server *server, uint64_t id); /* or NULL */
 void redis_server_drop(struct redis_server *server);  /* a handle of it is closed */
 void redis_server_watch(struct redis_server *server); /* there is something to look after */
-/* The number by which clients know a database. */
-unsigned redis_database_shown(const struct redis_server *server, unsigned database);
 
 /* ── connection.c ── */
 
@@ -299,6 +303,29 @@ void redis_queue_clear(struct redis_queue *queue); /* also what is watched */
 void redis_walk_start(struct redis_connection *connection, enum redis_command command,
     const struct myco_slice *arguments, uint32_t count);
 void redis_walk_go_on(struct redis_connection *connection);
+
+/* ── slots.c ── */
+
+#define REDIS_SLOTS 16384
+unsigned redis_slot_of(struct myco_slice key);
+void redis_doors_clear(struct redis_server *server);
+void redis_door_add(struct redis_server *server, uint64_t node, const char *address);
+struct myco_redis_place redis_place_of(const struct redis_server *server, unsigned database);
+/* The node at whose door the keys of a shard are counted, listed and flushed: always one. */
+uint64_t redis_owner_of(const struct redis_server *server, unsigned shard);
+bool redis_is_own(const struct redis_server *server, unsigned database); /* no cluster: each is */
+/* The shard of a command. false: its client hears that it is elsewhere, or that there are several. */
+bool redis_route(struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments, uint32_t count, unsigned *shard);
+
+/* Of a cluster: it is about all keys that the node has, and so about several shards. */
+static inline bool redis_is_of_node(
+    const struct redis_connection *connection, enum redis_command command)
+{
+    return connection->server->options.is_cluster &&
+           (redis_names[command].flags & REDIS_WHOLE || command == REDIS_DO_keys ||
+               command == REDIS_DO_flushdb);
+}
 
 /* ── feed.c ── */
 

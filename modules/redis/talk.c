@@ -151,6 +151,13 @@ static void ping(
 static void choose(struct redis_connection *connection, struct myco_slice number)
 {
     int64_t database = -1;
+    if (connection->server->options.is_cluster) {
+        if (redis_is_word(number, "0"))
+            myco_resp_text(&connection->out, "OK");
+        else
+            myco_resp_error(&connection->out, "ERR SELECT is not allowed in cluster mode");
+        return;
+    }
     if (!myco_resp_number(number, &database))
         myco_resp_error(&connection->out, "ERR invalid DB index");
     else if (database < 0 || database >= connection->server->options.database_count)
@@ -236,6 +243,20 @@ static void answer(struct redis_connection *connection, enum redis_command comma
 
 /* ── one command after the other ── */
 
+/* Of a cluster: the shard of its keys is the connection's database from now on. false: it is not
+ * here; or the commands before it go to another one, and it is judged again behind them. */
+static bool enter(struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments, uint32_t count)
+{
+    unsigned shard;
+    const struct redis_server *server = connection->server;
+    if (!server->options.is_cluster || (server->secured && !connection->is_known)) return true;
+    if (!redis_route(connection, command, arguments, count, &shard)) return false;
+    if (connection->at && shard != connection->database) return false;
+    connection->database = shard;
+    return true;
+}
+
 /* What it is; REDIS_COMMAND_COUNT: none that this client may run now, and it heard why. */
 static enum redis_command judge(struct redis_connection *connection, enum redis_command command,
     const struct myco_slice *arguments, uint32_t count)
@@ -251,7 +272,7 @@ static enum redis_command judge(struct redis_connection *connection, enum redis_
             "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET "
             "are allowed in this context",
             redis_names[command].name);
-    else if (redis_may(connection, command))
+    else if (enter(connection, command, arguments, count) && redis_may(connection, command))
         return command;
     connection->queue.spoiled = true; /* of a transaction, if there is one */
     return REDIS_COMMAND_COUNT;
@@ -293,6 +314,7 @@ static bool is_for_run(const struct redis_connection *connection, enum redis_com
     const struct myco_slice *arguments, uint32_t count)
 {
     if (command >= REDIS_FIRST_TALK || connection->queue.open) return false;
+    if (redis_is_of_node(connection, command)) return false;
     unsigned flags = redis_names[command].flags;
     return !(flags & REDIS_HERE) &&
            !(flags & REDIS_WAITS && redis_waits(command, arguments, count));

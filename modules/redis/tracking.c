@@ -128,6 +128,9 @@ void redis_tracking_start(
     connection->tracking.mode = mode;
     connection->tracking.redirect = redirect;
     follow(connection, connection->database);
+    const struct redis_options *options = &connection->server->options;
+    for (unsigned i = 0; options->is_cluster && i < options->database_count; i++)
+        if (redis_is_own(connection->server, i)) follow(connection, i);
 }
 
 void redis_tracking_stop(struct redis_connection *connection)

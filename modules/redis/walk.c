@@ -38,13 +38,20 @@ static bool read_cursor(struct myco_reader *in, uint64_t *cursor)
     return right && !in->bad;
 }
 
-/* One database is done. */
-static void go_on(struct redis_connection *connection)
+/* The first database from one on that it goes over; REDIS_DATABASES_MAX: none. */
+static unsigned next_database(const struct redis_walk *walk, unsigned from)
+{
+    while (from < REDIS_DATABASES_MAX && !(walk->databases >> from & 1)) from++;
+    return from;
+}
+
+/* With the next database from one on. */
+static void go_on(struct redis_connection *connection, unsigned from)
 {
     struct redis_walk *walk = &connection->walk;
     walk->cursor = 0;
-    bool all = walk->command == REDIS_DO_flushall;
-    if (all && ++walk->database < connection->server->options.database_count)
+    walk->database = next_database(walk, from);
+    if (walk->database < REDIS_DATABASES_MAX)
         redis_later(connection, REDIS_DUE_WALK);
     else
         finish(connection);
@@ -60,7 +67,7 @@ static void on_part(const struct myco_result *result, void *data)
     int64_t count = 0;
     if (!redis_answered(connection)) return;
     if (result->status == MYCO_ENOTFOUND) { /* nothing was ever written there */
-        go_on(connection);
+        go_on(connection, walk->database + 1);
         return;
     }
     bool keys = walk->command == REDIS_DO_keys;
@@ -77,7 +84,7 @@ static void on_part(const struct myco_result *result, void *data)
     else if (walk->cursor)
         redis_later(connection, REDIS_DUE_WALK);
     else
-        go_on(connection);
+        go_on(connection, walk->database + 1);
 }
 
 void redis_walk_go_on(struct redis_connection *connection)
@@ -96,27 +103,37 @@ void redis_walk_go_on(struct redis_connection *connection)
     myco_buf_free(&cursor);
 }
 
+static uint64_t databases_of(const struct redis_connection *connection, enum redis_command command)
+{
+    const struct redis_server *server = connection->server;
+    uint64_t databases = 0;
+    if (command != REDIS_DO_flushall && !server->options.is_cluster)
+        return UINT64_C(1) << connection->database;
+    for (unsigned i = 0; i < server->options.database_count; i++)
+        databases |= (uint64_t)redis_is_own(server, i) << i;
+    return databases;
+}
+
 void redis_walk_start(struct redis_connection *connection, enum redis_command command,
     const struct myco_slice *arguments, uint32_t count)
 {
     struct redis_walk *walk = &connection->walk;
-    bool all = command == REDIS_DO_flushall;
-    uint64_t wanted = (UINT64_C(2) << (connection->server->options.database_count - 1)) - 1;
+    const struct redis_rights *rights = redis_rights_of(connection);
+    bool keys = command == REDIS_DO_keys;
+    uint64_t wanted = databases_of(connection, command);
     bool is_word =
         count == 2 && (redis_is_word(arguments[1], "async") || redis_is_word(arguments[1], "sync"));
-    if (command != REDIS_DO_keys && count > 1 && !is_word) {
+    if (!keys && count > 1 && !is_word) {
         myco_resp_error(&connection->out, "ERR syntax error");
         return;
     }
-    if (all && (redis_rights_of(connection)->writes & wanted) != wanted) {
-        myco_resp_error(
-            &connection->out, "NOPERM FLUSHALL takes the right to write to all databases");
+    if (((keys ? rights->reads : rights->writes) & wanted) != wanted) {
+        myco_resp_error(&connection->out, "NOPERM '%s' takes the right to %s all databases",
+            redis_names[command].name, keys ? "read" : "write to");
         return;
     }
-    walk->command = command;
-    walk->database = all ? 0 : connection->database;
-    walk->cursor = walk->count = 0;
-    if (command == REDIS_DO_keys)
-        myco_buf_bytes(&walk->pattern, arguments[1].data, arguments[1].size);
-    redis_walk_go_on(connection);
+    *walk = (struct redis_walk){.command = command, .databases = wanted};
+    if (keys) myco_buf_bytes(&walk->pattern, arguments[1].data, arguments[1].size);
+    connection->busy = true;
+    go_on(connection, 0);
 }

@@ -28,6 +28,8 @@ struct myco_redis_calls {
         struct myco_sub **sub, struct myco_err *err);
     void (*unsubscribe)(struct myco_sub *sub, void (*done)(void *data), void *data);
     int (*flush)(struct myco *node, unsigned timeout_ms, myco_result_cb cb, void *data);
+    struct myco_redis_place (*place)(struct myco_septum *septum);
+    uint64_t (*id)(const struct myco *node);
 };
 
 #endif

@@ -24,6 +24,14 @@ extern "C" {
 MYCO_API int myco_redis(struct myco_septum *septum, struct myco_slice commands, unsigned flags,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
+/* Where a septum with hyphae=1 lies, as far as this node knows. */
+struct myco_redis_place {
+    uint64_t primary;  /* the id of its node; 0: there is none that can be asked */
+    unsigned replicas; /* that have each write before it is acknowledged */
+};
+/* On the loop's thread; elsewhere, and of a septum that is gone, all is 0. */
+MYCO_API struct myco_redis_place myco_redis_place(struct myco_septum *septum);
+
 #ifdef __cplusplus
 }
 #endif

@@ -42,3 +42,14 @@ void myco_core_redis(struct myco_core *core, uint64_t septum, struct myco_slice 
     myco_buf_bytes(&op->value, commands.data, commands.size);
     core_op_start(op);
 }
+
+struct myco_redis_place core_redis_place(struct myco_core *core, uint64_t id)
+{
+    const struct myco_septum_record *septum = myco_state_septum(core->state, id);
+    if (!septum) return (struct myco_redis_place){0};
+    const struct myco_set *set = &septum->hyphae[0].set;
+    bool is_there = set->primary == core->identity.id || core_is_up(core, set->primary);
+    bool waits = septum->options.level != MYCO_LEVEL_MEMORY && set->in_sync_count;
+    return (struct myco_redis_place){
+        is_there ? set->primary : 0, waits ? set->in_sync_count - 1 : 0};
+}

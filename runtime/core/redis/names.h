@@ -148,9 +148,10 @@ enum redis_flag {
 /* The node that the client is connected to answers these. */
 #define REDIS_TALK(X)                                                                              \
     X(acl, -2, 0, 0, 0, 0, server, "Tells who the user of this connection is, and what there is")  \
+    X(asking, 1, REDIS_FAST, 0, 0, 0, cluster, "Does nothing: no slot is half moved")              \
     X(auth, -2, REDIS_FAST | REDIS_EARLY, 0, 0, 0, connection, "Says who the client is")           \
     X(client, -2, 0, 0, 0, 0, connection, "Names this connection, and lists or ends others")       \
-    X(cluster, -2, 0, 0, 0, 0, cluster, "Says that this is no Redis Cluster")                      \
+    X(cluster, -2, 0, 0, 0, 0, cluster, "Tells which node has which slots")                        \
     X(command, -1, 0, 0, 0, 0, server, "Describes the commands that there are")                    \
     X(config, -2, 0, 0, 0, 0, server,                                                              \
         "Returns what is configured, and says which events are told")                              \
@@ -167,6 +168,8 @@ enum redis_flag {
     X(pubsub, -2, REDIS_LISTENS, 0, 0, 0, pubsub, "Tells who listens to what at this node")        \
     X(punsubscribe, -1, 0, 0, 0, 0, pubsub, "Listens to patterns no more")                         \
     X(quit, -1, REDIS_FAST | REDIS_EARLY, 0, 0, 0, connection, "Ends the connection")              \
+    X(readonly, 1, REDIS_FAST, 0, 0, 0, cluster, "Does nothing: primaries answer")                 \
+    X(readwrite, 1, REDIS_FAST, 0, 0, 0, cluster, "Does nothing: primaries answer")                \
     X(reset, 1, REDIS_FAST | REDIS_EARLY, 0, 0, 0, connection,                                     \
         "Has the connection be as it was at first")                                                \
     X(select, 2, REDIS_FAST, 0, 0, 0, connection, "Chooses the database")                          \

@@ -4,6 +4,7 @@
 #define MYCO_CORE_REDIS_REDIS_H
 
 #include "core/internal.h"
+#include "mycorrizal_redis.h"
 
 struct core_hypha;
 struct core_token;
@@ -15,6 +16,8 @@ struct core_token;
  * asks for the others again. 0: the token is answered, now or later; else nothing happened. */
 int core_serve_redis(struct myco_core *core, struct core_hypha *copy, struct myco_slice commands,
     unsigned flags, const struct core_token *token);
+
+struct myco_redis_place core_redis_place(struct myco_core *core, uint64_t septum);
 
 /* Publishes what a run has told, now that it is committed. */
 void core_redis_tell(struct myco_core *core, struct myco_slice told);

@@ -1,6 +1,7 @@
 /* The public call for Redis' commands. */
 #include "mycorrizal_redis.h"
 
+#include "core/redis/redis.h"
 #include "node/call.h"
 
 int myco_redis(struct myco_septum *septum, struct myco_slice commands, unsigned flags,
@@ -13,4 +14,12 @@ int myco_redis(struct myco_septum *septum, struct myco_slice commands, unsigned 
     if (!node->core || node->closing) return node_refuse(MYCO_ECLOSED, "the node closes");
     myco_core_redis(node->core, septum->id, commands, flags, timeout_ms, cb, data);
     return 0;
+}
+
+struct myco_redis_place myco_redis_place(struct myco_septum *septum)
+{
+    struct myco *node = septum->node;
+    if (node_is_forked(node) || !node_on_loop(node) || !node->core)
+        return (struct myco_redis_place){0};
+    return core_redis_place(node->core, septum->id);
 }

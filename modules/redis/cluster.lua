@@ -1,0 +1,209 @@
+-- The door that speaks as a Redis Cluster: its shards, the nodes that have one, and what clients ask of them. Each
+-- command is as those of commands.lua; slots.c routes the others.
+
+local databases <const> = require "redis.databases"
+local reply <const> = require "redis.reply"
+
+local SLOTS <const> = 16384
+local SERVICE <const> = "redis-cluster"
+local PREFIX <const> = "redis-slots-"
+local CURSOR_BITS <const> = 40 -- of one database; the shard stands above them
+local OK <const> = reply.text "OK"
+
+local M <const> = { commands = {} }
+
+local function range_of(shard, count)
+  return -(-shard * SLOTS // count), -(-(shard + 1) * SLOTS // count) - 1
+end
+
+--- The septa of so many shards, named by their slots; nil: the cluster has its keys in others.
+---@param node myco.node
+---@param count integer
+---@return string[]? septa
+---@return string? message
+function M.septa(node, count)
+  local names, is_ours = {}, {}
+  for shard = 0, count - 1 do
+    names[shard + 1] = ("%s%d-%d"):format(PREFIX, range_of(shard, count))
+    is_ours[names[shard + 1]] = true
+  end
+  for _, septum in ipairs(node:inspect "septa" or {}) do
+    if septum.name:sub(1, #PREFIX) == PREFIX and not is_ours[septum.name] then
+      return nil, ("option shards: the septum %s is of another number than %d, which can't change"):format(septum.name,
+        count)
+    end
+  end
+  return names
+end
+
+-- ── Who has a door ──
+
+---@class redis.door
+---@field id integer of its node
+---@field address string
+
+local function note_doors(self, offers)
+  self.doors = { [self.id] = { id = self.id, address = self.advertised } }
+  for _, offer in ipairs(offers) do
+    local id <const> = tonumber(offer.id, 16)
+    self.doors[id] = self.doors[id] or { id = id, address = offer.address }
+  end
+  self.server:doors(self.doors)
+end
+
+--- Opens all shards, and has the other nodes know of this door until what is returned is called.
+---@param self redis.server
+---@return fun() stop
+function M.start(self)
+  self.id, self.advertised = self.server:counts().node, self.options.advertise
+  if self.advertised == "" then self.advertised = self.address end
+  note_doors(self, {})
+  for shard = 0, #self.septa - 1 do databases.open(self, shard, true) end
+  local offer <const> = assert(self.node.hypha:advertise(SERVICE, { address = self.advertised }))
+  local others <const> = assert(self.node.hypha:watch_services(SERVICE, function(offers) note_doors(self, offers) end))
+  return function()
+    others:close()
+    offer:close()
+  end
+end
+
+-- Each door with its ranges of slots, in the order of their ids.
+local function layout(self)
+  local nodes, by_id = {}, {}
+  for id, door in pairs(self.doors) do
+    local host <const>, port <const> = door.address:match "^%[?(.-)%]?:(%d+)$"
+    by_id[id] = { name = ("%040x"):format(id), host = host, port = tonumber(port), ranges = {}, is_me = id == self.id }
+    nodes[#nodes + 1] = by_id[id]
+  end
+  table.sort(nodes, function(a, b) return a.name < b.name end)
+  for shard = 0, #self.septa - 1 do
+    table.insert(by_id[self.server:place(shard)].ranges, { range_of(shard, #self.septa) })
+  end
+  return nodes
+end
+
+-- ── CLUSTER ──
+
+local cluster <const> = {}
+
+function cluster.slots(self)
+  local items = {}
+  for _, node in ipairs(layout(self)) do
+    local where <const> = reply.array { reply.bytes(node.host), reply.integer(node.port), reply.bytes(node.name) }
+    for _, range in ipairs(node.ranges) do
+      items[#items + 1] = reply.array { reply.integer(range[1]), reply.integer(range[2]), where }
+    end
+  end
+  return reply.array(items)
+end
+
+function cluster.shards(self, client)
+  local items = {}
+  for i, node in ipairs(layout(self)) do
+    local slots = {}
+    for k, range in ipairs(node.ranges) do
+      slots[2 * k - 1], slots[2 * k] = reply.integer(range[1]), reply.integer(range[2])
+    end
+    local facts <const> = reply.map(client.protocol, {
+      reply.bytes "id", reply.bytes(node.name), reply.bytes(self.options.certificate == "" and "port" or "tls-port"),
+      reply.integer(node.port), reply.bytes "ip", reply.bytes(node.host), reply.bytes "endpoint",
+      reply.bytes(node.host), reply.bytes "role", reply.bytes "master", reply.bytes "replication-offset",
+      reply.integer(0), reply.bytes "health", reply.bytes "online",
+    })
+    items[i] = reply.map(client.protocol,
+      { reply.bytes "slots", reply.array(slots), reply.bytes "nodes", reply.array { facts } })
+  end
+  return reply.array(items)
+end
+
+function cluster.nodes(self)
+  local lines = {}
+  for i, node in ipairs(layout(self)) do
+    local words = {
+      ("%s %s:%d@0 %smaster - 0 0 %d connected"):format(node.name, node.host, node.port, node.is_me and "myself," or "",
+        i),
+    }
+    for _, range in ipairs(node.ranges) do words[#words + 1] = ("%d-%d"):format(range[1], range[2]) end
+    lines[i] = table.concat(words, " ") .. "\n"
+  end
+  return reply.bytes(table.concat(lines))
+end
+
+function cluster.info(self)
+  local nodes <const> = layout(self)
+  local size = 0
+  for _, node in ipairs(nodes) do size = size + (node.ranges[1] and 1 or 0) end
+  return reply.bytes(("cluster_state:ok\r\ncluster_slots_assigned:%d\r\ncluster_slots_ok:%d\r\n"
+    .. "cluster_slots_pfail:0\r\ncluster_slots_fail:0\r\ncluster_known_nodes:%d\r\ncluster_size:%d\r\n"):format(SLOTS,
+    SLOTS, #nodes, size))
+end
+
+function cluster.myid(self) return reply.bytes(("%040x"):format(self.id)) end
+
+function cluster.keyslot(self, _, key)
+  if not key then return reply.error "ERR wrong number of arguments for 'cluster|keyslot' command" end
+  return reply.integer(self.native.slot(key))
+end
+
+function M.commands.cluster(self, client, what, ...)
+  if not self.doors then return reply.error "ERR This instance has cluster support disabled" end
+  local answer <const> = cluster[what:lower()]
+  return answer and answer(self, client, ...)
+    or reply.error "ERR CLUSTER has INFO, KEYSLOT, MYID, NODES, SHARDS and SLOTS: shards move by themselves"
+end
+
+-- There are no replicas to read from, and no slot is half moved.
+for _, name in ipairs { "asking", "readonly", "readwrite" } do
+  M.commands[name] = function(self)
+    return self.doors and OK or reply.error "ERR This instance has cluster support disabled"
+  end
+end
+
+-- ── All keys of this node ── clients ask each one
+
+local function own_shards(self, client)
+  local shards = {}
+  for shard = 0, #self.septa - 1 do
+    if self.server:place(shard) == self.id and client.reads >> shard & 1 == 1 then shards[#shards + 1] = shard end
+  end
+  return shards
+end
+
+-- "": its septum was deleted, and nobody wrote there since.
+local function is_error(replied) return replied:find "^%-" end
+
+function M.commands.dbsize(self, client)
+  local count = 0
+  for _, shard in ipairs(own_shards(self, client)) do
+    local replied <const> = databases.ask(self, shard, "DBSIZE")
+    if is_error(replied) then return replied end
+    count = count + (tonumber(replied:match "%d+") or 0)
+  end
+  return reply.integer(count)
+end
+
+function M.commands.randomkey(self, client)
+  local shards <const> = own_shards(self, client)
+  while shards[1] do
+    local replied <const> = databases.ask(self, table.remove(shards, math.random(#shards)), "RANDOMKEY")
+    if replied ~= "" and replied ~= "$-1\r\n" then return replied end
+  end
+  return reply.null(client.protocol)
+end
+
+function M.commands.scan(self, client, given, ...)
+  local cursor <const> = given:find "^%d+$" and math.tointeger(tonumber(given))
+  if not cursor then return reply.error "ERR invalid cursor" end
+  local shards <const> = own_shards(self, client)
+  while shards[1] and shards[1] < cursor >> CURSOR_BITS do table.remove(shards, 1) end
+  if not shards[1] then return reply.array { reply.bytes "0", reply.array {} } end
+  local within <const> = shards[1] == cursor >> CURSOR_BITS and cursor % (1 << CURSOR_BITS) or 0
+  local replied <const> = databases.ask(self, shards[1], "SCAN", tostring(within), ...)
+  if is_error(replied) then return replied end
+  local place <const>, keys <const> = replied:match "^%*2\r\n%$%d+\r\n(%d+)\r\n(.*)"
+  local goes_on = (shards[2] or 0) << CURSOR_BITS
+  if place and place ~= "0" then goes_on = shards[1] << CURSOR_BITS | tonumber(place) end
+  return reply.array { reply.bytes(tostring(goes_on)), keys or reply.array {} }
+end
+
+return M

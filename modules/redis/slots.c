@@ -1,0 +1,98 @@
+/* The door that speaks as a Redis Cluster. Its databases are shards: each has an equal range of the
+ * slots. A client is sent to the node that leads the shard of its keys; where that one has no such
+ * door, or there is none now, the node that was asked passes the command on, as at the other door. */
+#include <string.h>
+
+#include "base/mem.h"
+#include "redis/server.h"
+
+/* CRC-16 with the polynomial 0x1021 (XMODEM), a byte at a time. */
+static unsigned crc16(struct myco_slice bytes)
+{
+    const uint8_t *at = bytes.data;
+    unsigned crc = 0;
+    for (size_t i = 0; i < bytes.size; i++) {
+        unsigned high = (crc >> 8 ^ at[i]) & 0xff;
+        high ^= high >> 4;
+        crc = (crc << 8 ^ high << 12 ^ high << 5 ^ high) & 0xffff;
+    }
+    return crc;
+}
+
+/* What stands between the first { and the next } counts alone, unless that is nothing. */
+unsigned redis_slot_of(struct myco_slice key)
+{
+    const char *open = key.size ? memchr(key.data, '{', key.size) : NULL;
+    const char *end = (const char *)key.data + key.size;
+    const char *close = open ? memchr(open, '}', (size_t)(end - open)) : NULL;
+    if (close && close > open + 1) key = myco_bytes(open + 1, (size_t)(close - open - 1));
+    return crc16(key) % REDIS_SLOTS;
+}
+
+/* ── doors ── */
+
+void redis_doors_clear(struct redis_server *server)
+{
+    MYCO_MAP_EACH (char, address, &server->doors) myco_free(address);
+    myco_map_free(&server->doors);
+    server->first_door = server->self;
+}
+
+void redis_door_add(struct redis_server *server, uint64_t node, const char *address)
+{
+    myco_free(myco_map_put(&server->doors, node, myco_strdup(address)));
+    if (node < server->first_door) server->first_door = node;
+}
+
+struct myco_redis_place redis_place_of(const struct redis_server *server, unsigned database)
+{
+    struct myco_septum *septum = server->databases[database].septum;
+    return septum ? server->calls->place(septum) : (struct myco_redis_place){0};
+}
+
+/* The address of the other node that leads it; NULL: this one does, or nobody with a door. */
+static const char *elsewhere(const struct redis_server *server, unsigned shard)
+{
+    uint64_t primary = redis_place_of(server, shard).primary;
+    return primary == server->self ? NULL : myco_map_get(&server->doors, primary);
+}
+
+uint64_t redis_owner_of(const struct redis_server *server, unsigned shard)
+{
+    uint64_t primary = redis_place_of(server, shard).primary;
+    return primary == server->self || myco_map_get(&server->doors, primary) ? primary
+                                                                            : server->first_door;
+}
+
+bool redis_is_own(const struct redis_server *server, unsigned database)
+{
+    return !server->options.is_cluster || redis_owner_of(server, database) == server->self;
+}
+
+/* ── commands ── */
+
+bool redis_route(struct redis_connection *connection, enum redis_command command,
+    const struct myco_slice *arguments, uint32_t count, unsigned *shard)
+{
+    const struct redis_server *server = connection->server;
+    struct redis_queue *queue = &connection->queue;
+    struct redis_keys keys = redis_keys_of(command, arguments, count);
+    bool is_channel = redis_names[command].flags & (REDIS_TELLS | REDIS_LISTENS) ||
+                      command == REDIS_DO_sunsubscribe;
+    *shard = connection->database;
+    if (!redis_keys_count(keys) || is_channel) return true; /* any node has all channels */
+    unsigned slot = redis_slot_of(arguments[redis_keys_at(keys, 0)]);
+    bool is_one = !queue->open || !queue->has_slot || queue->slot == slot;
+    for (uint32_t i = 1; i < redis_keys_count(keys) && is_one; i++)
+        is_one = redis_slot_of(arguments[redis_keys_at(keys, i)]) == slot;
+    if (!is_one) {
+        myco_resp_error(&connection->out, "CROSSSLOT Keys in request don't hash to the same slot");
+        return false;
+    }
+    *shard = slot * server->options.database_count / REDIS_SLOTS;
+    const char *address = elsewhere(server, *shard);
+    if (address) myco_resp_error(&connection->out, "MOVED %u %s", slot, address);
+    queue->has_slot = queue->open;
+    queue->slot = slot;
+    return !address;
+}

@@ -6,7 +6,7 @@ local helper <const> = require "spec.support.helper"
 local redis <const> = require "spec.support.redis"
 local resp <const> = require "spec.support.resp"
 
-local FILES <const> = { "streams" } -- spec/support/redis_NAME.txt: a command in each line
+local FILES <const> = { "streams", "combined", "bits", "places" } -- spec/support/redis_NAME.txt: a command in each line
 
 --- Of an error its code; nothing of how Redis keeps its memory.
 local function comparable(reply)
@@ -86,6 +86,37 @@ describe("the redis module's types", function()
       "xclaim s g# c# 0 @ @ @ justid", "xclaim s g# c# 0 @ force", "xautoclaim s g# c# 0 @ count 3", "xpending s g#",
       "xgroup create s g# @", "xgroup setid s g# @", "xgroup destroy s g2", "xrevrange s @ - count 2", "xlen s",
     }, 3000), 2)
+  end)
+
+  it("count what Redis began to count, and Redis goes on with theirs", function()
+    local ours <close>, theirs = resp.connect(address), resp.connect("127.0.0.1:" .. real.port)
+    finally(function() theirs:close() end)
+    for _, count in ipairs { 10, 1000, 20000 } do -- sparse, nearly dense, dense
+      local elements <const>, key <const> = {}, "counted " .. count
+      for i = 1, count do elements[i] = ("element %d"):format(math.random(1 << 40)) end
+      theirs:ask("pfadd", key, table.unpack(elements, 1, count // 2))
+      ours:ask("set", key, theirs:ask("get", key):sub(2, -2))
+      for _, client in ipairs { ours, theirs } do client:ask("pfadd", key, table.unpack(elements, count // 2)) end
+      assert.equal(theirs:ask("pfcount", key), ours:ask("pfcount", key))
+      theirs:ask("set", "back", ours:ask("get", key):sub(2, -2))
+      assert.equal(theirs:ask("pfcount", key), theirs:ask("pfcount", "back"))
+    end
+  end)
+
+  it("find each place that is near enough, also at the poles and across the date line", function()
+    local client <close> = resp.connect(address)
+    local function point() return math.random() * 360 - 180, math.sin(math.random() * 7) * 85 end
+    for i = 1, 300 do
+      local east, north = point()
+      client:ask("geoadd", "world", east, north, i)
+    end
+    for _ = 1, 100 do
+      local radius <const>, east <const>, north <const> = 20000 ^ math.random(), point()
+      client:ask("georadius", "world", east, north, 30000, "km", "storedist", "distances")
+      assert.equal(client:ask("zrange", "distances", 0, radius, "byscore"),
+        client:ask("georadius", "world", east, north, radius, "km", "asc"))
+    end
+    assert.equal(":300", client:ask("zcard", "distances"))
   end)
 
   it("trim roughly by whole batches, and no more than the limit", function()

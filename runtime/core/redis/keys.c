@@ -2,6 +2,7 @@
 #include "core/hypha/copies.h"
 #include "core/internal.h"
 #include "core/redis/types.h"
+#include "core/serve/serve.h"
 
 static int64_t count_there(struct redis_call *call)
 {
@@ -146,10 +147,37 @@ static void tell_references(struct redis_call *call)
     if (look_at_object(call, &entry)) myco_resp_integer(call->out, 1);
 }
 
+#define USAGE_DECAY_S 60
+
+/* Asking is no use of it. Only septa that drop keys by their use keep track of that. */
+static void tell_use(struct redis_call *call)
+{
+    const struct redis_run *run = call->run;
+    const struct myco_table *table = myco_hypha_table(run->copy->hypha);
+    struct myco_slice key = call->arguments[2];
+    struct myco_table_item item;
+    bool idle = redis_is_word(call->arguments[1], "idletime");
+    const struct myco_write *drafted = redis_draft_find(&run->draft, key);
+    struct redis_entry entry;
+    if (drafted ? !redis_look(call->run, key, &entry)
+                : !core_limits_latest(run->core, run->copy, key, &item))
+        myco_resp_null(call->out, run->version);
+    else if (!myco_table_hinted(table))
+        myco_resp_error(call->out, "ERR the use of keys is not tracked: the septum of this "
+                                   "database drops none for being idle or rarely used");
+    else if (drafted || !myco_table_find(table, key, &item) || !item.hint)
+        myco_resp_integer(call->out, 0);
+    else
+        myco_resp_integer(call->out,
+            idle ? myco_table_idle(table, &item) : myco_table_usage(table, &item, USAGE_DECAY_S));
+}
+
 void redis_do_object(struct redis_call *call)
 {
     static const struct redis_subcommand all[] = {
         {"encoding", 3, tell_encoding, "ENCODING <key>: how Redis would keep such a value"},
+        {"freq", 3, tell_use, "FREQ <key>: how often it is used, as a logarithm up to 255"},
+        {"idletime", 3, tell_use, "IDLETIME <key>: seconds since it was used"},
         {"refcount", 3, tell_references, "REFCOUNT <key>: 1, since keys share no values"},
         {0},
     };

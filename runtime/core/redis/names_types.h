@@ -2,7 +2,8 @@
 #ifndef MYCO_CORE_REDIS_NAMES_TYPES_H
 #define MYCO_CORE_REDIS_NAMES_TYPES_H
 
-#define REDIS_CONTAINERS(X) REDIS_COLLECTIONS(X) REDIS_STREAMS(X)
+#define REDIS_CONTAINERS(X)                                                                        \
+    REDIS_COLLECTIONS(X) REDIS_COMBINED(X) REDIS_STREAMS(X) REDIS_BITS(X) REDIS_PLACES(X)
 
 #define REDIS_COLLECTIONS(X)                                                                       \
     X(hdel, -3, REDIS_WRITE | REDIS_FAST, 1, 1, 1, hash, "Deletes fields of a hash")               \
@@ -109,6 +110,65 @@
     X(zscan, -3, REDIS_READ, 1, 1, 1, sorted_set,                                                  \
         "Returns some of the members, and where to go on")                                         \
     X(zscore, 3, REDIS_READ | REDIS_FAST, 1, 1, 1, sorted_set, "Returns the score of a member")
+
+#define REDIS_COMBINED(X)                                                                          \
+    X(lcs, -3, REDIS_READ, 1, 2, 1, string,                                                        \
+        "Returns the longest sequence that two values have in common")                             \
+    X(lmpop, -4, REDIS_WRITE, 0, 0, 0, list, "Takes values from the first list that has any")      \
+    X(sort, -2, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, generic,                                       \
+        "Returns or keeps the elements of a key, sorted")                                          \
+    X(sort_ro, -2, REDIS_READ, 1, 1, 1, generic, "Returns the elements of a key, sorted")          \
+    X(zdiff, -3, REDIS_READ, 0, 0, 0, sorted_set,                                                  \
+        "Returns what the first sorted set has, and no other")                                     \
+    X(zdiffstore, -4, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, sorted_set,                              \
+        "Keeps what the first sorted set has, and no other")                                       \
+    X(zinter, -3, REDIS_READ, 0, 0, 0, sorted_set, "Returns what all sorted sets have")            \
+    X(zintercard, -3, REDIS_READ, 0, 0, 0, sorted_set,                                             \
+        "Returns how much all sorted sets have in common")                                         \
+    X(zinterstore, -4, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, sorted_set,                             \
+        "Keeps what all sorted sets have")                                                         \
+    X(zmpop, -4, REDIS_WRITE, 0, 0, 0, sorted_set,                                                 \
+        "Takes members from the first sorted set that has any")                                    \
+    X(zrangestore, -5, REDIS_WRITE | REDIS_GROWS, 1, 2, 1, sorted_set,                             \
+        "Keeps a range of members under another key")                                              \
+    X(zunion, -3, REDIS_READ, 0, 0, 0, sorted_set, "Returns what any of the sorted sets has")      \
+    X(zunionstore, -4, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, sorted_set,                             \
+        "Keeps what any of the sorted sets has")
+
+#define REDIS_BITS(X)                                                                              \
+    X(bitcount, -2, REDIS_READ, 1, 1, 1, bitmap, "Returns how many bits of a value are set")       \
+    X(bitfield, -2, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, bitmap,                                    \
+        "Reads and changes numbers of any width within a value")                                   \
+    X(bitfield_ro, -2, REDIS_READ | REDIS_FAST, 1, 1, 1, bitmap,                                   \
+        "Reads numbers of any width within a value")                                               \
+    X(bitop, -4, REDIS_WRITE | REDIS_GROWS, 2, -1, 1, bitmap,                                      \
+        "Combines values bit by bit, and keeps what comes of it")                                  \
+    X(bitpos, -3, REDIS_READ, 1, 1, 1, bitmap,                                                     \
+        "Returns where the first bit is that is set, or is not")                                   \
+    X(getbit, 3, REDIS_READ | REDIS_FAST, 1, 1, 1, bitmap, "Returns a bit of a value")             \
+    X(setbit, 4, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, bitmap,                                       \
+        "Sets a bit of a value, and returns what it was")                                          \
+    X(pfadd, -2, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, hyperloglog,                     \
+        "Has elements be counted")                                                                 \
+    X(pfcount, -2, REDIS_READ, 1, -1, 1, hyperloglog,                                              \
+        "Returns about how many different elements were counted")                                  \
+    X(pfmerge, -2, REDIS_WRITE | REDIS_GROWS, 1, -1, 1, hyperloglog,                               \
+        "Adds what other keys have counted")
+
+#define REDIS_PLACES(X)                                                                            \
+    X(geoadd, -5, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, geo, "Adds places to a sorted set")          \
+    X(geodist, -4, REDIS_READ, 1, 1, 1, geo, "Returns how far two places are apart")               \
+    X(geohash, -2, REDIS_READ, 1, 1, 1, geo, "Returns the geohashes of places")                    \
+    X(geopos, -2, REDIS_READ, 1, 1, 1, geo, "Returns the longitudes and latitudes of places")      \
+    X(georadius, -6, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, geo,                                      \
+        "Returns or keeps the places around a point")                                              \
+    X(georadius_ro, -6, REDIS_READ, 1, 1, 1, geo, "Returns the places around a point")             \
+    X(georadiusbymember, -5, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, geo,                              \
+        "Returns or keeps the places around one of them")                                          \
+    X(georadiusbymember_ro, -5, REDIS_READ, 1, 1, 1, geo, "Returns the places around one of them") \
+    X(geosearch, -7, REDIS_READ, 1, 1, 1, geo, "Returns the places within a circle or a box")      \
+    X(geosearchstore, -8, REDIS_WRITE | REDIS_GROWS, 1, 2, 1, geo,                                 \
+        "Keeps the places within a circle or a box")
 
 #define REDIS_STREAMS(X)                                                                           \
     X(xack, -4, REDIS_WRITE | REDIS_FAST, 1, 1, 1, stream, "Has entries be pending no longer")     \

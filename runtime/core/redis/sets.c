@@ -236,15 +236,12 @@ static void reply_combined(struct redis_call *call, enum how how)
 
 static void store_combined(struct redis_call *call, enum how how)
 {
-    const struct myco_container *made;
-    struct myco_buf edits = {0};
+    struct myco_buf edits = redis_edits_anew(MYCO_TYPE_SET);
     struct sets sets = {.how = how, .members = &edits, .edits = true};
-    myco_edits_begin(&edits, MYCO_TYPE_SET);
-    myco_edit_clear(&edits);
-    if (!combine(call, 2, call->count - 2, &sets))
+    if (combine(call, 2, call->count - 2, &sets))
+        redis_store(call, call->arguments[1], &edits);
+    else
         myco_buf_free(&edits);
-    else if (redis_edit_anew(call, call->arguments[1], &edits, &made))
-        myco_resp_integer(call->out, (int64_t)sets.found);
 }
 
 void redis_do_sinter(struct redis_call *call)

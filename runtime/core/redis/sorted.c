@@ -9,14 +9,6 @@ static bool open_sorted(
     return redis_open(call, key, MYCO_TYPE_SORTED, sorted);
 }
 
-static void put(struct myco_buf *edits, struct myco_slice member, double score)
-{
-    uint8_t bytes[MYCO_SCORE_SIZE];
-    myco_score_bytes(score, bytes);
-    struct myco__element element = {member, myco_bytes(bytes, sizeof bytes)};
-    myco_edit_put(edits, &element);
-}
-
 static bool find(
     const struct myco_container *sorted, struct myco_slice member, double *score, uint64_t *place)
 {
@@ -101,7 +93,7 @@ static bool add_pairs(struct redis_call *call, uint32_t from, unsigned options, 
         added->done = holds(options, there, before, score);
         added->score = score;
         if (!added->done || (there && score == before)) continue;
-        put(&edits, call->arguments[i + 1], score);
+        redis_put_score(&edits, call->arguments[i + 1], score);
         added->changed += there;
     }
     if (edits.size == 1) {
@@ -256,9 +248,7 @@ static bool member_bound(
     while (low < high) {
         uint64_t middle = low + (high - low) / 2;
         myco_container_at(sorted, middle, &element);
-        size_t size = element.key.size < member.size ? element.key.size : member.size;
-        int order = size ? memcmp(element.key.data, member.data, size) : 0;
-        if (!order) order = (element.key.size > member.size) - (element.key.size < member.size);
+        int order = redis_compare(element.key, member);
         if (order < 0 || (order == 0 && above))
             low = middle + 1;
         else
@@ -351,7 +341,7 @@ static bool read_range(const struct redis_call *call, uint32_t at, bool all, str
 {
     for (uint32_t i = at; i < call->count; i++) {
         struct myco_slice word = call->arguments[i];
-        if (redis_is_word(word, "withscores")) {
+        if (call->command != REDIS_DO_zrangestore && redis_is_word(word, "withscores")) {
             range->scored = true;
         } else if (redis_is_word(word, "limit") && i + 2 < call->count) {
             range->limited = true;
@@ -407,6 +397,24 @@ static void tell_range(struct redis_call *call, struct range range, bool all)
 void redis_do_zrange(struct redis_call *call)
 {
     tell_range(call, (struct range){0}, true);
+}
+
+void redis_do_zrangestore(struct redis_call *call)
+{
+    const struct myco_container *sorted;
+    struct myco__element element;
+    struct range range = {0};
+    uint64_t from, end;
+    if (!read_range(call, 5, true, &range)) return;
+    set_bounds(&range, call->arguments[3], call->arguments[4]);
+    if (!open_sorted(call, call->arguments[2], &sorted) ||
+        !find_range(call, sorted, &range, &from, &end))
+        return;
+    limit(&range, &from, &end);
+    struct myco_buf edits = redis_edits_anew(MYCO_TYPE_SORTED);
+    while (from < end && myco_container_at(sorted, from++, &element))
+        myco_edit_put(&edits, &element);
+    redis_store(call, call->arguments[1], &edits);
 }
 
 void redis_do_zrevrange(struct redis_call *call)

@@ -6,6 +6,7 @@
 #include "base/locale.h"
 #include "core/internal.h"
 #include "core/redis/expiry.h"
+#include "core/redis/types.h"
 
 #define NUMBER_SIZE_MAX 24
 #define NUMBER_TEXT_MAX (5 * 1024) /* a long double has up to 4,933 digits */
@@ -278,10 +279,31 @@ void redis_do_append(struct redis_call *call)
     myco_resp_integer(call->out, (int64_t)size);
 }
 
+uint8_t *redis_widen(struct redis_call *call, struct myco_slice *value, size_t size)
+{
+    uint32_t size_max = call->run->core->options.value_size_max;
+    if (size < value->size) size = value->size;
+    if (size > size_max) {
+        myco_resp_error(call->out, "ERR string exceeds maximum allowed size: %u bytes", size_max);
+        return NULL;
+    }
+    uint8_t *bytes = (uint8_t *)redis_make(call->run, size);
+    if (!bytes) return NULL;
+    if (value->size) memcpy(bytes, value->data, value->size);
+    memset(bytes + value->size, 0, size - value->size);
+    *value = myco_bytes(bytes, size);
+    return bytes;
+}
+
+bool redis_put_again(struct redis_call *call, const struct redis_entry *entry, bool there)
+{
+    uint64_t expires_ms = there ? entry->expires_ms : redis_default_expiry(call->run);
+    return redis_put(call, call->arguments[1], entry->value, expires_ms);
+}
+
 void redis_do_setrange(struct redis_call *call)
 {
     struct redis_entry entry;
-    struct redis_run *run = call->run;
     struct myco_slice part = call->arguments[3];
     int64_t offset;
     if (!redis_integer(call, 2, &offset)) return;
@@ -296,21 +318,11 @@ void redis_do_setrange(struct redis_call *call)
         myco_resp_integer(call->out, (int64_t)size);
         return;
     }
-    if ((uint64_t)offset + part.size > run->core->options.value_size_max) {
-        myco_resp_error(call->out, "ERR string exceeds maximum allowed size: %u bytes",
-            run->core->options.value_size_max);
-        return;
-    }
-    size_t from = (size_t)offset, end = from + part.size;
-    if (end > size) size = end;
-    char *made = redis_make(run, size);
-    if (!made) return;
-    memset(made, 0, size);
-    if (entry.value.size) memcpy(made, entry.value.data, entry.value.size);
-    memcpy(made + from, part.data, part.size);
-    uint64_t expires_ms = there ? entry.expires_ms : redis_default_expiry(run);
-    if (redis_put(call, call->arguments[1], myco_bytes(made, size), expires_ms))
-        myco_resp_integer(call->out, (int64_t)size);
+    uint8_t *bytes = redis_widen(call, &entry.value, (size_t)offset + part.size);
+    if (!bytes) return;
+    memcpy(bytes + offset, part.data, part.size);
+    if (redis_put_again(call, &entry, there))
+        myco_resp_integer(call->out, (int64_t)entry.value.size);
 }
 
 /* ── counters ── */

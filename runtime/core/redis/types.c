@@ -226,6 +226,21 @@ bool redis_edit_anew(struct redis_call *call, struct myco_slice key, struct myco
     return done;
 }
 
+struct myco_buf redis_edits_anew(enum myco_type type)
+{
+    struct myco_buf edits = {0};
+    myco_edits_begin(&edits, type);
+    myco_edit_clear(&edits);
+    return edits;
+}
+
+void redis_store(struct redis_call *call, struct myco_slice key, struct myco_buf *edits)
+{
+    const struct myco_container *made;
+    if (redis_edit_anew(call, key, edits, &made))
+        myco_resp_integer(call->out, (int64_t)redis_count(made));
+}
+
 bool redis_put_entry(struct redis_call *call, struct myco_slice key, struct myco_slice from,
     const struct redis_entry *entry, uint64_t expires_ms)
 {
@@ -252,6 +267,21 @@ bool redis_put_entry(struct redis_call *call, struct myco_slice key, struct myco
 }
 
 /* ── scores ── */
+
+void redis_put_score(struct myco_buf *edits, struct myco_slice member, double score)
+{
+    uint8_t bytes[MYCO_SCORE_SIZE];
+    myco_score_bytes(score, bytes);
+    struct myco__element element = {member, myco_bytes(bytes, sizeof bytes)};
+    myco_edit_put(edits, &element);
+}
+
+int redis_compare(struct myco_slice a, struct myco_slice b)
+{
+    size_t size = a.size < b.size ? a.size : b.size;
+    int order = size ? memcmp(a.data, b.data, size) : 0;
+    return order ? order : (a.size > b.size) - (a.size < b.size);
+}
 
 struct myco_slice redis_score_text(double score, char text[40])
 {

@@ -19,12 +19,24 @@ bool redis_edit(struct redis_call *call, struct myco_slice key, struct myco_buf 
 /* Has the key hold what `edits` make, in place of whatever it had; without any it goes. */
 bool redis_edit_anew(struct redis_call *call, struct myco_slice key, struct myco_buf *edits,
     const struct myco_container **next);
+/* For commands that store what they found: edits that begin with nothing. The key holds what these
+ * (taken) make, and the reply is how many elements that are. */
+struct myco_buf redis_edits_anew(enum myco_type type);
+void redis_store(struct redis_call *call, struct myco_slice key, struct myco_buf *edits);
+void redis_put_score(struct myco_buf *edits, struct myco_slice member, double score);
+int redis_compare(struct myco_slice a, struct myco_slice b); /* by their bytes */
 /* Of a key that this run has edited: what is there now. */
 const struct myco_container *redis_drafted(struct redis_run *run, const struct myco_write *write);
 static inline uint64_t redis_count(const struct myco_container *container)
 {
     return container ? container->count : 0;
 }
+
+/* Strings that are changed in place. *value becomes a copy of itself that may be written to, with
+ * zeros behind it up to `size`. NULL: the reply says why. */
+uint8_t *redis_widen(struct redis_call *call, struct myco_slice *value, size_t size);
+/* Argument 1 has that value now, and keeps its time to live. */
+bool redis_put_again(struct redis_call *call, const struct redis_entry *entry, bool there);
 
 /* The head of an array or a map, in front of what was replied since out->size was `at`. */
 void redis_reply_before(struct myco_buf *out, size_t at, bool map, size_t count, unsigned version);

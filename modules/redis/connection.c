@@ -44,6 +44,7 @@ void redis_connection_close(struct redis_connection *connection)
     connection->sent_ms = 0;
     myco_list_remove(&connection->link);
     myco_list_remove(&connection->due_link);
+    myco_list_remove(&connection->unsent_link);
     myco_map_del(&connection->server->by_id, connection->id);
     redis_wait_forget(connection);
     redis_pubsub_forget(connection);
@@ -149,10 +150,12 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *room)
     } else {
         myco_buf_bytes(&connection->in, bytes.data, bytes.size);
     }
+    connection->is_heard = true;
     if (connection->in.failed)
         redis_connection_close(connection);
     else if (size)
         redis_talk_freely(connection);
+    connection->is_heard = false;
 }
 
 void redis_connection_read(struct redis_connection *connection)
@@ -209,6 +212,7 @@ void redis_connection_accept(struct redis_server *server)
     myco_list_append(&server->connections, &connection->link);
     myco_map_put(&server->by_id, connection->id, connection);
     myco_list_init(&connection->due_link);
+    myco_list_init(&connection->unsent_link);
     myco_list_init(&connection->wait.link);
     redis_rolls_init(connection->places);
     if (uv_accept((uv_stream_t *)&server->socket, (uv_stream_t *)&connection->socket)) {

@@ -35,6 +35,27 @@ void redis_later(struct redis_connection *connection, unsigned due)
     uv_idle_start(&server->turn, on_turn);
 }
 
+/* ── replies ── are written once all that came in this turn was read: a client that is woken by the
+ * first one does not take the processor from the others. */
+
+static void on_all_read(uv_check_t *sends)
+{
+    struct redis_server *server = sends->data;
+    struct myco_list *link;
+    uv_check_stop(sends);
+    while ((link = myco_list_pop(&server->unsent)))
+        redis_connection_send(MYCO_CONTAINER(link, struct redis_connection, unsent_link));
+}
+
+void redis_send_soon(struct redis_connection *connection)
+{
+    if (!myco_list_empty(&connection->unsent_link) ||
+        uv_is_closing((uv_handle_t *)&connection->socket))
+        return;
+    myco_list_append(&connection->server->unsent, &connection->unsent_link);
+    uv_check_start(&connection->server->sends, on_all_read);
+}
+
 /* ── what a client did not ask for ── */
 
 struct myco_buf *redis_push(struct redis_connection *connection, const char *word, size_t count)

@@ -125,14 +125,17 @@ struct redis_server *redis_server_open(struct myco *node, uv_loop_t *loop,
     server->tls = tls;
     myco_list_init(&server->connections);
     myco_list_init(&server->due);
+    myco_list_init(&server->unsent);
     myco_list_init(&server->waiting);
     redis_rolls_init(server->lines);
     for (unsigned i = 0; i < REDIS_DATABASES_MAX; i++) server->databases[i].server = server;
-    server->handle_count = 4;
+    server->handle_count = 5;
     uv_tcp_init(loop, &server->socket);
     uv_timer_init(loop, &server->look);
     uv_timer_init(loop, &server->patience);
     uv_idle_init(loop, &server->turn);
+    uv_check_init(loop, &server->sends);
+    server->sends.data = server;
     server->socket.data = server->look.data = server->patience.data = server->turn.data = server;
     if (listen_at(server, &address, err) == 0) return server;
     server->events.closed = NULL;
@@ -149,6 +152,7 @@ void redis_server_close(struct redis_server *server)
     redis_events_choose(server, "");
     uv_close((uv_handle_t *)&server->patience, on_closed);
     uv_close((uv_handle_t *)&server->look, on_closed);
+    uv_close((uv_handle_t *)&server->sends, on_closed);
     uv_close((uv_handle_t *)&server->turn, on_closed);
     uv_close((uv_handle_t *)&server->socket, on_closed);
 }

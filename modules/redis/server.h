@@ -77,7 +77,8 @@ struct redis_server {
     uv_timer_t look;     /* after clients that take nothing, and feeds that nobody uses */
     uv_timer_t patience; /* of the next one of those that wait */
     uint64_t patience_ms;
-    uv_idle_t turn; /* the next one of the loop: later.c */
+    uv_idle_t turn;   /* the next one of the loop: later.c */
+    uv_check_t sends; /* behind the reads of this one: there, too */
     uv_loop_t *loop;
     struct myco *node;
     uint64_t self, first_door; /* ids of nodes: this one, and the lowest with a door */
@@ -87,7 +88,7 @@ struct redis_server {
     struct redis_options options;
     struct door_tls *tls; /* NULL: plain */
     char address[80];     /* as bound */
-    struct myco_list connections, due, waiting;
+    struct myco_list connections, due, unsent, waiting;
     struct myco_map by_id; /* the same connections */
     struct myco_map lines_by_hash;
     struct redis_roll lines[REDIS_KIND_COUNT];
@@ -165,7 +166,7 @@ enum redis_due { REDIS_DUE_TALK = 1, REDIS_DUE_WALK = 2, REDIS_DUE_WAIT = 4, RED
 
 struct redis_connection {
     uv_tcp_t socket;
-    struct myco_list link, due_link;
+    struct myco_list link, due_link, unsent_link;
     unsigned due; /* REDIS_DUE_… */
     struct redis_server *server;
     struct door_session *session; /* of TLS; NULL: plain */
@@ -174,6 +175,7 @@ struct redis_connection {
     bool busy;     /* something of it is under way */
     bool asked;    /* … at the core, which calls back: it stays until then */
     bool talking;  /* it is in redis_talk() */
+    bool is_heard; /* … since its socket was read */
     bool is_free;  /* … and neither the node nor Lua has called it */
     bool reading;  /* the socket is read */
     bool is_read;  /* the command at `at` was read already */
@@ -286,6 +288,7 @@ size_t redis_count_commands(struct myco_slice bytes);
 /* ── later.c ── */
 
 void redis_later(struct redis_connection *connection, unsigned due);
+void redis_send_soon(struct redis_connection *connection); /* once all sockets were read */
 /* Begins what a client did not ask for, with a word; `count` replies are to follow it in what is
  * returned. NULL: it hears nothing any more. */
 struct myco_buf *redis_push(struct redis_connection *connection, const char *word, size_t count);

@@ -465,7 +465,13 @@ void redis_talk(struct redis_connection *connection)
         if (!connection->at) connection->at_writes = false;
     }
     connection->talking = false;
-    redis_connection_send(connection);
+    bool is_full = connection->out.size >= connection->server->options.unread_max;
+    if (connection->is_heard && !is_full)
+        redis_send_soon(connection);
+    else
+        redis_connection_send(connection);
+    if (is_full && may_go_on(connection))
+        redis_later(connection, REDIS_DUE_TALK); /* all was taken */
     redis_connection_read(connection);
 }
 

@@ -50,12 +50,27 @@ static bool line_at(struct myco_slice bytes, size_t at, struct myco_slice *line,
 }
 
 /* "*3" or "$5": the number behind the sign. 0: not there yet; -1: that is no length. */
-static int head_at(struct myco_slice bytes, size_t at, int64_t *number, size_t *next)
+static int any_head_at(struct myco_slice bytes, size_t at, int64_t *number, size_t *next)
 {
     struct myco_slice line;
     if (!line_at(bytes, at, &line, next)) return bytes.size - at > HEAD_SIZE_MAX ? -1 : 0;
     struct myco_slice digits = {(const char *)line.data + 1, line.size ? line.size - 1 : 0};
     return line.size && myco_resp_number(digits, number) ? 1 : -1;
+}
+
+/* The same; nearly all are a few digits, and have come whole. */
+static inline int head_at(struct myco_slice bytes, size_t at, int64_t *number, size_t *next)
+{
+    const uint8_t *text = bytes.data;
+    size_t end = at + 1, last = bytes.size - at > 10 ? at + 9 : bytes.size - 1;
+    int64_t sum = 0;
+    while (end < last && (unsigned)(text[end] - '0') < 10) sum = sum * 10 + (text[end++] - '0');
+    if (!sum || text[at + 1] == '0' || text[end] != '\r' || end + 1 == bytes.size ||
+        text[end + 1] != '\n')
+        return any_head_at(bytes, at, number, next);
+    *number = sum;
+    *next = end + 2;
+    return 1;
 }
 
 static bool make_room(struct myco_resp_reader *reader)
@@ -243,10 +258,21 @@ void myco_resp_command(struct myco_buf *out, const struct myco_slice *arguments,
 
 /* ── Replies ── */
 
-/* ":123\r\n", without printf: there is one in front of each value. */
-static void write_head(struct myco_buf *out, char sign, int64_t number)
+#define HEAD_ROOM 24
+
+/* Where so many more bytes go; NULL: there is no room for them. */
+static inline uint8_t *room_for(struct myco_buf *out, size_t size)
 {
-    char text[24], *at = text + sizeof text;
+    bool is_there = !out->failed && !out->size_max && size <= out->capacity - out->size;
+    if (!is_there && !myco_buf_reserve(out, size)) return NULL;
+    out->size += size;
+    return out->data + out->size - size;
+}
+
+/* ":123\r\n" at the end of `text`, without printf: there is one in front of each value. Its size. */
+static inline size_t make_head(char text[HEAD_ROOM], char sign, int64_t number)
+{
+    char *at = text + HEAD_ROOM;
     uint64_t left = number < 0 ? 0 - (uint64_t)number : (uint64_t)number;
     *--at = '\n';
     *--at = '\r';
@@ -256,14 +282,29 @@ static void write_head(struct myco_buf *out, char sign, int64_t number)
     } while (left);
     if (number < 0) *--at = '-';
     *--at = sign;
-    myco_buf_bytes(out, at, (size_t)(text + sizeof text - at));
+    return (size_t)(text + HEAD_ROOM - at);
+}
+
+static void write_head(struct myco_buf *out, char sign, int64_t number)
+{
+    char text[HEAD_ROOM];
+    size_t size = make_head(text, sign, number);
+    myco_buf_bytes(out, text + HEAD_ROOM - size, size);
+}
+
+static inline void write_line(struct myco_buf *out, struct myco_slice head, struct myco_slice bytes)
+{
+    uint8_t *at = room_for(out, head.size + bytes.size + 2);
+    if (!at) return;
+    for (size_t i = 0; i < head.size; i++) *at++ = ((const uint8_t *)head.data)[i];
+    if (bytes.size) memcpy(at, bytes.data, bytes.size);
+    at[bytes.size] = '\r';
+    at[bytes.size + 1] = '\n';
 }
 
 void myco_resp_text(struct myco_buf *out, const char *text)
 {
-    myco_buf_u8(out, '+');
-    myco_buf_bytes(out, text, strlen(text));
-    myco_buf_bytes(out, "\r\n", 2);
+    write_line(out, myco_bytes("+", 1), myco_str(text));
 }
 
 void myco_resp_error(struct myco_buf *out, const char *format, ...)
@@ -287,9 +328,9 @@ void myco_resp_integer(struct myco_buf *out, int64_t number)
 
 void myco_resp_bytes(struct myco_buf *out, struct myco_slice bytes)
 {
-    write_head(out, '$', (int64_t)bytes.size);
-    myco_buf_bytes(out, bytes.data, bytes.size);
-    myco_buf_bytes(out, "\r\n", 2);
+    char text[HEAD_ROOM];
+    size_t size = make_head(text, '$', (int64_t)bytes.size);
+    write_line(out, myco_bytes(text + HEAD_ROOM - size, size), bytes);
 }
 
 void myco_resp_null(struct myco_buf *out, unsigned version)

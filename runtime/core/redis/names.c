@@ -33,6 +33,7 @@ static const struct moving {
 
 static uint16_t places[INDEX_SIZE]; /* command + 1; 0 is free */
 static const struct moving *moving_of[REDIS_COMMAND_COUNT];
+static bool is_filled;
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 
 static uint32_t place_of(const char *name, size_t size)
@@ -51,6 +52,12 @@ static void fill_index(void)
         for (size_t k = 0; k < sizeof movings / sizeof *movings; k++)
             if (strcmp(movings[k].name, redis_names[i].name) == 0) moving_of[i] = &movings[k];
     }
+    __atomic_store_n(&is_filled, true, __ATOMIC_RELEASE);
+}
+
+static inline void need_index(void)
+{
+    if (!__atomic_load_n(&is_filled, __ATOMIC_ACQUIRE)) pthread_once(&once, fill_index);
 }
 
 bool redis_is_word(struct myco_slice given, const char *word)
@@ -65,7 +72,7 @@ bool redis_is_word(struct myco_slice given, const char *word)
 
 enum redis_command redis_find_command(struct myco_slice name)
 {
-    pthread_once(&once, fill_index);
+    need_index();
     if (name.size > NAME_SIZE_MAX) return REDIS_COMMAND_COUNT;
     uint32_t place = place_of(name.data, name.size);
     for (; places[place]; place = (place + 1) % INDEX_SIZE)
@@ -84,7 +91,7 @@ bool redis_arity_fits(enum redis_command command, size_t count)
 
 bool redis_keys_move(enum redis_command command)
 {
-    pthread_once(&once, fill_index);
+    need_index();
     return moving_of[command] != NULL;
 }
 

@@ -12,6 +12,7 @@
 
 #include "base/mem.h"
 #include "core/hypha/copies.h"
+#include "core/redis/ahead.h"
 #include "core/redis/redis.h"
 #include "core/redis/tell.h"
 #include "core/redis/types.h"
@@ -23,6 +24,8 @@
 #define ENOUGH_SIZE  (1024u * 1024)      /* bytes of replies or of writes: the rest comes next */
 #define ENOUGH_COUNT 4096                /* commands, likewise: a turn of the loop is short */
 #define ENOUGH_KEYS  512                 /* that are written, likewise */
+#define ENOUGH_MADE  (16u * 1024 * 1024) /* bytes of values on their way, likewise */
+#define REPLY_ROOM   1000                /* at first: what malloc has at hand */
 #define LOOKED_MAX   256                 /* keys that are noted */
 #define ALL          UINT32_MAX
 
@@ -50,6 +53,7 @@ char *redis_make(struct redis_run *run, size_t size)
         run->status = MYCO_ENOMEM;
         return NULL;
     }
+    run->made_size += size;
     block->next = run->blocks;
     run->blocks = block;
     return block->bytes;
@@ -202,19 +206,16 @@ static void refuse_call(struct redis_call *call)
             call->out, "ERR %s writes, and this run is to read", redis_names[call->command].name);
 }
 
-void redis_run_call(
-    struct redis_run *run, struct myco_buf *out, uint32_t count, const struct myco_slice *arguments)
+static void run_command(struct redis_run *run, struct myco_buf *out, enum redis_command command,
+    uint32_t count, const struct myco_slice *arguments)
 {
     static redis_do *const calls[] = {
 #define X(name, arity, flags, first, last, step, family, doc) redis_do_##name,
         REDIS_AT_PRIMARY(X)
 #undef X
     };
-    struct redis_call call = {.run = run,
-        .out = out,
-        .command = redis_find_command(arguments[0]),
-        .count = count,
-        .arguments = arguments};
+    struct redis_call call = {
+        .run = run, .out = out, .command = command, .count = count, .arguments = arguments};
     bool runs = call.command < REDIS_FIRST_TALK && redis_arity_fits(call.command, count) &&
                 (run->writes || !(redis_names[call.command].flags & REDIS_WRITE));
     if (!runs) {
@@ -230,6 +231,12 @@ void redis_run_call(
         redis_tell_events(&call); /* else those within have */
     run->told_before = outer_told;
     run->draft.mark = outer;
+}
+
+void redis_run_call(
+    struct redis_run *run, struct myco_buf *out, uint32_t count, const struct myco_slice *arguments)
+{
+    run_command(run, out, redis_find_command(arguments[0]), count, arguments);
 }
 
 void redis_undo(struct redis_run *run)
@@ -249,7 +256,8 @@ static bool fits(const struct redis_run *run)
 static bool is_enough(const struct redis_run *run)
 {
     return run->reply.size >= ENOUGH_SIZE || run->draft.size >= ENOUGH_SIZE ||
-           run->draft.count >= ENOUGH_KEYS || run->told.size >= ENOUGH_SIZE;
+           run->draft.count >= ENOUGH_KEYS || run->told.size >= ENOUGH_SIZE ||
+           run->made_size >= ENOUGH_MADE;
 }
 
 struct taken {
@@ -259,46 +267,24 @@ struct taken {
     bool bad;       /* there are no commands from there on */
 };
 
-/* The next command's arguments, as slices. NULL: it is none. */
-static struct myco_slice *read_call(struct redis_run *run, struct myco_resp_reader *reader,
-    struct myco_slice rest, struct myco_slice *few, size_t few_count)
-{
-    myco_resp_next(reader);
-    if (myco_resp_read(reader, rest) != MYCO_RESP_COMMAND || reader->too_large) return NULL;
-    struct myco_slice *arguments = few;
-    if (reader->count > few_count)
-        arguments = (struct myco_slice *)(void *)redis_make(run, reader->count * sizeof *few);
-    for (uint32_t i = 0; arguments && i < reader->count; i++)
-        arguments[i] = myco_bytes(
-            (const char *)rest.data + reader->arguments[i].at, reader->arguments[i].size);
-    return arguments;
-}
-
-static bool sees_whole(struct myco_slice name)
-{
-    enum redis_command command = redis_find_command(name);
-    return command < REDIS_COMMAND_COUNT && redis_names[command].flags & REDIS_WHOLE;
-}
-
 /* Takes commands from the beginning, as many as one record has room for. */
 static struct taken take(
     struct redis_run *run, struct myco_slice commands, uint32_t count_max, bool atomic)
 {
-    struct myco_resp_reader reader = {.argument_max = SIZE_MAX / 4,
-        .command_max = SIZE_MAX / 4,
-        .count_max = MYCO_RESP_ARGUMENTS_MAX};
+    struct redis_ahead ahead;
     struct taken taken = {0};
+    redis_ahead_init(&ahead, commands);
     while (taken.done < commands.size && taken.count < count_max && !run->status && !run->refused) {
-        struct myco_slice few[8] = {{NULL, 0}}, rest = {(const char *)commands.data + taken.done,
-                                                    commands.size - taken.done};
-        const struct myco_slice *arguments = read_call(run, &reader, rest, few, 8);
-        taken.bad = !arguments && !run->status;
-        if (!arguments) break;
-        if (!atomic && run->draft.count && sees_whole(arguments[0])) break;
+        const struct redis_read *read = redis_ahead_next(&ahead, run);
+        taken.bad = !read && !run->status;
+        if (!read || run->status) break;
+        enum redis_command command = redis_find_command(read->arguments[0]);
+        bool sees_whole = command < REDIS_COMMAND_COUNT && redis_names[command].flags & REDIS_WHOLE;
+        if (!atomic && run->draft.count && sees_whole) break;
         size_t replied = run->reply.size;
         redis_draft_settle(&run->draft);
         run->told_before = run->told.size;
-        redis_run_call(run, &run->reply, reader.count, arguments);
+        run_command(run, &run->reply, command, read->count, read->arguments);
         bool later =
             run->status == MYCO_EUNAVAILABLE && taken.count && !atomic; /* without those before */
         if (later) run->status = 0;
@@ -308,11 +294,11 @@ static struct taken take(
             taken.too_large = atomic || !taken.count;
             break;
         }
-        taken.done += reader.at;
+        taken.done += read->size;
         taken.count++;
         if (!atomic && (is_enough(run) || taken.count == ENOUGH_COUNT)) break;
     }
-    myco_resp_reader_free(&reader);
+    redis_ahead_close(&ahead);
     return taken;
 }
 
@@ -447,6 +433,7 @@ static void begin(struct redis_run *run, struct myco_core *core, struct core_hyp
         .writes = !(flags & MYCO_REDIS_READS),
         .atomic = flags & MYCO_REDIS_ATOMIC,
         .is_mute = flags & MYCO_REDIS_MUTE};
+    myco_buf_reserve(&run->reply, REPLY_ROOM);
     run->has_events = run->writes && core_redis_has_events(core, septum);
 }
 

@@ -36,6 +36,7 @@ struct redis_run {
     struct redis_draft draft;
     /* private */
     struct redis_block *blocks;
+    size_t made_size;
     struct redis_held *held;   /* containers */
     struct myco_write *looked; /* keys that it looked at */
     uint32_t looked_count, looked_capacity;

@@ -1,0 +1,65 @@
+/* Commands that are read before their turn. */
+#include "core/redis/ahead.h"
+
+#include "base/hash.h"
+#include "core/hypha/copies.h"
+#include "core/redis/run.h"
+#include "store/table_look.h"
+
+void redis_ahead_init(struct redis_ahead *ahead, struct myco_slice commands)
+{
+    ahead->rest = commands;
+    ahead->reader = (struct myco_resp_reader){.argument_max = SIZE_MAX / 4,
+        .command_max = SIZE_MAX / 4,
+        .count_max = MYCO_RESP_ARGUMENTS_MAX};
+    ahead->at = ahead->count = 0;
+}
+
+void redis_ahead_close(struct redis_ahead *ahead)
+{
+    myco_resp_reader_free(&ahead->reader);
+}
+
+/* One whose arguments find no room is the last. */
+static void read_some(struct redis_ahead *ahead, struct redis_run *run)
+{
+    struct myco_resp_reader *reader = &ahead->reader;
+    size_t used = 0, room = sizeof ahead->arguments / sizeof *ahead->arguments;
+    ahead->at = ahead->count = 0;
+    while (ahead->rest.size && ahead->count < REDIS_AHEAD_MAX && used < room) {
+        const char *from = ahead->rest.data;
+        myco_resp_next(reader);
+        if (myco_resp_read(reader, ahead->rest) != MYCO_RESP_COMMAND || reader->too_large) return;
+        struct myco_slice *arguments = ahead->arguments + used;
+        used += reader->count;
+        if (used > room) arguments = (void *)redis_make(run, reader->count * sizeof *arguments);
+        if (!arguments) return;
+        for (uint32_t i = 0; i < reader->count; i++)
+            arguments[i] = myco_bytes(from + reader->arguments[i].at, reader->arguments[i].size);
+        ahead->reads[ahead->count++] = (struct redis_read){arguments, reader->count, reader->at};
+        ahead->rest = myco_bytes(from + reader->at, ahead->rest.size - reader->at);
+    }
+}
+
+/* The first argument is the key of most; where it is none, a line of memory came in vain. */
+static void expect_keys(const struct redis_ahead *ahead, const struct myco_table *table)
+{
+    uint64_t hashes[REDIS_AHEAD_MAX];
+    unsigned count = 0;
+    for (unsigned i = 0; i < ahead->count; i++) {
+        const struct redis_read *read = &ahead->reads[i];
+        if (read->count < 2 || read->arguments[1].size > MYCO_KEY_SIZE_MAX) continue;
+        hashes[count] = myco_hash(read->arguments[1].data, read->arguments[1].size);
+        myco_table_expect(table, hashes[count++]);
+    }
+    for (unsigned i = 0; i < count; i++) myco_table_expect_entry(table, hashes[i]);
+}
+
+const struct redis_read *redis_ahead_next(struct redis_ahead *ahead, struct redis_run *run)
+{
+    if (ahead->at == ahead->count) {
+        read_some(ahead, run);
+        if (ahead->count > 1) expect_keys(ahead, myco_hypha_table(run->copy->hypha));
+    }
+    return ahead->at < ahead->count ? &ahead->reads[ahead->at++] : NULL;
+}

@@ -179,8 +179,12 @@ function Client:cancel(id)
   if id then send(self, { id = id, op = "cancel" }) end
 end
 
--- ── Other nodes, by way of this one ──
+-- ── Requests that talk ──
 
+---@class pulse.way bytes to a request, and from it
+---@field private client pulse.client
+---@field private intake myco.intake
+---@field private id integer
 local Way <const> = {}
 Way.__index = Way
 
@@ -201,12 +205,12 @@ function Way:close()
   self.intake:finish("closed")
 end
 
---- A client of another member, by way of this node: it ends with this one.
----@param id string of the member
----@return pulse.client?
+--- Sends a request that goes on, and talks: once it says that it is open.
+---@param request table
+---@return pulse.way?
 ---@return string? message
 ---@return string? code
-function Client:through(id)
+function Client:talk(request)
   if self.ended then return nil, self.ended, "ENOTCONN" end
   local way = setmetatable({ client = self, intake = intake.new() }, Way)
   local first = task.await(function(callback)
@@ -215,14 +219,27 @@ function Client:through(id)
       callback(reply)
     end
     local message, code
-    way.id, message, code = start(self, { op = "tunnel", to = id }, done, function(part)
+    way.id, message, code = start(self, request, done, function(part)
       if part.bytes then way.intake:put(part.bytes) else callback(part) end
     end)
     return way.id, message, code
   end)
   if not first then return nil, self.ended, "ENOTCONN" end
   if first.error then return nil, first.error, first.code end
-  return M.over(id, way)
+  return way
+end
+
+-- ── Other nodes, by way of this one ──
+
+--- A client of another member, by way of this node: it ends with this one.
+---@param id string of the member
+---@return pulse.client?
+---@return string? message
+---@return string? code
+function Client:through(id)
+  local way <const>, message, code = self:talk { op = "tunnel", to = id }
+  if not way then return nil, message, code end
+  return M.over(id, way --[[@as any]])
 end
 
 -- Another process may listen at the address by now, or on another machine.

@@ -26,7 +26,7 @@ local FOOT <const> = "LUA that begins with @all, @NAME,… or @leader:ELECTION g
 
 -- The first words of all commands, by what they are about.
 local TOPICS <const> = {
-  { "Keys and values", "get put del incr append touch expire take commit process count scan load watch" },
+  { "Keys and values", "get put del incr append touch expire take commit process count scan load import watch" },
   { "Where they lie", "septa septum hyphae hypha hot why trace" },
   { "Messages", "pub sub request topics services delayed cron" },
   { "Streams and jobs", "streams stream consumers lag fetch replay dlq jobs" },

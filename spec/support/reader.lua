@@ -14,6 +14,14 @@ local QUOTED <const> = 40 -- lines of an output that is wrong
 local ISOLATED <const> = { "unshare", "--net", "--pid", "--fork", "--mount-proc", "--kill-child" }
 local LINKED <const> = { "scripts", "lua", "modules", "runtime" } -- what a reader in a clone sees
 
+-- A reader who moves over has one; here scripts/setup unpacked it.
+local REDIS <const> = [[
+  command -v redis-server >/dev/null || redis-server() (
+    from='%s/build/redis/usr'
+    LD_LIBRARY_PATH=$(echo "$from"/lib/*-linux-*) exec "$from/bin/redis-server" "$@"
+  )
+]]
+
 ---@class spec.reader
 ---@field folder string
 ---@field shell myco.process
@@ -64,6 +72,7 @@ function M.new(prefix)
       CMAKE_PREFIX_PATH='%s' LUA_CPATH='%s/lib/lua/5.4/?.so;;' CFLAGS='-Wall -Werror' NO_COLOR=1
     unset PULSE_CONNECT PULSE_TOKEN MYCORRIZAL_LUA
   ]]):format(self.folder, prefix, prefix, prefix, prefix, prefix))
+  self.shell:write(REDIS:format(uv.cwd()))
   return self
 end
 

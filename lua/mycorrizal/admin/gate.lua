@@ -6,7 +6,7 @@ local rights <const> = require "mycorrizal.admin.rights"
 local M <const> = {}
 
 --- They go on until the client ends them, or hangs up.
-M.ENDLESS = { events = true, log = true, campaign = true, lock = true, tunnel = true }
+M.ENDLESS = { events = true, log = true, campaign = true, lock = true, tunnel = true, import = true }
 
 -- So does this command.
 local LONG <const> = { ["workflow tap"] = true }

@@ -171,6 +171,12 @@ function M.tunnel(context, request)
   end
 end
 
+--- The septa that are Redis' databases here.
+function M.databases(context) return require("mycorrizal.admin.import").databases(context.node) end
+
+--- Runs the commands of `pulse import` on one of them, until the client ends it.
+function M.import(context, request) return require("mycorrizal.admin.import").serve(context, request) end
+
 --- Evaluates Lua. The results are shown as text; a value that can travel is given too.
 function M.eval(context, request)
   if type(request.code) ~= "string" then return nil, "no code", "EINVAL" end

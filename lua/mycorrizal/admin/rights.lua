@@ -91,6 +91,7 @@ local REQUESTS <const> = {
   transfer = "nodosum:manage =nodosum", hand_over = "nodosum:manage name",
   campaign = "nodosum:write name", lock = "nodosum:write name",
   eval = "eval:run", complete = "eval:run", load = "mycel:write septum",
+  databases = "mycel:read =septa", import = "mycel:read septum, mycel:write septum",
 }
 
 -- Whoever may connect may say who they are, and ask another node, which judges them itself.

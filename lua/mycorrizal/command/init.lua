@@ -66,6 +66,7 @@ local FILES <const> = { -- in the order in which they are explained
   "watch",
   "ring",
   "load",
+  "import",
   "events",
   "later",
   "failed",

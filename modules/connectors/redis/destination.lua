@@ -3,7 +3,7 @@
 --
 --     WATCH place │ HMGET place │ MULTI │ XADD … XADD │ HSET place PART POSITION │ EXEC: null when somebody else wrote
 
-local clients <const> = require "connectors.redis.client"
+local clients <const> = require "mycorrizal.io.redis"
 local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
 local kept <const> = require "mycorrizal.workflow.kept"

@@ -1,7 +1,7 @@
 -- How a server is named, and a connection to it that is made again when it broke.
 
 local beside <const> = require "mycorrizal.workflow.beside"
-local clients <const> = require "connectors.redis.client"
+local clients <const> = require "mycorrizal.io.redis"
 local passwords <const> = require "mycorrizal.workflow.password"
 
 local M <const> = {}
@@ -18,7 +18,7 @@ M.options = {
 
 ---@class connectors.redis.server
 ---@field private settings table
----@field private client connectors.redis.client?
+---@field private client myco.io.redis?
 local Server <const> = {}
 Server.__index = Server
 
@@ -28,30 +28,19 @@ Server.__index = Server
 ---@return string? message
 ---@return string? code
 function M.new(options, context)
-  local secure, rest = options.url:match "^redis(s?)://(.*)$"
-  local authority, database = (rest or ""):match "^([^/]*)/?(%d*)$"
-  local user, place = (authority or ""):match "^([^@]*)@(.*)$"
-  local host, port = (place or authority or ""):match "^(.-):?(%d*)$"
-  if not authority or host == "" or (user or ""):find(":", 1, true) then
-    return nil, ("'%s' is not redis://USER@HOST:PORT/DATABASE; a password belongs into password_file"):format(
-      options.url:gsub(":[^:@/]*@", ":…@")), "EINVAL"
-  end
-  local password, message, code
+  local settings, message, code = clients.parse_url(options.url, "password_file")
+  if not settings then return nil, message, code end
   if options.password_file then
-    password, message, code = passwords.read(options.password_file, context)
-    if not password then return nil, message, code end
+    settings.password, message, code = passwords.read(options.password_file, context)
+    if not settings.password then return nil, message, code end
   end
-  local self = setmetatable({ settings = {
-    host = host:gsub("^%[(.*)%]$", "%1"), port = tonumber(port) or 6379, tls = secure == "s",
-    ca = beside(options.ca, context),
-    user = user ~= "" and user or nil, password = password, database = tonumber(database) or 0,
-    timeout = options.timeout,
-  } }, Server)
+  settings.ca, settings.timeout = beside(options.ca, context), options.timeout
+  local self = setmetatable({ settings = settings }, Server)
   return self
 end
 
 --- A connection that stands.
----@return connectors.redis.client?
+---@return myco.io.redis?
 ---@return string? message
 ---@return string? code
 function Server:get()

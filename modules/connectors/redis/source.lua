@@ -5,7 +5,7 @@
 --
 --     orders ──LMOVE──→ orders:taken:WORKFLOW ──LTRIM, once settled──→
 
-local clients <const> = require "connectors.redis.client"
+local clients <const> = require "mycorrizal.io.redis"
 local items <const> = require "mycorrizal.workflow.items"
 local servers <const> = require "connectors.redis.server"
 
@@ -33,7 +33,7 @@ for name, option in pairs(servers.options) do M.options[name] = option end
 ---@field private taken string of a list: the key of what was taken
 ---@field private first integer and the number of the first of these, less one
 ---@field private floor integer? what is to be taken out there
----@field private client connectors.redis.client? by which it was asked last
+---@field private client myco.io.redis? by which it was asked last
 ---@field private unsure integer? what had come before that one stood: the server may have forgotten who has it
 
 -- "1735027200000-12" as two numbers.

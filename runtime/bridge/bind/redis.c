@@ -26,5 +26,32 @@ static int redis_septum(lua_State *L)
     return 1;
 }
 
-const luaL_Reg myco__bind_redis[] = {
-    {"redis_calls", redis_calls}, {"redis_septum", redis_septum}, {NULL, NULL}};
+static int push_replies(lua_State *L, const void *payload)
+{
+    const struct myco_result *result = payload;
+    if (result->status) return myco__push_failure(L, result->status, result->message);
+    lua_pushlstring(L, result->value.data, result->value.size);
+    lua_pushinteger(L, (lua_Integer)result->count);
+    return 2;
+}
+
+static void on_replies(const struct myco_result *result, void *call)
+{
+    myco__call_finish(call, push_replies, result);
+}
+
+/* redis_run(septum, commands, reads, timeout_ms, callback): replies, and the bytes of commands that
+ * they answer; maybe before this returns */
+static int redis_run(lua_State *L)
+{
+    struct myco_septum *septum = myco__check_septum(L, 1);
+    struct myco_slice commands = myco__check_slice(L, 2);
+    unsigned flags = lua_toboolean(L, 3) ? MYCO_REDIS_READS : 0;
+    unsigned timeout_ms = myco__optional_ms(L, 4);
+    struct myco__call *call = myco__call_new(L, 5);
+    return myco__started(
+        L, myco_redis(septum, commands, flags, timeout_ms, on_replies, call), call);
+}
+
+const luaL_Reg myco__bind_redis[] = {{"redis_calls", redis_calls}, {"redis_septum", redis_septum},
+    {"redis_run", redis_run}, {NULL, NULL}};

@@ -14,7 +14,7 @@ local LINE_MAX <const> = 64 << 10
 local LASTING <const> = { WRONGTYPE = true, ERR = true, NOPROTO = true, CROSSSLOT = true }
 local FOR_PEOPLE <const> = { NOAUTH = true, WRONGPASS = true, NOPERM = true }
 
----@class connectors.redis.client
+---@class myco.io.redis
 ---@field private settings table
 ---@field private stream any
 ---@field private pieces string[] that came, and were not read
@@ -73,32 +73,68 @@ local function read_reply(self)
   return list
 end
 
--- ── Asking ──
-
-local function write_command(out, command)
-  out[#out + 1] = ("*%d\r\n"):format(#command)
-  for _, word in ipairs(command) do
-    word = tostring(word)
-    out[#out + 1] = ("$%d\r\n"):format(#word)
-    out[#out + 1] = word
-    out[#out + 1] = "\r\n"
-  end
-end
-
-local function exchange(self, commands)
-  local out = {}
-  for _, command in ipairs(commands) do write_command(out, command) end
-  local writing = task.spawn(function() return self.stream:write(table.concat(out)) end) -- it may answer meanwhile
+local function read_replies(self, count)
   local replies = {}
   local read, raised = pcall(function()
-    for i = 1, #commands do replies[i] = read_reply(self) end
+    for i = 1, count do replies[i] = read_reply(self) end
   end)
-  if not read then
-    writing:cancel()
-    if type(raised) ~= "table" then error(raised, 0) end
-    return nil, raised.message, raised.code
+  if read then return replies end
+  if type(raised) ~= "table" then error(raised, 0) end
+  return nil, raised.message, raised.code
+end
+
+local NO_MORE <const> = { read = function() return nil, "a reply is missing", "EPROTO" end }
+
+--- So many replies of bytes that are all there.
+---@param bytes string
+---@param count integer
+---@return any[]?
+---@return string? message
+---@return string? code
+function M.decode(bytes, count) return read_replies({ stream = NO_MORE, text = bytes, at = 1 }, count) end
+
+--- Waits for what comes without being asked for, after SUBSCRIBE; and for the replies to what tell() sent.
+---@return any reply
+---@return string? message
+---@return string? code
+function Client:hear()
+  local replies <const>, message, code = read_replies(self, 1)
+  if not replies then return nil, ("the server is away: %s"):format(message), code end
+  return replies[1]
+end
+
+-- ── Asking ──
+
+--- Commands as they are sent.
+---@param commands (string|number)[][]
+---@return string
+function M.encode(commands)
+  local out = {}
+  for _, command in ipairs(commands) do
+    out[#out + 1] = ("*%d\r\n"):format(#command)
+    for _, word in ipairs(command) do
+      word = tostring(word)
+      out[#out + 1] = ("$%d\r\n"):format(#word)
+      out[#out + 1] = word
+      out[#out + 1] = "\r\n"
+    end
   end
-  return replies
+  return table.concat(out)
+end
+
+--- Sends a command, and does not wait for its reply.
+---@param ... string|number
+---@return true?
+---@return string? message
+---@return string? code
+function Client:tell(...) return self.stream:write(M.encode { { ... } }) end
+
+local function exchange(self, commands)
+  local bytes <const> = M.encode(commands)
+  local writing <const> = task.spawn(function() return self.stream:write(bytes) end) -- it may answer meanwhile
+  local replies <const>, message, code = read_replies(self, #commands)
+  if not replies then writing:cancel() end
+  return replies, message, code
 end
 
 --- What an error of the server means: a sentence, and a code.
@@ -147,9 +183,39 @@ end
 --- Whether it stands.
 function Client:is_open() return self.stream ~= nil end
 
----@param settings { host: string, port: integer, tls: boolean, ca: string?, user: string?, password: string?,
---- database: integer, timeout: number }
----@return connectors.redis.client?
+---@class myco.io.redis.settings
+---@field host string
+---@field port integer
+---@field tls boolean
+---@field ca string?
+---@field user string?
+---@field password string?
+---@field database integer?
+---@field timeout number? seconds
+
+--- What a URL says: redis://USER@HOST:PORT/DATABASE, or rediss:// for TLS.
+---@param url string
+---@param instead string where a password belongs, for the message
+---@return myco.io.redis.settings?
+---@return string? message
+---@return string? code
+function M.parse_url(url, instead)
+  local secure, rest = url:match "^redis(s?)://(.*)$"
+  local authority, database = (rest or ""):match "^([^/]*)/?(%d*)$"
+  local user, place = (authority or ""):match "^([^@]*)@(.*)$"
+  local host, port = (place or authority or ""):match "^(.-):?(%d*)$"
+  if not authority or host == "" or (user or ""):find(":", 1, true) then
+    return nil, ("'%s' is not redis://USER@HOST:PORT/DATABASE; a password belongs into %s"):format(
+      url:gsub("(//[^:]*):.*@", "%1:…@"), instead), "EINVAL"
+  end
+  return {
+    host = host:gsub("^%[(.*)%]$", "%1"), port = tonumber(port) or 6379, tls = secure == "s",
+    user = user ~= "" and user or nil, database = tonumber(database),
+  }
+end
+
+---@param settings myco.io.redis.settings
+---@return myco.io.redis?
 ---@return string? message
 ---@return string? code
 function M.open(settings)
@@ -159,7 +225,7 @@ function M.open(settings)
   local self = setmetatable({ settings = settings, stream = stream, text = "", at = 1 }, Client)
   local greeting = {}
   if settings.password then greeting[1] = { "AUTH", settings.user or "default", settings.password } end
-  greeting[#greeting + 1] = { "SELECT", settings.database }
+  greeting[#greeting + 1] = { "SELECT", settings.database or 0 }
   local replies
   replies, message, code = self:ask(greeting)
   for _, reply in ipairs(replies or {}) do

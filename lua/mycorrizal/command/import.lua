@@ -1,0 +1,87 @@
+-- pulse import: the keys of a running Redis, until its clients are switched. How, is in mycorrizal.import.
+
+local SIGNALS <const> = { sigint = true, sigterm = true }
+local TIMEOUT_S <const> = 60 -- for an answer of the server
+
+local function settings_of(args, flags)
+  local settings <const>, message, code = require("mycorrizal.io.redis").parse_url(args.url, "--password-file")
+  if not settings then return nil, message, code end
+  settings.ca, settings.timeout = flags.ca, TIMEOUT_S
+  if flags["password-file"] then
+    local file <close>, why = io.open(flags["password-file"], "rb")
+    local content <const> = file and file:read "a"
+    if not content then return nil, "--password-file: " .. (why or "it can't be read"), "EINVAL" end
+    settings.password = content:gsub("[\r\n]+$", "")
+  end
+  return settings
+end
+
+-- By the numbers of their databases.
+local function septa_of(context, settings, flags)
+  if flags.into and not settings.database then
+    return nil, "--into is for one database: name it in the URL, as in redis://HOST/0", "EINVAL"
+  end
+  if flags.into then return { [settings.database] = flags.into } end
+  local reply <const>, message, code = context.client:request { op = "databases" }
+  if not reply then return nil, message, code end
+  return table.move(reply.septa, 1, #reply.septa, 0, {})
+end
+
+local function result_of(outcome, follows)
+  local lines <const> = {}
+  for i, one in ipairs(outcome.databases) do
+    lines[i] = ("database %d is the septum %s: %d keys\n"):format(one.database, one.septum, one.keys)
+  end
+  if not lines[1] then lines[1] = "no database was copied\n" end
+  if outcome.not_taken[1] then
+    lines[#lines + 1] = ("not taken: %d, each named above\n"):format(#outcome.not_taken)
+  end
+  if outcome.is_written_to then
+    lines[#lines + 1] = ("the server is still written to, and what comes from now on is not here: %s\n"):format(
+      follows and "stop who writes before this is ended" or "--follow keeps up with it")
+  end
+  local is_whole <const> = not outcome.not_taken[1] and not outcome.is_written_to
+  return { value = outcome, text = table.concat(lines), status = is_whole and 0 or 1 }
+end
+
+local function import(context, args, flags)
+  local settings, message, code = settings_of(args, flags)
+  if not settings then return nil, message, code end
+  local septa
+  septa, message, code = septa_of(context, settings, flags)
+  if not septa then return nil, message, code end
+  local wanted <const> = {
+    context = context, settings = settings, septa = septa, follows = flags.follow, replaces = flags.replace,
+  }
+  local stop_watching
+  stop_watching = require("mycorrizal.io.tty").watch_signals(SIGNALS, function()
+    wanted.is_stopped = true
+    stop_watching() -- a second one ends it at once
+  end)
+  local _ <close> = setmetatable({}, { __close = function() stop_watching() end })
+  local outcome
+  outcome, message, code = require("mycorrizal.import").run(wanted)
+  if not outcome then return nil, message, code end
+  return result_of(outcome, flags.follow)
+end
+
+---@type myco.command[]
+return {
+  {
+    name = "import", summary = "Copies the keys of a running Redis or Valkey, and keeps up with it.",
+    doc = "URL is redis://USER@HOST:PORT, or rediss:// for TLS; with /NUMBER only that database. Each goes into the "
+      .. "septum that the module redis serves it from. Progress, and each key that can't be taken, are told on "
+      .. "stderr.\nTo switch: wait until --follow has caught up, stop who writes to the server, end this by Ctrl-C, "
+      .. "and start them with the new address.",
+    args = { { "url" } }, missing = "something was not taken, or the server is still written to",
+    flags = {
+      json = { false, "as JSON" },
+      follow = { false, "keeps up with what changes, until Ctrl-C" },
+      replace = { false, "also into septa that have keys: they lose those that the server has not" },
+      into = { "SEPTUM", "the septum for the one database that URL names", names = "septa" },
+      ["password-file"] = { "FILE", "has the password" },
+      ca = { "FILE", "certificates to trust instead of the system's" },
+    },
+    client = import,
+  },
+}

@@ -1,0 +1,129 @@
+-- What changes at the server. It tells which keys do, as it tells clients that cache them (CLIENT TRACKING, since
+-- Redis 6): that takes no change of its configuration, no fork and no snapshot. It does not tell in which database, nor
+-- of SWAPDB, nor of the groups of streams: that these may have changed shows how often their commands were called.
+
+local loop <const> = require "mycorrizal.io.loop"
+local redis <const> = require "mycorrizal.io.redis"
+local stop <const> = require "mycorrizal.import.stop"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+local KEYS_SIZE_MAX <const> = 256 << 20 -- bytes of keys that are noted; more, and all is copied anew
+local KEY_SIZE <const> = 80 -- that one takes beside its bytes
+
+-- Commands of streams that change nothing, or of which the server tells.
+local TOLD <const> = {
+  xadd = true, xdel = true, xinfo = true, xlen = true, xpending = true, xrange = true, xread = true, xrevrange = true,
+  xtrim = true,
+}
+
+---@class myco.import.news what changed since it was asked last
+---@field keys table<string, true>
+---@field all boolean? it can't be said what
+---@field groups boolean? of some stream, maybe
+
+---@class myco.import.changes
+---@field private source myco.import.source
+---@field private client myco.io.redis
+---@field private timeout number
+---@field private news myco.import.news
+---@field private size integer of its keys
+---@field private calls { swaps: integer, groups: integer }
+---@field private wake fun(is_pong: boolean)? who waits for the server
+---@field private failure string? why nothing more is heard
+---@field private listener myco.task
+local Changes <const> = {}
+Changes.__index = Changes
+
+-- Without keys: a database was flushed.
+local function note(self, keys)
+  local news <const> = self.news
+  if not keys or self.size > KEYS_SIZE_MAX then news.all, news.keys = true, {} end
+  for _, key in ipairs(not news.all and keys or {}) do
+    if not news.keys[key] then news.keys[key], self.size = true, self.size + #key + KEY_SIZE end
+  end
+end
+
+-- All the time, also while keys are copied: the server hangs up on who does not listen.
+local function listen(self)
+  while not self.failure do
+    local reply <const>, message = self.client:hear()
+    self.failure = message or redis.trouble(reply)
+    if not self.failure and reply[1] == "message" then
+      note(self, reply[3])
+    elseif self.wake then
+      self.wake(true)
+    end
+  end
+end
+
+local function ping(self)
+  if not self.failure then self.failure = select(2, self.client:tell "PING") end
+  if self.failure then return end
+  local stop_timer
+  local is_answered <const> = task.await(function(callback)
+    self.wake, stop_timer = callback, loop.after(self.timeout * 1000, function() callback(false) end)
+    return true
+  end)
+  stop_timer()
+  if not is_answered then self.failure = "the server does not answer" end
+end
+
+local function count_calls(source)
+  local calls <const> = { swaps = 0, groups = 0 }
+  for name, said in pairs(source:info "commandstats") do
+    local command <const> = name:match "^cmdstat_(%a+)" or ""
+    local kind <const> = command == "swapdb" and "swaps" or command:find "^x" and not TOLD[command] and "groups"
+    if kind then calls[kind] = calls[kind] + tonumber(said:match "calls=(%d+)") end
+  end
+  return calls
+end
+
+--- All that was changed before this call, and not given yet. It stops when that can't be known.
+---@return myco.import.news
+function Changes:take()
+  ping(self) -- the server tells at the end of a turn,
+  ping(self) -- and this is answered in a later one
+  if self.failure then stop.now("changes are not heard any more: " .. self.failure, "ECLOSED") end
+  local news <const>, before <const> = self.news, self.calls
+  self.news, self.size = { keys = {} }, 0
+  self.calls = count_calls(self.source)
+  news.all, news.groups = news.all or self.calls.swaps ~= before.swaps, self.calls.groups ~= before.groups
+  return news
+end
+
+function Changes:close()
+  self.listener:cancel()
+  self.client:close()
+end
+Changes.__close = Changes.close
+
+local function subscribe(client)
+  local done, message, code = client:call("CLIENT", "ID")
+  if done then done, message, code = client:call("CLIENT", "TRACKING", "ON", "REDIRECT", done, "BCAST") end
+  if done then done, message, code = client:call("SUBSCRIBE", "__redis__:invalidate") end
+  return done, message, code
+end
+
+--- Listens from now on; nil, message, code: the server does not tell.
+---@param source myco.import.source
+---@param settings myco.io.redis.settings
+---@return myco.import.changes?
+---@return string? message
+---@return string? code
+function M.open(source, settings)
+  local calls <const>, client <const> = count_calls(source), stop.unless(redis.open(settings))
+  local done <const>, message, code = subscribe(client)
+  if not done then
+    client:close()
+    return nil, message, code
+  end
+  local self <const> = setmetatable(
+    { source = source, client = client, timeout = settings.timeout, news = { keys = {} }, size = 0, calls = calls },
+    Changes)
+  self.listener = task.spawn(listen, self)
+  return self
+end
+
+return M

@@ -1,0 +1,186 @@
+-- pulse import: septa become what the databases of a running Redis are. It runs in pulse; the node only writes.
+--
+--     listen for changes -> copy all keys -> rounds: copy those that changed, until it is stopped (--follow)
+--                        -> a last round -> one more, in which nothing may have changed
+--
+-- After a round all is here that was written before it began. When a connection breaks the import ends: a server that
+-- comes back may be empty, or another one, and following it would delete what was copied.
+
+local changes <const> = require "mycorrizal.import.changes"
+local databases <const> = require "mycorrizal.import.database"
+local sources <const> = require "mycorrizal.import.source"
+local stop <const> = require "mycorrizal.import.stop"
+local targets <const> = require "mycorrizal.import.target"
+local task <const> = require "mycorrizal.task"
+local text <const> = require "mycorrizal.text"
+
+local M <const> = {}
+
+local BATCH <const> = 1000 -- keys
+local ROUND_EVERY <const> = "100ms"
+local QUIET <const> = "250ms" -- in which nobody may write, in the end
+local TELL_EVERY_MS <const> = 2000
+local CAUGHT_UP_MS <const>, BEHIND_MS <const> = 1000, 5000 -- of a round
+
+---@class myco.import
+---@field context table of the command
+---@field settings myco.io.redis.settings
+---@field septa table<integer, string> by database
+---@field follows boolean?
+---@field replaces boolean? septa may have keys
+---@field is_stopped boolean? set it, and it comes to its end
+---@field source myco.import.source?
+---@field changes myco.import.changes?
+---@field databases myco.import.database[]?
+---@field others table<string, string>? what is not taken and no key, and why
+---@field told_ms number?
+
+local function tell_progress(self, words)
+  if self.context.now_ms() - self.told_ms < TELL_EVERY_MS then return end
+  self.told_ms = self.context.now_ms()
+  self.context.note(words)
+end
+
+local function leave_out(self, what, why)
+  if not self.others[what] then self.context.note(("not taken: %s: %s"):format(what, why)) end
+  self.others[what] = why
+end
+
+-- ── Databases ──
+
+local function open_database(self, number)
+  local target <const> = targets.open(self.context.client, self.septa[number])
+  local count <const> = target:call "DBSIZE"
+  if count > 0 and not self.replaces then
+    stop.now(("the septum %s has %d keys: with --replace it becomes what database %d is, and loses all others"):format(
+      target.septum, count, number), "EEXISTS")
+  end
+  return databases.new(self.source, number, target, self.context.note)
+end
+
+-- One is opened when it has its first key. Gives how many keys the server has in all of them.
+local function look_at_databases(self)
+  local found, only <const>, total = self.source:databases(), self.settings.database, 0
+  if only then found = { [only] = found[only] or { count = 0, fields_expire = false } } end
+  local open <const> = {}
+  for _, database in ipairs(self.databases) do open[database.number] = database end
+  for number, facts in pairs(found) do
+    if self.septa[number] and not open[number] then
+      open[number] = open_database(self, number)
+      table.insert(self.databases, open[number])
+    end
+    if open[number] then
+      open[number].fields_expire, total = facts.fields_expire, total + facts.count
+    else
+      leave_out(self, "database " .. number, "the option databases of the module redis names no septum for it")
+    end
+  end
+  table.sort(self.databases, function(a, b) return a.number < b.number end)
+  return total
+end
+
+local function copy_all(self)
+  local total <const>, done, was_stopped <const> = look_at_databases(self), 0, self.is_stopped
+  local function on_page(count)
+    if self.is_stopped and not was_stopped then stop.now("it was stopped before all was copied", "ECANCELED") end
+    done = done + count
+    tell_progress(self, ("%d of about %d keys read"):format(done, total))
+  end
+  for _, database in ipairs(self.databases) do
+    database:sweep(on_page)
+    database:copy_all(on_page)
+  end
+  return done
+end
+
+-- ── Changes ──
+
+local function copy_changed(database, news)
+  local keys <const>, count = {}, 0
+  for _, key in ipairs(news.groups and database:changed_streams() or {}) do
+    if not news.keys[key] then keys[#keys + 1] = key end
+  end
+  for key in pairs(news.keys) do keys[#keys + 1] = key end
+  for first = 1, #keys, BATCH do
+    count = count + database:copy(table.move(keys, first, math.min(first + BATCH - 1, #keys), 1, {}))
+  end
+  return count
+end
+
+-- Gives how many keys somebody changed.
+local function round(self)
+  local news <const>, count = self.changes:take(), 0
+  if news.all then
+    self.context.note "a database was flushed or swapped, or very many keys changed: all is copied anew"
+    return math.max(1, copy_all(self))
+  end
+  if next(news.keys) then look_at_databases(self) end
+  for _, database in ipairs(self.databases) do count = count + copy_changed(database, news) end
+  return count
+end
+
+local function follow(self)
+  local context <const>, is_caught_up = self.context, false
+  while not self.is_stopped do
+    local began_ms <const> = context.now_ms()
+    local count <const> = round(self)
+    local behind_ms <const> = math.ceil(context.now_ms() - began_ms)
+    local behind <const> = text.show_duration(behind_ms)
+    if not is_caught_up and behind_ms <= CAUGHT_UP_MS then
+      is_caught_up = true
+      context.show({ caught_up = true, behind_ms = behind_ms },
+        "caught up: to switch, stop who writes to the server, then end this by Ctrl-C")
+    elseif is_caught_up and behind_ms > BEHIND_MS then
+      is_caught_up = false
+      context.show({ caught_up = false, behind_ms = behind_ms }, "behind again, by " .. behind)
+    end
+    if count > 0 then tell_progress(self, ("following, %s behind: %d keys changed"):format(behind, count)) end
+    task.sleep(ROUND_EVERY)
+  end
+end
+
+-- ── From its beginning to its end ──
+
+---@class myco.import.outcome
+---@field databases { database: integer, septum: string, keys: integer }[] what they have now
+---@field not_taken { database: integer?, key: string?, what: string?, why: string }[]
+---@field is_written_to boolean? the server, still; nil: it does not tell
+
+local function outcome(self, is_written_to)
+  local found <const> = { databases = {}, not_taken = {}, is_written_to = is_written_to }
+  for i, database in ipairs(self.databases) do
+    local target <const> = database.target
+    found.databases[i] = { database = database.number, septum = target.septum, keys = target:call "DBSIZE" }
+    for key, why in pairs(database.missing) do
+      table.insert(found.not_taken, { database = database.number, key = key, why = why })
+    end
+  end
+  for what, why in pairs(self.others) do table.insert(found.not_taken, { what = what, why = why }) end
+  return found
+end
+
+local function run(self)
+  local source <close> = sources.open(self.settings)
+  local heard <close>, message, code = changes.open(source, self.settings)
+  self.source, self.changes, self.databases, self.others, self.told_ms = source, heard, {}, {}, self.context.now_ms()
+  if not heard and self.follows then stop.now("changes can't be followed: " .. message, code) end
+  if not heard then self.context.note("what is written meanwhile may be missed: " .. message) end
+  if (source:info "memory".number_of_libraries or "0") ~= "0" then
+    leave_out(self, "libraries of functions", "they are no keys: FUNCTION LIST WITHCODE shows them")
+  end
+  self.context.note(("%d keys read"):format(copy_all(self)))
+  if not heard then return outcome(self, nil) end
+  if self.follows then follow(self) end
+  round(self)
+  task.sleep(QUIET)
+  return outcome(self, round(self) > 0)
+end
+
+--- Does it.
+---@param import myco.import
+---@return myco.import.outcome?
+---@return string? message
+---@return string? code
+function M.run(import) return stop.catch(run, import) end
+
+return M

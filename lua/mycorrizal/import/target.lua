@@ -1,0 +1,87 @@
+-- A septum that keys go to: commands gather, and go to the node together (mycorrizal.admin.import).
+
+local frame <const> = require "mycorrizal.io.frame"
+local sources <const> = require "mycorrizal.import.source"
+local stop <const> = require "mycorrizal.import.stop"
+
+local M <const> = {}
+
+local ENOUGH_SIZE <const> = 1 << 20 -- bytes of commands that gathered: then they go
+local WORD_SIZE <const> = 16 -- that a word takes beside its bytes, at most
+local COMMAND_SIZE_MAX <const> = 12 << 20 -- as for the clients of the module redis
+
+---@class myco.import.target
+---@field septum string
+---@field refused table<string, string> why, by key: of what was put since begin()
+---@field private way pulse.way
+---@field private reader myco.frame_reader
+---@field private commands (string|number)[][]
+---@field private keys string[] of each
+---@field private size integer
+local Target <const> = {}
+Target.__index = Target
+
+--- The replies to commands. It stops with EUNKNOWN where a primary died meanwhile.
+---@param commands (string|number)[][]
+---@return any[]
+function Target:ask(commands)
+  local sent <const>, why = self.way:send(stop.unless(frame.encode { commands = commands }))
+  if not sent then stop.now(why, "ENOTCONN") end
+  while true do
+    local answer <const>, message, code = self.reader:next()
+    if message then stop.now(message, code) end
+    if answer then return (stop.unless(answer.replies, ("%s: %s"):format(self.septum, answer.failure), answer.code)) end
+    local bytes <const>, ended = self.way:read()
+    self.reader:feed(stop.unless(bytes, ended, "ENOTCONN"))
+  end
+end
+
+--- The reply to one, of which an error stops.
+---@param ... string|number
+---@return any
+function Target:call(...)
+  local reply <const> = self:ask { { ... } }[1]
+  if sources.refusal(reply) then stop.now(("%s: %s"):format(self.septum, reply.err), "EINVAL") end
+  return reply
+end
+
+--- Forgets what gathered, and what was refused.
+function Target:begin() self.commands, self.keys, self.size, self.refused = {}, {}, 0, {} end
+
+--- Says that a key can't be taken; the first reason counts.
+---@param key string
+---@param why string
+function Target:refuse(key, why) self.refused[key] = self.refused[key] or why end
+
+--- Sends what gathered.
+function Target:flush()
+  local commands <const>, keys <const> = self.commands, self.keys
+  self.commands, self.keys, self.size = {}, {}, 0
+  for i, reply in ipairs(commands[1] and self:ask(commands) or {}) do
+    if sources.refusal(reply) then self:refuse(keys[i], "the node says: " .. reply.err) end
+  end
+end
+
+--- A command that writes this key.
+---@param key string
+---@param command (string|number)[]
+function Target:put(key, command)
+  local size = 0
+  for _, word in ipairs(command) do size = size + WORD_SIZE + (type(word) == "string" and #word or 0) end
+  if size > COMMAND_SIZE_MAX then return self:refuse(key, "it has an element of more than 8 MiB") end
+  self.commands[#self.commands + 1], self.keys[#self.keys + 1], self.size = command, key, self.size + size
+  if self.size >= ENOUGH_SIZE then self:flush() end
+end
+
+--- Opens one; a septum of the module redis is made when it is not there.
+---@param client pulse.client
+---@param septum string
+---@return myco.import.target
+function M.open(client, septum)
+  local way <const> = stop.unless(client:talk { op = "import", septum = septum })
+  local self <const> = setmetatable({ septum = septum, way = way, reader = frame.reader() }, Target)
+  self:begin()
+  return self
+end
+
+return M

@@ -31,6 +31,9 @@
 #define MYCO_FENCE_NAME_MAX 79
 #define MYCO_FENCES_MAX     1024 /* names whose epochs one hypha keeps */
 #define MYCO_GROUP_MAX      1024 /* writes of one group; their keys and values: MYCO_VALUE_SIZE_MAX */
+/* … of one that only members with the feature `redis` take. Each write beyond MYCO_GROUP_MAX counts
+ * 17 bytes besides its key and value. */
+#define MYCO_LARGE_GROUP_MAX 65536
 
 /* What an acknowledgement means. */
 enum myco_level {
@@ -227,8 +230,9 @@ int myco_hypha_write(struct myco_hypha *hypha, const struct myco_write *write, u
  * is refused, none happens, and complete() says its status. A DEL of an absent key refuses nothing.
  * The fence of the first counts for all; with `look` in the first nothing is logged, and it ends
  * ECONFLICT once what is there of all keys is committed. Also EINVAL: no write, a key twice, a
- * NOOP; ETOOBIG: more than MYCO_GROUP_MAX, or than MYCO_VALUE_SIZE_MAX bytes of keys and values.
- * Every member must know groups: feature `groups`, which the caller checks. */
+ * NOOP; ETOOBIG: more than MYCO_LARGE_GROUP_MAX, or than MYCO_VALUE_SIZE_MAX bytes of keys and
+ * values. Every member must know groups: feature `groups`, and for more than MYCO_GROUP_MAX writes
+ * feature `redis`, which the caller checks. */
 int myco_hypha_write_group(
     struct myco_hypha *hypha, const struct myco_write *writes, size_t count, uint64_t token);
 /* Primary: the latest write of a key, committed or not, that lives by the log's time: what a change

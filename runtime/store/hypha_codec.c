@@ -100,6 +100,11 @@ size_t myco__hypha_record_cost(const struct myco__record *record)
            group * (sizeof(struct myco__part) + sizeof(struct myco_write));
 }
 
+bool myco__hypha_group_fits(size_t count, size_t size)
+{
+    return size <= MYCO_VALUE_SIZE_MAX && 4 + count * PART_FIXED + size <= GROUP_SIZE_MAX;
+}
+
 void myco__hypha_group_write(const struct myco_write *writes, size_t count, struct myco_buf *out)
 {
     size_t size = 4 + count * PART_FIXED;
@@ -126,7 +131,8 @@ static int group_parse(struct myco__record *record)
 {
     struct myco_reader reader = myco_reader(record->write.value.data, record->write.value.size);
     uint32_t count = myco_read_u32(&reader);
-    if (reader.bad || count == 0 || count > MYCO_GROUP_MAX) return MYCO_EPROTO;
+    if (reader.bad || count == 0 || count > MYCO_LARGE_GROUP_MAX) return MYCO_EPROTO;
+    if (count > myco_read_left(&reader) / PART_FIXED) return MYCO_EPROTO;
     record->parts = myco_try_alloc(count * (sizeof(*record->parts) + sizeof(struct myco_write)));
     if (record->parts == NULL) return MYCO_ENOMEM;
     struct myco_write *writes = (struct myco_write *)(record->parts + count);

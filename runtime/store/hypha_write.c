@@ -294,24 +294,40 @@ int myco_hypha_write(struct myco_hypha *hypha, const struct myco_write *write, u
     return rc != 0 ? rc : write_judged(hypha, &asked, token);
 }
 
+/* By an index that has the place of each write, plus 1, at the hash of its key or behind it. */
+static int check_each_once(const struct myco_write *writes, size_t count)
+{
+    uint32_t few[2 * MYCO_GROUP_MAX];
+    size_t size = 4;
+    int rc = 0;
+    while (size < 2 * count) size *= 2;
+    uint32_t *index = count <= MYCO_GROUP_MAX ? few : myco_try_alloc(size * sizeof(*index));
+    if (index == NULL) return MYCO_ENOMEM;
+    memset(index, 0, size * sizeof(*index));
+    for (size_t i = 0; i < count && rc == 0; i++) {
+        size_t at = myco_hash(writes[i].key.data, writes[i].key.size) & (size - 1);
+        while (index[at] != 0 && !myco__same_key(writes[index[at] - 1].key, writes[i].key))
+            at = (at + 1) & (size - 1);
+        if (index[at] != 0) rc = MYCO_EINVAL;
+        index[at] = (uint32_t)i + 1;
+    }
+    if (index != few) myco_free(index);
+    return rc;
+}
+
 static int check_group(const struct myco_write *writes, size_t count)
 {
-    uint64_t hashes[MYCO_GROUP_MAX];
     size_t size = 0;
     if (count == 0) return MYCO_EINVAL;
-    if (count > MYCO_GROUP_MAX) return MYCO_ETOOBIG;
+    if (count > MYCO_LARGE_GROUP_MAX) return MYCO_ETOOBIG;
     for (size_t i = 0; i < count; i++) {
         bool single = writes[i].op != MYCO_OP_NOOP && writes[i].op != MYCO_OP_GROUP;
         int rc = single ? check_sizes(&writes[i]) : MYCO_EINVAL;
         if (rc != 0) return rc;
         size += writes[i].key.size + writes[i].value.size;
-        hashes[i] = myco_hash(writes[i].key.data, writes[i].key.size);
-        for (size_t before = 0; before < i && !writes[0].look; before++) {
-            if (hashes[before] != hashes[i]) continue;
-            if (myco__same_key(writes[before].key, writes[i].key)) return MYCO_EINVAL;
-        }
     }
-    return size > MYCO_VALUE_SIZE_MAX ? MYCO_ETOOBIG : 0;
+    int rc = writes[0].look ? 0 : check_each_once(writes, count);
+    return rc == 0 && !myco__hypha_group_fits(count, size) ? MYCO_ETOOBIG : rc;
 }
 
 int myco_hypha_write_group(

@@ -24,6 +24,8 @@ local M <const> = {}
 ---@field lease number|string? of all that a node leads
 ---@field value_size_max integer|string?
 ---@field disk_reserve integer|string? with less left on its disk, streams take no messages; default "64MiB"
+---@field script_time number|string? that a script of Redis' clients gets; default: a third of the lease
+---@field script_memory integer|string? that those scripts have together; default "128MiB"
 ---@field events_max integer? events kept in memory for hypha:events(); default 4096
 ---@field log "text"|"json"? lines on stderr
 ---@field log_level string? trace, debug, info, warn (default), error
@@ -95,7 +97,7 @@ local PLAIN <const> = {
 
 local KNOWN <const> = {
   join = true, labels = true, timeout = true, lease = true, value_size_max = true, disk_reserve = true, no_lua = true,
-  insecure_network = true, no_rejoin = true, thread = true,
+  insecure_network = true, no_rejoin = true, thread = true, script_time = true, script_memory = true,
 }
 for _, name in ipairs(PLAIN) do KNOWN[name] = true end
 
@@ -127,6 +129,8 @@ function M.for_open(given)
   out.lease_ms = milliseconds(given.lease)
   out.value_size_max = given.value_size_max and text.size_bytes(given.value_size_max)
   out.disk_reserve = given.disk_reserve and text.size_bytes(given.disk_reserve)
+  out.script_ms = milliseconds(given.script_time)
+  out.script_size_max = given.script_memory and text.size_bytes(given.script_memory)
   out.no_lua = given.no_lua and 1 or nil
   out.no_rejoin = given.no_rejoin and 1 or nil
   out.thread = given.thread and 1 or nil

@@ -1,3 +1,64 @@
--- What the node of a client answers of scripts and functions; each as in commands.lua.
+-- What the node of a client answers of scripts and functions; each as in commands.lua. They run at primaries.
 
-return { commands = {} }
+local functions <const> = require "redis.functions"
+local reply <const> = require "redis.reply"
+local shelves <const> = require "redis.shelves"
+
+local OK <const> = reply.text "OK"
+
+local function load(self, _, source)
+  local shelf <const>, failure = shelves.open(self, shelves.SCRIPTS)
+  return shelf and shelves.run(shelf, true, { "shelve", source }) or failure
+end
+
+local function exists(self, _, ...)
+  local shelf <const>, failure = shelves.open(self, shelves.SCRIPTS)
+  if not shelf then return failure end
+  local found = {}
+  for i, sha in ipairs { ... } do
+    found[i] = shelves.run(shelf, false, { "exists", sha:lower() })
+    if found[i]:find "^%-" then return found[i] end
+  end
+  return reply.array(found)
+end
+
+-- The error, or nothing.
+local function empty(shelf)
+  local cursor
+  repeat
+    local page <const>, goes_on, code = shelf:page("", cursor, { keys_only = true })
+    if not page then return shelves.failure(goes_on, code) end
+    local words = { "del" }
+    for i = 1, #page, 3 do words[#words + 1] = page[i] end
+    local replied <const> = words[2] and shelves.run(shelf, true, words)
+    if replied and replied:find "^%-" then return replied end
+    cursor = goes_on
+  until cursor == ""
+end
+
+local function flush(self, client, how, more)
+  if more or not shelves.is_flush(how) then return reply.error "ERR SCRIPT FLUSH only support SYNC|ASYNC option" end
+  local refusal <const> = shelves.refusal(self, client, shelves.SCRIPTS)
+  if refusal then return refusal end
+  local shelf, failure = shelves.open(self, shelves.SCRIPTS)
+  failure = failure or empty(shelf)
+  shelves.changed(self)
+  return failure or OK
+end
+
+local function debug(_, _, how)
+  return how:lower() == "no" and OK or reply.error "ERR there is no debugger for scripts here"
+end
+
+return {
+  commands = {
+    script = shelves.command("script", {
+      debug = { min = 1, max = 1, answer = debug, doc = " NO: there is no debugger" },
+      exists = { min = 1, answer = exists, doc = " <sha1> [<sha1> ...]: whether these scripts are known" },
+      flush = { answer = flush, doc = " [ASYNC|SYNC]: forgets all scripts" },
+      kill = shelves.KILL,
+      load = { min = 1, max = 1, answer = load, doc = " <script>: keeps it for EVALSHA, and returns its SHA1" },
+    }),
+    ["function"] = shelves.command("function", functions),
+  },
+}

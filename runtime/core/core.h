@@ -29,6 +29,7 @@
 
 struct myco_core;
 struct core_reads;
+struct redis_engine_calls;
 
 /* What a node is, in its data folder (file `node`). */
 struct myco_identity {
@@ -55,6 +56,9 @@ struct myco_core_options {
     uint64_t home;                    /* id of the only cluster that it joins; 0: any */
     uint64_t disk_reserve;            /* bytes: with less left, streams take no messages */
     struct core_reads *reads;         /* lent, and freed after the core; NULL: nobody else reads */
+    /* For the scripts of Redis' clients, when the first comes. NULL, or it gives that: none run. */
+    const struct redis_engine_calls *(*engine)(struct myco_err *err);
+    uint32_t script_ms, script_size_max; /* as in struct myco_options */
 };
 
 struct myco_core_events {

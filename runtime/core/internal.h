@@ -58,6 +58,7 @@ struct myco_core {
     struct core_look *look;
     struct core_later *later;
     struct core_persist *persist;
+    struct core_scripts *scripts;
 
     struct myco_map up; /* peer → struct core_peer: those that are up */
     struct myco_timer tick, freeing;

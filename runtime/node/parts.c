@@ -14,6 +14,7 @@
 #include "node/guests.h"
 #include "node/join.h"
 #include "node/known.h"
+#include "node/scripts.h"
 #include "node/secrets.h"
 #include "node/store_keys.h"
 #include "sandbox/lua_path.h"
@@ -177,6 +178,9 @@ static int load_core(struct myco *node, const struct myco_keys *keys, struct myc
         .timeout_ms = node->options.timeout_ms,
         .value_size_max = node->options.value_size_max,
         .disk_reserve = node->options.disk_reserve ? node->options.disk_reserve : DISK_RESERVE,
+        .engine = node_load_engine,
+        .script_ms = node->options.script_ms,
+        .script_size_max = node->options.script_size_max,
         .secured = node->tls != NULL,
         .embedded = !node->alone,
         .events_max = node->options.events_max,

@@ -272,7 +272,7 @@ void myco__head_write(struct myco_buf *buf, const struct myco__head *head);
 bool myco__head_read(struct myco_reader *reader, struct myco__head *head);
 size_t myco__hypha_record_size(const struct myco_write *write);
 size_t myco__hypha_record_cost(const struct myco__record *record); /* bytes of memory */
-bool myco__hypha_group_fits(size_t count, size_t size); /* size: of keys and values */
+bool myco__hypha_group_fits(size_t count, size_t size);            /* size: of keys and values */
 /* The value of the record of a group. */
 void myco__hypha_group_write(const struct myco_write *writes, size_t count, struct myco_buf *out);
 struct myco__record *myco__hypha_record_new(const struct myco_write *write, uint64_t epoch,

@@ -118,6 +118,8 @@ static void read_options(lua_State *L, struct myco_options *options)
     options->lease_ms = number_option(L, "lease_ms", 0);
     options->value_size_max = number_option(L, "value_size_max", 0);
     options->disk_reserve = size_option(L, "disk_reserve");
+    options->script_ms = number_option(L, "script_ms", 0);
+    options->script_size_max = number_option(L, "script_size_max", 0);
     options->events_max = number_option(L, "events_max", 0);
     options->insecure_network = number_option(L, "insecure_network", 0);
     options->no_lua = number_option(L, "no_lua", 0);

@@ -2,7 +2,29 @@
 #ifndef MYCO_CORE_REDIS_NAMES_SCRIPTS_H
 #define MYCO_CORE_REDIS_NAMES_SCRIPTS_H
 
-#define REDIS_SCRIPTS(X)     /* the primary runs these */
-#define REDIS_SCRIPT_TALK(X) /* the node of the client answers these */
+/* The primary runs these. */
+#define REDIS_SCRIPTS(X)                                                                           \
+    X(eval, -3, REDIS_WRITE | REDIS_NO_SCRIPT, 0, 0, 0, scripting, "Runs a script")                \
+    X(eval_ro, -3, REDIS_READ | REDIS_NO_SCRIPT, 0, 0, 0, scripting,                               \
+        "Runs a script that only reads")                                                           \
+    X(evalsha, -3, REDIS_WRITE | REDIS_NO_SCRIPT, 0, 0, 0, scripting,                              \
+        "Runs the script of that SHA1")                                                            \
+    X(evalsha_ro, -3, REDIS_READ | REDIS_NO_SCRIPT, 0, 0, 0, scripting,                            \
+        "Runs the script of that SHA1, which only reads")                                          \
+    X(fcall, -3, REDIS_WRITE | REDIS_NO_SCRIPT, 0, 0, 0, scripting, "Runs a function")             \
+    X(fcall_ro, -3, REDIS_READ | REDIS_NO_SCRIPT, 0, 0, 0, scripting,                              \
+        "Runs a function that only reads")                                                         \
+    /* shelve SOURCE: keeps a script by its SHA1, which it returns */                              \
+    X(shelve, 2, REDIS_WRITE | REDIS_HIDDEN, 0, 0, 0, scripting, "")                               \
+    /* library CODE: the functions that it registers, as engine.h has them */                      \
+    X(library, 2, REDIS_READ | REDIS_HIDDEN, 0, 0, 0, scripting, "")                               \
+    /* doubt: scripts or functions were changed */                                                 \
+    X(doubt, 1, REDIS_READ | REDIS_HIDDEN, 0, 0, 0, scripting, "")
+
+/* The node of the client answers these. */
+#define REDIS_SCRIPT_TALK(X)                                                                       \
+    X(function, -2, REDIS_READ | REDIS_NO_SCRIPT, 0, 0, 0, scripting,                              \
+        "Loads, lists and deletes libraries of functions")                                         \
+    X(script, -2, REDIS_READ | REDIS_NO_SCRIPT, 0, 0, 0, scripting, "Loads and forgets scripts")
 
 #endif

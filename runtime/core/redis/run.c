@@ -248,7 +248,7 @@ void redis_undo(struct redis_run *run)
 /* Can all of it be one record, and one answer? */
 static bool fits(const struct redis_run *run)
 {
-    return run->draft.count <= MYCO_GROUP_MAX && run->told.size <= REPLY_MAX &&
+    return run->draft.count <= MYCO_LARGE_GROUP_MAX && run->told.size <= REPLY_MAX &&
            (run->draft.count < 2 || run->draft.size <= MYCO_VALUE_SIZE_MAX) &&
            run->reply.size <= REPLY_MAX;
 }
@@ -393,7 +393,7 @@ static void explain_size(struct redis_run *run)
     myco_resp_error(&run->reply,
         "ERR too much at once: a command or transaction writes at most %d keys with 8 MiB, and its "
         "replies have at most 12 MiB",
-        MYCO_GROUP_MAX);
+        MYCO_LARGE_GROUP_MAX);
 }
 
 /* Where the first command ends; of a transaction: all of it. */

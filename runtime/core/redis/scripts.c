@@ -1,0 +1,463 @@
+/* EVAL, FCALL and their kin: a script is one command of its run, and what it calls are commands within
+ * that. So all that it writes is one record, and one that is ended leaves nothing behind.
+ *
+ * The loop that runs it also renews the node's lease: a script has a limit of time, those of a
+ * transaction have it together, and once scripts have had their part of a turn the next ones wait. */
+#include <ctype.h>
+#include <string.h>
+
+#include "base/err.h"
+#include "base/hash.h"
+#include "core/hypha/copies.h"
+#include "core/redis/shelf.h"
+
+#define LEASE_PART 3 /* of the lease, is the time of a script unless one is given */
+#define TURN_PART  4 /* of that, is what scripts get of a turn */
+#define MEMORY_MAX (128u * 1024 * 1024) /* bytes, unless they are given */
+#define LOGGED_MAX 1024                 /* bytes of a line */
+#define NO_SCRIPT  "NOSCRIPT No matching script. Please use EVAL."
+
+/* ── turns of the loop ── */
+
+static void turned(void *data)
+{
+    struct core_scripts *room = data;
+    room->turn++;
+    room->turn_ns = 0;
+}
+
+uint64_t redis_turn(struct core_scripts *room)
+{
+    if (!room->closing) myco_defer(room->core->env, &room->turning, turned, room);
+    return room->turn;
+}
+
+void redis_put_off(struct redis_run *run)
+{
+    run->status = MYCO_EUNAVAILABLE;
+    if (run->atomic) run->core->scripts->put_off_turn = redis_turn(run->core->scripts);
+}
+
+/* ── the engine ── */
+
+static uint64_t limit_ms(const struct myco_core *core)
+{
+    uint32_t lease_ms = core->state->lease_ms ? core->state->lease_ms : core->options.lease_ms;
+    return core->options.script_ms ? core->options.script_ms : lease_ms / LEASE_PART;
+}
+
+static size_t size_max(const struct myco_core *core)
+{
+    return core->options.script_size_max ? core->options.script_size_max : MEMORY_MAX;
+}
+
+void redis_close_engine(struct core_scripts *room)
+{
+    if (room->engine) room->calls->close(room->engine);
+    room->engine = NULL;
+}
+
+static bool is_compiled(const struct core_scripts *room, const struct redis_compiled *compiled)
+{
+    return room->engine && compiled->life == room->life;
+}
+
+void redis_forget_compiled(struct core_scripts *room, struct redis_compiled *compiled)
+{
+    struct redis_job job = {.handle = compiled->handle, .limit_ns = UINT32_MAX};
+    if (is_compiled(room, compiled) && room->calls->forget(room->engine, &job) != REDIS_DONE)
+        redis_close_engine(room);
+    compiled->life = 0;
+}
+
+/* Can a script run now? If not, the reply or the run's status says why. */
+static bool is_ready(struct redis_call *call)
+{
+    struct myco_core *core = call->run->core;
+    struct core_scripts *room = core->scripts;
+    struct myco_err err = {.message = "it has no engine for them"};
+    if (!room->calls && core->options.engine) room->calls = core->options.engine(&err);
+    if (!room->calls) {
+        myco_resp_error(call->out, "ERR the node %s runs no scripts: %s", core->name, err.message);
+        return false;
+    }
+    bool has_begun = call->run->atomic && call->run->scripts_ns;
+    if (!has_begun && room->turn_ns > limit_ms(core) * 1000000 / TURN_PART) {
+        redis_put_off(call->run);
+        return false;
+    }
+    if (!room->engine) {
+        room->engine = room->calls->open(size_max(core), myco_random_u64(core->env));
+        room->life++;
+    }
+    if (!room->engine) call->run->status = MYCO_ENOMEM;
+    return room->engine != NULL;
+}
+
+/* ── what a script turns to ── */
+
+struct running {
+    struct redis_script_host host;
+    struct redis_run *run;
+    bool reads;  /* and may not write */
+    size_t size; /* of the arguments of its commands, which stay until the run ends */
+    struct myco_buf reply;
+};
+
+static bool is_known(enum redis_command command)
+{
+    return command != REDIS_COMMAND_COUNT && !(redis_names[command].flags & REDIS_HIDDEN);
+}
+
+/* NULL: it may. */
+static const char *refusal(const struct running *running, enum redis_command command)
+{
+    if (command >= REDIS_FIRST_TALK || redis_names[command].flags & REDIS_NO_SCRIPT)
+        return "This Redis command is not allowed from script";
+    if (running->reads && redis_names[command].flags & REDIS_WRITE)
+        return "Write commands are not allowed from read-only scripts.";
+    return NULL;
+}
+
+/* NULL: that is too much. */
+static const struct myco_slice *copy_arguments(
+    struct running *running, uint32_t count, const struct myco_slice *arguments)
+{
+    size_t size = count * sizeof *arguments;
+    for (uint32_t i = 0; i < count; i++) size += arguments[i].size;
+    running->size += size;
+    if (running->size > size_max(running->run->core)) return NULL;
+    struct myco_slice *copies = (void *)redis_make(running->run, size);
+    if (!copies) return NULL;
+    char *bytes = (char *)(copies + count);
+    for (uint32_t i = 0; i < count; bytes += arguments[i++].size)
+        copies[i] =
+            myco_bytes(memcpy(bytes, arguments[i].data, arguments[i].size), arguments[i].size);
+    return copies;
+}
+
+static bool host_call(struct redis_script_host *host, unsigned version, uint32_t count,
+    const struct myco_slice *arguments, struct myco_slice *reply)
+{
+    struct running *running = MYCO_CONTAINER(host, struct running, host);
+    struct redis_run *run = running->run;
+    enum redis_command command = redis_find_command(arguments[0]);
+    const char *why = !is_known(command) ? "Unknown Redis command called from script"
+                      : !redis_arity_fits(command, count)
+                          ? "Wrong number of args calling Redis command from script"
+                          : refusal(running, command);
+    myco_buf_clear(&running->reply);
+    if (why) {
+        myco_resp_error(&running->reply, "ERR %s", why);
+    } else {
+        unsigned clients = run->version;
+        arguments = copy_arguments(running, count, arguments);
+        if (!arguments) return false;
+        run->version = version;
+        redis_run_call(run, &running->reply, count, arguments);
+        run->version = clients;
+    }
+    *reply = myco_buf_as_slice(&running->reply);
+    return !run->status && !running->reply.failed;
+}
+
+static int host_may(struct redis_script_host *host, struct myco_slice name)
+{
+    enum redis_command command = redis_find_command(name);
+    return is_known(command) ? !refusal(MYCO_CONTAINER(host, struct running, host), command) : -1;
+}
+
+static void host_log(struct redis_script_host *host, int level, struct myco_slice text)
+{
+    const struct running *running = MYCO_CONTAINER(host, struct running, host);
+    int size = text.size < LOGGED_MAX ? (int)text.size : LOGGED_MAX;
+    MYCO_LOG_AT(running->run->core->env->log, MYCO_LOG_TRACE + level, "redis", "a script says",
+        "septum=%s text=%.*s", running->run->septum->name, size,
+        size ? (const char *)text.data : "");
+}
+
+/* ── jobs ── */
+
+static void explain(const struct redis_call *call, enum redis_outcome outcome)
+{
+    const struct myco_core *core = call->run->core;
+    if (outcome == REDIS_TOO_LONG)
+        myco_resp_error(call->out,
+            "ERR %s took more than %llu ms (the node's option script_time), and nothing of it "
+            "happened",
+            call->run->atomic ? "with those before it in the transaction the script" : "the script",
+            (unsigned long long)limit_ms(core));
+    else
+        myco_resp_error(call->out,
+            "OOM the script took more than %zu MiB (the node's option script_memory), or its reply "
+            "more than 12 MiB, and nothing of it happened",
+            size_max(core) >> 20);
+}
+
+/* On a loaded machine a script may cost the node its lease before it is ended. Then the answer can't
+ * be given, and the run comes again: it is told what came of it, and does not do that once more. */
+
+static uint64_t mark_of(const struct redis_call *call)
+{
+    uint64_t mark = call->run->copy->stream;
+    for (uint32_t i = 0; i < call->count; i++)
+        mark = mark * 31 + myco_hash(call->arguments[i].data, call->arguments[i].size);
+    return mark;
+}
+
+static void note_ended(const struct redis_call *call, enum redis_outcome outcome)
+{
+    struct myco_core *core = call->run->core;
+    if (myco_lease_valid(core->lease)) return;
+    core->scripts->ended = (struct redis_ended){
+        outcome, mark_of(call), myco_now_ms(core->env) + core->options.timeout_ms};
+}
+
+static bool was_ended(const struct redis_call *call)
+{
+    struct redis_ended *ended = &call->run->core->scripts->ended;
+    if (ended->until_ms <= myco_now_ms(call->run->core->env) || ended->mark != mark_of(call))
+        return false;
+    explain(call, ended->outcome);
+    ended->until_ms = 0;
+    return true;
+}
+
+/* false: the reply says why not. Else job->answer is lent until the next job. */
+static bool work(struct redis_call *call, struct redis_job *job, redis_engine_job *how, bool reads)
+{
+    struct redis_run *run = call->run;
+    struct core_scripts *room = run->core->scripts;
+    struct running running = {{host_call, host_may, host_log}, .run = run, .reads = reads};
+    uint64_t began_ns = myco_now_ns(run->core->env), limit_ns = limit_ms(run->core) * 1000000;
+    uint64_t spent_ns = run->atomic ? run->scripts_ns : 0;
+    if (was_ended(call)) return false;
+    job->host = &running.host;
+    job->limit_ns = spent_ns < limit_ns ? limit_ns - spent_ns : 0;
+    enum redis_outcome outcome = job->limit_ns ? how(room->engine, job) : REDIS_TOO_LONG;
+    job->host = NULL;
+    myco_buf_free(&running.reply);
+    if (outcome == REDIS_FAILED) myco_buf_bytes(call->out, job->answer.data, job->answer.size);
+    if (outcome > REDIS_FAILED) {
+        redis_undo(run);
+        redis_close_engine(room);
+        explain(call, outcome);
+        note_ended(call, outcome);
+    }
+    redis_turn(room);
+    room->turn_ns += myco_now_ns(run->core->env) - began_ns;
+    run->scripts_ns += job->spent_ns;
+    return outcome == REDIS_DONE;
+}
+
+/* The first line is left out if it is not Lua's; its end stays, so that lines keep their numbers. */
+static struct myco_slice body_of(struct myco_slice source)
+{
+    bool has_shebang = source.size >= 2 && memcmp(source.data, "#!", 2) == 0;
+    const char *end = has_shebang ? memchr(source.data, '\n', source.size) : NULL;
+    return end ? myco_bytes(end, source.size - (size_t)(end - (const char *)source.data)) : source;
+}
+
+static bool compile(struct redis_call *call, struct myco_slice source, bool is_library,
+    struct redis_compiled *compiled, struct myco_slice *answer)
+{
+    struct core_scripts *room = call->run->core->scripts;
+    struct redis_job job = {.source = body_of(source)};
+    if (!is_ready(call)) return false;
+    if (is_compiled(room, compiled)) return true;
+    if (!work(call, &job, is_library ? room->calls->load : room->calls->compile, true))
+        return false;
+    *compiled = (struct redis_compiled){job.handle, room->life};
+    if (answer) *answer = job.answer;
+    return true;
+}
+
+/* ── "#!lua flags=no-writes" ── */
+
+struct shebang {
+    bool is_there;
+    unsigned flags;
+};
+
+/* Takes what stands before the next of `signs`, and that. */
+static struct myco_slice take_word(struct myco_slice *rest, const char *signs)
+{
+    const char *text = rest->data;
+    size_t size = 0;
+    while (size < rest->size && !strchr(signs, text[size])) size++;
+    size_t taken = size + (size < rest->size);
+    *rest = myco_bytes(text + taken, rest->size - taken);
+    return myco_bytes(text, size);
+}
+
+static bool is_same(struct myco_slice word, const char *text)
+{
+    return word.size == strlen(text) && memcmp(word.data, text, word.size) == 0;
+}
+
+static bool refuse_word(const struct redis_call *call, const char *why, struct myco_slice word)
+{
+    myco_resp_error(call->out, "ERR %s: %.*s", why, word.size < 128 ? (int)word.size : 128,
+        (const char *)word.data);
+    return false;
+}
+
+static bool read_flags(const struct redis_call *call, struct myco_slice list, unsigned *flags)
+{
+    static const char *const names[] = {REDIS_SCRIPT_FLAGS, NULL};
+    while (list.size) {
+        struct myco_slice flag = take_word(&list, ",");
+        unsigned bit = 0;
+        while (names[bit] && !is_same(flag, names[bit])) bit++;
+        if (!names[bit]) return refuse_word(call, "Unexpected flag in script shebang", flag);
+        *flags |= 1u << bit;
+    }
+    return true;
+}
+
+static bool read_shebang(
+    const struct redis_call *call, struct myco_slice source, struct shebang *shebang)
+{
+    struct myco_slice line = {source.data, source.size - body_of(source).size};
+    *shebang = (struct shebang){source.size >= 2 && memcmp(source.data, "#!", 2) == 0, 0};
+    if (!shebang->is_there) return true;
+    if (!line.size) {
+        myco_resp_error(call->out, "ERR Invalid script shebang");
+        return false;
+    }
+    struct myco_slice engine = take_word(&line, " \t\r");
+    if (!is_same(engine, "#!lua"))
+        return refuse_word(call, "Unexpected engine in script shebang", engine);
+    while (line.size) {
+        struct myco_slice option = take_word(&line, " \t\r"), value = option;
+        if (!option.size) continue;
+        if (!is_same(take_word(&value, "="), "flags") || option.size < sizeof "flags")
+            return refuse_word(call, "Unknown lua shebang option", option);
+        if (!read_flags(call, value, &shebang->flags)) return false;
+    }
+    return true;
+}
+
+/* ── commands ── NAME script count key … argument … */
+
+static bool read_keys(const struct redis_call *call, const char *no_number, struct redis_job *job)
+{
+    int64_t count = 0;
+    *job = (struct redis_job){
+        .arguments = call->arguments + 3, .count = call->count - 3, .version = call->run->version};
+    const char *why = !myco_resp_number(call->arguments[2], &count) ? no_number
+                      : count > job->count
+                          ? "ERR Number of keys can't be greater than number of args"
+                      : count < 0 ? "ERR Number of keys can't be negative"
+                                  : NULL;
+    if (why) myco_resp_error(call->out, "%s", why);
+    job->key_count = (uint32_t)count;
+    return !why;
+}
+
+static void run_job(struct redis_call *call, struct redis_job *job, struct shebang shebang)
+{
+    bool only_reads = !(redis_names[call->command].flags & REDIS_WRITE);
+    bool no_writes = shebang.flags & REDIS_SCRIPT_NO_WRITES;
+    if (only_reads && shebang.is_there && !no_writes)
+        myco_resp_error(
+            call->out, "ERR Can not execute a script with write flag using *_ro command.");
+    else if (work(call, job, call->run->core->scripts->calls->run, only_reads || no_writes))
+        myco_buf_bytes(call->out, job->answer.data, job->answer.size);
+}
+
+static void run_script(struct redis_call *call, struct redis_job *job, struct redis_script *script)
+{
+    struct myco_slice source = myco_buf_as_slice(&script->source);
+    struct shebang shebang;
+    if (!read_shebang(call, source, &shebang) ||
+        !compile(call, source, false, &script->compiled, NULL)) {
+        if (!call->run->status) redis_shelf_drop(call->run->core->scripts, script);
+        return;
+    }
+    job->name = script->sha;
+    job->handle = script->compiled.handle;
+    if (redis_shelf_has(call->run, script)) run_job(call, job, shebang);
+}
+
+void redis_do_eval(struct redis_call *call)
+{
+    struct redis_job job;
+    char sha[REDIS_SHA_SIZE + 1];
+    if (!read_keys(call, REDIS_NO_INTEGER, &job)) return;
+    redis_sha(call->arguments[1], sha);
+    struct redis_script *script = redis_shelf_keep(call->run, sha, call->arguments[1]);
+    if (script) run_script(call, &job, script);
+}
+
+void redis_do_evalsha(struct redis_call *call)
+{
+    struct redis_job job;
+    char sha[REDIS_SHA_SIZE + 1] = "";
+    const unsigned char *given = call->arguments[1].data;
+    size_t size = call->arguments[1].size == REDIS_SHA_SIZE ? REDIS_SHA_SIZE : 0;
+    if (size && !read_keys(call, REDIS_NO_INTEGER, &job)) return;
+    for (size_t i = 0; i < size && isxdigit(given[i]); i++) sha[i] = (char)(given[i] | 32);
+    struct redis_script *script =
+        sha[REDIS_SHA_SIZE - 1] ? redis_shelf_script(call->run, sha) : NULL;
+    if (script)
+        run_script(call, &job, script);
+    else
+        myco_resp_error(call->out, NO_SCRIPT);
+}
+
+void redis_do_fcall(struct redis_call *call)
+{
+    struct redis_job job;
+    const struct redis_function *function = redis_shelf_function(call->run, call->arguments[1]);
+    if (!function) {
+        myco_resp_error(call->out, "ERR Function not found");
+        return;
+    }
+    struct redis_library *libraries = (void *)call->run->core->scripts->libraries.data;
+    struct redis_library *library = &libraries[function->library];
+    if (!read_keys(call, "ERR Bad number of keys provided", &job)) return;
+    if (!compile(call, library->code, true, &library->compiled, NULL)) return;
+    job.name = function->name;
+    job.handle = library->compiled.handle;
+    run_job(call, &job, (struct shebang){true, function->flags});
+}
+
+void redis_do_eval_ro(struct redis_call *call)
+{
+    redis_do_eval(call);
+}
+
+void redis_do_evalsha_ro(struct redis_call *call)
+{
+    redis_do_evalsha(call);
+}
+
+void redis_do_fcall_ro(struct redis_call *call)
+{
+    redis_do_fcall(call);
+}
+
+/* ── at the shelves ── */
+
+void redis_do_shelve(struct redis_call *call)
+{
+    struct redis_compiled compiled = {0};
+    struct myco_slice source = call->arguments[1];
+    struct shebang shebang;
+    char *sha = redis_make(call->run, REDIS_SHA_SIZE + 1);
+    if (!sha || !read_shebang(call, source, &shebang)) return;
+    if (!compile(call, source, false, &compiled, NULL)) return;
+    redis_forget_compiled(call->run->core->scripts, &compiled);
+    redis_sha(source, sha);
+    if (redis_put(call, myco_str(sha), source, 0)) myco_resp_bytes(call->out, myco_str(sha));
+}
+
+void redis_do_library(struct redis_call *call)
+{
+    struct redis_compiled compiled = {0};
+    struct myco_slice functions = {NULL, 0};
+    if (!compile(call, call->arguments[1], true, &compiled, &functions)) return;
+    myco_resp_bytes(call->out, functions);
+    redis_forget_compiled(call->run->core->scripts, &compiled);
+}

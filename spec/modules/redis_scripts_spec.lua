@@ -1,0 +1,237 @@
+-- Catches: a script whose reply or error is another one than in Redis; one that holds the node's loop or its memory, or
+-- leaves something behind when it is ended; one that changes what the next finds; and a reader who writes by a script.
+
+local core <const> = require "mycorrizal.core"
+local helper <const> = require "spec.support.helper"
+local redis <const> = require "spec.support.redis"
+local resp <const> = require "spec.support.resp"
+local uv <const> = require "luv"
+
+local COMMANDS <const> = "spec/support/redis_scripts.txt"
+
+-- Patterns and texts by dice of its own: what the functions of `string` make of them.
+local PATTERNS <const> = [=[
+local seed, said = tonumber(ARGV[1]), {}
+local function any(list, most)
+  local parts = {}
+  for i = 0, most do
+    seed = seed * 16807 % 2147483647
+    parts[i] = i == 0 and seed % (most + 1) or i <= parts[0] and list[seed % #list + 1] or nil
+  end
+  return table.concat(parts)
+end
+local signs = { "a", "b", ".", "%a", "%D", "%z", "[ab]", "[^a]", "[%d-]", "[]a-c]", "*", "+", "-", "?", "(", ")",
+  "(.-)", "(a*)", "()", "^", "$", "%1", "%b()", "%f[%w]", "%", "[", "%(" }
+local function note(...) said[#said + 1] = cmsgpack.pack(...) end
+for _ = 1, 150 do
+  local text, pattern = any({ "a", "a", "b", "1", "(", ")", " ", "\0", "-" }, 9), any(signs, 5)
+  note(pcall(string.find, text, pattern, seed % 7 - 3))
+  note(pcall(string.match, text, pattern))
+  note(pcall(string.gsub, text, pattern, "<%0%1%%>", seed % 4))
+  note(pcall(string.gsub, text, pattern, { a = 1, b = false }))
+  note(pcall(function() for a, b in text:gmatch(pattern) do note(a, b) end end))
+end
+return redis.sha1hex(table.concat(said))
+]=]
+
+local function transcript(address, protocol)
+  local client <close> = resp.connect(address)
+  local lines = {}
+  client:ask("hello", protocol)
+  for line in io.lines(COMMANDS) do
+    lines[#lines + 1] = ("%s → %s"):format(line, client:ask(table.unpack(resp.words(line))))
+  end
+  for seed = protocol * 10, protocol * 10 + 9 do lines[#lines + 1] = client:ask("eval", PATTERNS, 0, seed) end
+  return lines
+end
+
+local function start(folder, ...)
+  local config <const> = 'return { modules = { { "redis", listen = "127.0.0.1:0" } } }'
+  local node <const> = helper.start_node(folder, "--config", helper.write(folder .. "/config.lua", config), ...)
+  return node, helper.wait_until("the module to listen", 20, function()
+    local file <close> = assert(io.open(folder .. "/api-1.log"))
+    return file:read("a"):match "listening on redis://(%S+)"
+  end)
+end
+
+describe("scripts of Redis' clients", function()
+  local folder, node, address
+
+  setup(function()
+    folder = helper.new_folder()
+    node, address = start(folder, "--lease", "5s", "--script-time", "200ms", "--script-memory", "16MiB")
+  end)
+
+  teardown(function()
+    helper.stop_node(node)
+    helper.remove(folder)
+  end)
+
+  it("answer as in Redis, to the letter, and their libraries move there and back", function()
+    local real <const> = redis.start()
+    finally(function() real:stop() end)
+    local differences = {}
+    for protocol = 2, 3 do
+      local theirs <const> = transcript("127.0.0.1:" .. real.port, protocol)
+      local ours <const> = transcript(address, protocol)
+      for i = 1, #theirs do
+        if theirs[i] ~= ours[i] then differences[#differences + 1] = theirs[i] .. "\nours: " .. ours[i] end
+      end
+    end
+    assert.equal("", table.concat(differences, "\n"))
+
+    local there <close> = resp.connect("127.0.0.1:" .. real.port)
+    local here <close> = resp.connect(address)
+    local function move(from, to) return to:ask("function", "restore", from:ask("function", "dump"):sub(2, -2)) end
+    local long <const> = ("much the same, "):rep(40) -- Redis compresses it
+    there:ask("function", "load", "#!lua name=l\nredis.register_function('f', function() return '" .. long .. "' end)")
+    assert.equal("+OK", move(there, here))
+    assert.equal("-ERR Library l already exists", move(there, here))
+    there:ask("function", "flush")
+    assert.equal("+OK", move(here, there))
+    for _, client in ipairs { here, there } do assert.equal('"' .. long .. '"', client:ask("fcall", "f", 0)) end
+  end)
+
+  it("are ended when they take too long, however they spend it, and nothing of them happened", function()
+    local client <close> = resp.connect(address)
+    local listener <close> = resp.connect(address)
+    listener:ask("subscribe", "news")
+    client:ask("rpush", "list", "a")
+    for _, endless in ipairs {
+      "while true do pcall(function() while true do end end) end",
+      "while true do xpcall(function() while true do end end, function() while true do end end) end",
+      "while true do coroutine.resume(coroutine.create(function() while true do end end)) end",
+      "return ('a'):rep(5000):find('.-.-.-.-.-b')",
+      "while true do redis.call('keys', '*') end",
+    } do
+      local script <const> = "redis.call('rpush', 'list', 'b'); redis.call('publish', 'news', 'no'); " .. endless
+      assert.matches("^%-ERR the script took more than 200 ms", client:ask("eval", script, 0), endless)
+    end
+    assert.matches("took more than", client:ask("function", "load", "#!lua name=endless\nwhile true do end"))
+    assert.equal('*["a"]', client:ask("lrange", "list", 0, -1))
+    client:ask("eval", "redis.call('publish', 'news', 'yes')", 0)
+    assert.equal('*["message" "news" "yes"]', listener:read())
+  end)
+
+  it("are ended once, also when that has cost the node its lease", function()
+    local own <const> = helper.new_folder()
+    local hasty <const>, at = start(own, "--script-time", "400ms")
+    finally(function()
+      helper.stop_node(hasty)
+      helper.remove(own)
+    end)
+    local client <close> = resp.connect(at)
+    assert.matches("^%-ERR the script took more", client:ask("eval", "redis.call('del', 'k') while true do end", 0))
+  end)
+
+  it("are ended when they take too much memory", function()
+    local client <close> = resp.connect(address)
+    for _, greedy in ipairs {
+      "local s = ('x'):rep(1e6); pcall(function() while true do s = s .. s end end); return 1",
+      "return ('x'):rep(2^40)",
+      "local s = ('x'):rep(1e6); while true do redis.call('set', 'large', s) end",
+      "local t = { ('x'):rep(1e6) }; for _ = 1, 40 do t = { t, t } end; return t",
+      "local t = { ('x'):rep(1e6) }; for _ = 1, 15 do t = { t, t } end; return #cmsgpack.pack(t)",
+    } do
+      local script <const> = "redis.call('set', 'm', 1); " .. greedy
+      assert.matches("^%-OOM the script took more", client:ask("eval", script, 0), greedy)
+    end
+    assert.equal(":0", client:ask("exists", "m", "large"))
+  end)
+
+  it("get an error for what would go beyond Lua", function()
+    local client <close> = resp.connect(address)
+    for script, error in pairs {
+      ["return loadstring(string.dump(function() end))()"] = "attempt to call a nil value",
+      ["local f = string.dump(function() end); return assert(load(function() "
+        .. "local all = f; f = nil; return all end))"] = "binary chunk",
+      ["\27Lua"] = "Error compiling script",
+      ["return unpack({}, -2^31, 2^31 - 1)"] = "too many results",
+      ["return ('a'):rep(9999):find(('a?'):rep(9999))"] = "pattern too complex",
+      ["return cmsgpack.unpack(('\\145'):rep(1e5))"] = "nested too deeply",
+      ["return struct.unpack('bc0', '\\255ab')"] = "data string too short",
+      ["local function f() return 1 + f() end; return f()"] = "stack overflow",
+      ["local function f() return (('a'):gsub('a', f)) end; return f()"] = "C stack overflow",
+      ["getmetatable('').__index = {}"] = "readonly table",
+      ["table.insert(redis, 1)"] = "readonly table",
+      ["return redis.call('doubt')"] = "Unknown Redis command",
+    } do
+      assert.matches("^%-ERR.*" .. error, client:ask("eval", script, 0), script)
+    end
+  end)
+
+  it("leave nothing behind for the next", function()
+    local client <close> = resp.connect(address)
+    local script <const> = "local said = { cjson.encode(1 / 3), type(redis.call('get', 'none')) }; redis.setresp(3); "
+      .. "cjson.encode_number_precision(2); local set = setfenv; set(0, {}); set(1, {}); return said"
+    for _ = 1, 2 do assert.equal('*["0.33333333333333" "boolean"]', client:ask("eval", script, 0)) end
+  end)
+
+  it("never wait", function()
+    local client <close> = resp.connect(address)
+    assert.equal("$-1", client:ask("eval", "return redis.call('blpop', 'empty', 0)", 0))
+  end)
+
+  it("write thousands of keys at once", function()
+    local client <close> = resp.connect(address)
+    client:ask("select", 2)
+    assert.equal("$-1", client:ask("eval", "for i = 1, 3000 do redis.call('set', 'k' .. i, i) end", 0))
+    assert.equal(":3000", client:ask "dbsize")
+    assert.equal(":3000", client:ask("eval", "return redis.call('del', unpack(redis.call('keys', '*')))", 0))
+  end)
+
+  it("keep their order in a pipeline of new ones, of which each runs once", function()
+    local client <close> = resp.connect(address)
+    local sent = {}
+    for i = 1, 200 do sent[i] = resp.command { "eval", "return redis.call('incr', 'order') -- " .. i, "0" } end
+    client:send(table.concat(sent))
+    for i = 1, #sent do assert.equal(":" .. i, client:read()) end
+  end)
+
+  it("are run by hiredis, as all else that its users do", function()
+    local program <const> = folder .. "/hiredis"
+    local built <const> = helper.run_program { "cc", "-o", program, "spec/redis/hiredis.c", "-lhiredis" }
+    assert.equal(0, built.status, built.err)
+    local ran <const> = helper.run_program { program, address:match "%d+$" }
+    assert.equal(0, ran.status, ran.err)
+  end)
+
+  it("are refused by a node that was built without Lua 5.1, which says so", function()
+    local own <const> = helper.new_folder()
+    assert.equal(0, helper.run_program({ "cp", assert(core.library "redis"), own }).status)
+    assert(uv.os_setenv("MYCORRIZAL_MODULES", own))
+    local is_started <const>, lacking, at = pcall(start, own)
+    assert(uv.os_unsetenv "MYCORRIZAL_MODULES")
+    assert(is_started, lacking)
+    finally(function()
+      helper.stop_node(lacking)
+      helper.remove(own)
+    end)
+    local client <close> = resp.connect(at)
+    assert.matches("^%-ERR the node api%-1 runs no scripts.*liblua5%.1%-0%-dev", client:ask("eval", "return 1", 0))
+    assert.equal("+OK", client:ask("set", "k", "v"))
+  end)
+
+  it("are run by who may only read, if they only read", function()
+    local own <const> = helper.new_folder()
+    local secured <const>, at = start(own)
+    finally(function()
+      helper.stop_node(secured)
+      helper.remove(own)
+    end)
+    local client <close> = resp.connect(at)
+    client:ask("set", "k", "v")
+    client:ask("function", "load", "#!lua name=l\nredis.register_function { function_name = 'f', "
+      .. "flags = { 'no-writes' }, callback = function() return redis.call('get', 'k') end }")
+    local secret <const> = helper.pulse(secured, { "user", "set", "alice", "--role", "reader" }).out:match "alice:(%S+)"
+    helper.wait_until("alice to be known", 10, function() return client:ask("auth", "alice", secret) == "+OK" end)
+    assert.equal('"v"', client:ask("eval_ro", "return redis.call('get', 'k')", 0))
+    assert.equal('"v"', client:ask("evalsha_ro", client:ask("script", "load", "return 'v'"):sub(2, -2), 0))
+    assert.equal('"v"', client:ask("fcall_ro", "f", 0))
+    assert.matches("^%-ERR Write commands are not allowed", client:ask("eval_ro", "redis.call('del', 'k')", 0))
+    for _, line in ipairs { "eval '' 0", "fcall f 0", "script flush", "function flush", "function delete l",
+      "function load x", "function restore x" } do
+      assert.matches("^%-NOPERM", client:ask(table.unpack(resp.words(line))), line)
+    end
+  end)
+end)

@@ -309,20 +309,15 @@ uint32_t rec_batch_text(struct rec_batch *batch, const void *bytes, uint32_t siz
     return rec_batch_made(batch, size);
 }
 
-struct rec_row *rec_row_add(struct rec_batch *batch, uint32_t line, uint32_t line_size)
+bool rec_rows_reserve_more(struct rec_batch *batch)
 {
     if (!batch->cells && !rec_cells_reserve(batch, 1))
-        return NULL; /* so that all may point there */
-    if (!grow(batch, (void **)&batch->rows, &batch->row_capacity, (uint64_t)batch->row_count + 1,
-            sizeof *batch->rows))
-        return NULL;
-    struct rec_row *row = &batch->rows[batch->row_count++];
-    *row = (struct rec_row){
-        .first = batch->cell_count, .line = line, .line_size = line_size, .shape = REC_EMPTY};
-    return row;
+        return false; /* so that all may point there */
+    return grow(batch, (void **)&batch->rows, &batch->row_capacity, (uint64_t)batch->row_count + 1,
+        sizeof *batch->rows);
 }
 
-bool rec_cells_reserve(struct rec_batch *batch, uint32_t count)
+bool rec_cells_reserve_more(struct rec_batch *batch, uint32_t count)
 {
     return grow(batch, (void **)&batch->cells, &batch->cell_capacity,
         (uint64_t)batch->cell_count + count, sizeof *batch->cells);
@@ -330,7 +325,7 @@ bool rec_cells_reserve(struct rec_batch *batch, uint32_t count)
 
 /* A cell behind those of the row. They stand close together, so a row that is not the last one, and has no
  * free cells behind it, moves to the end first; who gets one field mostly gets more. */
-enum { SPARE = 3, SPARE_MAX = 12 };
+enum { SPARE = REC_SPARE_STEP, SPARE_MAX = 12 };
 
 static struct rec_cell *next_cell(struct rec_batch *batch, struct rec_row *row)
 {

@@ -130,23 +130,39 @@ static inline uint32_t rec_batch_made(struct rec_batch *batch, uint32_t size) /*
 uint32_t rec_batch_text(struct rec_batch *batch, const void *bytes, uint32_t size); /* copies */
 
 /* A new row without cells, then its cells, one by one. NULL: no memory. */
-struct rec_row *rec_row_add(struct rec_batch *batch, uint32_t line, uint32_t line_size);
+bool rec_rows_reserve_more(struct rec_batch *batch);
+static inline struct rec_row *rec_row_add(
+    struct rec_batch *batch, uint32_t line, uint32_t line_size)
+{
+    if ((batch->row_count == batch->row_capacity || !batch->cells) && !rec_rows_reserve_more(batch))
+        return NULL;
+    struct rec_row *row = &batch->rows[batch->row_count++];
+    *row = (struct rec_row){
+        .first = batch->cell_count, .line = line, .line_size = line_size, .shape = REC_EMPTY};
+    return row;
+}
 struct rec_cell *rec_cell_add(struct rec_batch *batch, struct rec_row *row, uint16_t id);
 /* The same for who knows the shape that the row gets: rec_shape_with() this id. */
 struct rec_cell *rec_cell_add_as(
     struct rec_batch *batch, struct rec_row *row, uint16_t id, uint32_t shape);
 /* For parsers, which fill many cells behind the last ones before they count them. They may move. */
-bool rec_cells_reserve(struct rec_batch *batch, uint32_t count);
+bool rec_cells_reserve_more(struct rec_batch *batch, uint32_t count);
+static inline bool rec_cells_reserve(struct rec_batch *batch, uint32_t count)
+{
+    return (uint64_t)batch->cell_count + count <= batch->cell_capacity ||
+           rec_cells_reserve_more(batch, count);
+}
 /* Rows get fields on their way. When those before did, a parser leaves room behind the row that it has
  * filled: a row without any has to move. */
-enum { REC_FREE = 0xff /* a type that no value has */ };
+enum { REC_FREE = 0xff /* a type that no value has */, REC_SPARE_STEP = 3 /* cells */ };
 static inline void rec_cells_spare(struct rec_batch *batch)
 {
     uint32_t spare = batch->spare;
     if (batch->cell_count + spare > batch->cell_capacity) return;
     struct rec_cell *cell = batch->cells + batch->cell_count;
     batch->cell_count += spare;
-    for (; spare; spare--) (cell++)->type = REC_FREE;
+    for (; spare; spare -= REC_SPARE_STEP, cell += REC_SPARE_STEP)
+        for (int i = 0; i < REC_SPARE_STEP; i++) cell[i].type = REC_FREE;
 }
 /* Of fields with the same name only the last one stays. Whoever fills cells asks for it when the row is
  * loose, or its shape `doubled`. */

@@ -7,7 +7,6 @@
 
 #include "record/expr_tree.h"
 #include "record/number.h"
-#include "record/scan.h"
 
 static const struct rec_node *operand(const struct rec_expr *expr, const struct rec_node *node)
 {
@@ -141,53 +140,15 @@ static struct rec_cell opposite(struct rec_expr *expr, const struct rec_node *no
     return rec_truth(!rec_eval_truth(expr, node->first));
 }
 
-/* ── Shorter ways for what is most frequent ── */
-
-/* cents > 100: the second number is read once for all. */
-static struct rec_cell limited(struct rec_expr *expr, const struct rec_node *node)
+/* A comparison that has a sweep, amid something that has none. */
+static struct rec_cell swept(struct rec_expr *expr, const struct rec_node *node)
 {
-    struct rec_cell value = rec_eval(expr, node->first);
-    struct myco_slice text = rec_cell_text(expr->batch, value);
-    struct rec_small small;
-    int order;
-    if ((value.type != REC_INTEGER && value.type != REC_DECIMAL) ||
-        (!rec_small_read_short(&small, text) && !rec_small_read(&small, text)) ||
-        !rec_small_compare(small, node->limit, &order))
-        return ordered(expr, node);
-    switch (node->op) {
-    case REC_OP_LESS: return rec_truth(order < 0);
-    case REC_OP_AT_MOST: return rec_truth(order <= 0);
-    case REC_OP_MORE: return rec_truth(order > 0);
-    default: return rec_truth(order >= 0);
-    }
-}
-
-/* status == 'paid' */
-static struct rec_cell spelled(struct rec_expr *expr, const struct rec_node *node)
-{
-    struct rec_cell value = rec_eval(expr, node->first);
-    const struct rec_cell *word = &expr->nodes[operand(expr, node)->next].cell;
-    if (value.type != REC_STRING || value.flags & REC_ESCAPED) return equal(expr, node);
-    const uint8_t *data = expr->batch->data;
-    bool same = value.size == word->size;
-    if (word->size > 16)
-        same = same && rec_same(data + value.at, data + word->at, word->size);
-    else /* both questions at once: their answers can't be foreseen */
-        same &= rec_same_16(data + value.at, data + word->at, word->size);
-    return rec_truth(same == (node->op == REC_OP_EQUAL));
-}
-
-static rec_eval_cb shorter(struct rec_expr *expr, struct rec_node *node)
-{
-    const struct rec_node *first = operand(expr, node), *second = &expr->nodes[first->next];
-    if (second->op != REC_OP_CONSTANT || first->op == REC_OP_CALL)
-        return NULL; /* that may be costly twice */
-    struct myco_slice text = {expr->constants.data + second->text, second->cell.size};
-    if (node->op >= REC_OP_LESS && node->op <= REC_OP_AT_LEAST && second->kind == REC_NUMBER &&
-        rec_small_read(&node->limit, text))
-        return limited;
-    bool equality = node->op == REC_OP_EQUAL || node->op == REC_OP_UNEQUAL;
-    return equality && second->kind == REC_TEXT ? spelled : NULL;
+    struct rec_flock alone;
+    struct rec_cell value;
+    alone.count = 1;
+    alone.rows[0] = expr->row;
+    if (node->sweep(expr, node, &alone, &value)) return rec_truth(value.type == REC_TRUE);
+    return node->op <= REC_OP_UNEQUAL ? equal(expr, node) : ordered(expr, node);
 }
 
 void rec_eval_prepare(struct rec_expr *expr)
@@ -211,9 +172,8 @@ void rec_eval_prepare(struct rec_expr *expr)
         struct rec_node *node = &expr->nodes[i];
         if (node->op <= REC_OP_FIELD) continue;
         node->eval = node->op == REC_OP_CALL ? node->function->call : ways[node->op];
-        rec_eval_cb way =
-            node->op >= REC_OP_EQUAL && node->op <= REC_OP_AT_LEAST ? shorter(expr, node) : NULL;
-        if (way) node->eval = way;
+        node->sweep = rec_sweep_find(expr, node);
+        if (node->sweep && node->op >= REC_OP_EQUAL) node->eval = swept;
     }
 }
 
@@ -244,6 +204,14 @@ bool rec_expr_value(struct rec_expr *expr, struct rec_row *row, struct rec_cell 
     expr->failed = false;
     *value = root->op > REC_OP_FIELD ? root->eval(expr, root) : leaf(expr);
     return !expr->failed && !expr->batch->failed;
+}
+
+bool rec_expr_sweep(struct rec_expr *expr, const struct rec_flock *flock, struct rec_cell *values)
+{
+    const struct rec_node *root = &expr->nodes[expr->root];
+    if (root->sweep && !expr->batch->failed) return root->sweep(expr, root, flock, values);
+    for (size_t i = 0; i < flock->count; i++) values[i].type = REC_OPEN;
+    return false;
 }
 
 bool rec_expr_holds(struct rec_expr *expr, struct rec_row *row)

@@ -11,7 +11,7 @@
 #define MYCO_RECORD_EXPR_H
 
 #include "base/err.h"
-#include "record/batch.h"
+#include "record/flock.h"
 
 struct rec_expr;
 
@@ -26,5 +26,10 @@ void rec_expr_begin(struct rec_expr *expr, struct rec_batch *batch);
 bool rec_expr_holds(struct rec_expr *expr, struct rec_row *row);
 /* The value: a cell without a key, valid in this batch. false: the row failed. */
 bool rec_expr_value(struct rec_expr *expr, struct rec_row *row, struct rec_cell *value);
+
+/* The values of a flock, as far as there is a short way to them; no row fails. The others have the type
+ * REC_OPEN, and are asked for one by one. true: none is open. */
+enum { REC_OPEN = REC_FREE };
+bool rec_expr_sweep(struct rec_expr *expr, const struct rec_flock *flock, struct rec_cell *values);
 
 #endif

@@ -20,46 +20,13 @@ static inline struct rec_cell text_operand(struct rec_expr *expr, uint16_t node)
     return rec_cell_as_text(expr->batch, rec_eval(expr, node));
 }
 
-/* Apart from text_at(), so that what is most frequent is short. */
-static __attribute__((noinline)) const struct rec_cell *made_operand(
-    struct rec_expr *expr, uint16_t index, struct rec_cell *made)
+static struct rec_cell recased(struct rec_expr *expr, const struct rec_node *node, bool upper)
 {
-    *made = text_operand(expr, index);
-    return made;
-}
-
-/* The same: where a field stands, or in *made. */
-static inline const struct rec_cell *text_at(
-    struct rec_expr *expr, uint16_t index, struct rec_cell *made)
-{
-    const struct rec_node *node = &expr->nodes[index];
-    if (node->op != REC_OP_FIELD) return made_operand(expr, index, made);
-    int place = rec_place_find(&node->ref->whole, expr->batch, expr->row);
-    if (place < 0) return made_operand(expr, index, made);
-    const struct rec_cell *cell = &expr->batch->cells[expr->row->first + (uint32_t)place];
-    bool ready = cell->type == REC_STRING && !(cell->flags & REC_ESCAPED);
-    return ready ? cell : made_operand(expr, index, made);
-}
-
-static inline struct rec_cell made_text(struct rec_batch *batch, size_t size, uint8_t flags)
-{
-    return (struct rec_cell){.type = REC_STRING,
-        .flags = REC_MADE | (flags & (REC_CLEAN | REC_UNTYPED)),
-        .id = REC_NO_ID,
-        .at = rec_batch_made(batch, (uint32_t)size),
-        .size = (uint32_t)size};
-}
-
-static inline struct rec_cell recased(
-    struct rec_expr *expr, const struct rec_node *node, bool upper)
-{
-    struct rec_cell made;
-    const struct rec_cell *text = text_at(expr, node->first, &made);
-    if (rec_is_null(*text)) return rec_null();
-    uint8_t *out = rec_batch_reserve(expr->batch, text->size);
+    struct rec_cell text = text_operand(expr, node->first);
+    uint8_t *out = rec_is_null(text) ? NULL : rec_batch_reserve(expr->batch, text.size);
     if (!out) return rec_null();
-    rec_letters_case(out, (struct myco_slice){expr->batch->data + text->at, text->size}, upper);
-    return made_text(expr->batch, text->size, text->flags);
+    rec_letters_case(out, rec_cell_text(expr->batch, text), upper);
+    return rec_text_like(expr->batch, text.size, text.flags);
 }
 
 static struct rec_cell lower(struct rec_expr *expr, const struct rec_node *node)
@@ -202,7 +169,7 @@ static struct rec_cell concat(struct rec_expr *expr, const struct rec_node *node
         if (!out) return rec_null();
         memcpy(out, expr->batch->data + whole.at, whole.size);
         memcpy(out + whole.size, expr->batch->data + next.at, next.size);
-        whole = made_text(expr->batch, (size_t)whole.size + next.size, 0);
+        whole = rec_text_made(expr->batch, (size_t)whole.size + next.size, false);
     }
     return whole;
 }
@@ -234,7 +201,7 @@ static struct rec_cell replace(struct rec_expr *expr, const struct rec_node *nod
         left = (struct myco_slice){at + what.size, left.size - kept - what.size};
     }
     memcpy(out, left.data, left.size);
-    return made_text(batch, (size_t)size, 0);
+    return rec_text_made(batch, (size_t)size, false);
 }
 
 /* mask(text), mask(text, 'email', 'card') */
@@ -252,7 +219,8 @@ static struct rec_cell masked(struct rec_expr *expr, const struct rec_node *node
                 rec_show(expr->batch, name, shown));
         kinds |= kind;
     }
-    return rec_hide(expr->batch, value, kinds);
+    rec_hide(expr->batch, &value, kinds);
+    return value;
 }
 
 /* ── Values ── */

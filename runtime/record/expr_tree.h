@@ -35,12 +35,16 @@ enum rec_kind { REC_ANY, REC_NOTHING, REC_TRUTH, REC_NUMBER, REC_TEXT };
 struct rec_expr;
 struct rec_node;
 typedef struct rec_cell (*rec_eval_cb)(struct rec_expr *expr, const struct rec_node *node);
+/* As rec_expr_sweep(). */
+typedef bool (*rec_sweep_cb)(struct rec_expr *expr, const struct rec_node *node,
+    const struct rec_flock *flock, struct rec_cell *values);
 
 struct rec_node {
     uint8_t op, kind;
     uint16_t first, next; /* of its operands; the next operand of the same parent. 0: none */
     uint32_t at;          /* in the text */
     rec_eval_cb eval;     /* of all but constants and fields */
+    rec_sweep_cb sweep;   /* or NULL */
     union {
         struct {
             struct rec_cell cell;
@@ -80,6 +84,8 @@ const char *rec_function_near(const char *name); /* that was perhaps meant; or N
 
 /* Chooses how each node is evaluated. */
 void rec_eval_prepare(struct rec_expr *expr);
+/* Of a node that has operands; NULL: there is none for it. */
+rec_sweep_cb rec_sweep_find(struct rec_expr *expr, struct rec_node *node);
 static inline struct rec_cell rec_eval(struct rec_expr *expr, uint16_t index)
 {
     const struct rec_node *node = &expr->nodes[index];

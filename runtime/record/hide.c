@@ -7,9 +7,8 @@
 
 #include "record/scan.h"
 
-/* Looks for one thing that begins at `at`, writes what stands for it, and says how long it was; 0: it is not
- * there. */
-typedef size_t (*find_cb)(const uint8_t *at, const uint8_t *end, uint8_t **out);
+/* Each finder looks for one thing that begins at `at`, writes what stands for it, and says how long it was;
+ * 0: it is not there. */
 
 static inline void put(uint8_t **out, const void *bytes, size_t size)
 {
@@ -35,7 +34,7 @@ static size_t email(const uint8_t *at, const uint8_t *end, uint8_t **out)
     if (sign == at || sign == end || *sign != '@') return 0;
     const uint8_t *behind = rec_scan_word(sign + 1, end);
     while (letters[behind[-1]] == JOINT) behind--;
-    if (letters[sign[1]] != LETTER || !memchr(sign, '.', (size_t)(behind - sign))) return 0;
+    if (letters[sign[1]] != LETTER || rec_scan_byte(sign, behind, '.') == behind) return 0;
     const uint8_t *second = at + 1;
     while (second < sign && (*second & 0xc0) == 0x80) second++;
     put(out, at, (size_t)(second - at));
@@ -109,17 +108,23 @@ static size_t ip(const uint8_t *at, const uint8_t *end, uint8_t **out)
     return size;
 }
 
-static const struct {
-    const char *name;
-    find_cb find;
-} kinds[] = {{"all", NULL}, {"email", email}, {"card", card}, {"ip", ip}};
-enum { KIND_COUNT = sizeof kinds / sizeof *kinds };
+static const char *const kinds[] = {"all", "email", "card", "ip"};
+enum { EMAIL = 2, CARD = 4, IP = 8, KIND_COUNT = sizeof kinds / sizeof *kinds }; /* their bits */
+
+static __attribute__((noinline)) size_t card_or_ip(
+    uint32_t wanted, const uint8_t *at, const uint8_t *end, uint8_t **out)
+{
+    size_t size = wanted & CARD ? card(at, end, out) : 0;
+    return !size && wanted & IP ? ip(at, end, out) : size;
+}
 
 static size_t find(uint32_t wanted, const uint8_t *at, const uint8_t *end, uint8_t **out)
 {
-    size_t size = 0;
-    for (size_t i = 1; i < KIND_COUNT && !size; i++)
-        if (wanted >> i & 1) size = kinds[i].find(at, end, out);
+    size_t size = wanted & EMAIL ? email(at, end, out) : 0;
+    if (size || !(wanted & (CARD | IP))) return size;
+    uint8_t *to = *out; /* a copy, so that the caller's stays in a register */
+    size = card_or_ip(wanted, at, end, &to);
+    *out = to;
     return size;
 }
 
@@ -140,18 +145,26 @@ static size_t write_hidden(uint32_t wanted, struct myco_slice text, uint8_t *out
 uint32_t rec_hide_kind(struct myco_slice name)
 {
     for (uint32_t i = 0; i < KIND_COUNT; i++)
-        if (strlen(kinds[i].name) == name.size && memcmp(kinds[i].name, name.data, name.size) == 0)
+        if (strlen(kinds[i]) == name.size && memcmp(kinds[i], name.data, name.size) == 0)
             return 1u << i;
     return 0;
 }
 
-struct rec_cell rec_hide(struct rec_batch *batch, struct rec_cell value, uint32_t wanted)
+void rec_hide(struct rec_batch *batch, struct rec_cell *value, uint32_t wanted)
 {
-    if (!wanted || wanted & REC_HIDE_ALL) return rec_text_copied(batch, myco_str("***"));
-    struct rec_cell text = rec_cell_as_text(batch, value);
-    uint8_t *out = rec_batch_reserve(batch, 2 * text.size + 32);
-    if (!out) return value;
-    size_t size = write_hidden(wanted, rec_cell_text(batch, text), out);
-    if (size == text.size && memcmp(out, batch->data + text.at, size) == 0) return value;
-    return rec_text_made(batch, size, text.flags & REC_CLEAN);
+    struct rec_cell made;
+    const struct rec_cell *text = value;
+    if (!wanted || wanted & REC_HIDE_ALL) {
+        *value = rec_text_copied(batch, myco_str("***"));
+        return;
+    }
+    if (!rec_is_plain_text(value)) {
+        made = rec_cell_to_text(batch, *value);
+        text = &made;
+    }
+    uint8_t *out = rec_batch_reserve(batch, 2 * text->size + 32);
+    if (!out) return;
+    size_t size = write_hidden(wanted, rec_cell_text(batch, *text), out);
+    if (size == text->size && memcmp(out, batch->data + text->at, size) == 0) return;
+    *value = rec_text_made(batch, size, text->flags & REC_CLEAN);
 }

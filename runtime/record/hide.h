@@ -9,7 +9,8 @@ enum { REC_HIDE_ALL = 1 };
 
 /* The bit of a kind; 0: there is none of this name. */
 uint32_t rec_hide_kind(struct myco_slice name);
-/* The value without these kinds, without any: "***". One that has none of them stays as it is. */
-struct rec_cell rec_hide(struct rec_batch *batch, struct rec_cell value, uint32_t wanted);
+/* Takes these kinds out of a value; without any it becomes "***". One that has none of them stays as it
+ * is. */
+void rec_hide(struct rec_batch *batch, struct rec_cell *value, uint32_t wanted);
 
 #endif

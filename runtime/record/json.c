@@ -1,5 +1,5 @@
-/* The reader of JSON objects: compares the next key with the one that followed last time, and passes
- * values by 16 bytes at once. */
+/* The reader of JSON objects: compares what leads to the next value with what stood there last time, and
+ * passes values by 16 bytes at once. */
 #include "record/json.h"
 
 #include <stdio.h>
@@ -230,14 +230,13 @@ uint32_t rec_json_pass_space(const struct rec_json *json, uint32_t from)
 /* ── Keys ── */
 
 /* The shape that goes on with the key at `at`; NULL: none that is known. */
-static inline const struct rec_shape *expected_shape(
+static inline const struct rec_shape *known_shape(
     const struct rec_keys *keys, const struct rec_shape *shape, const uint8_t *at)
 {
     const uint8_t *names = keys->text.data;
     for (uint32_t next = shape->child; next; next = shape->sibling) {
         shape = &keys->shapes[next];
-        if (rec_same_known(at, names + shape->token, shape->token_size, shape->token_mask))
-            return shape;
+        if (rec_same(at, names + shape->token, shape->token_size)) return shape;
     }
     return NULL;
 }
@@ -273,81 +272,153 @@ static const uint8_t *read_key(struct rec_json *json, const uint8_t *at, uint16_
 
 enum { CELLS_MORE = 64 };
 
-/* So many cells are free behind those of the object. */
-static struct rec_cell *more_cells(struct rec_json *json, uint32_t count)
+static void expect_lead(struct rec_lead *lead, const uint8_t *from, const uint8_t *key,
+    const uint8_t *value, uint32_t shape, uint16_t id)
 {
-    struct rec_batch *batch = json->batch;
-    return rec_cells_reserve(batch, count + CELLS_MORE) ? batch->cells + batch->cell_count + count
-                                                        : NULL;
+    unsigned size = (unsigned)(value - from);
+    /* In lines a newline is no space. */
+    if (value - from > (ptrdiff_t)sizeof lead->bytes || rec_scan_byte(from, value, '\n') < value)
+        return;
+    memcpy(lead->bytes, from, sizeof lead->bytes);
+    lead->mask = rec_mask_known(size);
+    lead->shape = (uint16_t)shape;
+    lead->id = id;
+    lead->size = (uint8_t)size;
+    lead->key = (uint8_t)(key - from);
 }
 
-static const uint8_t *read_fields(struct rec_json *json, const uint8_t *at)
+/* What was not expected: from behind a value, or from the brace, over `sign` to the next value. The cell
+ * gets its key, and json->shape too. */
+static __attribute__((noinline)) const uint8_t *read_lead(
+    struct rec_json *json, const uint8_t *from, const uint8_t *sign, struct rec_cell *cell)
 {
-    struct rec_keys *keys = json->batch->keys;
-    const struct rec_shape *shape = &keys->shapes[REC_EMPTY], *next;
-    const uint8_t *data = json->batch->data;
-    struct rec_cell *cell = NULL, *end = NULL;
-    uint32_t room = 0;
-    for (;;) {
-        if (cell == end) {
-            if (room >= REC_FIELDS_MAX) return wrong(json, at, "at most 65,472 fields");
-            if (!(cell = more_cells(json, room)))
-                return wrong(json, at, "less for the memory there is");
-            end = cell + CELLS_MORE;
-            room += CELLS_MORE;
-        }
-        cell->key = (uint32_t)(at - data);
-        if ((next = expected_shape(keys, shape, at))) {
-            at += next->token_size;
-            cell->id = next->id;
-            shape = next;
-        } else if (*at <= ' ' && *(at = skip_space(json, at)) > ' ') {
-            continue;
-        } else {
-            uint32_t known = (uint32_t)(shape - keys->shapes); /* they may move */
-            if (!(at = read_key(json, at, &cell->id))) return NULL;
-            known = rec_shape_with(keys, known, cell->id);
-            shape = &keys->shapes[known];
-        }
-        if (!(at = read_value(json, data, at, cell++))) return NULL;
-        if (*at != ',') {
-            SKIP_SPACE(json, at);
-            if (*at != ',') break;
-        }
-        at++;
+    struct rec_batch *batch = json->batch;
+    struct rec_keys *keys = batch->keys;
+    const uint8_t *key = sign + 1, *at;
+    uint32_t before = json->shape;
+    if (cell - (batch->cells + batch->cell_count) == REC_FIELDS_MAX)
+        return wrong(json, key, "at most 65,472 fields");
+    SKIP_SPACE(json, key);
+    cell->key = (uint32_t)(key - batch->data);
+    const struct rec_shape *known = known_shape(keys, &keys->shapes[before], key);
+    if (known) {
+        at = key + known->token_size;
+        cell->id = known->id;
+        json->shape = (uint32_t)(known - keys->shapes);
+    } else {
+        if (!(at = read_key(json, key, &cell->id))) return NULL;
+        json->shape = rec_shape_with(keys, before, cell->id);
     }
-    json->shape = (uint32_t)(shape - keys->shapes);
-    json->count = room - (uint32_t)(end - cell);
-    return *at == '}' ? at + 1 : wrong(json, at, "\",\" or \"}\"");
+    SKIP_SPACE(json, at);
+    if (json->shape != REC_LOOSE)
+        expect_lead(&keys->shapes[before].lead, from, key, at, json->shape, cell->id);
+    return at;
+}
+
+static __attribute__((noinline)) const uint8_t *read_other(
+    struct rec_json *json, const uint8_t *at, struct rec_cell *cell)
+{
+    return read_value(json, json->batch->data, at, cell);
+}
+
+/* read_value(), with a short way for strings without escapes, and for numbers. */
+static inline const uint8_t *read_usual(struct rec_json *json, const uint8_t *data,
+    const uint8_t *at, struct rec_cell *cell, unsigned *high)
+{
+    const uint8_t *end;
+    if (*at == '"') {
+        end = rec_scan_string(at + 1, high);
+        if (__builtin_expect(*end != '"', 0)) return read_other(json, at, cell);
+        cell->at = (uint32_t)(at + 1 - data);
+        cell->size = (uint32_t)(end - (at + 1));
+        cell->type = REC_STRING;
+        cell->flags = REC_CLEAN;
+        return end + 1;
+    }
+    uint8_t type = REC_INTEGER;
+    if ((uint8_t)(*at - '1') < 9) {
+        end = rec_scan_digits(at);
+        if (*end == '.' && (uint8_t)(end[1] - '0') <= 9) {
+            end = rec_scan_digits(end + 1);
+            type = REC_DECIMAL;
+        }
+        if (__builtin_expect(*end != ',' && *end != '}', 0)) return read_other(json, at, cell);
+    } else if (memcmp(at, "true", 4) == 0) {
+        end = at + 4;
+        type = REC_TRUE;
+    } else if (memcmp(at, "false", 5) == 0) {
+        end = at + 5;
+        type = REC_FALSE;
+    } else {
+        return read_other(json, at, cell);
+    }
+    cell->at = (uint32_t)(at - data);
+    cell->size = (uint32_t)(end - at);
+    cell->type = type;
+    cell->flags = 0;
+    return end;
+}
+
+/* Fields that come as expected, up to the cell `end`; the shape that they make is json->shape then. Stops
+ * at the first thing that is not. Gives the next cell. Here all time goes, so it calls nobody. */
+static inline struct rec_cell *read_expected(
+    struct rec_json *json, const uint8_t **from, struct rec_cell *cell, const struct rec_cell *end)
+{
+    const struct rec_shape *shapes = json->batch->keys->shapes;
+    const uint8_t *data = json->batch->data, *at = *from;
+    uint32_t shape = json->shape;
+    unsigned high = 0;
+    for (; cell < end; cell++) {
+        const struct rec_lead *lead = &shapes[shape].lead;
+        if (!rec_same_known(at, lead->bytes, lead->size, lead->mask)) break;
+        const uint8_t *value = at + lead->size;
+        shape = lead->shape;
+        cell->key = (uint32_t)(at - data) + lead->key;
+        cell->id = lead->id;
+        if (!(at = read_usual(json, data, value, cell, &high))) break;
+    }
+    json->shape = shape;
+    json->high |= high;
+    *from = at;
+    return cell;
+}
+
+/* From the brace on; there is a field. */
+static inline const uint8_t *read_fields(struct rec_json *json, const uint8_t *at)
+{
+    struct rec_batch *batch = json->batch;
+    for (uint32_t count = 0;; count++) {
+        if (!rec_cells_reserve(batch, count + CELLS_MORE + 1))
+            return wrong(json, at, "less for the memory there is");
+        struct rec_cell *first = batch->cells + batch->cell_count;
+        struct rec_cell *cell = read_expected(json, &at, first + count, first + count + CELLS_MORE);
+        if (!at) return NULL;
+        const uint8_t *sign = at;
+        count = (uint32_t)(cell - first);
+        SKIP_SPACE(json, sign);
+        if (count && *sign != ',') {
+            json->count = count;
+            return *sign == '}' ? sign + 1 : wrong(json, sign, "\",\" or \"}\"");
+        }
+        if (!(at = read_lead(json, at, sign, cell)) || !(at = read_other(json, at, cell)))
+            return NULL;
+    }
 }
 
 uint32_t rec_json_object(struct rec_json *json, uint32_t from)
 {
-    const uint8_t *data = json->batch->data, *at = data + from;
+    const uint8_t *data = json->batch->data, *brace = data + from, *at = brace + 1;
     json->high = 0;
     json->shape = REC_EMPTY;
     json->count = 0;
-    if (*at != '{') return wrong(json, at, "an object {…}"), 0;
-    at++;
+    if (*brace != '{') return wrong(json, brace, "an object {…}"), 0;
     SKIP_SPACE(json, at);
-    at = *at == '}' ? at + 1 : read_fields(json, at);
+    at = *at == '}' ? at + 1 : read_fields(json, brace);
     if (!at) return 0;
-    size_t size = (size_t)(at - data) - from;
-    if (json->high && rec_utf8_size(data + from, size) < size)
-        return wrong(json, data + from + rec_utf8_size(data + from, size), "text in UTF-8"), 0;
+    size_t size = (size_t)(at - brace);
+    if (json->high && rec_utf8_size(brace, size) < size)
+        return wrong(json, brace + rec_utf8_size(brace, size), "text in UTF-8"), 0;
     return (uint32_t)(at - data);
-}
-
-void rec_json_take(struct rec_json *json, struct rec_row *row)
-{
-    struct rec_batch *batch = json->batch;
-    row->first = batch->cell_count;
-    row->count = (uint16_t)json->count;
-    row->shape = json->shape;
-    batch->cell_count += json->count;
-    rec_cells_spare(batch);
-    if (json->shape == REC_LOOSE || batch->keys->shapes[json->shape].doubled)
-        rec_keep_last(batch, row);
 }
 
 /* ── Trouble ── */

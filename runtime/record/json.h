@@ -23,7 +23,17 @@ struct rec_json {
  * at; zero bytes behind the text end it. */
 uint32_t rec_json_object(struct rec_json *json, uint32_t from);
 /* Those cells become the fields of the row, which must be the last. */
-void rec_json_take(struct rec_json *json, struct rec_row *row);
+static inline void rec_json_take(const struct rec_json *json, struct rec_row *row)
+{
+    struct rec_batch *batch = json->batch;
+    row->first = batch->cell_count;
+    row->count = (uint16_t)json->count;
+    row->shape = json->shape;
+    batch->cell_count += json->count;
+    rec_cells_spare(batch);
+    if (json->shape == REC_LOOSE || batch->keys->shapes[json->shape].doubled)
+        rec_keep_last(batch, row);
+}
 uint32_t rec_json_pass_space(const struct rec_json *json, uint32_t from);
 static inline uint32_t rec_json_space(const struct rec_json *json, uint32_t from) /* behind it */
 {

@@ -5,7 +5,6 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
-#include "record/scan.h"
 #include "record/text.h"
 
 #define TABLE_SIZE (2 * REC_NAMES_MAX)
@@ -142,12 +141,11 @@ uint32_t rec_shape_with(struct rec_keys *keys, uint32_t shape, uint16_t id)
         !grow((void **)&keys->shapes, &keys->shape_capacity, keys->shape_count + 1,
             sizeof *keys->shapes))
         return REC_LOOSE;
-    uint32_t fresh = keys->shape_count++;
+    uint16_t fresh = (uint16_t)keys->shape_count++;
     const struct rec_shape *parent = &keys->shapes[shape];
-    keys->shapes[fresh] = (struct rec_shape){.parent = shape,
+    keys->shapes[fresh] = (struct rec_shape){.parent = (uint16_t)shape,
         .token = keys->names[id].token,
         .token_size = keys->names[id].token_size,
-        .token_mask = rec_mask_known(keys->names[id].token_size),
         .id = id,
         .depth = parent->depth + 1,
         .doubled = parent->doubled || rec_shape_find(keys, shape, id) >= 0};

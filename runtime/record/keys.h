@@ -22,7 +22,7 @@ enum {
     REC_CHILDREN_MAX = 16, /* of a shape: what may follow it */
     REC_NO_ID = 0xffff
 };
-enum { REC_EMPTY = 0, REC_LOOSE = 1 }; /* shapes */
+enum { REC_EMPTY = 0, REC_LOOSE = 1, REC_NO_SHAPE = REC_SHAPES_MAX /* no row has it */ };
 
 struct rec_name {
     uint32_t token;      /* offset of `"name":` as JSON in the text of all */
@@ -31,14 +31,24 @@ struct rec_name {
     uint32_t plain;
 };
 
-struct rec_shape {
-    uint32_t parent, child, sibling; /* 0: none */
-    uint32_t children;               /* how many follow it */
-    uint32_t token;                  /* of the last key, as in its name: parsers compare with it */
+/* What stood between a value and the next one in the last JSON that was read: `,"name":`, with its space.
+ * Most often it comes again, and one comparison passes it. */
+struct rec_lead {
+    uint8_t bytes[32];
+    uint32_t mask;  /* rec_mask_known(); 0: nothing is expected */
+    uint16_t shape; /* with this key */
+    uint16_t id;
+    uint8_t size, key; /* where in it the key begins */
+};
+
+struct rec_shape {        /* 64 bytes */
+    struct rec_lead lead; /* to the next field */
+    uint32_t token;       /* of the last key, as in its name: parsers compare with it */
     uint16_t token_size;
-    uint16_t token_mask; /* rec_mask_known() */
-    uint16_t id, depth;  /* the last key; how many there are */
-    bool doubled;        /* one of the keys is there twice */
+    uint16_t parent, child, sibling; /* 0: none */
+    uint16_t children;               /* how many follow it */
+    uint16_t id, depth;              /* the last key; how many there are */
+    bool doubled;                    /* one of the keys is there twice */
 };
 
 struct rec_keys {

@@ -68,6 +68,56 @@ struct rec_cell *rec_place_add(
     return rec_cell_add_as(batch, row, place->id, *grown);
 }
 
+/* Rows from `i` on that have this shape, in which the field stands at `at`. Gives the next one. */
+static size_t assign_over(struct rec_batch *batch, const struct rec_flock *flock, size_t i,
+    const struct rec_cell *values, size_t stride, uint32_t shape, ptrdiff_t at)
+{
+    struct rec_cell *cells = batch->cells + at;
+    for (size_t count = flock->count; i < count; i++) {
+        const struct rec_row *row = flock->rows[i];
+        if (row->shape != shape || row->flags || cells[row->first].type == REC_GONE) break;
+        rec_cell_assign(&cells[row->first], values[i * stride]);
+    }
+    return i;
+}
+
+/* The same for rows without the field, which have a free cell for it, and get the shape `grown`. */
+static size_t assign_behind(struct rec_batch *batch, const struct rec_flock *flock, size_t i,
+    const struct rec_cell *values, size_t stride, uint32_t shape, uint32_t grown, uint16_t id)
+{
+    struct rec_cell *cells = batch->cells;
+    uint32_t cell_count = batch->cell_count;
+    for (size_t count = flock->count; i < count; i++) {
+        struct rec_row *row = flock->rows[i];
+        uint32_t end = row->first + row->count;
+        if (row->shape != shape || row->flags || end >= cell_count || cells[end].type != REC_FREE)
+            break;
+        cells[end].id = id;
+        rec_cell_assign(&cells[end], values[i * stride]);
+        row->count++;
+        row->shape = grown;
+    }
+    return i;
+}
+
+/* One row the whole way, then those like it the short one. */
+void rec_place_assign(struct rec_place *place, struct rec_batch *batch,
+    const struct rec_flock *flock, const struct rec_cell *values, size_t stride)
+{
+    for (size_t i = 0; i < flock->count;) {
+        struct rec_row *row = flock->rows[i];
+        uint32_t shape = row->shape;
+        struct rec_cell *cell = row->flags ? NULL : rec_place_field(place, batch, row);
+        if (cell) rec_cell_assign(cell, values[i * stride]);
+        if (++i == flock->count || !cell || row->shape == REC_LOOSE) continue;
+        if (row->shape == shape)
+            i = assign_over(
+                batch, flock, i, values, stride, shape, cell - batch->cells - row->first);
+        else if (!batch->keys->shapes[row->shape].doubled) /* else it was gone, in this row */
+            i = assign_behind(batch, flock, i, values, stride, shape, row->shape, place->id);
+    }
+}
+
 /* The map that a path leads into, when the whole name is no field. */
 static struct rec_cell *map_of(struct rec_ref *ref, struct rec_batch *batch, struct rec_row *row)
 {

@@ -4,7 +4,7 @@
 #define MYCO_RECORD_REF_H
 
 #include "base/err.h"
-#include "record/batch.h"
+#include "record/flock.h"
 
 enum { REC_SEEN_MAX = 8 };
 
@@ -79,5 +79,37 @@ static inline struct rec_cell *rec_place_field(
 }
 int rec_place_init(
     struct rec_place *place, struct rec_keys *keys, struct myco_slice name, struct myco_err *err);
+
+/* ── For flocks ── */
+
+/* A finger on a field, for a loop in which no cell is added: it stays while rows have the same shape. */
+struct rec_finger {
+    struct rec_place *place;
+    const struct rec_batch *batch;
+    uint32_t shape;
+    struct rec_cell *cells; /* the field's in a row that would begin at cell 0 */
+};
+
+static inline struct rec_finger rec_finger(struct rec_place *place, const struct rec_batch *batch)
+{
+    return (struct rec_finger){place, batch, REC_NO_SHAPE, NULL};
+}
+
+/* The field's cell, which may be REC_GONE; NULL: there is none. */
+static inline struct rec_cell *rec_finger_cell(struct rec_finger *finger, const struct rec_row *row)
+{
+    if (__builtin_expect(row->shape != finger->shape, 0)) {
+        int at = rec_place_find(finger->place, finger->batch, row);
+        if (at < 0) return NULL;
+        finger->shape = row->shape == REC_LOOSE ? REC_NO_SHAPE : row->shape;
+        finger->cells = finger->batch->cells + at;
+    }
+    return finger->cells + row->first;
+}
+
+/* rec_place_field() and rec_cell_assign() for each row that has not failed meanwhile: the first gets
+ * values[0], the next values[stride], and so on. */
+void rec_place_assign(struct rec_place *place, struct rec_batch *batch,
+    const struct rec_flock *flock, const struct rec_cell *values, size_t stride);
 
 #endif

@@ -57,6 +57,19 @@ static inline const uint8_t *rec_scan_word(const uint8_t *at, const uint8_t *end
     return end;
 }
 
+/* To the first such byte; `end`: there is none. */
+static inline const uint8_t *rec_scan_byte(const uint8_t *at, const uint8_t *end, uint8_t byte)
+{
+    for (const __m128i wanted = _mm_set1_epi8((char)byte); at < end; at += 16) {
+        __m128i are = _mm_cmpeq_epi8(_mm_loadu_si128((const __m128i *)at), wanted);
+        unsigned found = (unsigned)_mm_movemask_epi8(are);
+        if (!found) continue;
+        at += (unsigned)__builtin_ctz(found);
+        return at < end ? at : end;
+    }
+    return end;
+}
+
 /* How often a byte is there. */
 static inline uint32_t rec_scan_count(const uint8_t *at, size_t size, uint8_t byte)
 {
@@ -132,6 +145,17 @@ static inline const uint8_t *rec_scan_word(const uint8_t *at, const uint8_t *end
     return end;
 }
 
+static inline const uint8_t *rec_scan_byte(const uint8_t *at, const uint8_t *end, uint8_t byte)
+{
+    for (; at < end; at += 16) {
+        uint64_t found = rec_scan_mask(vceqq_u8(vld1q_u8(at), vdupq_n_u8(byte)));
+        if (!found) continue;
+        at += __builtin_ctzll(found) >> 2;
+        return at < end ? at : end;
+    }
+    return end;
+}
+
 static inline bool rec_same_16(const uint8_t *a, const uint8_t *b, unsigned size)
 {
     uint64_t others = ~rec_scan_mask(vceqq_u8(vld1q_u8(a), vld1q_u8(b)));
@@ -172,6 +196,12 @@ static inline const uint8_t *rec_scan_word(const uint8_t *at, const uint8_t *end
     return at;
 }
 
+static inline const uint8_t *rec_scan_byte(const uint8_t *at, const uint8_t *end, uint8_t byte)
+{
+    while (at < end && *at != byte) at++;
+    return at;
+}
+
 static inline bool rec_same_16(const uint8_t *a, const uint8_t *b, unsigned size)
 {
     return memcmp(a, b, size) == 0;
@@ -194,36 +224,33 @@ static inline bool rec_same(const uint8_t *a, const uint8_t *b, unsigned size)
     return rec_same_16(a, b, size);
 }
 
-/* A text that is compared often comes with its mask: a bit for each of its first 16 bytes. */
-static inline uint16_t rec_mask_known(unsigned size)
+/* A text that is compared often comes with its mask: a bit for each byte that is not among its first 16.
+ * With the mask 0 nothing is the same. */
+static inline uint32_t rec_mask_known(unsigned size)
 {
-    return (uint16_t)(size < 16 ? (1u << size) - 1 : 0xffff);
+    return UINT32_MAX << (size < 16 ? size : 16);
 }
 
 static inline bool rec_same_known(
-    const uint8_t *text, const uint8_t *known, unsigned size, uint16_t mask)
+    const uint8_t *text, const uint8_t *known, unsigned size, uint32_t mask)
 {
 #if defined(__SSE2__) && !defined(REC_SCAN_PLAIN)
     __m128i same = _mm_cmpeq_epi8(
         _mm_loadu_si128((const __m128i *)text), _mm_loadu_si128((const __m128i *)known));
-    if (~(unsigned)_mm_movemask_epi8(same) & mask) return false;
+    if (((uint32_t)_mm_movemask_epi8(same) | mask) != UINT32_MAX) return false;
 #else
-    (void)mask;
-    if (!rec_same_16(text, known, size < 16 ? size : 16)) return false;
+    if (!mask || !rec_same_16(text, known, size < 16 ? size : 16)) return false;
 #endif
-    return size <= 16 || rec_same(text + 16, known + 16, size - 16);
+    return __builtin_expect(size <= 16, 1) || rec_same(text + 16, known + 16, size - 16);
 }
 
 /* Copies whole blocks: both have room for 32 bytes more. */
 static inline uint8_t *rec_copy_wide(uint8_t *to, const uint8_t *from, size_t size)
 {
-    uint8_t *end = to + size;
-    do {
-        memcpy(to, from, 32);
-        to += 32;
-        from += 32;
-    } while (to < end);
-    return end;
+    memcpy(to, from, 32);
+    for (size_t done = 32; __builtin_expect(done < size, 0); done += 32)
+        memcpy(to + done, from + done, 32);
+    return to + size;
 }
 
 #endif

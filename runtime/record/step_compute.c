@@ -8,7 +8,7 @@
 struct formula {
     struct rec_place place;
     struct rec_expr *expr;
-    struct rec_cell value;
+    struct rec_cell values[REC_FLOCK_MAX];
 };
 
 struct compute {
@@ -17,23 +17,34 @@ struct compute {
     struct formula formulas[];
 };
 
-static void compute_in(struct compute *compute, struct rec_batch *batch, struct rec_row *row)
+/* What the sweeps left open, row by row: so they fail in their order. */
+static void compute_open(struct compute *compute, const struct rec_flock *flock)
 {
-    for (size_t i = 0; i < compute->count; i++)
-        if (!rec_expr_value(compute->formulas[i].expr, row, &compute->formulas[i].value)) return;
-    for (size_t i = 0; i < compute->count; i++) {
-        struct rec_cell *cell = rec_place_field(&compute->formulas[i].place, batch, row);
-        if (!cell) return;
-        rec_cell_assign(cell, compute->formulas[i].value);
+    for (size_t row = 0; row < flock->count; row++) {
+        for (size_t i = 0; i < compute->count; i++) {
+            struct rec_cell *value = &compute->formulas[i].values[row];
+            if (value->type == REC_OPEN &&
+                !rec_expr_value(compute->formulas[i].expr, flock->rows[row], value))
+                break;
+        }
     }
 }
 
 static void run(struct rec_step *step, struct rec_batch *batch)
 {
     struct compute *compute = (struct compute *)step;
-    for (size_t i = 0; i < compute->count; i++) rec_expr_begin(compute->formulas[i].expr, batch);
-    for (uint32_t i = 0; i < batch->row_count; i++)
-        if (!batch->rows[i].flags) compute_in(compute, batch, &batch->rows[i]);
+    struct formula *first = compute->formulas, *end = first + compute->count, *formula;
+    struct rec_flock flock;
+    for (formula = first; formula < end; formula++) rec_expr_begin(formula->expr, batch);
+    for (uint32_t next = 0; rec_flock_gather(&flock, batch, &next);) {
+        bool is_whole = true;
+        for (formula = first; formula < end; formula++)
+            is_whole &= rec_expr_sweep(formula->expr, &flock, formula->values);
+        if (!is_whole) compute_open(compute, &flock);
+        if (batch->failed) return;
+        for (formula = first; formula < end; formula++)
+            rec_place_assign(&formula->place, batch, &flock, formula->values, 1);
+    }
 }
 
 static void free_compute(struct rec_step *step)

@@ -12,10 +12,18 @@ struct filter {
 static void run(struct rec_step *step, struct rec_batch *batch)
 {
     struct filter *filter = (struct filter *)step;
+    struct rec_flock flock;
+    struct rec_cell answers[REC_FLOCK_MAX];
     rec_expr_begin(filter->where, batch);
-    for (uint32_t i = 0; i < batch->row_count; i++) {
-        struct rec_row *row = &batch->rows[i];
-        if (!row->flags && !rec_expr_holds(filter->where, row)) row->flags |= REC_DROPPED;
+    for (uint32_t next = 0; rec_flock_gather(&flock, batch, &next);) {
+        rec_expr_sweep(filter->where, &flock, answers);
+        for (size_t i = 0; i < flock.count; i++) {
+            uint8_t answer = answers[i].type;
+            if (answer == REC_TRUE || answer == REC_FALSE) /* without a branch for each */
+                flock.rows[i]->flags = answer == REC_TRUE ? 0 : REC_DROPPED;
+            else if (!rec_expr_holds(filter->where, flock.rows[i]))
+                flock.rows[i]->flags |= REC_DROPPED;
+        }
     }
 }
 

@@ -12,7 +12,7 @@ static void mask(struct rec_changer *changer, struct rec_batch *batch, struct re
     size_t index, struct rec_cell *value)
 {
     (void)row, (void)index;
-    *value = rec_hide(batch, *value, ((struct mask *)changer)->kinds);
+    rec_hide(batch, value, ((struct mask *)changer)->kinds);
 }
 
 static int ready(struct rec_changer *changer, struct rec_options given, struct myco_err *err)

@@ -25,6 +25,7 @@ struct seen {
 struct rename {
     struct rec_step step;
     struct seen seen[SHAPES_SEEN];
+    bool has_inner; /* one of them may lie in a map */
     size_t count;
     struct renaming renamings[];
 };
@@ -107,17 +108,49 @@ static void put_back(struct rename *rename, struct rec_batch *batch, struct rec_
     }
 }
 
+/* Rows from `i` on that are like the one before was: of this shape, which had all the old names and none
+ * of the new ones. Gives the next one. */
+static size_t rename_alike(const struct rename *rename, struct rec_batch *batch,
+    const struct rec_flock *flock, size_t i, uint32_t from, uint32_t to)
+{
+    const struct renaming *first = rename->renamings, *end = first + rename->count, *renaming;
+    for (; i < flock->count && flock->rows[i]->shape == from; i++) {
+        struct rec_cell *cells = batch->cells + flock->rows[i]->first;
+        for (renaming = first; renaming < end; renaming++)
+            if (cells[renaming->place].type == REC_GONE) return i;
+        for (renaming = first; renaming < end; renaming++) {
+            cells[renaming->place].id = renaming->to.id;
+            cells[renaming->place].flags |= REC_MADE;
+        }
+        flock->rows[i]->shape = to;
+    }
+    return i;
+}
+
+/* Whether the last row, which has this shape now, had all the old names and none of the new ones. */
+static bool was_plain(const struct rename *rename, const struct rec_keys *keys, uint32_t shape)
+{
+    for (size_t i = 0; i < rename->count; i++)
+        if (rename->renamings[i].place < 0) return false;
+    return shape != REC_LOOSE && !keys->shapes[shape].doubled;
+}
+
 static void run(struct rec_step *step, struct rec_batch *batch)
 {
     struct rename *rename = (struct rename *)step;
-    bool inner = false;
-    for (size_t i = 0; i < rename->count; i++) inner = inner || rename->renamings[i].from.path.data;
-    for (uint32_t i = 0; i < batch->row_count; i++) {
-        struct rec_row *row = &batch->rows[i];
-        if (row->flags) continue;
-        if (inner) take_out(rename, batch, row);
-        rename_in(rename, batch, row);
-        if (inner) put_back(rename, batch, row);
+    struct rec_flock flock;
+    for (uint32_t next = 0; rec_flock_gather(&flock, batch, &next);) {
+        for (size_t i = 0; i < flock.count;) {
+            struct rec_row *row = flock.rows[i++];
+            uint32_t from = row->shape;
+            if (rename->has_inner) take_out(rename, batch, row);
+            rename_in(rename, batch, row);
+            if (rename->has_inner)
+                put_back(rename, batch, row);
+            else if (i < flock.count && from != REC_LOOSE &&
+                     was_plain(rename, batch->keys, row->shape))
+                i = rename_alike(rename, batch, &flock, i, from, row->shape);
+        }
     }
 }
 
@@ -135,6 +168,7 @@ static int add(struct rename *rename, struct rec_keys *keys, const struct rec_op
         return myco_err(err, MYCO_EINVAL, "fields is a table: the old names, and the new ones");
     struct renaming *renaming = &rename->renamings[rename->count++];
     int result = rec_ref_init(&renaming->from, keys, option->key, err);
+    if (renaming->from.path.data) rename->has_inner = true;
     if (!result) result = rec_place_init(&renaming->to, keys, option->value, err);
     for (size_t i = 0; i + 1 < rename->count && !result; i++)
         if (rename->renamings[i].to.id == renaming->to.id)

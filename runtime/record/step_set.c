@@ -18,15 +18,6 @@ struct set {
     struct constant constants[];
 };
 
-static void set_in(struct set *set, struct rec_batch *batch, struct rec_row *row)
-{
-    for (size_t i = 0; i < set->count; i++) {
-        struct rec_cell *cell = rec_place_field(&set->constants[i].place, batch, row);
-        if (!cell) return;
-        rec_cell_assign(cell, set->constants[i].value);
-    }
-}
-
 static void run(struct rec_step *step, struct rec_batch *batch)
 {
     struct set *set = (struct set *)step;
@@ -34,8 +25,10 @@ static void run(struct rec_step *step, struct rec_batch *batch)
     if (batch->failed) return;
     for (size_t i = 0; i < set->count; i++)
         set->constants[i].value.at = base + set->constants[i].text;
-    for (uint32_t i = 0; i < batch->row_count; i++)
-        if (!batch->rows[i].flags) set_in(set, batch, &batch->rows[i]);
+    struct rec_flock flock;
+    for (uint32_t next = 0; rec_flock_gather(&flock, batch, &next);)
+        for (size_t i = 0; i < set->count; i++)
+            rec_place_assign(&set->constants[i].place, batch, &flock, &set->constants[i].value, 0);
 }
 
 static void free_set(struct rec_step *step)

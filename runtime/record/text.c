@@ -115,13 +115,20 @@ size_t rec_unescape(uint8_t *out, struct myco_slice escaped)
     return (size_t)(to - out);
 }
 
+#define HIGH_BITS 0x8080808080808080
+
 size_t rec_ascii_size(const uint8_t *bytes, size_t size)
 {
-    const uint64_t high = 0x8080808080808080;
+    typedef uint64_t words __attribute__((vector_size(16), aligned(1)));
     size_t i = 0;
-    for (uint64_t at[4]; i + 32 <= size; i += 32) {
-        memcpy(at, bytes + i, 32);
-        if ((at[0] | at[1] | at[2] | at[3]) & high) break;
+    for (; i + 8 * sizeof(words) <= size; i += 8 * sizeof(words)) {
+        const words *at = (const words *)(bytes + i);
+        words all = at[0] | at[1] | at[2] | at[3] | at[4] | at[5] | at[6] | at[7];
+        if ((all[0] | all[1]) & HIGH_BITS) break;
+    }
+    for (uint64_t word; i + sizeof word <= size; i += sizeof word) {
+        memcpy(&word, bytes + i, sizeof word);
+        if (word & HIGH_BITS) break;
     }
     while (i < size && bytes[i] < 0x80) i++;
     return i;

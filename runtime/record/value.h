@@ -20,6 +20,10 @@ static inline bool rec_is_null(struct rec_cell value)
 {
     return value.type == REC_NULL || value.type == REC_GONE;
 }
+static inline bool rec_is_plain_text(const struct rec_cell *value) /* a string without escapes */
+{
+    return value->type == REC_STRING && !(value->flags & REC_ESCAPED);
+}
 static inline struct myco_slice rec_cell_text(const struct rec_batch *batch, struct rec_cell value)
 {
     return (struct myco_slice){batch->data + value.at, value.size};
@@ -72,13 +76,19 @@ static inline struct rec_cell rec_text_made(struct rec_batch *batch, size_t size
         .at = rec_batch_made(batch, (uint32_t)size),
         .size = (uint32_t)size};
 }
+/* The same of one that came of a text with these flags, and is as clean and as untyped. */
+static inline struct rec_cell rec_text_like(struct rec_batch *batch, size_t size, uint8_t flags)
+{
+    struct rec_cell text = rec_text_made(batch, size, false);
+    text.flags |= flags & (REC_CLEAN | REC_UNTYPED);
+    return text;
+}
 struct rec_cell rec_text_copied(struct rec_batch *batch, struct myco_slice text);
 /* The value as a text; null stays null. */
 struct rec_cell rec_cell_to_text(struct rec_batch *batch, struct rec_cell value);
 static inline struct rec_cell rec_cell_as_text(struct rec_batch *batch, struct rec_cell value)
 {
-    bool ready = value.type == REC_STRING && !(value.flags & REC_ESCAPED);
-    return ready ? value : rec_cell_to_text(batch, value);
+    return rec_is_plain_text(&value) ? value : rec_cell_to_text(batch, value);
 }
 
 #endif

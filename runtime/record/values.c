@@ -41,8 +41,8 @@ static bool same(const struct rec_cell *a, const struct rec_cell *b)
     return a->at == b->at && a->size == b->size && a->type == b->type && a->flags == b->flags;
 }
 
-static void change_cell(struct rec_changer *changer, size_t index, struct rec_batch *batch,
-    struct rec_row *row, int place)
+static inline __attribute__((always_inline)) void change_cell(struct rec_changer *changer,
+    size_t index, struct rec_batch *batch, struct rec_row *row, int place)
 {
     struct rec_cell *cell = &batch->cells[row->first + (uint32_t)place], value = *cell;
     if (value.type == REC_NULL || value.type == REC_UNCHANGED) return;
@@ -91,13 +91,14 @@ static void change_texts(struct rec_changer *changer, struct rec_batch *batch, s
 static void run(struct rec_step *step, struct rec_batch *batch)
 {
     struct rec_changer *changer = (struct rec_changer *)step;
-    for (uint32_t i = 0; i < batch->row_count && !batch->failed; i++) {
-        struct rec_row *row = &batch->rows[i];
-        if (row->flags) continue;
-        if (changer->values.count)
-            change_named(changer, batch, row);
-        else
-            change_texts(changer, batch, row);
+    struct rec_flock flock;
+    for (uint32_t next = 0; rec_flock_gather(&flock, batch, &next);) {
+        for (size_t i = 0; i < flock.count && !batch->failed; i++) {
+            if (changer->values.count)
+                change_named(changer, batch, flock.rows[i]);
+            else
+                change_texts(changer, batch, flock.rows[i]);
+        }
     }
 }
 

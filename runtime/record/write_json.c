@@ -1,6 +1,7 @@
 /* Records as JSON lines: neighbours that nobody touched leave as one copy of the raw line. */
 #include "base/err.h"
 #include "base/mem.h"
+#include "record/flock.h"
 #include "record/room.h"
 #include "record/text.h"
 #include "record/writer.h"
@@ -20,8 +21,9 @@ static uint8_t *put_made(
 static uint8_t *put_word(uint8_t *at, uint8_t type)
 {
     static const char words[3][8] = {"null", "false", "true"};
+    static const uint8_t sizes[3] = {4, 5, 4};
     memcpy(at, words[type - REC_NULL], 8);
-    return at + (type == REC_FALSE ? 5 : 4);
+    return at + sizes[type - REC_NULL];
 }
 
 /* There is room for it, but for text that is yet to be escaped. */
@@ -54,41 +56,99 @@ static uint8_t *put_loose_field(
     return at ? put_value(out, at, data, cell) : NULL;
 }
 
-static inline uint8_t *put_field(struct myco_buf *out, uint8_t *at, const struct rec_keys *keys,
-    const uint8_t *data, const struct rec_cell *cell)
-{
-    if (cell->id == REC_NO_ID) return put_loose_field(out, at, data, cell);
-    const struct rec_name *name = &keys->names[cell->id];
-    at = rec_room(out, at, (size_t)name->token_size + cell->size);
-    if (!at) return NULL;
-    at = rec_copy_wide(at, keys->text.data + name->token, name->token_size);
-    return put_value(out, at, data, cell);
-}
-
 static bool is_left_out(const struct rec_cell *cell)
 {
     return cell->type == REC_GONE || cell->type == REC_UNCHANGED;
 }
 
-static uint8_t *put_row(
+/* Any cell that was made, and its comma. */
+static __attribute__((noinline)) uint8_t *put_field(
+    struct myco_buf *out, uint8_t *at, const struct rec_batch *batch, const struct rec_cell *cell)
+{
+    if (is_left_out(cell)) return at;
+    if (cell->id == REC_NO_ID) {
+        at = put_loose_field(out, at, batch->data, cell);
+    } else {
+        const struct rec_name *name = &batch->keys->names[cell->id];
+        if (!(at = rec_room(out, at, (size_t)name->token_size + cell->size))) return NULL;
+        at = rec_copy_wide(at, batch->keys->text.data + name->token, name->token_size);
+        at = put_value(out, at, batch->data, cell);
+    }
+    if (at) *at++ = ',';
+    return at;
+}
+
+/* Of the neighbours from `cell` on that nobody touched. */
+static inline const struct rec_cell *last_untouched(
+    const struct rec_cell *cell, const struct rec_cell *end)
+{
+    while (cell + 1 < end && !(cell[1].flags & REC_MADE)) cell++;
+    return cell;
+}
+
+/* From the key of one to the end of another's value, as they stand in the raw line. */
+static inline uint32_t raw_size(const struct rec_cell *first, const struct rec_cell *last)
+{
+    return last->at + last->size + (last->type == REC_STRING) - first->key;
+}
+
+/* Cells from *next on, each with its comma, as long as they are only copied and there is room. Here all time
+ * goes, so it calls nobody. */
+static inline uint8_t *put_usual(const struct myco_buf *out, uint8_t *at,
+    const struct rec_batch *batch, const struct rec_cell **next, const struct rec_cell *end)
+{
+    const uint8_t *data = batch->data, *tokens = batch->keys->text.data;
+    const uint8_t *limit = out->data + out->capacity - REC_WIDE - REC_SPARE;
+    const struct rec_name *names = batch->keys->names;
+    const struct rec_cell *cell = *next;
+    for (; cell < end; cell++) {
+        if (cell->type == REC_GONE) continue;
+        if (!(cell->flags & REC_MADE)) {
+            const struct rec_cell *last = last_untouched(cell, end);
+            size_t size = raw_size(cell, last);
+            if ((ptrdiff_t)size > limit - at) break;
+            at = rec_copy_wide(at, data + cell->key, size);
+            *at++ = ',';
+            cell = last;
+            continue;
+        }
+        if (cell->id == REC_NO_ID) break;
+        size_t size = cell->size, token_size = names[cell->id].token_size;
+        const uint8_t *text = data + cell->at, *token = tokens + names[cell->id].token;
+        uint8_t type = cell->type;
+        if ((ptrdiff_t)(token_size + size) > limit - at) break;
+        if (type == REC_STRING && cell->flags & (REC_ESCAPED | REC_CLEAN)) {
+            at = rec_copy_wide(at, token, token_size);
+            *at = '"';
+            at = rec_copy_wide(at + 1, text, size);
+            memcpy(at, "\",", 2);
+            at += 2;
+        } else if (type <= REC_DECIMAL) {
+            at = rec_copy_wide(at, token, token_size);
+            at = type <= REC_TRUE ? put_word(at, type) : rec_copy_wide(at, text, size);
+            *at++ = ',';
+        } else {
+            break;
+        }
+    }
+    *next = cell;
+    return at;
+}
+
+static inline __attribute__((always_inline)) uint8_t *put_row(
     struct myco_buf *out, uint8_t *at, const struct rec_batch *batch, const struct rec_row *row)
 {
     const struct rec_cell *cell = batch->cells + row->first, *end = cell + row->count;
-    const uint8_t *data = batch->data;
     if (!(at = rec_room(out, at, 0))) return NULL;
     *at++ = '{';
-    for (; cell < end; cell++) {
-        if (is_left_out(cell)) continue;
-        if (cell->flags & REC_MADE) {
-            at = put_field(out, at, batch->keys, data, cell);
-        } else {
-            uint32_t begin = cell->key;
-            while (cell + 1 < end && !(cell[1].flags & REC_MADE)) cell++;
-            at = rec_put(
-                out, at, data + begin, cell->at + cell->size + (cell->type == REC_STRING) - begin);
-        }
+    for (;;) {
+        at = put_usual(out, at, batch, &cell, end);
+        if (cell == end) break;
+        if (cell->flags & REC_MADE)
+            at = put_field(out, at, batch, cell++);
+        else
+            at = rec_room(out, at, raw_size(cell, last_untouched(cell, end)));
         if (!at) return NULL;
-        *at++ = ',';
     }
     at -= at[-1] == ',';
     *at++ = '}';
@@ -113,11 +173,10 @@ void rec_write_json_row(struct myco_buf *out, struct rec_batch *batch, const str
 void rec_write_json(struct myco_buf *out, struct rec_batch *batch)
 {
     uint8_t *at = rec_room_begin(out, 0);
-    for (uint32_t i = 0; i < batch->row_count && at; i++) {
-        if (batch->rows[i].flags) continue;
-        at = put_row(out, at, batch, &batch->rows[i]);
-        if (at) *at++ = '\n';
-    }
+    struct rec_flock flock;
+    for (uint32_t next = 0; at && rec_flock_gather(&flock, batch, &next);)
+        for (size_t i = 0; i < flock.count && (at = put_row(out, at, batch, flock.rows[i])); i++)
+            *at++ = '\n';
     rec_room_end(out, at);
 }
 

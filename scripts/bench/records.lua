@@ -23,7 +23,7 @@ local function make_input(count, path)
 end
 
 local WAYS <const> = dofile "scripts/bench/records_ways.lua"
-local BATCH <const> = 384 * 1024 -- as into files
+local BATCH <const> = 512 * 1024 -- as into files
 
 -- Peak memory of the process in KiB.
 local function peak()

@@ -29,7 +29,7 @@ destination.options = {
   whole = { type = "boolean", default = false, doc = "a file is seen only once it is finished, as a workbook always" },
 }
 
-destination.batch, destination.returns = "384KiB", true
+destination.batch, destination.returns = "512KiB", true
 
 return {
   name = "file", title = "Files", kind = "both",

@@ -135,6 +135,11 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *room)
 {
     struct redis_connection *connection = socket->data;
     struct myco_slice bytes = {room->base, size > 0 ? (size_t)size : 0};
+    if (size == UV_EOF && !connection->wait.command.size) { /* what it has sent is still answered */
+        connection->has_ended = true;
+        redis_talk_freely(connection);
+        return;
+    }
     if (size < 0) {
         redis_connection_close(connection);
         return;
@@ -162,7 +167,7 @@ void redis_connection_read(struct redis_connection *connection)
 {
     uv_stream_t *socket = (uv_stream_t *)&connection->socket;
     if (uv_is_closing((uv_handle_t *)socket)) return;
-    bool reads = connection->end == REDIS_OPEN &&
+    bool reads = connection->end == REDIS_OPEN && !connection->has_ended &&
                  connection->out.size < connection->server->options.unread_max &&
                  (!connection->busy || connection->in.size < AHEAD_MAX);
     if (reads == connection->reading) return;

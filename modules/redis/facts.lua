@@ -55,7 +55,7 @@ function facts.clients(self)
   local counts <const> = self.server:counts()
   return {
     { "connected_clients", counts.open }, { "blocked_clients", counts.waiting },
-    { "maxclients", self.options.connections },
+    { "maxclients", counts.most },
   }
 end
 
@@ -126,7 +126,7 @@ local function settings(self)
   return {
     { "appendonly", options_of(self, 0).kind == "cache" and "no" or "yes" }, { "bind", host },
     { "databases", self.doors and 1 or #self.septa },
-    { "maxclients", self.options.connections }, { "maxmemory", 0 },
+    { "maxclients", self.server:counts().most }, { "maxmemory", 0 },
     { "maxmemory-policy", policy_of(self) }, { "notify-keyspace-events", self.events }, { "port", port },
     { "proto-max-bulk-len", self.value_max }, { "save", "" }, { "timeout", 0 },
   }

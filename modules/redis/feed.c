@@ -10,6 +10,12 @@ static void stop(struct redis_database *database)
     database->watch = NULL;
 }
 
+static void tell_missed(struct redis_server *server, unsigned number, bool is_certain)
+{
+    redis_waits_missed(server, number);
+    redis_tracking_missed(server, number, is_certain);
+}
+
 static bool on_page(const struct myco_watch_page *page, void *data)
 {
     struct redis_database *database = data;
@@ -19,11 +25,10 @@ static bool on_page(const struct myco_watch_page *page, void *data)
         redis_waits_changed(server, number, page->events[i].key);
         redis_tracking_changed(server, number, page->events[i].key);
     }
-    if (page->count && !page->status) return true;
-    /* It begins only now, or it missed something. */
-    redis_waits_missed(server, number);
-    redis_tracking_missed(server, number, page->status != 0);
-    if (page->status && page->status != MYCO_ECOMPACTED) redis_database_forget(server, number);
+    if (page->status && page->status != MYCO_ECOMPACTED)
+        redis_database_forget(server, number);
+    else if (page->status || !page->count) /* without either it begins only now */
+        tell_missed(server, number, page->status != 0);
     return true;
 }
 
@@ -65,6 +70,7 @@ bool redis_feeds_look(struct redis_server *server)
 
 void redis_database_forget(struct redis_server *server, unsigned number)
 {
+    if (server->databases[number].watch) tell_missed(server, number, true);
     stop(&server->databases[number]);
     server->databases[number].septum = NULL;
 }

@@ -115,6 +115,10 @@ local function open_door(node, options, limits, listen, septa)
   local leave <const> = is_cluster and cluster.start(self)
   assert(events.choose(self, options.events))
   local watching <const> = task.start(watch_users, self)
+  local most <const> = self.server:counts().most
+  if most < options.connections then
+    core.note("redis", ("at most %d connections: the process may have no more files (ulimit -Hn)"):format(most))
+  end
   core.note("redis", ("listening %son %s://%s"):format(is_cluster and "as a cluster " or "",
     given "certificate" and "rediss" or "redis", self.address))
   return self, function()

@@ -476,7 +476,7 @@ static int push_clients(lua_State *L)
     return 1;
 }
 
-/* counts(): { node =, connections =, open =, refused =, commands =, slow =, waiting =, channels =, patterns =, cached = } */
+/* counts(): { node =, most =, connections =, open =, refused =, commands =, slow =, waiting =, channels =, patterns =, cached = } */
 static int push_counts(lua_State *L)
 {
     const struct redis_server *server = check_server(L);
@@ -486,6 +486,7 @@ static int push_counts(lua_State *L)
     set_field(L, "refused", server->counts.refused);
     set_field(L, "commands", server->counts.commands);
     set_field(L, "node", server->self);
+    set_field(L, "most", server->options.connections_max);
     set_field(L, "slow", server->counts.slow);
     set_field(L, "channels", server->lines[REDIS_CHANNEL].count);
     set_field(L, "patterns", server->lines[REDIS_PATTERN].count);

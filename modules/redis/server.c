@@ -6,6 +6,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "door/files.h"
 
 #define BACKLOG 511
 #define LOOK_MS 1000
@@ -122,6 +123,7 @@ struct redis_server *redis_server_open(struct myco *node, uv_loop_t *loop,
     server->calls = calls;
     server->events = *events;
     server->options = *options;
+    server->options.connections_max = door_make_room(options->connections_max);
     server->tls = tls;
     myco_list_init(&server->connections);
     myco_list_init(&server->due);
@@ -175,7 +177,7 @@ void redis_server_opened(struct redis_server *server, unsigned database, struct 
         struct redis_connection *connection = MYCO_CONTAINER(link, struct redis_connection, link);
         if (connection->waits_for != (int)database) continue;
         connection->waits_for = -1;
-        if (septum)
+        if (septum || (status == MYCO_ENOTFOUND && connection->makes)) /* another only looked */
             connection->again(connection);
         else
             connection->answered(&failed, connection);

@@ -172,15 +172,17 @@ struct redis_connection {
     struct door_session *session; /* of TLS; NULL: plain */
     uint64_t id, since_ms, last_ms;
     enum redis_end end;
-    bool busy;     /* something of it is under way */
-    bool asked;    /* … at the core, which calls back: it stays until then */
-    bool talking;  /* it is in redis_talk() */
-    bool is_heard; /* … since its socket was read */
-    bool is_free;  /* … and neither the node nor Lua has called it */
-    bool reading;  /* the socket is read */
-    bool is_read;  /* the command at `at` was read already */
-    bool is_far;   /* its client is on another machine */
-    int waits_for; /* a database that is being opened; -1: none */
+    bool busy;      /* something of it is under way */
+    bool asked;     /* … at the core, which calls back: it stays until then */
+    bool talking;   /* it is in redis_talk() */
+    bool is_heard;  /* … since its socket was read */
+    bool is_free;   /* … and neither the node nor Lua has called it */
+    bool reading;   /* the socket is read */
+    bool is_read;   /* the command at `at` was read already */
+    bool is_far;    /* its client is on another machine */
+    bool has_ended; /* its client sends no more */
+    bool makes;     /* the database that it waits for */
+    int waits_for;  /* a database that is being opened; -1: none */
     void (*again)(struct redis_connection *connection); /* what it asked for then */
     myco_result_cb answered;
     size_t at;      /* `in` begins with commands for one run, which end here */

@@ -43,6 +43,7 @@ void redis_ask(struct redis_connection *connection, unsigned number, bool makes,
         return;
     }
     connection->waits_for = (int)number;
+    connection->makes = makes;
     if (database->opening) return;
     database->opening = true;
     server->events.open(number, makes, server->events.data);
@@ -465,6 +466,8 @@ void redis_talk(struct redis_connection *connection)
         if (!connection->at) connection->at_writes = false;
     }
     connection->talking = false;
+    if (connection->has_ended && may_go_on(connection) && !connection->is_read)
+        redis_connection_end(connection);
     bool is_full = connection->out.size >= connection->server->options.unread_max;
     if (connection->is_heard && !is_full)
         redis_send_soon(connection);

@@ -278,6 +278,10 @@ static uint64_t rivals_of(enum redis_command command, const struct myco_slice *a
 void redis_wait_start(struct redis_connection *connection, enum redis_command command,
     const struct myco_slice *arguments, uint32_t count, struct myco_slice bytes)
 {
+    if (connection->has_ended) { /* nothing is taken for who may be gone */
+        redis_connection_end(connection);
+        return;
+    }
     struct redis_wait *wait = &connection->wait;
     struct redis_keys keys = redis_keys_of(command, arguments, count);
     bool moves = command == REDIS_DO_blmove || command == REDIS_DO_brpoplpush, has_last = false;

@@ -88,6 +88,27 @@ describe("the redis module", function()
     assert.equal("$-1", half:read())
   end)
 
+  it("answers all that a client sent before it ended its side", function()
+    local script <const> = [[import socket, sys
+host, port = sys.argv[1].split(":")
+client = socket.create_connection((host, int(port)))
+client.sendall(b"SET last 1\r\nTIME\r\nINCR last\r\nPUBLISH none x\r\nGET last\r\n")
+client.shutdown(socket.SHUT_WR)
+sys.stdout.buffer.write(client.makefile("rb").read())]]
+    assert.matches("^%+OK\r\n.*:2\r\n:0\r\n%$1\r\n2\r\n$", helper.run_program { "python3", "-c", script, address }.out)
+  end)
+
+  it("makes a database for one client while another only looks whether it is there", function()
+    for database = 6, 9 do
+      local looking <close> = resp.connect(address)
+      local writing <close> = resp.connect(address)
+      looking:ask("select", database)
+      writing:ask("select", database)
+      looking:send(resp.command { "keys", "none" }:rep(20))
+      assert.equal("+OK", writing:ask("set", "k", 1))
+    end
+  end)
+
   it("refuses a transaction when what it watches has changed", function()
     local client <close> = resp.connect(address)
     local other <close> = resp.connect(address)
@@ -143,6 +164,17 @@ describe("the redis module", function()
     assert.is_nil(next(wanted))
     assert.equal("+OK", client:ask "flushdb")
     assert.equal(":0", client:ask "dbsize")
+  end)
+
+  it("has the commands that its page lists, and no others", function()
+    local client <close> = resp.connect(address)
+    local file <close> = assert(io.open "docs/redis.md")
+    local there <const>, missing <const> = file:read("a"):match "| Commands |(.-)\n\n.*| Not there |(.-)\n\n"
+    local listed, known = {}, {}
+    for name in there:gmatch "`([%u_]+)`" do listed[name:lower()] = true end
+    for name in client:ask("command", "list"):gmatch '"(.-)"' do known[name] = true end
+    assert.same(known, listed)
+    for name in missing:gmatch "`([%u_]+)`" do assert.matches("unknown command '" .. name, client:ask(name)) end
   end)
 
   it("does what redis-cli asks", function()

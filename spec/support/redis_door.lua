@@ -7,11 +7,13 @@ local M <const> = {}
 --- Starts one in a folder; returns it, and the address of its door.
 ---@param folder string
 ---@param options string? of the module, as Lua
+---@param program string? that is started in place of ours, with the same arguments
 ---@return table node
 ---@return string address
-function M.start(folder, options)
+function M.start(folder, options, program)
   local config <const> = ('return { modules = { { "redis", listen = "127.0.0.1:0", %s } } }'):format(options or "")
-  local node = helper.start_node(folder, "--config", helper.write(folder .. "/config.lua", config))
+  local node = helper.start_program(program or helper.build .. "/bin/mycorrizal", folder, "--config",
+    helper.write(folder .. "/config.lua", config))
   return node, helper.wait_until("the module to listen", 20, function()
     if node.process.status then error "the node ended" end
     local file <close> = assert(io.open(folder .. "/api-1.log"))

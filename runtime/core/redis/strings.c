@@ -159,8 +159,7 @@ void redis_do_set(struct redis_call *call)
 void redis_do_setnx(struct redis_call *call)
 {
     struct redis_entry entry;
-    bool there;
-    if (!redis_string(call, call->arguments[1], &entry, &there)) return;
+    bool there = redis_look(call->run, call->arguments[1], &entry);
     uint64_t expires_ms = redis_default_expiry(call->run);
     if (!there && !redis_put(call, call->arguments[1], call->arguments[2], expires_ms)) return;
     myco_resp_integer(call->out, !there);

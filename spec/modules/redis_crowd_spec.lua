@@ -1,0 +1,59 @@
+-- Catches: clients that say nothing and cost much memory; and so many that the node has no file left for itself.
+
+local door <const> = require "spec.support.redis_door"
+local helper <const> = require "spec.support.helper"
+local resp <const> = require "spec.support.resp"
+
+local IDLE <const> = [[ulimit -n $(($3 + 100)) || exit
+  for ((i = 0; i < $3; i++)); do exec {one}<>"/dev/tcp/$1/$2" || exit; done; echo open; read -r _]]
+
+local function fact(client, name) return tonumber(client:ask("info"):match("\n" .. name .. ":(%d+)")) end
+
+-- A node under that limit of files, one client of it, and what makes so many more that say nothing.
+local function start(limit)
+  local folder <const> = helper.new_folder()
+  local program <const> = helper.write(folder .. "/limited",
+    ('#!/bin/bash\nulimit %s && exec %s/bin/mycorrizal "$@"\n'):format(limit, helper.build))
+  assert(helper.run_program { "chmod", "+x", program }.status == 0)
+  local node <const>, address = door.start(folder, nil, program)
+  local client <const>, idle = resp.connect(address), nil
+  local function crowd(count)
+    local host <const>, port <const> = address:match "^(.*):(%d+)$"
+    idle = helper.spawn({ "bash", "-c", IDLE, "-", host, port, tostring(count) }, { talk = true })
+    helper.wait_until("all to have come", 120, function()
+      assert(not idle.status, idle.err)
+      return idle.out == "open\n" and fact(client, "total_connections_received") > count
+    end)
+  end
+  return client, crowd, address, function()
+    client:close()
+    if idle then
+      idle:hang_up()
+      idle:wait_end()
+    end
+    helper.stop_node(node)
+    helper.remove(folder)
+  end
+end
+
+describe("a crowd of clients of the redis module", function()
+  it("may be ten thousand, for little memory, where a process begins with 1,024 files", function()
+    local client <const>, crowd <const>, address <const>, stop <const> = start "-Sn 1024"
+    finally(stop)
+    local before <const> = fact(client, "used_memory")
+    crowd(9999)
+    assert.equal(10000, fact(client, "connected_clients"))
+    assert.is_true(fact(client, "used_memory") - before < 10000 * 4096)
+    local one_more <close> = resp.connect(address)
+    assert.equal("-ERR max number of clients reached", one_more:read())
+    assert.equal("+OK", client:ask("set", "k", 1))
+  end)
+
+  it("leaves the node files of its own where there are few", function()
+    local client <const>, crowd <const>, _, stop <const> = start "-n 600"
+    finally(stop)
+    crowd(700)
+    assert.equal(344, fact(client, "connected_clients"))
+    assert.equal("+OK", client:ask("set", "k", 1))
+  end)
+end)

@@ -6,6 +6,9 @@ package.path = package.path:find("./modules/?.lua", 1, true) and package.path
 local conformance = require "mycorrizal.workflow.conformance"
 local file = require "mycorrizal.io.file"
 local helper = require "spec.support.helper"
+local http = require "mycorrizal.http"
+local json = require "mycorrizal.json"
+local uv = require "luv"
 
 local function check(name, found)
   it(name .. " holds to the contract of connectors", function()
@@ -15,6 +18,15 @@ local function check(name, found)
     end
     assert.same({}, wrong)
   end)
+end
+
+-- All checks of a side but those that are named.
+local function all_but(left_out, side, new_place)
+  local found = {}
+  for _, each in ipairs(require("mycorrizal.workflow.conformance." .. side)) do
+    if not left_out[each.name] then found[#found + 1] = conformance[side](new_place, each.name)[1] end
+  end
+  return found
 end
 
 local function append(path, text)
@@ -47,7 +59,6 @@ end)
 
 check("stdin", function()
   return conformance.source(function()
-    local uv = require "luv"
     local ends = assert(uv.pipe({ nonblock = true }, { nonblock = true }))
     local writer = uv.new_pipe(false)
     assert(writer:open(ends.write))
@@ -90,28 +101,88 @@ check("generate", function()
   end)
 end)
 
+-- That it leaves the loop free takes 20,000 records to show, and so as many files: a minute.
+check("documents, as a source,", function()
+  return all_but({ ["leaves the loop free"] = true }, "source", function()
+    local folder <const> = helper.new_folder()
+    return {
+      side = require("connectors.documents").source, options = { path = { folder } }, id = "name", many = 200,
+      feed = function(first, last)
+        for id = first, last do assert(uv.fs_utime(helper.write(("%s/%d"):format(folder, id), "Dear Ada"), id, id)) end
+      end,
+      close = function() helper.remove(folder) end,
+    }
+  end)
+end)
+
+-- A place with a server that has one route, and may go away.
+local function served(method, handler, place)
+  local server, address = nil, "127.0.0.1:0"
+  function place.back()
+    server = assert(http.serve { listen = address })
+    server:route(method, "/orders", handler)
+    address = server.address
+  end
+  function place.away() server:close() end
+  place.back()
+  place.options.url, place.close = ("http://%s/orders"):format(address), place.away
+  return place
+end
+
+check("http-poll", function()
+  return conformance.source(function()
+    local count = 0
+    return served("GET", function(request)
+      local before <const> = tonumber(request.query.after or request.query.since or 0)
+      local last <const> = math.min(count, before + (count > 1000 and 1000 or 25))
+      local link <const> = last < count and ('</orders?after=%d>; rel="next"'):format(last) or nil
+      return { headers = { Link = link }, body = lines(before + 1, last) }
+    end, {
+      side = require "connectors.http-poll", options = { format = "jsonl", by = "id", since = "since", every = 0.1 },
+      has = { '"large":7300000000000000123', '"price":1.10' },
+      feed = function(_, last) count = last end,
+    })
+  end)
+end)
+
 -- ── Destinations ──
 
+-- Each value as text, since a number of Lua's would be rounded.
+local function row_of(line)
+  local row = json.decode(line)
+  for field in pairs(row) do
+    row[field] = type(row[field]) == "string" and row[field] or line:match(('"%s":([^,}]*)'):format(field))
+  end
+  return row
+end
+
 local function rows_of(folder)
-  local json, rows = require "mycorrizal.json", {}
+  local rows = {}
   for name in file.entries(folder) do
     local content <close> = name:match("^out") and io.open(folder .. "/" .. name, "rb")
-    for line in content and content:lines() or function() end do
-      local row = json.decode(line)
-      -- As text, since a number of Lua's would be rounded.
-      for field in pairs(row) do
-        row[field] = type(row[field]) == "string" and row[field] or line:match(('"%s":([^,}]*)'):format(field))
-      end
-      rows[#rows + 1] = row
-    end
+    for line in content and content:lines() or function() end do rows[#rows + 1] = row_of(line) end
   end
   return rows
 end
 
+check("http-send", function()
+  return conformance.destination(function()
+    local rows <const> = {}
+    return served("POST", function(request)
+      if request.body:find '"wrong"' then return { status = 422, body = "no such customer" } end
+      for line in request.body:gmatch "[^\n]+" do rows[#rows + 1] = row_of(line) end
+      return {}
+    end, {
+      side = require "connectors.http-send", options = { as = "lines" }, refused = ',"wrong":true',
+      read = function() return rows end,
+    })
+  end)
+end)
+
 check("file, as a destination,", function()
   return conformance.destination(function()
     local folder <const> = helper.new_folder()
-    assert(require("luv").fs_mkdir(folder .. "/own", 493))
+    assert(uv.fs_mkdir(folder .. "/own", 493))
     return {
       side = require("connectors.file").destination, options = { path = folder .. "/out.jsonl", size = 200 },
       folder = folder, context = { folder = folder .. "/own" },
@@ -128,6 +199,22 @@ check("process, as a destination,", function()
       side = require("connectors.process").destination, options = { command = { "sh", "-c", "cat >>out.jsonl" } },
       folder = folder, context = { base = folder },
       read = function() return rows_of(folder) end,
+      close = function() helper.remove(folder) end,
+    }
+  end)
+end)
+
+-- Of a record it keeps a name and a content, and no other values: documents_spec.lua has every byte.
+check("documents, as a destination,", function()
+  return all_but({ ["keeps values to the digit"] = true, ["leaves the loop free"] = true }, "destination", function()
+    local folder <const> = helper.new_folder()
+    return {
+      side = require("connectors.documents").destination, options = { path = folder, name = "id", content = "name" },
+      read = function()
+        local rows = {}
+        for name in file.entries(folder) do rows[#rows + 1] = name:find "^%d" and { id = name } or nil end
+        return rows
+      end,
       close = function() helper.remove(folder) end,
     }
   end)

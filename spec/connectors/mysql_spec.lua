@@ -6,6 +6,7 @@ local conformance <const> = require "mycorrizal.workflow.conformance"
 local connector <const> = require "spec.support.connector"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
+local lag <const> = require "spec.support.lag"
 local kinds <const> = require "spec.support.mysql_types"
 local mysql <const> = require "spec.support.mysql"
 local record <const> = require "mycorrizal.record"
@@ -244,6 +245,19 @@ describe("mysql", function()
       if each.message then wrong[#wrong + 1] = ("%s: %s"):format(each.name, each.message) end
     end
     assert.same({}, wrong)
+  end)
+
+  it("says how many rows are still to come, by a number or a time", function()
+    for _, by in ipairs { "id", "at" } do
+      server:ask "drop table if exists t; create table t (id int primary key, at datetime)"
+      lag {
+        side = require("connectors.mysql").source,
+        options = { url = server.url, table = "t", by = by, margin = 0, patience = 20 },
+        feed = function(first, last)
+          server:ask(("insert into t select seq, now() + interval seq second from seq_%d_to_%d"):format(first, last))
+        end,
+      }
+    end
   end)
 
   it("gives rows in the order of several columns, and none twice", function()

@@ -3,6 +3,7 @@
 local conformance <const> = require "mycorrizal.workflow.conformance"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
+local lag <const> = require "spec.support.lag"
 local module <const> = require "mycorrizal.module"
 local redis <const> = require "spec.support.redis"
 
@@ -44,6 +45,18 @@ describe("redis", function()
           end,
         }
       end))
+    end)
+
+    it(("says how much of a %s is still to come"):format(kind), function()
+      local name <const> = new_name()
+      lag {
+        side = assert(module.declaration("connectors", "redis")).source, options = { url = server.url, [kind] = name },
+        feed = function(first, last)
+          local lines <const>, command <const> = {}, kind == "stream" and "xadd %s %d-0 a b\n" or "rpush %s %d\n"
+          for id = first, last do lines[#lines + 1] = command:format(name, id) end
+          server:tell(table.concat(lines))
+        end,
+      }
     end)
   end
 

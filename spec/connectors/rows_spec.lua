@@ -8,6 +8,7 @@ local by_key <const> = require "spec.support.by_key"
 local conformance <const> = require "mycorrizal.workflow.conformance"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
+local lag <const> = require "spec.support.lag"
 local postgres <const> = require "spec.support.postgres"
 local record <const> = require "mycorrizal.record"
 local task <const> = require "mycorrizal.task"
@@ -76,6 +77,19 @@ describe("rows of PostgreSQL", function()
       if each.message then wrong[#wrong + 1] = ("%s: %s"):format(each.name, each.message) end
     end
     assert.same({}, wrong)
+  end)
+
+  it("are counted while they are still to come, by a number or a time", function()
+    for _, by in ipairs { "id", "at" } do
+      server:ask "drop table if exists t; create table t (id bigint primary key, at timestamptz)"
+      lag {
+        side = side, options = { url = server.url, table = "t", by = by, margin = 0, patience = 20 },
+        feed = function(first, last)
+          server:ask(("insert into t select 1000 * i, now() + i * interval '1s' from generate_series(%d, %d) i")
+            :format(first, last))
+        end,
+      }
+    end
   end)
 
   it("that are committed late are not passed over", function()

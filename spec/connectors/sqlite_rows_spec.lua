@@ -7,6 +7,7 @@ local by_key <const> = require "spec.support.by_key"
 local conformance <const> = require "mycorrizal.workflow.conformance"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
+local lag <const> = require "spec.support.lag"
 local record <const> = require "mycorrizal.record"
 local sessions <const> = require "connectors.sqlite.session"
 local uv <const> = require "luv"
@@ -71,6 +72,16 @@ describe("rows of SQLite", function()
       if each.message then wrong[#wrong + 1] = ("%s: %s"):format(each.name, each.message) end
     end
     assert.same({}, wrong)
+  end)
+
+  it("are counted while they are still to come", function()
+    ask "create table t (id integer primary key, note text)"
+    lag {
+      side = side, options = { path = folder .. "/shop.db", table = "t", by = "id", patience = 20 },
+      feed = function(first, last)
+        ask(("insert into t select value, 'a note of some length' from generate_series(%d, %d)"):format(first, last))
+      end,
+    }
   end)
 
   it("are what they are there, in every type, and there again when they go back", function()

@@ -158,7 +158,7 @@ describe("an expired certificate", function()
       url = "postgres://?sslmode=verify-full&sslrootcert=%s" }]]):format(server.port, server.ca))
   end)
 
-  it("of an object store, of Redis and of whoever takes records over HTTP is named", function()
+  it("of an object store, of Redis and of whoever takes or gives records over HTTP is named", function()
     certificates.make(folder, "localhost")
     certificates.expire(folder, "localhost")
     local listener <const> = assert(stream.listen("127.0.0.1:0", function() end))
@@ -180,5 +180,7 @@ describe("an expired certificate", function()
       local way <const> = '{ "file", path = "in.jsonl" }, { %s, ca = "ca.pem" }'
       says("certificate has expired", way:format(step:format(port)))
     end
+    says("certificate has expired", ([[{ "http-poll", url = "https://localhost:%s/out", token = "hunter2",
+      ca = "ca.pem" }, { "stdout" }]]):format(port))
   end)
 end)

@@ -4,6 +4,7 @@ local conformance <const> = require "mycorrizal.workflow.conformance"
 local connector <const> = require "spec.support.connector"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
+local lag <const> = require "spec.support.lag"
 local record <const> = require "mycorrizal.record"
 
 describe("in this cluster", function()
@@ -32,24 +33,26 @@ describe("in this cluster", function()
     return "made" .. number
   end
 
-  it("stream, as a source, holds to the contract of connectors", function()
-    check(conformance.source(function()
-      local stream <const> = assert(node.cytoplasm:stream(new_name(), {}))
-      return {
-        side = require("connectors.stream").source, options = { stream = stream.name }, context = { node = node },
-        has = { '"large":7300000000000000123', '"price":1.10' }, many = 40000,
-        feed = function(first, last)
-          for from = first, last, 1000 do
-            local messages = {}
-            for id = from, math.min(last, from + 999) do
-              messages[#messages + 1] = { "a", ('{"id":%d,"large":7300000000000000123,"price":1.10}'):format(id) }
-            end
-            assert(stream:publish_many(messages))
+  local function new_stream()
+    local stream <const> = assert(node.cytoplasm:stream(new_name(), {}))
+    return {
+      side = require("connectors.stream").source, options = { stream = stream.name }, context = { node = node },
+      has = { '"large":7300000000000000123', '"price":1.10' }, many = 40000,
+      feed = function(first, last)
+        for from = first, last, 1000 do
+          local messages = {}
+          for id = from, math.min(last, from + 999) do
+            messages[#messages + 1] = { "a", ('{"id":%d,"large":7300000000000000123,"price":1.10}'):format(id) }
           end
-        end,
-      }
-    end))
-  end)
+          assert(stream:publish_many(messages))
+        end
+      end,
+    }
+  end
+
+  it("stream, as a source, holds to the contract of connectors", function() check(conformance.source(new_stream)) end)
+
+  it("stream, as a source, says how much is still to come", function() lag(new_stream()) end)
 
   it("septum, as a source, holds to the contract of connectors", function()
     check(conformance.source(function()
@@ -89,6 +92,7 @@ describe("in this cluster", function()
         position = to
         return json.encode(got) == json.encode(wanted)
       end)
+      assert.equal(0, side.lag(handle))
       side.close(handle)
     end
     read { ada = { id = "ada", name = "Ada" }, bo = { id = "bo", name = "Bo" }, eve = { id = "eve", value = 7 } }

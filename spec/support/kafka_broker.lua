@@ -24,7 +24,7 @@ local policies <const> = {}  ---@type table<string, string> what becomes of a to
 local groups <const> = {}    ---@type table<string, table<string, { offset: integer, metadata: string }>>
 local connections <const> = {}
 local waiting = {}           ---@type table<fun(), true> who waits for messages
-local last_id, largest, loses, is_generous = 0, math.maxinteger, nil, false
+local last_id, largest, loses, is_generous, is_full = 0, math.maxinteger, nil, false, false
 
 -- ── Reading and writing ──
 
@@ -97,6 +97,7 @@ requests[0] = { name = "produce", version = 3, answer = function(request)
     local bytes <const> = request:text ">i4"
     local base, wrong
     if not part then wrong = ERRORS.NO_TOPIC
+    elseif is_full then wrong = ERRORS.STORAGE
     elseif #bytes > largest then wrong = ERRORS.TOO_LARGE
     else base, wrong = logs.append(part, bytes, id and producers[id]) end
     return (">i4i2i8i8"):pack(number, wrong or 0, base or -1, -1)
@@ -327,6 +328,8 @@ end
 function commands.trim(name, number, offset) logs.trim(topics[name][tonumber(number)], tonumber(offset)) end
 
 function commands.largest(size) largest = tonumber(size) end
+
+function commands.disk(state) is_full = state == "full" end
 
 function commands.lose(name) loses = name end
 

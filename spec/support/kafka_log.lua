@@ -24,6 +24,7 @@ local M <const> = {}
 
 M.ERRORS = {
   OUT_OF_RANGE = 1, NO_TOPIC = 3, OUT_OF_ORDER = 45, OLD_EPOCH = 47, NO_TRANSACTION = 48, EXISTS = 36, TOO_LARGE = 10,
+  STORAGE = 56,
 }
 
 ---@return spec.kafka.partition

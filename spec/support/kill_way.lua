@@ -2,6 +2,7 @@
 -- { kills = how often it dies when `times` is 1, why_not = … where a server may be missing, run = function(times) … },
 -- and run() says what must be there, what is there, and where the workflow died.
 
+local json <const> = require "mycorrizal.json"
 local kills <const> = require "spec.support.kills"
 local myco <const> = require "mycorrizal"
 local uv <const> = require "luv"
@@ -42,21 +43,63 @@ function M.torment(workflow, points, times, look, bad)
   return ("%d|%d|%d"):format(count, count, workflow.sum), look()
 end
 
---- The same of what lies in the node of the workflow itself: count(fields) for each record.
----@param workflow spec.kills
----@param each fun(node: myco.node, count: fun(fields: table))
+--- "count|different ones|checksum" of the records for which each() calls count(fields).
+---@param each fun(count: fun(fields: table))
 ---@return string
-function M.look_into(workflow, each)
+function M.sums(each)
   local count, distinct, sum, seen = 0, 0, 0, {}
-  local node = assert(myco.open { name = "workflow", data = workflow.folder .. "/orders.myco" })
-  assert(node:ready())
-  each(node, function(fields)
+  each(function(fields)
     count, sum = count + 1, sum + fields.id * fields.cents
     if not seen[fields.id] then distinct = distinct + 1 end
     seen[fields.id] = true
   end)
-  node:close()
   return ("%d|%d|%d"):format(count, distinct, sum)
+end
+
+--- The same of lines of JSON.
+---@param text string
+---@return string
+function M.look_at(text)
+  return M.sums(function(count)
+    for line in text:gmatch "[^\n]+" do count(assert(json.decode(line))) end
+  end)
+end
+
+--- Kills a workflow that ends in the file `out.jsonl`, as torment() does: each record is there once.
+---@param workflow spec.kills
+---@param times integer
+---@return string wanted
+---@return string found
+---@return table<string, integer> deaths
+function M.torment_source(workflow, times)
+  local wanted, found = M.torment(workflow, {}, times, function()
+    local file <close> = assert(io.open(workflow.folder .. "/out.jsonl"))
+    return M.look_at(file:read "a")
+  end)
+  return wanted, found, workflow.deaths
+end
+
+--- Calls fn() with the node of the workflow itself, which does not run meanwhile.
+---@generic T
+---@param workflow spec.kills
+---@param fn fun(node: myco.node): T
+---@return T
+function M.with_node(workflow, fn)
+  local node = assert(myco.open { name = "workflow", data = workflow.folder .. "/orders.myco" })
+  assert(node:ready())
+  local result <const> = fn(node)
+  node:close()
+  return result
+end
+
+--- The sums of what lies in that node: count(fields) for each record.
+---@param workflow spec.kills
+---@param each fun(node: myco.node, count: fun(fields: table))
+---@return string
+function M.look_into(workflow, each)
+  return M.with_node(workflow, function(node)
+    return M.sums(function(count) each(node, count) end)
+  end)
 end
 
 return M

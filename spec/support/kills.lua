@@ -20,13 +20,13 @@ local M <const> = {}
 ---@field sum integer of all others
 ---@field deaths table<string, integer> by where it died
 ---@field records integer? that come anew for each death, where nobody says it
----@field private feed fun()? makes more records, where the input is another one
+---@field private feed fun(workflow: spec.kills)? makes more records, where the input is another one
 local Kills <const> = {}
 Kills.__index = Kills
 
 --- A workflow whose input is `input.jsonl` in a folder of its own.
 ---@param definition string its source in Lua
----@param feed fun()? makes more records, where the input is another one
+---@param feed fun(workflow: spec.kills)? makes more records, where the input is another one
 ---@return spec.kills
 function M.new(definition, feed)
   local self = setmetatable(
@@ -36,9 +36,11 @@ function M.new(definition, feed)
   return self
 end
 
--- Every hundredth record is one that fails when `bad` says what it has.
-local function add(self, count, bad)
-  if self.feed then return self.feed() end
+--- The next records, as lines with their ends. Every hundredth is one that fails when `bad` says what it has.
+---@param count integer
+---@param bad string?
+---@return string[]
+function Kills:lines(count, bad)
   local lines = {}
   for i = 1, count do
     self.count = self.count + 1
@@ -51,8 +53,13 @@ local function add(self, count, bad)
       lines[i] = ('{"id":%d,"cents":%d,"note":"%s"}\n'):format(self.count, cents, ("x"):rep(50))
     end
   end
+  return lines
+end
+
+local function add(self, count, bad)
+  if self.feed then return self.feed(self) end
   local file <close> = assert(io.open(self.folder .. "/input.jsonl", "ab"))
-  file:write(table.concat(lines))
+  file:write(table.concat(self:lines(count, bad)))
 end
 
 -- Starts it; it ends by itself, at `point` ("postgres.rows:2"), or after `ms`.

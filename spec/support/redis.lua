@@ -37,6 +37,14 @@ local function with(argv, ...)
   return argv
 end
 
+--- The words that start redis-cli for it.
+---@param ... string|number
+---@return string[]
+function Redis:client(...) return with(program "redis-cli", "-p", self.port, ...) end
+
+---@return integer
+function Redis:pid() return self.process.pid end
+
 --- Starts one; arguments are the server's.
 ---@param ... string
 ---@return spec.redis
@@ -58,14 +66,13 @@ end
 ---@param ... string|number
 ---@return string
 function Redis:ask(...)
-  return (helper.run_program(with(program "redis-cli", "-p", self.port, ...)).out:gsub("\n$", ""))
+  return (helper.run_program(self:client(...)).out:gsub("\n$", ""))
 end
 
 --- The same of many commands, a line each.
 ---@param lines string
 function Redis:tell(lines)
-  local argv <const> = with(program "redis-cli", "-p", self.port)
-  local started <const> = helper.spawn(argv, { input = lines })
+  local started <const> = helper.spawn(self:client(), { input = lines })
   assert(started:wait_end() == 0)
 end
 
@@ -78,5 +85,6 @@ function Redis:stop()
   self:kill()
   helper.remove(self.folder)
 end
+Redis.__close = Redis.stop
 
 return M

@@ -3,6 +3,7 @@
 
 local core <const> = require "mycorrizal.core"
 local task <const> = require "mycorrizal.task"
+local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
 
@@ -46,6 +47,7 @@ M.OPTIONS = {
 ---@field private bound any up to here rows may be read
 ---@field private is_last boolean? and that was all
 ---@field private has_moved boolean? the position is another one, though nothing was read
+---@field private density number? rows for each step of the column that grows, as pages had them
 local Rows <const> = {}
 Rows.__index = Rows
 
@@ -155,6 +157,33 @@ end
 ---@return table<string, myco.workflow.rows.at>
 function Rows:behind(key) return { [PART] = { offset = 0, key = key, of = self.at.of } } end
 
+-- ── What is still to come ──
+
+-- A value of the column that grows as a number, where it is one, or a time; SQL has it in quotes, or as bytes.
+local function number_of(value)
+  if value == nil then return nil end
+  local digits <const> = tostring(value):match "x'(%x+)'$"
+  local bare <const> = digits and digits:gsub("..", function(byte) return string.char(tonumber(byte, 16)) end)
+    or tostring(value):match "^'?(.-)'?$"
+  return tonumber(bare) or text.read_time(bare)
+end
+
+local function note_density(self, from, to, count)
+  local first <const>, last <const> = number_of(from and from[1]), number_of(to[1])
+  if first and last and last > first then self.density = count / (last - first) end
+end
+
+--- About so many rows are still to come of those that it has seen to be there: as if they lay as close to each other
+--- as those of the last page. Counting them would read them twice. nil: it does not know.
+---@return integer?
+function Rows:lag()
+  if not self.options.by then return self.is_last and 0 or nil end
+  if not self.bound then return 0 end
+  local read <const>, last <const> = number_of(self.at.key and self.at.key[1]), number_of(self.bound)
+  if not (read and last and self.density) then return nil end
+  return math.tointeger(math.max(0, (last - read) * self.density + 0.5) // 1)
+end
+
 -- ── Reading ──
 
 -- Reads the next page into the batch; gives how many rows that were.
@@ -166,7 +195,9 @@ local function read_page(self)
     self.at = table.remove(self.stops, 1)
     return math.max(count, 1)
   end
-  if count > 0 then self.at = { offset = at.offset + count, key = key, round = at.round, of = at.of } end
+  if count == 0 then return 0 end
+  if self.options.by then note_density(self, at.key, key, count) end
+  self.at = { offset = at.offset + count, key = key, round = at.round, of = at.of }
   return count
 end
 

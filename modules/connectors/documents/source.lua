@@ -1,6 +1,7 @@
 -- Files as they are, each a record with all that is in it: once it has been left alone for a moment, and again when it
 -- has changed. A position is how often a file came, with its size and time, so that it is known again.
 
+local ahead <const> = require "mycorrizal.workflow.ahead"
 local file <const> = require "mycorrizal.io.file"
 local glob <const> = require "mycorrizal.glob"
 local loop <const> = require "mycorrizal.io.loop"
@@ -30,6 +31,7 @@ M.options = {
 ---@field private due { path: string, name: string, stat: myco.io.stat }[] that are new, or changed; the next one last
 ---@field private is_listed boolean names have to be looked at
 ---@field private vanished string[]
+---@field private given table<string, true> paths of which a destination was ahead, and is no more
 ---@field private hash myco.record.steps
 
 -- The files under the patterns, each once. Their folders are watched.
@@ -58,7 +60,8 @@ function M.open(options, context)
   end
   local self = {
     options = options, context = context, patterns = patterns, watch = watch.new(), known = {}, due = {},
-    is_listed = true, vanished = {}, hash = assert(context.engine:steps { { "hash", fields = { "hash" } } }),
+    is_listed = true, vanished = {}, given = {},
+    hash = assert(context.engine:steps { { "hash", fields = { "hash" } } }),
   }
   for path, position in pairs(context.positions) do self.known[path] = position end
   if context.start == "now" and next(self.known) == nil then
@@ -126,17 +129,25 @@ local function record_of(self, found)
   return batch
 end
 
+-- A destination may have it already, as it is now or as it was once: then that is said first.
+local function give(self, found)
+  local path <const>, before <const> = found.path, self.known[found.path]
+  local offset <const> = before and before.offset or 0
+  local furthest <const> = not self.given[path] and ahead.furthest(self.context, path)
+  if not furthest or furthest.offset <= offset then
+    self.known[path] = { offset = offset + 1, size = found.stat.size, changed = found.stat.changed }
+    return record_of(self, found), path, self.known[path]
+  end
+  self.known[path], self.given[path] = furthest, true
+  if is_known(self, found) then return record_of(self, found), path, furthest end
+  self.due[#self.due + 1] = found
+  return self.context.engine:batch(), path, furthest
+end
+
 function M.read(self)
   while true do
     local found = table.remove(self.due)
-    if found then
-      local before <const> = self.known[found.path]
-      local position <const> = {
-        offset = (before and before.offset or 0) + 1, size = found.stat.size, changed = found.stat.changed,
-      }
-      self.known[found.path] = position
-      return record_of(self, found), found.path, position
-    end
+    if found then return give(self, found) end
     local changed, listed, ticked = self.watch:take()
     if self.is_listed or listed or ticked or next(changed) then
       look(self)

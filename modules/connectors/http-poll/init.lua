@@ -4,7 +4,11 @@
 --     GET url?since=VALUE ──→ page 1 ──next──→ page 2 ──next──→ … the last one: from now on VALUE is the largest seen
 --
 -- So a position between two pages has the next one, and the value that counts once all have been read.
+--
+-- Pages change. Where a destination is ahead, they are read for the others with only the records that it has, too, and
+-- count as no pages of their own (`again`); then all go on where it is.
 
+local ahead <const> = require "mycorrizal.workflow.ahead"
 local beside <const> = require "mycorrizal.workflow.beside"
 local form <const> = require "mycorrizal.workflow.form"
 local http <const> = require "mycorrizal.io.http"
@@ -35,13 +39,21 @@ local OPTIONS <const> = {
 }
 for name, option in pairs(form.options) do OPTIONS[name] = option end
 
+---@alias connectors.http_poll.at { offset: integer, again: integer?, value: string?, high: string?, next: string?,
+--- etag: string? }
+
 ---@class connectors.http_poll
 ---@field private options table
 ---@field private context table
 ---@field private fields table<string, string>
----@field private at { offset: integer, value: string?, high: string?, next: string?, etag: string? } the position
+---@field private at connectors.http_poll.at the position
+---@field private stops connectors.http_poll.at[] where destinations are already
 ---@field private due_ms number when to ask again
 ---@field private batch myco.record.batch
+
+local function is_before(a, b)
+  return a.offset < b.offset or a.offset == b.offset and (a.again or 0) < (b.again or 0)
+end
 
 local function open(options, context)
   local address <const>, message, code = http.parse_url(options.url)
@@ -51,7 +63,10 @@ local function open(options, context)
   if options.token then fields.Authorization = "Bearer " .. options.token end
   local at = { offset = 0 }
   for name, value in pairs(context.positions[PART] or {}) do at[name] = value end
-  return { options = options, context = context, fields = fields, at = at, due_ms = 0, batch = context.engine:batch() }
+  return {
+    options = options, context = context, fields = fields, at = at, due_ms = 0, batch = context.engine:batch(),
+    stops = ahead.stops(context, PART, is_before),
+  }
 end
 
 -- ── Addresses ──
@@ -157,12 +172,12 @@ local function is_newer(value, than)
   return value > than
 end
 
--- Drops what came before; the largest value so far.
-local function keep_new(self, batch)
+-- Drops what came before, and what lies beyond `most`; the largest value so far.
+local function keep_new(self, batch, most)
   local by <const>, high = self.options.by, self.at.high or self.at.value
   if not by then return nil end
   for row, value in pairs(batch:column(by)) do
-    if value and is_newer(value, self.at.value) then
+    if value and is_newer(value, self.at.value) and not (most and is_newer(value, most)) then
       high = is_newer(value, high) and value or high
     elseif value then
       batch:drop(row)
@@ -176,6 +191,18 @@ local function url_now(self)
   local following <const> = at.next and follow(options.url, at.next) -- `url` may be another one now
   if following then return following end
   return options.since and at.value and with_parameter(options.url, options.since, at.value) or options.url
+end
+
+-- A page for those who are behind the nearest stop.
+local function catch_up(self, batch, following)
+  local at <const>, to <const> = self.at, self.stops[1]
+  local again <const> = {
+    offset = at.offset, again = (at.again or 0) + 1, next = following, value = at.value,
+    high = keep_new(self, batch, to.high or to.value),
+  }
+  local is_there <const> = not following or following == to.next and at.value == to.value or not is_before(again, to)
+  self.at = is_there and table.remove(self.stops, 1) or again
+  return batch, PART, self.at
 end
 
 local function read(self)
@@ -193,16 +220,16 @@ local function read(self)
       batch, message, code = parse(self, response.body)
       if not batch then return nil, message, code end
     end
+    if self.stops[1] then return catch_up(self, batch or self.context.engine:batch(), following) end
     if not following then self.due_ms, self.is_done = loop.now_ms() + options.every * 1000, true end
     if batch then
-      local high <const> = keep_new(self, batch)
-      local etag = self.at.etag
-      if not self.at.next then etag = response.fields.etag end
-      self.at = {
-        offset = self.at.offset + 1, next = following, etag = etag,
-        value = following and self.at.value or high, high = following and high or nil,
-      }
-      if batch:count() > 0 or batch:failures()[1] or following then return batch, PART, self.at end
+      local high <const>, offset <const> = keep_new(self, batch), self.at.offset + 1
+      local is_first <const>, etag = not self.at.next, self.at.etag
+      if is_first then etag = response.fields.etag end
+      self.at = following and { offset = offset, next = following, etag = etag, value = self.at.value, high = high }
+        or { offset = offset, etag = etag, value = high }
+      -- Of a last page it has to be known, too, that it was read: else the next run would ask for it alone.
+      if batch:count() > 0 or batch:failures()[1] or following or not is_first then return batch, PART, self.at end
     end
   end
 end
@@ -211,6 +238,7 @@ return {
   name = "http-poll", title = "HTTP, asked", kind = "source",
   doc = "Records that an address gives who asks for them, page by page, and again every so often.",
   options = OPTIONS,
+  before = is_before,
   open = open,
   read = read,
   close = function() end,

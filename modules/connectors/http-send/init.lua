@@ -1,5 +1,6 @@
 -- Records for whoever takes them over HTTP: a request for each, or for many. Each has a key of its own, which is the
--- same when it is sent again, also after a crash: so a server that looks at Idempotency-Key has it once.
+-- same when it is sent again, also after a crash: so a server that looks at Idempotency-Key has it once. What answers
+-- mean is in RFC 9110, 15, and how long to wait in 10.2.3.
 
 local core <const> = require "mycorrizal.core"
 local requests <const> = require "connectors.http-send.requests"

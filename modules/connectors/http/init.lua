@@ -1,6 +1,6 @@
 -- Webhooks, and whoever else posts records. A sender hears 200 once they are durable; 503 when there is no room, and
 -- comes again then. Its answer may get lost, so that it sends the same again: the id that many senders give their
--- deliveries, as a field, lets a destination know it again.
+-- deliveries, as a field, lets a destination know it again. Statuses are those of RFC 9110, 15.
 
 local content <const> = require "connectors.http.content"
 local core <const> = require "mycorrizal.core"

@@ -1,5 +1,6 @@
 -- How the machine does, one record every so often: what is a rate or a share holds for the time since the last one.
 
+local ahead <const> = require "mycorrizal.workflow.ahead"
 local loop <const> = require "mycorrizal.io.loop"
 local machine <const> = require "mycorrizal.io.machine"
 local task <const> = require "mycorrizal.task"
@@ -8,10 +9,11 @@ local PART <const> = "machine"
 local FIRST <const> = 1 -- seconds that the first one looks at
 
 local function open(options, context)
-  local before <const> = context.positions[PART]
+  local furthest <const> = ahead.furthest(context, PART)
+  local before <const> = furthest or context.positions[PART]
   return {
     options = options, context = context, offset = before and before.offset or 0, counters = machine.counters(),
-    looked_ms = loop.now_ms(), wait = math.min(FIRST, options.every),
+    looked_ms = loop.now_ms(), wait = math.min(FIRST, options.every), is_behind = furthest ~= nil,
   }
 end
 
@@ -20,6 +22,10 @@ local function rate(now, before, seconds)
 end
 
 local function read(self)
+  if self.is_behind then
+    self.is_behind = false
+    return self.context.engine:batch(), PART, { offset = self.offset }
+  end
   if self.context.once and self.is_done then return nil end
   task.sleep(math.max(0.001, self.wait - (loop.now_ms() - self.looked_ms) / 1000))
   local counters <const>, before, now_ms = machine.counters(), self.counters, loop.now_ms()

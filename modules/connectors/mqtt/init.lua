@@ -1,5 +1,5 @@
 -- Messages of an MQTT broker, by topics. The broker keeps them while nobody is here, and forgets one only when it is
--- told that it came, which it is once the record is durable.
+-- told that it came, which it is once the record is durable (OASIS, "MQTT Version 5.0", 4.3 and 4.4).
 --
 -- The client is our own: libmosquitto and Paho's library acknowledge a message before they hand it over, so that one
 -- that was not stored yet would be lost with the process.

@@ -1,5 +1,7 @@
 -- Rows of tables in MySQL and MariaDB. As a destination: by inserts of many rows, with a key as an upsert, and with the
 -- position in the same transaction; source.lua reads them.
+-- What the server does, and what its errors mean: https://dev.mysql.com/doc/refman/8.0/en/insert-on-duplicate.html, and
+-- there innodb-error-handling.html and packet-too-large.html; https://mariadb.com/kb/en/mariadb-error-codes/.
 
 local core <const> = require "mycorrizal.core"
 local fit <const> = require "mycorrizal.workflow.fit"

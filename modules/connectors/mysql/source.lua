@@ -217,5 +217,6 @@ return {
   before = rows.before,
   open = open,
   read = read,
+  lag = function(handle) return handle.source:lag() end,
   close = close,
 }

@@ -1,5 +1,7 @@
 -- Rows of tables in PostgreSQL. As a destination: by COPY, with a key as an upsert, and with the position in the same
 -- transaction; source.lua reads them.
+-- What the server does, and what its errors mean: https://www.postgresql.org/docs/current/sql-copy.html, and there
+-- sql-insert.html and errcodes-appendix.html.
 
 local fit <const> = require "mycorrizal.workflow.fit"
 local kept <const> = require "mycorrizal.workflow.kept"

@@ -201,5 +201,6 @@ return {
   since = since,
   open = open,
   read = read,
+  lag = function(handle) return handle.source:lag() end,
   close = close,
 }

@@ -1,5 +1,9 @@
 -- What a program writes, in any of the ways in which text is read. It is started anew when it ends.
+--
+-- A position says of which run it is, how much of that was read, and how many records came before it in all. Where a
+-- destination is ahead, a program that goes on at its POSITION runs once for the records that the others lack.
 
+local ahead <const> = require "mycorrizal.workflow.ahead"
 local form <const> = require "mycorrizal.workflow.form"
 local loop <const> = require "mycorrizal.io.loop"
 local partners <const> = require "mycorrizal.workflow.partner"
@@ -11,9 +15,17 @@ local M <const> = {}
 local PART <const> = "output"
 local AGAIN_MS <const> = 1000 -- between two starts at least
 
+function M.before(a, b)
+  if a.run ~= b.run then return a.run < b.run end
+  if a.offset ~= b.offset then return a.offset < b.offset end
+  return (a.count or 0) < (b.count or 0)
+end
+
 function M.open(options, context)
-  local before <const> = (context.positions or {})[PART] or {}
-  return { options = options, context = context, run = before.run or 0, value = before.value, due_ms = 0 }
+  return {
+    options = options, context = context, at = (context.positions or {})[PART] or { run = 0, offset = 0, count = 0 },
+    stops = ahead.stops(context, PART, M.before), due_ms = 0,
+  }
 end
 
 -- Its place is told to who can go on there.
@@ -23,12 +35,12 @@ local function start(self)
   self.due_ms = loop.now_ms() + math.max(options.every * 1000, AGAIN_MS)
   local partner <const> = partners.new {
     command = options.command, folder = context.base, memory = options.memory, log = context.log,
-    environment = { POSITION = self.value or "" },
+    environment = { POSITION = self.at.value or "" },
   }
   local done, message, code = partner:start()
   if not done then return nil, message, code end
   partner.process:hang_up()
-  self.partner, self.run = partner, self.run + 1
+  self.partner, self.run = partner, self.at.run + 1
   self.text, message, code = piped.open(context.engine, partner.out, {
     name = options.command[1], said = form.said(options), log = context.log,
   })
@@ -40,30 +52,63 @@ local function stop(self)
   self.partner, self.text = nil, nil
 end
 
--- The position behind a batch, with what the program calls its own.
-local function place_of(self, batch)
-  local values, last = self.options.position and batch:column(self.options.position) or {}, 0
+-- What the program calls its place behind a batch.
+local function value_of(self, batch)
+  local values, last, found = self.options.position and batch:column(self.options.position) or {}, 0, self.at.value
   for row, value in pairs(values) do
-    if value and row > last then self.value, last = value, row end
+    if value and row > last then found, last = value, row end
   end
-  return { run = self.run, offset = batch:begin() + batch:used(), value = self.value }
+  return found
+end
+
+-- The next records; nil without a message: the program has ended well.
+local function read(self)
+  local done, message, code = true, nil, nil
+  if not self.text then done, message, code = start(self) end
+  local batch
+  if done then batch, message, code = self.text:read() end
+  if batch then return batch end
+  if not message and self.partner.process:wait_end() ~= 0 then message, code = self.partner:epitaph(), "EIO" end
+  stop(self)
+  return nil, message, code
+end
+
+-- The next of the records up to where a destination is already; behind the last of them the program begins anew.
+local function catch_up(self)
+  local at <const>, to <const> = self.at, self.stops[1]
+  local lacking = self.options.position and at.count and to.count and to.count - at.count or 0
+  local batch, message, code
+  if lacking > 0 then batch, message, code = read(self) end
+  if message then return nil, message, code end
+  if not batch then batch, lacking = self.context.engine:batch(), 0 end
+  for _, row in batch:rows() do
+    if lacking > 0 then lacking = lacking - 1 else batch:drop(row) end
+  end
+  if lacking > 0 then
+    self.at = { run = at.run, offset = at.offset, count = to.count - lacking, value = value_of(self, batch) }
+    return batch, PART, self.at
+  end
+  self.at = { run = to.run, offset = to.offset, count = to.count, value = value_of(self, batch) }
+  table.remove(self.stops, 1)
+  stop(self)
+  self.due_ms = 0
+  return batch, PART, self.at
 end
 
 function M.read(self)
+  if self.stops[1] then return catch_up(self) end
   while true do
-    local done, message, code = true, nil, nil
-    if not self.text then done, message, code = start(self) end
-    local batch
-    if done then batch, message, code = self.text:read() end
-    if batch then return batch, PART, place_of(self, batch) end
-    if not message and self.partner.process:wait_end() ~= 0 then message, code = self.partner:epitaph(), "EIO" end
-    stop(self)
-    if message then return nil, message, code end
-    if self.context.once then return nil end
+    local batch, message, code = read(self)
+    if batch then
+      self.at = {
+        run = self.run, offset = batch:begin() + batch:used(), count = (self.at.count or 0) + batch:count(),
+        value = value_of(self, batch),
+      }
+      return batch, PART, self.at
+    end
+    if message or self.context.once then return nil, message, code end
   end
 end
-
-function M.before(a, b) return a.run < b.run or a.run == b.run and a.offset < b.offset end
 
 M.close = stop
 

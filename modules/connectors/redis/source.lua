@@ -5,6 +5,7 @@
 --
 --     orders ──LMOVE──→ orders:taken:WORKFLOW ──LTRIM, once settled──→
 
+local ahead <const> = require "mycorrizal.workflow.ahead"
 local clients <const> = require "mycorrizal.io.redis"
 local items <const> = require "mycorrizal.workflow.items"
 local servers <const> = require "connectors.redis.server"
@@ -35,6 +36,8 @@ for name, option in pairs(servers.options) do M.options[name] = option end
 ---@field private floor integer? what is to be taken out there
 ---@field private client myco.io.redis? by which it was asked last
 ---@field private unsure integer? what had come before that one stood: the server may have forgotten who has it
+---@field private furthest table? of keys: where a destination is already; what it has since comes again
+---@field private behind integer? what is still to come; nil: it does not know
 
 -- "1735027200000-12" as two numbers.
 local function id_of(text)
@@ -76,6 +79,17 @@ local function fields_of(entry)
   return entry[1] == "json" and #entry == 2 and entry[2] or fields
 end
 
+-- About so many entries follow a full page: as if they came as fast as these. Redis counts only what it gives.
+local function find_behind(self, client, entries)
+  if #entries < self.count then return 0 end
+  local newest <const> = client:call("XREVRANGE", self.options.stream, "+", "-", "COUNT", 1)
+  if not (newest and newest[1]) then return nil end -- what is wrong the next page tells
+  local first_ms <const>, last_ms <const>, last <const> = id_of(entries[1][1]), id_of(entries[#entries][1])
+  local newest_ms <const>, number <const> = id_of(newest[1][1])
+  if newest_ms == last_ms then return math.tointeger(number - last) end
+  return math.tointeger(math.max(1, #entries * ((newest_ms - last_ms) / (last_ms - first_ms + 1)) // 1))
+end
+
 local function read_stream(self, client)
   local name <const>, stop = self.options.stream, stop_of(self)
   if stop and not M.before(self.at, stop) then return false end
@@ -84,6 +98,7 @@ local function read_stream(self, client)
   local entries, message, code = client:call(table.unpack(ask))
   if entries == nil then return nil, message, code end
   if entries and not stop then entries = entries[1][2] end
+  self.behind = find_behind(self, client, entries or {})
   local lines = {}
   for i, entry in ipairs(entries or {}) do
     lines[i] = items.line(fields_of(entry[2]), self.options.id and { [self.options.id] = entry[1] })
@@ -153,6 +168,7 @@ local function read_list(self, client)
     if why then return nil, why, which end
     for _, reply in ipairs(replies) do found[#found + 1] = reply or nil end
   end
+  self.behind = #found < most and 0 or client:call("LLEN", self.options.list) -- what is wrong the next page tells
   if not found[1] and self.context.once then return false end
   if not found[1] then -- it may come while we wait: then it lies with the others, and is read the next time
     local moved
@@ -225,6 +241,7 @@ function M.open(options, context)
   }
   for name, value in pairs(context.positions[self.part] or {}) do self.at[name] = value end
   if way == "keys" and self.at.cursor == "0" then self.at.cursor = nil end -- all of them anew
+  self.furthest = way == "keys" and ahead.furthest(context, self.part) or nil
   local client
   client, message, code = server:get()
   local done = client
@@ -235,6 +252,10 @@ function M.open(options, context)
 end
 
 function M.read(self)
+  if self.furthest then
+    self.at, self.furthest = { offset = self.furthest.offset, cursor = self.at.cursor }, nil
+    return self.batch, self.part, self.at
+  end
   while true do
     local client, message, code = self.server:get()
     if not client then return nil, message, code end
@@ -257,6 +278,8 @@ function M.read(self)
     end
   end
 end
+
+function M.lag(self) return self.behind end
 
 function M.settled(self, _, position)
   if self.options.list and position.offset > (self.unsure or -1) then self.floor = position.offset end

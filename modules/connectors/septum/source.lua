@@ -8,6 +8,7 @@
 -- A position is the token of the watch from which on changes are to come again, and during the first copy the place of
 -- its next page.
 
+local ahead <const> = require "mycorrizal.workflow.ahead"
 local inside <const> = require "mycorrizal.workflow.inside"
 local items <const> = require "mycorrizal.workflow.items"
 local task <const> = require "mycorrizal.task"
@@ -25,6 +26,7 @@ local KEYS_MAX <const> = 1000000 -- that wait; more are not listened to, and all
 ---@field private context table
 ---@field private watch myco.watch?
 ---@field private number integer of the position: they rise
+---@field private furthest integer? the number at which a destination is already: what it has since comes again
 ---@field private token string? from which on changes are to come again
 ---@field private cursor string? of the next page; nil: all have been read
 ---@field private is_behind boolean? changes were missed
@@ -84,6 +86,7 @@ function M.open(options, context)
     cursor = before.cursor, changed = {}, count = 0, turn = {}, batch = context.engine:batch(),
     parser = assert(context.engine:parser "jsonl"), page = math.max(1, math.min(PAGE, context.batch_size // EACH)),
   }
+  self.furthest = (ahead.furthest(context, PART, M.before) or {}).number
   if not self.token then self.cursor = self.cursor or "" end
   if context.start == "now" and not before.number then self.cursor = nil end
   if context.once then
@@ -166,6 +169,10 @@ local function begin_anew(self)
 end
 
 function M.read(self)
+  if self.furthest then
+    self.number, self.furthest = self.furthest - 1, nil
+    return give(self, {})
+  end
   while true do
     if self.trouble then return nil, self.trouble.message, self.trouble.code end
     if self.is_behind then
@@ -189,6 +196,9 @@ function M.read(self)
     end
   end
 end
+
+-- Keys that have changed; of the first copy it does not know how much is left.
+function M.lag(self) return not self.cursor and self.count + #self.turn or nil end
 
 function M.close(self)
   if self.watch then self.watch:close() end

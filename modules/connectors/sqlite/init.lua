@@ -1,4 +1,5 @@
 -- Rows of tables in a SQLite file. As a destination: with the position in the same transaction; source.lua reads them.
+-- Who waits for whom, and what its errors mean: https://www.sqlite.org/wal.html, and there rescode.html.
 
 local core <const> = require "mycorrizal.core"
 local fit <const> = require "mycorrizal.workflow.fit"

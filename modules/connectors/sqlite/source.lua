@@ -305,5 +305,6 @@ return {
   before = rows.before,
   open = open,
   read = read,
+  lag = function(handle) return handle.source:lag() end,
   close = close,
 }

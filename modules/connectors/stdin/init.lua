@@ -1,10 +1,13 @@
 -- Records from standard input. Each run has an input of its own, so a position says which run it belongs to.
 
+local ahead <const> = require "mycorrizal.workflow.ahead"
 local form <const> = require "mycorrizal.workflow.form"
 local input <const> = require "mycorrizal.io.input"
 local piped <const> = require "mycorrizal.workflow.piped"
 
 local PART <const> = "input"
+
+local function is_before(a, b) return a.run < b.run or a.run == b.run and a.offset < b.offset end
 
 local function open(options, context)
   local own <const> = input.open(context.descriptor)
@@ -15,11 +18,17 @@ local function open(options, context)
     own:close()
     return nil, message, code
   end
-  local before = (context.positions or {})[PART]
-  return { input = own, text = text, run = (before and before.run or 0) + 1 }
+  local furthest <const> = ahead.furthest(context, PART, is_before)
+  local before <const> = furthest or (context.positions or {})[PART]
+  return {
+    input = own, text = text, run = (before and before.run or 0) + 1, furthest = furthest, engine = context.engine,
+  }
 end
 
 local function read(self)
+  local furthest <const> = self.furthest
+  self.furthest = nil
+  if furthest then return self.engine:batch(), PART, furthest end
   local batch, message, code = self.text:read()
   if not batch then return nil, message, code end
   return batch, PART, { run = self.run, offset = batch:begin() + batch:used() }
@@ -32,6 +41,6 @@ return {
   forgets = "each run has an input of its own",
   open = open,
   read = read,
-  before = function(a, b) return a.run < b.run or a.run == b.run and a.offset < b.offset end,
+  before = is_before,
   close = function(self) self.input:close() end,
 }

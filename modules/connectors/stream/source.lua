@@ -3,18 +3,22 @@
 
 local inside <const> = require "mycorrizal.workflow.inside"
 local items <const> = require "mycorrizal.workflow.items"
+local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
 local PAGE <const> = 1000
 local WAIT <const> = "10s"
+local LOOK_MS <const> = 1000 -- between two looks at how much there is
 
 ---@class connectors.stream.source
 ---@field private stream myco.stream
 ---@field private options table
 ---@field private context table
 ---@field private parts { number: integer, at: integer, ends: integer?, page: myco.kept[], taken: integer }[]
+---@field private found { last: integer }[] what the partitions held,
+---@field private looked_ms number when it looked last
 ---@field private last integer the place of the one that was read last
 ---@field private watching table<integer, myco.task> by partition: waits for its next message
 ---@field private wake fun()?
@@ -60,7 +64,7 @@ function M.open(options, context)
   return {
     stream = stream, options = options, context = context, parts = parts, last = 0, watching = {}, floors = {},
     batch = context.engine:batch(), parser = assert(context.engine:parser "jsonl"),
-    reader = ("workflow:%s:%s"):format(context.name, context.step),
+    reader = ("workflow:%s:%s"):format(context.name, context.step), found = found, looked_ms = loop.now_ms(),
   }
 end
 
@@ -137,8 +141,18 @@ local function wait(self)
   end)
 end
 
+local function look(self)
+  if loop.now_ms() - self.looked_ms < LOOK_MS then return true end
+  local found, message, code = self.stream:look()
+  if not found then return nil, message, code end
+  self.found, self.looked_ms = found, loop.now_ms()
+  return true
+end
+
 function M.read(self)
   while true do
+    local done, why, kind = look(self)
+    if not done then return nil, why, kind end
     for _ = 1, #self.parts do
       self.last = self.last % #self.parts + 1
       local part <const> = self.parts[self.last]
@@ -152,6 +166,12 @@ function M.read(self)
 end
 
 -- ── How far we are ──
+
+function M.lag(self)
+  local count = 0
+  for i, part in ipairs(self.parts) do count = count + math.max(0, self.found[i].last + 1 - part.at) end
+  return count
+end
 
 local function tell(self)
   while next(self.floors) do

@@ -1,9 +1,9 @@
 -- Messages of a topic into another one, each once, while the workflow is killed. Who reads sees only what is committed.
 
-local json <const> = require "mycorrizal.json"
 local kafka <const> = require "spec.support.kafka"
 local kills <const> = require "spec.support.kills"
 local uv <const> = require "luv"
+local way <const> = require "spec.support.kill_way"
 
 local DEFINITION <const> = [[return {
   { "kafka", brokers = %q, topic = %q },
@@ -11,17 +11,6 @@ local DEFINITION <const> = [[return {
 }]]
 local POINTS <const> = { "kafka.begun", "kafka.drafted", "kafka.sent", "workflow.written", "workflow.stored" }
 local AT_ONCE <const> = 2000
-
-local function sums(lines)
-  local count, distinct, sum, seen = 0, 0, 0, {}
-  for line in lines:gmatch "[^\n]+" do
-    local fields <const> = json.decode(line)
-    count, sum = count + 1, sum + fields.id * fields.cents
-    if not seen[fields.id] then distinct = distinct + 1 end
-    seen[fields.id] = true
-  end
-  return ("%d|%d|%d"):format(count, distinct, sum)
-end
 
 return {
   kills = 8, why_not = kafka.why_not,
@@ -42,6 +31,6 @@ return {
     for _, point in ipairs(POINTS) do workflow:die(times, point, { pass = 1 }) end
     workflow:die(3 * times)
     workflow:finish()
-    return ("%d|%d|%d"):format(last, last, sum), sums(broker:read(to)), workflow.deaths
+    return ("%d|%d|%d"):format(last, last, sum), way.look_at(broker:read(to)), workflow.deaths
   end,
 }

@@ -1,0 +1,121 @@
+-- A workflow dies when one of its two destinations has records that the other has not, and more comes meanwhile.
+-- Catches: a source whose next batches are not those that it gave before, so that who is ahead passes over new records.
+
+local helper <const> = require "spec.support.helper"
+local http <const> = require "mycorrizal.http"
+local myco <const> = require "mycorrizal"
+local redis <const> = require "spec.support.redis"
+local uv <const> = require "luv"
+
+local DEFINITION <const> = [[return {
+  { name = "it", %s }, { "file", path = "first.jsonl" }, { "file", path = "second.jsonl", after = "it" } }]]
+
+describe("when a destination is ahead, both have what is new from", function()
+  local folder
+  before_each(function() folder = helper.new_folder() end)
+  after_each(function() helper.remove(folder) end)
+
+  local function lines(first, last)
+    local list <const> = {}
+    for id = first, last do list[#list + 1] = ('{"id":%d}\n'):format(id) end
+    return table.concat(list)
+  end
+
+  -- Runs it to its end, or until it dies with the position of one destination stored.
+  local function run(source, dies, input)
+    local file <const> = helper.write(folder .. "/it.lua", DEFINITION:format(source))
+    if dies then uv.os_setenv("MYCO_DIE_AT", "workflow.stored:1") end
+    local process <const> = helper.spawn({ helper.build .. "/bin/mycorrizal", "workflow", "run", file, "--once" },
+      { input = input })
+    uv.os_unsetenv "MYCO_DIE_AT"
+    assert.equal(dies and 137 or 0, process:wait_end(), process.err)
+  end
+
+  -- There are 2 records, then 4 when it dies, then 6: feed(count) sees to it, and may give standard input.
+  local function go_through(source, feed)
+    for count = 2, 6, 2 do run(source, count == 4, feed(count)) end
+  end
+
+  -- What both files have by a pattern, in its order; the shorter first.
+  local function found(pattern)
+    local both <const> = {}
+    for i, name in ipairs { "first", "second" } do
+      local file <close>, list = assert(io.open(("%s/%s.jsonl"):format(folder, name))), {}
+      for each in file:read("a"):gmatch(pattern or '"id":(%d+)') do list[#list + 1] = each end
+      table.sort(list)
+      both[i] = table.concat(list)
+    end
+    table.sort(both, function(a, b) return #a < #b end)
+    return both
+  end
+
+  it("a program that goes on at its position", function()
+    go_through('"process", command = { "sh", "-c", "tail -n +$((POSITION + 1)) in" }, position = "id"', function(count)
+      helper.write(folder .. "/in", lines(1, count))
+    end)
+    assert.same({ "123456", "123456" }, found())
+  end)
+
+  for _, order in ipairs { "oldest", "newest" } do
+    it(("pages with the %s record first"):format(order), function()
+      local server <const>, count = assert(http.serve { listen = "127.0.0.1:0" }), 0
+      finally(function() server:close() end)
+      server:route("GET", "/orders", function(request)
+        local page <const> = tonumber(request.query.page or 1)
+        local id <const> = order == "oldest" and page or count + 1 - page
+        local link <const> = page < count and ('</orders?page=%d>; rel="next"'):format(page + 1) or nil
+        return { headers = { Link = link }, body = lines(id, id) }
+      end)
+      local source <const> = ('"http-poll", url = "http://%s/orders", by = "id"'):format(server.address)
+      go_through(source, function(now) count = now end)
+      run(source) -- the last run may only have finished the pages of the one before
+      -- What new records push onto a later page comes again there.
+      for _, ids in ipairs(found()) do assert.matches(order == "oldest" and "^123456$" or "^123+4+56$", ids) end
+    end)
+  end
+
+  it("a page that has grown", function()
+    local server <const>, count = assert(http.serve { listen = "127.0.0.1:0" }), 0
+    finally(function() server:close() end)
+    server:route("GET", "/orders", function() return { body = lines(1, count) } end)
+    go_through(('"http-poll", url = "http://%s/orders", by = "id"'):format(server.address), function(now)
+      count = now
+    end)
+    assert.same({ "123456", "123456" }, found())
+  end)
+
+  it("a document that has changed", function()
+    go_through('"documents", path = "paper"', function(count)
+      assert(uv.fs_utime(helper.write(folder .. "/paper", ("x"):rep(count)), count, count))
+    end)
+    assert.same({ "26", "246" }, found '"size":(%d+)')
+  end)
+
+  it("standard input", function()
+    go_through('"stdin"', function(count) return lines(count - 1, count) end)
+    assert.same({ "1256", "123456" }, found())
+  end)
+
+  it("the machine", function()
+    go_through('"machine"', function() end)
+    assert.same({ "cc", "ccc" }, found '"(c)pu"')
+  end)
+
+  it("a septum", function()
+    go_through('"septum", septum = "orders"', function(count)
+      local node <const> = assert(myco.open { name = "workflow", data = folder .. "/it.myco" })
+      assert(node:ready())
+      assert(assert(node.mycel:septum("orders", { kind = "durable", hyphae = 1 })):put("last", { id = count }))
+      node:close()
+    end)
+    assert.same({ "26", "246" }, found())
+  end)
+
+  it("keys of Redis", function()
+    local server <close> = redis.start()
+    go_through(('"redis", url = %q, keys = "*"'):format(server.url), function(count)
+      server:ask("set", "last", lines(count, count))
+    end)
+    assert.same({ "26", "246" }, found())
+  end)
+end)

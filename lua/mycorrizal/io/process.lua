@@ -142,10 +142,12 @@ function Process:write(text)
   if self.stdin then self.stdin:write(text) end
 end
 
---- Ends its stdin.
+--- Ends its stdin, behind all that was written there.
 function Process:hang_up()
-  if self.stdin then self.stdin:close() end
+  local stdin <const> = self.stdin
+  if not stdin then return end
   self.stdin = nil
+  if self.status or stdin:get_write_queue_size() == 0 then stdin:close() else feed(stdin, "") end
 end
 
 --- Waits until something happened to it: it wrote, or ended.

@@ -42,7 +42,8 @@ describe("scripts of Redis' clients", function()
 
   local function start()
     for _, name in ipairs(cluster.names) do
-      cluster:spawn(name, { args = name == "a" and { "--config", config } or {} })
+      local is_a <const> = name == "a" or nil
+      cluster:spawn(name, { args = { "--lease", "1s", is_a and "--config", is_a and config } })
     end
     for _, name in ipairs(cluster.names) do cluster:wait_ready(name) end
     client = helper.wait_until("the module", 20, function()

@@ -46,7 +46,7 @@ local function transcript(address, protocol)
 end
 
 local function start(folder, ...)
-  local config <const> = 'return { modules = { { "redis", listen = "127.0.0.1:0" } } }'
+  local config <const> = 'return { modules = { { "redis", listen = "127.0.0.1:0", timeout = "9s" } } }'
   local node <const> = helper.start_node(folder, "--config", helper.write(folder .. "/config.lua", config), ...)
   return node, helper.wait_until("the module to listen", 20, function()
     local file <close> = assert(io.open(folder .. "/api-1.log"))
@@ -59,7 +59,7 @@ describe("scripts of Redis' clients", function()
 
   setup(function()
     folder = helper.new_folder()
-    node, address = start(folder, "--lease", "5s", "--script-time", "200ms", "--script-memory", "16MiB")
+    node, address = start(folder, "--lease", "10s", "--script-time", "2s", "--script-memory", "16MiB")
   end)
 
   teardown(function()
@@ -93,8 +93,14 @@ describe("scripts of Redis' clients", function()
   end)
 
   it("are ended when they take too long, however they spend it, and nothing of them happened", function()
-    local client <close> = resp.connect(address)
-    local listener <close> = resp.connect(address)
+    local own <const> = helper.new_folder()
+    local strict <const>, at = start(own, "--lease", "10s", "--script-time", "50ms")
+    finally(function()
+      helper.stop_node(strict)
+      helper.remove(own)
+    end)
+    local client <close> = resp.connect(at)
+    local listener <close> = resp.connect(at)
     listener:ask("subscribe", "news")
     client:ask("rpush", "list", "a")
     for _, endless in ipairs {
@@ -105,7 +111,7 @@ describe("scripts of Redis' clients", function()
       "while true do redis.call('keys', '*') end",
     } do
       local script <const> = "redis.call('rpush', 'list', 'b'); redis.call('publish', 'news', 'no'); " .. endless
-      assert.matches("^%-ERR the script took more than 200 ms", client:ask("eval", script, 0), endless)
+      assert.matches("^%-ERR the script took more than 50 ms", client:ask("eval", script, 0), endless)
     end
     assert.matches("took more than", client:ask("function", "load", "#!lua name=endless\nwhile true do end"))
     assert.equal('*["a"]', client:ask("lrange", "list", 0, -1))
@@ -115,7 +121,7 @@ describe("scripts of Redis' clients", function()
 
   it("are ended once, also when that has cost the node its lease", function()
     local own <const> = helper.new_folder()
-    local hasty <const>, at = start(own, "--script-time", "400ms")
+    local hasty <const>, at = start(own, "--lease", "200ms", "--script-time", "220ms")
     finally(function()
       helper.stop_node(hasty)
       helper.remove(own)

@@ -162,8 +162,8 @@ static double read_numeric(lua_State *L, struct myco_reader *in, unsigned mark)
     if (mark == 0xca) return (union bits){.narrow = (uint32_t)bits}.as_float;
     if (mark == 0xcb) return (union bits){.wide = bits}.as_double;
     if (mark < 0xd0) return (double)bits;
-    if (size < 8 && bits >> (8 * size - 1)) bits |= UINT64_MAX << 8 * size;
-    return (double)(int64_t)bits;
+    if (mark == 0xd3) return (double)(int64_t)bits;
+    return mark == 0xd0 ? (int8_t)bits : mark == 0xd1 ? (int16_t)bits : (int32_t)bits;
 }
 
 static void push_value(lua_State *L, struct myco_reader *in, int depth)

@@ -12,9 +12,7 @@
 #include "base/buf.h"
 #include "core/redis/engine.h"
 
-#if LUA_VERSION_NUM != 501
-#error "scripts of Redis' clients are written for Lua 5.1"
-#endif
+_Static_assert(LUA_VERSION_NUM == 501, "scripts of Redis' clients are written for Lua 5.1");
 
 /* What scripts may set of cjson; each begins with the defaults. */
 struct engine_json {

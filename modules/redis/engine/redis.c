@@ -72,6 +72,7 @@ static bool command(lua_State *L)
     if (!host->call(host, engine->version, (uint32_t)count, arguments, &reply))
         engine_end(L, REDIS_TOO_LARGE);
     struct myco_reader in = myco_reader(reply.data, reply.size);
+    lua_settop(L, 0); /* the arguments may have filled the stack */
     engine_push_reply(L, &in);
     return !reply.size || *(const char *)reply.data != '-';
 }

@@ -185,7 +185,9 @@ static void explain(const struct redis_call *call, enum redis_outcome outcome)
         myco_resp_error(call->out,
             "ERR %s took more than %llu ms (the node's option script_time), and nothing of it "
             "happened",
-            call->run->atomic ? "with those before it in the transaction the script" : "the script",
+            call->command == REDIS_DO_library ? "FUNCTION LOAD timeout: the library"
+            : call->run->atomic               ? "with those before it in the transaction the script"
+                                              : "the script",
             (unsigned long long)limit_ms(core));
     else
         myco_resp_error(call->out,

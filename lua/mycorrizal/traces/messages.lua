@@ -44,7 +44,7 @@ end
 ---@param operation "publish"|"request"
 ---@param subject string
 ---@param bytes string
----@param options { headers: table?, id: string? }?
+---@param options table? of the call: its headers and its id
 ---@return myco.span?
 ---@return table? headers that it is to have
 function M.send(export, operation, subject, bytes, options)

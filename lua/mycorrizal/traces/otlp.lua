@@ -44,6 +44,19 @@ local function any_value(value)
   return text_field(1, value)
 end
 
+local function key_value(name, value) return text_field(1, name) .. bytes_field(2, any_value(value)) end
+
+-- Most attributes are texts, and as the span before had them.
+local last, last_count = {}, 0
+local function attribute(name, value)
+  if type(value) ~= "string" or #value > TEXT_MAX then return key_value(name, value) end
+  local known <const> = last[name]
+  if known and known.value == value then return known.bytes end
+  if not known and last_count == ATTRIBUTES_MAX then last, last_count = {}, 0 end
+  last[name], last_count = { value = value, bytes = key_value(name, value) }, last_count + (known and 0 or 1)
+  return last[name].bytes
+end
+
 -- The field behind theirs says how many were too many.
 local function attribute_fields(field, attributes)
   local out, dropped = {}, 0
@@ -51,7 +64,7 @@ local function attribute_fields(field, attributes)
     if #out == ATTRIBUTES_MAX then
       dropped = dropped + 1
     else
-      out[#out + 1] = bytes_field(field, text_field(1, name) .. bytes_field(2, any_value(value)))
+      out[#out + 1] = bytes_field(field, attribute(name, value))
     end
   end
   return table.concat(out) .. number_field(field + 1, dropped)

@@ -159,6 +159,15 @@ describe("pulse import", function()
     assert.equal("other", cluster:pulse("n1", "get", "c", "plain").out)
   end)
 
+  it("writes a large key in parts, each of which is a short turn of the primary's loop", function()
+    start_node()
+    call(there, "EVAL", "for i = 1, 10000 do redis.call('RPUSH', 'list', i) end return 0", 0)
+    assert.equal(0, import(server.url).status)
+    local records
+    for _, hypha in ipairs(cluster:ask("n1", "hyphae")) do records = hypha.septum == "a" and hypha.offset or records end
+    assert.is_true(records >= 5, records)
+  end)
+
   it("copies streams with their groups, also what is pending and was deleted", function()
     start_node()
     call(there, "EVAL", "for i = 1, 2100 do redis.call('XADD', 'long', i .. '-1', 'n', i) end return 0", 0)

@@ -7,6 +7,7 @@ local stop <const> = require "mycorrizal.import.stop"
 local M <const> = {}
 
 local ENOUGH_SIZE <const> = 1 << 20 -- bytes of commands that gathered: then they go
+local ENOUGH_WORDS <const> = 2000 -- likewise: the primary runs them in one turn of its loop, while its lease runs
 local WORD_SIZE <const> = 16 -- that a word takes beside its bytes, at most
 local COMMAND_SIZE_MAX <const> = 12 << 20 -- as for the clients of the module redis
 
@@ -18,6 +19,7 @@ local COMMAND_SIZE_MAX <const> = 12 << 20 -- as for the clients of the module re
 ---@field private commands (string|number)[][]
 ---@field private keys string[] of each
 ---@field private size integer
+---@field private words integer
 local Target <const> = {}
 Target.__index = Target
 
@@ -46,7 +48,9 @@ function Target:call(...)
 end
 
 --- Forgets what gathered, and what was refused.
-function Target:begin() self.commands, self.keys, self.size, self.refused = {}, {}, 0, {} end
+function Target:begin()
+  self.commands, self.keys, self.size, self.words, self.refused = {}, {}, 0, 0, {}
+end
 
 --- Says that a key can't be taken; the first reason counts.
 ---@param key string
@@ -56,7 +60,7 @@ function Target:refuse(key, why) self.refused[key] = self.refused[key] or why en
 --- Sends what gathered.
 function Target:flush()
   local commands <const>, keys <const> = self.commands, self.keys
-  self.commands, self.keys, self.size = {}, {}, 0
+  self.commands, self.keys, self.size, self.words = {}, {}, 0, 0
   for i, reply in ipairs(commands[1] and self:ask(commands) or {}) do
     if sources.refusal(reply) then self:refuse(keys[i], "the node says: " .. reply.err) end
   end
@@ -69,8 +73,9 @@ function Target:put(key, command)
   local size = 0
   for _, word in ipairs(command) do size = size + WORD_SIZE + (type(word) == "string" and #word or 0) end
   if size > COMMAND_SIZE_MAX then return self:refuse(key, "it has an element of more than 8 MiB") end
-  self.commands[#self.commands + 1], self.keys[#self.keys + 1], self.size = command, key, self.size + size
-  if self.size >= ENOUGH_SIZE then self:flush() end
+  self.commands[#self.commands + 1], self.keys[#self.keys + 1] = command, key
+  self.size, self.words = self.size + size, self.words + #command
+  if self.size >= ENOUGH_SIZE or self.words >= ENOUGH_WORDS then self:flush() end
 end
 
 --- Opens one; a septum of the module redis is made when it is not there.

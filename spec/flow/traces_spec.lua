@@ -112,6 +112,9 @@ describe("traces", function()
   -- otel-tui is OpenTelemetry's collector with a screen for what it receives. At first it is fetched.
   local INSTALL <const> = "[ -x build/otel-tui/bin/otel-tui ] || "
     .. "micromamba create -y -q -p build/otel-tui --override-channels -c conda-forge otel-tui=0.7.1"
+  -- It would outlive its terminal: a hangup has it read its configuration anew.
+  local COLLECTOR <const> = "exec env AUTH_TOKEN=7f3a setpriv --pdeathsig KILL build/otel-tui/bin/otel-tui "
+    .. "--host 127.0.0.1 --http %d --grpc %d --disable-internal-metrics"
 
   it("are taken by OpenTelemetry's collector", function()
     local install <const> = helper.spawn { "sh", "-c", INSTALL }
@@ -119,8 +122,7 @@ describe("traces", function()
     if status == 127 then return pending "there is no micromamba to install otel-tui with" end
     assert.equal(0, status, install.err)
     local ports <const> = clusters.free_ports(2)
-    local screen <close> = terminals.start("otel", ("AUTH_TOKEN=7f3a build/otel-tui/bin/otel-tui --host 127.0.0.1 "
-      .. "--http %d --grpc %d --disable-internal-metrics"):format(ports[1], ports[2]))
+    local screen <close> = terminals.start("otel", COLLECTOR:format(ports[1], ports[2]))
     screen:resize(200, 60)
     local folder <const> = helper.new_folder()
     local node <const> = helper.open_node(folder)

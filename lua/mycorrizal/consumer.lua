@@ -13,7 +13,7 @@ local M <const> = {}
 local check_consume <const> = known("consume", {
   "from", "since", "at", "filter", "retries", "dead_letters", "order",
 }, { "ack", "backoff", "backoff_max", "parallel", "in_flight", "pending", "idle" })
-local check_fetch <const> = known("fetch", {}, { "wait" })
+local check_fetch <const> = known("fetch", { "bytes" }, { "wait" })
 
 ---@class myco.kept a message of a stream
 ---@field subject string
@@ -96,6 +96,12 @@ function Kept:working()
   settle(self, "working")
 end
 
+--- Untouched: it goes to whoever asks next, and the attempt does not count.
+function Kept:put_back()
+  settle(self, "put back")
+  self.settled = true
+end
+
 -- The reason travels without its traceback, which goes into the log.
 local function explain(raised)
   local reason = tostring(raised)
@@ -115,7 +121,7 @@ end
 local function look_after(consumer)
   consumer.stop_looking = nil
   if loop.now_ms() - consumer.began_ms > consumer.ack_ms and consumer.working >= consumer.parallel then
-    while consumer.first <= consumer.last do settle(take(consumer), "put back") end
+    while consumer.first <= consumer.last do take(consumer):put_back() end
   end
   for i = consumer.first, consumer.last do consumer.queue[i]:working() end
   consumer:look_later()
@@ -197,8 +203,9 @@ end
 
 --- Of a consumer without a handler: up to `count` messages (1), as many as there are now; when there are none it waits
 --- for the first, at most `wait`. Each is to be settled: msg:ack(), msg:nack(). An empty list: none came.
+--- bytes: true leaves data as the bytes that they are.
 ---@param count integer?
----@param options { wait: any }?
+---@param options { wait: any, bytes: boolean? }?
 ---@return myco.kept[]?
 ---@return string? message
 ---@return string? code
@@ -207,7 +214,7 @@ function Consumer:fetch(count, options)
   if not self.held then return nil, "the consumer is closed", "ECLOSED" end
   local page, message, code = task.await(core.fetch, self.held, count, text.optional_ms(options or {}, "wait"))
   if not page then return nil, message, code end
-  for _, msg in ipairs(page) do M.receive(msg).consumer = self end
+  for _, msg in ipairs(page) do M.receive(msg, options and options.bytes).consumer = self end
   return page
 end
 

@@ -18,6 +18,7 @@ local check_publish_many <const> = known("publish_many of a stream", {
   "key", "id", "if_next", "bytes", "fence",
 }, { "timeout" })
 local check_carry <const> = known("carry", { "upto", "bytes" }, { "timeout" })
+local check_settle <const> = known("settle", { "partition", "after" }, {})
 local check_delete <const> = known("delete_stream", {}, { "timeout" })
 local check_read <const> = known("read", { "partition", "from", "since", "at", "bytes" }, { "count", "wait" })
 
@@ -185,6 +186,21 @@ end
 ---@return string? code
 function Stream:reached(reader, offset, partition)
   return task.await(core.stream_reached, self.handle, reader, partition or 0, offset, 0)
+end
+
+--- Settles a message of a group, whichever member has it, and waits until that is committed.
+---@param group string
+---@param offset integer
+---@param verdict "ack"|"nack"|"working"|"put back"
+---@param options { partition: integer?, after: any }? after: of "nack"; default: by the group's back-off
+---@return true?
+---@return string? message ENOTFOUND: there is no such group
+---@return string? code
+function Stream:settle(group, offset, verdict, options)
+  options = options or {}
+  check_settle(options)
+  local after_ms = options.after and math.tointeger(text.duration_ms(options.after))
+  return task.await(core.stream_settle, self.handle, group, options.partition or 0, offset, verdict, after_ms, 0)
 end
 
 --- Forgets a reader, or a group of consumers, that does not come again: it holds nothing back any more.

@@ -42,10 +42,10 @@ local function change_of(item)
   local kind, key, argument = item[1], item[2], item[3]
   local options = VALUED[kind] and item[4] or not VALUED[kind] and argument or nil
   local bytes, message, code
-  if kind == "put" or kind == "swap" then
+  if (kind == "put" or kind == "swap") and not (options and options.raw) then
     bytes, message, code = value.encode(argument)
     if not bytes then return nil, ("'%s': %s"):format(key, message), code end
-  elseif kind == "append" then
+  elseif VALUED[kind] and kind ~= "incr" then
     bytes = argument
   end
   local change = changes.of(kind, key, bytes, options)
@@ -139,7 +139,7 @@ return function(methods)
   --- { "incr", key, delta }, { "process", key, name, argument }, and { kind, key, options } of the kinds get, del,
   --- take, touch, expire and check. Each sees what was there before all; no key is written twice. Gives the version,
   --- and a list of what each gives (by its index; nil: absent). ECONFLICT: a condition (if_version, if_absent,
-  --- if_present) does not hold, and nothing happened.
+  --- if_present) does not hold, and nothing happened. With the option raw a put stores a string as its bytes.
   ---@param items table[]
   ---@param options { timeout: number|string?, fence: any }?
   ---@return integer? version

@@ -6,7 +6,10 @@ local known <const> = require "mycorrizal.known"
 local task <const> = require "mycorrizal.task"
 local value <const> = require "mycorrizal.value"
 
-local check <const> = known("watch", { "from" })
+local check <const> = known("watch", { "from", "after", "bytes" })
+
+-- The token of a septum of one hypha (core/ask/watch.c): its form, the septum, 1, an epoch, a version.
+local TOKEN <const>, ANY_EPOCH <const> = "<I1i8I4i8i8", -1
 
 ---@class myco.watch.event
 ---@field kind string "put", "del", "expire", "edit" (a hash, list, set or sorted set has other elements); "resync":
@@ -22,6 +25,7 @@ local check <const> = known("watch", { "from" })
 ---@class myco.watch
 ---@field prefix string
 ---@field private handler fun(event: myco.watch.event)
+---@field private as_bytes boolean?
 ---@field private pages table[]
 ---@field private working integer
 ---@field private held userdata?
@@ -49,7 +53,7 @@ local function work_on(watch, page)
   if note then handle(watch, note) end
   for i, event in ipairs(page) do
     if not watch.held then return end
-    if event.value then event.value = value.decode(event.value) end
+    if event.value and not watch.as_bytes then event.value = value.decode(event.value) end
     event.rest = #page - i
     handle(watch, event)
   end
@@ -93,6 +97,26 @@ function Watch:token()
   return core.watch_token(self.held)
 end
 
+--- The same of a septum of one hypha, as the version up to which it has all changes: for `after`.
+---@return integer? version
+---@return string? message
+---@return string? code
+function Watch:version()
+  local token, message, code = self:token()
+  if not token then return nil, message, code end
+  if #token ~= TOKEN:packsize() then return nil, "versions are in one order only within one hypha", "EINVAL" end
+  return (select(5, TOKEN:unpack(token)))
+end
+
+local function token_after(septum, version)
+  local septa, message, code = septum.node.mycel:septa()
+  if not septa then return nil, message, code end
+  for _, found in ipairs(septa) do
+    if found.name == septum.name then return TOKEN:pack(1, found.id, 1, ANY_EPOCH, version) end
+  end
+  return nil, ("the septum %s was deleted"):format(septum.name), "ECLOSED"
+end
+
 --- Ends it: no event is handled after the present one.
 function Watch:close()
   belongings.remove(self)
@@ -112,18 +136,23 @@ return function(methods)
   --- Calls handler(event) for each committed change of a key with the prefix, one after the other,
   --- in a task: it may wait. From the return on nothing is missed. `from`: the token of an earlier
   --- watch. While the handler is slow, changes wait at their primaries, which keep about 256 KiB of
-  --- each hypha; then an event "resync" (ECOMPACTED) says that some were missed.
+  --- each hypha; then an event "resync" (ECOMPACTED) says that some were missed. `after`: of a septum of one hypha,
+  --- the changes above this version. bytes: true leaves values as the bytes that they are.
   ---@param prefix string?
   ---@param handler fun(event: myco.watch.event)
-  ---@param options { from: string? }?
+  ---@param options { from: string?, after: integer?, bytes: boolean? }?
   ---@return myco.watch?
   ---@return string? message
   ---@return string? code
   function Septum:watch(prefix, handler, options)
     check(options)
     local watch = setmetatable({ prefix = prefix or "", handler = handler, pages = {}, working = 0 }, Watch)
-    local held, message, code = core.watch(
-      self.handle, watch.prefix, options and options.from or "", self.node.handle,
+    watch.as_bytes = options and options.bytes
+    local from = options and options.from or "" ---@type string?
+    local held, message, code
+    if options and options.after then from, message, code = token_after(self, options.after) end
+    if not from then return nil, message, code end
+    held, message, code = core.watch(self.handle, watch.prefix, from, self.node.handle,
       function(page) receive(watch, page) end)
     if not held then return nil, message, code end
     watch.held = held

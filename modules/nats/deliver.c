@@ -7,6 +7,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "nats/nats.h"
+#include "stream/subjects.h"
 
 static uint64_t key_of(struct myco_slice sid)
 {
@@ -50,19 +51,14 @@ static bool is_own(const struct nats_client *client, const struct myco_msg *msg)
 }
 
 /* MSG subject sid [reply] size, HMSG subject sid [reply] headers size. */
-static void put_message(struct nats_subscription *subscription, const struct myco_msg *msg)
+static void put_message(
+    struct nats_subscription *subscription, const struct myco_msg *msg, struct myco_slice headers)
 {
-    struct nats_client *client = subscription->client;
-    struct myco_buf *out = &client->door.out, *headers = &client->server->block;
-    size_t sid_size = strlen(subscription->sid);
-    myco_buf_clear(headers);
-    if (client->wants_headers) nats_write_headers(headers, msg);
-    size_t size = headers->size + msg->data.size;
-    if (headers->failed ||
-        !myco_buf_reserve(out, size + msg->subject.size + msg->reply.size + sid_size + 64))
-        return;
+    struct myco_buf *out = &subscription->client->door.out;
+    size_t sid_size = strlen(subscription->sid), size = headers.size + msg->data.size;
+    if (!myco_buf_reserve(out, size + msg->subject.size + msg->reply.size + sid_size + 64)) return;
     uint8_t *at = out->data + out->size;
-    at = headers->size ? put(at, "HMSG ", 5) : put(at, "MSG ", 4);
+    at = headers.size ? put(at, "HMSG ", 5) : put(at, "MSG ", 4);
     at = put(at, msg->subject.data, msg->subject.size);
     *at++ = ' ';
     at = put(at, subscription->sid, sid_size);
@@ -71,22 +67,22 @@ static void put_message(struct nats_subscription *subscription, const struct myc
         at = put(at, msg->reply.data, msg->reply.size);
         *at++ = ' ';
     }
-    if (headers->size) at = put_number(at, headers->size, ' ');
+    if (headers.size) at = put_number(at, headers.size, ' ');
     at = put_number(at, size, '\r');
     *at++ = '\n';
-    at = put(at, headers->data, headers->size);
+    at = put(at, headers.data, headers.size);
     at = put(at, msg->data.data, msg->data.size);
     at = put(at, "\r\n", 2);
     out->size = (size_t)(at - out->data);
 }
 
-static void on_message(const struct myco_msg *msg, void *data)
+void nats_deliver(
+    struct nats_subscription *subscription, const struct myco_msg *msg, struct myco_slice headers)
 {
-    struct nats_subscription *subscription = data;
     struct nats_client *client = subscription->client;
     struct nats_server *server = client->server;
-    if (is_own(client, msg)) return;
-    put_message(subscription, msg);
+    if (!client->wants_headers) headers.size = 0;
+    put_message(subscription, msg, headers);
     server->counts.out++;
     subscription->count++;
     if (subscription->most && subscription->count >= subscription->most) end(subscription);
@@ -98,7 +94,39 @@ static void on_message(const struct myco_msg *msg, void *data)
     }
 }
 
+static void on_message(const struct myco_msg *msg, void *data)
+{
+    struct nats_subscription *subscription = data;
+    struct myco_buf *headers = &subscription->client->server->block;
+    if (!msg->headers.size) {
+        nats_deliver(subscription, msg, msg->headers);
+    } else if (!is_own(subscription->client, msg)) {
+        myco_buf_clear(headers);
+        nats_write_headers(headers, msg);
+        if (!headers->failed) nats_deliver(subscription, msg, myco_buf_as_slice(headers));
+    }
+}
+
 /* ── Subscriptions ── */
+
+struct nats_subscription *nats_subscription(struct nats_client *client, struct myco_slice sid)
+{
+    return myco_map_get(&client->subscriptions, key_of(sid));
+}
+
+/* Most clients have one inbox for all their answers. */
+struct nats_subscription *nats_listener(struct nats_client *client, struct myco_slice subject)
+{
+    struct nats_subscription *last = myco_map_get(&client->subscriptions, client->inbox);
+    if (myco_subject_check(subject, false, NULL)) return NULL;
+    if (last && myco_subject_match(myco_str(last->subject), subject)) return last;
+    MYCO_MAP_EACH (struct nats_subscription, subscription, &client->subscriptions) {
+        if (!myco_subject_match(myco_str(subscription->subject), subject)) continue;
+        client->inbox = key_of(myco_str(subscription->sid));
+        return subscription;
+    }
+    return NULL;
+}
 
 static void refuse(struct nats_client *client, struct myco_slice subject)
 {
@@ -117,7 +145,7 @@ bool nats_subscribe(struct nats_client *client, struct myco_slice subject, struc
         nats_refuse(client, "Parser Error");
         return false;
     }
-    if (myco_map_get(&client->subscriptions, key_of(sid))) return true;
+    if (nats_subscription(client, sid)) return true;
     if (client->subscriptions.count >= options->subscriptions_max) {
         nats_refuse(client, "maximum subscriptions exceeded");
         return false;
@@ -140,12 +168,13 @@ bool nats_subscribe(struct nats_client *client, struct myco_slice subject, struc
         return false;
     }
     myco_map_put(&client->subscriptions, key_of(sid), made);
+    client->server->events.subscribed(subject, client->server->events.data);
     return true;
 }
 
 void nats_unsubscribe(struct nats_client *client, struct myco_slice sid, uint64_t most)
 {
-    struct nats_subscription *subscription = myco_map_get(&client->subscriptions, key_of(sid));
+    struct nats_subscription *subscription = nats_subscription(client, sid);
     if (subscription && most > subscription->count)
         subscription->most = most;
     else if (subscription)

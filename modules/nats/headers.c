@@ -76,6 +76,18 @@ int nats_read_headers(
     return myco_headers_write(to, headers, count, err);
 }
 
+bool nats_header(struct myco_slice headers, const char *name, struct myco_slice *value)
+{
+    const char *at = headers.data, *end = at + headers.size, *feed;
+    size_t size = strlen(name);
+    for (; (feed = memmem(at, (size_t)(end - at), "\r\n", 2)); at = feed + 2) {
+        if ((size_t)(feed - at) <= size || at[size] != ':' || memcmp(at, name, size) != 0) continue;
+        *value = trim(myco_bytes(at + size + 1, (size_t)(feed - at) - size - 1));
+        return true;
+    }
+    return false;
+}
+
 /* A value of ours may have line ends, which would begin another header. */
 static void put_value(struct myco_buf *to, struct myco_slice value)
 {

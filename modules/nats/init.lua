@@ -1,5 +1,7 @@
 -- Speaks with NATS' clients: subjects, queue groups, requests and headers are those of the cluster, on every node.
+-- JetStream's streams and buckets are its streams and septa (jetstream.lua).
 
+local JetStream <const> = require "nats.jetstream"
 local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
 local native <const> = require "mycorrizal.native"
@@ -15,6 +17,7 @@ local SERVICE <const> = "nats"
 ---@field options table
 ---@field limits table
 ---@field server any of the module in C
+---@field jetstream nats.jetstream
 ---@field address string
 ---@field port integer
 ---@field others string[] addresses of the other nodes' servers
@@ -91,7 +94,7 @@ local function inform(self)
   local is_safe <const> = self.options.certificate ~= ""
   local info <const> = {
     server_id = tostring(node.id), server_name = node.name, version = VERSION, proto = 1,
-    host = self.host, port = self.port, headers = true, max_payload = self.limits.payload, jetstream = false,
+    host = self.host, port = self.port, headers = true, max_payload = self.limits.payload, jetstream = true,
     auth_required = secured,
     tls_required = is_safe, tls_verify = self.options.clients ~= "", connect_urls = self.others,
   }
@@ -192,11 +195,13 @@ return {
       may = function(name, since, writes, subject)
         return node.access:may(who_of(name, since), "cytoplasm", writes and "write" or "read", subject)
       end,
+      on_request = function(...) self.jetstream:request(...) end,
+      on_subscribed = function(subject) self.jetstream.served:subscribed(subject) end,
       on_closed = function() if on_closed then on_closed() end end,
       on_trouble = function(trouble) core.report("nats: " .. trouble) end,
     }
     if not server then return nil, why, why_code end
-    self.server = server
+    self.server, self.jetstream = server, JetStream.open(node, server, who_of)
     self.address, self.port = server:address()
     self.address = given "advertise" or self.address
     inform(self)
@@ -209,6 +214,7 @@ return {
       counts = function() return server:counts() end,
       stop = function()
         watching:cancel()
+        self.jetstream:close()
         others:close()
         offer:close()
         task.await(function(callback)

@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "nats/nats.h"
+#include "stream/subjects.h"
 
 #define SERVER "mycorrizal.nats.server"
 
@@ -13,10 +14,10 @@ MYCO_API int luaopen_nats(lua_State *L);
 /* A server and the functions of Lua that it calls: on the loop, never in a call of Lua's. Lua has a
  * pointer to it; it goes once Lua has forgotten it, and nothing of the server is left. */
 struct holder {
-    bool is_over;                               /* nothing of the server is left */
-    struct nats_server *server;                 /* NULL: closed */
-    lua_State *L;                               /* the main one; NULL: it is gone */
-    int on_connect, may, on_closed, on_trouble; /* references */
+    bool is_over;               /* nothing of the server is left */
+    struct nats_server *server; /* NULL: closed */
+    lua_State *L;               /* the main one; NULL: it is gone */
+    int on_connect, may, on_request, on_subscribed, on_closed, on_trouble; /* references */
 };
 
 static struct nats_server *check_server(lua_State *L)
@@ -78,6 +79,37 @@ static bool ask_may(
     return call(holder, 4);
 }
 
+static void push_slice(lua_State *L, struct myco_slice bytes)
+{
+    lua_pushlstring(L, bytes.size ? bytes.data : "", bytes.size);
+}
+
+/* on_request(id, user, since, subject, reply, headers, data): done() follows */
+static void on_request(struct nats_client *client, const struct myco_msg *msg, void *data)
+{
+    struct holder *holder = data;
+    if (!holder->L) return;
+    lua_rawgeti(holder->L, LUA_REGISTRYINDEX, holder->on_request);
+    lua_pushinteger(holder->L, (lua_Integer)client->door.id);
+    lua_pushstring(holder->L, client->user);
+    lua_pushinteger(holder->L, (lua_Integer)client->since);
+    push_slice(holder->L, msg->subject);
+    push_slice(holder->L, msg->reply);
+    push_slice(holder->L, msg->headers);
+    push_slice(holder->L, msg->data);
+    call(holder, 7);
+}
+
+/* on_subscribed(subject) */
+static void on_subscribed(struct myco_slice subject, void *data)
+{
+    struct holder *holder = data;
+    if (!holder->L) return;
+    lua_rawgeti(holder->L, LUA_REGISTRYINDEX, holder->on_subscribed);
+    push_slice(holder->L, subject);
+    call(holder, 1);
+}
+
 static void on_closed(void *data)
 {
     struct holder *holder = data;
@@ -133,7 +165,7 @@ static int get_function(lua_State *L, const char *name)
 }
 
 /* open { calls =, node =, loop =, host =, port =, certificate =, key =, authorities =, clients =, patience =, payload =,
- * unread =, subscriptions =, ping =, everybody =, on_connect =, may =, on_closed =, on_trouble = } */
+ * unread =, subscriptions =, ping =, everybody =, on_connect =, may =, on_request =, on_subscribed =, on_closed =, on_trouble = } */
 static int open_server(lua_State *L)
 {
     struct myco_err err = {0};
@@ -154,6 +186,8 @@ static int open_server(lua_State *L)
     uv_loop_t *loop = get_pointer(L, "loop");
     struct holder given = {.on_connect = get_function(L, "on_connect"),
         .may = get_function(L, "may"),
+        .on_request = get_function(L, "on_request"),
+        .on_subscribed = get_function(L, "on_subscribed"),
         .on_closed = get_function(L, "on_closed"),
         .on_trouble = get_function(L, "on_trouble")};
     struct holder **place = lua_newuserdatauv(L, sizeof *place, 0);
@@ -163,8 +197,12 @@ static int open_server(lua_State *L)
     lua_rawgeti(L, LUA_REGISTRYINDEX, LUA_RIDX_MAINTHREAD);
     holder->L = lua_tothread(L, -1);
     lua_pop(L, 1);
-    struct nats_events events = {
-        .connect = on_connect, .may = ask_may, .closed = on_closed, .data = holder};
+    struct nats_events events = {.connect = on_connect,
+        .may = ask_may,
+        .request = on_request,
+        .subscribed = on_subscribed,
+        .closed = on_closed,
+        .data = holder};
     holder->server = nats_open(loop, &door, &options, &events, &err);
     if (holder->server) {
         holder->server->serves_all = get_boolean(L, 1, "everybody");
@@ -315,12 +353,125 @@ static int push_clients(lua_State *L)
     return 1;
 }
 
+/* ── For JetStream ── */
+
+static struct myco_slice optional_slice(lua_State *L, int index)
+{
+    struct myco_slice bytes;
+    bytes.data = luaL_optlstring(L, index, "", &bytes.size);
+    return bytes;
+}
+
+/* done(id, bytes of the request's headers and data) */
+static int done(lua_State *L)
+{
+    struct nats_client *client = find_client(L);
+    size_t size = (size_t)luaL_checkinteger(L, 3);
+    if (client) nats_done(client, size);
+    return 0;
+}
+
+/* deny(id, subject): it may not publish there, and waits for no answer */
+static int deny(lua_State *L)
+{
+    struct nats_client *client = find_client(L);
+    struct myco_slice subject = optional_slice(L, 3);
+    if (client) nats_deny(client, subject);
+    return 0;
+}
+
+/* listener(id, subject): the name of its subscription that hears it, or nil */
+static int push_listener(lua_State *L)
+{
+    struct nats_client *client = find_client(L);
+    const struct nats_subscription *found =
+        client ? nats_listener(client, optional_slice(L, 3)) : NULL;
+    lua_pushstring(L, found ? found->sid : NULL);
+    return 1;
+}
+
+/* listeners(subject): { { client =, sid =, user =, since = }, … } of those who subscribe to just that */
+static int push_listeners(lua_State *L)
+{
+    struct nats_server *server = check_server(L);
+    const char *subject = luaL_checkstring(L, 2);
+    lua_Integer count = 0;
+    lua_newtable(L);
+    MYCO_LIST_EACH (link, &server->door->clients) {
+        struct nats_client *client =
+            (struct nats_client *)MYCO_CONTAINER(link, struct door_client, link);
+        MYCO_MAP_EACH (const struct nats_subscription, subscription, &client->subscriptions) {
+            if (strcmp(subscription->subject, subject) != 0) continue;
+            lua_createtable(L, 0, 4);
+            set_field(L, "client", client->door.id);
+            set_field(L, "since", client->since);
+            lua_pushstring(L, client->user);
+            lua_setfield(L, -2, "user");
+            lua_pushstring(L, subscription->sid);
+            lua_setfield(L, -2, "sid");
+            lua_rawseti(L, -2, ++count);
+        }
+    }
+    return 1;
+}
+
+static struct nats_subscription *find_subscription(lua_State *L)
+{
+    struct nats_client *client = find_client(L);
+    return client ? nats_subscription(client, optional_slice(L, 3)) : NULL;
+}
+
+/* unread(id, sid): bytes that its client has not taken; nil: the subscription is gone */
+static int push_unread(lua_State *L)
+{
+    const struct nats_subscription *subscription = find_subscription(L);
+    if (!subscription) return 0;
+    lua_pushinteger(L, (lua_Integer)door_unsent(&subscription->client->door));
+    return 1;
+}
+
+/* send(id, sid, subject, reply, headers, data): whether the subscription was there */
+static int send_message(lua_State *L)
+{
+    struct nats_subscription *subscription = find_subscription(L);
+    struct myco_msg msg = {.subject = optional_slice(L, 4),
+        .reply = optional_slice(L, 5),
+        .data = optional_slice(L, 7)};
+    struct myco_slice headers = optional_slice(L, 6);
+    lua_pushboolean(L, subscription != NULL);
+    if (subscription) nats_deliver(subscription, &msg, headers);
+    return 1;
+}
+
+static struct myco_slice check_slice(lua_State *L, int index)
+{
+    luaL_checktype(L, index, LUA_TSTRING);
+    return optional_slice(L, index);
+}
+
+/* is_subject(text, whether it may have wildcards) */
+static int is_subject(lua_State *L)
+{
+    lua_pushboolean(L, !myco_subject_check(check_slice(L, 1), lua_toboolean(L, 2), NULL));
+    return 1;
+}
+
+/* overlap(pattern, pattern or subject) */
+static int overlap(lua_State *L)
+{
+    lua_pushboolean(L, myco_subject_overlap(check_slice(L, 1), check_slice(L, 2)));
+    return 1;
+}
+
 int luaopen_nats(lua_State *L)
 {
     static const luaL_Reg methods[] = {{"address", push_address}, {"inform", inform},
         {"counts", push_counts}, {"admit", admit}, {"refuse", refuse}, {"judge", judge},
-        {"clients", push_clients}, {"close", close_server}, {"__gc", forget_server}, {NULL, NULL}};
-    static const luaL_Reg functions[] = {{"open", open_server}, {NULL, NULL}};
+        {"clients", push_clients}, {"done", done}, {"deny", deny}, {"listener", push_listener},
+        {"listeners", push_listeners}, {"unread", push_unread}, {"send", send_message},
+        {"close", close_server}, {"__gc", forget_server}, {NULL, NULL}};
+    static const luaL_Reg functions[] = {
+        {"open", open_server}, {"is_subject", is_subject}, {"overlap", overlap}, {NULL, NULL}};
     luaL_newmetatable(L, SERVER);
     luaL_setfuncs(L, methods, 0);
     lua_pushvalue(L, -1);

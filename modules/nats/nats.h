@@ -2,6 +2,8 @@
  * message goes to whoever subscribes, here or on another node, by whatever way.
  *
  *     door → talk.c ── PUB ──→ the bus ──→ deliver.c → door
+ *               ├── PUB that a stream keeps ──→ keep.c
+ *               ├── PUB on $JS.… and $KV.… ──→ jetstream.lua
  *               └── CONNECT, rights ──→ init.lua
  */
 #ifndef MYCO_MODULES_NATS_H
@@ -13,9 +15,12 @@
 
 enum {
     NATS_LINE_MAX = 4096,
-    NATS_NAME_MAX = 64,     /* of a user */
-    NATS_SID_MAX = 32,      /* a client's own name for a subscription */
-    NATS_ALLOWED_MAX = 4096 /* subjects that are remembered of a client */
+    NATS_NAME_MAX = 64,      /* of a user */
+    NATS_SID_MAX = 32,       /* a client's own name for a subscription */
+    NATS_ALLOWED_MAX = 4096, /* subjects that are remembered of a client */
+    NATS_BEGUN_MAX =
+        1024, /* of a client's messages and requests that JetStream is at; then it waits */
+    NATS_BEGUN_SIZE_MAX = 4 * 1024 * 1024
 };
 
 struct nats_client;
@@ -26,6 +31,9 @@ struct nats_events {
     /* Asked once for a subject, and remembered. */
     bool (*may)(
         const struct nats_client *client, bool writes, struct myco_slice subject, void *data);
+    /* Of JetStream; its headers are as NATS writes them. nats_done() follows. */
+    void (*request)(struct nats_client *client, const struct myco_msg *msg, void *data);
+    void (*subscribed)(struct myco_slice subject, void *data);
     void (*closed)(void *data);
     void *data;
 };
@@ -65,6 +73,10 @@ struct nats_client {
     bool is_connected, is_waiting; /* CONNECT was answered; is being */
     bool is_verbose, wants_headers, wants_no_responders, wants_no_echo;
     bool may_all;
+    bool is_ahead, wants_all_done; /* it waits until more of what it began is done; all of it */
+    unsigned begun;
+    size_t begun_size;
+    uint64_t inbox; /* the key of the subscription that was answered last */
     unsigned pings; /* that it has not answered */
     uint64_t since; /* of the user */
     char user[NATS_NAME_MAX];
@@ -105,6 +117,7 @@ void nats_refuse(struct nats_client *client, const char *why); /* and closes it 
 void nats_agree(struct nats_client *client);                   /* if it wants to hear it */
 void nats_error(struct nats_client *client, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
+bool nats_read_number(struct myco_slice word, uint64_t *number);
 bool nats_may(struct nats_client *client, bool writes, struct myco_slice subject);
 
 /* ── publish.c ── */
@@ -113,7 +126,26 @@ bool nats_may(struct nats_client *client, bool writes, struct myco_slice subject
 void nats_publish(struct nats_client *client, struct myco_slice subject, struct myco_slice reply,
     struct myco_slice headers, struct myco_slice data);
 
+void nats_deny(
+    struct nats_client *client, struct myco_slice subject); /* it may not publish there */
+/* Something of a client that takes its time, and ends. waits: nothing else of it is taken meanwhile. */
+void nats_begin(struct nats_client *client, size_t size, bool waits);
+void nats_done(struct nats_client *client, size_t size);
+
+/* ── keep.c ── */
+
+/* headers: those of msg, as NATS writes them. */
+void nats_keep(struct nats_client *client, const char *stream, const struct myco_msg *msg,
+    struct myco_slice headers);
+
 /* ── deliver.c ── subscriptions, and what they get */
+
+/* To this one alone, whatever its subject is. headers: as NATS writes them. It may be gone afterwards. */
+void nats_deliver(
+    struct nats_subscription *subscription, const struct myco_msg *msg, struct myco_slice headers);
+/* NULL: it has none by this name; none that hears this subject. */
+struct nats_subscription *nats_subscription(struct nats_client *client, struct myco_slice sid);
+struct nats_subscription *nats_listener(struct nats_client *client, struct myco_slice subject);
 
 /* false: it heard why not. */
 bool nats_subscribe(struct nats_client *client, struct myco_slice subject, struct myco_slice queue,
@@ -129,6 +161,8 @@ void nats_judge(struct nats_client *client, bool may_all);
  * or NULL. EINVAL, ETOOBIG. */
 int nats_read_headers(
     struct myco_buf *to, struct myco_slice headers, const char *from, struct myco_err *err);
+/* The first of this name, of headers as NATS writes them; lends. */
+bool nats_header(struct myco_slice headers, const char *name, struct myco_slice *value);
 /* From ours; nothing when there are none. */
 void nats_write_headers(struct myco_buf *to, const struct myco_msg *msg);
 /* A header of ours that says which client wants no echo. */

@@ -6,6 +6,34 @@
 #include "base/mem.h"
 #include "nats/nats.h"
 
+/* ── What takes its time ── */
+
+static bool has_begun_enough(const struct nats_client *client)
+{
+    return client->begun >= NATS_BEGUN_MAX || client->begun_size >= NATS_BEGUN_SIZE_MAX;
+}
+
+void nats_begin(struct nats_client *client, size_t size, bool waits)
+{
+    client->begun++;
+    client->begun_size += size;
+    client->is_ahead = waits || has_begun_enough(client);
+    client->wants_all_done = waits;
+    if (client->is_ahead) door_hold(&client->door);
+}
+
+void nats_done(struct nats_client *client, size_t size)
+{
+    client->begun--;
+    client->begun_size -= size;
+    if (!client->is_ahead || (client->wants_all_done ? client->begun : has_begun_enough(client)))
+        return;
+    client->is_ahead = false;
+    door_go_on(&client->door);
+}
+
+/* ── Waiting for room ── */
+
 struct waiting {
     struct nats_server *server;
     uint64_t client;
@@ -50,6 +78,14 @@ static int wait(struct nats_client *client, const struct myco_msg *msg)
     return rc;
 }
 
+/* ── Publishing ── */
+
+void nats_deny(struct nats_client *client, struct myco_slice subject)
+{
+    nats_error(client, "Permissions Violation for Publish to \"%.*s\"", (int)subject.size,
+        (const char *)subject.data);
+}
+
 /* Who asks hears at once that nobody is there. */
 static void tell_nobody(struct nats_client *client, struct myco_slice reply)
 {
@@ -61,33 +97,69 @@ static void tell_nobody(struct nats_client *client, struct myco_slice reply)
     server->options.calls->publish_now(server->options.node, &msg, NULL, NULL);
 }
 
+/* Rights on these are those on the stream or septum that is meant. */
+static bool is_for_jetstream(struct myco_slice subject)
+{
+    return subject.size > 4 &&
+           (memcmp(subject.data, "$JS.", 4) == 0 || memcmp(subject.data, "$KV.", 4) == 0);
+}
+
+/* With whom they come from, if that one wants no echo. */
+static int read_headers(struct nats_client *client, struct myco_slice headers, struct myco_msg *msg,
+    struct myco_err *err)
+{
+    struct nats_server *server = client->server;
+    char from[48];
+    if (client->wants_no_echo)
+        snprintf(from, sizeof from, "%llx.%llu", (unsigned long long)server->mark,
+            (unsigned long long)client->door.id);
+    myco_buf_clear(&server->headers);
+    int rc = nats_read_headers(&server->headers, headers, client->wants_no_echo ? from : NULL, err);
+    msg->headers = myco_buf_as_slice(&server->headers);
+    return rc;
+}
+
+/* It did not go at once. */
+static int keep_or_wait(
+    struct nats_client *client, const struct myco_msg *msg, struct myco_slice headers)
+{
+    const struct nats_options *options = &client->server->options;
+    const char *stream = options->calls->keeper(options->node, msg->subject);
+    if (!stream) return wait(client, msg);
+    nats_keep(client, stream, msg, headers);
+    return 0;
+}
+
 void nats_publish(struct nats_client *client, struct myco_slice subject, struct myco_slice reply,
     struct myco_slice headers, struct myco_slice data)
 {
     struct nats_server *server = client->server;
     struct myco_msg msg = {.subject = subject, .reply = reply, .data = data};
-    struct myco_err err = {0};
+    struct myco_err err; /* not cleared: this is the path of every message */
     size_t receivers = 0;
-    char from[48];
     int rc = 0;
+    *err.message = 0;
+    if (is_for_jetstream(subject)) {
+        msg.headers = headers;
+        nats_agree(client);
+        nats_begin(client, headers.size + data.size, false);
+        server->events.request(client, &msg, server->events.data);
+        return;
+    }
     if (!nats_may(client, true, subject)) {
-        nats_error(client, "Permissions Violation for Publish to \"%.*s\"", (int)subject.size,
-            (const char *)subject.data);
+        nats_deny(client, subject);
         return;
     }
     nats_agree(client);
-    myco_buf_clear(&server->headers);
-    snprintf(from, sizeof from, "%llx.%llu", (unsigned long long)server->mark,
-        (unsigned long long)client->door.id);
-    if (headers.size || client->wants_no_echo)
-        rc =
-            nats_read_headers(&server->headers, headers, client->wants_no_echo ? from : NULL, &err);
-    msg.headers = myco_buf_as_slice(&server->headers);
     server->counts.in++;
+    if (headers.size || client->wants_no_echo) rc = read_headers(client, headers, &msg, &err);
     if (!rc) rc = server->options.calls->publish_now(server->options.node, &msg, &receivers, &err);
-    if (rc == MYCO_EBUSY) rc = wait(client, &msg);
-    if (rc)
+    if (rc == MYCO_EBUSY) {
+        rc = keep_or_wait(client, &msg, headers);
+        if (rc) nats_error(client, "%s", server->options.calls->strerror(rc));
+    } else if (rc) {
         nats_error(client, "%s", *err.message ? err.message : server->options.calls->strerror(rc));
-    else if (!receivers && reply.size && client->wants_no_responders && !client->door.is_held)
+    } else if (!receivers && reply.size && client->wants_no_responders) {
         tell_nobody(client, reply);
+    }
 }

@@ -125,7 +125,7 @@ static bool is_word(struct myco_slice word, const char *name)
     return word.size == strlen(name) && strncasecmp(word.data, name, word.size) == 0;
 }
 
-static bool read_number(struct myco_slice word, uint64_t *number)
+bool nats_read_number(struct myco_slice word, uint64_t *number)
 {
     const char *at = word.data;
     *number = 0;
@@ -142,8 +142,8 @@ static size_t publish(struct nats_client *client, const struct line *line, bool 
     unsigned numbers = has_headers ? 2 : 1, names = line->count - 1 - numbers;
     uint64_t header_size = 0, size;
     if (line->count > WORDS_MAX || (names != 1 && names != 2) ||
-        !read_number(line->words[line->count - 1], &size) ||
-        (has_headers && !read_number(line->words[line->count - 2], &header_size)) ||
+        !nats_read_number(line->words[line->count - 1], &size) ||
+        (has_headers && !nats_read_number(line->words[line->count - 2], &header_size)) ||
         header_size > size) {
         nats_refuse(client, "Parser Error");
         return 1;
@@ -179,7 +179,7 @@ static void unsubscribe(struct nats_client *client, const struct line *line)
 {
     uint64_t most = 0;
     if (line->count < 2 || line->count > 3 ||
-        (line->count == 3 && !read_number(line->words[2], &most))) {
+        (line->count == 3 && !nats_read_number(line->words[2], &most))) {
         nats_refuse(client, "Parser Error");
         return;
     }

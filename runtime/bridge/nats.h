@@ -17,6 +17,9 @@ struct myco_nats_calls {
     void (*unsubscribe)(struct myco_sub *sub, void (*done)(void *data), void *data);
     const char *(*strerror)(int code);
     const char *(*errname)(int code);
+    const char *(*keeper)(struct myco *node, struct myco_slice subject);
+    int (*keep)(struct myco *node, const struct myco_msg *msg, uint64_t if_next, myco_result_cb cb,
+        void *data, struct myco_err *err);
 };
 
 #endif

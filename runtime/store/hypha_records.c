@@ -13,7 +13,8 @@ int myco_hypha_records(
 {
     const struct myco__log *log = &hypha->log;
     if (offset < log->base || offset > log->applied) return MYCO_ECOMPACTED;
-    if (myco__log_epoch_at(log, offset) != epoch) return MYCO_ECOMPACTED;
+    bool is_any = epoch == UINT64_MAX; /* of one who knows a version, and not its epoch */
+    if (!is_any && myco__log_epoch_at(log, offset) != epoch) return MYCO_ECOMPACTED;
     for (size_t i = myco__log_after(log, offset); i < log->applied_count; i++) {
         const struct myco__record *record = myco__log_at(log, i);
         const struct myco_write *first =

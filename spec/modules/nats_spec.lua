@@ -3,70 +3,11 @@
 -- back.
 
 local certificates <const> = require "spec.support.certificates"
-local client <const> = require "pulse.client"
 local helper <const> = require "spec.support.helper"
+local plain <const> = require "spec.nats.plain"
 local secured <const> = require "mycorrizal.io.secured"
-local stream <const> = require "mycorrizal.io.stream"
-local task <const> = require "mycorrizal.task"
 
-local function address_of(node)
-  local connected <const> = assert(client.connect(node.socket))
-  local code <const> = "local m = node.modules.nats return m.handle and m.handle.address or m.error"
-  local address <const> = helper.wait_until("nats", 20, function()
-    local text = assert(connected:request({ op = "eval", code = code })).text
-    return text ~= "nil" and text:gsub('^"(.*)"$', "%1")
-  end)
-  connected:close()
-  return address
-end
-
-local function start(folder, options)
-  local config <const> = ('return { modules = { { "nats", listen = "127.0.0.1:0", %s } } }'):format(options or "")
-  local node <const> = helper.start_node(folder, "--config", helper.write(folder .. "/config.lua", config))
-  return node, address_of(node)
-end
-
--- ── A client that says what it is told ──
-
-local Talk <const> = {}
-Talk.__index = Talk
-
-local function talk(address, options)
-  local self <const> = setmetatable({ connection = assert(stream.connect(address)), said = "" }, Talk)
-  self.info = self:line()
-  if options then self:send(("CONNECT %s\r\n"):format(options)) end
-  return self
-end
-
-function Talk:send(bytes) return self.connection:write(bytes) end
-
--- Up to a pattern; nil: the server closed it before.
-function Talk:read(pattern)
-  return (task.deadline("20s", function()
-    while true do
-      local _, to = self.said:find(pattern)
-      if to then
-        local found <const> = self.said:sub(1, to)
-        self.said = self.said:sub(to + 1)
-        return found
-      end
-      local bytes <const> = self.connection:read()
-      if not bytes then return nil end
-      self.said = self.said .. bytes
-    end
-  end))
-end
-
-function Talk:line() return self:read "\r\n" end
-
--- What came until now.
-function Talk:ask(bytes)
-  self:send(bytes .. "PING\r\n")
-  return self:read "PONG\r\n"
-end
-
-function Talk:close() self.connection:close() end
-Talk.__close = Talk.close
+local start <const>, talk <const> = plain.start, plain.talk
 
 describe("the nats module", function()
   local folder, node, address
@@ -162,6 +103,32 @@ describe("the nats module", function()
 end)
 
 describe("clients of the nats module", function()
+  it("may be ten thousand that say nothing, for little memory; one more is refused", function()
+    local folder <const> = helper.new_folder()
+    local node <const>, address = start(folder)
+    local function ask(code) return tonumber(helper.pulse(node, { "-e", "return " .. code }).out:match "%d+") end
+    local MEMORY <const> = "require('mycorrizal.io.loop').memory()"
+    local before <const>, busy <close> = ask(MEMORY), talk(address, "{}")
+    local script <const> = [[ulimit -n 10100 || exit; for _ in {1..9999}; do exec {one}<>"/dev/tcp/$1/$2" || exit; done
+      echo open; read -r _]]
+    local idle <const> = helper.spawn({ "bash", "-c", script, "-", address:match "^(.*):(%d+)$" }, { talk = true })
+    finally(function()
+      idle:hang_up()
+      idle:wait_end()
+      helper.stop_node(node)
+      helper.remove(folder)
+    end)
+    helper.wait_until("all to be there", 60, function()
+      assert.is_nil(idle.status, idle.err)
+      return idle.out == "open\n" and ask "node.modules.nats.handle.counts().open" == 10000
+    end)
+    assert.equal("MSG a 1 2\r\nhi\r\nPONG\r\n", busy:ask "SUB a 1\r\nPUB a 2\r\nhi\r\n")
+    local one_more <close> = talk(address)
+    assert.is_nil(one_more.info)
+    assert.equal(1, ask "node.modules.nats.handle.counts().refused")
+    assert.is_true(ask(MEMORY) - before < 10000 * 16 * 1024)
+  end)
+
   it("say who they are, by TLS, and may what their user may", function()
     local folder <const> = helper.new_folder()
     local tls <const> = folder .. "/tls"
@@ -178,11 +145,11 @@ describe("clients of the nats module", function()
     helper.pulse(node, { "user", "set", "bob", "--role", "reader" })
 
     local function login(options)
-      local plain <const> = talk(address)
-      assert.matches('"tls_required":true', plain.info)
-      plain.connection = assert(secured.connect(plain.connection, "localhost", { ca = tls .. "/ca.pem" }))
-      plain:send(("CONNECT %s\r\n"):format(options))
-      return plain
+      local one <const> = talk(address)
+      assert.matches('"tls_required":true', one.info)
+      one.connection = assert(secured.connect(one.connection, "localhost", { ca = tls .. "/ca.pem" }))
+      one:send(("CONNECT %s\r\n"):format(options))
+      return one
     end
     helper.wait_until("strangers to be refused", 20, function()
       local stranger <close> = login "{}"

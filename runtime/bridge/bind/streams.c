@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "bridge/bind/bind.h"
+#include "mycorrizal_relay.h"
 
 #define STREAM "mycorrizal.stream"
 
@@ -333,6 +334,30 @@ static int stream_forget(lua_State *L)
         L, myco_stream_forget_async(stream, reader, partition, timeout_ms, on_ready, call), call);
 }
 
+/* In the order of enum myco_verdict. */
+static const char *const verdicts[] = {"ack", "nack", "working", "put back", NULL};
+
+static unsigned optional_after(lua_State *L, int index)
+{
+    return lua_isnoneornil(L, index) ? MYCO_AGAIN_LATER : (unsigned)luaL_checkinteger(L, index);
+}
+
+/* stream_settle(stream, group, partition, offset, verdict, after_ms or nil, timeout_ms, callback) */
+static int stream_settle(lua_State *L)
+{
+    struct myco_stream *stream = check_stream(L, 1);
+    const char *group = myco__check_text(L, 2);
+    struct myco_position position = {
+        (uint32_t)luaL_checkinteger(L, 3), (uint64_t)luaL_checkinteger(L, 4)};
+    enum myco_verdict verdict = (enum myco_verdict)myco__check_option(L, 5, NULL, verdicts);
+    unsigned after_ms = optional_after(L, 6), timeout_ms = myco__optional_ms(L, 7);
+    struct myco__call *call = myco__call_new(L, 8);
+    return myco__started(L,
+        myco_stream_settle_async(
+            stream, group, &position, verdict, after_ms, timeout_ms, on_ready, call),
+        call);
+}
+
 /* stream_subjects(stream, patterns with spaces between, timeout_ms, callback) */
 static int stream_subjects(lua_State *L)
 {
@@ -430,15 +455,13 @@ static int stream_fetch(lua_State *L)
 }
 
 /* settle(consumer, partition, offset, verdict, after_ms or nil, reason) */
-static int stream_settle(lua_State *L)
+static int consumer_settle(lua_State *L)
 {
-    static const char *const verdicts[] = {"ack", "nack", "working", "put back", NULL};
     struct myco__held *held = myco__check_held(L, 1);
     struct myco_position position = {
         (uint32_t)luaL_checkinteger(L, 2), (uint64_t)luaL_checkinteger(L, 3)};
     int verdict = myco__check_option(L, 4, NULL, verdicts);
-    unsigned after_ms =
-        lua_isnoneornil(L, 5) ? MYCO_AGAIN_LATER : (unsigned)luaL_checkinteger(L, 5);
+    unsigned after_ms = optional_after(L, 5);
     if (!held || held->release != close_consumer)
         return myco__push_failure(L, MYCO_ECLOSED, "the consumer is closed");
     int rc = verdict == 0 ? myco_ack(held->handle, &position)
@@ -457,4 +480,4 @@ const luaL_Reg myco__bind_streams[] = {{"stream", stream_open}, {"stream_publish
     {"stream_reached", stream_reached}, {"stream_forget", stream_forget},
     {"stream_read", stream_read}, {"stream_look", stream_look}, {"stream_drop", stream_drop},
     {"stream_subjects", stream_subjects}, {"consume", stream_consume}, {"fetch", stream_fetch},
-    {"settle", stream_settle}, {NULL, NULL}};
+    {"stream_settle", stream_settle}, {"settle", consumer_settle}, {NULL, NULL}};

@@ -197,8 +197,9 @@ static void septa(struct myco_core *core, msgpack_packer *pack)
     msgpack_pack_array(pack, core->state->septum_count);
     for (uint32_t i = 0; i < core->state->septum_count; i++) {
         const struct myco_septum_record *septum = core->state->septa[i];
-        msgpack_pack_map(pack, 11);
+        msgpack_pack_map(pack, septum->subjects ? 12 : 11);
         myco_pack_key_str(pack, "name", septum->name);
+        if (septum->subjects) myco_pack_key_str(pack, "subjects", septum->subjects);
         myco_pack_key_u64(pack, "version", septum->version);
         myco_pack_str(pack, "options");
         pack_options(pack, &septum->options);

@@ -165,7 +165,8 @@ static uint64_t find_same(const struct core_part *part, struct myco_slice id)
     return same ? offset : 0;
 }
 
-/* What rests on an entry that may not be committed yet is said once it is. */
+/* What rests on an entry that may not be committed yet is said once it is. Without a refusal it was
+ * there already, which the value says. */
 static int answer_after(struct core_part *part, struct core_token *token,
     const struct myco_fence *fence, struct myco_slice key, uint64_t version, int status,
     const char *message)
@@ -178,6 +179,7 @@ static int answer_after(struct core_part *part, struct core_token *token,
         .fence_epoch = fence->epoch};
     reply->look = true;
     reply->status = status;
+    if (!status) myco_buf_u8(&reply->value, true);
     myco_text_copy(reply->message, sizeof reply->message, message);
     return core_part_give(part, token, &look, 1);
 }

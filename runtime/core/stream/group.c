@@ -243,7 +243,10 @@ static void look_after_members(struct core_group *group)
     MYCO_LIST_EACH (item, &group->members) {
         struct member *member = MYCO_CONTAINER(item, struct member, link);
         bool gone = member->node != core->identity.id && !core_is_up(core, member->node);
-        if (gone || member->met_ms + MEMBER_IDLE_MS <= now) remove_member(group, member, true);
+        if (gone)
+            remove_member(group, member, true);
+        else if (member->met_ms + MEMBER_IDLE_MS <= now)
+            member_free(member); /* it may be at work: what it has is its own for `ack_ms` */
     }
 }
 

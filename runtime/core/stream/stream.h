@@ -310,6 +310,9 @@ void core_stream_trim(struct myco_core *core, uint64_t septum, const struct myco
     unsigned timeout_ms, myco_result_cb cb, void *data);
 void core_stream_reach(struct myco_core *core, uint64_t septum, const char *reader,
     const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data);
+void core_stream_settle(struct myco_core *core, uint64_t septum, const char *group,
+    const struct myco_position *position, enum core_verdict verdict, uint32_t after_ms,
+    unsigned timeout_ms, myco_result_cb cb, void *data);
 void core_stream_forget(struct myco_core *core, uint64_t septum, const char *reader,
     uint32_t partition, unsigned timeout_ms, myco_result_cb cb, void *data);
 void core_stream_read(struct myco_core *core, uint64_t septum, uint32_t partition,

@@ -1,0 +1,150 @@
+-- What JetStream calls a stream: one of ours, or as KV_NAME the septum NAME. Whoever made it, it is there.
+--
+-- What clients said of it beyond our options is a note in the septum _nats, as their consumers are:
+--
+--     ID/          { config, version, created_ms, deleted }, of the septum with that id
+--     ID/NAME      a consumer of it (consumers.lua)
+
+local Bucket <const> = require "nats.bucket"
+local Stream <const> = require "nats.stream"
+local fields <const> = require "nats.fields"
+local refusal <const> = require "nats.refusal"
+local text <const> = require "mycorrizal.text"
+
+local must <const> = refusal.must
+
+---@class nats.source a stream or a bucket
+---@field name string for JetStream
+---@field own string ours
+---@field system "cytoplasm"|"mycel" of the rights on it
+---@field record table as mycel:septa() has it
+---@field options table<string, string>
+---@field key string of its note; those of its consumers begin so
+---@field note table?
+---@field config table as JetStream shows it
+---@field node myco.node
+
+---@class nats.catalog
+---@field node myco.node
+---@field private opened table<string, nats.stream|nats.bucket>
+---@field private septum myco.septum?
+local Catalog <const> = {}
+Catalog.__index = Catalog
+
+--- Our name of it, and the system of its rights.
+---@param name string
+---@return string own
+---@return "cytoplasm"|"mycel" system
+function Catalog.own(name)
+  local bucket <const> = name:match "^KV_(.+)"
+  return bucket or name, bucket and "mycel" or "cytoplasm"
+end
+
+--- The septum of the notes.
+---@return myco.septum
+function Catalog:notes()
+  self.septum = self.septum or must(self.node.mycel:septum("_nats", { kind = "durable", hyphae = 1, replicas = 2 }))
+  return self.septum
+end
+
+local function options_of(record)
+  local options <const> = {}
+  for _, option in ipairs(record.options) do options[option.option] = option.value end
+  return options
+end
+
+--- JetStream's name of a septum; nil: it has none.
+---@param record table
+---@return string?
+function Catalog.name_of(record)
+  local is_stream <const> = options_of(record).stream == "yes"
+  if record.name:find "^_" or is_stream and record.name:find "^KV_" then return nil end
+  return fields.is_name(record.name) and (is_stream and "" or "KV_") .. record.name or nil
+end
+
+--- The subjects that it takes.
+---@param record table
+---@return string[]
+function Catalog.subjects_of(record)
+  if options_of(record).stream ~= "yes" then return { ("$KV.%s.>"):format(record.name) } end
+  local subjects <const> = {}
+  for subject in (record.subjects or ""):gmatch "%S+" do subjects[#subjects + 1] = subject end
+  return subjects
+end
+
+local function limit(number) return number > 0 and number or -1 end
+
+-- As it was asked for, unless its options were changed since, by another way.
+local function config_of(source, kind)
+  local record <const>, note <const> = source.record, source.note
+  local config <const> = fields.check(fields.STREAM, note and note.config or kind.PLAIN, "stream_config")
+  config.name, config.subjects = source.name, Catalog.subjects_of(record)
+  if note and note.version == record.version then return config end
+  config.max_age = record.ttl_ms * 1000000
+  config.max_msgs = limit(math.tointeger(source.options.entries))
+  config.max_bytes = limit(text.size_bytes(source.options.size))
+  if record.replicas ~= 1 then config.num_replicas = math.min(record.replicas + 1, 5) end
+  kind.describe(source.options, config)
+  return config
+end
+
+--- Of one of mycel:septa().
+---@param record table
+---@return nats.stream|nats.bucket
+function Catalog:open(record)
+  local name <const> = assert(Catalog.name_of(record))
+  local own <const>, system <const> = Catalog.own(name)
+  local kind <const> = system == "mycel" and Bucket or Stream
+  local source <const> = {
+    node = self.node, name = name, own = own, system = system, record = record, options = options_of(record),
+    key = ("%d/"):format(record.id),
+  }
+  source.note = must(self:notes():get(source.key))
+  source.config = config_of(source, kind)
+  self.opened[name] = kind.open(source)
+  return self.opened[name]
+end
+
+--- As it is now, whichever node was told last; nil: there is none.
+---@param name string
+---@return nats.stream|nats.bucket?
+function Catalog:find(name)
+  self.opened[name] = nil
+  must(self.node.nodosum:sync())
+  local own <const> = Catalog.own(name)
+  for _, record in ipairs(must(self.node.mycel:septa())) do
+    if record.name == own and Catalog.name_of(record) == name then
+      if record.hyphae == 1 then return self:open(record) end
+      refusal.raise("bad_request", "%s has %d hyphae or partitions, and sequences need one", own, record.hyphae)
+    end
+  end
+end
+
+--- As it was last seen.
+---@param name string
+---@return nats.stream|nats.bucket?
+function Catalog:recall(name) return self.opened[name] or self:find(name) end
+
+--- Lets go of those that were changed or deleted.
+function Catalog:renew()
+  if not next(self.opened) then return end
+  local versions <const> = {}
+  for _, record in ipairs(must(self.node.mycel:septa())) do versions[record.id] = record.version end
+  for name, source in pairs(self.opened) do
+    if versions[source.record.id] ~= source.record.version then self.opened[name] = nil end
+  end
+end
+
+--- Lets go of the one whose note has changed.
+---@param key string
+function Catalog:forget(key)
+  for name, source in pairs(self.opened) do
+    if source.key == key then self.opened[name] = nil end
+  end
+end
+
+---@param node myco.node
+---@return nats.catalog
+function Catalog.new(node) return setmetatable({ node = node, opened = {} }, Catalog) end
+
+return Catalog

@@ -1,0 +1,309 @@
+-- JetStream's API over our streams and septa: who may ask what, and who answers it. Any node does.
+--
+-- A client's requests are begun in their order, and then go on beside each other. An answer goes to the subscription
+-- of that client which hears its reply subject, and to nobody else.
+
+local Catalog <const> = require "nats.catalog"
+local Served <const> = require "nats.served"
+local consumers <const> = require "nats.consumers"
+local core <const> = require "mycorrizal.core"
+local json <const> = require "mycorrizal.json"
+local refusal <const> = require "nats.refusal"
+local streams <const> = require "nats.streams"
+local task <const> = require "mycorrizal.task"
+local wire <const> = require "nats.wire"
+
+local finally <const> = refusal.finally
+
+local RIGHTS_MAX <const> = 16384 -- answers that are remembered
+local TIDY_TICKS <const> = 10
+
+---@class nats.route
+---@field run fun(request: nats.request, ...: string): table? with the words of the subject behind the stream's name
+---@field right "read"|"write"|"manage"|nil on that stream; nil: it names none
+---@field type string? of its answer in JSON; nil: it is no request of that kind, and is refused by a status
+---@field is_frequent boolean? the stream may be as it was last seen
+---@field may_be_absent boolean?
+
+---@type table<string, nats.route>
+local ROUTES <const> = {
+  ["API.INFO"] = { run = streams.account, type = "account_info" },
+  ["API.STREAM.NAMES"] = { run = streams.names, type = "stream_names" },
+  ["API.STREAM.LIST"] = { run = streams.list, type = "stream_list" },
+  ["API.STREAM.CREATE"] = { run = streams.create, right = "manage", type = "stream_create", may_be_absent = true },
+  ["API.STREAM.UPDATE"] = { run = streams.update, right = "manage", type = "stream_update" },
+  ["API.STREAM.DELETE"] = { run = streams.delete, right = "manage", type = "stream_delete" },
+  ["API.STREAM.PURGE"] = { run = streams.purge, right = "manage", type = "stream_purge" },
+  ["API.STREAM.INFO"] = { run = streams.info, right = "read", type = "stream_info" },
+  ["API.STREAM.MSG.DELETE"] = { run = streams.drop, right = "manage", type = "stream_msg_delete" },
+  ["API.STREAM.MSG.GET"] = { run = streams.get, right = "read", type = "stream_msg_get", is_frequent = true },
+  ["API.DIRECT.GET"] = { run = streams.get_direct, right = "read", is_frequent = true },
+  ["API.CONSUMER.CREATE"] = { run = consumers.create, right = "read", type = "consumer_create" },
+  ["API.CONSUMER.DURABLE.CREATE"] = { run = consumers.create_durable, right = "read", type = "consumer_create" },
+  ["API.CONSUMER.DELETE"] = { run = consumers.delete, right = "read", type = "consumer_delete" },
+  ["API.CONSUMER.INFO"] = { run = consumers.info, right = "read", type = "consumer_info" },
+  ["API.CONSUMER.NAMES"] = { run = consumers.names, right = "read", type = "consumer_names" },
+  ["API.CONSUMER.LIST"] = { run = consumers.list, right = "read", type = "consumer_list" },
+  ["API.CONSUMER.MSG.NEXT"] = { run = consumers.next, right = "read", is_frequent = true },
+  ["ACK"] = { run = consumers.acknowledge, right = "read", is_frequent = true },
+  ["FC"] = { run = consumers.go_on, right = "read", is_frequent = true },
+}
+local PUT <const> = { run = streams.put, right = "write", type = "pub_ack", is_frequent = true }
+local UNKNOWN <const> = {
+  run = function(request) refusal.raise("bad_request", "%.99s is not supported", request.subject) end, type = "error",
+}
+
+---@class nats.jetstream
+---@field node myco.node
+---@field server any of the module in C
+---@field catalog nats.catalog
+---@field served nats.served
+---@field who_of fun(name: string, since: integer): myco.who
+---@field counts { total: integer, errors: integer }
+---@field private lines table<integer, nats.request[]> what waits to be begun, by client
+---@field private tasks table<myco.task, true>
+---@field private rights table<string, boolean>
+---@field private rights_count integer
+---@field private version integer? of what was agreed on about users
+---@field private trouble string? as it was said last
+local JetStream <const> = {}
+JetStream.__index = JetStream
+
+-- ── Rights ──
+
+local function may(self, who, system, method, name)
+  local version <const> = core.access_version(self.node.handle)
+  if version ~= self.version or self.rights_count >= RIGHTS_MAX then
+    self.version, self.rights, self.rights_count = version, {}, 0
+  end
+  local key <const> = ("%s %s %s:%s:%s"):format(who.name, who.since, system, method, name)
+  if self.rights[key] == nil then
+    self.rights[key], self.rights_count = self.node.access:may(who, system, method, name) ~= nil, self.rights_count + 1
+  end
+  return self.rights[key]
+end
+
+--- To take from a group is to write, as for `pulse fetch`: others don't get it then.
+---@param who myco.who
+---@param source nats.source
+---@param consumer nats.consumer
+---@return boolean
+function JetStream:may_consume(who, source, consumer)
+  return may(self, who, source.system, "read", source.own)
+    and (not consumer.is_group or may(self, who, source.system, "write", source.own))
+end
+
+-- ── A request ──
+
+---@class nats.request
+---@field jetstream nats.jetstream
+---@field client integer
+---@field who myco.who
+---@field subject string
+---@field reply string
+---@field headers string
+---@field data string
+---@field route nats.route
+---@field words string[] of the subject, behind the stream's name
+---@field name string of the stream
+---@field own string ours
+---@field system string of its rights
+---@field source any that stream or bucket
+local Request <const> = {}
+Request.__index = Request
+
+--- Whether its client may do this to a stream or bucket.
+---@param method string
+---@param name string
+---@return boolean
+function Request:may(method, name)
+  local own <const>, system <const> = Catalog.own(name)
+  return may(self.jetstream, self.who, system, method, own)
+end
+
+--- Refuses unless its client has this right; by default on the stream or bucket that it names.
+---@param method string
+---@param name string?
+---@param system string?
+function Request:need(method, name, system)
+  name, system = name or self.own, system or self.system
+  if not may(self.jetstream, self.who, system, method, name) then
+    refusal.raise("denied", "it takes the right %s:%s:%s", system, method, name)
+  end
+end
+
+--- Where its answers go; nil: nowhere.
+---@return nats.listener?
+function Request:listener()
+  local sid <const> = self.reply ~= "" and self.jetstream.server:listener(self.client, self.reply)
+  return sid and { client = self.client, sid = sid, subject = self.reply, who = self.who } or nil
+end
+
+---@param data string
+---@param headers string?
+function Request:answer(data, headers)
+  local listener <const> = self:listener()
+  if listener then self.jetstream.server:send(self.client, listener.sid, self.reply, nil, headers, data) end
+end
+
+local function answer_json(request, answer)
+  answer.type = ("io.nats.jetstream.api.v1.%s_response"):format(request.route.type)
+  request:answer(json.encode(answer))
+end
+
+-- Clients take "no responders" for "not there", and know a 400 as the end of what they asked.
+local STATUSES <const> = { [10037] = "404 Message Not Found", [10014] = "503", [10059] = "503", [10008] = "503" }
+
+local function refuse(request, refused)
+  local self <const>, route <const> = request.jetstream, request.route
+  self.counts.errors = self.counts.errors + 1
+  if request.reply == "" then
+    if refused.code == 403 then self.server:deny(request.client, request.subject) end
+  elseif not route.type then
+    request:answer("", wire.status(STATUSES[refused.err_code] or "400 " .. refused.description))
+  else
+    local description <const> = utf8.len(refused.description) and refused.description
+      or refused.description:gsub("[\128-\255]", "?")
+    answer_json(request, { error = { code = refused.code, err_code = refused.err_code, description = description } })
+  end
+end
+
+local function find_route(request)
+  local words <const> = {}
+  for word in request.subject:gmatch "[^.]+" do words[#words + 1] = word end
+  if words[1] == "$KV" then return PUT, "KV_" .. (words[2] or ""), {} end
+  for last = 2, math.min(#words, 5) do
+    local route <const> = ROUTES[table.concat(words, ".", 2, last)]
+    if route and (route.right ~= nil) == (last < #words) then
+      return route, words[last + 1], table.move(words, last + 2, #words, 1, {})
+    end
+  end
+  return UNKNOWN, nil, {}
+end
+
+local function prepare(request, is_anew)
+  local route <const>, catalog <const> = request.route, request.jetstream.catalog
+  if not route.right then return end
+  request.own, request.system = Catalog.own(request.name)
+  request:need(route.right)
+  request.source = (route.is_frequent and not is_anew and catalog.recall or catalog.find)(catalog, request.name)
+  if not request.source and not route.may_be_absent then refusal.raise "no_stream" end
+end
+
+local function run(request)
+  local answer <const> = request.route.run(request, table.unpack(request.words))
+  if answer then answer_json(request, answer) end
+end
+
+local function run_anew(request)
+  prepare(request, true)
+  run(request)
+end
+
+-- A stream that was deleted since it was last seen did nothing; there may be another of its name.
+local function finish(request, refused)
+  local self <const> = request.jetstream
+  local _ <close> = finally(function(raised)
+    if not self.server then return end
+    if raised then refuse(request, refusal.new("unavailable", "a fault of the server: see its log")) end
+    self.server:done(request.client, #request.headers + #request.data)
+  end)
+  refused = refused or refusal.catch(run, request)
+  if refused and refused.cause == "ECLOSED" and request.route.is_frequent then
+    refused = refusal.catch(run_anew, request)
+  end
+  if refused then refuse(request, refused) end
+end
+
+-- A write that has to read first ends before the next begins, or they would overtake each other.
+local function work(self, client)
+  local _ <close> = finally(function() self.lines[client] = nil end)
+  local line <const> = self.lines[client]
+  while line[1] do
+    local request <const> = table.remove(line, 1)
+    local begun <const> = self:start(finish, request, (refusal.catch(prepare, request)))
+    if request.route == PUT and request.source and request.source.has_past then
+      task.await(function(callback) return table.insert(begun.on_end, callback) or true end)
+    end
+  end
+end
+
+--- Of the module in C.
+---@param client integer
+---@param user string
+---@param since integer
+---@param subject string
+---@param reply string
+---@param headers string
+---@param data string
+function JetStream:request(client, user, since, subject, reply, headers, data)
+  local request <const> = setmetatable({
+    jetstream = self, client = client, who = self.who_of(user, since), subject = subject, reply = reply,
+    headers = headers, data = data,
+  }, Request)
+  request.route, request.name, request.words = find_route(request)
+  self.counts.total = self.counts.total + 1
+  if self.lines[client] then return table.insert(self.lines[client], request) end
+  self.lines[client] = { request }
+  self:start(work, self, client)
+end
+
+-- ── Its life ──
+
+--- A task that ends when this does.
+---@param fn fun(...)
+---@param ... any
+---@return myco.task
+function JetStream:start(fn, ...)
+  local started <const> = task.start(fn, ...)
+  self.tasks[started] = true
+  table.insert(started.on_end, function() self.tasks[started] = nil end)
+  return started
+end
+
+local function try(self, fn, ...)
+  local refused <const> = refusal.catch(fn, ...)
+  if refused and refused.description ~= self.trouble then core.note("nats", refused.description) end
+  self.trouble = refused and refused.description or self.trouble
+end
+
+--- The same for what nobody waits for: why it could not be done goes into the log.
+---@param fn fun(...)
+---@param ... any
+function JetStream:try(fn, ...) self:start(try, self, fn, ...) end
+
+local function tick(self, count)
+  self.served:tick()
+  self.catalog:renew()
+  if count % TIDY_TICKS == 0 then self.served:tidy() end
+end
+
+local function look_after(self)
+  for count = 1, math.maxinteger do
+    try(self, tick, self, count)
+    task.sleep "1s"
+  end
+end
+
+--- Before the server is closed.
+function JetStream:close()
+  self.served:close()
+  self.server = nil
+  for started in pairs(self.tasks) do started:cancel() end
+end
+
+---@param node myco.node
+---@param server any
+---@param who_of fun(name: string, since: integer): myco.who
+---@return nats.jetstream
+function JetStream.open(node, server, who_of)
+  local self <const> = setmetatable({
+    node = node, server = server, who_of = who_of, catalog = Catalog.new(node), lines = {}, tasks = {},
+    counts = { total = 0, errors = 0 },
+  }, JetStream)
+  self.served = Served.new(self)
+  self:start(look_after, self)
+  return self
+end
+
+return JetStream

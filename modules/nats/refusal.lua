@@ -1,0 +1,94 @@
+-- What JetStream answers when it does not do what was asked. A refusal is raised, and ends its request.
+
+local M <const> = {}
+
+---@class nats.refusal
+---@field code integer as of HTTP
+---@field err_code integer JetStream's, by which clients tell one from the other
+---@field description string
+---@field cause string? our code
+
+local Refusal <const> = { __tostring = function(self) return self.description end }
+
+local KINDS <const> = {
+  bad_request = { 400, 10003, "bad request" },
+  denied = { 403, 10003, "permissions violation" },
+  unavailable = { 503, 10008, "JetStream system temporarily unavailable" },
+  consumer_config = { 400, 10012, "invalid consumer config" },
+  no_consumer = { 404, 10014, "consumer not found" },
+  bad_json = { 400, 10025, "invalid JSON" },
+  consumers = { 400, 10026, "maximum consumers limit reached" },
+  no_message = { 404, 10037, "no message found" },
+  stream_config = { 400, 10052, "invalid stream config" },
+  too_large = { 400, 10054, "message size exceeds maximum allowed" },
+  other_name = { 400, 10056, "stream name in subject does not match request" },
+  not_deleted = { 400, 10057, "message delete not permitted" },
+  name_in_use = { 400, 10058, "stream name already in use with a different configuration" },
+  no_stream = { 404, 10059, "stream not found" },
+  other_stream = { 400, 10060, "expected stream does not match" },
+  overlap = { 400, 10065, "subjects overlap with an existing stream" },
+  wrong_last = { 400, 10071, "wrong last sequence" },
+  not_stored = { 503, 10077, "maximum bytes or messages exceeded" },
+  not_purged = { 400, 10110, "stream purge not permitted" },
+  consumer_exists = { 400, 10148, "consumer already exists" },
+  consumer_absent = { 400, 10149, "consumer does not exist" },
+}
+
+local BY_CODE <const> = { EINVAL = "bad_request", ETOOBIG = "too_large", ENOSPC = "not_stored" }
+
+--- One of these kinds. What is formatted follows its usual words.
+---@param kind string
+---@param format string?
+---@param ... any
+---@return nats.refusal
+function M.new(kind, format, ...)
+  local code <const>, number <const>, words <const> = table.unpack(KINDS[kind])
+  local description <const> = format and ("%s: %s"):format(words, format:format(...)) or words
+  return setmetatable({ code = code, err_code = number, description = description }, Refusal)
+end
+
+--- Raises one.
+---@param kind string
+---@param format string?
+---@param ... any
+function M.raise(kind, format, ...) error(M.new(kind, format, ...)) end
+
+--- Raises a failure of ours as one.
+---@param message any
+---@param code any
+function M.fail(message, code)
+  local refusal <const> = M.new(BY_CODE[code] or "unavailable", "%s", message)
+  refusal.cause = code
+  error(refusal)
+end
+
+--- What a call gave, unless it failed; nil alone is no failure.
+---@param result any
+---@param ... any
+---@return any ...
+function M.must(result, ...)
+  if result == nil and ... then M.fail(...) end
+  return result, ...
+end
+
+local Finally <const> = { __close = function(self, raised) self[1](raised) end }
+
+--- For a variable that is to be closed: fn(what was raised) runs however its block is left.
+---@param fn fun(raised: any)
+---@return table
+function M.finally(fn) return setmetatable({ fn }, Finally) end
+
+local function sort_out(is_done, ...)
+  if is_done then return nil, ... end
+  if getmetatable((...)) == Refusal then return (...) end
+  error((...), 0)
+end
+
+--- Calls fn(…): its refusal, or nil and what it returned. Other errors go on.
+---@param fn fun(...): ...
+---@param ... any
+---@return nats.refusal?
+---@return any ...
+function M.catch(fn, ...) return sort_out(pcall(fn, ...)) end
+
+return M

@@ -1,0 +1,98 @@
+-- Headers, times and subjects as NATS writes them.
+
+local native <const> = require "mycorrizal.native"
+
+local M <const> = {}
+
+local VERSION <const> = "NATS/1.0"
+
+---@class nats.entry a message of a stream, or a value of a bucket
+---@field subject string
+---@field data string
+---@field headers string? as NATS writes them
+---@field offset integer its sequence, or revision
+---@field time_ms integer
+---@field attempt integer? of a consumer
+---@field pending integer? how many that consumer has still to get
+
+--- These headers with more: a name, its value, and so on.
+---@param headers string?
+---@param ... string|integer
+---@return string
+function M.with(headers, ...)
+  local lines <const>, given <const> = { headers and headers:sub(1, -5) or VERSION }, { ... }
+  for i = 1, #given, 2 do lines[#lines + 1] = ("%s: %s"):format(given[i], given[i + 1]) end
+  return table.concat(lines, "\r\n") .. "\r\n\r\n"
+end
+
+--- Headers that say a status such as "404 No Messages".
+---@param status string
+---@param ... string|integer
+---@return string
+function M.status(status, ...) return M.with(("%s %s\r\n\r\n"):format(VERSION, status:gsub("%c", " ")), ...) end
+
+--- Of ours, as headers.c does.
+---@param ours table<string, string>?
+---@return string?
+function M.headers_of(ours)
+  if not ours or ours["Nats-Headers"] then return ours and ours["Nats-Headers"] end
+  local lines <const> = {}
+  for name, value in pairs(ours) do
+    if name ~= "Nats-From" then lines[#lines + 1] = ("%s: %s\r\n"):format(name, (value:gsub("[\r\n]", " "))) end
+  end
+  table.sort(lines)
+  return lines[1] and ("%s\r\n%s\r\n"):format(VERSION, table.concat(lines)) or nil
+end
+
+--- By their names.
+---@param headers string
+---@return table<string, string>
+function M.read_headers(headers)
+  local read <const> = {}
+  for name, value in headers:gmatch "\n([^:\r\n]+):[ \t]*([^\r\n]*)" do read[name] = value end
+  return read
+end
+
+--- Clients take no time of 0 for a message: this stands for one that is not known.
+M.NO_TIME = 1
+
+---@param ms integer since 1970
+---@return string
+function M.time(ms) return ("%s.%03dZ"):format(os.date("!%Y-%m-%dT%H:%M:%S", ms // 1000), ms % 1000) end
+
+--- Milliseconds of nanoseconds, rounded up.
+---@param ns integer
+---@return integer
+function M.ms(ns) return -(-ns // 1000000) end
+
+--- A duration as our options take it.
+---@param ms number
+---@return string
+function M.duration(ms) return ("%dms"):format(math.ceil(ms)) end
+
+---@param subject any
+---@param has_wildcards boolean?
+---@return boolean
+function M.is_subject(subject, has_wildcards)
+  return type(subject) == "string" and native.load("nats").is_subject(subject, has_wildcards)
+end
+
+--- Whether one of these patterns has a subject in common with that one.
+---@param patterns string[]
+---@param subject string
+---@return boolean
+function M.meets(patterns, subject)
+  local overlap <const> = native.load("nats").overlap
+  for _, pattern in ipairs(patterns) do
+    if overlap(pattern, subject) then return true end
+  end
+  return false
+end
+
+--- The same of a consumer's filters: without any it wants all.
+---@param filters string[]
+---@param subject string
+---@return boolean
+function M.wants(filters, subject) return not filters[1] or M.meets(filters, subject) end
+
+return M

@@ -1,0 +1,75 @@
+/* Publishing on a subject that a stream keeps, for a host on the loop's thread that has to tell its own
+ * clients what became of the message. */
+#include <string.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "core/internal.h"
+#include "core/stream/stream.h"
+#include "mycorrizal_relay.h"
+#include "node/call.h"
+#include "stream/headers.h"
+#include "stream/subjects.h"
+
+struct keeping {
+    struct myco_core *core;
+    struct myco_msg msg; /* of `bytes` */
+    myco_result_cb cb;
+    void *data;
+    char bytes[];
+};
+
+static uint64_t keeper_of(struct myco *node, struct myco_slice subject)
+{
+    if (node_is_forked(node) || !node_on_loop(node) || !node->core) return 0;
+    return myco_subject_check(subject, false, NULL) ? 0 : core_bound_to(node->core, subject);
+}
+
+const char *myco_stream_keeper(struct myco *node, struct myco_slice subject)
+{
+    uint64_t stream = keeper_of(node, subject);
+    return stream ? myco_state_septum(node->core->state, stream)->name : NULL;
+}
+
+static struct myco_slice copy(char **at, struct myco_slice bytes)
+{
+    if (bytes.size) memcpy(*at, bytes.data, bytes.size);
+    bytes.data = *at;
+    *at += bytes.size;
+    return bytes;
+}
+
+static void on_kept(const struct myco_result *result, void *data)
+{
+    struct keeping *keeping = data;
+    keeping->cb(result, keeping->data);
+    if (!result->status) myco_core_publish(keeping->core, &keeping->msg, NULL, NULL);
+    myco_free(keeping);
+}
+
+int myco_publish_kept(struct myco *node, const struct myco_msg *msg, uint64_t if_next,
+    myco_result_cb cb, void *data, struct myco_err *err)
+{
+    uint64_t stream = keeper_of(node, msg->subject);
+    struct myco_slice id = myco_str(msg->id);
+    if (!stream) return myco_err(err, MYCO_ENOTFOUND, "no stream keeps this subject");
+    if (id.size > MYCO_ENTRY_TEXT_MAX)
+        return myco_err(err, MYCO_ETOOBIG, "an id has at most %d bytes", MYCO_ENTRY_TEXT_MAX);
+    if (!myco_headers_ok(msg->headers)) return myco_err(err, MYCO_EINVAL, "malformed headers");
+    struct keeping *keeping = myco_try_alloc(
+        sizeof *keeping + msg->subject.size + msg->reply.size + msg->headers.size + msg->data.size);
+    if (!keeping) return myco_err(err, MYCO_ENOMEM, "no memory for the message");
+    char *at = keeping->bytes;
+    *keeping = (struct keeping){.core = node->core, .cb = cb, .data = data};
+    keeping->msg.subject = copy(&at, msg->subject);
+    keeping->msg.reply = copy(&at, msg->reply);
+    keeping->msg.headers = copy(&at, msg->headers);
+    keeping->msg.data = copy(&at, msg->data);
+    struct core_append append = {.subject = msg->subject,
+        .id = id,
+        .headers = msg->headers,
+        .data = msg->data,
+        .if_next = if_next};
+    core_stream_append(node->core, stream, &append, on_kept, keeping);
+    return 0;
+}

@@ -1,0 +1,85 @@
+-- Programs that use JetStream and its buckets, by NATS' clients for JavaScript and for C, work on any node, and go on
+-- when the node is killed that they speak to and that leads their stream. Catches: an answer that a client does not
+-- take, a message that is lost, kept twice or out of its order, and a consumer or watch that stays behind.
+
+local cluster_module <const> = require "spec.support.cluster"
+local helper <const> = require "spec.support.helper"
+local task <const> = require "mycorrizal.task"
+
+-- At first npm fetches them, which takes its time.
+local INSTALL <const> = ". scripts/lib.sh && install_node_tools spec/nats && command -v node"
+
+describe("clients of JetStream", function()
+  local cluster, node, folder, program, addresses, running
+
+  local function run(...)
+    running[#running + 1] = helper.spawn({ ... }, { talk = true })
+    return running[#running]
+  end
+
+  local function wait_for(client, what, from)
+    helper.wait_until(what, 90, function()
+      local found <const> = client.out:find(what, from)
+      assert.is_true(found ~= nil or client.status == nil, client.out .. client.err)
+      return found
+    end)
+  end
+
+  -- Its calls wait long: what is to be seen here is not how fast a busy machine is.
+  local function start(names, lease)
+    cluster, addresses, running = cluster_module.new(names, { expect = #names }), {}, {}
+    for i, port in ipairs(cluster_module.free_ports(#names)) do
+      addresses[names[i]] = "127.0.0.1:" .. port
+      local config <const> = helper.write(("%s/%s.lua"):format(cluster.folder, names[i]),
+        ('return { modules = { { "nats", listen = "127.0.0.1:%d" } } }'):format(port))
+      cluster:spawn(names[i], { args = { "--config", config, "--lease", lease, "--timeout", "15s" } })
+    end
+    for _, name in ipairs(names) do
+      cluster:wait_ready(name)
+      helper.wait_until("its server", 20, function() return cluster:log(name):find("nats: listening", 1, true) end)
+    end
+  end
+
+  setup(function()
+    local installing <const> = helper.spawn { "bash", "-c", INSTALL }
+    assert.equal(0, task.deadline(180, function() return installing:wait_end() end), installing.err)
+    node, folder = installing.out:match "%S+", helper.new_folder()
+    program = folder .. "/client"
+    local built <const> = helper.run_program { "cc", "-Wall", "-Werror", "spec/nats/client.c", "-lnats", "-o", program }
+    assert.equal(0, built.status, built.err)
+  end)
+
+  teardown(function() helper.remove(folder) end)
+
+  after_each(function()
+    for _, client in ipairs(running) do client:kill "sigkill" end
+    local logs = ""
+    for _, name in ipairs(cluster.names) do logs = logs .. cluster:log(name) end
+    cluster:close()
+    assert.not_matches("stack traceback", logs)
+  end)
+
+  it("work by any node", function()
+    start({ "a", "b" }, "10s")
+    run(node, "spec/nats/jetstream.js", addresses.a, addresses.b)
+    run(program, "nats://" .. addresses.b)
+    for _, client in ipairs(running) do wait_for(client, "done") end
+  end)
+
+  it("go on over a failover", function()
+    start({ "a", "b", "c" }, "1500ms")
+    assert.equal(0, cluster:pulse("a", "stream", "create", "ticks", "--replicas", "2", "--size", "0").status)
+    local leader <const> = helper.wait_until("its primary", 20, function()
+      local code <const> = [[for _, hypha in ipairs(node:inspect "hyphae") do
+        if hypha.septum == "ticks" and #hypha.in_sync == 3 then return "by " .. hypha.primary end end]]
+      return cluster:pulse("a", "-e", code).out:match "by (%a)"
+    end)
+    run(node, "spec/nats/jetstream.js", "failover", addresses[leader])
+    run(program, "nats://" .. addresses[leader], "failover")
+    for _, client in ipairs(running) do wait_for(client, "published") end
+    cluster:stop(leader, "sigkill")
+    for _, client in ipairs(running) do wait_for(client, "published.*published.*published", #client.out) end
+    for _, client in ipairs(running) do client:hang_up() end
+    for _, client in ipairs(running) do wait_for(client, "done") end
+  end)
+end)

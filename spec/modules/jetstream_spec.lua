@@ -1,0 +1,219 @@
+-- Catches: JetStream's streams and buckets that are not those of pulse and Lua; a request that is wrong, and gets no
+-- word why; a pull that is not ended as clients expect; a watch that misses a deletion; and somebody who gets or
+-- changes what their user may not.
+
+local helper <const> = require "spec.support.helper"
+local json <const> = require "mycorrizal.json"
+local plain <const> = require "spec.nats.plain"
+
+local function connect(address, login)
+  local one <const> = plain.talk(address, ('{"headers":true%s}'):format(login or ""))
+  one:ask "SUB _INBOX.mine 1\r\n"
+  return one
+end
+
+local function publish(one, subject, data, reply)
+  one:send(("PUB %s %s %d\r\n%s\r\n"):format(subject, reply or "", #(data or ""), data or ""))
+end
+
+-- The next message: its data, headers, subject and reply.
+local function receive(one)
+  local line <const> = assert(one:line())
+  local subject <const>, reply <const> = line:match "^H?MSG (%S+) %d+ (%$?%S*)"
+  local header_size <const> = tonumber(line:match "^HMSG.* (%d+) %d+\r\n") or 0
+  local all <const> = one:read("^" .. ("."):rep(assert(tonumber(line:match "(%d+)\r\n"), line) + 2))
+  return all:sub(header_size + 1, -3), all:sub(1, header_size), subject, reply
+end
+
+local function ask(one, subject, data)
+  publish(one, subject, type(data) == "table" and json.encode(data) or data, "_INBOX.mine")
+  return receive(one)
+end
+
+local function api(one, subject, data) return json.decode((ask(one, "$JS.API." .. subject, data))) end
+
+local function add_consumer(one, stream, config)
+  return api(one, "CONSUMER.CREATE." .. stream, { stream_name = stream, config = config })
+end
+
+describe("JetStream", function()
+  local folder, node, address
+
+  local function pulse(...)
+    local done <const> = helper.pulse(node, { ... })
+    assert.equal(0, done.status, done.err)
+    return done.out
+  end
+
+  setup(function()
+    folder = helper.new_folder()
+    node, address = plain.start(folder)
+  end)
+
+  teardown(function()
+    assert.equal(0, helper.stop_node(node))
+    helper.remove(folder)
+  end)
+
+  it("has our streams, and its consumers are their groups", function()
+    local one <close> = connect(address)
+    pulse("-e", "cytoplasm:stream('orders', { subjects = 'orders.>', retain = '1h' }):publish('orders.1', 'tea')")
+    local config <const> = api(one, "STREAM.INFO.orders").config
+    assert.same({ { "orders.>" }, 3600 * 10 ^ 9, 1 << 30 }, { config.subjects, config.max_age, config.max_bytes })
+    assert.equal('{"stream":"orders","seq":2}', (ask(one, "orders.2", "milk")))
+    assert.equal("orders.1\ttea\norders.2\tmilk\n", pulse("replay", "orders"))
+
+    assert.equal(2, add_consumer(one, "orders", { durable_name = "billing", ack_policy = "explicit" }).num_pending)
+    local data <const>, _, subject <const>, reply <const> = ask(one, "$JS.API.CONSUMER.MSG.NEXT.orders.billing")
+    assert.same({ "tea", "orders.1" }, { data, subject })
+    assert.matches("^%$JS%.ACK%.orders%.billing%.1%.1%.1%.%d+%.1$", reply)
+    assert.equal("", (ask(one, reply, "+ACK")))
+    assert.matches("orders +billing +1", pulse("lag", "orders"))
+    assert.equal("orders.2\tmilk\n", pulse("fetch", "orders", "billing"))
+    assert.equal(0, api(one, "CONSUMER.INFO.orders.billing").num_pending)
+    assert.is_true(api(one, "CONSUMER.DELETE.orders.billing").success)
+    assert.not_matches("billing", pulse("lag", "orders"))
+
+    pulse("septum", "alter", "orders", "entries=5")
+    assert.equal(5, api(one, "STREAM.INFO.orders").config.max_msgs)
+  end)
+
+  it("has our septa as buckets, and a watch goes on behind a revision", function()
+    local one <close> = connect(address)
+    pulse("septum", "create", "carts", "--hyphae", "1")
+    pulse("put", "carts", "u.7", "tea")
+    assert.equal("tea", (ask(one, "$JS.API.DIRECT.GET.KV_carts.$KV.carts.u.7")))
+    local revision <const> = json.decode((ask(one, "$KV.carts.u.8", "milk"))).seq
+    assert.equal(("%d\tmilk"):format(revision), pulse("get", "carts", "u.8", "--version"))
+    pulse("del", "carts", "u.7")
+    pulse("put", "carts", "no subject", "is not shown")
+    pulse("put", "carts", "u.9", "rum")
+
+    local watcher <close> = connect(address)
+    add_consumer(one, "KV_carts", {
+      deliver_subject = "_INBOX.watch", deliver_policy = "by_start_sequence", opt_start_seq = revision + 1,
+    })
+    watcher:send "SUB _INBOX.watch 2\r\n"
+    local _, headers <const>, subject <const> = receive(watcher)
+    assert.same({ "NATS/1.0\r\nKV-Operation: DEL\r\n\r\n", "$KV.carts.u.7" }, { headers, subject })
+    assert.equal("rum", (receive(watcher)))
+
+    pulse("septum", "delete", "carts", "--yes")
+    pulse("septum", "create", "carts", "--hyphae", "1")
+    assert.is_number(json.decode((ask(one, "$KV.carts.u.1", "new"))).seq)
+    assert.equal("u.1\tnew\n", pulse("scan", "carts"))
+  end)
+
+  it("gives a watch what is newer when the changes are not remembered any more", function()
+    local one <close> = connect(address)
+    pulse("-e", [[local busy = mycel:septum("busy", { kind = "durable", hyphae = 1 })
+      busy:put("old", "1") for _ = 1, 40 do busy:put("large", ("x"):rep(500000)) end busy:put("new", "2")]])
+    local old <const> = api(one, "STREAM.MSG.GET.KV_busy", { last_by_subj = "$KV.busy.old" }).message.seq
+    add_consumer(one, "KV_busy", {
+      name = "late", deliver_policy = "by_start_sequence", opt_start_seq = old + 1, headers_only = true,
+    })
+    assert.matches("Nats%-Msg%-Size: 500000", (select(2, ask(one, "$JS.API.CONSUMER.MSG.NEXT.KV_busy.late", "2"))))
+    assert.equal("$KV.busy.new", (select(3, receive(one))))
+  end)
+
+  it("ends a pull with the status that says why", function()
+    local one <close> = connect(address)
+    api(one, "STREAM.CREATE.quiet")
+    add_consumer(one, "quiet", { durable_name = "d", ack_policy = "explicit", max_waiting = 1 })
+    local function status(asked) return (select(2, ask(one, "$JS.API.CONSUMER.MSG.NEXT.quiet.d", asked))) end
+    assert.equal("NATS/1.0 404 No Messages\r\n\r\n", status { no_wait = true })
+    assert.matches("408 Request Timeout\r\nNats%-Pending%-Messages: 3", status { batch = 3, expires = 1000000 })
+    assert.matches("^NATS/1.0 400 bad request: priority is not supported", status { priority = 1 })
+    ask(one, "quiet", ("x"):rep(200))
+    assert.matches("^NATS/1.0 409 Message Size Exceeds MaxBytes", status { max_bytes = 100 })
+    assert.matches("^%$JS%.ACK%.quiet%.d%.1%.1%.", (select(4, ask(one, "$JS.API.CONSUMER.MSG.NEXT.quiet.d"))))
+    assert.matches("^NATS/1.0 100 Idle Heartbeat\r\nNats%-Last%-Consumer: 1", status { idle_heartbeat = 100000000 })
+    local other <close> = connect(address)
+    assert.matches("409 Exceeded MaxWaiting", (select(2, ask(other, "$JS.API.CONSUMER.MSG.NEXT.quiet.d"))))
+    api(other, "STREAM.DELETE.quiet")
+    assert.is_string(one:read "409 Consumer Deleted")
+  end)
+
+  it("says what is wrong with a request", function()
+    local one <close> = connect(address)
+    api(one, "STREAM.CREATE.there")
+    pulse("septum", "create", "wide")
+    for _, case in ipairs {
+      { "STREAM.CREATE.a", "{", "invalid JSON" }, { "STREAM.CREATE.a", '{"name":"b"}', "does not match" },
+      { "STREAM.CREATE.a", '{"max_msgs":"many"}', "max_msgs has to be a whole number" },
+      { "STREAM.CREATE.a", '{"subjects":["a..b"]}', "subjects has to be" },
+      { "STREAM.CREATE.a", '{"subjects":[">"]}', "JetStream's or the cluster's own" },
+      { "STREAM.CREATE._nats", "", "not to begin with _" }, { "STREAM.CREATE.wide", "", "already in use" },
+      { "STREAM.CREATE.KV_b", "", "has the subject $KV.b.>" }, { "STREAM.INFO.KV__nats", "", "stream not found" },
+      { "STREAM.INFO.KV_wide", "", "64 hyphae" }, { "STREAM.INFO.\xff", "", "stream not found" },
+      { "STREAM.SNAPSHOT.there", "", "STREAM.SNAPSHOT.there is not supported" },
+      { "STREAM.MSG.GET.there", "", "last_by_subj, or else" }, { "STREAM.MSG.DELETE.there", '{"seq":9}', "no message" },
+      { "STREAM.UPDATE.there", '{"retention":"interest"}', "retention can't be updated" },
+      { "CONSUMER.INFO.there", "", "consumer not found" },
+      { "CONSUMER.CREATE.there", '{"stream_name":"there","config":{"opt_start_seq":1}}', "goes with" },
+      { "CONSUMER.CREATE.there.a", '{"stream_name":"there","config":{"name":"b"}}', "names do not match" },
+    } do
+      assert.matches(case[3], api(one, case[1], case[2]).error.description, 1, true)
+    end
+    assert.matches("no acknowledgement", (select(2, ask(one, ("$JS.ACK.there.%s.1.x"):format(
+      add_consumer(one, "there", { ack_policy = "explicit" }).name)))))
+  end)
+
+  it("takes more messages at once than it works on, in their order", function()
+    local one <close> = connect(address)
+    api(one, "STREAM.CREATE.many")
+    one:send(("PUB many _INBOX.mine 1\r\nx\r\n"):rep(3000))
+    for seq = 1, 3000 do assert.equal(('{"stream":"many","seq":%d}'):format(seq), (receive(one))) end
+  end)
+end)
+
+describe("users of JetStream", function()
+  it("may what their rights on streams and septa say, as long as they have them", function()
+    local folder <const> = helper.new_folder()
+    local node <const>, address = plain.start(folder)
+    finally(function()
+      helper.stop_node(node)
+      helper.remove(folder)
+    end)
+    helper.pulse(node, { "-e", [[cytoplasm:stream("open", { subjects = "open" }):publish("open", "1")
+      cytoplasm:stream("secret", { subjects = "secret" }):publish("secret", "2")
+      mycel:septum("carts", { hyphae = 1 }):put("u", "3")]] })
+    local function allow(...) assert.equal(0, helper.pulse(node, { "role", "set", "own", "--", ... }).status) end
+    allow("cytoplasm:read:open", "cytoplasm:manage:mine", "mycel:read:carts")
+    local function login(name, role)
+      local secret <const> = helper.pulse(node, { "user", "set", name, "--role", role }).out:match(name .. ":(%S+)")
+      return connect(address, (',"user":"%s","pass":"%s"'):format(name, secret))
+    end
+    local root <close>, ada <const> = login("root", "admin"), login("ada", "own")
+    local function lacks(right, answer) assert.matches("the right " .. right, answer.error.description, 1, true) end
+
+    assert.same({ "KV_carts", "open" }, api(ada, "STREAM.NAMES").streams)
+    lacks("cytoplasm:read:secret", api(ada, "STREAM.MSG.GET.secret", { seq = 1 }))
+    lacks("cytoplasm:read:absent", api(ada, "STREAM.INFO.absent"))
+    lacks("cytoplasm:manage:open", api(ada, "STREAM.PURGE.open"))
+    lacks("cytoplasm:read:theirs.>", api(ada, "STREAM.CREATE.mine", { subjects = { "theirs.>" } }))
+    lacks("cytoplasm:write:open", add_consumer(ada, "open", { durable_name = "d" }))
+    lacks("mycel:write:carts", json.decode((ask(ada, "$KV.carts.u", "4"))))
+    assert.equal("3", (ask(ada, "$JS.API.DIRECT.GET.KV_carts.$KV.carts.u")))
+    assert.matches('Permissions Violation for Publish to "open"', ada:ask "PUB open _INBOX.mine 0\r\n\r\n")
+
+    add_consumer(root, "open", { durable_name = "work", ack_policy = "explicit" })
+    assert.matches("cytoplasm:write:open", (select(2, ask(ada, "$JS.API.CONSUMER.MSG.NEXT.open.work"))))
+    publish(ada, "$JS.ACK.open.work.1.1.1.0.0", "+ACK")
+    assert.matches('Permissions Violation for Publish to "%$JS.ACK', ada:line())
+    lacks("cytoplasm:manage:open", api(ada, "CONSUMER.DELETE.open.work"))
+
+    -- Who knows where a consumer delivers does not get what they may not read.
+    ada:ask "SUB _INBOX.known 2\r\n"
+    add_consumer(root, "secret", { deliver_subject = "_INBOX.known" })
+    root:send "SUB _INBOX.known 2\r\n"
+    assert.equal("2", (receive(root)))
+
+    add_consumer(ada, "open", { name = "own", inactive_threshold = 60 * 1000000000 })
+    assert.equal("1", (ask(ada, "$JS.API.CONSUMER.MSG.NEXT.open.own", "2")))
+    allow "mycel:read:carts"
+    ask(root, "open", "5")
+    assert.matches("403 Permissions Violation", (select(2, receive(ada))))
+    ada:close()
+  end)
+end)

@@ -299,6 +299,19 @@ describe("a stream", function()
     assert(node.nodosum:rollback_policy "topics")
   end)
 
+  it("lets anybody settle what a member has", function()
+    local stream = assert(cytoplasm:stream("handed", {}))
+    for i = 1, 2 do stream:publish("h", i) end
+    local member <close> = assert(stream:consume("all", {}))
+    assert.equal(2, #assert(member:fetch(2, { wait = "20s" })))
+    assert(stream:settle("all", 1, "ack"))
+    assert.equal(1, stream:look()[1].groups[1].floor)
+    assert(stream:settle("all", 2, "nack", { after = 0 }))
+    local again = assert(member:fetch(2, { wait = "20s" }))[1]
+    assert.same({ 2, 2 }, { again.offset, again.attempt })
+    assert.equal("ENOTFOUND", (select(3, stream:settle("none", 1, "ack"))))
+  end)
+
   it("takes one message out for good", function()
     local stream = assert(cytoplasm:stream("holes", {}))
     for i = 1, 3 do stream:publish("h", i) end

@@ -287,7 +287,9 @@ async function failover({ connection, js, streams, consumers, buckets }) {
   };
   await (await js.consumers.get("ticks", "pulled")).consume({ callback: settle(got.pulled) });
   await (await js.consumers.getPushConsumer("ticks", "pushed")).consume({ callback: settle(got.pushed) });
-  await (await js.consumers.get("ticks")).consume({ callback: (message) => got.ordered.push(Number(message.string())) });
+  // An ordered one that begins anew counts on its former pull until that misses its heartbeats: so these are short.
+  const ordered = await js.consumers.get("ticks");
+  await ordered.consume({ expires: 2000, callback: (message) => got.ordered.push(Number(message.string())) });
   const watch = await bucket.watch();
   (async () => {
     for await (const { key, operation } of watch) got.watched[operation === "PUT" ? "set" : "delete"](key, true);

@@ -203,6 +203,8 @@ local function add(request, consumer)
   local most <const> = source.config.max_consumers
   if others >= math.min(most > 0 and most or CONSUMERS_MAX, CONSUMERS_MAX) then raise "consumers" end
   if source.config.retention == "workqueue" then check_work_queue(source, consumer, others) end
+  local goes <const> = consumer.is_group and not consumer.config.durable_name
+  if goes and Group.find(source:look(), consumer.config.name) then request:need "manage" end -- it takes that along
   consumer.before = source:before(consumer.config, consumer.filters)
   consumer.offset = consumer.before
   local key <const> = source.key .. consumer.config.name

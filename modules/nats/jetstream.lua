@@ -160,7 +160,7 @@ local function refuse(request, refused)
   if request.reply == "" then
     if refused.code == 403 then self.server:deny(request.client, request.subject) end
   elseif not route.type then
-    request:answer("", wire.status(STATUSES[refused.err_code] or "400 " .. refused.description))
+    request:answer("", wire.status(STATUSES[refused.err_code] or ("400 " .. refused.description)))
   else
     local description <const> = utf8.len(refused.description) and refused.description
       or refused.description:gsub("[\128-\255]", "?")

@@ -163,7 +163,7 @@ function M.update(request)
   if fixed then raise("stream_config", "%s can't be updated", fixed) end
   if source.system == "cytoplasm" then
     check_subjects(request, config)
-    must(node.cytoplasm:stream(source.own, { subjects = config.subjects, size = source.options.size }))
+    must(node.cytoplasm:stream(source.own, { subjects = config.subjects }))
   end
   must(node.mycel:alter(source.own, options))
   return info_of(request, write_note(request, config, true))

@@ -209,6 +209,10 @@ describe("users of JetStream", function()
     root:send "SUB _INBOX.known 2\r\n"
     assert.equal("2", (receive(root)))
 
+    allow("cytoplasm:read:open", "cytoplasm:write:open")
+    assert.equal(0, helper.pulse(node, { "fetch", "open", "theirs" }).status)
+    lacks("cytoplasm:manage:open", add_consumer(ada, "open", { name = "theirs", ack_policy = "explicit" }))
+
     add_consumer(ada, "open", { name = "own", inactive_threshold = 60 * 1000000000 })
     assert.equal("1", (ask(ada, "$JS.API.CONSUMER.MSG.NEXT.open.own", "2")))
     allow "mycel:read:carts"

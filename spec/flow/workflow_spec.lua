@@ -204,6 +204,23 @@ describe("mycorrizal workflow", function()
     assert.equal("", read("out.jsonl"))
   end)
 
+  it("writes a first one by asking, which runs; and over none that is there", function()
+    local function answer(answers)
+      local script = 'printf "$2" | "$0" workflow new "$1"'
+      local process = helper.spawn({ "sh", "-c", script, PROGRAM, folder .. "/first.lua", answers })
+      started[#started + 1] = process
+      return process:wait_end(), process.err
+    end
+    write("in.jsonl", numbered(1, 2))
+    local status, said = answer "fiel\n\nin.jsonl\n\n"
+    assert.equal(0, status, said)
+    assert.matches("did you mean file?", said, 1, true)
+    assert.same({ 0, numbered(1, 2) }, { table.unpack({ call("run", folder .. "/first.lua", "--once") }, 1, 2) })
+    local written = read "first.lua"
+    assert.equal(2, (answer "\nother.jsonl\n\n"))
+    assert.equal(written, read "first.lua")
+  end)
+
   it("runs the examples that it bears", function()
     local source = [[return {
       { "file", path = "in.jsonl" }, { "filter", where = "n > 1" }, { "stdout" },

@@ -321,7 +321,7 @@ static __attribute__((noinline)) const uint8_t *read_other(
     return read_value(json, json->batch->data, at, cell);
 }
 
-/* read_value(), with a short way for strings without escapes, and for numbers. */
+/* read_value(), with a short way for strings without escapes, numbers, true and false. */
 static inline const uint8_t *read_usual(struct rec_json *json, const uint8_t *data,
     const uint8_t *at, struct rec_cell *cell, unsigned *high)
 {
@@ -360,7 +360,7 @@ static inline const uint8_t *read_usual(struct rec_json *json, const uint8_t *da
 }
 
 /* Fields that come as expected, up to the cell `end`; the shape that they make is json->shape then. Stops
- * at the first thing that is not. Gives the next cell. Here all time goes, so it calls nobody. */
+ * at the first key that does not. Gives the next cell; *from is NULL when a value is wrong. */
 static inline struct rec_cell *read_expected(
     struct rec_json *json, const uint8_t **from, struct rec_cell *cell, const struct rec_cell *end)
 {

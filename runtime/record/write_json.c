@@ -121,8 +121,8 @@ static inline uint8_t *put_usual(const struct myco_buf *out, uint8_t *at,
             at = rec_copy_wide(at, token, token_size);
             *at = '"';
             at = rec_copy_wide(at + 1, text, size);
-            memcpy(at, "\",", 2);
-            at += 2;
+            *at++ = '"';
+            *at++ = ',';
         } else if (type <= REC_DECIMAL) {
             at = rec_copy_wide(at, token, token_size);
             at = type <= REC_TRUE ? put_word(at, type) : rec_copy_wide(at, text, size);

@@ -24,6 +24,7 @@ end
 
 local WAYS <const> = dofile "scripts/bench/records_ways.lua"
 local BATCH <const> = 512 * 1024 -- as into files
+local BATCH_MS <const> = 600000  -- who counts instructions makes functions slow
 
 -- Peak memory of the process in KiB.
 local function peak()
@@ -35,7 +36,7 @@ end
 
 local function run(steps_of_way)
   local before, begun = peak(), os.clock()
-  local engine = record.engine()
+  local engine = record.engine { batch_ms = BATCH_MS }
   local parser, batch = assert(engine:parser("jsonl")), engine:batch()
   local steps = assert(engine:steps(steps_of_way))
   local input, output = assert(uv.fs_open(from, "r", 0)), assert(uv.fs_open(to, "a", 420))

@@ -57,6 +57,26 @@ test("nobody meets a barrier, in light colours", () => visit({ colorScheme: "lig
 test("nobody meets a barrier, in dark colours", () => visit({ colorScheme: "dark" }));
 test("nobody meets a barrier, on a phone", () => visit({ viewport: { width: 390, height: 780 }, hasTouch: true }));
 
+test("the editor is no wider than a screen of 900 pixels, though its graph is", async () => {
+  const end = (/** @type {number} */ i) => `{ "stream", name = "s${i}", stream = "s${i}", after = "generate" }`;
+  const ends = Array.from({ length: 8 }, (_, i) => end(i));
+  await cluster.ask("POST", "/definitions", { path: `wide.lua\nreturn { { "generate" }, ${ends.join(", ")} }` });
+  const { page, wrong } = await openPage(browser, cluster.url, { viewport: { width: 900, height: 700 } });
+  await signIn(page, cluster.credential);
+  await page.goto(`${cluster.url}/#/workflow/wide?step=s7`);
+  await page.locator('.step.now[data-step="s7"]').waitFor();
+  assert.equal(await page.getByLabel("Step’s name").inputValue(), "s7");
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 900);
+  assert.deepEqual([...(await barriers(page)), ...wrong], []);
+  await page.context().close();
+});
+
+test("the page may load nothing from elsewhere, and run no text", async () => {
+  const policy = (await fetch(cluster.url)).headers.get("content-security-policy");
+  assert.match(policy, /default-src 'none'; script-src 'self';/);
+  assert.doesNotMatch(policy, /unsafe|\*|https?:/);
+});
+
 // What a mouse and a finger do: by a way, given as points of the screen.
 /** @typedef {(way: [x: number, y: number][]) => Promise<void>} Drag */
 

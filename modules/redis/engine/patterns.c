@@ -122,9 +122,9 @@ static bool open_capture(struct search *search)
 
 static bool close_capture(struct search *search)
 {
-    int capture = search->capture_count;
-    while (capture && search->captures[capture - 1].size != OPEN) capture--;
-    if (!capture--) return luaL_error(search->L, "invalid pattern capture");
+    int capture = search->capture_count - 1;
+    while (capture >= 0 && search->captures[capture].size != OPEN) capture--;
+    if (capture < 0) return luaL_error(search->L, "invalid pattern capture");
     search->captures[capture].size = search->at - search->captures[capture].at;
     search->part++;
     remember(search, (struct choice){.kind = ')', .capture = capture});

@@ -10,7 +10,7 @@
 
 int64_t engine_whole(double number)
 {
-    return number >= -0x1p63 && number < 0x1p63 ? (int64_t)number : INT64_MIN;
+    return fabs(number) < 0x1p63 ? (int64_t)number : INT64_MIN;
 }
 
 struct myco_slice engine_number_text(double number, char text[32])

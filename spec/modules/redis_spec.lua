@@ -88,6 +88,21 @@ describe("the redis module", function()
     assert.equal("$-1", half:read())
   end)
 
+  it("takes a pipeline of many elements in parts, so that its loop goes on between them", function()
+    local client <close> = resp.connect(address)
+    local function offset()
+      local code <const> = 'return node:inspect("key/redis0/many").offset'
+      return tonumber(helper.pulse(node, { "-e", code }).out:match "%d+")
+    end
+    local words = { "rpush", "many" }
+    for i = 3, 1024 do words[i] = "" end
+    client:ask("del", "many")
+    local before <const> = offset()
+    client:send(resp.command(words):rep(10))
+    for i = 1, 10 do assert.equal(":" .. i * 1022, client:read()) end
+    assert.is_true(offset() - before >= 5)
+  end)
+
   it("answers all that a client sent before it ended its side", function()
     local script <const> = [[import socket, sys
 host, port = sys.argv[1].split(":")

@@ -22,8 +22,8 @@
 
 #define REPLY_MAX    (12u * 1024 * 1024) /* bytes: a message between nodes has 16 MiB */
 #define ENOUGH_SIZE  (1024u * 1024)      /* bytes of replies or of writes: the rest comes next */
-#define ENOUGH_COUNT 4096                /* commands, likewise: a turn of the loop is short */
-#define ENOUGH_KEYS  512                 /* that are written, likewise */
+#define ENOUGH_WORDS 2048 /* arguments, likewise: each may be an element, and a turn is short */
+#define ENOUGH_KEYS  512  /* that are written, likewise */
 #define ENOUGH_MADE  (16u * 1024 * 1024) /* bytes of values on their way, likewise */
 #define REPLY_ROOM   1000                /* at first: what malloc has at hand */
 #define LOOKED_MAX   256                 /* keys that are noted */
@@ -273,6 +273,7 @@ static struct taken take(
 {
     struct redis_ahead ahead;
     struct taken taken = {0};
+    size_t words = 0;
     redis_ahead_init(&ahead, commands);
     while (taken.done < commands.size && taken.count < count_max && !run->status && !run->refused) {
         const struct redis_read *read = redis_ahead_next(&ahead, run);
@@ -296,7 +297,8 @@ static struct taken take(
         }
         taken.done += read->size;
         taken.count++;
-        if (!atomic && (is_enough(run) || taken.count == ENOUGH_COUNT)) break;
+        words += read->count;
+        if (!atomic && (is_enough(run) || words >= ENOUGH_WORDS)) break;
     }
     redis_ahead_close(&ahead);
     return taken;

@@ -119,6 +119,34 @@ describe("the redis module's types", function()
     assert.equal(":300", client:ask("zcard", "distances"))
   end)
 
+  it("write scores as Redis does since 7.2", function() -- the one beside these specs may be older
+    local client <close> = resp.connect(address)
+    for given, shown in pairs {
+      ["0.1"] = "0.1", ["-1e-6"] = "-0.000001", ["1.5e-7"] = "1.5e-7", ["1e17"] = "100000000000000000",
+      ["1e22"] = "1e+22", ["12345678901234567e4"] = "123456789012345670000", ["5e-324"] = "5e-324",
+    } do
+      client:ask("zadd", "scores", given, "a")
+      assert.equal(('"%s"'):format(shown), client:ask("zscore", "scores", "a"))
+    end
+  end)
+
+  it("tell how a key is used where the septum keeps track of that", function()
+    local client <close> = resp.connect(address)
+    assert.equal(0, helper.pulse(node, { "septum", "create", "redis9", "--hyphae", "1", "--idle", "1h" }).status)
+    client:ask("set", "used", 1)
+    assert.matches("^%-ERR the use of keys is not tracked", client:ask("object", "idletime", "used"))
+    client:ask("select", 9)
+    assert.equal("$-1", client:ask("object", "idletime", "used"))
+    client:ask("set", "used", 1)
+    helper.wait_until("a second", 20, function() return client:ask("object", "idletime", "used"):match "^:[1-9]" end)
+    local before <const> = client:ask("object", "freq", "used")
+    assert.equal(before, client:ask("object", "freq", "used"))
+    local reader <close> = resp.connect(address)
+    reader:ask("select", 9)
+    for _ = 1, 300 do reader:ask("get", "used") end -- a step takes some ten, by chance
+    assert.is_true(tonumber(client:ask("object", "freq", "used"):sub(2)) > tonumber(before:sub(2)))
+  end)
+
   it("trim roughly by whole batches, and no more than the limit", function()
     local client <close> = resp.connect(address)
     for i = 1, 450 do client:ask("xadd", "rough", "maxlen", "~", 255, "*", "n", i) end

@@ -84,7 +84,7 @@ static void expire(struct redis_call *call, unsigned how)
     struct redis_entry entry;
     uint64_t expires_ms;
     unsigned conditions;
-    if (!redis_read_time(call, 2, how, false, &expires_ms) || !read_conditions(call, &conditions))
+    if (!read_conditions(call, &conditions) || !redis_read_time(call, 2, how, false, &expires_ms))
         return;
     bool sets = redis_look(run, call->arguments[1], &entry) &&
                 holds(conditions, entry.expires_ms, expires_ms);

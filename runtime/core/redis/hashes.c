@@ -1,5 +1,6 @@
 /* Commands of hashes. */
 #include <inttypes.h>
+#include <math.h>
 #include <stdio.h>
 
 #include "core/redis/types.h"
@@ -215,6 +216,11 @@ void redis_do_hincrbyfloat(struct redis_call *call)
 {
     const struct myco_container *hash;
     struct myco_slice value, sum;
+    double more;
+    if (redis_read_score(call->arguments[3], &more, NULL) && isinf(more)) {
+        myco_resp_error(call->out, "ERR value is NaN or Infinity");
+        return;
+    }
     if (!open_hash(call, &hash)) return;
     bool there = find(hash, call->arguments[2], &value);
     if (!redis_add_fraction(

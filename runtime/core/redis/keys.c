@@ -107,24 +107,43 @@ void redis_do_copy(struct redis_call *call)
 
 /* ── how it is kept ── */
 
-#define SMALL 44 /* bytes: what Redis keeps in one piece with its head, and programs compare */
+/* Redis keeps what is small in one piece, and programs compare what it calls that. */
+#define SMALL_STRING  44   /* bytes */
+#define SMALL_LIST    8192 /* bytes */
+#define SMALL_ELEMENT 64   /* bytes */
+#define SMALL_COUNT   128  /* members of a set or sorted set */
+#define SMALL_FIELDS  512  /* of a hash; and members of a set of whole numbers */
 
-/* As Redis would keep it: one that is small in one piece. */
+struct smallness {
+    bool has_large, has_text;
+};
+
+static bool measure(const struct myco__element *element, void *data)
+{
+    struct smallness *smallness = data;
+    int64_t number;
+    smallness->has_large |=
+        element->key.size > SMALL_ELEMENT || element->value.size > SMALL_ELEMENT;
+    smallness->has_text |= !myco_resp_number(element->key, &number);
+    return !smallness->has_large;
+}
+
 static const char *encoding_of(const struct redis_entry *entry)
 {
-    static const char *const large[] = {[MYCO_TYPE_HASH] = "hashtable",
-        [MYCO_TYPE_LIST] = "quicklist",
-        [MYCO_TYPE_SET] = "hashtable",
-        [MYCO_TYPE_SORTED] = "skiplist"};
-    struct myco_slice value = entry->value;
+    const struct myco_container *container = entry->container;
+    struct smallness smallness = {false, false};
     int64_t number;
-    if (entry->container && entry->container->type == MYCO_TYPE_STREAM) return "stream";
-    if (entry->container) {
-        bool is_large = entry->container->spread || entry->container->count > 128;
-        return is_large ? large[entry->container->type] : "listpack";
-    }
-    if (myco_resp_number(value, &number)) return "int";
-    return value.size <= SMALL ? "embstr" : "raw";
+    if (!container && myco_resp_number(entry->value, &number)) return "int";
+    if (!container) return entry->value.size <= SMALL_STRING ? "embstr" : "raw";
+    enum myco_type type = container->type;
+    if (type == MYCO_TYPE_STREAM) return "stream";
+    if (type == MYCO_TYPE_LIST) return container->size <= SMALL_LIST ? "listpack" : "quicklist";
+    const char *large = type == MYCO_TYPE_SORTED ? "skiplist" : "hashtable";
+    if (container->count > SMALL_FIELDS) return large;
+    myco_container_each(container, 0, measure, &smallness);
+    if (smallness.has_large) return large;
+    if (type == MYCO_TYPE_SET && !smallness.has_text) return "intset";
+    return type == MYCO_TYPE_HASH || container->count <= SMALL_COUNT ? "listpack" : large;
 }
 
 /* false: there is no such key, and the reply says so. */

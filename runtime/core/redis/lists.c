@@ -27,9 +27,9 @@ void redis_do_lindex(struct redis_call *call)
 {
     const struct myco_container *list;
     struct myco__element element;
-    int64_t place;
+    int64_t place = 0;
     uint64_t at;
-    if (!redis_integer(call, 2, &place) || !open_list(call, &list)) return;
+    if (!open_list(call, &list) || (list && !redis_integer(call, 2, &place))) return;
     if (place_of(list, place, &at) && myco_container_at(list, at, &element))
         myco_resp_bytes(call->out, element.value);
     else
@@ -169,9 +169,9 @@ void redis_do_lset(struct redis_call *call)
 {
     const struct myco_container *list;
     struct myco_buf edits = {0};
-    int64_t place;
+    int64_t place = 0;
     uint64_t at;
-    if (!redis_integer(call, 2, &place) || !open_list(call, &list)) return;
+    if (!open_list(call, &list) || (list && !redis_integer(call, 2, &place))) return;
     if (!list || !place_of(list, place, &at)) {
         myco_resp_error(call->out, list ? "ERR index out of range" : "ERR no such key");
         return;
@@ -244,7 +244,7 @@ void redis_do_lrem(struct redis_call *call)
     const struct myco_container *list;
     struct myco_buf edits = {0};
     int64_t count;
-    if (!redis_integer(call, 2, &count) || !open_list(call, &list)) return;
+    if (!redis_count_either_way(call, 2, &count) || !open_list(call, &list)) return;
     struct finding found = {.value = call->arguments[3],
         .max = count < 0 ? 0 - (uint64_t)count : (uint64_t)count,
         .back = count < 0};
@@ -282,26 +282,37 @@ void redis_do_linsert(struct redis_call *call)
 }
 
 /* lpos KEY value [RANK rank] [COUNT count] [MAXLEN length] */
+static bool read_limit(
+    const struct redis_call *call, uint32_t argument, const char *name, int64_t *limit)
+{
+    if (myco_resp_number(call->arguments[argument], limit) && *limit >= 0) return true;
+    myco_resp_error(call->out, "ERR %s can't be negative", name);
+    return false;
+}
+
+static bool read_rank(const struct redis_call *call, uint32_t argument, int64_t *rank)
+{
+    return redis_count_either_way(call, argument, rank) &&
+           (*rank || redis_refuse(call, "ERR RANK can't be zero: use 1 to start from the first "
+                                        "match, 2 from the second ... or use negative to start "
+                                        "from the end of the list"));
+}
+
 void redis_do_lpos(struct redis_call *call)
 {
     const struct myco_container *list;
     int64_t rank = 1, count = -1, length = 0;
     for (uint32_t i = 3; i < call->count; i += 2) {
-        int64_t *number = redis_is_word(call->arguments[i], "rank")     ? &rank
-                          : redis_is_word(call->arguments[i], "count")  ? &count
-                          : redis_is_word(call->arguments[i], "maxlen") ? &length
-                                                                        : NULL;
-        if (!number || i + 1 == call->count) {
-            myco_resp_error(call->out, REDIS_SYNTAX);
-            return;
-        }
-        if (!redis_integer(call, i + 1, number)) return;
-        if (number == &rank ? !rank || rank == INT64_MIN : *number < 0) {
-            myco_resp_error(call->out, number == &rank    ? "ERR RANK can't be zero"
-                                       : number == &count ? "ERR COUNT can't be negative"
-                                                          : "ERR MAXLEN can't be negative");
-            return;
-        }
+        bool has_next = i + 1 < call->count, right;
+        if (has_next && redis_is_word(call->arguments[i], "rank"))
+            right = read_rank(call, i + 1, &rank);
+        else if (has_next && redis_is_word(call->arguments[i], "count"))
+            right = read_limit(call, i + 1, "COUNT", &count);
+        else if (has_next && redis_is_word(call->arguments[i], "maxlen"))
+            right = read_limit(call, i + 1, "MAXLEN", &length);
+        else
+            right = redis_refuse(call, REDIS_SYNTAX);
+        if (!right) return;
     }
     struct finding found = {.value = call->arguments[2]};
     if (!open_list(call, &list) || !find_all(call, list, &found)) return;

@@ -1,5 +1,6 @@
 /* Commands of sorted sets. */
 #include <math.h>
+#include <stdlib.h>
 
 #include "core/redis/types.h"
 
@@ -66,44 +67,60 @@ struct added {
     bool done;
 };
 
+struct pair {
+    const struct myco_slice *member; /* an argument */
+    double score;
+};
+
+static int by_member(const void *a, const void *b)
+{
+    const struct pair *one = a, *other = b;
+    int order = redis_compare(*one->member, *other->member);
+    return order ? order : (one->member > other->member) - (one->member < other->member);
+}
+
+/* Those of one member come together, as they were given. NULL: the reply says what is wrong. */
+static const struct pair *read_pairs(struct redis_call *call, uint32_t from, uint32_t count)
+{
+    struct pair *pairs = (struct pair *)(void *)redis_make(call->run, count * sizeof *pairs);
+    if (!pairs) return NULL;
+    for (uint32_t i = 0; i < count; i++, from += 2) {
+        pairs[i].member = &call->arguments[from + 1];
+        if (redis_read_score(call->arguments[from], &pairs[i].score, NULL)) continue;
+        myco_resp_error(call->out, "ERR value is not a valid float");
+        return NULL;
+    }
+    qsort(pairs, count, sizeof *pairs, by_member);
+    return pairs;
+}
+
 /* Each pair sees those before it: a member may be named twice. */
 static bool add_pairs(struct redis_call *call, uint32_t from, unsigned options, struct added *added)
 {
     const struct myco_container *sorted;
     struct myco_slice key = call->arguments[1];
-    double score;
-    for (uint32_t i = from; i < call->count; i += 2)
-        if (!redis_read_score(call->arguments[i], &score, NULL)) {
-            myco_resp_error(call->out, "ERR value is not a valid float");
-            return false;
-        }
-    if (!open_sorted(call, key, &sorted)) return false;
+    uint32_t count = (call->count - from) / 2;
+    const struct pair *pairs = read_pairs(call, from, count);
+    if (!pairs || !open_sorted(call, key, &sorted)) return false;
     struct myco_buf edits = {0};
-    myco_edits_begin(&edits, MYCO_TYPE_SORTED);
-    for (uint32_t i = from; i < call->count; i += 2) {
-        double before = 0;
-        bool there = find(sorted, call->arguments[i + 1], &before, NULL);
-        redis_read_score(call->arguments[i], &score, NULL);
-        if (options & INCREMENT) score += before;
-        if (isnan(score)) {
-            myco_buf_free(&edits);
-            myco_resp_error(call->out, "ERR resulting score is not a number (NaN)");
-            return false;
-        }
+    double before = 0;
+    bool there = false;
+    for (uint32_t i = 0; i < count; i++) {
+        if (!i || redis_compare(*pairs[i].member, *pairs[i - 1].member) != 0)
+            there = find(sorted, *pairs[i].member, &before, NULL);
+        bool adds = options & INCREMENT && there && !(options & IF_ABSENT); /* the only pair */
+        double score = adds ? before + pairs[i].score : pairs[i].score;
+        if (isnan(score)) return redis_refuse(call, "ERR resulting score is not a number (NaN)");
         added->done = holds(options, there, before, score);
         added->score = score;
         if (!added->done || (there && score == before)) continue;
-        redis_put_score(&edits, call->arguments[i + 1], score);
-        added->changed += there;
+        if (!edits.size) myco_edits_begin(&edits, MYCO_TYPE_SORTED);
+        redis_put_score(&edits, *pairs[i].member, score);
+        ++*(there ? &added->changed : &added->fresh);
+        there = true;
+        before = score;
     }
-    if (edits.size == 1) {
-        myco_buf_free(&edits);
-        return true;
-    }
-    uint64_t before = redis_count(sorted);
-    if (!redis_edit(call, key, &edits, &sorted)) return false;
-    added->fresh = redis_count(sorted) - before;
-    return true;
+    return !(added->fresh + added->changed) || redis_edit(call, key, &edits, &sorted);
 }
 
 void redis_do_zadd(struct redis_call *call)
@@ -167,6 +184,11 @@ static void reply_rank(struct redis_call *call, bool from_last)
     double score;
     uint64_t place;
     bool scored = call->count == 4 && redis_is_word(call->arguments[3], "withscore");
+    if (call->count > 4) {
+        myco_resp_error(call->out, "ERR wrong number of arguments for '%s' command",
+            redis_names[call->command].name);
+        return;
+    }
     if (call->count > 3 && !scored) {
         myco_resp_error(call->out, REDIS_SYNTAX);
         return;

@@ -410,8 +410,8 @@ static const char *sum_of(const struct myco_slice *before, struct myco_slice mor
     const char *no_number, char *text, size_t *size)
 {
     long double number = 0, added;
-    if ((before && !read_fraction(*before, &number)) || !read_fraction(more, &added))
-        return no_number;
+    if (!read_fraction(more, &added)) return "ERR value is not a valid float";
+    if (before && !read_fraction(*before, &number)) return no_number;
     number += added;
     if (isnan(number) || isinf(number)) return "ERR increment would produce NaN or Infinity";
     *size = write_fraction(number, text, NUMBER_TEXT_MAX);

@@ -2,6 +2,8 @@
  * logged. */
 #include "core/redis/types.h"
 
+#include <errno.h>
+#include <float.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -86,6 +88,14 @@ bool redis_refuse(const struct redis_call *call, const char *error)
 {
     myco_resp_error(call->out, "%s", error);
     return false;
+}
+
+bool redis_count_either_way(const struct redis_call *call, uint32_t argument, int64_t *count)
+{
+    return redis_integer(call, argument, count) &&
+           (*count != INT64_MIN ||
+               redis_refuse(call, "ERR value is out of range, value must between "
+                                  "-9223372036854775807 and 9223372036854775807"));
 }
 
 static void refuse_subcommand(const struct redis_call *call, const char *why)
@@ -283,17 +293,32 @@ int redis_compare(struct myco_slice a, struct myco_slice b)
     return order ? order : (a.size > b.size) - (a.size < b.size);
 }
 
+/* As few digits as say the same number, with an exponent where there would be many zeros. */
 struct myco_slice redis_score_text(double score, char text[40])
 {
     if (isinf(score)) return myco_str(score > 0 ? "inf" : "-inf");
-    bool whole = score == floor(score) && fabs(score) < 1e17;
-    int size = whole ? snprintf(text, 40, "%.0f", score) : 0;
-    for (int digits = 15; !whole && digits <= 17; digits++) { /* as few as say the same number */
-        size = snprintf(text, 40, "%.*g", digits, score);
+    if (score == floor(score) && fabs(score) <= 0x1p62)
+        return myco_bytes(text, (size_t)snprintf(text, 40, "%.0f", score));
+    for (int digits = fabs(score) < DBL_MIN ? 1 : 15; digits <= 17; digits++) {
+        snprintf(text, 40, "%.*e", digits - 1, score);
         if (strtod(text, NULL) == score) break;
     }
-    if (size == 2 && memcmp(text, "-0", 2) == 0) return myco_str("-0");
-    return myco_bytes(text, (size_t)size);
+    char *first = text + (score < 0), *end = strchr(text, 'e');
+    int exponent = (int)strtol(end + 1, NULL, 10);
+    while (end[-1] == '0') end--;
+    if (end[-1] == '.') end--;
+    int behind = end - first > 1 ? (int)(end - first) - 2 : 0; /* digits behind the first */
+    int zeros = exponent - behind;                             /* below 0: digits of a fraction */
+    if (zeros < 0 && (zeros > -7 || abs(exponent) < 4)) {
+        snprintf(text, 40, "%.*f", -zeros, score);
+    } else if (zeros >= 0 && zeros < 8) {
+        memmove(first + 1, first + 2, (size_t)behind);
+        memset(first + 1 + behind, '0', (size_t)zeros);
+        first[1 + exponent] = 0;
+    } else {
+        snprintf(end, 8, "e%+d", exponent % 1000);
+    }
+    return myco_str(text);
 }
 
 void redis_reply_score(const struct redis_call *call, double score)
@@ -307,7 +332,7 @@ void redis_reply_score(const struct redis_call *call, double score)
 
 bool redis_read_score(struct myco_slice given, double *score, bool *open)
 {
-    char text[128], *end;
+    char text[512], *end; /* the largest score has 309 digits */
     const char *from = given.data;
     bool opens = open && given.size && *from == '(';
     if (open) *open = opens;
@@ -316,9 +341,11 @@ bool redis_read_score(struct myco_slice given, double *score, bool *open)
     memcpy(text, from, given.size);
     text[given.size] = 0;
     locale_t hosts = myco_locale_plain();
+    errno = 0;
     *score = strtod(text, &end);
+    bool is_beyond = errno == ERANGE && (isinf(*score) || *score == 0); /* a bound may be */
     uselocale(hosts);
-    return end == text + given.size && !isnan(*score);
+    return end == text + given.size && !isnan(*score) && (open || !is_beyond);
 }
 
 /* ── by chance ── */
@@ -354,7 +381,11 @@ void redis_random(struct redis_call *call, enum myco_type type, const char *word
         myco_resp_error(call->out, REDIS_SYNTAX);
         return;
     }
-    if (counts && !redis_integer(call, 2, &count)) return;
+    if (counts && !redis_count_either_way(call, 2, &count)) return;
+    if (valued && (count > INT64_MAX / 2 || count < -INT64_MAX / 2)) {
+        myco_resp_error(call->out, "ERR value is out of range");
+        return;
+    }
     if (!redis_open(call, call->arguments[1], type, &container)) return;
     uint64_t all = redis_count(container);
     if (!counts && !all) {

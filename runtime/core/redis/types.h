@@ -41,6 +41,8 @@ bool redis_put_again(struct redis_call *call, const struct redis_entry *entry, b
 /* The head of an array or a map, in front of what was replied since out->size was `at`. */
 void redis_reply_before(struct myco_buf *out, size_t at, bool map, size_t count, unsigned version);
 bool redis_refuse(const struct redis_call *call, const char *error); /* replies it; false */
+/* A whole number whose sign may be turned. false: it is none, and the reply says so. */
+bool redis_count_either_way(const struct redis_call *call, uint32_t argument, int64_t *count);
 /* An argument for "%.*s" in an error. */
 #define REDIS_SHOWN(slice)                                                                         \
     (int)((slice).size < 128 ? (slice).size : 128), (const char *)(slice).data

@@ -110,8 +110,8 @@ static bool place_range(struct range *range, size_t size)
 /* The bits of a byte that lie in the range. */
 static unsigned mask_at(const struct range *range, int64_t at)
 {
-    unsigned mask = at == range->first / 8 ? 0xffu >> range->first % 8 : 0xffu;
-    return at == range->last / 8 ? mask & 0xff80u >> range->last % 8 : mask;
+    unsigned mask = at == range->first / 8 ? 0xffu >> (range->first & 7) : 0xffu;
+    return at == range->last / 8 ? mask & 0xff80u >> (range->last & 7) : mask;
 }
 
 static int64_t count_ones(const uint8_t *bytes, const struct range *range)
@@ -252,7 +252,7 @@ static bool read_type(const struct redis_call *call, uint32_t argument, struct f
     bool right = (field->has_sign || (size && (*text | 32) == 'u')) &&
                  myco_resp_number(myco_bytes(text + 1, size - 1), &width) && width >= 1 &&
                  width <= 63 + field->has_sign;
-    field->width = (unsigned)width;
+    field->width = right ? (unsigned)width : 1;
     return right || redis_refuse(call, "ERR Invalid bitfield type. Use something like i16 u8. "
                                        "Note that u64 is not supported but i64 is.");
 }
@@ -321,7 +321,7 @@ static bool run_field(const struct redis_call *call, const struct field *field,
 void redis_do_bitfield(struct redis_call *call)
 {
     struct redis_entry entry;
-    struct field field = {0};
+    struct field field = {.width = 1};
     size_t count = 0, size = 0; /* size: bytes that are written to */
     bool there;
     for (uint32_t at = 2; at < call->count; count += field.what != NOTHING) {

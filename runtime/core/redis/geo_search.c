@@ -183,7 +183,7 @@ static int by_number(const void *a, const void *b)
 static void find_places(struct search *search)
 {
     struct bounds bounds = bounds_of(search);
-    uint64_t cells[SIDE * SIDE];
+    uint64_t cells[SIDE * SIDE] = {0};
     unsigned shift = 0, count = 0;
     while ((bounds.east >> shift) - (bounds.west >> shift) >= SIDE ||
            (bounds.north >> shift) - (bounds.south >> shift) >= SIDE)

@@ -179,7 +179,7 @@ static bool find_members(struct redis_run *run, struct combining *combining)
         const struct myco_container *container = combining->sources[combining->at].container;
         if (container) myco_container_each(container, 0, collect, combining);
     }
-    if (!combining->members) return true;
+    if (combining->use == COUNT) return true;
     if (combining->how == UNITE) merge(combining);
     qsort(combining->members, combining->count, sizeof(struct member), by_score);
     return true;
@@ -211,7 +211,7 @@ static void combine(struct redis_call *call, enum how how, enum use use)
     struct combining combining = {.how = how, .use = use};
     uint32_t at = use == STORE ? 2 : 1;
     if (!read_sources(call, &at, &combining) || !read_options(call, at, &combining)) return;
-    if (!find_members(call->run, &combining)) return;
+    if (!combining.sources || !find_members(call->run, &combining)) return;
     if (use == TELL)
         tell(call, &combining);
     else if (use == STORE)

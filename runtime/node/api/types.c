@@ -186,7 +186,7 @@ int myco_edit(struct myco_septum *septum, struct myco_slice key, enum myco_type 
     const struct myco_edit *edits, size_t count, const struct myco_change_options *options,
     struct myco_edited *edited, struct myco_err *err)
 {
-    struct myco_value bytes;
+    struct myco_value bytes = {0};
     struct myco_elements taken = {0};
     int rc = myco_edits_pack(type, edits, count, &bytes, err);
     if (rc == 0) rc = ask(septum, key, MYCO_CHANGE_EDIT, &bytes, options, &taken, edited, err);
@@ -201,7 +201,7 @@ int myco_edit(struct myco_septum *septum, struct myco_slice key, enum myco_type 
 int myco_elements(struct myco_septum *septum, struct myco_slice key, const struct myco_query *query,
     const struct myco_change_options *options, struct myco_elements *elements, struct myco_err *err)
 {
-    struct myco_value bytes;
+    struct myco_value bytes = {0};
     int rc = myco_query_pack(query, &bytes, err);
     return rc ? rc : ask(septum, key, MYCO_CHANGE_ELEMENTS, &bytes, options, elements, NULL, err);
 }

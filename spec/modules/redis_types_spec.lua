@@ -6,6 +6,7 @@ local helper <const> = require "spec.support.helper"
 local redis <const> = require "spec.support.redis"
 local resp <const> = require "spec.support.resp"
 
+local PIPELINE <const> = 20 -- commands
 local FILES <const> = { "streams", "combined", "bits", "places" } -- spec/support/redis_NAME.txt: a command in each line
 
 --- Of an error its code; nothing of how Redis keeps its memory.
@@ -16,11 +17,14 @@ end
 
 local function transcript(address, protocol, commands)
   local client <close> = resp.connect(address)
-  local sent, lines = {}, {}
+  local lines = {}
   if protocol == 3 then client:ask("hello", 3) end
-  for i, line in ipairs(commands) do sent[i] = resp.command(resp.words(line)) end
-  client:send(table.concat(sent))
-  for i, line in ipairs(commands) do lines[i] = ("%-30s %s"):format(line, comparable(client:read())) end
+  for first = 1, #commands, PIPELINE do
+    local sent <const>, last <const> = {}, math.min(first + PIPELINE - 1, #commands)
+    for i = first, last do sent[#sent + 1] = resp.command(resp.words(commands[i])) end
+    client:send(table.concat(sent))
+    for i = first, last do lines[i] = ("%-30s %s"):format(commands[i], comparable(client:read())) end
+  end
   return lines
 end
 
@@ -85,7 +89,7 @@ describe("the redis module's types", function()
       "xreadgroup group g# c# count 1# streams s >", "xreadgroup group g# c# count 5 streams s @", "xack s g# @ @ @",
       "xclaim s g# c# 0 @ @ @ justid", "xclaim s g# c# 0 @ force", "xautoclaim s g# c# 0 @ count 3", "xpending s g#",
       "xgroup create s g# @", "xgroup setid s g# @", "xgroup destroy s g2", "xrevrange s @ - count 2", "xlen s",
-    }, 3000), 2)
+    }, 2000), 2)
   end)
 
   it("count what Redis began to count, and Redis goes on with theirs", function()

@@ -3,7 +3,9 @@
 #include <lua.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/mem.h"
+#include "door/files.h"
 #include "nats/nats.h"
 #include "stream/subjects.h"
 
@@ -23,8 +25,10 @@ struct holder {
 static struct nats_server *check_server(lua_State *L)
 {
     struct holder **holder = luaL_checkudata(L, 1, SERVER);
-    luaL_argcheck(L, *holder && (*holder)->server, 1, "the server is closed");
-    return (*holder)->server;
+    struct nats_server *server = *holder ? (*holder)->server : NULL;
+    if (!server) luaL_argerror(L, 1, "the server is closed");
+    MYCO_ASSERT(server);
+    return server;
 }
 
 /* ── Events ── */
@@ -174,7 +178,7 @@ static int open_server(lua_State *L)
         .certificate = get_text(L, "certificate"),
         .key = get_text(L, "key"),
         .clients = get_text(L, "authorities"),
-        .clients_max = (unsigned)get_integer(L, "clients"),
+        .clients_max = door_make_room((unsigned)get_integer(L, "clients")),
         .patience_ms = (unsigned)get_integer(L, "patience"),
         .greets = true};
     struct nats_options options = {.calls = get_pointer(L, "calls"),

@@ -58,7 +58,7 @@ describe("clients of the redis module that wait, listen or cache", function()
   end)
 
   teardown(function()
-    real:stop()
+    if real then real:stop() end
     helper.stop_node(node)
     helper.remove(folder)
   end)

@@ -138,7 +138,7 @@ void nats_publish(struct nats_client *client, struct myco_slice subject, struct 
     struct myco_err err; /* not cleared: this is the path of every message */
     size_t receivers = 0;
     int rc = 0;
-    *err.message = 0;
+    err.message[0] = 0;
     if (is_for_jetstream(subject)) {
         msg.headers = headers;
         nats_agree(client);

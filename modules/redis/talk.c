@@ -358,6 +358,7 @@ static enum step take_command(struct redis_connection *connection)
             connection->out.size = replied; /* … also this one: it is judged again then */
             step = SEND_RUN;
         } else if (runs && command != REDIS_COMMAND_COUNT) {
+            if (!connection->at) connection->at_writes = false;
             connection->at_writes |= (redis_names[command].flags & REDIS_WRITE) != 0;
             connection->at += reader->at;
             myco_resp_next(reader);
@@ -463,7 +464,6 @@ void redis_talk(struct redis_connection *connection)
         enum step step = take(connection);
         if (step == STOP) break;
         if (step == SEND_RUN) send_run(connection);
-        if (!connection->at) connection->at_writes = false;
     }
     connection->talking = false;
     if (connection->has_ended && may_go_on(connection) && !connection->is_read)

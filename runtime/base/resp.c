@@ -272,17 +272,17 @@ static inline uint8_t *room_for(struct myco_buf *out, size_t size)
 /* ":123\r\n" at the end of `text`, without printf: there is one in front of each value. Its size. */
 static inline size_t make_head(char text[HEAD_ROOM], char sign, int64_t number)
 {
-    char *at = text + HEAD_ROOM;
+    size_t at = HEAD_ROOM;
     uint64_t left = number < 0 ? 0 - (uint64_t)number : (uint64_t)number;
-    *--at = '\n';
-    *--at = '\r';
+    text[--at] = '\n';
+    text[--at] = '\r';
     do {
-        *--at = (char)('0' + left % 10);
+        text[--at] = (char)('0' + left % 10);
         left /= 10;
     } while (left);
-    if (number < 0) *--at = '-';
-    *--at = sign;
-    return (size_t)(text + HEAD_ROOM - at);
+    if (number < 0) text[--at] = '-';
+    text[--at] = sign;
+    return HEAD_ROOM - at;
 }
 
 static void write_head(struct myco_buf *out, char sign, int64_t number)

@@ -145,10 +145,11 @@ describe("the redis module's types", function()
     helper.wait_until("a second", 20, function() return client:ask("object", "idletime", "used"):match "^:[1-9]" end)
     local before <const> = client:ask("object", "freq", "used")
     assert.equal(before, client:ask("object", "freq", "used"))
-    local reader <close> = resp.connect(address)
-    reader:ask("select", 9)
-    for _ = 1, 300 do reader:ask("get", "used") end -- a step takes some ten, by chance
+    for _ = 1, 300 do client:ask("get", "used") end -- a step takes some ten, by chance
     assert.is_true(tonumber(client:ask("object", "freq", "used"):sub(2)) > tonumber(before:sub(2)))
+    helper.wait_until("two seconds", 20, function() return client:ask("object", "idletime", "used"):match "^:[2-9]" end)
+    client:ask("setnx", "used", 2) -- a run that may write looks at it
+    assert.matches("^:[01]$", client:ask("object", "idletime", "used"))
   end)
 
   it("trim roughly by whole batches, and no more than the limit", function()

@@ -100,6 +100,7 @@ describe("every call", function()
     end, "up_to" },
     ["Stream.read"] = { function(o) stream:read(o) end, "partiton" },
     ["Stream.consume"] = { function(o) close(stream:consume("others", o)) end, "deadletters" },
+    ["Stream.settle"] = { function(o) stream:settle("readers", 1, "working", o) end, "partiton" },
     ["Consumer.fetch"] = { function(o) o.wait = 0.001 consumer:fetch(1, o) end },
     ["Nodosum.campaign"] = { function(o) close(node.nodosum:campaign("d", {}, o)) end },
     ["Nodosum.hand_over"] = { function(o) node.nodosum:hand_over("nothing", "nobody", o) end },

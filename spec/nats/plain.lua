@@ -64,7 +64,12 @@ function Talk:read(pattern)
   end))
 end
 
-function Talk:line() return self:read "\r\n" end
+-- The next one; behind the first not INFO, which a server may say again at any time.
+function Talk:line()
+  local line <const> = self:read "\r\n"
+  if self.info and line and line:find "^INFO " then return self:line() end
+  return line
+end
 
 -- What came until now.
 function Talk:ask(bytes)

@@ -19,7 +19,7 @@
 /* Of processor time. Instructions bound the work alike on all machines; but some take long, such as
  * comparing two long strings, and nobody is asked about those. */
 #define MYCO_SANDBOX_MS      5
-#define MYCO_SANDBOX_ITEM_NS 4000 /* more for each item that was asked about */
+#define MYCO_SANDBOX_ITEM_NS 10000 /* more for each item that was asked about */
 
 struct myco__sandbox {
     lua_State *L;

@@ -55,7 +55,7 @@ local function measure(name, destination, ...)
     helper.remove(folder)
   end })
   helper.wait_until("the first records", 60, function() return written(node) == WORKFLOWS end)
-  task.sleep("5s")
+  task.sleep("10s") -- it lets go of the code of its start some seconds after the last library was loaded
   local rest, own = memory(node.process.pid)
   local count = MEGABYTES * 1000000 // #LINE // WORKFLOWS
   for i = 1, WORKFLOWS do append(("%s/in%d.jsonl"):format(folder, i), count) end

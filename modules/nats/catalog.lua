@@ -27,9 +27,16 @@ local must <const> = refusal.must
 ---@class nats.catalog
 ---@field node myco.node
 ---@field private opened table<string, nats.stream|nats.bucket>
+---@field changed fun(name: string, source: nats.stream|nats.bucket|nil) of those
 ---@field private septum myco.septum?
 local Catalog <const> = {}
 Catalog.__index = Catalog
+
+local function set(self, name, source)
+  self.opened[name] = source
+  self.changed(name, source)
+  return source
+end
 
 --- Our name of it, and the system of its rights.
 ---@param name string
@@ -101,15 +108,14 @@ function Catalog:open(record)
   }
   source.note = must(self:notes():get(source.key))
   source.config = config_of(source, kind)
-  self.opened[name] = kind.open(source)
-  return self.opened[name]
+  return set(self, name, kind.open(source))
 end
 
 --- As it is now, whichever node was told last; nil: there is none.
 ---@param name string
 ---@return nats.stream|nats.bucket?
 function Catalog:find(name)
-  self.opened[name] = nil
+  set(self, name, nil)
   must(self.node.nodosum:sync())
   local own <const> = Catalog.own(name)
   for _, record in ipairs(must(self.node.mycel:septa())) do
@@ -131,7 +137,7 @@ function Catalog:renew()
   local versions <const> = {}
   for _, record in ipairs(must(self.node.mycel:septa())) do versions[record.id] = record.version end
   for name, source in pairs(self.opened) do
-    if versions[source.record.id] ~= source.record.version then self.opened[name] = nil end
+    if versions[source.record.id] ~= source.record.version then set(self, name, nil) end
   end
 end
 
@@ -139,12 +145,13 @@ end
 ---@param key string
 function Catalog:forget(key)
   for name, source in pairs(self.opened) do
-    if source.key == key then self.opened[name] = nil end
+    if source.key == key then set(self, name, nil) end
   end
 end
 
 ---@param node myco.node
+---@param changed fun(name: string, source: nats.stream|nats.bucket|nil) one was opened, or is let go of
 ---@return nats.catalog
-function Catalog.new(node) return setmetatable({ node = node, opened = {} }, Catalog) end
+function Catalog.new(node, changed) return setmetatable({ node = node, opened = {}, changed = changed }, Catalog) end
 
 return Catalog

@@ -192,8 +192,9 @@ return {
       clients = options.connections, patience = limits.patience, payload = limits.payload, unread = limits.unread,
       subscriptions = options.subscriptions, ping = limits.ping, everybody = options.everybody,
       on_connect = function(...) start_connect(self, ...) end,
-      may = function(name, since, writes, subject)
-        return node.access:may(who_of(name, since), "cytoplasm", writes and "write" or "read", subject)
+      may = function(user, since, writes, name, is_bucket)
+        local system <const> = is_bucket and "mycel" or "cytoplasm"
+        return node.access:may(who_of(user, since), system, writes and "write" or "read", name)
       end,
       on_request = function(...) self.jetstream:request(...) end,
       on_subscribed = function(subject) self.jetstream.served:subscribed(subject) end,

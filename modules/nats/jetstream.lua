@@ -215,9 +215,17 @@ local function finish(request, refused)
   if refused then refuse(request, refused) end
 end
 
+-- Tasks begin in their order: this one behind those of the client's requests.
+local function note_begun(self, client)
+  if not self.lines[client] then self.server:begun(client) end
+end
+
 -- A write that has to read first ends before the next begins, or they would overtake each other.
 local function work(self, client)
-  local _ <close> = finally(function() self.lines[client] = nil end)
+  local _ <close> = finally(function()
+    self.lines[client] = nil
+    if self.server then self:start(note_begun, self, client) end
+  end)
   local line <const> = self.lines[client]
   while line[1] do
     local request <const> = table.remove(line, 1)
@@ -292,15 +300,24 @@ function JetStream:close()
   for started in pairs(self.tasks) do started:cancel() end
 end
 
+-- Puts and gets of a bucket without a history pass no Lua, as long as it is known as it is: keys.c.
+local function note_bucket(self, name, source)
+  local own <const>, system <const> = Catalog.own(name)
+  if not self.server or system ~= "mycel" then return end
+  if not source or source.has_past then return self.server:bucket(own, nil) end
+  local most <const> = source.config.max_msg_size
+  self.server:bucket(own, core.septum_pointer(source.septum.handle), most > 0 and most or math.maxinteger)
+end
+
 ---@param node myco.node
 ---@param server any
 ---@param who_of fun(name: string, since: integer): myco.who
 ---@return nats.jetstream
 function JetStream.open(node, server, who_of)
   local self <const> = setmetatable({
-    node = node, server = server, who_of = who_of, catalog = Catalog.new(node), lines = {}, tasks = {},
-    counts = { total = 0, errors = 0 },
+    node = node, server = server, who_of = who_of, lines = {}, tasks = {}, counts = { total = 0, errors = 0 },
   }, JetStream)
+  self.catalog = Catalog.new(node, function(...) note_bucket(self, ...) end)
   self.served = Served.new(self)
   self:start(look_after, self)
   return self

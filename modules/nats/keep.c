@@ -63,15 +63,15 @@ static void put_result(struct myco_buf *out, const struct myco_result *result)
     }
 }
 
-static void acknowledge(
-    struct nats_client *client, const struct keeping *keeping, const struct myco_result *result)
+void nats_acknowledge(struct nats_client *client, struct myco_slice reply, const char *stream,
+    const struct myco_result *result)
 {
-    struct myco_msg msg = {.subject = myco_str(keeping->reply)};
-    struct nats_subscription *inbox = nats_listener(client, msg.subject);
+    struct myco_msg msg = {.subject = reply};
+    struct nats_subscription *inbox = reply.size ? nats_listener(client, reply) : NULL;
     struct myco_buf json = {0};
     if (!inbox) return;
     myco_buf_printf(&json, "{\"stream\":\"");
-    put_text(&json, keeping->stream);
+    put_text(&json, stream);
     myco_buf_printf(&json, "\",");
     put_result(&json, result);
     msg.data = myco_buf_as_slice(&json);
@@ -85,7 +85,7 @@ static void on_kept(const struct myco_result *result, void *data)
     struct nats_server *server = keeping->server;
     struct nats_client *client = (struct nats_client *)door_find(server->door, keeping->client);
     if (result->status && !*keeping->reply) server->counts.dropped++;
-    if (client && *keeping->reply) acknowledge(client, keeping, result);
+    if (client) nats_acknowledge(client, myco_str(keeping->reply), keeping->stream, result);
     if (client) nats_done(client, keeping->size);
     myco_free(keeping);
     door_drop(server->door);

@@ -69,9 +69,9 @@ static void on_connect(struct nats_client *client, struct myco_slice options, vo
     call(holder, 3);
 }
 
-/* may(user, since, writes, subject) */
-static bool ask_may(
-    const struct nats_client *client, bool writes, struct myco_slice subject, void *data)
+/* may(user, since, writes, subject or name, is_bucket) */
+static bool ask_may(const struct nats_client *client, bool writes, struct myco_slice name,
+    bool is_bucket, void *data)
 {
     struct holder *holder = data;
     if (!holder->L) return false;
@@ -79,8 +79,9 @@ static bool ask_may(
     lua_pushstring(holder->L, client->user);
     lua_pushinteger(holder->L, (lua_Integer)client->since);
     lua_pushboolean(holder->L, writes);
-    lua_pushlstring(holder->L, subject.data, subject.size);
-    return call(holder, 4);
+    lua_pushlstring(holder->L, name.data, name.size);
+    lua_pushboolean(holder->L, is_bucket);
+    return call(holder, 5);
 }
 
 static void push_slice(lua_State *L, struct myco_slice bytes)
@@ -375,6 +376,22 @@ static int done(lua_State *L)
     return 0;
 }
 
+/* begun(id): all its requests were, so that the next one may be begun by keys.c */
+static int note_begun(lua_State *L)
+{
+    struct nats_client *client = find_client(L);
+    if (client) client->is_in_line = false;
+    return 0;
+}
+
+/* bucket(name, septum or nil, bytes of its largest value): one whose puts and gets keys.c serves */
+static int note_bucket(lua_State *L)
+{
+    nats_note_bucket(check_server(L), luaL_checkstring(L, 2), lua_touserdata(L, 3),
+        (size_t)luaL_optinteger(L, 4, 0));
+    return 0;
+}
+
 /* deny(id, subject): it may not publish there, and waits for no answer */
 static int deny(lua_State *L)
 {
@@ -471,9 +488,10 @@ int luaopen_nats(lua_State *L)
 {
     static const luaL_Reg methods[] = {{"address", push_address}, {"inform", inform},
         {"counts", push_counts}, {"admit", admit}, {"refuse", refuse}, {"judge", judge},
-        {"clients", push_clients}, {"done", done}, {"deny", deny}, {"listener", push_listener},
-        {"listeners", push_listeners}, {"unread", push_unread}, {"send", send_message},
-        {"close", close_server}, {"__gc", forget_server}, {NULL, NULL}};
+        {"clients", push_clients}, {"done", done}, {"begun", note_begun}, {"bucket", note_bucket},
+        {"deny", deny}, {"listener", push_listener}, {"listeners", push_listeners},
+        {"unread", push_unread}, {"send", send_message}, {"close", close_server},
+        {"__gc", forget_server}, {NULL, NULL}};
     static const luaL_Reg functions[] = {
         {"open", open_server}, {"is_subject", is_subject}, {"overlap", overlap}, {NULL, NULL}};
     luaL_newmetatable(L, SERVER);

@@ -3,6 +3,7 @@
  *
  *     door → talk.c ── PUB ──→ the bus ──→ deliver.c → door
  *               ├── PUB that a stream keeps ──→ keep.c
+ *               ├── PUB that puts or gets a key ──→ keys.c
  *               ├── PUB on $JS.… and $KV.… ──→ jetstream.lua
  *               └── CONNECT, rights ──→ init.lua
  */
@@ -28,9 +29,9 @@ struct nats_client;
 struct nats_events {
     /* CONNECT: nats_admit() or nats_refuse() follow. */
     void (*connect)(struct nats_client *client, struct myco_slice options, void *data);
-    /* Asked once for a subject, and remembered. */
-    bool (*may)(
-        const struct nats_client *client, bool writes, struct myco_slice subject, void *data);
+    /* Asked once for a subject, or the name of a bucket, and remembered. */
+    bool (*may)(const struct nats_client *client, bool writes, struct myco_slice name,
+        bool is_bucket, void *data);
     /* Of JetStream; its headers are as NATS writes them. nats_done() follows. */
     void (*request)(struct nats_client *client, const struct myco_msg *msg, void *data);
     void (*subscribed)(struct myco_slice subject, void *data);
@@ -59,6 +60,7 @@ struct nats_server {
     struct myco_buf info;    /* JSON without its end */
     struct myco_buf headers; /* of the message that is being published, ours */
     struct myco_buf block;   /* of the one that is being delivered, theirs */
+    struct myco_map buckets; /* that keys.c serves, by the hash of their names */
     uint64_t mark;           /* of this server: who wants no echo */
     bool secured;            /* clients have to say who they are */
     bool serves_all;         /* while they have not to: those of other machines, too */
@@ -74,6 +76,7 @@ struct nats_client {
     bool is_verbose, wants_headers, wants_no_responders, wants_no_echo;
     bool may_all;
     bool is_ahead, wants_all_done; /* it waits until more of what it began is done; all of it */
+    bool is_in_line; /* jetstream.lua has not begun all that it asked: nothing overtakes that */
     unsigned begun;
     size_t begun_size;
     uint64_t inbox; /* the key of the subscription that was answered last */
@@ -119,12 +122,16 @@ void nats_error(struct nats_client *client, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 bool nats_read_number(struct myco_slice word, uint64_t *number);
 bool nats_may(struct nats_client *client, bool writes, struct myco_slice subject);
+bool nats_may_bucket(struct nats_client *client, bool writes, struct myco_slice name);
 
 /* ── publish.c ── */
 
 /* headers: as NATS writes them; size 0: none. */
 void nats_publish(struct nats_client *client, struct myco_slice subject, struct myco_slice reply,
     struct myco_slice headers, struct myco_slice data);
+
+/* To jetstream.lua; it was begun. */
+void nats_request(struct nats_client *client, const struct myco_msg *msg);
 
 void nats_deny(
     struct nats_client *client, struct myco_slice subject); /* it may not publish there */
@@ -137,6 +144,18 @@ void nats_done(struct nats_client *client, size_t size);
 /* headers: those of msg, as NATS writes them. */
 void nats_keep(struct nats_client *client, const char *stream, const struct myco_msg *msg,
     struct myco_slice headers);
+/* What became of a message, or a put, as JetStream says it; to its subscription that hears `reply`. */
+void nats_acknowledge(struct nats_client *client, struct myco_slice reply, const char *stream,
+    const struct myco_result *result);
+
+/* ── keys.c ── */
+
+/* septum NULL: it is none for keys.c any more. */
+void nats_note_bucket(
+    struct nats_server *server, const char *name, struct myco_septum *septum, size_t value_max);
+void nats_forget_buckets(struct nats_server *server);
+/* A request that was begun, its headers as NATS writes them. false: it is for jetstream.lua. */
+bool nats_take_key(struct nats_client *client, const struct myco_msg *msg);
 
 /* ── deliver.c ── subscriptions, and what they get */
 

@@ -32,6 +32,12 @@ void nats_done(struct nats_client *client, size_t size)
     door_go_on(&client->door);
 }
 
+void nats_request(struct nats_client *client, const struct myco_msg *msg)
+{
+    client->is_in_line = true;
+    client->server->events.request(client, msg, client->server->events.data);
+}
+
 /* ── Waiting for room ── */
 
 struct waiting {
@@ -143,7 +149,7 @@ void nats_publish(struct nats_client *client, struct myco_slice subject, struct 
         msg.headers = headers;
         nats_agree(client);
         nats_begin(client, headers.size + data.size, false);
-        server->events.request(client, &msg, server->events.data);
+        if (!nats_take_key(client, &msg)) nats_request(client, &msg);
         return;
     }
     if (!nats_may(client, true, subject)) {

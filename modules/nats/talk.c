@@ -91,17 +91,27 @@ static bool is_inbox(struct myco_slice subject)
            at[size] != '>';
 }
 
-bool nats_may(struct nats_client *client, bool writes, struct myco_slice subject)
+static bool may(struct nats_client *client, bool writes, struct myco_slice name, bool is_bucket)
 {
     static char yes, no;
-    if (client->may_all || is_inbox(subject)) return true;
-    uint64_t key = myco_hash(subject.data, subject.size) * 2 + writes;
+    const struct nats_events *events = &client->server->events;
+    uint64_t key = (myco_hash(name.data, name.size) * 2 + is_bucket) * 2 + writes;
     const char *known = myco_map_get(&client->allowed, key);
     if (known) return known == &yes;
     if (client->allowed.count >= NATS_ALLOWED_MAX) myco_map_free(&client->allowed);
-    bool may = client->server->events.may(client, writes, subject, client->server->events.data);
-    myco_map_put(&client->allowed, key, may ? &yes : &no);
-    return may;
+    bool is_allowed = events->may(client, writes, name, is_bucket, events->data);
+    myco_map_put(&client->allowed, key, is_allowed ? &yes : &no);
+    return is_allowed;
+}
+
+bool nats_may(struct nats_client *client, bool writes, struct myco_slice subject)
+{
+    return client->may_all || is_inbox(subject) || may(client, writes, subject, false);
+}
+
+bool nats_may_bucket(struct nats_client *client, bool writes, struct myco_slice name)
+{
+    return may(client, writes, name, true);
 }
 
 /* ── Lines ── */

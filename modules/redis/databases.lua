@@ -28,7 +28,7 @@ function M.open(self, database, makes)
     end
   end
   if not septum then return self.server:opened(database, nil, message) end
-  self.server:opened(database, core.redis_septum(septum.handle))
+  self.server:opened(database, core.septum_pointer(septum.handle))
 end
 
 --- The reply to a command that only reads; "" of a database that is not open.

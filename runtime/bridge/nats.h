@@ -20,6 +20,10 @@ struct myco_nats_calls {
     const char *(*keeper)(struct myco *node, struct myco_slice subject);
     int (*keep)(struct myco *node, const struct myco_msg *msg, uint64_t if_next, myco_result_cb cb,
         void *data, struct myco_err *err);
+    int (*put)(struct myco_septum *septum, struct myco_slice key, struct myco_slice value,
+        const struct myco_put_options *options, myco_result_cb cb, void *data);
+    int (*get)(struct myco_septum *septum, struct myco_slice key, unsigned timeout_ms,
+        myco_result_cb cb, void *data);
 };
 
 #endif

@@ -104,6 +104,44 @@ describe("JetStream", function()
     assert.equal("u.1\tnew\n", pulse("scan", "carts"))
   end)
 
+  it("puts and gets keys without Lua, in their order, with the answers that Lua gives", function()
+    local one <close> = connect(address)
+    local function with(header, subject, data)
+      local block <const> = ("NATS/1.0\r\n%s\r\n\r\n"):format(header)
+      return ("HPUB %s _INBOX.mine %d %d\r\n%s%s\r\n"):format(subject, #block, #block + #data, block, data)
+    end
+    local function put_if(revision, key, data)
+      one:send(with("Nats-Expected-Last-Subject-Sequence: " .. revision, "$KV.quick." .. key, data))
+      return json.decode((receive(one)))
+    end
+    local function get(key) return ask(one, "$JS.API.DIRECT.GET.KV_quick.$KV.quick." .. key) end
+    local function by_lua(key) return ask(one, "$JS.API.DIRECT.GET.KV_quick", { last_by_subj = "$KV.quick." .. key }) end
+    local function requests() return api(one, "INFO").api.total end
+    assert.is_nil(api(one, "STREAM.CREATE.KV_quick",
+      { subjects = { "$KV.quick.>" }, max_msgs_per_subject = 1, max_msg_size = 8, discard = "new" }).error)
+    pulse("put", "quick", "b", "by pulse")
+    assert.same({ by_lua "b" }, { get "b" })
+    assert.same({ by_lua "absent" }, { get "absent" })
+
+    local before <const> = requests()
+    local first <const> = put_if(0, "a", "tea")
+    assert.equal("KV_quick", first.stream)
+    assert.equal(("wrong last sequence: %d"):format(first.seq), put_if(0, "a", "rum").error.description)
+    assert.equal(10071, put_if(first.seq + 1, "a", "rum").error.err_code)
+    assert.equal("wrong last sequence: 0", put_if(first.seq, "absent", "rum").error.description)
+    assert.is_true(put_if(first.seq, "a", "milk").seq > first.seq)
+    assert.equal("milk", (get "a"))
+    assert.is_number(json.decode((ask(one, "$KV.quick.a", ""))).seq)
+    assert.equal(before + 1, requests())
+    assert.equal(10054, json.decode((ask(one, "$KV.quick.a", "too large"))).error.err_code)
+
+    -- What has to wait for Lua is not overtaken.
+    one:send("PUB $JS.API.STREAM.NAMES _INBOX.mine 0\r\n\r\nPUB $JS.API.STREAM.INFO.absent _INBOX.mine 0\r\n\r\n"
+      .. with("KV-Operation: DEL", "$KV.quick.a", "") .. "PUB $KV.quick.a _INBOX.mine 4\r\nlast\r\n")
+    for _ = 1, 4 do receive(one) end
+    assert.equal("last", (get "a"))
+  end)
+
   it("gives a watch what is newer when the changes are not remembered any more", function()
     local one <close> = connect(address)
     pulse("-e", [[local busy = mycel:septum("busy", { kind = "durable", hyphae = 1 })
@@ -211,6 +249,9 @@ describe("users of JetStream", function()
 
     allow("cytoplasm:read:open", "cytoplasm:write:open")
     assert.equal(0, helper.pulse(node, { "fetch", "open", "theirs" }).status)
+    helper.wait_until("the right to read carts has ended", 10, function()
+      return select(2, ask(ada, "$JS.API.DIRECT.GET.KV_carts.$KV.carts.u")):find "mycel:read:carts"
+    end)
     lacks("cytoplasm:manage:open", add_consumer(ada, "open", { name = "theirs", ack_policy = "explicit" }))
 
     add_consumer(ada, "open", { name = "own", inactive_threshold = 60 * 1000000000 })

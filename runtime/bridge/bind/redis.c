@@ -19,8 +19,8 @@ static int redis_calls(lua_State *L)
     return 3;
 }
 
-/* redis_septum(septum): struct myco_septum *, which lives as long as the node */
-static int redis_septum(lua_State *L)
+/* septum_pointer(septum): struct myco_septum *, for a module in C; it lives as long as the node */
+static int septum_pointer(lua_State *L)
 {
     lua_pushlightuserdata(L, myco__check_septum(L, 1));
     return 1;
@@ -53,5 +53,5 @@ static int redis_run(lua_State *L)
         L, myco_redis(septum, commands, flags, timeout_ms, on_replies, call), call);
 }
 
-const luaL_Reg myco__bind_redis[] = {{"redis_calls", redis_calls}, {"redis_septum", redis_septum},
-    {"redis_run", redis_run}, {NULL, NULL}};
+const luaL_Reg myco__bind_redis[] = {{"redis_calls", redis_calls},
+    {"septum_pointer", septum_pointer}, {"redis_run", redis_run}, {NULL, NULL}};

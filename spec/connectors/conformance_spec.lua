@@ -101,6 +101,17 @@ check("generate", function()
   end)
 end)
 
+-- What it tells is of the moment: nobody feeds it, and nothing can be read again.
+check("machine", function()
+  local of_given_records <const> = { ["gives all records, as they are, and ends"] = true, ["gives what comes later"] = true }
+  return all_but(of_given_records, "source", function()
+    return {
+      side = require "connectors.machine", options = { every = 1 }, id = "memory", forgets = true,
+      feed = function() end,
+    }
+  end)
+end)
+
 -- That it leaves the loop free takes 20,000 records to show, and so as many files: a minute.
 check("documents, as a source,", function()
   return all_but({ ["leaves the loop free"] = true }, "source", function()

@@ -12,6 +12,9 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "store/table_look.h"
+
+#define AHEAD 8 /* parts */
 
 static size_t or_default(size_t value, size_t otherwise)
 {
@@ -69,6 +72,17 @@ void myco_hypha_free(struct myco_hypha *hypha)
 
 /* ── Settling ──────────────────────────────────────────────────────────────────────────────── */
 
+/* Memory is asked for the buckets of keys that come later, and for the entries of those whose buckets
+ * have come by now. */
+static void expect_parts(const struct myco_table *table, const struct myco__record *record)
+{
+    uint32_t at = record->applied_parts, count = record->part_count;
+    for (uint32_t i = at > 0 ? at + 2 * AHEAD : 0; i <= at + 2 * AHEAD && i < count; i++)
+        myco_table_expect(table, record->parts[i].hash);
+    for (uint32_t i = at > 0 ? at + AHEAD : 0; i <= at + AHEAD && i < count; i++)
+        myco_table_expect_entry(table, record->parts[i].hash);
+}
+
 /* What of a group went into the table before there was no memory stays there. */
 static int apply_one(struct myco_hypha *hypha, struct myco__record *record)
 {
@@ -79,6 +93,7 @@ static int apply_one(struct myco_hypha *hypha, struct myco__record *record)
          record->applied_parts += rc == 0) {
         struct myco__part *part = &record->parts[record->applied_parts];
         const struct myco_write *write = part->write;
+        if (record->part_count > 1) expect_parts(hypha->table, record);
         myco__images_keep(hypha, write->key);
         if (write->op == MYCO_OP_PUT) {
             rc = myco_table_put(

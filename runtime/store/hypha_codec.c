@@ -31,6 +31,7 @@
 
 #include <string.h>
 
+#include "base/hash.h"
 #include "base/mem.h"
 
 #define RECORD_FIXED   (5u * 8 + 1 + 4 + 4)
@@ -127,6 +128,12 @@ static bool change_is_right(const struct myco_write *write)
     return write->value.size <= (write->op != MYCO_OP_DEL ? MYCO_VALUE_SIZE_MAX : 0);
 }
 
+static struct myco__part part_of(struct myco__record *record, const struct myco_write *write)
+{
+    uint64_t hash = myco_hash(write->key.data, write->key.size);
+    return (struct myco__part){.record = record, .write = write, .hash = hash};
+}
+
 static int group_parse(struct myco__record *record)
 {
     struct myco_reader reader = myco_reader(record->write.value.data, record->write.value.size);
@@ -142,7 +149,7 @@ static int group_parse(struct myco__record *record)
         writes[i].key = myco_read_slice(&reader);
         writes[i].value = myco_read_slice(&reader);
         if (reader.bad || !change_is_right(&writes[i])) return MYCO_EPROTO;
-        record->parts[i] = (struct myco__part){.record = record, .write = &writes[i]};
+        record->parts[i] = part_of(record, &writes[i]);
     }
     record->part_count = count;
     return myco_read_done(&reader) ? 0 : MYCO_EPROTO;
@@ -151,7 +158,7 @@ static int group_parse(struct myco__record *record)
 static int parts_make(struct myco__record *record)
 {
     if (record->write.op == MYCO_OP_GROUP) return group_parse(record);
-    record->own = (struct myco__part){.record = record, .write = &record->write};
+    record->own = part_of(record, &record->write);
     record->part_count = record->write.op != MYCO_OP_NOOP;
     return 0;
 }

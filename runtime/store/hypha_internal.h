@@ -61,7 +61,7 @@ struct myco__part {
     struct myco__part *chain; /* in the index of pending keys */
     struct myco__record *record;
     const struct myco_write *write; /* key and value point into the record's bytes */
-    uint64_t hash;
+    uint64_t hash;                  /* of the key */
     bool indexed;
     struct myco_container *next; /* of an edit, when the record is edited; NULL: nothing is left */
 };

@@ -34,14 +34,17 @@ bool myco__pending_reserve(struct myco_hypha *hypha, size_t more)
     return true;
 }
 
-struct myco__part *myco__pending_find(const struct myco_hypha *hypha, struct myco_slice key)
+static struct myco__part *find(const struct myco_hypha *hypha, struct myco_slice key, uint64_t hash)
 {
-    if (hypha->index_count == 0) return NULL;
-    uint64_t hash = myco_hash(key.data, key.size);
     for (struct myco__part *part = *index_slot(hypha, hash); part; part = part->chain) {
         if (part->hash == hash && myco__same_key(part->write->key, key)) return part;
     }
     return NULL;
+}
+
+struct myco__part *myco__pending_find(const struct myco_hypha *hypha, struct myco_slice key)
+{
+    return hypha->index_count > 0 ? find(hypha, key, myco_hash(key.data, key.size)) : NULL;
 }
 
 static void index_remove(struct myco_hypha *hypha, struct myco__part *part)
@@ -65,9 +68,8 @@ void myco__pending_insert(struct myco_hypha *hypha, struct myco__record *record)
 {
     for (uint32_t i = 0; i < record->part_count; i++) {
         struct myco__part *part = &record->parts[i];
-        struct myco__part *former = myco__pending_find(hypha, part->write->key);
+        struct myco__part *former = find(hypha, part->write->key, part->hash);
         if (former != NULL) index_remove(hypha, former);
-        part->hash = myco_hash(part->write->key.data, part->write->key.size);
         struct myco__part **slot = index_slot(hypha, part->hash);
         part->chain = *slot;
         *slot = part;

@@ -241,9 +241,22 @@ static int judge_all(const struct myco_hypha *hypha, const struct asked *asked,
     return status;
 }
 
+/* Puts that hold whatever is there. */
+static bool asks_nothing(const struct myco_write *writes, size_t count)
+{
+    for (const struct myco_write *write = writes; write < writes + count; write++)
+        if (write->op != MYCO_OP_PUT || write->if_version != 0 || write->if_absent ||
+            write->if_expired || write->look)
+            return false;
+    return true;
+}
+
 static int judge_asked(const struct myco_hypha *hypha, const struct asked *asked,
     struct myco__record **by, uint64_t *version)
 {
+    if (asked->count > 0 ? asks_nothing(asked->writes, asked->count)
+                         : asks_nothing(&asked->write, 1))
+        return 0;
     if (asked->count > 0) return judge_all(hypha, asked, by, version);
     struct present present = find_present(hypha, asked->write.key);
     *by = present.by;

@@ -321,7 +321,7 @@ static inline void myco_table_expect(const struct myco_table *table, uint64_t ha
     if (count > 0) __builtin_prefetch(myco__index_home(&table->index, count, hash));
 }
 
-/* What is further down a chain comes when it is looked for. */
+/* Of what is further down a chain the bucket comes, and the entry when it is looked for. */
 static inline void myco_table_expect_entry(const struct myco_table *table, uint64_t hash)
 {
     uint64_t count = MYCO__LOAD(&table->index.bucket_count);
@@ -329,8 +329,10 @@ static inline void myco_table_expect_entry(const struct myco_table *table, uint6
     const struct myco__bucket *home =
         count > 0 ? myco__index_home(&table->index, count, hash) : NULL;
     unsigned match = home != NULL ? myco__bucket_match(home, myco__tag_of(hash)) : 0;
-    if (match == 0) return;
-    myco__entry_prefetch(myco__slot_entry(MYCO__LOAD(&home->slots[__builtin_ctz(match)])));
+    if (match != 0)
+        myco__entry_prefetch(myco__slot_entry(MYCO__LOAD(&home->slots[__builtin_ctz(match)])));
+    else if (home != NULL)
+        __builtin_prefetch(MYCO__LOAD(&home->next));
 }
 
 #endif

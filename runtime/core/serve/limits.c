@@ -62,13 +62,17 @@ static bool limited(const struct myco_septum_options *options)
     return !options->stream && (options->size_max || options->entries_max);
 }
 
+static bool wants_hints(const struct core_hypha *copy, const struct myco_septum_options *options)
+{
+    return options->idle_ms || (limited(options) && evicts(copy, options));
+}
+
 static void keep_hints(struct core_hypha *copy, const struct myco_septum_options *options)
 {
     struct myco_table *table = myco_hypha_table(copy->hypha);
     uint64_t now = core_expiry_now(copy);
     if (!myco_table_hinted(table)) copy->used_since_ms = now;
-    bool wanted = options->idle_ms || (limited(options) && evicts(copy, options));
-    myco_table_hints(table, wanted, (uint32_t)(now / MS_OF_A_SECOND));
+    myco_table_hints(table, wants_hints(copy, options), (uint32_t)(now / MS_OF_A_SECOND));
 }
 
 /* ── idle time ── in whole seconds, never less than what was asked for */
@@ -270,7 +274,8 @@ int core_limits_claim(struct myco_core *core, struct core_hypha *copy,
     struct myco_table_item latest;
     *claim = (struct core_claim){.septum = copy->septum, .hypha = copy->index};
     if (!options || write->look || write->op == MYCO_OP_NOOP || !write->key.size) return 0;
-    if (!myco_table_hinted(myco_hypha_table(copy->hypha))) keep_hints(copy, options);
+    if (wants_hints(copy, options) && !myco_table_hinted(myco_hypha_table(copy->hypha)))
+        keep_hints(copy, options);
     size_t size;
     bool large = options->value_max && write->op == MYCO_OP_PUT &&
                  (core_stored_size(options, write->value, &size) || size > options->value_max);

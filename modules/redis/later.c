@@ -43,6 +43,7 @@ static void on_all_read(uv_check_t *sends)
     struct redis_server *server = sends->data;
     struct myco_list *link;
     uv_check_stop(sends);
+    redis_bundles_send(server);
     while ((link = myco_list_pop(&server->unsent)))
         redis_connection_send(MYCO_CONTAINER(link, struct redis_connection, unsent_link));
 }

@@ -129,6 +129,7 @@ struct redis_server *redis_server_open(struct myco *node, uv_loop_t *loop,
     myco_list_init(&server->due);
     myco_list_init(&server->unsent);
     myco_list_init(&server->waiting);
+    myco_list_init(&server->bundles);
     redis_rolls_init(server->lines);
     for (unsigned i = 0; i < REDIS_DATABASES_MAX; i++) server->databases[i].server = server;
     server->handle_count = 5;
@@ -150,6 +151,7 @@ void redis_server_close(struct redis_server *server)
     server->closing = true;
     MYCO_LIST_EACH (link, &server->connections)
         redis_connection_close(MYCO_CONTAINER(link, struct redis_connection, link));
+    redis_bundles_send(server); /* their connections stay until they are answered */
     for (unsigned i = 0; i < server->options.database_count; i++) redis_database_forget(server, i);
     redis_events_choose(server, "");
     uv_close((uv_handle_t *)&server->patience, on_closed);

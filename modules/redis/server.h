@@ -1,7 +1,7 @@
 /* A server that speaks Redis' protocol, on the loop of its node: no other thread sees any of it.
  *
  *     socket → connection.c → talk.c ─→ runs of commands, to the primary of their database (run.c of
- *        ↑      (door/tls.c)     │       the node's core), whose replies go back as they come
+ *        ↑      (door/tls.c)     │       the node's core), short ones together (bundle.c)
  *        └──────── replies ──────┴─→ what concerns the connection alone: here, or by a function of Lua
  *
  * A connection has one thing under way, so replies are in order. While it waits for one, or while
@@ -88,7 +88,7 @@ struct redis_server {
     struct redis_options options;
     struct door_tls *tls; /* NULL: plain */
     char address[80];     /* as bound */
-    struct myco_list connections, due, unsent, waiting;
+    struct myco_list connections, due, unsent, waiting, bundles;
     struct myco_map by_id; /* the same connections */
     struct myco_map lines_by_hash;
     struct redis_roll lines[REDIS_KIND_COUNT];
@@ -187,6 +187,8 @@ struct redis_connection {
     myco_result_cb answered;
     size_t at;      /* `in` begins with commands for one run, which end here */
     bool at_writes; /* some of them may write */
+    bool at_alone;  /* they go into no bundle */
+    unsigned at_count;
     struct myco_buf in, out, sending;
     struct myco_buf pushes;         /* come behind the reply that it waits for */
     struct myco_buf cipher;         /* what the socket is to send, with TLS */
@@ -262,6 +264,14 @@ void redis_ask(struct redis_connection *connection, unsigned database, bool make
     myco_result_cb answered);
 /* May its client run this command in that database? No: it hears why. */
 bool redis_may(struct redis_connection *connection, enum redis_command command);
+
+/* ── bundle.c ── */
+
+/* Its run goes with those of others once all sockets were read, and `answered` hears of it. false:
+ * it has to go alone. */
+bool redis_bundle_add(
+    struct redis_connection *connection, struct myco_septum *septum, unsigned flags);
+void redis_bundles_send(struct redis_server *server);
 
 /* ── replies.c ── answers of the core, as clients hear them */
 

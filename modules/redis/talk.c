@@ -15,12 +15,15 @@ static void ask_now(struct redis_connection *connection, struct myco_septum *sep
     struct myco_slice commands, unsigned flags)
 {
     struct redis_server *server = connection->server;
+    bool is_for_bundle = connection->at && !connection->at_alone && connection->is_heard;
+    connection->at_alone = true; /* what is left of it, too */
     connection->asked = true;
     if (connection->tracking.mode)
         redis_tracking_note(
             connection, connection->asked_database, commands, flags & MYCO_REDIS_ATOMIC);
     if (!redis_rights_of(connection)->tells) flags |= MYCO_REDIS_MUTE;
     if (connection->version == 3) flags |= MYCO_REDIS_VERSION_3;
+    if (is_for_bundle && redis_bundle_add(connection, septum, flags)) return;
     int rc = server->calls->run(
         septum, commands, flags, server->options.timeout_ms, connection->answered, connection);
     if (rc == 0) return;
@@ -321,6 +324,21 @@ static bool is_for_run(const struct redis_connection *connection, enum redis_com
            !(flags & REDIS_WAITS && redis_waits(command, arguments, count));
 }
 
+/* The scripts of a run share their time, so they are those of one client. */
+static void add_to_run(struct redis_connection *connection, enum redis_command command)
+{
+    unsigned flags = redis_names[command].flags;
+    if (!connection->at) {
+        connection->at_writes = connection->at_alone = false;
+        connection->at_count = 0;
+    }
+    connection->at_writes |= (flags & REDIS_WRITE) != 0;
+    connection->at_alone |= (flags & (REDIS_NO_SCRIPT | REDIS_WHOLE)) != 0;
+    connection->at_count++;
+    connection->at += connection->reader.at;
+    myco_resp_next(&connection->reader);
+}
+
 /* A whole command stands at `at`. */
 static enum step take_command(struct redis_connection *connection)
 {
@@ -358,10 +376,7 @@ static enum step take_command(struct redis_connection *connection)
             connection->out.size = replied; /* … also this one: it is judged again then */
             step = SEND_RUN;
         } else if (runs && command != REDIS_COMMAND_COUNT) {
-            if (!connection->at) connection->at_writes = false;
-            connection->at_writes |= (redis_names[command].flags & REDIS_WRITE) != 0;
-            connection->at += reader->at;
-            myco_resp_next(reader);
+            add_to_run(connection, command);
         } else {
             struct myco_slice bytes = {connection->in.data, reader->at};
             if (command != REDIS_COMMAND_COUNT &&

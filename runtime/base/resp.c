@@ -374,3 +374,21 @@ void myco_resp_double(struct myco_buf *out, struct myco_slice text, unsigned ver
         myco_resp_bytes(out, text);
     }
 }
+
+struct myco_slice myco_resp_take_replies(struct myco_slice *replies, size_t count)
+{
+    const char *from = replies->data, *at = from, *end = from + replies->size;
+    for (; count && at < end; count--) {
+        char sign = *at++;
+        size_t number = 0;
+        while (at < end && (unsigned)(*at - '0') < 10) number = number * 10 + (size_t)(*at++ - '0');
+        bool is_null = at < end && *at == '-';
+        while (at < end && *at++ != '\n') continue;
+        if (sign == '*' || sign == '~' || sign == '>') count += number;
+        if (sign == '%') count += 2 * number;
+        if ((sign == '$' || sign == '=' || sign == '!') && !is_null)
+            at = end - at >= 2 && number <= (size_t)(end - at) - 2 ? at + number + 2 : end;
+    }
+    *replies = myco_bytes(at, (size_t)(end - at));
+    return myco_bytes(from, (size_t)(at - from));
+}

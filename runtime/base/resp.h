@@ -70,6 +70,10 @@ void myco_resp_set(struct myco_buf *out, size_t count, unsigned version); /* lik
 void myco_resp_map(struct myco_buf *out, size_t count, unsigned version); /* so many pairs */
 void myco_resp_double(struct myco_buf *out, struct myco_slice text, unsigned version);
 
+/* Takes so many whole replies from the beginning of those that were written here; all that there
+ * is, if there are fewer. */
+struct myco_slice myco_resp_take_replies(struct myco_slice *replies, size_t count);
+
 /* ── Numbers ── as Redis takes them: without blanks, plus signs or zeros in front. */
 bool myco_resp_number(struct myco_slice text, int64_t *number);
 

@@ -103,8 +103,8 @@ end)
 
 -- What it tells is of the moment: nobody feeds it, and nothing can be read again.
 check("machine", function()
-  local of_given_records <const> = { ["gives all records, as they are, and ends"] = true, ["gives what comes later"] = true }
-  return all_but(of_given_records, "source", function()
+  local of_fed <const> = { ["gives all records, as they are, and ends"] = true, ["gives what comes later"] = true }
+  return all_but(of_fed, "source", function()
     return {
       side = require "connectors.machine", options = { every = 1 }, id = "memory", forgets = true,
       feed = function() end,

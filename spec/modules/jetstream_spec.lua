@@ -115,7 +115,9 @@ describe("JetStream", function()
       return json.decode((receive(one)))
     end
     local function get(key) return ask(one, "$JS.API.DIRECT.GET.KV_quick.$KV.quick." .. key) end
-    local function by_lua(key) return ask(one, "$JS.API.DIRECT.GET.KV_quick", { last_by_subj = "$KV.quick." .. key }) end
+    local function by_lua(key)
+      return ask(one, "$JS.API.DIRECT.GET.KV_quick", { last_by_subj = "$KV.quick." .. key })
+    end
     local function requests() return api(one, "INFO").api.total end
     assert.is_nil(api(one, "STREAM.CREATE.KV_quick",
       { subjects = { "$KV.quick.>" }, max_msgs_per_subject = 1, max_msg_size = 8, discard = "new" }).error)

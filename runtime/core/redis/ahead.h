@@ -4,15 +4,18 @@
 #define MYCO_CORE_REDIS_AHEAD_H
 
 #include "base/resp.h"
+#include "core/redis/names.h"
 
 struct redis_run;
 
-#define REDIS_AHEAD_MAX 16
+#define REDIS_AHEAD_MAX 64
 
 struct redis_read {
     const struct myco_slice *arguments; /* lent until the next one is asked for */
     uint32_t count;
-    size_t size; /* of the whole command */
+    enum redis_command command;
+    size_t size;   /* of the whole command */
+    uint64_t hash; /* of the key that is expected; 0: none */
 };
 
 /* All is private. */

@@ -289,7 +289,7 @@ static struct taken take(
         const struct redis_read *read = redis_ahead_next(&ahead, run);
         taken.bad = !read && !run->status;
         if (!read || run->status) break;
-        enum redis_command command = redis_find_command(read->arguments[0]);
+        enum redis_command command = read->command;
         bool sees_whole = command < REDIS_COMMAND_COUNT && redis_names[command].flags & REDIS_WHOLE;
         if (!atomic && run->draft.count && sees_whole) break;
         size_t replied = run->reply.size;

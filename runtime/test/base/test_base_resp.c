@@ -115,6 +115,27 @@ static void test_replies(void)
     myco_buf_free(&out);
 }
 
+static void test_taken(void)
+{
+    static const char *const each[] = {"+OK\r\n", "-ERR 7 up\r\n", ":-12\r\n", "$-1\r\n", "*-1\r\n",
+        "_\r\n", "$0\r\n\r\n", "$4\r\n*2\r\n\r\n", ",1.5\r\n", "*0\r\n", "=7\r\ntxt:a\nb\r\n",
+        "%1\r\n+a\r\n*2\r\n:3\r\n~1\r\n$1\r\n$\r\n"};
+    struct myco_buf all = {0};
+    size_t count = sizeof each / sizeof *each, right = 0;
+    for (size_t i = 0; i < count; i++) myco_buf_bytes(&all, each[i], strlen(each[i]));
+    struct myco_slice rest = myco_buf_as_slice(&all);
+    for (size_t i = 0; i < count; i++)
+        right += myco_resp_take_replies(&rest, 1).size == strlen(each[i]);
+    ok(right == count && !rest.size, "replies are taken one by one, whatever is in them");
+    right = 0;
+    for (size_t size = 0; size < all.size; size++) {
+        rest = myco_bytes(all.data, size);
+        right += myco_resp_take_replies(&rest, count).size == size && !rest.size;
+    }
+    ok(right == all.size, "of those that are cut short no more than is there");
+    myco_buf_free(&all);
+}
+
 int main(void)
 {
     test_parts();
@@ -122,5 +143,6 @@ int main(void)
     test_inline();
     test_numbers();
     test_replies();
+    test_taken();
     return plan_done();
 }

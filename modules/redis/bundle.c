@@ -1,0 +1,101 @@
+/* Short runs of several connections that came in one turn of the loop go to their primary as one:
+ * one request, one record of the log, and memory is asked for all their keys at once. To the primary
+ * that is a pipeline like any other; its replies are dealt out here, one for each command. */
+#include "base/mem.h"
+#include "redis/server.h"
+
+#define COMMANDS_MAX 128
+#define BYTES_MAX    (32u * 1024)
+
+struct redis_bundle {
+    struct myco_list link; /* server->bundles, until it is sent */
+    struct myco_septum *septum;
+    unsigned flags;
+    unsigned count, command_count;
+    size_t size;
+    struct redis_connection *members[COMMANDS_MAX]; /* their runs lie in their `in` */
+};
+
+static struct myco_slice run_of(const struct redis_connection *connection)
+{
+    return myco_bytes(connection->in.data, connection->at);
+}
+
+/* ── Answers ── */
+
+/* Of a bundle that was not run to its end the last ones have done a part, or nothing: they go on alone. */
+static void on_replies(const struct myco_result *result, void *data)
+{
+    struct redis_bundle *bundle = data;
+    struct myco_slice replies = result->value;
+    size_t done = result->count;
+    for (unsigned i = 0; i < bundle->count; i++) {
+        struct redis_connection *member = bundle->members[i];
+        struct myco_result own = *result;
+        own.count = done < member->at ? done : member->at;
+        size_t count = own.count == member->at
+                           ? member->at_count
+                           : redis_count_commands(myco_bytes(member->in.data, own.count));
+        if (!result->status) own.value = myco_resp_take_replies(&replies, count);
+        done -= own.count;
+        member->answered(&own, member);
+    }
+    myco_free(bundle);
+}
+
+/* ── Asking ── */
+
+static void send_one(struct redis_server *server, struct redis_bundle *bundle)
+{
+    struct myco_buf commands = {0};
+    int rc = myco_buf_reserve(&commands, bundle->size) ? 0 : MYCO_ENOMEM;
+    for (unsigned i = 0; i < bundle->count; i++) {
+        struct myco_slice run = run_of(bundle->members[i]);
+        myco_buf_bytes(&commands, run.data, run.size);
+    }
+    if (!rc)
+        rc = server->calls->run(bundle->septum, myco_buf_as_slice(&commands), bundle->flags,
+            server->options.timeout_ms, on_replies, bundle);
+    if (rc)
+        on_replies(
+            &(struct myco_result){.status = rc, .message = server->calls->strerror(rc)}, bundle);
+    myco_buf_free(&commands);
+}
+
+void redis_bundles_send(struct redis_server *server)
+{
+    struct myco_list *link;
+    while ((link = myco_list_pop(&server->bundles)))
+        send_one(server, MYCO_CONTAINER(link, struct redis_bundle, link));
+}
+
+static bool has_room(unsigned count, size_t size, const struct redis_connection *connection)
+{
+    return count + connection->at_count <= COMMANDS_MAX && size + connection->at <= BYTES_MAX;
+}
+
+bool redis_bundle_add(
+    struct redis_connection *connection, struct myco_septum *septum, unsigned flags)
+{
+    struct redis_server *server = connection->server;
+    struct redis_bundle *bundle = NULL;
+    if (!has_room(0, 0, connection)) return false;
+    MYCO_LIST_EACH (link, &server->bundles) {
+        struct redis_bundle *open = MYCO_CONTAINER(link, struct redis_bundle, link);
+        if (open->septum == septum && open->flags == flags &&
+            has_room(open->command_count, open->size, connection))
+            bundle = open;
+    }
+    if (!bundle) {
+        bundle = myco_try_alloc(sizeof *bundle);
+        if (!bundle) return false;
+        bundle->septum = septum;
+        bundle->flags = flags;
+        bundle->size = bundle->count = bundle->command_count = 0;
+        myco_list_append(&server->bundles, &bundle->link);
+    }
+    bundle->members[bundle->count++] = connection;
+    bundle->command_count += connection->at_count;
+    bundle->size += connection->at;
+    return true;
+}

@@ -63,6 +63,7 @@ return { on = { site = "berlin" }, { "file", connection = "orders" },
       local file <close> = io.open(node.folder .. "/out.jsonl")
       return file and file:read "a":find('"euros":10', 1, true)
     end)
+    assert.matches("runs on daemons.*workflow pause", select(2, api:ask("POST", "/workflows/orders/stop")).detail)
     for _, step in ipairs { { "pause", "paused" }, { "start", "running" } } do
       local verb <const>, state <const> = step[1], step[2]
       assert.equal(200, (api:ask("POST", "/workflows/orders/" .. verb)))

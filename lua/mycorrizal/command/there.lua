@@ -124,6 +124,25 @@ function M.or_daemon(name, run)
   end
 end
 
+-- Those that run a workflow of which this node has answered that it has none.
+local function daemons_of(context, name, result, code)
+  local is_here = result and not result.missing or not result and code ~= "ENOTFOUND"
+  local fleet = not is_here and not context.node.modules.daemon and fleets.open(context.node)
+  return fleet and fleet:runners_of(name) or {}
+end
+
+--- A command that is for the node's own workflows: of one of daemons it says what to do instead.
+---@param instead string a command
+---@param run myco.command.run
+---@return myco.command.run
+function M.not_of_daemons(instead, run)
+  return function(context, args, flags)
+    local result, message, code = run(context, args, flags)
+    if not daemons_of(context, args.name, result, code)[1] then return result, message, code end
+    return nil, ("%s runs on daemons, and not on this node: `%s` ends it there"):format(args.name, instead), "EINVAL"
+  end
+end
+
 --- A command of the node that changes a workflow, which all daemons do that run it where it is not here.
 ---@param name string
 ---@param run myco.command.run
@@ -131,9 +150,7 @@ end
 function M.or_daemons(name, run)
   return function(context, args, flags)
     local result, message, code = run(context, args, flags)
-    local is_here = result and not result.missing or not result and code ~= "ENOTFOUND"
-    local fleet = not is_here and not context.node.modules.daemon and fleets.open(context.node)
-    for _, daemon in ipairs(fleet and fleet:runners_of(args.name) or {}) do
+    for _, daemon in ipairs(daemons_of(context, args.name, result, code)) do
       result, message, code = M.ask_daemon(context, daemon, { what = name, args = args, flags = { from = flags.from } })
       if not result then return nil, message, code end
     end

@@ -204,7 +204,7 @@ return {
   {
     name = "workflow stop", summary = "Ends a workflow on this node, until it or the node is started.",
     doc = "What is under way arrives, and its position is stored. Another node that has it goes on.",
-    args = NAME, flags = { json = JSON }, missing = MISSING, run = ask "stop",
+    args = NAME, flags = { json = JSON }, missing = MISSING, run = there.not_of_daemons("workflow pause", ask "stop"),
   },
   {
     name = "workflow pause", summary = "Ends a workflow on all nodes, until it is started.",

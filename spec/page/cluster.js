@@ -122,11 +122,12 @@ export class Cluster {
    * @param {string} name
    * @param {string} labels
    * @param {string} config in Lua
+   * @param {string} [control] the node that it calls
    */
-  async startDaemon(name, labels, config) {
+  async startDaemon(name, labels, config, control = this.url) {
     const { token } = await this.ask("POST", "/daemons/invitations", { labels });
     const file = this.write(`${name}.lua`, config);
-    this.start(name, ["daemon", "--name", name, "--config", file, "--control", this.url, "--token", token]);
+    this.start(name, ["daemon", "--name", name, "--config", file, "--control", control, "--token", token]);
     await this.said(name, /daemon: connected/);
   }
 

@@ -99,7 +99,7 @@ local function show(fleet, args)
       local lines = {
         ("%s is %s"):format(daemon.name, daemon.state), ("seen       %s"):format(time_text(daemon.seen_ms)),
         ("version    %s"):format(daemon.version or "-"), ("labels     %s"):format(labels_text(daemon.labels)),
-        ("ticket     until %s"):format(ticket_text(daemon)),
+        ("ticket     until %s"):format(ticket_text(daemon)), ("calls      %s"):format(daemon.node or "-"),
       }
       for _, workflow in ipairs(daemon.workflows) do
         lines[#lines + 1] = ("workflow   %s, %s%s"):format(workflow.name, workflow.state,

@@ -314,16 +314,11 @@ end
 
 -- ── Looking ──
 
---- How a daemon is: see shown.lua.
----@param daemon table its entry
----@return table
-function Fleet:shown(daemon) return shown.all(self, daemon) end
-
---- All daemons, in the order of their names.
+--- All daemons, in the order of their names: see shown.lua.
 ---@return table[]
 function Fleet:list()
-  local found = {}
-  for _, daemon in self.septum:scan("daemon ") do found[#found + 1] = self:shown(daemon) end
+  local found, nodes = {}, shown.nodes(self)
+  for _, daemon in self.septum:scan("daemon ") do found[#found + 1] = shown.all(self, daemon, nodes) end
   table.sort(found, function(a, b) return a.name < b.name end)
   return found
 end

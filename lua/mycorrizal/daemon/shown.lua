@@ -34,24 +34,39 @@ local function is_older(version)
   return version ~= nil and places(version) < places(require("mycorrizal").version)
 end
 
-local function to_come(workflows)
-  local sum = 0
-  for _, workflow in ipairs(workflows or {}) do sum = sum + (workflow.lag or 0) end
-  return sum
+-- Records to come, and records a second of those that run.
+local function sums(workflows)
+  local lag, rate = 0, 0
+  for _, workflow in ipairs(workflows or {}) do
+    lag = lag + (workflow.lag or 0)
+    rate = rate + (workflow.state == "running" and workflow.rate or 0)
+  end
+  return lag, rate
+end
+
+--- The names of the nodes that daemons may call, by their ids.
+---@param fleet myco.fleet
+---@return table<string, string>
+function M.nodes(fleet)
+  local names = {}
+  for _, member in ipairs(fleet.node:inspect "members" or {}) do names[member.id] = member.name end
+  return names
 end
 
 --- All that is told of it.
 ---@param fleet myco.fleet
 ---@param daemon table its entry
+---@param nodes table<string, string> of M.nodes()
 ---@return table
-function M.all(fleet, daemon)
+function M.all(fleet, daemon, nodes)
   local about, seen_ms, state = look(fleet, daemon)
+  local lag, rate = sums(about.workflows)
   return {
     name = daemon.name, labels = daemon.labels, version = about.version, is_older = is_older(about.version),
     workflows = about.workflows or {}, forwards = about.forwards or {}, connections = about.connections,
     failed = about.failed or 0, memory = about.memory, disk_free = about.disk_free,
-    lag = to_come(about.workflows), joined_ms = daemon.joined_ms, seen_ms = seen_ms,
-    ticket_ends_ms = credentials.ends_ms(daemon), state = state,
+    lag = lag, rate = state == "connected" and rate or nil, node = nodes[daemon.at],
+    joined_ms = daemon.joined_ms, seen_ms = seen_ms, ticket_ends_ms = credentials.ends_ms(daemon), state = state,
   }
 end
 

@@ -87,8 +87,9 @@ export const post = (path, body) => call("POST", path, body || {});
  */
 export async function all(path) {
   const rows = [];
+  const begun = path + (path.includes("?") ? "&" : "?");
   for (let after = null; ;) {
-    const page = await get(`${path}?limit=1000${after ? `&after=${encodeURIComponent(after)}` : ""}`);
+    const page = await get(`${begun}limit=1000${after ? `&after=${encodeURIComponent(after)}` : ""}`);
     rows.push(...page.items);
     if (!page.next) return rows;
     after = page.next;

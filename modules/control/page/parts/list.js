@@ -1,9 +1,11 @@
 // A list that the API searches, sorts and counts. The page holds the rows around those in sight, however many there are.
 
+import { all as everything } from "../api.js";
 import { h } from "../dom.js";
 import { watch } from "../live.js";
 import { count, some } from "../numbers.js";
 import { choose, search } from "./controls.js";
+import { several } from "./several.js";
 import { ROWS_HELD, table } from "./table.js";
 
 const SETTLING_MS = 120; // of who types or scrolls
@@ -23,17 +25,21 @@ const titled = (/** @type {string} */ word) => word[0].toUpperCase() + word.slic
  * @param {HTMLElement} given.nothing is there when there are none at all
  * @param {import("../routes.js").Context} given.context
  * @param {(rows: T[]) => void} [given.drawn] is called with the rows that are here
+ * @param {import("./several.js").Deed<T>[]} [given.deeds] what can be done with several of them, which have a `name`
  * @returns {HTMLElement[]}
  */
-export function list({ path, thing, things, hint, states, as = "q", options, nothing, context, drawn }) {
+export function list({ path, thing, things, hint, states, as = "q", options, nothing, context, drawn, deeds }) {
   const { query, keep, leaving } = context;
   const wanted = { q: query.get(as) || "", state: (states && query.get("state")) || "" };
   let [from, sort, isOther] = [0, options.columns.find(({ id }) => id === options.sort)?.by || "", false];
   let settling = 0;
   let end = () => {};
   const found = h("p", { class: "found", role: "status" });
+  /** @type {import("./several.js").Several<any> | undefined} */
+  const chosen = deeds?.length ? several({ thing, deeds, found: () => everything(asked({})) }) : undefined;
   const grid = table({
     tall: true,
+    several: chosen,
     ...options,
     ask(at, order) {
       isOther ||= order !== sort;
@@ -55,20 +61,26 @@ export function list({ path, thing, things, hint, states, as = "q", options, not
   function other(next) {
     Object.assign(wanted, next);
     [from, isOther] = [0, true];
+    chosen?.clear();
     keep({ [as]: wanted.q, ...(states ? { state: wanted.state } : {}) });
     ask();
+  }
+
+  /** The call for those that are wanted. @param {Record<string, string>} more */
+  function asked(more) {
+    const words = new URLSearchParams(more);
+    if (wanted.state) words.set("only", `state:${wanted.state}`);
+    if (wanted.q) words.set("q", wanted.q);
+    return `${path}${path.includes("?") ? "&" : "?"}${words}`;
   }
 
   function ask(pause = SETTLING_MS) {
     clearTimeout(settling);
     settling = setTimeout(() => {
-      const words = new URLSearchParams({ skip: String(from), limit: String(ROWS_HELD), sort });
-      if (states) words.set("count", "state");
-      if (wanted.state) words.set("only", `state:${wanted.state}`);
-      if (wanted.q) words.set("q", wanted.q);
       const own = from;
+      const part = { skip: String(from), limit: String(ROWS_HELD), sort, ...(states ? { count: "state" } : {}) };
       end();
-      end = watch(`${path}${path.includes("?") ? "&" : "?"}${words}`, (body, status) => {
+      end = watch(asked(part), (body, status) => {
         if (status === 200) draw(body, own);
       });
     }, pause);
@@ -86,6 +98,7 @@ export function list({ path, thing, things, hint, states, as = "q", options, not
       ...known.map((id) => /** @type {[string, string, number]} */ ([id, titled(id), counts[id] || 0])),
     ]);
     grid.update(items, isOther, at, n);
+    chosen?.see(items, n);
     isOther = false;
     const said = wanted.state || wanted.q ? `${count(n)} found` : some(n, thing, things);
     if (found.textContent !== said) found.textContent = said;
@@ -99,5 +112,5 @@ export function list({ path, thing, things, hint, states, as = "q", options, not
     end();
   });
   ask(0);
-  return [nothing, tools, grid];
+  return [nothing, tools, grid, chosen?.line];
 }

@@ -5,6 +5,7 @@ import { h, fill, isNarrow } from "../dom.js";
 const ROW = 36; // pixels, as --row of style/frame.css
 const ALL_MAX = 80; // rows that are simply there
 const GROWN = 140; // pixels that a column without a width has at least
+const BOX = 40; // pixels of the column in which rows are chosen
 const SPARE = 12; // rows above and below those in sight
 export const ROWS_HELD = 150; // of a list of thousands
 
@@ -36,6 +37,7 @@ export const ROWS_HELD = 150; // of a list of thousands
  * @property {string} [blank]
  * @property {boolean} [tall] it has the room that is left, and scrolls
  * @property {(from: number, sort: string) => void} [ask] the API has the rows: asks for ROWS_HELD of them, from one on
+ * @property {import("./several.js").Several<T>} [several] rows can be chosen, by a box in front of each
  */
 
 /**
@@ -43,7 +45,7 @@ export const ROWS_HELD = 150; // of a list of thousands
  * @param {Options<T>} options
  * @returns {HTMLElement & { update: (rows: T[], isOther?: boolean, from?: number, all?: number) => void, refresh: () => void }}
  */
-export function table({ label, columns, key, href, open, current, sort, blank = "Nothing here.", tall, ask }) {
+export function table({ label, columns, key, href, open, current, sort, blank = "Nothing here.", tall, ask, several }) {
   const order = { by: sort, isDown: false };
   /** @type {T[]} */
   let rows = [];
@@ -60,7 +62,7 @@ export function table({ label, columns, key, href, open, current, sort, blank = 
   // Where there is little room, those that matter less give way, the last ones first.
   function shown() {
     const list = columns.filter((column) => !(view.isThin && column.wide));
-    const need = () => list.reduce((sum, column) => sum + (column.width || GROWN), 0);
+    const need = () => list.reduce((sum, column) => sum + (column.width || GROWN), several ? BOX : 0);
     while (!view.isThin && need() > view.width) {
       const last = list.findLastIndex((column) => column.wide);
       if (last < 0) break;
@@ -105,9 +107,10 @@ export function table({ label, columns, key, href, open, current, sort, blank = 
       column.width && !(view.isThin && column.grow) ? `width:${(view.isThin && column.thin) || column.width}px` : null;
     fill(
       widths,
+      several && h("col", { style: `width:${BOX}px` }),
       shown().map((column) => h("col", { style: width(column) })),
     );
-    fill(head, shown().map(title));
+    fill(head, several && h("td", { class: "box" }, several.all), shown().map(title));
   }
 
   function wantedOrder() {
@@ -153,10 +156,16 @@ export function table({ label, columns, key, href, open, current, sort, blank = 
    */
   function line(row, i) {
     const kinds = [(href || open) && "opens", current?.(row) && "now"].filter(Boolean).join(" ");
-    const onclick = (/** @type {any} */ event) => event.target.closest("a, button, input, select") || follow(row);
+    const onclick = (/** @type {any} */ event) => event.target.closest("a, button, input, select, .box") || follow(row);
     return h(
       "tr",
       { class: kinds || null, "aria-rowindex": i + 2, "data-key": String(key(row)), "data-i": i, onclick },
+      several &&
+        h(
+          "td",
+          { class: "box" },
+          several.box(row, () => rows),
+        ),
       shown().map((column, n) => cell(row, column, n)),
     );
   }
@@ -182,7 +191,7 @@ export function table({ label, columns, key, href, open, current, sort, blank = 
     const [from, to] = inSight().map((i) => Math.max(start, Math.min(i, start + rows.length)));
     if (!isAnew && from === view.from && to === view.to) return;
     [view.from, view.to] = [from, to];
-    if (!all) fill(body, h("tr", { class: "none" }, h("td", { colspan: shown().length }, blank)));
+    if (!all) fill(body, h("tr", { class: "none" }, h("td", { colspan: head.children.length }, blank)));
     else
       fill(
         body,
@@ -202,7 +211,7 @@ export function table({ label, columns, key, href, open, current, sort, blank = 
     const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
     const row = step && event.target.closest("tbody tr");
     const next = row && body.querySelector(`[data-i="${+row.dataset.i + step}"]`);
-    const way = next?.querySelector("a, button");
+    const way = next?.querySelector(event.target.closest(".box") ? "input" : "a, button");
     if (!way) return;
     event.preventDefault();
     way.focus({ preventScroll: true });

@@ -33,6 +33,7 @@ const COLUMNS = [
     cell: (daemon) => (daemon.state === "connected" ? "now" : ago(daemon.seen_ms)),
   },
   { id: "labels", title: "Labels", width: 208, wide: true, cell: (daemon) => labels(daemon.labels) },
+  { id: "node", title: "Calls", width: 84, wide: true, by: "node", cell: (daemon) => daemon.node || "–" },
   {
     id: "version",
     title: "Version",
@@ -79,6 +80,18 @@ const COLUMNS = [
   },
 ];
 
+const REVOKED = "What it runs goes on there until somebody ends it on that machine.";
+
+/** @type {import("../parts/several.js").Deed<any>} */
+const REVOKE = {
+  verb: "Revoke",
+  done: "revoked",
+  effect: `Each gets in no more. ${REVOKED}`,
+  command: "daemon revoke",
+  isDanger: true,
+  act: ({ name }) => call("DELETE", path`/daemons/${name}`),
+};
+
 /** What waits there. @param {{ records: number, oldest_ms?: number, room: number, message?: string }} way */
 const backlog = ({ records, oldest_ms, room, message }) =>
   message ||
@@ -93,19 +106,15 @@ const backlog = ({ records, oldest_ms, room, message }) =>
 function show(daemon, onclose) {
   const body = h("div");
   const revoke = () =>
-    ask(
-      `Revoke ${daemon.name}?`,
-      h("p", null, "It gets in no more. What it runs goes on there until somebody ends it on that machine."),
-      {
-        no: "Keep it",
-        yes: `Revoke ${daemon.name}`,
-        isDanger: true,
-        async act() {
-          await call("DELETE", path`/daemons/${daemon.name}`);
-          box.close();
-        },
+    ask(`Revoke ${daemon.name}?`, h("p", null, `It gets in no more. ${REVOKED}`), {
+      no: "Keep it",
+      yes: `Revoke ${daemon.name}`,
+      isDanger: true,
+      async act() {
+        await REVOKE.act(daemon);
+        box.close();
       },
-    );
+    });
   const actions =
     may("daemon revoke") && daemon.state !== "revoked"
       ? [button("Revoke…", revoke, { kind: "danger", changes: true })]
@@ -132,6 +141,8 @@ function show(daemon, onclose) {
       facts({
         Version: now.version,
         Labels: labels(now.labels),
+        Calls: now.node,
+        "Records a second": now.rate == null ? null : count(now.rate),
         Connections: Object.keys(now.connections || {}).join(", ") || "none",
         Memory: bytes(now.memory),
         "Free on its disk": bytes(now.disk_free),
@@ -218,6 +229,7 @@ export default function daemons(context) {
     },
     nothing: empty("No daemon yet", WHAT_THEY_ARE, make()),
     context,
+    deeds: may(REVOKE.command) ? [REVOKE] : [],
   });
   /** @type {ReturnType<typeof show> | null} */
   let open = null;

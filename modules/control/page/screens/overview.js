@@ -15,6 +15,7 @@ const [ROW_MS, ROWS] = [10000, 360]; // of each chart: an hour
 const ROWS_MIN = 30; // what is known for a shorter time does not fill a chart
 const MINUTE = 6; // rows
 const NEEDS_MAX = 50; // of a kind
+const THREADS = "A thread is as strong as what flows through it. Broken: the daemon is away, and keeps its records.";
 const byName = new Intl.Collator("en", { numeric: true }); // n2 comes before n10
 
 /**
@@ -211,7 +212,7 @@ export default function overview({ query, watch }) {
   );
   const first = h("section", { "aria-label": "What needs you" }, calm, list);
   const rates = h("div", { class: "rates" });
-  /** @type {any[]} those that are here, by name and labels only */
+  /** @type {any[]} daemons, with what the figure needs of them */
   let here = [];
   const split = h("div", { class: "split" }, first, h("section", { "aria-label": "Rates of the last hour" }, rates));
   const figure = h("div", { class: "roots" });
@@ -266,7 +267,7 @@ export default function overview({ query, watch }) {
   watch("/findings", take("findings", same));
   const items = (/** @type {any} */ body) => body.items;
   watch(`/daemons?only=state:away&limit=${NEEDS_MAX}&fields=name,state,seen_ms`, take("daemons", items));
-  watch("/daemons?limit=1000&sort=state&fields=name,state,labels", (body, status) => {
+  watch("/daemons?limit=1000&sort=state&fields=name,state,labels,node,rate", (body, status) => {
     if (status === 200) here = body.items;
   });
   if (may("failed list")) watch("/failed/reasons?daemons=true", take("reasons", same));
@@ -283,13 +284,7 @@ export default function overview({ query, watch }) {
     { class: "sheetless" },
     h("header", { class: "head" }, h("div", null, title)),
     split,
-    h(
-      "section",
-      null,
-      h("h2", null, "Nodes and their daemons"),
-      h("p", { class: "lead" }, "A broken thread: the daemon is away, and keeps its records."),
-      figure,
-    ),
+    h("section", null, h("h2", null, "Nodes and their daemons"), h("p", { class: "lead" }, THREADS), figure),
     h("section", null, h("h2", null, "Nodes"), nodes),
     h("section", null, h("h2", null, "Who leads"), leaders),
   );

@@ -1,11 +1,11 @@
-// The figure of nodes and daemons: nodes and their links above, below them the daemons, by the first of their labels.
-// The tables say the same in words.
+// The figure of nodes and daemons: nodes and their links above; below each the daemons that call it, in bunches by the
+// first of their labels. A thread is as strong as its records a second. The tables say the same in words.
 
 import { h, isNarrow } from "../dom.js";
-import { some } from "../numbers.js";
+import { count, some } from "../numbers.js";
 import { address } from "../routes.js";
 
-const SITES_MAX = 9;
+const BUNCHES = 9; // that there is room for; each node that is called has one at least
 const TIPS_MAX = 40;
 
 /** @param {any} daemon */
@@ -17,16 +17,41 @@ const siteOf = ({ labels }) => {
   return name ? String(value) : "daemons";
 };
 
-/** @param {any[]} daemons */
-function bySite(daemons) {
-  /** @type {Map<string, any[]>} */
-  const sites = new Map();
-  for (const daemon of daemons) {
-    const site = sites.has(siteOf(daemon)) || sites.size < SITES_MAX ? siteOf(daemon) : "others";
-    sites.set(site, [...(sites.get(site) || []), daemon]);
-  }
-  return [...sites];
+/**
+ * @param {any[]} daemons
+ * @param {number} most bunches
+ */
+function bySite(daemons, most) {
+  const all = Map.groupBy(daemons, siteOf);
+  if (all.size <= most) return [...all];
+  const named = [...all].slice(0, most - 1);
+  const rest = [...all.values()].slice(most - 1).flat();
+  return [...named, /** @type {[string, any[]]} */ ([named.length ? "others" : some(all.size, "site"), rest])];
 }
+
+/**
+ * In the order of their nodes, so that no threads cross. The last ones hang on none: theirs is gone, or not shown.
+ * @param {any[]} nodes
+ * @param {any[]} daemons
+ * @returns {{ at: number, site: string, own: any[] }[]} at: the place of the node, or -1
+ */
+function bunches(nodes, daemons) {
+  const called = Map.groupBy(daemons, ({ node }) => nodes.findIndex(({ name }) => name === node));
+  const most = Math.max(1, Math.floor(BUNCHES / called.size));
+  return [...nodes.keys(), -1].flatMap((at) =>
+    bySite(called.get(at) || [], most).map(([site, own]) => ({ at, site, own })),
+  );
+}
+
+/** Of a thread, in pixels: ten times the records make it one stronger. @param {any[]} daemons */
+const strength = (daemons) => {
+  const rate = daemons.reduce((sum, one) => sum + (one.rate || 0), 0);
+  return (1.2 + Math.min(6, Math.log10(1 + rate))).toFixed(1);
+};
+
+/** @param {any} daemon */
+const told = ({ name, state, node, rate }) =>
+  state === "away" ? `${name}: away` : `${name}: ${count(rate)} records/s${node ? `, calls ${node}` : ""}`;
 
 /** Two nodes that are linked: an arch over those between them. */
 function arch(
@@ -50,7 +75,7 @@ export function roots(nodes, daemons) {
   const isThin = isNarrow();
   const shown = nodes.filter(({ state }) => state !== "left").slice(0, isThin ? 8 : 24);
   const here = daemons.filter(({ state }) => state !== "revoked");
-  const sites = bySite(here);
+  const sites = bunches(shown, here);
   const width = isThin ? 360 : 1000;
   const top = (isThin ? 36 : 48) + Math.min(5, shown.length - 1) * (isThin ? 3 : 5);
   const nodeX = (/** @type {number} */ i) => ((i + 0.5) * width) / shown.length;
@@ -61,17 +86,11 @@ export function roots(nodes, daemons) {
       if (k < 5) parts.push(arch(nodeX(i), nodeX(i + k + 1), top, 10 + (k + 1) * (isThin ? 8 : 13)));
     }),
   );
-  sites.forEach(([site, own], s) => {
+  sites.forEach(({ at, site, own }, s) => {
     const x = ((s + 0.5) * width) / sites.length;
-    const from = nodeX(Math.min(shown.length - 1, Math.floor(((s + 0.5) * shown.length) / sites.length)));
     const fork = top + 46 + (s % 2) * 8;
-    parts.push(
-      h("path", {
-        class: "thread",
-        "stroke-width": 2.2,
-        d: `M${from} ${top}C${from} ${top + 34} ${x} ${fork - 34} ${x} ${fork}`,
-      }),
-    );
+    const d = `M${nodeX(at)} ${top}C${nodeX(at)} ${top + 34} ${x} ${fork - 34} ${x} ${fork}`;
+    if (at >= 0) parts.push(h("path", { class: "thread", "stroke-width": strength(own), d }));
     own.slice(0, TIPS_MAX).forEach((daemon, i) => {
       const room = Math.min(isThin ? 8 : 16, width / sites.length / Math.min(own.length, TIPS_MAX));
       const tipX = x + (i - (Math.min(own.length, TIPS_MAX) - 1) / 2) * room;
@@ -79,7 +98,7 @@ export function roots(nodes, daemons) {
       const isAway = daemon.state === "away";
       const curve = `M${x} ${fork}C${x} ${fork + 16} ${tipX} ${fork + 10} ${tipX} ${tipY}`;
       parts.push(
-        h("path", { class: isAway ? "thread off" : "thread", "stroke-width": isAway ? 1.4 : 1.6, d: curve }),
+        h("path", { class: isAway ? "thread off" : "thread", "stroke-width": strength([daemon]), d: curve }),
         h(
           "circle",
           {
@@ -89,7 +108,7 @@ export function roots(nodes, daemons) {
             r: isThin ? 2.6 : isAway ? 4 : 3.4,
             onclick: () => (location.hash = address("daemons", daemon.name)),
           },
-          h("title", null, `${daemon.name}: ${daemon.state}`),
+          h("title", null, told(daemon)),
         ),
       );
     });

@@ -69,6 +69,29 @@ const COLUMNS = [
   },
 ];
 
+/** @type {Record<string, "start" | "pause">} what brings one into that state again */
+const BACK = { running: "start", starting: "start", paused: "pause" };
+
+/**
+ * @param {"start" | "pause"} verb
+ * @param {string} done
+ * @param {string} effect
+ * @returns {import("../parts/several.js").Deed<Flow>}
+ */
+const deed = (verb, done, effect) => ({
+  verb: verb[0].toUpperCase() + verb.slice(1),
+  done,
+  effect,
+  command: `workflow ${verb}`,
+  act: ({ name }) => tell(name, verb),
+  undo: ({ name, state }) => (BACK[state] && BACK[state] !== verb ? tell(name, BACK[state]) : undefined),
+});
+
+const DEEDS = [
+  deed("start", "started", "Each goes on from where it stopped."),
+  deed("pause", "paused", "They stand, and their sources keep their places."),
+];
+
 const WHAT_THEY_ARE =
   "A workflow takes records from a source, changes them on the way, and brings them to one or more destinations. It runs on a daemon near the data, or on the cluster’s own nodes.";
 
@@ -90,6 +113,7 @@ export default function workflows(context) {
     },
     nothing: empty("No workflow yet", WHAT_THEY_ARE, make()),
     context,
+    deeds: DEEDS.filter(({ command }) => may(command)),
   });
   return h("div", { class: "sheetless filled" }, head("Workflows", null, make()), rows);
 }

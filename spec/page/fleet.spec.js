@@ -1,0 +1,141 @@
+// Daemons, and several workflows at once. Would catch: a figure that hangs a daemon on a node that it does not call, a
+// deed that leaves out some of those chosen or hits others, a refusal that nobody hears of.
+
+import assert from "node:assert/strict";
+import { after, before, test } from "node:test";
+import { barriers } from "./access.js";
+import { openBrowser, openPage, signIn } from "./browser.js";
+import { Cluster, until } from "./cluster.js";
+import { hands } from "./keys.js";
+
+const cluster = new Cluster();
+/** @type {import("playwright-core").Browser} */
+let browser;
+
+const FLOWS = ["a-1", "a-2", "a-3", "b-1"];
+
+async function areNow(...wanted) {
+  await until(`states ${wanted}`, async () => {
+    const { items } = await cluster.ask("GET", "/workflows?all=true");
+    return String(items.map(({ state }) => state)) === String(wanted);
+  });
+}
+
+before(async () => {
+  browser = await openBrowser();
+  await cluster.startNodes(["n1", "n2"]);
+  const second = (await cluster.said("n2", /control: listening on (http:\S+)\/api/))[1];
+  // By its name the first one would be on the left.
+  await cluster.startDaemon("berlin", "site=berlin", 'return { name = "berlin" }', second);
+  await cluster.startDaemon("porto", "site=porto", 'return { name = "porto" }');
+  for (const name of FLOWS) {
+    const steps = '{ "generate", rate = 250 }, { "filter", where = "false" }, { "stream", stream = "out" }';
+    await cluster.ask("POST", "/definitions", { path: `${name}.lua\nreturn { on = { site = "berlin" }, ${steps} }` });
+  }
+  await areNow("running", "running", "running", "running");
+});
+after(() => Promise.all([browser?.close(), cluster.close()]));
+
+test("a daemon hangs on the node that it calls, by a thread as strong as its records", async () => {
+  await until("the rate of berlin", async () => (await cluster.ask("GET", "/daemons?sort=-rate")).items[0].rate > 500);
+  const { page, wrong } = await openPage(browser, cluster.url);
+  await signIn(page, cluster.credential);
+  const figure = page.getByRole("img", { name: /2 daemons/ });
+  await figure.locator(".tip", { hasText: /berlin: [1-9].*calls n2/ }).waitFor();
+  const { knots, trunks } = await figure.evaluate((svg) => ({
+    knots: [...svg.querySelectorAll(".knot")].map((knot) => knot.cx.baseVal.value),
+    trunks: [...svg.querySelectorAll(".tip")].map((tip) => {
+      const trunk = tip.previousElementSibling.previousElementSibling;
+      return {
+        name: tip.textContent.split(":")[0],
+        x: trunk.getPointAtLength(0).x,
+        width: +trunk.getAttribute("stroke-width"),
+      };
+    }),
+  }));
+  assert.deepEqual(
+    trunks.map(({ name, x }) => [name, x]),
+    [
+      ["porto", knots[0]],
+      ["berlin", knots[1]],
+    ],
+  );
+  assert.ok(trunks[1].width > trunks[0].width + 2, JSON.stringify(trunks));
+  assert.deepEqual(wrong, []);
+  await page.context().close();
+});
+
+test("all that a search found are paused by keys, and that is undone", async () => {
+  const { page, wrong } = await openPage(browser, cluster.url);
+  const { keyboard, press, reach } = hands(page);
+  await signIn(page, cluster.credential);
+  await page.goto(`${cluster.url}/#/workflows?q=a-`);
+  await page.getByText("3 found").waitFor();
+  await reach(page.getByLabel("Choose all that were found"));
+  await keyboard.press("Space");
+  await page.getByText("3 chosen").waitFor();
+  assert.deepEqual(await barriers(page), []);
+  await press(page.getByRole("button", { name: "Pause…" }));
+  await page.getByRole("dialog").getByText("a-1, a-2, a-3.").waitFor();
+  await press(page.getByRole("button", { name: "Pause 3 workflows" }));
+  await press(page.getByRole("button", { name: "Undo" }).and(page.locator(":not(dialog *)")));
+  await page.getByText("They are as before.").first().waitFor();
+  await areNow("running", "running", "running", "running");
+  const entries = await cluster.ask("GET", "/audit?limit=1000");
+  const paused = JSON.stringify(entries.filter((entry) => JSON.stringify(entry).includes("workflow pause")));
+  assert.deepEqual(
+    FLOWS.filter((name) => paused.includes(name)),
+    ["a-1", "a-2", "a-3"],
+  );
+  assert.deepEqual(wrong, []);
+  await page.context().close();
+});
+
+test("of a range that is paused one is refused: it is named, and stays chosen", async () => {
+  await cluster.ask("PUT", "/roles/of-a", {
+    right: ["*:read:*", "hypha:manage:workflows/a-2", "hypha:manage:workflows/a-3"],
+  });
+  const { credential } = await cluster.ask("PUT", "/users/ana", { role: "of-a" });
+  const { page } = await openPage(browser, cluster.url, { viewport: { width: 390, height: 780 } });
+  await signIn(page, credential);
+  await page.goto(`${cluster.url}/#/workflows`);
+  await page.getByLabel("Choose a-2").click();
+  await page.getByLabel("Choose b-1").click({ modifiers: ["Shift"] });
+  assert.deepEqual(await barriers(page), []);
+  await page.getByRole("button", { name: "Pause…" }).click();
+  await page.getByRole("button", { name: "Pause 3 workflows" }).click();
+  await page
+    .getByRole("alert")
+    .getByText(/^1 not paused\. b-1: /)
+    .waitFor();
+  await areNow("running", "paused", "paused", "running");
+  await page.keyboard.press("Escape");
+  await page.getByText("1 chosen").waitFor();
+  assert.deepEqual(await page.locator(".box :checked").evaluateAll((all) => all.map((one) => one.ariaLabel)), [
+    "Choose b-1",
+  ]);
+  await page.context().close();
+});
+
+test("daemons are revoked together; who may not has nothing to choose", async () => {
+  const reader = await openPage(browser, `${cluster.url}/#/daemons`);
+  await signIn(reader.page, (await cluster.ask("PUT", "/users/rea", { role: "reader" })).credential);
+  await reader.page.getByRole("link", { name: "porto" }).waitFor();
+  assert.equal(await reader.page.getByRole("checkbox").count(), 0);
+  await reader.page.context().close();
+
+  const { page, wrong } = await openPage(browser, `${cluster.url}/#/daemons`);
+  await signIn(page, cluster.credential);
+  await page.getByLabel("Choose porto").click();
+  await page.getByLabel("Choose berlin").click();
+  await page.getByRole("button", { name: "Revoke…" }).click();
+  await page.getByRole("button", { name: "Revoke 2 daemons" }).click();
+  await page.getByText("2 daemons revoked.").first().waitFor();
+  const { items } = await cluster.ask("GET", "/daemons");
+  assert.deepEqual(
+    items.map(({ state }) => state),
+    ["revoked", "revoked"],
+  );
+  assert.deepEqual(wrong, []);
+  await page.context().close();
+});

@@ -52,10 +52,17 @@ describe("a workflow that is told to end", function()
     expect_end()
   end)
 
-  it("ends while a program does not answer", function()
-    start(SOURCE .. ', { "exec", command = { "sh", "-c", "echo >asked; exec sleep 1000" }, timeout = "1h" }, ' .. OUT)
+  it("ends while a program does not answer, and so does what that has started", function()
+    local program <const> = '{ "sh", "-c", "sleep 1000 & echo $! >asked; wait" }'
+    start(("%s, { 'exec', command = %s, timeout = '1h' }, %s"):format(SOURCE, program, OUT))
     helper.wait_until("a question", 20, function() return size_of "asked" > 0 end)
     expect_end()
+    local asked <close> = assert(io.open(folder .. "/asked"))
+    local pid <const> = asked:read "n"
+    helper.wait_until("the end of the program's child", 10, function()
+      local stat <close> = io.open(("/proc/%d/stat"):format(pid))
+      return not stat or (stat:read "a" or ") Z "):find "%) Z "
+    end)
   end)
 
   it("ends while a server takes its connection, and says nothing", function()

@@ -10,6 +10,7 @@ local uv <const> = require "luv"
 local M <const> = {}
 
 local LINE_MAX <const> = 16 << 20
+local OWN_END <const> = "1s" -- between the end of its input, and being asked to end
 local GRACE <const> = "5s" -- between being asked to end, and being ended
 local SAID_MAX <const> = 1000 -- bytes of a line for the log
 local DEATHS <const> = 2 -- of which a line is the reason when it was the next one each time
@@ -44,6 +45,11 @@ local function environment(more)
   end
   for name, value in pairs(more or {}) do list[#list + 1] = name .. "=" .. value end
   return list
+end
+
+-- It leads a group of processes: what it has started gets the signal, too.
+local function kill(running, signal)
+  if not running.status then uv.kill(-running.pid, signal) end
 end
 
 -- Its standard error, line by line, into the log.
@@ -102,7 +108,7 @@ end
 ---@return string
 function Partner:epitaph()
   -- It may have closed its output, and go on.
-  if not task.deadline(GRACE, self.process.wait_end, self.process) then self.process:kill "sigkill" end
+  if not task.deadline(GRACE, self.process.wait_end, self.process) then kill(self.process, "sigkill") end
   local status = self.process:wait_end()
   local how = status > 128 and ("by signal %d"):format(status - 128) or ("with status %d"):format(status)
   self.listener:join()
@@ -122,7 +128,7 @@ local function next_line(self)
     local bytes = self.out:read()
     if not bytes or bytes == "" then return nil end
     if #self.rest + #bytes > LINE_MAX then
-      self.process:kill "sigkill"
+      kill(self.process, "sigkill")
       return nil
     end
     local text = self.rest .. bytes
@@ -162,7 +168,7 @@ local function hear(self)
   if code == "ETIMEDOUT" then
     local sentence = "%s said nothing for %g s: it has to answer each line with a line, and at once"
     reason = sentence:format(self.options.command[1], timeout)
-    self.process:kill "sigkill"
+    kill(self.process, "sigkill")
   end
   reason = reason or self:epitaph()
   self:stop()
@@ -199,16 +205,22 @@ function Partner:ask(lines)
   return answers
 end
 
---- Ends it: it sees the end of its input, then a signal.
+local function wait_end(running)
+  if task.deadline(OWN_END, running.wait_end, running) then return end
+  kill(running, "sigterm")
+  if task.deadline(GRACE, running.wait_end, running) then return end
+  kill(running, "sigkill")
+  running:wait_end()
+end
+
+--- Ends it, and waits for that: it sees the end of its input, then signals.
 function Partner:stop()
   local running = self.process
   if not running then return end
   self.process = nil
   running:hang_up()
-  task.start(function()
-    if not task.deadline(GRACE, running.wait_end, running) then running:kill "sigkill" end
-  end)
   self.out:close()
+  task.shield(wait_end, running)
 end
 
 return M

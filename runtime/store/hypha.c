@@ -14,8 +14,6 @@
 #include "base/mem.h"
 #include "store/table_look.h"
 
-#define AHEAD 8 /* parts */
-
 static size_t or_default(size_t value, size_t otherwise)
 {
     return value != 0 ? value : otherwise;
@@ -72,20 +70,29 @@ void myco_hypha_free(struct myco_hypha *hypha)
 
 /* ── Settling ──────────────────────────────────────────────────────────────────────────────── */
 
-/* Memory is asked for the buckets of keys that come later, and for the entries of those whose buckets
- * have come by now. */
-static void expect_parts(const struct myco_table *table, const struct myco__record *record)
+/* The parts of a record that are applied next. */
+struct coming {
+    uint64_t hashes[MYCO_TABLE_FETCH_MAX];
+    size_t count, at;
+};
+
+static void approach(
+    const struct myco_table *table, const struct myco__record *record, struct coming *coming)
 {
-    uint32_t at = record->applied_parts, count = record->part_count;
-    for (uint32_t i = at > 0 ? at + 2 * AHEAD : 0; i <= at + 2 * AHEAD && i < count; i++)
-        myco_table_expect(table, record->parts[i].hash);
-    for (uint32_t i = at > 0 ? at + AHEAD : 0; i <= at + AHEAD && i < count; i++)
-        myco_table_expect_entry(table, record->parts[i].hash);
+    if (coming->at == coming->count) {
+        coming->at = coming->count = 0;
+        for (uint32_t i = record->applied_parts;
+             i < record->part_count && coming->count < MYCO_TABLE_FETCH_MAX; i++)
+            coming->hashes[coming->count++] = record->parts[i].hash;
+    }
+    myco_table_approach(table, coming->hashes, coming->count, coming->at++);
 }
 
 /* What of a group went into the table before there was no memory stays there. */
 static int apply_one(struct myco_hypha *hypha, struct myco__record *record)
 {
+    struct coming coming;
+    coming.at = coming.count = 0;
     int rc = record->write.fence.size > 0 ? myco__fence_apply(hypha, record) : 0;
     if (record->part_count > 1 && hypha->effects.closed != NULL)
         hypha->effects.closed(hypha->effects.data);
@@ -93,7 +100,7 @@ static int apply_one(struct myco_hypha *hypha, struct myco__record *record)
          record->applied_parts += rc == 0) {
         struct myco__part *part = &record->parts[record->applied_parts];
         const struct myco_write *write = part->write;
-        if (record->part_count > 1) expect_parts(hypha->table, record);
+        approach(hypha->table, record, &coming);
         myco__images_keep(hypha, write->key);
         if (write->op == MYCO_OP_PUT) {
             rc = myco_table_put(

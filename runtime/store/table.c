@@ -1,4 +1,5 @@
 /* A table of one writer and many readers: writing and reading single keys. */
+#include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "store/container.h"
@@ -131,6 +132,31 @@ bool myco_table_find(
     if (place.entry == NULL) return false;
     myco__entry_item(place.entry, item);
     return true;
+}
+
+/* Loops so short that the processor has many rounds under way. They load, and do not only ask:
+ * prefetches are dropped when too many wait for their addresses to be translated. */
+void myco_table_fetch(const struct myco_table *table, const uint64_t *hashes, size_t count)
+{
+    const struct myco__bucket *buckets[MYCO_TABLE_FETCH_MAX];
+    const struct myco__entry *entries[MYCO_TABLE_FETCH_MAX];
+    uint64_t bucket_count = table->index.bucket_count;
+    size_t found = 0;
+    MYCO_ASSERT(count <= MYCO_TABLE_FETCH_MAX);
+    if (bucket_count == 0) return;
+    for (size_t i = 0; i < count; i++)
+        buckets[i] = myco__index_home(&table->index, bucket_count, myco__index_spread(hashes[i]));
+    for (size_t i = 0; i < count; i++) (void)*(const volatile uint64_t *)buckets[i];
+    for (size_t i = 0; i < count; i++) {
+        uint16_t tag = myco__tag_of(myco__index_spread(hashes[i]));
+        const struct myco__bucket *bucket = buckets[i];
+        unsigned match = myco__bucket_match(bucket, tag);
+        if (match == 0 && bucket->next != NULL)
+            match = myco__bucket_match(bucket = bucket->next, tag);
+        entries[found] = match != 0 ? myco__slot_entry(bucket->slots[__builtin_ctz(match)]) : NULL;
+        found += entries[found] != NULL;
+    }
+    for (size_t i = 0; i < found; i++) (void)*(const volatile uint64_t *)entries[i];
 }
 
 /* ── Reading, on any thread ──────────────────────────────────────────────────────────────────── */

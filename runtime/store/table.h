@@ -57,6 +57,10 @@ bool myco_table_find(const struct myco_table *table, struct myco_slice key,
 void myco_table_hints(struct myco_table *table, bool on, uint32_t clock); /* now and then */
 bool myco_table_hinted(const struct myco_table *table);                   /* any thread */
 void myco_table_touch(struct myco_table *table, const struct myco_table_item *item);
+/* Writer: waits for the buckets of keys that are about to be used, and for the first line of their
+ * entries, all at once. hashes: myco_hash() of each. */
+#define MYCO_TABLE_FETCH_MAX 32
+void myco_table_fetch(const struct myco_table *table, const uint64_t *hashes, size_t count);
 /* Seconds since it was used last; UINT32_MAX: not known. In a visit, too. */
 uint32_t myco_table_idle(const struct myco_table *table, const struct myco_table_item *item);
 /* How often it was used: 0 … 255, one less for each `decay` seconds without use (0: never). Two

@@ -321,7 +321,7 @@ static inline void myco_table_expect(const struct myco_table *table, uint64_t ha
     if (count > 0) __builtin_prefetch(myco__index_home(&table->index, count, hash));
 }
 
-/* Of what is further down a chain the bucket comes, and the entry when it is looked for. */
+/* What is further down a chain comes when it is looked for. */
 static inline void myco_table_expect_entry(const struct myco_table *table, uint64_t hash)
 {
     uint64_t count = MYCO__LOAD(&table->index.bucket_count);
@@ -329,10 +329,20 @@ static inline void myco_table_expect_entry(const struct myco_table *table, uint6
     const struct myco__bucket *home =
         count > 0 ? myco__index_home(&table->index, count, hash) : NULL;
     unsigned match = home != NULL ? myco__bucket_match(home, myco__tag_of(hash)) : 0;
-    if (match != 0)
-        myco__entry_prefetch(myco__slot_entry(MYCO__LOAD(&home->slots[__builtin_ctz(match)])));
-    else if (home != NULL)
-        __builtin_prefetch(MYCO__LOAD(&home->next));
+    if (match == 0) return;
+    myco__entry_prefetch(myco__slot_entry(MYCO__LOAD(&home->slots[__builtin_ctz(match)])));
+}
+
+/* Writer, before it uses the key `at` of up to MYCO_TABLE_FETCH_MAX, one after the other: the rest of
+ * an entry comes while those before it are worked on. */
+static inline void myco_table_approach(
+    const struct myco_table *table, const uint64_t *hashes, size_t count, size_t at)
+{
+    size_t last = at + 4;
+    if (count < 2) return;
+    if (at == 0) myco_table_fetch(table, hashes, count);
+    for (size_t i = at > 0 ? last : 0; i <= last && i < count; i++)
+        myco_table_expect_entry(table, hashes[i]);
 }
 
 #endif

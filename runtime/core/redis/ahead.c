@@ -6,8 +6,6 @@
 #include "core/redis/run.h"
 #include "store/table_look.h"
 
-#define ENTRIES_AHEAD 6
-
 void redis_ahead_init(struct redis_ahead *ahead, struct myco_slice commands)
 {
     ahead->rest = commands;
@@ -20,19 +18,6 @@ void redis_ahead_init(struct redis_ahead *ahead, struct myco_slice commands)
 void redis_ahead_close(struct redis_ahead *ahead)
 {
     myco_resp_reader_free(&ahead->reader);
-}
-
-/* The first argument is the key of most; where it is none, a line of memory came in vain. A plain SET
- * looks at nothing, unless the septum has to count what it replaces. */
-static uint64_t expect_key(const struct redis_run *run, const struct redis_read *read)
-{
-    const struct myco_septum_options *options = &run->septum->options;
-    bool counts = options->size_max || options->entries_max || options->idle_ms;
-    if (read->command == REDIS_DO_set && read->count == 3 && !counts) return 0;
-    if (read->count < 2 || read->arguments[1].size > MYCO_KEY_SIZE_MAX) return 0;
-    uint64_t hash = myco_hash(read->arguments[1].data, read->arguments[1].size);
-    myco_table_expect(myco_hypha_table(run->copy->hypha), hash);
-    return hash;
 }
 
 /* One whose arguments find no room is the last. */
@@ -51,25 +36,34 @@ static void read_some(struct redis_ahead *ahead, struct redis_run *run)
         if (!arguments) return;
         for (uint32_t i = 0; i < reader->count; i++)
             arguments[i] = myco_bytes(from + reader->arguments[i].at, reader->arguments[i].size);
-        struct redis_read *read = &ahead->reads[ahead->count++];
-        *read = (struct redis_read){
+        ahead->reads[ahead->count++] = (struct redis_read){
             arguments, reader->count, redis_find_command(arguments[0]), reader->at};
-        read->hash = expect_key(run, read);
         ahead->rest = myco_bytes(from + reader->at, ahead->rest.size - reader->at);
     }
 }
 
-/* A few before their turn: a processor waits for so many lines at once, and forgets what is more. */
-static void expect_entries(const struct redis_ahead *ahead, const struct myco_table *table)
+/* The first argument is the key of most; where it is none, a line of memory came in vain. A plain SET
+ * looks at nothing, unless the septum has to count what it replaces. */
+static void note_keys(struct redis_ahead *ahead, const struct redis_run *run)
 {
-    unsigned last = ahead->at + ENTRIES_AHEAD;
-    for (unsigned i = ahead->at ? last : 0; i <= last && i < ahead->count; i++)
-        if (ahead->reads[i].hash) myco_table_expect_entry(table, ahead->reads[i].hash);
+    const struct myco_septum_options *options = &run->septum->options;
+    bool counts = options->size_max || options->entries_max || options->idle_ms;
+    ahead->hash_count = 0;
+    for (const struct redis_read *read = ahead->reads; read < ahead->reads + ahead->count; read++) {
+        if (read->command == REDIS_DO_set && read->count == 3 && !counts) continue;
+        if (read->count < 2 || read->arguments[1].size > MYCO_KEY_SIZE_MAX) continue;
+        ahead->hashes[ahead->hash_count++] =
+            myco_hash(read->arguments[1].data, read->arguments[1].size);
+    }
 }
 
 const struct redis_read *redis_ahead_next(struct redis_ahead *ahead, struct redis_run *run)
 {
-    if (ahead->at == ahead->count) read_some(ahead, run);
-    expect_entries(ahead, myco_hypha_table(run->copy->hypha));
+    if (ahead->at == ahead->count) {
+        read_some(ahead, run);
+        note_keys(ahead, run);
+    }
+    myco_table_approach(
+        myco_hypha_table(run->copy->hypha), ahead->hashes, ahead->hash_count, ahead->at);
     return ahead->at < ahead->count ? &ahead->reads[ahead->at++] : NULL;
 }

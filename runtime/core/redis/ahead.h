@@ -5,24 +5,25 @@
 
 #include "base/resp.h"
 #include "core/redis/names.h"
+#include "store/table.h"
 
 struct redis_run;
 
-#define REDIS_AHEAD_MAX 64
+#define REDIS_AHEAD_MAX MYCO_TABLE_FETCH_MAX
 
 struct redis_read {
     const struct myco_slice *arguments; /* lent until the next one is asked for */
     uint32_t count;
     enum redis_command command;
-    size_t size;   /* of the whole command */
-    uint64_t hash; /* of the key that is expected; 0: none */
+    size_t size; /* of the whole command */
 };
 
 /* All is private. */
 struct redis_ahead {
     struct myco_slice rest;
     struct myco_resp_reader reader;
-    unsigned at, count;
+    unsigned at, count, hash_count;
+    uint64_t hashes[REDIS_AHEAD_MAX]; /* of the keys that will be looked at */
     struct redis_read reads[REDIS_AHEAD_MAX];
     struct myco_slice arguments[REDIS_AHEAD_MAX * 4];
 };

@@ -6,7 +6,8 @@
 #include "base/hash.h"
 #include "base/mem.h"
 
-#define FEW 8
+#define FEW  8
+#define MANY 128
 
 struct redis_undo {
     uint32_t at;
@@ -53,21 +54,19 @@ const struct myco_write *redis_draft_find(const struct redis_draft *draft, struc
 
 static void make_index(struct redis_draft *draft)
 {
-    draft->index_size = draft->capacity * 2;
+    draft->index_size = draft->capacity * 4;
     myco_free(draft->index);
     draft->index = myco_alloc(draft->index_size * sizeof *draft->index);
     for (uint32_t i = 0; i < draft->count; i++) *slot_of(draft, draft->writes[i].key) = i + 1;
 }
 
-static void add(struct redis_draft *draft, const struct myco_write *write)
+/* Who writes more than a few mostly writes many: it grows in large steps. */
+static void make_room(struct redis_draft *draft)
 {
-    if (!draft->writes || draft->count == draft->capacity) {
-        draft->capacity = draft->capacity ? draft->capacity * 2 : FEW;
-        draft->writes = myco_realloc(draft->writes, draft->capacity * sizeof *draft->writes);
-        if (draft->capacity > FEW) make_index(draft);
-    }
-    if (draft->index_size) *slot_of(draft, write->key) = draft->count + 1;
-    draft->writes[draft->count++] = *write;
+    if (draft->writes && draft->count < draft->capacity) return;
+    draft->capacity = !draft->capacity ? FEW : draft->capacity == FEW ? MANY : draft->capacity * 2;
+    draft->writes = myco_realloc(draft->writes, draft->capacity * sizeof *draft->writes);
+    if (draft->capacity > FEW) make_index(draft);
 }
 
 static void note(struct redis_draft *draft, const struct myco_write *before)
@@ -87,10 +86,15 @@ static size_t size_of(const struct myco_write *write)
 
 void redis_draft_write(struct redis_draft *draft, const struct myco_write *write)
 {
-    struct myco_write *there = find(draft, write->key);
+    make_room(draft);
+    uint32_t *slot = draft->index_size ? slot_of(draft, write->key) : NULL;
+    struct myco_write *there = !slot   ? find(draft, write->key)
+                               : *slot ? &draft->writes[*slot - 1]
+                                       : NULL;
     draft->size += size_of(write);
     if (!there) {
-        add(draft, write);
+        if (slot) *slot = draft->count + 1;
+        draft->writes[draft->count++] = *write;
         return;
     }
     draft->size -= size_of(there);

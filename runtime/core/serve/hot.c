@@ -55,15 +55,17 @@ static void count_one(
     struct core_hot *hot, uint64_t septum, uint32_t hypha, struct myco_slice key, uint32_t times)
 {
     uint64_t hash = myco_hash(key.data, key.size) ^ septum;
-    struct hot_key *coldest = &hot->keys[0];
+    uint64_t least = UINT64_MAX; /* count and place: found without a branch */
     for (uint32_t i = 0; i < hot->count; i++) {
         struct hot_key *known = &hot->keys[i];
         if (known->hash == hash && known->septum == septum) {
             known->count += times;
             return;
         }
-        if (known->count < coldest->count) coldest = known;
+        uint64_t rank = (uint64_t)known->count << 32 | i;
+        least = rank < least ? rank : least;
     }
+    struct hot_key *coldest = &hot->keys[(uint32_t)least % KEYS];
     uint32_t before = hot->count < KEYS ? 0 : coldest->count;
     if (hot->count < KEYS) coldest = &hot->keys[hot->count++];
     *coldest = (struct hot_key){.septum = septum,

@@ -273,6 +273,11 @@ bool redis_bundle_add(
     struct redis_connection *connection, struct myco_septum *septum, unsigned flags);
 void redis_bundles_send(struct redis_server *server);
 
+/* ── gets.c ── */
+
+/* Answers GETs that `in` begins with, if there are several: how many, and their bytes. */
+size_t redis_gets(struct redis_connection *connection, size_t *answered);
+
 /* ── replies.c ── answers of the core, as clients hear them */
 
 /* Its replies; or why there are none, for each of `count` commands. */

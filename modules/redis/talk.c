@@ -304,11 +304,12 @@ static void drop_command(struct redis_connection *connection)
     connection->reader.skip = skip;
 }
 
-static void note_command(struct redis_connection *connection, enum redis_command command)
+static void note_commands(
+    struct redis_connection *connection, enum redis_command command, size_t count)
 {
     connection->last = command;
-    connection->commands++;
-    connection->server->counts.commands++;
+    connection->commands += count;
+    connection->server->counts.commands += count;
 }
 
 enum step { GO_ON, SEND_RUN, STOP };
@@ -384,7 +385,7 @@ static enum step take_command(struct redis_connection *connection)
                 answer(connection, command, arguments, reader->count, bytes);
             drop_command(connection);
         }
-        if (step == GO_ON) note_command(connection, command);
+        if (step == GO_ON) note_commands(connection, command, 1);
     }
     if (arguments != few) myco_free(arguments);
     return step;
@@ -454,6 +455,18 @@ static enum step take(struct redis_connection *connection)
     return step == GO_ON && connection->at >= RUN_MAX ? SEND_RUN : step;
 }
 
+static bool take_gets(struct redis_connection *connection)
+{
+    const struct myco_resp_reader *reader = &connection->reader;
+    size_t count = 0;
+    if (connection->at || connection->is_read || reader->at || reader->skip) return false;
+    size_t size = redis_gets(connection, &count);
+    if (!size) return false;
+    drop(connection, size);
+    note_commands(connection, REDIS_DO_get, count);
+    return true;
+}
+
 static void set_limits(struct redis_connection *connection)
 {
     const struct redis_server *server = connection->server;
@@ -475,6 +488,7 @@ void redis_talk(struct redis_connection *connection)
     connection->talking = true;
     connection->last_ms = uv_now(connection->server->loop);
     while (may_go_on(connection) && connection->in.size) {
+        if (take_gets(connection)) continue;
         set_limits(connection);
         enum step step = take(connection);
         if (step == STOP) break;

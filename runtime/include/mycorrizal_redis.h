@@ -24,6 +24,12 @@ extern "C" {
 MYCO_API int myco_redis(struct myco_septum *septum, struct myco_slice commands, unsigned flags,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
+/* What GET says of keys, at once, where this node is the primary; on the loop's thread. Each value is
+ * lent until the next call on this node, or the end of the callback; its data is NULL: absent. Returns
+ * for how many of the first ones it knows: the others are for myco_redis(). */
+MYCO_API size_t myco_redis_peek(struct myco_septum *septum, const struct myco_slice *keys,
+    size_t count, struct myco_slice *values);
+
 /* Where a septum with hyphae=1 lies, as far as this node knows. */
 struct myco_redis_place {
     uint64_t primary;  /* the id of its node; 0: there is none that can be asked */

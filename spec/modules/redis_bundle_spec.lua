@@ -1,5 +1,6 @@
 -- Catches: a client that gets the reply of another one whose commands went to the primary with its own; one that is
--- left out, or served twice, when these were too much for one go; and writes of many clients that cost a record each.
+-- left out, or served twice, when these were too much for one go; writes of many clients that cost a record each; and a
+-- short way for GETs that knows less than the long one.
 
 local door <const> = require "spec.support.redis_door"
 local helper <const> = require "spec.support.helper"
@@ -69,5 +70,42 @@ describe("what several clients of Redis say at once", function()
       assert.same({ ":1", 300002, ":2" }, { client:read(), #client:read(), client:read() })
       assert.equal('"2"', client:ask("get", "n" .. i))
     end
+  end)
+end)
+
+describe("a pipeline of GETs", function()
+  it("is answered as each alone is: absent, empty, of another type, in a transaction, and for a stranger", function()
+    local folder <const> = helper.new_folder()
+    local node <const>, address = door.start(folder)
+    local client <close> = resp.connect(address)
+    finally(function()
+      helper.stop_node(node)
+      helper.remove(folder)
+    end)
+    local long <const> = ("k"):rep(10000)
+    client:ask("mset", "a", "1", "empty", "", long, "long", "large", ("x"):rep(300000))
+    client:ask("rpush", "list", "x")
+    local keys <const> = {}
+    for i = 1, 100 do keys[i] = ({ "a", "absent", "empty" })[i % 3 + 1] end
+    keys[7], keys[40], keys[41], keys[60], keys[90] = "list", long, "", "large", "large"
+    local function compare()
+      local commands <const>, alone <const>, together <const> = {}, {}, {}
+      for i, key in ipairs(keys) do
+        commands[i], alone[i] = resp.command { i % 2 == 0 and "GET" or "get", key }, client:ask("get", key)
+      end
+      client:send(table.concat(commands))
+      for i = 1, #keys do together[i] = client:read() end
+      assert.same(alone, together)
+      return together
+    end
+    assert.same({ "$-1", '""', '"1"' }, table.move(compare(), 1, 3, 1, {}))
+    client:ask("hello", 3)
+    assert.equal("_", compare()[1])
+    client:ask "multi"
+    assert.equal("+QUEUED", compare()[1])
+    client:ask "discard"
+    assert.equal(0, helper.pulse(node, { "user", "set", "ada", "--role", "reader" }).status)
+    helper.wait_until("strangers to be refused", 10, function() return client:ask("get", "a"):find "NOAUTH" end)
+    assert.matches("NOAUTH", compare()[3])
   end)
 end)

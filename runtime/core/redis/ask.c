@@ -1,10 +1,12 @@
 /* A run of Redis' commands, as the node asks that its client is connected to. What only reads, and
  * what this node leads, is answered at once, without an operation. */
+#include "base/hash.h"
 #include "core/ask/op.h"
 #include "core/hypha/copies.h"
 #include "core/redis/redis.h"
 #include "core/serve/serve.h"
 #include "mycorrizal_redis.h"
+#include "store/table_look.h"
 
 struct direct {
     struct core_token token;
@@ -41,6 +43,28 @@ void myco_core_redis(struct myco_core *core, uint64_t septum, struct myco_slice 
     op->limit = flags;
     myco_buf_bytes(&op->value, commands.data, commands.size);
     core_op_start(op);
+}
+
+size_t core_redis_peek(struct myco_core *core, uint64_t id, const struct myco_slice *keys,
+    size_t count, struct myco_slice *values)
+{
+    const struct myco_septum_record *septum = myco_state_septum(core->state, id);
+    uint64_t hashes[MYCO_TABLE_FETCH_MAX];
+    struct core_hypha *copy;
+    struct myco_table_item item;
+    if (!septum || septum->options.hyphae != 1 || septum->options.stream ||
+        septum->options.compressed || septum->hyphae[0].set.primary != core->identity.id ||
+        core_serve_table(core, id, 0, &copy))
+        return 0;
+    if (count > MYCO_TABLE_FETCH_MAX) count = MYCO_TABLE_FETCH_MAX;
+    for (size_t i = 0; i < count; i++) hashes[i] = myco_hash(keys[i].data, keys[i].size);
+    for (size_t i = 0; i < count; i++) {
+        myco_table_approach(myco_hypha_table(copy->hypha), hashes, count, i);
+        bool there = core_limits_find(core, copy, keys[i], &item);
+        if (there && item.container) return i;
+        values[i] = there ? item.value : myco_bytes(NULL, 0);
+    }
+    return count;
 }
 
 struct myco_redis_place core_redis_place(struct myco_core *core, uint64_t id)

@@ -17,6 +17,8 @@ struct core_token;
 int core_serve_redis(struct myco_core *core, struct core_hypha *copy, struct myco_slice commands,
     unsigned flags, const struct core_token *token);
 
+size_t core_redis_peek(struct myco_core *core, uint64_t septum, const struct myco_slice *keys,
+    size_t count, struct myco_slice *values);
 struct myco_redis_place core_redis_place(struct myco_core *core, uint64_t septum);
 
 /* Publishes what a run has told, now that it is committed. */

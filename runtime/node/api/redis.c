@@ -16,6 +16,14 @@ int myco_redis(struct myco_septum *septum, struct myco_slice commands, unsigned 
     return 0;
 }
 
+size_t myco_redis_peek(struct myco_septum *septum, const struct myco_slice *keys, size_t count,
+    struct myco_slice *values)
+{
+    struct myco *node = septum->node;
+    if (node_is_forked(node) || !node_on_loop(node) || !node->core || node->closing) return 0;
+    return core_redis_peek(node->core, septum->id, keys, count, values);
+}
+
 struct myco_redis_place myco_redis_place(struct myco_septum *septum)
 {
     struct myco *node = septum->node;

@@ -61,4 +61,21 @@ describe("a workflow with documents", function()
     assert.truthy(refused.err:find("name: '/tmp/x' is no name below the folder", 1, true))
     assert.truthy(refused.err:find("it has no text or bytes in content", 1, true))
   end)
+
+  it("has their names on the disk, and those of new folders, before it says that they are written", function()
+    local file <const>, synced <const> = require "mycorrizal.io.file", {}
+    local folder <const>, sync_folder <const> = helper.new_folder(), file.sync_folder
+    finally(function()
+      file.sync_folder = sync_folder
+      helper.remove(folder)
+    end)
+    function file.sync_folder(path)
+      synced[path:sub(#folder + 1)] = true
+      return sync_folder(path)
+    end
+    local side <const> = dofile "modules/connectors/documents/destination.lua"
+    local handle <const> = side.open({ path = "out", name = "name", content = "content" }, { base = folder })
+    assert(side.write(handle, require("mycorrizal.record").engine():rows { { name = "deep/a", content = "x" } }))
+    assert.same({ ["/"] = true, ["/out/"] = true, ["/out/deep/"] = true }, synced)
+  end)
 end)

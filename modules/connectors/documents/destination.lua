@@ -15,7 +15,7 @@ M.options = {
 
 function M.open(options, context)
   local folder <const> = options.path:sub(1, 1) == "/" and options.path or context.base .. "/" .. options.path
-  return { options = options, folder = folder, made = {} }
+  return { options = options, folder = folder, made = {}, changed = {} }
 end
 
 -- The folders above a file, once each.
@@ -24,6 +24,7 @@ local function make_folders(self, path)
   if self.made[folder] then return true end
   local at = folder:sub(1, 1) == "/" and "" or "."
   for name in folder:gmatch "[^/]+" do
+    if not files.exists(at .. "/" .. name) then self.changed[at .. "/"] = true end
     at = at .. "/" .. name
     files.make_folder(at, true)
   end
@@ -45,7 +46,18 @@ local function write_file(self, name, content)
   if done then done, message, code = file.sync(descriptor) end
   file.close(descriptor)
   if done then done, message, code = file.rename(passing, path) end
+  self.changed[path:match "^.*/"] = true
   return done and true or nil, message, code
+end
+
+-- Names are on the disk before a position says that their records are.
+local function sync_folders(self)
+  for folder in pairs(self.changed) do
+    local done, message, code = file.sync_folder(folder)
+    if not done then return nil, message, code end
+    self.changed[folder] = nil
+  end
+  return true
 end
 
 -- What is wrong with a name: it would lie elsewhere.
@@ -69,6 +81,8 @@ function M.write(self, batch)
       if not done then return nil, message, code end
     end
   end
+  local done, message, code = sync_folders(self)
+  if not done then return nil, message, code end
   return true, failures
 end
 

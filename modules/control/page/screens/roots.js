@@ -78,7 +78,14 @@ export function roots(nodes, daemons) {
   const sites = bunches(shown, here);
   const width = isThin ? 360 : 1000;
   const top = (isThin ? 36 : 48) + Math.min(5, shown.length - 1) * (isThin ? 3 : 5);
-  const nodeX = (/** @type {number} */ i) => ((i + 0.5) * width) / shown.length;
+  // Each node is above its bunches, and has a column without any, too.
+  const columns = [...shown.keys(), -1].flatMap((at) => {
+    const own = sites.filter((one) => one.at === at);
+    return own.length || at < 0 ? own : [{ at, site: "", own: [] }];
+  });
+  const columnX = (/** @type {number} */ i) => ((i + 0.5) * width) / columns.length;
+  const places = columns.map(({ at }) => at);
+  const nodeX = (/** @type {number} */ at) => columnX((places.indexOf(at) + places.lastIndexOf(at)) / 2);
   const parts = [];
 
   shown.forEach((_, i) =>
@@ -86,13 +93,14 @@ export function roots(nodes, daemons) {
       if (k < 5) parts.push(arch(nodeX(i), nodeX(i + k + 1), top, 10 + (k + 1) * (isThin ? 8 : 13)));
     }),
   );
-  sites.forEach(({ at, site, own }, s) => {
-    const x = ((s + 0.5) * width) / sites.length;
+  columns.forEach(({ at, site, own }, s) => {
+    if (!own.length) return;
+    const x = columnX(s);
     const fork = top + 46 + (s % 2) * 8;
     const d = `M${nodeX(at)} ${top}C${nodeX(at)} ${top + 34} ${x} ${fork - 34} ${x} ${fork}`;
     if (at >= 0) parts.push(h("path", { class: "thread", "stroke-width": strength(own), d }));
     own.slice(0, TIPS_MAX).forEach((daemon, i) => {
-      const room = Math.min(isThin ? 8 : 16, width / sites.length / Math.min(own.length, TIPS_MAX));
+      const room = Math.min(isThin ? 8 : 16, width / columns.length / Math.min(own.length, TIPS_MAX));
       const tipX = x + (i - (Math.min(own.length, TIPS_MAX) - 1) / 2) * room;
       const tipY = fork + 34 + [0, 9, 3, 13, 6, 1, 10][i % 7];
       const isAway = daemon.state === "away";

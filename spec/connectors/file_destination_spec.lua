@@ -230,6 +230,30 @@ describe("a file as a destination", function()
       assert.equal('{"id":2}\n', read(names()[1]))
     end)
 
+    -- The stored place still speaks of the one before it.
+    for when, after_death in pairs {
+      ["as it is begun"] = function() assert(os.remove(folder .. "/own/begun")) end,
+      ["with the inode of one that was taken away"] = function(place)
+        place.file.inode = assert(file.stat(folder .. "/" .. names()[1])).ino
+        local begun <const> = read "own/begun"
+        helper.write(folder .. "/own/begun", (begun:gsub('"inode":%d+', '"inode":' .. place.file.inode)))
+      end,
+    } do
+      it("is not taken for a finished one when it is cut off " .. when, function()
+        local output <const> = open { whole = true }
+        assert(output:write { { id = 1 } })
+        local place <const>, stored <const> = flush(output, true)
+        stored()
+        assert(os.remove(folder .. "/out.jsonl"))
+        assert(output:write { { id = 2 } })
+        output:close()
+        after_death(place)
+        open({ whole = true }, place):close()
+        assert.is_nil(read())
+        assert.equal(when == "as it is begun" and 1 or 0, #names())
+      end)
+    end
+
     it("leaves nothing of one that was never stored", function()
       local output <const> = open { whole = true }
       assert(output:write { { id = 1 } })

@@ -47,9 +47,10 @@ local function dated(path, began)
   return free((stem or path) .. os.date("!-%Y%m%dT%H%M%S", began), extension or "")
 end
 
+-- One that no other file had: a stored place may still say that a file of its name is finished.
 local function hidden(path)
   local folder, name = path:match("^(.*/)([^/]*)$")
-  return free(folder .. "." .. name, ".part")
+  return ("%s.%s.%x-%x.part"):format(folder, name, math.floor(loop.wall_ms()), math.random(1 << 32))
 end
 
 -- Gives a finished file the name that it was made for.

@@ -62,9 +62,11 @@ function Journal:add(output)
   return ok, message, code
 end
 
+-- By its name, too: the inode of a file that was taken away is soon another one's.
 local function index_of(self, mark)
   for i = #self.begun, 1, -1 do
-    if mark and self.begun[i].inode == mark.inode and self.begun[i].device == mark.device then return i end
+    local begun <const> = self.begun[i]
+    if mark and begun.inode == mark.inode and begun.device == mark.device and begun.path == mark.path then return i end
   end
 end
 

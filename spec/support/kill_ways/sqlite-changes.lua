@@ -15,7 +15,7 @@ local WORK <const> = [[begin immediate;
   with recursive n(i) as (select 1 union all select i + 1 from n where i < 500)
     insert into orders (cents) select i % 1009 from n;
   update orders set cents = cents + 1 where id % 97 = PLACE;
-  update orders set id = -id where id % 997 = PLACE;
+  update or ignore orders set id = -id where id % 997 = PLACE;
   delete from orders where id % 499 = PLACE;
   commit]]
 

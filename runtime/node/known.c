@@ -56,6 +56,7 @@ void node_known_save(struct myco *node)
     struct myco_buf text = {0};
     char addr[MYCO_ADDR_TEXT_MAX];
     unsigned count = 0;
+    if (!core->swim) return; /* it could not be started */
     for (int votes = 1; votes >= 0; votes--) {
         MYCO_MAP_EACH (struct myco_member_record, record, &core->state->members) {
             if (count == MYCO_KNOWN_MAX) break;

@@ -76,22 +76,36 @@ static int open_store(struct myco *node, struct myco_err *err)
     return rc;
 }
 
-/* Asked without the loop, which may be the host's: nothing of its may run inside of our call. */
-static bool is_taken(const struct myco_addr *addr)
+/* The port of a node that is being opened. */
+struct port {
+    struct myco_addr bound; /* by UDP */
+    int held; /* a socket that keeps others from it in TCP while the data is loaded; -1: none */
+};
+
+static void let_go(struct port *port)
+{
+    if (port->held >= 0) close(port->held);
+    port->held = -1;
+}
+
+/* false: it is taken. Without the loop, which may be the host's: nothing of its may run inside of
+ * our call. */
+static bool hold(struct port *port)
 {
     struct sockaddr_storage address;
     int one = 1;
-    myco_addr_to_sockaddr(addr, &address);
+    myco_addr_to_sockaddr(&port->bound, &address);
     socklen_t size =
         address.ss_family == AF_INET6 ? sizeof(struct sockaddr_in6) : sizeof(struct sockaddr_in);
     int fd = myco_os_socket(address.ss_family, SOCK_STREAM);
-    if (fd < 0) return false; /* listening will say what is wrong */
+    if (fd < 0) return true; /* listening will say what is wrong */
     setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one);
     int rc = bind(fd, (struct sockaddr *)&address, size);
     if (rc == 0) rc = listen(fd, 1);
     bool taken = rc != 0 && errno == EADDRINUSE;
-    close(fd);
-    return taken;
+    port->held = fd;
+    if (rc != 0) let_go(port);
+    return !taken;
 }
 
 /* Without TLS whoever reaches the port is a member: that shall not happen by an oversight. */
@@ -109,7 +123,7 @@ static int check_exposed(
 
 /* Peers reach one port by TCP and UDP: where any free one will do, try until one is free in
  * both. */
-static int open_sockets(struct myco *node, struct myco_addr *bound, struct myco_err *err)
+static int open_sockets(struct myco *node, struct port *port, struct myco_err *err)
 {
     struct myco_addr wanted;
     int rc = myco_addr_parse(&wanted, node->listen, err);
@@ -118,11 +132,11 @@ static int open_sockets(struct myco *node, struct myco_addr *bound, struct myco_
     if (rc) return rc;
     for (int tries = 0; tries < PORT_TRIES; tries++) {
         rc = myco_uv_env_open(
-            &node->env, node->loop, &wanted, bound, &node->log, &node->metrics, err);
+            &node->env, node->loop, &wanted, &port->bound, &node->log, &node->metrics, err);
         if (rc) return myco_err_wrap(err, "listen %s (UDP)", node->listen);
         if (!node->identity.id) rc = node_data_open(node, err);
         if (rc) return rc;
-        if (wanted.port || !is_taken(bound)) return 0;
+        if (wanted.port || hold(port)) return 0;
         myco_uv_env_close(node->env, NULL, NULL);
         node->env = NULL;
     }
@@ -225,9 +239,10 @@ static int load_anew(struct myco *node, const struct myco_keys *keys, struct myc
     return rc ? rc : load_core(node, keys, err);
 }
 
-static int open_core(struct myco *node, const struct myco_addr *bound,
-    const struct myco_addr *advertise, struct myco_err *err)
+static int open_core(
+    struct myco *node, struct port *port, const struct myco_addr *advertise, struct myco_err *err)
 {
+    const struct myco_addr *bound = &port->bound;
     struct myco_keys keys = {0};
     find_gossip_key(node);
     int rc = node->key ? myco_keys_read(node->key, &node->log, &keys, err) : 0;
@@ -257,6 +272,7 @@ static int open_core(struct myco *node, const struct myco_addr *bound,
     net.renew_list = node_guests_sign(node->guests) ? node_guests_renew : NULL;
     net.trusts = node->guests ? node_guests_trust : NULL;
     net.guard_data = node->guests;
+    let_go(port);
     rc = myco_net_open(&net, &events, &node->net, NULL, err);
     if (rc) return myco_err_wrap(err, "listen %s (TCP)", node->listen);
     myco_addr_text(bound, node->listen_text);
@@ -304,13 +320,15 @@ static int open_bridge(struct myco *node, struct myco_err *err)
 
 int node_parts_open(struct myco *node, struct myco_err *err)
 {
-    struct myco_addr bound = {0}, advertise = {0};
+    struct port port = {.held = -1};
+    struct myco_addr advertise = {0};
     int rc = read_advertise(node, &advertise, err);
     if (rc == 0) rc = node_join_read(node, err);
     if (rc == 0) rc = open_policies(node, err);
-    if (rc == 0) rc = open_sockets(node, &bound, err);
+    if (rc == 0) rc = open_sockets(node, &port, err);
     if (rc == 0) rc = open_store(node, err);
-    if (rc == 0) rc = open_core(node, &bound, &advertise, err);
+    if (rc == 0) rc = open_core(node, &port, &advertise, err);
+    let_go(&port);
     if (rc == 0) rc = open_bridge(node, err);
     if (rc) return rc;
     node_join_start(node);

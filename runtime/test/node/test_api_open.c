@@ -125,6 +125,12 @@ static void test_addresses(void)
     char path[160], taken[32];
     const int types[] = {SOCK_STREAM, SOCK_DGRAM};
     kit_options(&options, "addr", path);
+    struct myco *node = kit_open(&options);
+    kit_ready(node);
+    /* So much that there is a snapshot: from now on it knows members before it has a port. */
+    for (int i = 0; i < 1200; i++)
+        if (myco_sync(node, KIT_WAIT_MS, &err)) bail_out("%s", err.message);
+    myco_close(node);
     for (int i = 0; i < 2; i++) {
         int fd = occupy(types[i], taken);
         options.listen = taken;

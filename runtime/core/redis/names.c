@@ -32,33 +32,21 @@ static const struct moving {
     {"sort", 2, "store"}, {"georadius", 6, "store"}, {"georadiusbymember", 5, "store"}};
 
 static uint16_t places[INDEX_SIZE]; /* command + 1; 0 is free */
-static uint64_t
-    wholes[REDIS_COMMAND_COUNT]; /* of names that are a few letters: start_of(); else 0 */
 static const struct moving *moving_of[REDIS_COMMAND_COUNT];
 static bool is_filled;
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 
-/* The first eight bytes, letters in lower case. */
-static uint64_t start_of(const char *name, size_t size)
+static uint32_t place_of(const char *name, size_t size)
 {
-    uint64_t start = 0;
-    for (size_t i = 0; i < size && i < 8; i++) start = start << 8 | (uint8_t)(name[i] | 32);
-    return start;
-}
-
-static uint32_t place_of(uint64_t start, size_t size)
-{
-    return (uint32_t)((start + size) * UINT64_C(0x9e3779b97f4a7c15) >> 32) % INDEX_SIZE;
+    uint32_t hash = (uint32_t)size;
+    for (size_t i = 0; i < size; i++) hash = hash * 31 + ((uint32_t)name[i] | 32);
+    return (hash ^ hash >> 9) % INDEX_SIZE;
 }
 
 static void fill_index(void)
 {
     for (unsigned i = 0; i < REDIS_COMMAND_COUNT; i++) {
-        const char *name = redis_names[i].name;
-        size_t size = strlen(name);
-        uint32_t place = place_of(start_of(name, size), size);
-        if (size <= 8 && strspn(name, "abcdefghijklmnopqrstuvwxyz") == size)
-            wholes[i] = start_of(name, size);
+        uint32_t place = place_of(redis_names[i].name, strlen(redis_names[i].name));
         while (places[place]) place = (place + 1) % INDEX_SIZE;
         places[place] = (uint16_t)(i + 1);
         for (size_t k = 0; k < sizeof movings / sizeof *movings; k++)
@@ -86,11 +74,9 @@ enum redis_command redis_find_command(struct myco_slice name)
 {
     need_index();
     if (name.size > NAME_SIZE_MAX) return REDIS_COMMAND_COUNT;
-    uint64_t start = start_of(name.data, name.size);
-    uint32_t place = place_of(start, name.size);
+    uint32_t place = place_of(name.data, name.size);
     for (; places[place]; place = (place + 1) % INDEX_SIZE)
-        if ((name.size - 1 < 8 && wholes[places[place] - 1] == start) ||
-            redis_is_word(name, redis_names[places[place] - 1].name))
+        if (redis_is_word(name, redis_names[places[place] - 1].name))
             return (enum redis_command)(places[place] - 1);
     return REDIS_COMMAND_COUNT;
 }

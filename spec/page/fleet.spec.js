@@ -117,6 +117,30 @@ test("of a range that is paused one is refused: it is named, and stays chosen", 
   await page.context().close();
 });
 
+test("an undo takes back the pause of one that had failed, and says of one that had ended that it can't", async () => {
+  const define = (name, steps) =>
+    cluster.ask("POST", "/definitions", { path: `${name}.lua\nreturn { on = { site = "porto" }, ${steps} }` });
+  const stateOf = async (name) => (await cluster.ask("GET", `/workflows?all=true&q=${name}`)).items[0]?.state;
+  await define("c-ended", '{ "generate", count = 1 }, { "stream", stream = "out" }');
+  await define("c-failed", '{ "generate" }, { "file", connection = "none" }');
+  await until("their ends", async () => (await stateOf("c-ended")) === "done");
+  const failed = await until("a failure", async () => (await stateOf("c-failed")).match(/failed|wrong/)?.[0]);
+  const { page } = await openPage(browser, `${cluster.url}/#/workflows?q=c-`);
+  await signIn(page, cluster.credential);
+  await page.getByLabel("Choose c-ended").click();
+  await page.getByLabel("Choose c-failed").click();
+  await page.getByRole("button", { name: "Pause…" }).click();
+  await page.getByRole("button", { name: "Pause 2 workflows" }).click();
+  await page.getByRole("button", { name: "Undo" }).click();
+  await page
+    .getByText(/^Not all are as before\. c-ended: it was done, and stays as it is now$/)
+    .first()
+    .waitFor();
+  await until("the failure again", async () => (await stateOf("c-failed")) === failed);
+  assert.match(JSON.stringify(await cluster.ask("GET", "/audit?limit=3")), /workflow start/);
+  await page.context().close();
+});
+
 test("daemons are revoked together; who may not has nothing to choose", async () => {
   const reader = await openPage(browser, `${cluster.url}/#/daemons`);
   await signIn(reader.page, (await cluster.ask("PUT", "/users/rea", { role: "reader" })).credential);

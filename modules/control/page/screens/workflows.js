@@ -69,8 +69,16 @@ const COLUMNS = [
   },
 ];
 
-/** @type {Record<string, "start" | "pause">} what brings one into that state again */
-const BACK = { running: "start", starting: "start", paused: "pause" };
+/**
+ * Takes back a start or a pause. What had ended can't be made to have ended again.
+ * @param {Flow} flow as it was before
+ * @param {"start" | "pause"} verb
+ */
+async function takeBack({ name, state }, verb) {
+  if (state === "stopped" || state === "done") throw new Error(`it was ${state}, and stays as it is now`);
+  const back = state === "paused" ? "pause" : "start";
+  if (back !== verb) await tell(name, back);
+}
 
 /**
  * @param {"start" | "pause"} verb
@@ -84,7 +92,7 @@ const deed = (verb, done, effect) => ({
   effect,
   command: `workflow ${verb}`,
   act: ({ name }) => tell(name, verb),
-  undo: ({ name, state }) => (BACK[state] && BACK[state] !== verb ? tell(name, BACK[state]) : undefined),
+  undo: (flow) => takeBack(flow, verb),
 });
 
 const DEEDS = [

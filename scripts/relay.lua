@@ -1,4 +1,4 @@
--- A wire between two ports of this machine that can be cut: for demonstrations and tests of what a network does.
+-- A wire between two ports of this machine that can be cut, or slow: for demonstrations and tests of what a network does.
 
 local stream <const> = require "mycorrizal.io.stream"
 local task <const> = require "mycorrizal.task"
@@ -7,15 +7,29 @@ local M <const> = {}
 
 ---@class relay
 ---@field address string
+---@field carried integer bytes
 ---@field private to string
+---@field private pause number?
 ---@field private listener myco.listener?
 ---@field private open table<table, true>
 local Relay <const> = {}
 Relay.__index = Relay
 
+local PIECE <const> = 1009 -- bytes of a slow one at once: no message ends there
+
+local function carry(self, bytes, into)
+  self.carried = self.carried + #bytes
+  if not self.pause then return into:write(bytes) end
+  for at = 1, #bytes, PIECE do
+    task.sleep(self.pause)
+    if not into:write(bytes:sub(at, at + PIECE - 1)) then return false end
+  end
+  return true
+end
+
 local function pump(self, from, into)
   for bytes in function() return (from:read()) end do
-    if not into:write(bytes) then break end
+    if not carry(self, bytes, into) then break end
   end
   from:close()
   into:close()
@@ -46,9 +60,10 @@ end
 
 --- One that leads to this address.
 ---@param to string
+---@param pause number? seconds before each kB
 ---@return relay
-function M.new(to)
-  local self = setmetatable({ address = "127.0.0.1:0", to = to, open = {} }, Relay)
+function M.new(to, pause)
+  local self = setmetatable({ address = "127.0.0.1:0", to = to, pause = pause, open = {}, carried = 0 }, Relay)
   self:join()
   return self
 end

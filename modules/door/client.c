@@ -19,6 +19,11 @@ size_t door_unsent(const struct door_client *client)
     return client->out.size + client->cipher.size + client->sending.size;
 }
 
+size_t door_untaken(const struct door_client *client)
+{
+    return client->out.size + client->cipher.size + client->socket.write_queue_size;
+}
+
 /* ── The end ── */
 
 static void on_closed(uv_handle_t *handle)

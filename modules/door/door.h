@@ -87,8 +87,9 @@ void door_go_on(struct door_client *client);  /* … until this */
 void door_end(struct door_client *client);    /* closes it once all was sent */
 void door_shut(struct door_client *client);   /* at once */
 void door_secure(struct door_client *client); /* all is TLS from now on, but for what is in `out` */
-/* What it has not taken. */
+/* What is kept for it; and what of that the system has not taken. */
 size_t door_unsent(const struct door_client *client);
+size_t door_untaken(const struct door_client *client);
 
 /* ── Between door.c and client.c ── */
 

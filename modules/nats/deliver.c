@@ -1,5 +1,5 @@
 /* Subscriptions of clients, and what they get. A client that does not take its messages is closed before they fill the
- * memory: nobody else waits for it. */
+ * memory. */
 #include <stdio.h>
 #include <string.h>
 
@@ -91,6 +91,7 @@ void nats_deliver(
         door_shut(&client->door);
     } else {
         door_send(&client->door);
+        nats_stall(client);
     }
 }
 

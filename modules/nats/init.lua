@@ -27,7 +27,7 @@ local SERVICE <const> = "nats"
 
 local function read_limits(options)
   local limits = {}
-  for _, name in ipairs { "patience", "ping" } do
+  for _, name in ipairs { "patience", "ping", "stall" } do
     local ms <const>, message, code = text.parse_duration(options[name])
     if not ms then return nil, ("option %s: %s"):format(name, message), code end
     limits[name] = ms
@@ -170,6 +170,7 @@ return {
     payload = { type = "string", default = "1MiB", doc = "of a message, at most 8MiB" },
     unread = { type = "string", default = "64MiB", doc = "of messages that a client does not take: then it is closed" },
     patience = { type = "string", default = "10s", doc = "for a client to take something: then it is closed" },
+    stall = { type = "string", default = "100ms", doc = "a publisher waits for a subscriber that is far behind" },
     ping = { type = "string", default = "2m", doc = "a client that was silent so long is asked whether it is there" },
   },
 
@@ -190,7 +191,7 @@ return {
       calls = calls, node = itself, loop = ours, host = host, port = math.tointeger(tonumber(port)),
       certificate = given "certificate", key = given "key", authorities = given "clients",
       clients = options.connections, patience = limits.patience, payload = limits.payload, unread = limits.unread,
-      subscriptions = options.subscriptions, ping = limits.ping, everybody = options.everybody,
+      subscriptions = options.subscriptions, ping = limits.ping, stall = limits.stall, everybody = options.everybody,
       on_connect = function(...) start_connect(self, ...) end,
       may = function(user, since, writes, name, is_bucket)
         local system <const> = is_bucket and "mycel" or "cytoplasm"

@@ -170,7 +170,8 @@ static int get_function(lua_State *L, const char *name)
 }
 
 /* open { calls =, node =, loop =, host =, port =, certificate =, key =, authorities =, clients =, patience =, payload =,
- * unread =, subscriptions =, ping =, everybody =, on_connect =, may =, on_request =, on_subscribed =, on_closed =, on_trouble = } */
+ * unread =, subscriptions =, ping =, stall =, everybody =, on_connect =, may =, on_request =, on_subscribed =,
+ * on_closed =, on_trouble = } */
 static int open_server(lua_State *L)
 {
     struct myco_err err = {0};
@@ -187,7 +188,8 @@ static int open_server(lua_State *L)
         .payload_max = (size_t)get_integer(L, "payload"),
         .unread_max = (size_t)get_integer(L, "unread"),
         .subscriptions_max = (unsigned)get_integer(L, "subscriptions"),
-        .ping_ms = (unsigned)get_integer(L, "ping")};
+        .ping_ms = (unsigned)get_integer(L, "ping"),
+        .stall_ms = (unsigned)get_integer(L, "stall")};
     uv_loop_t *loop = get_pointer(L, "loop");
     struct holder given = {.on_connect = get_function(L, "on_connect"),
         .may = get_function(L, "may"),
@@ -274,13 +276,14 @@ static void set_field(lua_State *L, const char *name, uint64_t number)
 static int push_counts(lua_State *L)
 {
     const struct nats_server *server = check_server(L);
-    lua_createtable(L, 0, 7);
+    lua_createtable(L, 0, 8);
     set_field(L, "connections", server->door->accepted);
     set_field(L, "open", server->door->client_count);
     set_field(L, "refused", server->door->refused);
     set_field(L, "received", server->counts.in);
     set_field(L, "sent", server->counts.out);
     set_field(L, "slow", server->counts.slow);
+    set_field(L, "stalls", server->counts.stalls);
     set_field(L, "dropped", server->counts.dropped);
     return 1;
 }

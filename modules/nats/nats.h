@@ -45,11 +45,12 @@ struct nats_options {
     size_t payload_max, unread_max;
     unsigned subscriptions_max; /* of a client */
     unsigned ping_ms;           /* after so long a silence a client is asked whether it is there */
+    unsigned stall_ms;          /* a publisher waits for a subscriber that is far behind; 0: never */
 };
 
 struct nats_counts {
-    uint64_t in, out, slow,
-        dropped; /* messages; clients that were too slow; messages without room */
+    uint64_t in, out, dropped; /* messages; the last: without room */
+    uint64_t slow, stalls;     /* clients that were too slow; times that a publisher waited for one */
 };
 
 struct nats_server {
@@ -57,6 +58,9 @@ struct nats_server {
     struct nats_options options;
     struct nats_events events;
     uv_timer_t beat;         /* pings */
+    uv_timer_t look;         /* after those in `stalled`, while there are some */
+    struct myco_list stalled;
+    struct nats_client *publisher; /* whose message is being delivered, or NULL */
     struct myco_buf info;    /* JSON without its end */
     struct myco_buf headers; /* of the message that is being published, ours */
     struct myco_buf block;   /* of the one that is being delivered, theirs */
@@ -77,6 +81,11 @@ struct nats_client {
     bool may_all;
     bool is_ahead, wants_all_done; /* it waits until more of what it began is done; all of it */
     bool is_in_line; /* jetstream.lua has not begun all that it asked: nothing overtakes that */
+    bool is_given_up; /* it is far behind, and nobody waits for it any more */
+    struct {
+        struct myco_list link;
+        uint64_t subscriber, until_ms;
+    } stall; /* it waits for one that is far behind */
     unsigned begun;
     size_t begun_size;
     uint64_t inbox; /* the key of the subscription that was answered last */
@@ -173,6 +182,11 @@ void nats_unsubscribe(struct nats_client *client, struct myco_slice sid, uint64_
 void nats_unsubscribe_all(struct nats_client *client);
 /* Rights have changed: what it may not hear any more ends. */
 void nats_judge(struct nats_client *client, bool may_all);
+
+/* ── stall.c ── */
+
+/* It got a message: whoever published that here waits, if need be. */
+void nats_stall(struct nats_client *subscriber);
 
 /* ── headers.c ── */
 

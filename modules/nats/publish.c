@@ -159,7 +159,9 @@ void nats_publish(struct nats_client *client, struct myco_slice subject, struct 
     nats_agree(client);
     server->counts.in++;
     if (headers.size || client->wants_no_echo) rc = read_headers(client, headers, &msg, &err);
+    server->publisher = client;
     if (!rc) rc = server->options.calls->publish_now(server->options.node, &msg, &receivers, &err);
+    server->publisher = NULL;
     if (rc == MYCO_EBUSY) {
         rc = keep_or_wait(client, &msg, headers);
         if (rc) nats_error(client, "%s", server->options.calls->strerror(rc));

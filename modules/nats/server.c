@@ -27,6 +27,7 @@ static void on_opened(struct door_client *door)
 {
     struct nats_client *client = (struct nats_client *)door;
     client->server = nats_of(door->door);
+    myco_list_init(&client->stall.link);
     nats_greet(client);
     if (door->door->tls) door_secure(door);
 }
@@ -34,6 +35,7 @@ static void on_opened(struct door_client *door)
 static void on_client_closed(struct door_client *door)
 {
     struct nats_client *client = (struct nats_client *)door;
+    if (client->server) myco_list_remove(&client->stall.link); /* none: it was refused at once */
     nats_unsubscribe_all(client);
     myco_map_free(&client->subscriptions);
     myco_map_free(&client->allowed);
@@ -73,7 +75,7 @@ static void on_over(void *data)
     if (events.closed) events.closed(events.data);
 }
 
-static void on_beat_closed(uv_handle_t *timer)
+static void on_timer_closed(uv_handle_t *timer)
 {
     door_drop(((struct nats_server *)timer->data)->door);
 }
@@ -97,8 +99,11 @@ struct nats_server *nats_open(uv_loop_t *loop, const struct door_options *door,
         return NULL;
     }
     uv_timer_init(loop, &server->beat);
-    server->beat.data = server;
+    uv_timer_init(loop, &server->look);
+    server->beat.data = server->look.data = server;
     door_keep(server->door);
+    door_keep(server->door);
+    myco_list_init(&server->stalled);
     uv_timer_start(&server->beat, on_beat, options->ping_ms, options->ping_ms / 2);
     uv_unref((uv_handle_t *)&server->beat);
     return server;
@@ -106,7 +111,8 @@ struct nats_server *nats_open(uv_loop_t *loop, const struct door_options *door,
 
 void nats_close(struct nats_server *server)
 {
-    uv_close((uv_handle_t *)&server->beat, on_beat_closed);
+    uv_close((uv_handle_t *)&server->beat, on_timer_closed);
+    uv_close((uv_handle_t *)&server->look, on_timer_closed);
     door_close(server->door);
 }
 

@@ -130,9 +130,12 @@ static void split(struct line *line, const uint8_t *at, const uint8_t *end)
     }
 }
 
-static bool is_word(struct myco_slice word, const char *name)
+/* Most clients write it as `name` is. */
+static inline bool is_word(struct myco_slice word, const char *name)
 {
-    return word.size == strlen(name) && strncasecmp(word.data, name, word.size) == 0;
+    size_t size = strlen(name);
+    return word.size == size &&
+           (memcmp(word.data, name, size) == 0 || strncasecmp(word.data, name, size) == 0);
 }
 
 bool nats_read_number(struct myco_slice word, uint64_t *number)
@@ -240,13 +243,14 @@ size_t nats_received(struct door_client *door, const uint8_t *bytes, size_t size
     struct nats_client *client = (struct nats_client *)door;
     const uint8_t *at = bytes, *end = bytes + size;
     while (at < end && goes_on(client)) {
-        struct line line = {.end = end};
+        struct line line; /* not cleared: this is the path of every message */
         size_t left = (size_t)(end - at), used = 1;
         const uint8_t *feed = memchr(at, '\n', left < NATS_LINE_MAX ? left : NATS_LINE_MAX);
         if (!feed && left >= NATS_LINE_MAX) nats_refuse(client, "Maximum Control Line Exceeded");
         if (!feed) break;
         const uint8_t *last = feed > at && feed[-1] == '\r' ? feed - 1 : feed;
         line.next = feed + 1;
+        line.end = end;
         split(&line, at, last);
         if (line.count && is_word(line.words[0], "CONNECT")) {
             const uint8_t *json = (const uint8_t *)line.words[0].data + line.words[0].size;

@@ -6,6 +6,7 @@ local certificates <const> = require "spec.support.certificates"
 local helper <const> = require "spec.support.helper"
 local plain <const> = require "spec.nats.plain"
 local secured <const> = require "mycorrizal.io.secured"
+local task <const> = require "mycorrizal.task"
 
 local start <const>, talk <const> = plain.start, plain.talk
 
@@ -99,6 +100,67 @@ describe("the nats module", function()
     assert.equal("MSG much.last 1 2\r\nhi\r\nPONG\r\n", other:ask "PUB much.last 2\r\nhi\r\n")
     slow:hang_up()
     slow:wait_end()
+  end)
+end)
+
+describe("a burst for a subscriber of the nats module", function()
+  local SIZE <const>, COUNT <const> = 100000, 400 -- far more than the system and `unread` take
+  local folder, node, subscriber, publisher
+
+  local function count(name)
+    return tonumber(helper.pulse(node, { "-e", "return node.modules.nats.handle.counts()." .. name }).out:match "%d+")
+  end
+
+  -- Returns the publisher's task.
+  local function burst(stall)
+    local address
+    node, address = start(folder, ('unread = "3MiB", stall = "%s"'):format(stall))
+    subscriber, publisher = talk(address, "{}"), talk(address, "{}")
+    subscriber:ask "SUB burst 1\r\n"
+    return task.spawn(function()
+      for i = 1, COUNT do publisher:send(("PUB burst %d\r\n%s\r\n"):format(SIZE, ("%04d"):format(i):rep(SIZE // 4))) end
+      return publisher:ask ""
+    end)
+  end
+
+  before_each(function() folder = helper.new_folder() end)
+
+  after_each(function()
+    subscriber:close()
+    publisher:close()
+    assert.equal(0, helper.stop_node(node))
+    helper.remove(folder)
+  end)
+
+  it("gets through whole: the publisher waits, and no other client", function()
+    local publishing <const> = burst "1m"
+    helper.wait_until("the publisher to wait", 20, function() return count "stalls" > 0 end)
+    local other <close> = talk(subscriber.address, "{}")
+    assert.equal("MSG else 1 2\r\nhi\r\nPONG\r\n", other:ask "SUB else 1\r\nPUB else 2\r\nhi\r\n")
+    for i = 1, COUNT do
+      assert.equal(("MSG burst 1 %d\r\n"):format(SIZE), subscriber:line())
+      assert.is_true(subscriber:line() == ("%04d"):format(i):rep(SIZE // 4) .. "\r\n")
+    end
+    assert.equal("PONG\r\n", publishing:join())
+    assert.equal(0, count "slow")
+  end)
+
+  it("goes on when the subscriber hangs up", function()
+    local publishing <const> = burst "1m"
+    helper.wait_until("the publisher to wait", 20, function() return count "stalls" > 0 end)
+    subscriber:close()
+    assert.equal("PONG\r\n", publishing:join())
+  end)
+
+  it("does not wait again for one that takes nothing", function()
+    assert.equal("PONG\r\n", burst("100ms"):join())
+    assert.equal(1, count "slow")
+    assert.is_true(count "stalls" < 10) -- the system took some, as it made its buffers larger
+  end)
+
+  it("waits for nobody when it is not to", function()
+    assert.equal("PONG\r\n", burst("0s"):join())
+    assert.same({ 1, 0 }, { count "slow", count "stalls" })
   end)
 end)
 

@@ -1,4 +1,5 @@
--- A wire between two ports of this machine that can be cut, or slow: for demonstrations and tests of what a network does.
+-- A wire between two ports of this machine that can be cut, or slow: for demonstrations and tests of what a network
+-- does.
 
 local stream <const> = require "mycorrizal.io.stream"
 local task <const> = require "mycorrizal.task"

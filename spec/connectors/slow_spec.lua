@@ -1,5 +1,5 @@
--- Servers that are slow: all comes late, and in pieces that end anywhere. Would catch: a part of an answer that is taken
--- for the whole, and a write that is given up and made again while the server is still at it.
+-- Servers that are slow: all comes late, and in pieces that end anywhere. Would catch: a part of an answer that is
+-- taken for the whole, and a write that is given up and made again while the server is still at it.
 
 local helper <const> = require "spec.support.helper"
 local http <const> = require "mycorrizal.http"

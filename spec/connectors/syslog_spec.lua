@@ -119,7 +119,7 @@ describe("the source syslog", function()
 
   it("counts what the system dropped", function()
     source = listening.start '{ "syslog", listen = "127.0.0.1:PORT", protocol = "udp" }'
-    source:signal "sigstop"
+    helper.pause(source.process)
     local sender <const>, text <const>, sent = uv.new_udp(), "<13>%d " .. ("x"):rep(1000), 30000
     sender:connect("127.0.0.1", source.port)
     for i = 1, sent do assert(sender:try_send(text:format(i), nil, nil)) end

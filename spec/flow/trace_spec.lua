@@ -81,7 +81,7 @@ describe("pulse trace", function()
     local key = key_of("a")
     local asking <close> = setmetatable({ client = assert(client.connect(cluster.nodes.a.socket)) },
       { __close = function(self) self.client:close() end })
-    cluster.nodes.c.process:kill("sigstop")
+    helper.pause(cluster.nodes.c.process)
     helper.wait_until("c to stand still", 5, function() return is_stopped(cluster.nodes.c.process.pid) end)
     local tracing = task.spawn(asking.client.request, asking.client,
       { op = "command", name = "trace", args = { name = "carts", key = key }, flags = {} })

@@ -26,11 +26,7 @@ describe("what several clients of Redis say at once", function()
 
   -- The node stands still meanwhile, so all is there in one turn of its loop.
   local function say_at_once(lines_of, after)
-    node.process:kill "sigstop"
-    helper.wait_until("the node to stand still", 10, function()
-      local stat <close> = assert(io.open(("/proc/%d/stat"):format(node.process.pid)))
-      return stat:read("a"):find "%) T "
-    end)
+    helper.pause(node.process)
     for i, client in ipairs(clients) do
       local commands <const> = {}
       for at, line in ipairs(lines_of(i)) do commands[at] = resp.command(resp.words(line)) end

@@ -110,7 +110,7 @@ describe("of a cluster that changes, pulse", function()
     repeat
       attempts = attempts + 1
       local before = #events("member.suspected")
-      node.process:kill("sigstop")
+      helper.pause(node.process)
       helper.wait_until("the suspicion", 10, function() return #events("member.suspected") > before end)
       node.process:kill("sigcont")
       helper.wait_until("it to be well", 20, function()
@@ -123,7 +123,7 @@ describe("of a cluster that changes, pulse", function()
     assert.matches("^c is suspected by [abd,]+: it answers no probe", events("member.suspected")[1].text)
 
     local dead = #events("member.dead")
-    node.process:kill("sigstop")
+    helper.pause(node.process)
     local shown = done("a", "hyphae") -- it does not wait for c
     assert.is_true(shown:find("^no answer: c\n") ~= nil or #events("member.dead") > dead)
     helper.wait_until("its death", 20, function() return #events("member.dead") > dead end)
@@ -141,7 +141,7 @@ describe("of a cluster that changes, pulse", function()
     repeat -- one that is dead already is not asked
       attempts = attempts + 1
       helper.wait_until("it to be well", 20, function() return state() == "alive" end)
-      node.process:kill("sigstop")
+      helper.pause(node.process)
       said = helper.pulse(cluster.nodes.a, { "doctor" }).err
       node.process:kill("sigcont")
     until said ~= "" or attempts == 5

@@ -38,6 +38,20 @@ function M.spawn(argv, options)
   return assert(process_module.spawn(argv, options))
 end
 
+--- Stops a process until "sigcont". Behind the signal its threads may run on for a while; behind this none does.
+---@param process myco.process
+function M.pause(process)
+  process:kill "sigstop"
+  local tasks <const> = ("/proc/%d/task/"):format(process.pid)
+  M.wait_until("a process to stand still", 10, function()
+    for id in uv.fs_scandir_next, assert(uv.fs_scandir(tasks)) do
+      local stat <close> = io.open(tasks .. id .. "/stat") -- none: that thread has ended
+      if stat and not (stat:read "a" or ""):find "%) T " then return false end
+    end
+    return true
+  end)
+end
+
 -- ── Folders ──
 
 local function remove(path)

@@ -171,6 +171,15 @@ static inline void proc_kill(struct proc *proc)
     proc_end(proc);
 }
 
+/* Behind kill() its threads may run on for a while; behind this none does. */
+static inline void proc_pause(struct proc *proc)
+{
+    int status;
+    if (kill(proc->pid, SIGSTOP) || waitpid(proc->pid, &status, WUNTRACED) != proc->pid ||
+        !WIFSTOPPED(status))
+        bail_out("%s does not stand still: %s", proc->name, proc_log(proc));
+}
+
 /* ── this program as a node ── */
 
 /* argv: --node NAME DATA JOIN EXPECT STORE ("" for none) [no_rejoin] */

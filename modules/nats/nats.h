@@ -45,29 +45,29 @@ struct nats_options {
     size_t payload_max, unread_max;
     unsigned subscriptions_max; /* of a client */
     unsigned ping_ms;           /* after so long a silence a client is asked whether it is there */
-    unsigned stall_ms;          /* a publisher waits for a subscriber that is far behind; 0: never */
+    unsigned stall_ms; /* a publisher waits for a subscriber that is far behind; 0: never */
 };
 
 struct nats_counts {
     uint64_t in, out, dropped; /* messages; the last: without room */
-    uint64_t slow, stalls;     /* clients that were too slow; times that a publisher waited for one */
+    uint64_t slow, stalls; /* clients that were too slow; times that a publisher waited for one */
 };
 
 struct nats_server {
     struct door *door;
     struct nats_options options;
     struct nats_events events;
-    uv_timer_t beat;         /* pings */
-    uv_timer_t look;         /* after those in `stalled`, while there are some */
+    uv_timer_t beat; /* pings */
+    uv_timer_t look; /* after those in `stalled`, while there are some */
     struct myco_list stalled;
     struct nats_client *publisher; /* whose message is being delivered, or NULL */
-    struct myco_buf info;    /* JSON without its end */
-    struct myco_buf headers; /* of the message that is being published, ours */
-    struct myco_buf block;   /* of the one that is being delivered, theirs */
-    struct myco_map buckets; /* that keys.c serves, by the hash of their names */
-    uint64_t mark;           /* of this server: who wants no echo */
-    bool secured;            /* clients have to say who they are */
-    bool serves_all;         /* while they have not to: those of other machines, too */
+    struct myco_buf info;          /* JSON without its end */
+    struct myco_buf headers;       /* of the message that is being published, ours */
+    struct myco_buf block;         /* of the one that is being delivered, theirs */
+    struct myco_map buckets;       /* that keys.c serves, by the hash of their names */
+    uint64_t mark;                 /* of this server: who wants no echo */
+    bool secured;                  /* clients have to say who they are */
+    bool serves_all;               /* while they have not to: those of other machines, too */
     struct nats_counts counts;
 };
 
@@ -80,7 +80,7 @@ struct nats_client {
     bool is_verbose, wants_headers, wants_no_responders, wants_no_echo;
     bool may_all;
     bool is_ahead, wants_all_done; /* it waits until more of what it began is done; all of it */
-    bool is_in_line; /* jetstream.lua has not begun all that it asked: nothing overtakes that */
+    bool is_in_line;  /* jetstream.lua has not begun all that it asked: nothing overtakes that */
     bool is_given_up; /* it is far behind, and nobody waits for it any more */
     struct {
         struct myco_list link;

@@ -130,12 +130,9 @@ static void split(struct line *line, const uint8_t *at, const uint8_t *end)
     }
 }
 
-/* Most clients write it as `name` is. */
-static inline bool is_word(struct myco_slice word, const char *name)
+static bool is_word(struct myco_slice word, const char *name)
 {
-    size_t size = strlen(name);
-    return word.size == size &&
-           (memcmp(word.data, name, size) == 0 || strncasecmp(word.data, name, size) == 0);
+    return word.size == strlen(name) && strncasecmp(word.data, name, word.size) == 0;
 }
 
 bool nats_read_number(struct myco_slice word, uint64_t *number)
@@ -233,9 +230,52 @@ static size_t take(struct nats_client *client, const struct line *line)
     return 1;
 }
 
+/* Most of what comes, in one pass: "PUB subject size", and all of its data. What it took; 0: it is something else. */
+static size_t take_plain(struct nats_client *client, const uint8_t *from, const uint8_t *end)
+{
+    enum { HEAD_MAX = MYCO_SUBJECT_SIZE_MAX + 16, DIGITS_MAX = 8 };
+    if (!client->is_connected || end - from < 4 || memcmp(from, "PUB ", 4) != 0) return 0;
+    const uint8_t *subject = from + 4, *at = subject;
+    const uint8_t *last = end - from > HEAD_MAX ? from + HEAD_MAX : end;
+    while (at<last && * at> ' ') at++;
+    if (at == subject || at == last || *at != ' ') return 0;
+    const uint8_t *digits = ++at;
+    size_t size = 0;
+    while (at < last && at - digits < DIGITS_MAX && *at >= '0' && *at <= '9')
+        size = size * 10 + (size_t)(*at++ - '0');
+    if (at == digits || size > client->server->options.payload_max ||
+        (size_t)(end - at) < size + 4 || memcmp(at, "\r\n", 2) != 0 ||
+        memcmp(at + 2 + size, "\r\n", 2) != 0)
+        return 0;
+    struct myco_slice none = {NULL, 0};
+    nats_publish(client, myco_bytes(subject, (size_t)(digits - 1 - subject)), none,
+        myco_bytes(at + 2, 0), myco_bytes(at + 2, size));
+    return (size_t)(at - from) + size + 4;
+}
+
 static bool goes_on(const struct nats_client *client)
 {
     return !client->door.is_held && !client->door.is_ending && !client->door.is_closed;
+}
+
+/* Any line, with what belongs to it. What it took; 0: more has to come. */
+static size_t take_line(struct nats_client *client, const uint8_t *at, const uint8_t *end)
+{
+    struct line line = {.end = end};
+    size_t left = (size_t)(end - at), used = 1;
+    const uint8_t *feed = memchr(at, '\n', left < NATS_LINE_MAX ? left : NATS_LINE_MAX);
+    if (!feed && left >= NATS_LINE_MAX) nats_refuse(client, "Maximum Control Line Exceeded");
+    if (!feed) return 0;
+    const uint8_t *last = feed > at && feed[-1] == '\r' ? feed - 1 : feed;
+    line.next = feed + 1;
+    split(&line, at, last);
+    if (line.count && is_word(line.words[0], "CONNECT")) {
+        const uint8_t *json = (const uint8_t *)line.words[0].data + line.words[0].size;
+        introduce(client, myco_bytes(json, (size_t)(last - json)));
+    } else if (line.count) {
+        used = take(client, &line);
+    }
+    return used ? (size_t)(line.next - at) + used - 1 : 0;
 }
 
 size_t nats_received(struct door_client *door, const uint8_t *bytes, size_t size)
@@ -243,25 +283,12 @@ size_t nats_received(struct door_client *door, const uint8_t *bytes, size_t size
     struct nats_client *client = (struct nats_client *)door;
     const uint8_t *at = bytes, *end = bytes + size;
     while (at < end && goes_on(client)) {
-        struct line line; /* not cleared: this is the path of every message */
-        size_t left = (size_t)(end - at), used = 1;
-        const uint8_t *feed = memchr(at, '\n', left < NATS_LINE_MAX ? left : NATS_LINE_MAX);
-        if (!feed && left >= NATS_LINE_MAX) nats_refuse(client, "Maximum Control Line Exceeded");
-        if (!feed) break;
-        const uint8_t *last = feed > at && feed[-1] == '\r' ? feed - 1 : feed;
-        line.next = feed + 1;
-        line.end = end;
-        split(&line, at, last);
-        if (line.count && is_word(line.words[0], "CONNECT")) {
-            const uint8_t *json = (const uint8_t *)line.words[0].data + line.words[0].size;
-            introduce(client, myco_bytes(json, (size_t)(last - json)));
-        } else if (line.count) {
-            used = take(client, &line);
-        }
+        size_t used = take_plain(client, at, end);
+        if (!used) used = take_line(client, at, end);
         if (client->door.is_ending || client->door.is_closed)
             return size; /* nothing more of it counts */
         if (!used) break;
-        at = line.next + used - 1;
+        at += used;
     }
     return (size_t)(at - bytes);
 }

@@ -32,6 +32,18 @@ static int check_token(
     return 0;
 }
 
+/* As nearly all are: tokens of characters that mean nothing, none of them empty. */
+static bool is_plain(const unsigned char *at, size_t size)
+{
+    unsigned char last = '.';
+    for (size_t i = 0; i < size; last = at[i++]) {
+        unsigned char c = at[i];
+        if (c > '>' && c != 0x7f) continue;
+        if (c <= '*' || c == '>' || c == 0x7f || (c == '.' && last == '.')) return false;
+    }
+    return last != '.';
+}
+
 int myco_subject_check(struct myco_slice subject, bool wildcards, struct myco_err *err)
 {
     const char *at = subject.data;
@@ -39,6 +51,7 @@ int myco_subject_check(struct myco_slice subject, bool wildcards, struct myco_er
     if (subject.size > MYCO_SUBJECT_SIZE_MAX) {
         return myco_err(err, MYCO_EINVAL, "subject is longer than %d bytes", MYCO_SUBJECT_SIZE_MAX);
     }
+    if (is_plain(subject.data, subject.size)) return 0;
     for (size_t from = 0; from <= subject.size;) {
         size_t to = from;
         while (to < subject.size && at[to] != '.') to++;

@@ -15,6 +15,8 @@
 #include "base/mem.h"
 #include "connectors/rows_private.h"
 
+enum { TEXT_KEPT = 64 * 1024 }; /* beyond twice what the last batch took: batches became smaller */
+
 static struct rows *check(lua_State *L)
 {
     const struct rows_format *format = lua_touserdata(L, lua_upvalueindex(1));
@@ -443,6 +445,7 @@ static int take(lua_State *L)
     rows->changes = changes;
     learn_ids(rows, batch);
     rows->set_count = rows->sent_count = rows->known_count = 0;
+    if (rows->text.capacity > TEXT_KEPT + 2 * rows->text.size) myco_buf_free(&rows->text);
     myco_buf_clear(&rows->text);
     myco_buf_clear(&rows->reason);
     if (changes)

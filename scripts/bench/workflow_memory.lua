@@ -59,7 +59,7 @@ local function measure(name, destination, ...)
   local rest, own = memory(node.process.pid)
   local count = MEGABYTES * 1000000 // #LINE // WORKFLOWS
   for i = 1, WORKFLOWS do append(("%s/in%d.jsonl"):format(folder, i), count) end
-  local most, most_own, look_ms = 0, 0, 0
+  local most, most_own, look_ms, began_ms = 0, 0, 0, loop.now_ms()
   helper.wait_until("all records", 3600, function()
     local now, now_own = memory(node.process.pid)
     most, most_own = math.max(most, now), math.max(most_own, now_own)
@@ -67,7 +67,8 @@ local function measure(name, destination, ...)
     look_ms = loop.now_ms() + 2000
     return written(node) == (count + 1) * WORKFLOWS
   end)
-  print(("%-10s  %5.1f (%4.1f)  %5.1f (%4.1f)"):format(name, rest, own, most, most_own))
+  print(("%-10s  %5.1f (%4.1f)  %5.1f (%4.1f), in %.0f s"):format(
+    name, rest, own, most, most_own, (loop.now_ms() - began_ms) / 1000))
   return math.max(rest, most)
 end
 

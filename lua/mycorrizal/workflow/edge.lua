@@ -17,6 +17,8 @@ local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
+local SPARE_MAX <const> = 64 << 10 -- bytes by which a batch may be smaller than the last, and have that one's memory
+
 local STORE_EVERY_MS <const> = 1000
 
 ---@class myco.workflow.edge
@@ -192,6 +194,7 @@ function Edge:write(batch, at, keep)
   if not self.step.side.positions then return write(self, batch, at, keep) end
   local done, message, code = self:join()
   if not done then return nil, message, code end
+  if self.copy and self.copy:size() - batch:size() > SPARE_MAX then self.copy:shrink() end
   self.copy = batch:copy(self.copy)
   crowd.note(self, self.copy:size())
   self.under_way = task.spawn(write_copy, self, at, keep)

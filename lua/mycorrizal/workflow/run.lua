@@ -95,6 +95,7 @@ function Run:open_source(step)
   done, message, code = self:remember(step, wanted)
   if not done then return nil, ("%s: %s"):format(step.name, message), code end
   local context = self:context(step, wanted)
+  source.context, source.batch_size = context, batch
   source.handle, message, code = self.trouble:insist(step.name, step.side.open, step.options, context)
   if not source.handle then return nil, ("%s: %s"):format(step.name, message), code end
   self.ahead[step] = nil
@@ -215,6 +216,7 @@ function Run:read(source)
 end
 
 function Run:move(source)
+  local _ <close> = setmetatable({}, { __close = function() crowd.rest(source.edges) end })
   local looked, why, which = self:look_again(source)
   if not looked then return nil, why, which end
   while self.status == "running" do
@@ -224,6 +226,7 @@ function Run:move(source)
     local count = batch:count()
     source.count, self.counts.read = source.count + count, self.counts.read + (source.step.origin and 0 or count)
     self.counts.bytes = self.counts.bytes + batch:used()
+    source.context.batch_size = crowd.share(source.edges, source.batch_size, batch:used())
     local done, message, code = self:pass(source, batch, part, to)
     if done then done, message, code = crowd.wait(source.edges, batch) end
     if done then done, message, code = self:look_again(source) end

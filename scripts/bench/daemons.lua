@@ -83,7 +83,7 @@ local function measure(name, connect)
   file:close()
   all.nodes[1].args = { "--config", config }
   all:start_all()
-  task.sleep(2)
+  task.sleep(10) -- it lets go of the code of its start: if that came between, one way would count TLS' code, one not
   local node, sessions = all.nodes[1], { playing = {} }
   local before = memory_of(node)
   connect(all, "https://localhost:" .. port, sessions)

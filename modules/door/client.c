@@ -166,7 +166,8 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *room);
 static void read_on(struct door_client *client)
 {
     if (client->is_closed) return;
-    bool reads = !client->is_ending && (!client->is_held || client->in.size < AHEAD_MAX);
+    bool reads = !client->is_ending && !client->has_hung_up &&
+                 (!client->is_held || client->in.size < AHEAD_MAX);
     if (reads == client->is_reading) return;
     client->is_reading = reads;
     if (reads)
@@ -197,7 +198,9 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *room)
 {
     struct door_client *client = socket->data;
     if (size < 0) {
-        door_shut(client);
+        client->has_hung_up = true;
+        if (!client->is_held || !client->in.size) door_shut(client);
+        read_on(client);
         return;
     }
     client->heard_ms = uv_now(client->door->loop);
@@ -222,6 +225,7 @@ void door_go_on(struct door_client *client)
     client->is_held = false;
     if (client->is_inside) return;
     hand_over(client);
+    if (client->has_hung_up && !client->is_held) door_shut(client);
     read_on(client);
 }
 

@@ -41,7 +41,8 @@ struct door_client {
     struct myco_buf cipher, sending; /* the same with TLS; what the system has not taken */
     size_t unsent;
     bool is_held, is_inside /* received() runs */, is_reading, is_ending, is_closed;
-    bool is_far; /* on another machine */
+    bool has_hung_up; /* while it was held: what it has said still counts */
+    bool is_far;      /* on another machine */
     char address[64];
 };
 

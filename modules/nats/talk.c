@@ -237,7 +237,7 @@ static size_t take_plain(struct nats_client *client, const uint8_t *from, const 
     if (!client->is_connected || end - from < 4 || memcmp(from, "PUB ", 4) != 0) return 0;
     const uint8_t *subject = from + 4, *at = subject;
     const uint8_t *last = end - from > HEAD_MAX ? from + HEAD_MAX : end;
-    while (at<last && * at> ' ') at++;
+    while (at != last && *at > ' ') at++;
     if (at == subject || at == last || *at != ' ') return 0;
     const uint8_t *digits = ++at;
     size_t size = 0;

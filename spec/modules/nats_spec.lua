@@ -145,6 +145,21 @@ describe("a burst for a subscriber of the nats module", function()
     assert.equal(0, count "slow")
   end)
 
+  it("is not cut short when the publisher hangs up while it waits", function()
+    burst "1m"
+    helper.wait_until("the publisher to wait", 20, function() return count "stalls" > 0 end)
+    local hasty <const>, before <const> = talk(subscriber.address, "{}"), count "stalls"
+    hasty:ask ""
+    hasty:send "PUB burst 1\r\na\r\nPUB burst 4\r\nlast\r\n"
+    helper.wait_until("the other one to wait", 20, function() return count "stalls" > before end)
+    hasty:close()
+    assert.equal(3, count "open") -- asked behind its end, which the node has seen by now
+    local has_last = false
+    for _ = 1, 2 * (COUNT + 2) do has_last = subscriber:line() == "last\r\n" or has_last end
+    assert.is_true(has_last)
+    helper.wait_until("it to be closed", 20, function() return count "open" == 2 end)
+  end)
+
   it("goes on when the subscriber hangs up", function()
     local publishing <const> = burst "1m"
     helper.wait_until("the publisher to wait", 20, function() return count "stalls" > 0 end)

@@ -39,7 +39,8 @@ Talk.__index = Talk
 ---@param options string?
 ---@return table
 function M.talk(address, options)
-  local self <const> = setmetatable({ connection = assert(stream.connect(address)), address = address, said = "" }, Talk)
+  local self <const> = setmetatable({ connection = assert(stream.connect(address)), said = "" }, Talk)
+  self.address = address
   self.info = self:line()
   if options then self:send(("CONNECT %s\r\n"):format(options)) end
   return self

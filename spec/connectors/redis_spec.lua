@@ -133,6 +133,23 @@ describe("redis", function()
     assert.equal("0", server:ask("llen", "jobs:taken:jobs"))
   end)
 
+  it("lets go of what arrived just before a kill, though nothing new comes", function()
+    local folder <const> = helper.new_folder()
+    finally(function() helper.remove(folder) end)
+    local definition <const> = helper.write(folder .. "/late.lua",
+      ('return { { "redis", url = %q, list = "few" }, { "redis", url = %q, list = "there" } }'):format(
+        server.url, server.url))
+    local function run()
+      local ran <const> = helper.spawn { helper.build .. "/bin/mycorrizal", "workflow", "run", definition, "--once" }
+      assert.equal(0, ran:wait_end(), ran.err)
+      return { server:ask("llen", "there"), (server:ask("llen", "few:taken:late")) }
+    end
+    server:tell "rpush few a b c\n"
+    assert.same({ "3", "0" }, run())
+    server:tell "rpush few:taken:late a b c\ndel few:taken:late:first\n" -- as that kill leaves it
+    assert.same({ "3", "0" }, run())
+  end)
+
   it("reads values under their keys, and says what is wrong", function()
     local folder <const> = helper.new_folder()
     finally(function() helper.remove(folder) end)

@@ -119,6 +119,7 @@ end
 local function begin_list(self, client)
   local found, message, code = read_first(self, client)
   if not found then return nil, message, code end
+  self.floor = self.at.offset -- all destinations have that, and the last run may have been killed before it let go
   self.at.offset = math.max(self.at.offset or 0, self.first)
   return true
 end

@@ -30,6 +30,7 @@ local M <const> = {}
 ---@field log "text"|"json"? lines on stderr
 ---@field log_level string? trace, debug, info, warn (default), error
 ---@field config string? Lua source of declarations, run once ready
+---@field no_nap boolean? the cluster stays awake while nothing happens
 ---@field no_rejoin boolean? with damaged data do not start, rather than set it aside and join anew
 ---@field no_lua boolean? no Lua state and no pulse in this node
 ---@field thread boolean? a loop thread of its own, so that a program which computes for long costs it no lease
@@ -98,6 +99,7 @@ local PLAIN <const> = {
 local KNOWN <const> = {
   join = true, labels = true, timeout = true, lease = true, value_size_max = true, disk_reserve = true, no_lua = true,
   insecure_network = true, no_rejoin = true, thread = true, script_time = true, script_memory = true,
+  no_nap = true,
 }
 for _, name in ipairs(PLAIN) do KNOWN[name] = true end
 
@@ -132,6 +134,7 @@ function M.for_open(given)
   out.script_ms = milliseconds(given.script_time)
   out.script_size_max = given.script_memory and text.size_bytes(given.script_memory)
   out.no_lua = given.no_lua and 1 or nil
+  out.no_nap = given.no_nap and 1 or nil
   out.no_rejoin = given.no_rejoin and 1 or nil
   out.thread = given.thread and 1 or nil
   out.insecure_network = given.insecure_network and 1 or nil

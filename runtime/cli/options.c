@@ -127,6 +127,10 @@ const struct myco_option myco_run_options[] = {
         .doc = "default deadline of every call"},
     {"lease", MYCO_OPTION_DURATION, NODE(lease_ms), .initial = "300ms", .min = 50, .max = 60000,
         .doc = "of all that a node leads; only counts when the cluster is formed"},
+    {"no_nap", MYCO_OPTION_BOOL, NODE(no_nap),
+        .doc =
+            "the cluster stays awake while nothing happens: the first operation does not wait for "
+            "a lease, and an idle node takes several times the processor"},
     {"value_size_max", MYCO_OPTION_SIZE, NODE(value_size_max), .initial = "8MiB", .min = 1024,
         .max = MYCO_VALUE_SIZE_MAX, .doc = "of one value"},
     {"disk_reserve", MYCO_OPTION_SIZE, NODE(disk_reserve), .initial = "64MiB", .min = 1,

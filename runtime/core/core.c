@@ -11,11 +11,11 @@
 #include "core/hypha/copies.h"
 #include "core/internal.h"
 #include "core/member/member.h"
+#include "core/member/nap.h"
 #include "core/room.h"
 #include "core/serve/reads.h"
 #include "env/turn.h"
 
-#define TICK_MS    50
 #define REST_TICKS 3 /* of four */
 #define FREE_MS    5 /* between two pieces of memory that are freed */
 #define TIMEOUT_MS 5000
@@ -34,14 +34,18 @@ void core_fail(struct myco_core *core, int status, const char *message)
 
 /* ── what follows from changes, gathered: once a turn of the loop ── */
 
+bool core_holds(struct myco_core *core)
+{
+    return core_hyphae_primary_count(core) + core_duties_held(core) > 0 || core_locks_any(core);
+}
+
 static void refresh(void *data)
 {
     struct myco_core *core = data;
     core->refresh_due = false;
     if (!core->swim) return;
     core_home_refresh(core);
-    myco_lease_hold(core->lease,
-        core_hyphae_primary_count(core) + core_duties_held(core) > 0 || core_locks_any(core));
+    myco_lease_hold(core->lease, !core->napping && core_holds(core));
     core_gossip_tell(core);
     core_hyphae_shrink(core);
     core_birth(core);
@@ -52,6 +56,7 @@ static void refresh(void *data)
 void core_refresh_soon(struct myco_core *core)
 {
     core->rest = 0;
+    core_stir(core);
     if (core->refresh_due || !core->swim) return;
     core->refresh_due = true;
     myco_defer(core->env, &core->refresh, refresh, core);
@@ -95,6 +100,7 @@ static void tick(void *data)
     CORE_TELL(ticked, core);
     refresh(core);
     core->rest = rests(core) ? REST_TICKS : 0;
+    core_nap_consider(core, core->rest > 0);
 }
 
 /* ── the lease of this node ── */
@@ -307,7 +313,7 @@ void myco_core_start(
     start_bootstrap(core);
     myco_commands_start(core->commands, core->log);
     if (core->state->cluster) myco_lease_start(core->lease, core->log, core->state->lease_ms);
-    myco_timer_tick(&core->tick, TICK_MS);
+    myco_timer_tick(&core->tick, CORE_TICK_MS);
     core_lag_probe(core);
     core_join_start(core);
     core_gossip_tell(core);

@@ -58,6 +58,7 @@ struct myco_core_options {
     struct core_reads *reads;         /* lent, and freed after the core; NULL: nobody else reads */
     /* For the scripts of Redis' clients, when the first comes. NULL, or it gives that: none run. */
     const struct redis_engine_calls *(*engine)(struct myco_err *err);
+    bool no_nap;
     uint32_t script_ms, script_size_max; /* as in struct myco_options */
 };
 

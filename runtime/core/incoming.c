@@ -5,6 +5,7 @@
 #include "core/look/trace.h"
 #include "core/look/witness.h"
 #include "core/member/member.h"
+#include "core/member/nap.h"
 #include "core/persist/persist.h"
 #include "core/room.h"
 #include "core/serve/serve.h"
@@ -38,6 +39,12 @@ static void on_down(uint64_t peer, bool was_up, enum myco_down_reason reason, vo
     core_gossip_down(core, peer, reason);
 }
 
+/* All but what keeps a cluster at rest together. */
+static bool stirs(uint8_t type)
+{
+    return type != MYCO_MESSAGE_RAFT && type != MYCO_MESSAGE_LEASE && type != MYCO_MESSAGE_GOSSIP;
+}
+
 static void on_message(uint64_t peer, uint8_t type, struct myco_slice payload, void *data)
 {
     struct myco_core *core = data;
@@ -45,6 +52,7 @@ static void on_message(uint64_t peer, uint8_t type, struct myco_slice payload, v
     /* Of a group that was recovered without it, it may believe in the old one; it may ask to join,
      * to be told. */
     if (type != MYCO_MESSAGE_SUBMIT && myco_state_removed(core->state, peer)) return;
+    if (stirs(type)) core_stir(core);
     switch (type) {
     case MYCO_MESSAGE_RAFT:
     case MYCO_MESSAGE_RAFT_BULK:
@@ -59,10 +67,14 @@ static void on_message(uint64_t peer, uint8_t type, struct myco_slice payload, v
     case MYCO_MESSAGE_SUBMIT_REFUSED:
         myco_commands_receive(core->commands, peer, type, payload);
         return;
-    case MYCO_MESSAGE_LEASE: myco_lease_receive(core->lease, peer, payload); return;
+    case MYCO_MESSAGE_LEASE:
+        if (!core_nap_receive(core, peer, payload)) myco_lease_receive(core->lease, peer, payload);
+        return;
     case MYCO_MESSAGE_HYPHA:
     case MYCO_MESSAGE_HYPHA_BULK: core_hyphae_receive(core, peer, payload); return;
-    case MYCO_MESSAGE_REQUEST: core_serve_request(core, peer, payload); return;
+    case MYCO_MESSAGE_REQUEST:
+        if (!core_nap_keeps(core, peer, payload)) core_serve_request(core, peer, payload);
+        return;
     case MYCO_MESSAGE_RESPONSE: core_ops_response(core, peer, payload); return;
     case MYCO_MESSAGE_INTEREST:
     case MYCO_MESSAGE_PUBLISH:

@@ -9,6 +9,8 @@
 #include "route/route.h"
 #include "wire/message.h"
 
+#define CORE_TICK_MS 50
+
 /* What rooms hand each other; the room that owns it says what it is. */
 struct core_hypha;  /* hypha/copies.h */
 struct core_token;  /* serve/serve.h */
@@ -59,14 +61,16 @@ struct myco_core {
     struct core_later *later;
     struct core_persist *persist;
     struct core_scripts *scripts;
+    struct core_nap *nap;
 
     struct myco_map up; /* peer → struct core_peer: those that are up */
     struct myco_timer tick, freeing;
     struct myco_deferred refresh;
     bool refresh_due, joined, ready, leaving, failed;
-    uint8_t rest;     /* ticks that are left out: nothing is under way here */
-    bool disk_full;   /* what was appended lately is not durable for want of space */
-    uint8_t applying; /* kind of the command that is being applied; 0: none */
+    bool stirred, drowsy, napping; /* member/nap.h */
+    uint8_t rest;                  /* ticks that are left out: nothing is under way here */
+    bool disk_full;                /* what was appended lately is not durable for want of space */
+    uint8_t applying;              /* kind of the command that is being applied; 0: none */
     uint64_t started_ms;
 };
 
@@ -74,6 +78,7 @@ struct myco_core {
 /* For good: it applies nothing any more, and the host is told. */
 void core_fail(struct myco_core *core, int status, const char *message);
 void core_refresh_soon(struct myco_core *core);
+bool core_holds(struct myco_core *core); /* anything for which it needs a lease */
 
 /* peers.c */
 void core_send(struct myco_core *core, uint64_t to, uint8_t type,

@@ -17,7 +17,7 @@ struct myco_write;
 
 struct core_room {
     void (*open)(struct myco_core *core);   /* before the log is read, and what lies on disk */
-    void (*tick)(struct myco_core *core);   /* 20 times a second; 5 times while all rooms rest */
+    void (*tick)(struct myco_core *core);   /* 20 times a second; 5 at rest; once in a nap */
     void (*ticked)(struct myco_core *core); /* all rooms did */
     bool (*rests)(struct myco_core *core);  /* nothing here waits for a tick */
 
@@ -49,7 +49,7 @@ struct core_room {
     void (*free)(struct myco_core *core);
 };
 
-#define CORE_ROOMS 11
+#define CORE_ROOMS 12
 extern const struct core_room *const core_rooms[CORE_ROOMS];
 
 /* CORE_TELL(tick, core): each room that wants to hear it, from the first to the last. */

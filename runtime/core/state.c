@@ -9,6 +9,7 @@
 #include "core/internal.h"
 #include "core/look/witness.h"
 #include "core/member/member.h"
+#include "core/member/nap.h"
 #include "core/room.h"
 
 /* ── the log's events ── */
@@ -46,6 +47,7 @@ static void apply(uint64_t index, uint64_t term, struct myco_slice command, void
     struct myco_command_result result;
     (void)term;
     if (core->failed) return;
+    core_stir(core);
     myco_command_peek(command, &head);
     core->applying = head.kind;
     int unknown = myco_state_apply(core->state, command, &result);

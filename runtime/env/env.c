@@ -217,6 +217,20 @@ void myco_env_beat(struct myco_env *env, uint64_t period_ms)
     if (count > 0) ask_wake(env, env->heap[0]->due_ns);
 }
 
+void myco_env_tick_in(struct myco_env *env, uint64_t ms)
+{
+    if (env->heap_capacity == CLOSED) return;
+    uint64_t now_ns = env->beat_ns = myco_now_ns(env);
+    for (size_t i = 0; i < env->heap_count; i++) {
+        struct myco_timer *timer = env->heap[i];
+        if (timer->ticks && timer->due_ns > now_ns) timer->due_ns = now_ns + ms_to_ns(ms);
+    }
+    for (size_t i = env->heap_count / 2; i-- > 0;) sift_down(env, env->heap[i], i);
+    if (env->wake_at_ns == AT_ONCE) return; /* the end of this turn asks, or of the next */
+    env->wake_at_ns = next_wake(env);
+    env->ops->wake_at(env, env->wake_at_ns);
+}
+
 void myco_timer_stop(struct myco_timer *timer)
 {
     if (!myco_timer_active(timer)) return;

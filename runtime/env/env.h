@@ -97,6 +97,8 @@ uint64_t myco_tick_near_ns(const struct myco_env *env, uint64_t due_ns, uint64_t
  * would tick within half of the period does so on the next turn, and from now on a little after
  * such a message, if none comes. So a node that hears one wakes once for both. */
 void myco_env_beat(struct myco_env *env, uint64_t period_ms);
+/* All that ticks does so next after so long, at once, whatever its period; what is due stays so. */
+void myco_env_tick_in(struct myco_env *env, uint64_t ms);
 void myco_timer_stop(struct myco_timer *timer);
 bool myco_timer_active(const struct myco_timer *timer);
 

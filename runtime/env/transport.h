@@ -53,6 +53,9 @@ struct myco_transport_ops {
      * ETOOBIG. */
     int (*send)(struct myco_transport *transport, uint64_t peer, enum myco_lane lane, uint8_t type,
         struct myco_buf *payload);
+    /* All peers sleep for so long, too: it need not look for who is silent. 0: they are awake. May
+     * be NULL. */
+    void (*nap)(struct myco_transport *transport, unsigned ms);
 };
 struct myco_transport {
     const struct myco_transport_ops *ops;

@@ -15,8 +15,6 @@
  */
 #include "gossip/state.h"
 
-#include <math.h>
-
 #define LAMBDA 4
 #define FANOUT 3
 #define MANY   64 /* queued: more than fit into a datagram */
@@ -25,8 +23,8 @@
 
 static unsigned limit(const struct myco_swim *swim)
 {
-    double rounds = ceil(log10((double)myco__members_live(swim) + 1));
-    unsigned times = LAMBDA * (unsigned)rounds;
+    unsigned times = 0; /* ⌈log10(n + 1)⌉ is the count of n's digits */
+    for (size_t n = myco__members_live(swim); n > 0; n /= 10) times += LAMBDA;
     return times < MYCO__TRANSMITS_MAX ? times : MYCO__TRANSMITS_MAX;
 }
 

@@ -106,9 +106,9 @@ void myco_net_judge_again(struct myco_net *net)
 /* Files are written one after the other: taken once they are the same at two looks. */
 void myco__certificates_tick(struct myco_net *net)
 {
-    unsigned every = net->options.tls_watch_ms / (net->options.ping_ms / 2);
-    if (net->tls_context == NULL || net->closing || ++net->tls_ticks < every) return;
-    net->tls_ticks = 0;
+    uint64_t now_ms = uv_now(net->loop);
+    if (net->tls_context == NULL || net->closing || now_ms < net->tls_due_ms) return;
+    net->tls_due_ms = now_ms + net->options.tls_watch_ms;
     watch_list(net);
     uint64_t now = stamp(net->tls_folder);
     bool still = now == net->tls_tried;

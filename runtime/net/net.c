@@ -75,8 +75,10 @@ static int send_message(struct myco_transport *transport, uint64_t id, enum myco
     return status;
 }
 
+static void nap(struct myco_transport *transport, unsigned ms);
+
 static const struct myco_transport_ops ops = {
-    .link = link_peer, .unlink = unlink_peer, .is_up = is_up, .send = send_message};
+    .link = link_peer, .unlink = unlink_peer, .is_up = is_up, .send = send_message, .nap = nap};
 
 /* ── The loop ───────────────────────────────────────────────────────────────────────────────── */
 
@@ -84,11 +86,23 @@ static void on_late_tick(uv_timer_t *timer);
 
 /* The loop of a node wakes for other things many times a second. A tick goes with the next of them;
  * the timer is for when there is none within a quarter of the time. */
-static void tick(struct myco_net *net)
+static void await_tick(struct myco_net *net)
 {
     unsigned tick_ms = net->options.ping_ms / 2;
-    net->tick_due_ms = uv_now(net->loop) + tick_ms;
-    uv_timer_start(&net->ticker, on_late_tick, tick_ms + tick_ms / 4, 0);
+    uv_timer_start(&net->ticker, on_late_tick, net->nap_ms + tick_ms + tick_ms / 4, 0);
+}
+
+static void nap(struct myco_transport *transport, unsigned ms)
+{
+    struct myco_net *net = net_of(transport);
+    net->nap_ms = ms;
+    if (!net->closing) await_tick(net);
+}
+
+static void tick(struct myco_net *net)
+{
+    net->tick_due_ms = uv_now(net->loop) + net->options.ping_ms / 2;
+    await_tick(net);
     myco__certificates_tick(net);
     MYCO_LIST_EACH (link, &net->conns)
         myco__conn_tick(MYCO_CONTAINER(link, struct myco__conn, link));

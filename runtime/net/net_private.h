@@ -100,6 +100,7 @@ struct myco_net {
     uv_loop_t *loop;
     uv_tcp_t listener;
     uv_timer_t ticker, dialler;
+    unsigned nap_ms;      /* so much longer the ticker waits */
     uint64_t tick_due_ms; /* as uv_now() */
     uv_prepare_t before_poll;
     uv_check_t after_poll;
@@ -110,7 +111,7 @@ struct myco_net {
     void *tls_context; /* NULL: plain TCP */
     char *tls_folder;
     uint64_t tls_stamp, tls_tried; /* of the files in force; of those that were looked at last */
-    unsigned tls_ticks;            /* since then */
+    uint64_t tls_due_ms;           /* the next look */
     bool list_tried, list_said;    /* to renew crl.pem; that it is old */
     uint64_t guests;               /* so far */
     struct myco_map peers;

@@ -193,6 +193,7 @@ static int load_core(struct myco *node, const struct myco_keys *keys, struct myc
         .value_size_max = node->options.value_size_max,
         .disk_reserve = node->options.disk_reserve ? node->options.disk_reserve : DISK_RESERVE,
         .engine = node_load_engine,
+        .no_nap = node->options.no_nap,
         .script_ms = node->options.script_ms,
         .script_size_max = node->options.script_size_max,
         .secured = node->tls != NULL,

@@ -214,8 +214,14 @@ static int op_send(struct myco_transport *transport, uint64_t id, enum myco_lane
     return rc;
 }
 
+static void op_nap(struct myco_transport *transport, unsigned ms)
+{
+    struct myco_transport *below = route_of(transport)->below;
+    if (below->ops->nap) below->ops->nap(below, ms);
+}
+
 static const struct myco_transport_ops ops = {
-    .link = op_link, .unlink = op_unlink, .is_up = op_is_up, .send = op_send};
+    .link = op_link, .unlink = op_unlink, .is_up = op_is_up, .send = op_send, .nap = op_nap};
 
 /* ── What comes from below ──────────────────────────────────────────────────────────────────── */
 

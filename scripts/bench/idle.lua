@@ -6,10 +6,11 @@ package.path = "scripts/?.lua;" .. package.path
 local cluster <const> = require "cluster"
 local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
+local uv <const> = require "luv"
 
 local FOLDER <const>, BIN <const>, SECONDS <const> = arg[1], arg[2], tonumber(arg[3])
 local GOAL_MB <const>, GOAL_PERCENT <const> = 6, 0.2
-local TICKS_PER_S <const> = 100 -- USER_HZ, fixed on Linux
+local SETTLE_S <const> = 5 -- elections and greetings are no idling, and naps begin three seconds after them
 
 local function read(path)
   local file <close> = assert(io.open(path))
@@ -23,10 +24,13 @@ local function megabytes(text, ...)
   return sum * 1024 / 1e6
 end
 
+--- By the scheduler's own count: that of /proc/PID/stat comes in hundredths of a second, of which the goal has six.
 local function cpu_seconds(pid)
-  local fields = {}
-  for field in read(("/proc/%d/stat"):format(pid)):match("%) (.*)"):gmatch("%S+") do fields[#fields + 1] = field end
-  return (fields[12] + fields[13]) / TICKS_PER_S -- utime and stime
+  local ns = 0
+  for thread in uv.fs_scandir_next, assert(uv.fs_scandir(("/proc/%d/task"):format(pid))) do
+    ns = ns + tonumber(read(("/proc/%d/task/%s/schedstat"):format(pid, thread)):match("%d+"))
+  end
+  return ns / 1e9
 end
 
 local function measure(nodes)
@@ -49,7 +53,7 @@ end
 local three <const> = cluster.new(FOLDER, BIN, { "n1", "n2", "n3" })
 local ok, most, interrupted = cluster.supervise(function()
   three:start_all()
-  task.sleep(1) -- elections and greetings are no idling
+  task.sleep(SETTLE_S)
   return measure(three.nodes)
 end)
 three:kill_all()

@@ -123,6 +123,7 @@ static void read_options(lua_State *L, struct myco_options *options)
     options->events_max = number_option(L, "events_max", 0);
     options->insecure_network = number_option(L, "insecure_network", 0);
     options->no_lua = number_option(L, "no_lua", 0);
+    options->no_nap = number_option(L, "no_nap", 0);
     options->no_rejoin = number_option(L, "no_rejoin", 0);
 }
 

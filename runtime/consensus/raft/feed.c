@@ -60,7 +60,7 @@ static uint64_t term_at(const struct myco_rlog *log, uint64_t index)
 
 static void write_head(struct myco_rlog *log, struct myco__tail_view *view)
 {
-    uint64_t now_ms = myco_now_ms(log->env);
+    uint64_t now_ms = myco__rlog_now_ms(log);
     view->distance = myco__feed_distance(log);
     view->leader = myco_rlog_leader(log);
     view->applied = log->applied;
@@ -109,7 +109,7 @@ static void send_piece(struct myco_rlog *log, uint64_t to, uint64_t offset)
         .piece = myco_bytes(tail->made.bytes.data + offset,
             left < MYCO__TAIL_PIECE_SIZE ? left : MYCO__TAIL_PIECE_SIZE)};
     write_head(log, &view);
-    tail->made.used_ms = myco_now_ms(log->env);
+    tail->made.used_ms = myco__rlog_now_ms(log);
     myco__tail_send(log, to, &view);
 }
 
@@ -253,7 +253,7 @@ void myco__feed_push(struct myco_rlog *log)
 {
     struct myco__tail *tail = &log->tail;
     tail->push_due = false;
-    tail->pushed_ms = myco_now_ms(log->env);
+    tail->pushed_ms = myco__rlog_now_ms(log);
     if (myco__feed_distance(log) == MYCO__TAIL_NOWHERE) return; /* let them look elsewhere */
     for (unsigned i = 0; i < tail->follower_count; i++) feed(log, &tail->followers[i]);
 }

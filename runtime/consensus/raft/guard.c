@@ -209,7 +209,7 @@ static bool knows_no_leader(struct myco_rlog *log, uint64_t candidate)
     const char *address;
     if (raft_state(&log->raft) != RAFT_FOLLOWER) return false;
     raft_leader(&log->raft, &leader, &address);
-    uint64_t now_ms = myco_now_ms(log->env);
+    uint64_t now_ms = myco__rlog_now_ms(log);
     return leader == candidate || now_ms >= log->heard_ms + log->election_ms;
 }
 
@@ -313,7 +313,7 @@ void myco_rlog_receive(struct myco_rlog *log, uint64_t from_id, struct myco_slic
         return;
     }
     bool taken = false;
-    log->received_ms = myco_now_ms(log->env);
+    log->received_ms = myco__rlog_now_ms(log);
     switch (view.type) {
     case RAFT_APPEND_ENTRIES: taken = on_append(log, &from, &view); break;
     case RAFT_APPEND_ENTRIES_RESULT: taken = on_append_result(log, &from, &view); break;

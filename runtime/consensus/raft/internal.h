@@ -306,6 +306,10 @@ struct myco_rlog {
     uint64_t own_vote_term; /* as the only voter: the term that we began by voting for ourselves */
     uint64_t barrier_index, barrier_term; /* as leader; index 0: not yet in the log */
     bool established;
+    struct {
+        uint64_t before_ms;         /* all naps that are over */
+        uint64_t from_ms, until_ms; /* this one, by the node's clock; 0: none */
+    } nap;
 
     struct myco__rlog_cache cache;
     struct myco__rlog_store store;
@@ -395,6 +399,7 @@ bool myco__tail_enabled(const struct myco_rlog *log);
 /* In the group, by the newest configuration known here. */
 bool myco__tail_grouped(const struct myco_rlog *log);
 /* Hears the leader itself: by libraft's messages, lately. */
+void myco__tail_nap(struct myco_rlog *log, unsigned ms);
 bool myco__tail_heard(const struct myco_rlog *log);
 bool myco__tail_fed(const struct myco_rlog *log);                               /* by a neighbour */
 const struct myco__rlog_config *myco__tail_config(const struct myco_rlog *log); /* the newest */
@@ -416,6 +421,10 @@ void myco__feed_tick(struct myco_rlog *log, uint64_t now_ms);
 void myco__rlog_member_settle(struct myco_rlog *log);
 bool myco__rlog_handing_over(const struct myco_rlog *log); /* takes nothing new */
 void myco__rlog_died_init(struct myco_rlog *log);
+
+/* raft/clock.c */
+uint64_t myco__rlog_now_ms(const struct myco_rlog *log); /* all times in here are of this clock */
+uint64_t myco__rlog_when_ns(const struct myco_rlog *log, uint64_t ms); /* for the env's timers */
 
 /* raft/notice.c */
 void myco__rlog_notice_init(struct myco_rlog *log);

@@ -85,6 +85,8 @@ int myco_rlog_assign(struct myco_rlog *log, uint64_t id, enum myco_role role);
 int myco_rlog_transfer(struct myco_rlog *log, uint64_t to);
 /* A slow node: it stands for leader only when nobody else does for a second. */
 void myco_rlog_set_patient(struct myco_rlog *log, bool patient);
+/* All voters sleep for so long: no heartbeat is sent, and none is missed. 0: they are awake. */
+void myco_rlog_nap(struct myco_rlog *log, unsigned ms);
 /* A voter whose leader is known to be dead need not wait for its election timeout. */
 void myco_rlog_leader_died(struct myco_rlog *log, uint64_t leader);
 uint64_t myco_rlog_leader(const struct myco_rlog *log); /* 0: unknown */

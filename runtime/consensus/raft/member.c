@@ -222,6 +222,6 @@ void myco_rlog_leader_died(struct myco_rlog *log, uint64_t leader)
     if (myco_timer_active(&log->died.timer) && log->died.leader == leader) return;
     log->died.leader = leader;
     log->died.term = raft_current_term(&log->raft);
-    log->died.at_ms = myco_now_ms(log->env);
+    log->died.at_ms = myco__rlog_now_ms(log);
     myco_timer_start(&log->died.timer, place * STAGGER_MS, 0);
 }

@@ -33,7 +33,7 @@ void myco__rlog_notice_sent(struct myco_rlog *log, uint64_t to, uint64_t commit,
     uint64_t news = commit < last ? commit : last;
     if (known == NULL) return;
     if (known->index < news) known->index = news;
-    known->at_ms = myco_now_ms(log->env);
+    known->at_ms = myco__rlog_now_ms(log);
 }
 
 static bool has_vote(const struct myco_rlog *log, uint64_t id)
@@ -52,7 +52,7 @@ bool myco__rlog_notice_idle(struct myco_rlog *log, uint64_t to)
     if (raft_match_index(&log->raft, to, &match) != 0 || match != raft_last_index(&log->raft))
         return false;
     if (known->index < raft_commit_index(&log->raft)) return false;
-    return known->at_ms != 0 && myco_now_ms(log->env) < known->at_ms + IDLE_MS;
+    return known->at_ms != 0 && myco__rlog_now_ms(log) < known->at_ms + IDLE_MS;
 }
 
 /* What `server` has acknowledged, is committed, and was not told; 0: nothing. */

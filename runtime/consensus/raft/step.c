@@ -288,7 +288,7 @@ static void carry_out(struct myco_rlog *log, struct raft_update *update)
 int myco__rlog_step(struct myco_rlog *log, struct raft_event *event)
 {
     struct raft_update update = {0};
-    uint64_t now_ms = myco_now_ms(log->env);
+    uint64_t now_ms = myco__rlog_now_ms(log);
     if (now_ms > log->now_ms) log->now_ms = now_ms;
     event->time = log->now_ms;
     event->capacity = 0;
@@ -370,12 +370,12 @@ static void arm_timer(struct myco_rlog *log)
     uint64_t due_ms = raft_timeout(&log->raft);
     uint64_t floor_ms = log->timeout_ms + (log->heartbeat_ms < 8 ? 2 : log->heartbeat_ms / 4);
     if (due_ms < floor_ms) due_ms = floor_ms;
-    uint64_t idle_ms = myco_now_ms(log->env) + IDLE_MS;
+    uint64_t idle_ms = myco__rlog_now_ms(log) + IDLE_MS;
     if (!may_stand(log) && due_ms < idle_ms) due_ms = idle_ms;
     if (log->patient && raft_state(&log->raft) == RAFT_FOLLOWER) due_ms += PATIENCE_MS;
     if (due_ms < log->grace_ms) due_ms = log->grace_ms;
     log->due_ms = due_ms;
-    uint64_t due_ns = due_ms * 1000000;
+    uint64_t due_ns = myco__rlog_when_ns(log, due_ms);
     if (raft_state(&log->raft) == RAFT_LEADER)
         due_ns = myco_tick_near_ns(log->env, due_ns, log->heartbeat_ms);
     myco_timer_start_at(&log->timer, due_ns);
@@ -420,7 +420,7 @@ static int vote_for_self(struct myco_rlog *log)
  * would take them for lost otherwise, and step down. */
 static bool was_paused(struct myco_rlog *log)
 {
-    uint64_t now_ms = myco_now_ms(log->env);
+    uint64_t now_ms = myco__rlog_now_ms(log);
     bool leads = raft_state(&log->raft) == RAFT_LEADER;
     uint64_t awake_ms = log->timeout_ms > log->received_ms ? log->timeout_ms : log->received_ms;
     bool late = leads ? now_ms > awake_ms + log->heartbeat_ms + log->heartbeat_ms / 8
@@ -430,7 +430,7 @@ static bool was_paused(struct myco_rlog *log)
         return false;
     }
     log->grace_ms = log->due_ms = now_ms + GRACE_MS;
-    myco_timer_start_at(&log->timer, log->due_ms * 1000000);
+    myco_timer_start_at(&log->timer, myco__rlog_when_ns(log, log->due_ms));
     return true;
 }
 

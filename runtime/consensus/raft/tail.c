@@ -84,13 +84,13 @@ bool myco__tail_heard(const struct myco_rlog *log)
     struct raft *raft = (struct raft *)&log->raft; /* it is only asked */
     if (raft_state(raft) == RAFT_LEADER) return true;
     return log->heard_ms != 0 && log->leader_term == raft_current_term(raft) &&
-           myco_now_ms(log->env) < log->heard_ms + HEARD_MS;
+           myco__rlog_now_ms(log) < log->heard_ms + HEARD_MS;
 }
 
 bool myco__tail_fed(const struct myco_rlog *log)
 {
     const struct myco__tail *tail = &log->tail;
-    return tail->feeder != 0 && tail->live && myco_now_ms(log->env) < tail->root_ms + STALE_MS;
+    return tail->feeder != 0 && tail->live && myco__rlog_now_ms(log) < tail->root_ms + STALE_MS;
 }
 
 /* Fresh nodes do not ask before a cluster is there; nodes of the group not while their leader may
@@ -101,7 +101,7 @@ static bool wants_feeder(const struct myco_rlog *log)
     if (!myco__tail_grouped(log)) return !myco_rlog_empty(log) || log->tail.hint != 0;
     if (myco__tail_heard(log)) return log->config_seen < log->applied;
     uint64_t quiet = log->heard_ms > log->tail.started_ms ? log->heard_ms : log->tail.started_ms;
-    return myco_now_ms(log->env) >= quiet + HEARD_MS;
+    return myco__rlog_now_ms(log) >= quiet + HEARD_MS;
 }
 
 /* ── The mark ───────────────────────────────────────────────────────────────────────────────── */
@@ -195,7 +195,7 @@ static uint64_t term_of(const struct myco_rlog *log, uint64_t index)
 /* Of the youngest sign of the leader that we know, by whichever way. */
 static uint32_t sign_age(const struct myco_rlog *log)
 {
-    uint64_t sign_ms = log->tail.root_ms, now_ms = myco_now_ms(log->env);
+    uint64_t sign_ms = log->tail.root_ms, now_ms = myco__rlog_now_ms(log);
     if (log->heard_ms > sign_ms) sign_ms = log->heard_ms;
     uint64_t age_ms = now_ms > sign_ms ? now_ms - sign_ms : 0;
     return sign_ms == 0 || age_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)age_ms;
@@ -212,7 +212,7 @@ static void ask(struct myco_rlog *log, uint64_t node)
     if (tail->feeder != node) tail->live = false;
     tail->feeder = node;
     tail->asked = true;
-    tail->asked_ms = myco_now_ms(log->env);
+    tail->asked_ms = myco__rlog_now_ms(log);
     myco__tail_send(log, node, &view);
 }
 
@@ -305,7 +305,7 @@ static void on_tick(void *data)
 {
     struct myco_rlog *log = data;
     struct myco__tail *tail = &log->tail;
-    uint64_t now_ms = myco_now_ms(log->env), next_ms = TICK_MS;
+    uint64_t now_ms = myco__rlog_now_ms(log), next_ms = TICK_MS;
     if (log->failed != 0) return;
     if (!wants_feeder(log)) {
         if (tail->feeder != 0) myco__tail_stop(log);
@@ -322,6 +322,11 @@ static void on_tick(void *data)
         myco__rlog_cache_reset(&tail->cache, log->applied + 1);
     myco_timer_start(&tail->timer, next_ms, 0);
     myco__rlog_pump_later(log); /* the leader that we know may be another, or none */
+}
+
+void myco__tail_nap(struct myco_rlog *log, unsigned ms)
+{
+    if (myco_timer_active(&log->tail.timer)) myco_timer_start(&log->tail.timer, ms + TICK_MS, 0);
 }
 
 void myco_rlog_tail_hint(struct myco_rlog *log, uint64_t leader)
@@ -349,7 +354,7 @@ static void lose_feeder(struct myco_rlog *log)
 static bool take_head(struct myco_rlog *log, const struct myco__tail_view *view)
 {
     struct myco__tail *tail = &log->tail;
-    uint64_t now_ms = myco_now_ms(log->env);
+    uint64_t now_ms = myco__rlog_now_ms(log);
     if (view->distance >= MYCO__TAIL_DISTANCE_MAX || view->age_ms >= STALE_MS) {
         if (tail->asked) lose_feeder(log); /* else we wait for younger news, until ours is stale */
         return false;
@@ -409,7 +414,7 @@ static void take_feed(struct myco_rlog *log, const struct myco__tail_view *view)
 static void take_piece(struct myco_rlog *log, const struct myco__tail_view *view)
 {
     struct myco__tail *tail = &log->tail;
-    log->tail.asked_ms = myco_now_ms(log->env);
+    log->tail.asked_ms = myco__rlog_now_ms(log);
     if (view->index <= log->applied || tail->snapshot.whole) return;
     if (view->offset == 0) {
         myco_buf_clear(&tail->snapshot.bytes);
@@ -573,7 +578,7 @@ int myco__tail_init(struct myco_rlog *log, struct myco_err *err)
     struct myco__tail *tail = &log->tail;
     tail->cache.first = 1;
     tail->distance = MYCO__TAIL_NOWHERE;
-    tail->started_ms = myco_now_ms(log->env);
+    tail->started_ms = myco__rlog_now_ms(log);
     myco_timer_init(&tail->timer, log->env, on_tick, log);
     if (!myco__tail_enabled(log)) return 0;
     myco_timer_start(&tail->timer, 1 + myco_random_below(log->env, TRY_MS), 0);

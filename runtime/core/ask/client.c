@@ -14,6 +14,7 @@
 #include "core/later/timed.h"
 #include "core/look/trace.h"
 #include "core/member/member.h"
+#include "core/member/nap.h"
 #include "core/serve/change.h"
 #include "core/serve/reads.h"
 #include "core/serve/serve.h"
@@ -398,6 +399,7 @@ struct core_op *core_op_new(struct myco_core *core, enum myco_request what, uint
     op->deadline_ns = myco_now_ns(core->env) +
                       (uint64_t)(timeout_ms ? timeout_ms : core->options.timeout_ms) * 1000000;
     myco_list_append(&core->ask->waiting, &op->link);
+    core_stir(core);
     retry_soon(core);
     return op;
 }

@@ -53,7 +53,7 @@ static bool resigns(const struct myco_core *core, const char *name)
     return false;
 }
 
-bool core_duty_held(struct myco_core *core, const char *name, uint64_t *epoch)
+bool core_duty_ours(struct myco_core *core, const char *name, uint64_t *epoch)
 {
     const struct myco_election_record *election = myco_state_election(core->state, name);
     if (!election || election->holder != core->identity.id ||
@@ -64,7 +64,12 @@ bool core_duty_held(struct myco_core *core, const char *name, uint64_t *epoch)
         return false;
     if (gives_up(core, name)) return false;
     *epoch = election->epoch;
-    return myco_lease_valid(core->lease);
+    return true;
+}
+
+bool core_duty_held(struct myco_core *core, const char *name, uint64_t *epoch)
+{
+    return core_duty_ours(core, name, epoch) && myco_lease_valid(core->lease);
 }
 
 static const char *name_of(struct myco_core *core, uint64_t id)

@@ -39,6 +39,7 @@ void core_duties_features(struct myco_core *core); /* some are active now */
 void core_duties_close(struct myco_core *core);
 uint32_t core_duties_held(struct myco_core *core);
 bool core_duty_stands(const struct myco_election_record *election, uint64_t node); /* in the log */
+bool core_duty_ours(struct myco_core *core, const char *name, uint64_t *epoch); /* lease or not */
 bool core_duty_held(struct myco_core *core, const char *name,
     uint64_t *epoch); /* leads it now, under a valid lease */
 

@@ -3,10 +3,18 @@
 
 #include "core/hypha/copies.h"
 #include "core/later/timed.h"
+#include "core/member/nap.h"
 
 static void due(void *data)
 {
+    core_stir(data);
     core_timed_tick(data);
+}
+
+/* What came due without a lease, as in a nap. */
+static void lease_changed(struct myco_core *core, bool valid)
+{
+    if (valid) core_timed_tick(core);
 }
 
 static void open(struct myco_core *core)
@@ -29,6 +37,7 @@ static void free_all(struct myco_core *core)
 
 const struct core_room core_later_room = {.open = open,
     .tick = core_timed_tick,
+    .lease = lease_changed,
     .committed = committed,
     .gone = core_timed_gone,
     .close = core_timed_close,

@@ -352,7 +352,7 @@ void core_timed_tick(struct myco_core *core)
     uint64_t waiting = 0, dead = 0;
     for (uint32_t i = 0; septum && i < septum->options.hyphae; i++) {
         struct core_hypha *copy;
-        if (core_serve_table(core, septum->id, i, &copy)) {
+        if (core_serve_peek(core, septum->id, i, &copy)) {
             if (copy && !myco_hypha_serving(copy->hypha)) core_timed_gone(copy);
             continue;
         }

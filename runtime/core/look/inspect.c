@@ -8,6 +8,7 @@
 #include "core/look/witness.h"
 #include "core/member/keys.h"
 #include "core/member/member.h"
+#include "core/member/nap.h"
 #include "core/persist/persist.h"
 #include "core/serve/hot.h"
 #include "core/serve/reads.h"
@@ -111,7 +112,8 @@ static void leaders(struct myco_core *core, msgpack_packer *pack)
             msgpack_pack_nil(pack);
         myco_pack_key_u64(pack, "epoch", election->epoch);
         myco_pack_key_u64(pack, "candidates", election->candidate_count);
-        myco_pack_key_bool(pack, "held_here", core_duty_held(core, election->name, &epoch));
+        myco_pack_key_bool(pack, "held_here",
+            core_duty_ours(core, election->name, &epoch) && core_nap_leased(core));
         myco_pack_key_u64(pack, "since_ms", known ? known->since_ms : 0);
         myco_pack_key_str(pack, "reason", known && known->since_ms ? known->reason : "");
         myco_pack_str(pack, "standing");
@@ -266,7 +268,7 @@ static void pack_hypha(msgpack_packer *pack, struct myco_core *core,
     pack_moving(pack, core, copy);
     myco_pack_key_u64(pack, "offset", myco_hypha_offset(copy->hypha));
     myco_pack_key_bool(pack, "serving",
-        !copy->loading_epoch && myco_hypha_serving(copy->hypha) && myco_lease_valid(core->lease));
+        !copy->loading_epoch && myco_hypha_serving(copy->hypha) && core_nap_leased(core));
 }
 
 /* key/SEPTUM/KEY: the hypha of a key, there or not. */
@@ -342,7 +344,7 @@ static void status(struct myco_core *core, msgpack_packer *pack)
     myco_pack_key_u64(pack, "term", myco_rlog_term(core->log));
     myco_pack_key_u64(pack, "commit_index", myco_rlog_commit_index(core->log));
     myco_pack_key_u64(pack, "applied_index", myco_rlog_applied_index(core->log));
-    myco_pack_key_bool(pack, "lease", myco_lease_valid(core->lease));
+    myco_pack_key_bool(pack, "lease", core_nap_leased(core));
     myco_pack_key_u64(pack, "peers_connected", core->up.count);
     myco_pack_key_u64(pack, "primaries", core_hyphae_primary_count(core));
     myco_pack_key_u64(pack, "uptime_ms", myco_now_ms(core->env) - core->started_ms);

@@ -8,6 +8,7 @@
 #include "core/hypha/moves.h"
 #include "core/internal.h"
 #include "core/member/member.h"
+#include "core/member/nap.h"
 #include "core/persist/persist.h"
 
 #define DEPART_MS     1500 /* for the LEAVE command */
@@ -195,6 +196,7 @@ void myco_core_leave(
     }
     core->member->leave_deadline_ms = myco_now_ms(core->env) + deadline_ms;
     core->member->leave_stage = LEAVE_FLUSH;
+    core_stir(core);
     core_persist_flush(core, depart, core);
 }
 

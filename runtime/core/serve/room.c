@@ -3,6 +3,7 @@
 
 #include "core/hypha/copies.h"
 #include "core/internal.h"
+#include "core/member/nap.h"
 #include "core/serve/hot.h"
 #include "core/serve/reads.h"
 #include "core/serve/serve.h"
@@ -24,6 +25,7 @@ static void tick(struct myco_core *core)
         myco_lease_drop(core->lease);
     }
     MYCO_METRIC_ADD(core->env->metrics, GETS, reads);
+    if (reads) core_stir(core);
     core_hot_reads(core, reads);
     core_serve_sweep(core);
 }

@@ -6,6 +6,7 @@
 #include "core/hypha/copies.h"
 #include "core/later/timed.h"
 #include "core/look/trace.h"
+#include "core/member/nap.h"
 #include "core/persist/persist.h"
 #include "core/redis/redis.h"
 #include "core/serve/change.h"
@@ -27,7 +28,7 @@ uint64_t core_expiry_now(const struct core_hypha *copy)
     return myco_hypha_log_time_ms(copy->hypha);
 }
 
-int core_serve_table(
+int core_serve_peek(
     struct myco_core *core, uint64_t septum, uint32_t index, struct core_hypha **copy)
 {
     *copy = core_hypha_find(core, septum, index);
@@ -35,6 +36,13 @@ int core_serve_table(
         core_given_away(*copy))
         return MYCO_EUNAVAILABLE;
     return myco_lease_valid(core->lease) ? 0 : MYCO_EUNAVAILABLE;
+}
+
+int core_serve_table(
+    struct myco_core *core, uint64_t septum, uint32_t index, struct core_hypha **copy)
+{
+    core_stir(core);
+    return core_serve_peek(core, septum, index, copy);
 }
 
 static int claim_all(struct myco_core *core, struct core_hypha *copy,

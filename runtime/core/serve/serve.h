@@ -87,6 +87,9 @@ int core_serve_write(struct myco_core *core, struct core_hypha *copy, enum myco_
     const struct core_token *token);
 int core_serve_table(struct myco_core *core, uint64_t septum, uint32_t index,
     struct core_hypha **copy); /* may it be read here now? */
+/* The same, for who only looks whether there is anything to do: it ends no nap. */
+int core_serve_peek(
+    struct myco_core *core, uint64_t septum, uint32_t index, struct core_hypha **copy);
 /* One page, lent by `out`: u32 count, u8 more, then items: slice key, slice value, u64 version. */
 enum { CORE_SCAN_MORE = 1, CORE_SCAN_EXPIRIES = 2, CORE_SCAN_TYPES = 4 }; /* of a page */
 void core_serve_scan(const struct core_hypha *copy, struct myco_slice prefix,

@@ -517,6 +517,22 @@ static void test_moves(void)
     myco_buf_free(&four);
 }
 
+/* Of 64 MiB that one question may allocate, each takes 16. */
+static void test_each_question_anew(void)
+{
+    struct myco_err err = {0};
+    const char *body = "local s = ('x'):rep(16000) for _ = 1, 1000 do local _ = s .. 'y' end " PLAN;
+    unsigned answered = 0;
+    if (port.set(MYCO_POLICY_PERSISTENCE, "lavish", myco_str(plan(body)), &err, port.data))
+        bail_out("%s", err.message);
+    for (int i = 0; i < 8; i++)
+        answered +=
+            strstr(ask(MYCO_POLICY_PERSISTENCE, "{septum='s',hyphae=4}"), "every_ms=1000") != NULL;
+    is_int(answered, 8, "what earlier questions allocated does not count");
+    if (port.set(MYCO_POLICY_PERSISTENCE, "", myco_str(""), &err, port.data))
+        bail_out("%s", err.message);
+}
+
 static void test_set_keeps_the_good_one(void)
 {
     struct myco_err err = {0};
@@ -605,6 +621,7 @@ int main(void)
     test_locale();
     test_defaults();
     test_moves();
+    test_each_question_anew();
     test_set_keeps_the_good_one();
     test_file_is_accepted("placement", MYCO_POLICY_PLACEMENT, "zone-aware");
     test_file_is_accepted("persistence", MYCO_POLICY_PERSISTENCE, "every-second");

@@ -113,6 +113,18 @@ static void transactions(void)
     ok(read_now() != 0, "threads did not read meanwhile");
 }
 
+/* What a copy lends goes by another deadline than what a primary serves. */
+static void promotions(void)
+{
+    begin("promoted");
+    core_gate_close(world.copy);
+    core_gate_lend(core(), world.septum, 0, myco_hypha_table(world.copy->hypha), CORE_GATE_COPY, 0);
+    core_gate_open(world.copy);
+    myco_lease_drop(core()->lease);
+    ok(read_now() != 0,
+        "threads read what was lent as a copy only with a lease, once it is served");
+}
+
 static void offers(void)
 {
     begin("given");
@@ -127,6 +139,7 @@ int main(void)
     core_trio_start(&world.trio, 7);
     await(core_trio_ready, &world.trio, "three nodes that are ready");
     transactions();
+    promotions();
     offers();
     myco_sim_free(world.trio.sim);
     return plan_done();

@@ -248,6 +248,32 @@ static void check_too_late(void)
     ok(sent.calls == 1 && sent.status == 0, "what was published before went out: %s", sent.message);
 }
 
+#define CROWD 40
+
+static bool all_answered(void *data)
+{
+    const struct kit_result *logins = data;
+    for (int i = 0; i < CROWD; i++)
+        if (!logins[i].calls) return false;
+    return true;
+}
+
+/* Each secret takes a processor for a while: anybody who can log in could keep it for ever. */
+static void test_crowd(void)
+{
+    static struct kit_result logins[CROWD];
+    unsigned denied = 0, full = 0;
+    for (int i = 0; i < CROWD; i++)
+        myco_login_async(nodes[0], myco_str("who:secret"), kit_done, &logins[i]);
+    ok(run_until(all_answered, logins), "forty who log in at once are answered");
+    for (int i = 0; i < CROWD; i++) {
+        denied += logins[i].status == MYCO_EDENIED;
+        full += logins[i].status == MYCO_EFULL;
+    }
+    ok(denied == 16 && full == CROWD - 16, "sixteen secrets are compared, %u must come again",
+        full);
+}
+
 static void test_failed_open(void)
 {
     struct myco_options options;
@@ -328,6 +354,7 @@ int main(void)
     test_now();
     test_thread();
     test_sigpipe();
+    test_crowd();
     test_failed_open();
     unsigned one = 1, two = 2;
     ask_too_late();

@@ -5,6 +5,7 @@
 #include "redis/server.h"
 
 #define COMMANDS_MAX 128
+#define MEMBERS_MAX  96 /* so a bundle is one of malloc's small blocks */
 #define BYTES_MAX    (32u * 1024)
 
 struct redis_bundle {
@@ -13,7 +14,7 @@ struct redis_bundle {
     unsigned flags;
     unsigned count, command_count;
     size_t size;
-    struct redis_connection *members[COMMANDS_MAX]; /* their runs lie in their `in` */
+    struct redis_connection *members[MEMBERS_MAX]; /* their runs lie in their `in` */
 };
 
 static struct myco_slice run_of(const struct redis_connection *connection)
@@ -48,18 +49,20 @@ static void on_replies(const struct myco_result *result, void *data)
 static void send_one(struct redis_server *server, struct redis_bundle *bundle)
 {
     struct myco_buf commands = {0};
+    unsigned flags = bundle->flags | (server->closing ? 0 : MYCO_REDIS_PROMPT);
+    redis_buffer_take(server, &commands);
     int rc = myco_buf_reserve(&commands, bundle->size) ? 0 : MYCO_ENOMEM;
     for (unsigned i = 0; i < bundle->count; i++) {
         struct myco_slice run = run_of(bundle->members[i]);
         myco_buf_bytes(&commands, run.data, run.size);
     }
     if (!rc)
-        rc = server->calls->run(bundle->septum, myco_buf_as_slice(&commands), bundle->flags,
+        rc = server->calls->run(bundle->septum, myco_buf_as_slice(&commands), flags,
             server->options.timeout_ms, on_replies, bundle);
     if (rc)
         on_replies(
             &(struct myco_result){.status = rc, .message = server->calls->strerror(rc)}, bundle);
-    myco_buf_free(&commands);
+    redis_buffer_give(server, &commands);
 }
 
 void redis_bundles_send(struct redis_server *server)
@@ -82,7 +85,7 @@ bool redis_bundle_add(
     if (!has_room(0, 0, connection)) return false;
     MYCO_LIST_EACH (link, &server->bundles) {
         struct redis_bundle *open = MYCO_CONTAINER(link, struct redis_bundle, link);
-        if (open->septum == septum && open->flags == flags &&
+        if (open->septum == septum && open->flags == flags && open->count < MEMBERS_MAX &&
             has_room(open->command_count, open->size, connection))
             bundle = open;
     }

@@ -1,15 +1,33 @@
 /* A connection's socket: bytes in, bytes out, and its end. */
 #include <stdio.h>
 #include <string.h>
+#include <sys/socket.h>
 
 #include "base/mem.h"
 #include "redis/server.h"
 
-#define AHEAD_MAX (256u * 1024) /* bytes read while something is under way */
+#define AHEAD_MAX      (256u * 1024) /* bytes read while something is under way */
+#define SPARE_SIZE_MAX 4096
 
-static void free_empty(struct myco_buf *buf)
+/* ── buffers ── belong to a connection only while they hold something; small ones go from hand to hand */
+
+void redis_buffer_give(struct redis_server *server, struct myco_buf *buf)
 {
-    if (!buf->size && buf->capacity) myco_buf_free(buf);
+    bool is_kept =
+        buf->capacity && buf->capacity <= SPARE_SIZE_MAX && server->spare_count < REDIS_SPARES_MAX;
+    if (!is_kept) {
+        myco_buf_free(buf);
+        return;
+    }
+    server->spares[server->spare_count++] =
+        (struct myco_buf){.data = buf->data, .capacity = buf->capacity};
+    *buf = (struct myco_buf){0};
+}
+
+void redis_buffer_take(struct redis_server *server, struct myco_buf *buf)
+{
+    if (!buf->capacity && !buf->failed && server->spare_count)
+        *buf = server->spares[--server->spare_count];
 }
 
 void redis_connection_free(struct redis_connection *connection)
@@ -59,8 +77,7 @@ static void on_written(uv_write_t *write, int status)
 {
     struct redis_connection *connection = write->data;
     connection->sent_ms = 0;
-    myco_buf_clear(&connection->sending);
-    free_empty(&connection->sending);
+    redis_buffer_give(connection->server, &connection->sending);
     if (status < 0)
         redis_connection_close(connection);
     else
@@ -102,8 +119,8 @@ void redis_connection_send(struct redis_connection *connection)
     }
     myco_buf_move(sending, connection->session ? cipher : out);
     if (sending->size) {
-        uv_buf_t bytes = uv_buf_init((char *)sending->data, (unsigned)sending->size);
-        int sent = uv_try_write((uv_stream_t *)&connection->socket, &bytes, 1);
+        /* It takes the kernel less than libuv's write(). */
+        ssize_t sent = send(connection->fd, sending->data, sending->size, 0);
         if (sent > 0 && (size_t)sent == sending->size)
             myco_buf_clear(sending);
         else if (sent > 0)
@@ -113,7 +130,7 @@ void redis_connection_send(struct redis_connection *connection)
             return;
         }
     }
-    free_empty(sending);
+    redis_buffer_give(connection->server, sending);
     if (connection->end == REDIS_ENDING && !connection->busy) redis_connection_close(connection);
 }
 
@@ -153,6 +170,7 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *room)
             return;
         }
     } else {
+        redis_buffer_take(connection->server, &connection->in);
         myco_buf_bytes(&connection->in, bytes.data, bytes.size);
     }
     connection->is_heard = true;
@@ -224,6 +242,7 @@ void redis_connection_accept(struct redis_server *server)
         redis_connection_close(connection);
         return;
     }
+    uv_fileno((uv_handle_t *)&connection->socket, &connection->fd);
     uv_tcp_nodelay(&connection->socket, 1);
     uv_tcp_keepalive(&connection->socket, 1, 300);
     note_client(connection);

@@ -22,6 +22,7 @@ void redis_reply(
 {
     const char *message = result->message ? result->message : "";
     if (!result->status) {
+        redis_buffer_take(connection->server, &connection->out);
         myco_buf_bytes(&connection->out, result->value.data, result->value.size);
         return;
     }

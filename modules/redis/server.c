@@ -24,6 +24,7 @@ void redis_server_drop(struct redis_server *server)
     struct redis_events events = server->events;
     door_tls_free(server->tls);
     redis_doors_clear(server);
+    while (server->spare_count) myco_buf_free(&server->spares[--server->spare_count]);
     myco_map_free(&server->by_id);
     myco_map_free(&server->lines_by_hash);
     myco_free(server);

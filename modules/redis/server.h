@@ -72,6 +72,8 @@ struct redis_counts {
     uint64_t slow;                           /* closed, since they did not take their messages */
 };
 
+#define REDIS_SPARES_MAX 64
+
 struct redis_server {
     uv_tcp_t socket;
     uv_timer_t look;     /* after clients that take nothing, and feeds that nobody uses */
@@ -103,6 +105,8 @@ struct redis_server {
     bool serves_all;               /* also who comes from another machine, while nobody has to */
     bool closing;
     struct redis_counts counts;
+    struct myco_buf spares[REDIS_SPARES_MAX];
+    unsigned spare_count;
     char read[64 * 1024]; /* of whichever socket is being read */
 };
 
@@ -166,6 +170,7 @@ enum redis_due { REDIS_DUE_TALK = 1, REDIS_DUE_WALK = 2, REDIS_DUE_WAIT = 4, RED
 
 struct redis_connection {
     uv_tcp_t socket;
+    uv_os_fd_t fd; /* of it */
     struct myco_list link, due_link, unsent_link;
     unsigned due; /* REDIS_DUE_… */
     struct redis_server *server;
@@ -241,7 +246,9 @@ void redis_connection_send(struct redis_connection *connection); /* what is in `
 void redis_connection_read(struct redis_connection *connection); /* there is room again, or none */
 /* At once; what is under way still comes back. */
 void redis_connection_close(struct redis_connection *connection);
-void redis_connection_end(struct redis_connection *connection);  /* once all was sent */
+void redis_connection_end(struct redis_connection *connection);            /* once all was sent */
+void redis_buffer_give(struct redis_server *server, struct myco_buf *buf); /* it is empty then */
+void redis_buffer_take(struct redis_server *server, struct myco_buf *buf); /* if it has no memory */
 void redis_connection_free(struct redis_connection *connection); /* closed, and nothing under way */
 
 /* ── talk.c ── */

@@ -73,7 +73,7 @@ static void drop(struct redis_connection *connection, size_t size)
 {
     struct myco_buf *in = &connection->in;
     if (size == in->size)
-        myco_buf_free(in);
+        redis_buffer_give(connection->server, in);
     else
         myco_buf_drop_front(in, size);
 }

@@ -12,6 +12,7 @@
 
 #define ALIGNMENT 16
 #define LINE      64
+#define CACHED    1024 /* see myco_alloc() */
 #define LARGE     (64 * 1024)
 
 static long fail_countdown; /* tests only; 0: off */
@@ -72,10 +73,13 @@ static void *resize(void *memory, size_t size)
     return memory ? host.resize(memory, size, host.data) : get(size);
 }
 
+/* glibc's calloc() does not look into the thread's cache of small blocks. */
 void *myco_alloc(size_t size)
 {
-    if (!is_hosts()) return or_die(calloc(1, at_least_one(size)), size);
-    return memset(or_die(get(size), size), 0, size);
+    if (size > CACHED && !is_hosts()) return or_die(calloc(1, size), size);
+    void *memory = or_die(get(size), size);
+    __asm__("" : "+r"(memory)); /* or the compiler makes a calloc() of the two */
+    return memset(memory, 0, size);
 }
 
 void *myco_alloc_lines(size_t size)

@@ -30,6 +30,7 @@
 struct myco_uv_env {
     struct myco_env env; /* first */
     uv_timer_t timer;
+    uint64_t timer_ns; /* what it was started for, while it runs */
     uv_idle_t idle;
     uv_check_t check;
     uv_udp_t udp;
@@ -148,12 +149,14 @@ static void wake_at(struct myco_env *env, uint64_t ns)
 {
     struct myco_uv_env *self = of(env);
     if (self->closing) return;
-    uint64_t now = now_ns(env);
+    if (ns == self->timer_ns && uv_is_active((uv_handle_t *)&self->timer)) return;
+    uint64_t now = ns ? now_ns(env) : 0; /* 0: at once, whatever the time */
     if (ns == UINT64_MAX) {
         uv_timer_stop(&self->timer);
     } else if (ns <= now) {
         wake_soon(self);
     } else {
+        self->timer_ns = ns;
         uv_update_time(self->timer.loop);
         uint64_t due_ms = (uv_hrtime() + (ns - now)) / 1000000 + 1;
         uv_timer_start(&self->timer, on_timer, due_ms - uv_now(self->timer.loop), 0);

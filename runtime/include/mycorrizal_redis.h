@@ -12,6 +12,9 @@ extern "C" {
 #define MYCO_REDIS_READS     2u /* none of the commands writes: what is committed answers them */
 #define MYCO_REDIS_ATOMIC    4u /* all or none, and nothing comes between: as MULTI … EXEC */
 #define MYCO_REDIS_MUTE      8u /* PUBLISH is refused, also within scripts */
+/* Not from a callback of the node's, and no more runs come in this turn of the loop: what needs
+ * neither a disk nor another node is committed, and answered, in the call. */
+#define MYCO_REDIS_PROMPT 16u
 
 /* Runs commands (borrowed), one after the other as Redis' clients send them, at the primary of a
  * septum with hyphae=1. result->value: their replies, likewise; result->count: how many bytes of

@@ -31,7 +31,7 @@ void __tsan_release(void *address);
 #define TSAN_RELEASE(address) ((void)(address))
 #endif
 
-#define BLOCK_ITEMS 250
+#define BLOCK_ITEMS 32 /* few: what is freed soon is still in the cache when it is used again */
 #define BLOCK_SIZE  (128 * 1024) /* of all entries in it */
 #define FREE_BUDGET 300
 

@@ -218,6 +218,8 @@ void myco_hypha_copy_on(struct myco_hypha *hypha); /* copy_room has something to
 bool myco_hypha_caught_up(const struct myco_hypha *hypha);
 /* Nothing pending, everybody has everything. */
 bool myco_hypha_idle(const struct myco_hypha *hypha);
+/* What follows from writes, now and not on the next turn; not from one of the effects. */
+void myco_hypha_settle_now(struct myco_hypha *hypha);
 
 /* Primary. Exactly one complete(token) follows, never before the call returned 0. Otherwise
  * ENOTLEADER, EUNAVAILABLE (not serving yet), EFULL, EINVAL, ETOOBIG (also: MYCO_FENCES_MAX names

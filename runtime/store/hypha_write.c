@@ -13,6 +13,8 @@
 #include "base/mem.h"
 #include "store/table_look.h"
 
+#define EXPECTED_MAX 8 /* entries that a record replaces, asked of the memory when it is made */
+
 /* ── Answers ───────────────────────────────────────────────────────────────────────────────── */
 
 static void answer_say(struct myco_hypha *hypha, struct myco__answer *answer)
@@ -195,6 +197,8 @@ int myco__hypha_append(struct myco_hypha *hypha, const struct myco_write *write,
         myco__hypha_record_free(record);
         return rc;
     }
+    for (uint32_t i = 0; i < record->part_count && i < EXPECTED_MAX; i++)
+        myco_table_expect_entry(hypha->table, record->parts[i].hash);
     myco__log_push(log, record, sequence);
     myco__hypha_keep_time(hypha);
     myco__pending_insert(hypha, record);

@@ -319,6 +319,7 @@ static void *item_take(struct myco__slabs *slabs, struct slab *slab)
         UNPOISON(item, slab->item_size);
     }
     slabs->classes[slab->class_index].room--;
+    __builtin_prefetch((uint8_t *)slab + (size_t)slab->free_head * 8, 1); /* it says who is next */
     if (++slab->live == slab->capacity) myco_list_remove(&slab->link);
     return item;
 }

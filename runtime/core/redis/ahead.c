@@ -43,17 +43,20 @@ static void read_some(struct redis_ahead *ahead, struct redis_run *run)
 }
 
 /* The first argument is the key of most; where it is none, a line of memory came in vain. A plain SET
- * looks at nothing, unless the septum has to count what it replaces. */
+ * looks at nothing, unless the septum has to count what it replaces: its bucket comes until its record
+ * is applied. */
 static void note_keys(struct redis_ahead *ahead, const struct redis_run *run)
 {
     const struct myco_septum_options *options = &run->septum->options;
     bool counts = options->size_max || options->entries_max || options->idle_ms;
     ahead->hash_count = 0;
     for (const struct redis_read *read = ahead->reads; read < ahead->reads + ahead->count; read++) {
-        if (read->command == REDIS_DO_set && read->count == 3 && !counts) continue;
         if (read->count < 2 || read->arguments[1].size > MYCO_KEY_SIZE_MAX) continue;
-        ahead->hashes[ahead->hash_count++] =
-            myco_hash(read->arguments[1].data, read->arguments[1].size);
+        uint64_t hash = myco_hash(read->arguments[1].data, read->arguments[1].size);
+        if (read->command == REDIS_DO_set && read->count == 3 && !counts)
+            myco_table_expect(myco_hypha_table(run->copy->hypha), hash);
+        else
+            ahead->hashes[ahead->hash_count++] = hash;
     }
 }
 

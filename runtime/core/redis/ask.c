@@ -35,7 +35,8 @@ static bool read_here(struct myco_core *core, uint64_t id, struct myco_slice com
 void myco_core_redis(struct myco_core *core, uint64_t septum, struct myco_slice commands,
     unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
-    bool reads = flags & MYCO_REDIS_READS;
+    bool reads = flags & MYCO_REDIS_READS, prompt = flags & MYCO_REDIS_PROMPT;
+    flags &= ~MYCO_REDIS_PROMPT;
     if (reads && read_here(core, septum, commands, flags, cb, data)) return;
     struct core_op *op = core_op_new(core, MYCO_REQUEST_REDIS, septum, timeout_ms, cb, data);
     op->writes = !reads;
@@ -43,6 +44,8 @@ void myco_core_redis(struct myco_core *core, uint64_t septum, struct myco_slice 
     op->limit = flags;
     myco_buf_bytes(&op->value, commands.data, commands.size);
     core_op_start(op);
+    struct core_hypha *copy = prompt ? core_hypha_find(core, septum, 0) : NULL;
+    if (copy) myco_hypha_settle_now(copy->hypha);
 }
 
 size_t core_redis_peek(struct myco_core *core, uint64_t id, const struct myco_slice *keys,

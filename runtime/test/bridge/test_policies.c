@@ -517,20 +517,17 @@ static void test_moves(void)
     myco_buf_free(&four);
 }
 
-/* Of 64 MiB that one question may allocate, each takes 16. */
+/* Of 64 MiB that one question may allocate, each takes 16; a check asks them all in one sandbox. */
 static void test_each_question_anew(void)
 {
-    struct myco_err err = {0};
-    const char *body = "local s = ('x'):rep(16000) for _ = 1, 1000 do local _ = s .. 'y' end " PLAN;
-    unsigned answered = 0;
-    if (port.set(MYCO_POLICY_PERSISTENCE, "lavish", myco_str(plan(body)), &err, port.data))
-        bail_out("%s", err.message);
-    for (int i = 0; i < 8; i++)
-        answered +=
-            strstr(ask(MYCO_POLICY_PERSISTENCE, "{septum='s',hyphae=4}"), "every_ms=1000") != NULL;
-    is_int(answered, 8, "what earlier questions allocated does not count");
-    if (port.set(MYCO_POLICY_PERSISTENCE, "", myco_str(""), &err, port.data))
-        bail_out("%s", err.message);
+    static const char source[] =
+        "local example = {given = {septum = 's', hyphae = 4}, expect = function() end}\n"
+        "return {kind = 'persistence', doc = 'd', plan = function()\n"
+        "local s = ('x'):rep(16000) for _ = 1, 1000 do local _ = s .. 'y' end " PLAN " end,\n"
+        "examples = {example, example, example, example, example}}";
+    struct myco_err err;
+    is_int(check(MYCO_POLICY_PERSISTENCE, source, &err), 0,
+        "what earlier examples allocated does not count %s", err.message);
 }
 
 static void test_set_keeps_the_good_one(void)

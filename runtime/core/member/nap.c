@@ -12,7 +12,8 @@
  *
  * The price: the first operation waits for a lease, and a node that hangs is missed up to a second
  * later. No node naps that stands for an election or holds a lock, whose lease means something to
- * its host, nor a cluster with members that do not vote.
+ * its host; nor one that owes the object store something, which is due at a time; nor a cluster
+ * with members that do not vote.
  *
  * The words travel as those of the lease do, where versions without naps overlook them; with one of
  * those in a cluster, nobody naps. */
@@ -22,6 +23,7 @@
 
 #include "core/duty/duty.h"
 #include "core/member/member.h"
+#include "core/persist/persist.h"
 #include "core/room.h"
 #include "core/serve/serve.h"
 
@@ -185,7 +187,8 @@ static bool all_vote(struct myco_core *core)
 static bool may_nap(struct myco_core *core)
 {
     return !core->options.no_nap && core->member->leave_stage == LEAVE_NOT &&
-           myco_list_empty(&core->duty->campaigns) && myco_rlog_leader(core->log) &&
+           myco_list_empty(&core->duty->campaigns) && !core_persist_owes(core) &&
+           myco_rlog_leader(core->log) &&
            myco_rlog_applied_index(core->log) == myco_rlog_last_index(core->log) && all_vote(core);
 }
 

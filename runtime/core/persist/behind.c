@@ -59,6 +59,22 @@ static void tell_away(struct core_persist *persist, uint64_t bytes)
         "the object store is away, and what is new stays on the nodes: %.140s", persist->failure);
 }
 
+bool core_persist_owes(struct myco_core *core)
+{
+    const struct core_persist *persist = core->persist;
+    if (!persist || !persist->store) return false;
+    if (persist->epoch && (persist->dirty || persist->writing || !persist->took_over)) return true;
+    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
+        const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
+        if (septum && septum->options.kind == MYCO_SEPTUM_DURABLE &&
+            myco_hypha_serving(copy->hypha) &&
+            core_persist_offset(core, copy->septum, copy->index) <
+                myco_hypha_committed(copy->hypha))
+            return true;
+    }
+    return false;
+}
+
 void persist_measure(struct core_persist *persist)
 {
     struct myco_core *core = persist->core;

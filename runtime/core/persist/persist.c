@@ -253,7 +253,7 @@ static void tick(void *data)
     struct core_persist *persist = data;
     struct myco_core *core = persist->core;
     uint64_t now = myco_now_ms(core->env);
-    if (core->rest > 0) return;
+    if (core->rest > 0 && !core->drowsy) return; /* between two naps there is one tick */
     persist_held_check(persist);
     if (!core->joined) return;
     persist_measure(persist);

@@ -27,6 +27,8 @@ void core_persist_close(struct myco_core *core);
 void core_persist_receive(struct myco_core *core, uint64_t from, struct myco_slice payload);
 void core_persist_changed(struct myco_core *core); /* septa or the persistence policy */
 void core_persist_defined(struct myco_core *core); /* what else is in the manifest's definitions */
+bool core_persist_owes(
+    struct myco_core *core); /* the store lacks something that this node is to bring */
 uint64_t core_persist_offset(struct myco_core *core, uint64_t septum,
     uint32_t hypha); /* up to which the manifest holds it, as far as we know */
 struct myco_object *core_persist_store(struct myco_core *core); /* NULL: there is none */

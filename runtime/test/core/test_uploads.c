@@ -130,6 +130,25 @@ static void test_amount(const char *name, uint64_t amount, unsigned count)
     myco_sim_free(sim);
 }
 
+static bool naps(void *data)
+{
+    (void)data;
+    return kit.core->napping;
+}
+
+/* Naps would make it late. */
+static void test_awake(void)
+{
+    rule = "every_ms";
+    limit = 20000;
+    start();
+    ok(myco_sim_run_until(sim, naps, NULL, MINUTE_MS) && is_stored(NULL),
+        "a node naps once the store has all");
+    put(100);
+    ok(myco_sim_run_until(sim, naps, NULL, MINUTE_MS) && is_stored(NULL), "also of a later put");
+    myco_sim_free(sim);
+}
+
 static uint64_t wall_ms(void)
 {
     struct myco_env *env = myco_sim_env(sim, 0);
@@ -191,6 +210,7 @@ int main(void)
 {
     test_amount("writes", 5, 5);
     test_amount("bytes", 500, 5);
+    test_awake();
     test_cron();
     test_vouched();
     return plan_done();

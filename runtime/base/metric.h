@@ -55,7 +55,7 @@
         "appends they went in: proposed by batches is how many go together")                       \
     X(SERVERS_REMOVED, "mycorrizal_consensus_servers_removed_total", COUNTER,                      \
         "dead servers this node took out of the group as leader")                                  \
-    X(NAPS, "mycorrizal_naps_total", COUNTER, "Naps that this node began, as nothing happened.")   \
+    X(NAPS, "mycorrizal_naps_total", COUNTER, "naps that this node began, as nothing happened")    \
     X(LEASE_LOST, "mycorrizal_lease_lost_total", COUNTER,                                          \
         "leases that ran out while we held something")                                             \
     X(LOOP_LAG_P99, "mycorrizal_loop_lag_p99_ms", GAUGE,                                           \

@@ -162,9 +162,13 @@ void myco__hypha_settle_later(struct myco_hypha *hypha)
     myco_defer(hypha->env, &hypha->deferred, on_settle, hypha);
 }
 
+void myco_hypha_settle_soon(struct myco_hypha *hypha)
+{
+    hypha->settle_wanted = true;
+}
+
 void myco_hypha_settle_now(struct myco_hypha *hypha)
 {
-    if (!hypha->settle_wanted) return;
     myco_defer_cancel(&hypha->deferred);
     on_settle(hypha);
 }

@@ -218,7 +218,9 @@ void myco_hypha_copy_on(struct myco_hypha *hypha); /* copy_room has something to
 bool myco_hypha_caught_up(const struct myco_hypha *hypha);
 /* Nothing pending, everybody has everything. */
 bool myco_hypha_idle(const struct myco_hypha *hypha);
-/* What follows from writes, now and not on the next turn; not from one of the effects. */
+/* What follows from the writes between these two comes with the second, and costs no turn of its own.
+ * Not from one of the effects. */
+void myco_hypha_settle_soon(struct myco_hypha *hypha);
 void myco_hypha_settle_now(struct myco_hypha *hypha);
 
 /* Primary. Exactly one complete(token) follows, never before the call returned 0. Otherwise

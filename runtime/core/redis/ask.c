@@ -43,9 +43,11 @@ void myco_core_redis(struct myco_core *core, uint64_t septum, struct myco_slice 
     op->needs = MYCO_FEATURE_REDIS;
     op->limit = flags;
     myco_buf_bytes(&op->value, commands.data, commands.size);
-    core_op_start(op);
-    struct core_hypha *copy = prompt ? core_hypha_find(core, septum, 0) : NULL;
-    if (copy) myco_hypha_settle_now(copy->hypha);
+    struct core_hypha *copy;
+    prompt = prompt && core_serve_table(core, septum, 0, &copy) == 0;
+    if (prompt) myco_hypha_settle_soon(copy->hypha);
+    core_op_start(op); /* calls nobody back, so the copy stays */
+    if (prompt) myco_hypha_settle_now(copy->hypha);
 }
 
 size_t core_redis_peek(struct myco_core *core, uint64_t id, const struct myco_slice *keys,

@@ -2,7 +2,7 @@
  *
  *   late       by more than a quarter of the lease
  *   slow       more than one tick in a hundred was late in the last 10 s, and at least three
- *   well again five seconds without a late one; twice as long after each relapse within ten minutes
+ *   well again 15 s without a late one; four times as long after each relapse within an hour
  *
  * A slow node says so in gossip. The council then prefers others for elections, and asks it to give
  * up those that it has; it itself hands over its primaries, and the consensus group, to nodes that
@@ -36,7 +36,8 @@ static void keep_largest(uint32_t top[TOP], uint32_t value)
     }
 }
 
-/* One that is starved for long comes and goes; each return would hand it what it can't hold. */
+/* One that is starved for long comes and goes; each return would hand it what it can't hold. That
+ * it is in time once it holds nothing says little. */
 static void note_change(struct core_lag *lag, uint64_t now_ms)
 {
     if (!lag->slow) {
@@ -68,7 +69,7 @@ bool core_lag_sample(struct core_lag *lag, uint64_t now_ms, uint64_t lag_ms, uin
     if (lag_ms > limit_ms) lag->late_at_ms = now_ms;
     bool was = lag->slow;
     if (late >= LATE_TICKS_MIN && late * 100 > count) lag->slow = true;
-    uint64_t calm_ms = (uint64_t)MYCO_LAG_CALM_MS << lag->relapses;
+    uint64_t calm_ms = (uint64_t)MYCO_LAG_CALM_MS << 2 * lag->relapses;
     if (lag->slow && now_ms - lag->late_at_ms >= calm_ms) lag->slow = false;
     if (lag->slow != was) note_change(lag, now_ms);
     return was != lag->slow;

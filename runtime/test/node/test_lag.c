@@ -39,15 +39,15 @@ int main(void)
     ok(run.lag.slow && run.now_ms - from <= 450, "always 90 ms late: slow after %llu ms",
         (unsigned long long)(run.now_ms - from));
     for (int i = 0; i < 10; i++) {
-        ticks(&run, 3000, 1);
+        ticks(&run, 8000, 1);
         ticks(&run, 1, 90);
     }
-    is_int(run.changes, 1, "three good seconds in between change nothing");
+    is_int(run.changes, 1, "eight good seconds in between change nothing");
     ok(run.lag.slow, "it stays slow");
-    ticks(&run, 5500, 1);
-    ok(!run.lag.slow, "five good ones do");
+    ticks(&run, 15500, 1);
+    ok(!run.lag.slow, "fifteen good ones do");
     is_int(run.changes, 2, "once each");
-    for (unsigned calm_s = 10; calm_s <= 40; calm_s *= 2) {
+    for (unsigned calm_s = 60; calm_s <= 960; calm_s *= 4) {
         while (!run.lag.slow) ticks(&run, 1, 90);
         ticks(&run, calm_s * 1000 - 1000, 1);
         ok(run.lag.slow, "a relapse: after %u s it is not well yet,", calm_s - 1);
@@ -56,7 +56,7 @@ int main(void)
     }
     ticks(&run, MYCO_LAG_RELAPSE_MS, 1);
     while (!run.lag.slow) ticks(&run, 1, 90);
-    ticks(&run, 5500, 1);
-    ok(!run.lag.slow, "ten good minutes make up for it");
+    ticks(&run, 15500, 1);
+    ok(!run.lag.slow, "a good hour makes up for it");
     return plan_done();
 }

@@ -78,7 +78,7 @@ void *myco_alloc(size_t size)
 {
     if (size > CACHED && !is_hosts()) return or_die(calloc(1, size), size);
     void *memory = or_die(get(size), size);
-    __asm__("" : "+r"(memory)); /* or the compiler makes a calloc() of the two */
+    __asm__("" : : "r"(memory) : "memory"); /* or the compiler makes a calloc() of the two */
     return memset(memory, 0, size);
 }
 

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
 
@@ -87,6 +88,7 @@ static size_t size_of(const struct myco_write *write)
 void redis_draft_write(struct redis_draft *draft, const struct myco_write *write)
 {
     make_room(draft);
+    MYCO_ASSERT(draft->writes);
     uint32_t *slot = draft->index_size ? slot_of(draft, write->key) : NULL;
     struct myco_write *there = !slot   ? find(draft, write->key)
                                : *slot ? &draft->writes[*slot - 1]

@@ -61,6 +61,12 @@ describe("a message", function()
     assert.equal("<1>Max  1 00:00:00 h x", messages.with_year("<1>Max  1 00:00:00 h x", now))
   end)
 
+  it("loses what ends it, at once, however many line ends are within it", function()
+    local reader = messages.reader(record.engine())
+    assert.equal('{"line":"a' .. ("\\n"):rep(1 << 20) .. 'b"}\n',
+      reader:each { "a" .. ("\n"):rep(1 << 20) .. "b\r\n\0", "\r\n" })
+  end)
+
   it("is the same record, whether it comes by itself or as a line", function()
     local reader = messages.reader(record.engine())
     local texts = {

@@ -12,7 +12,6 @@ local M <const> = { KEEP = 8 } -- files beside the one that is written
 
 local FIRST <const> = ("0"):rep(64)
 local AGREE_MS <const> = 1000
-local TAIL <const> = 1 << 16
 
 ---@class myco.audit.chain
 ---@field n integer of the last entry
@@ -49,17 +48,14 @@ end
 
 -- The last one that is there: the chain goes on from it.
 local function last_of(path)
-  for at, name in ipairs({ path, path .. ".1" }) do
-    local file <close> = io.open(name, "rb")
-    local size = file and file:seek("end") or 0
-    if size > 0 then
-      file:seek("set", math.max(0, size - TAIL))
-      local hash, entry = split(file:read("a"):match("([^\n]*)\n$") or "")
+  for _, name in ipairs({ path, path .. ".1" }) do
+    local line = lines.last(name)
+    if line then
+      local hash, entry = split(line)
       if entry then return hash, entry.n end
       core.report(("the audit log is damaged at its end (%s): pulse audit --verify"):format(name))
-      return FIRST, 0
+      break
     end
-    if at == 2 then break end
   end
   return FIRST, 0
 end

@@ -6,6 +6,7 @@ local uv <const> = require "luv"
 local M <const> = {}
 
 local WAITING_MAX <const> = 4 << 20 -- bytes that the disk has not taken yet
+local BLOCK <const> = 1 << 12 -- bytes that are read at once, from the end
 
 ---@class myco.lines
 ---@field private path string
@@ -56,19 +57,37 @@ local function find_again(self)
   return open(self)
 end
 
+-- Where the line begins that goes on at this offset, or would.
+local function line_start(file, offset)
+  while offset > 0 do
+    local from <const> = math.max(0, offset - BLOCK)
+    file:seek("set", from)
+    local whole <const> = (file:read(offset - from) or ""):match("^.*()\n")
+    if whole then return from + whole end
+    offset = from
+  end
+  return 0
+end
+
+--- The last whole line of a file, without its end; nil when there is none.
+---@param path string
+---@return string?
+function M.last(path)
+  local file <close> = io.open(path, "rb")
+  local whole <const> = file and line_start(file, file:seek("end") or 0) or 0
+  if not file or whole == 0 then return nil end
+  file:seek("set", line_start(file, whole - 1))
+  return file:read("l")
+end
+
 -- What a crash left of a line is no line.
 local function cut_torn(path)
   local file <close> = io.open(path, "rb")
-  local size = file and file:seek("end") or 0
-  if not file or size == 0 then return end
-  local from = math.max(0, size - (1 << 16))
-  file:seek("set", from)
-  local tail = file:read("a")
-  local whole = tail:match("^.*()\n")
-  if whole == #tail then return end
-  local handle = uv.fs_open(path, "r+", 384)
+  local size <const> = file and file:seek("end") or 0
+  local whole <const> = line_start(file, size)
+  local handle <const> = whole < size and uv.fs_open(path, "r+", 384)
   if not handle then return end
-  uv.fs_ftruncate(handle, whole and from + whole or from)
+  uv.fs_ftruncate(handle, whole)
   uv.fs_close(handle)
 end
 

@@ -52,6 +52,13 @@ local function kill(running, signal)
   if not running.status then uv.kill(-running.pid, signal) end
 end
 
+-- Its whole lines, one by one, and what is behind them. A pattern that may fail at each byte of a long line would
+-- take minutes.
+local function split(text)
+  local last <const> = text:match "^.*()\n" or 0
+  return text:sub(1, last):gmatch "([^\n]*)\n", text:sub(last + 1)
+end
+
 -- Its standard error, line by line, into the log.
 local function listen(self, errors)
   local _ <close> = setmetatable({}, { __close = function() errors:close() end })
@@ -59,11 +66,12 @@ local function listen(self, errors)
   while true do
     local bytes = errors:read()
     if not bytes or bytes == "" then break end
-    for line in (rest .. bytes):gmatch "([^\n]*)\n" do
+    local lines <const>, begun <const> = split(rest .. bytes)
+    for line in lines do
       self.last_word = line:sub(1, SAID_MAX)
       self.options.log("info", self.last_word)
     end
-    rest = (rest .. bytes):match "[^\n]*$":sub(1, SAID_MAX)
+    rest = begun:sub(1, SAID_MAX)
   end
   if rest ~= "" then
     self.last_word = rest
@@ -131,9 +139,7 @@ local function next_line(self)
       kill(self.process, "sigkill")
       return nil
     end
-    local text = self.rest .. bytes
-    self.rest = text:match "[^\n]*$"
-    self.lines = text:gmatch "([^\n]*)\n"
+    self.lines, self.rest = split(self.rest .. bytes)
     line = self.lines()
   end
   return line

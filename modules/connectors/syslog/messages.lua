@@ -99,7 +99,7 @@ end
 function Reader:each(texts, from)
   local rows, now = {}, M.now()
   for i, text in ipairs(texts) do
-    if text:byte(-1) and text:byte(-1) < 32 then text = text:gsub("[\r\n%z]+$", "") end
+    if text:byte(-1) and text:byte(-1) < 32 then text = text:match "^.*[^\r\n%z]" or "" end
     if not utf8.len(text) then text = M.as_utf8(text) end
     if text ~= "" then
       local row = { line = M.with_year(text, now) }

@@ -1,0 +1,36 @@
+-- Catches: a file of lines whose end is not found behind a long line, or only after minutes; a torn line that stays.
+
+local helper <const> = require "spec.support.helper"
+local lines <const> = require "mycorrizal.io.lines"
+
+describe("a file of lines", function()
+  local folder, path
+  local LONG <const> = ("x"):rep(1 << 20)
+
+  before_each(function()
+    folder = helper.new_folder()
+    path = folder .. "/log"
+  end)
+  after_each(function() helper.remove(folder) end)
+
+  it("tells its last whole one", function()
+    assert.is_nil(lines.last(path))
+    for content, last in pairs {
+      [""] = false, torn = false, ["\n"] = "", ["a\n"] = "a", ["a\nb\ntorn"] = "b",
+      [LONG .. "\nb\n"] = "b", ["a\n" .. LONG .. "\n"] = LONG, ["a\n" .. LONG] = "a",
+    } do
+      assert.is_true(last == (lines.last(helper.write(path, content)) or false), content:sub(1, 10))
+    end
+  end)
+
+  it("loses all that a crash left of a line, and no more", function()
+    for content, kept in pairs { ["a\n" .. LONG] = "a\n", [LONG] = "", ["a\nb"] = "a\n", ["a\nb\n"] = "a\nb\n" } do
+      local closed = false
+      local opened <const> = assert(lines.open(helper.write(path, content), { size_max = 1 << 24, keep = 1 }))
+      opened:close(function() closed = true end)
+      helper.wait_until("it to be closed", 10, function() return closed end)
+      local file <close> = assert(io.open(path))
+      assert.is_true(kept == file:read("a"), content:sub(1, 10))
+    end
+  end)
+end)

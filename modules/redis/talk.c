@@ -344,7 +344,7 @@ static void add_to_run(struct redis_connection *connection, enum redis_command c
 static enum step take_command(struct redis_connection *connection)
 {
     struct myco_resp_reader *reader = &connection->reader;
-    struct myco_slice few[8] = {0}, *arguments = slices_of(connection, few, 8);
+    struct myco_slice few[8], *arguments = slices_of(connection, few, 8);
     if (!arguments || reader->too_large) {
         if (connection->at) {
             if (arguments && arguments != few) myco_free(arguments);
@@ -362,7 +362,7 @@ static enum step take_command(struct redis_connection *connection)
         return GO_ON;
     }
     enum step step = GO_ON;
-    enum redis_command command = redis_find_command(arguments[0]);
+    enum redis_command command = redis_find_again(arguments[0], connection->last);
     bool runs = is_for_run(connection, command, arguments, reader->count);
     if (!runs && connection->at) {
         step = SEND_RUN; /* replies are in order */

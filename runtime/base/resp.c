@@ -50,7 +50,7 @@ static bool line_at(struct myco_slice bytes, size_t at, struct myco_slice *line,
 }
 
 /* "*3" or "$5": the number behind the sign. 0: not there yet; -1: that is no length. */
-static int any_head_at(struct myco_slice bytes, size_t at, int64_t *number, size_t *next)
+static int head_at(struct myco_slice bytes, size_t at, int64_t *number, size_t *next)
 {
     struct myco_slice line;
     if (!line_at(bytes, at, &line, next)) return bytes.size - at > HEAD_SIZE_MAX ? -1 : 0;
@@ -58,19 +58,50 @@ static int any_head_at(struct myco_slice bytes, size_t at, int64_t *number, size
     return line.size && myco_resp_number(digits, number) ? 1 : -1;
 }
 
-/* The same; nearly all are a few digits, and have come whole. */
-static inline int head_at(struct myco_slice bytes, size_t at, int64_t *number, size_t *next)
+/* The same for 1 to 9,999, where room is behind it; what follows, or NULL: it may be any. */
+static inline const char *short_head(const char *at, const char *end, char sign, size_t *number)
 {
-    const uint8_t *text = bytes.data;
-    size_t end = at + 1, last = bytes.size - at > 10 ? at + 9 : bytes.size - 1;
-    int64_t sum = 0;
-    while (end < last && (unsigned)(text[end] - '0') < 10) sum = sum * 10 + (text[end++] - '0');
-    if (!sum || text[at + 1] == '0' || text[end] != '\r' || end + 1 == bytes.size ||
-        text[end + 1] != '\n')
-        return any_head_at(bytes, at, number, next);
+    if (end - at < (ptrdiff_t)sizeof "$9999\r\n" - 1 || at[0] != sign) return NULL;
+    if (at[1] < '1' || at[1] > '9') return NULL;
+    const char *last = at + 5;
+    size_t sum = (size_t)(at[1] - '0');
+    for (at += 2; at < last && (unsigned)(*at - '0') < 10; at++)
+        sum = sum * 10 + (size_t)(*at - '0');
     *number = sum;
-    *next = end + 2;
+    return memcmp(at, "\r\n", 2) == 0 ? at + 2 : NULL;
+}
+
+static inline int quick_head_at(struct myco_slice bytes, size_t at, int64_t *number, size_t *next)
+{
+    const char *from = bytes.data;
+    size_t size;
+    const char *behind = short_head(from + at, from + bytes.size, '$', &size);
+    if (!behind) return head_at(bytes, at, number, next);
+    *number = (int64_t)size;
+    *next = (size_t)(behind - from);
     return 1;
+}
+
+/* Nearly all commands are small, and have come whole. false: this one is to be read part by part. */
+static bool read_whole(struct myco_resp_reader *reader, struct myco_slice bytes)
+{
+    const char *from = bytes.data, *end = from + bytes.size;
+    struct myco_resp_argument *arguments = reader->arguments;
+    size_t count, size, sum = 0;
+    const char *at = short_head(from, end, '*', &count);
+    if (!at || count > reader->capacity || count > reader->count_max) return false;
+    for (size_t i = 0; i < count; i++) {
+        at = short_head(at, end, '$', &size);
+        if (!at || (size_t)(end - at) < size + 2) return false;
+        arguments[i] = (struct myco_resp_argument){(size_t)(at - from), size};
+        sum += size;
+        at += size + 2;
+    }
+    if (sum > reader->argument_max || sum > reader->command_max) return false;
+    reader->count = reader->wanted = (uint32_t)count;
+    reader->size = sum;
+    reader->at = (size_t)(at - from);
+    return true;
 }
 
 static bool make_room(struct myco_resp_reader *reader)
@@ -107,7 +138,7 @@ static bool read_argument(
         *found = refuse(reader, "expected '$' before each argument");
         return false;
     }
-    int there = head_at(bytes, reader->at, &size, &next);
+    int there = quick_head_at(bytes, reader->at, &size, &next);
     if (there == 0) return false;
     if (there < 0 || size < 0 || size > BULK_MAX) {
         *found = refuse(reader, "invalid bulk length");
@@ -141,11 +172,11 @@ static enum myco_resp_found read_line(struct myco_resp_reader *reader, struct my
     return line.size ? MYCO_RESP_INLINE : MYCO_RESP_NOTHING;
 }
 
-enum myco_resp_found myco_resp_read(struct myco_resp_reader *reader, struct myco_slice bytes)
+__attribute__((noinline)) static enum myco_resp_found read_parts(
+    struct myco_resp_reader *reader, struct myco_slice bytes)
 {
     enum myco_resp_found found;
     int64_t count;
-    if (!bytes.size || reader->skip) return MYCO_RESP_MORE;
     if (!reader->wanted) {
         if (*(const char *)bytes.data != '*') return read_line(reader, bytes);
         int there = head_at(bytes, 0, &count, &reader->at);
@@ -161,6 +192,13 @@ enum myco_resp_found myco_resp_read(struct myco_resp_reader *reader, struct myco
     while (reader->count < reader->wanted)
         if (!read_argument(reader, bytes, &found)) return found;
     return MYCO_RESP_COMMAND;
+}
+
+enum myco_resp_found myco_resp_read(struct myco_resp_reader *reader, struct myco_slice bytes)
+{
+    if (!bytes.size || reader->skip) return MYCO_RESP_MORE;
+    if (!reader->wanted && read_whole(reader, bytes)) return MYCO_RESP_COMMAND;
+    return read_parts(reader, bytes);
 }
 
 void myco_resp_next(struct myco_resp_reader *reader)

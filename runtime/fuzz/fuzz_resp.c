@@ -81,7 +81,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t size)
 size_t myco_fuzz_sample(unsigned index, uint8_t *bytes, size_t size_max)
 {
     static const char *const samples[] = {"*2\r\n$3\r\nGET\r\n$4\r\na\r\nb\r\n*1\r\n$4\r\nPING\r\n",
-        "set 'a b' \"\\x41\\n\"\r\n\r\n*0\r\nping\n", "*1\r\n$100\r\n", "*-1\r\n*33\r\n"};
+        "set 'a b' \"\\x41\\n\"\r\n\r\n*0\r\nping\n", "*1\r\n$100\r\n", "*-1\r\n*33\r\n",
+        "*1\r\n$4\r\nPING\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$12\r\nhello\r\nthere\r\n"};
     if (index >= sizeof samples / sizeof *samples) return 0;
     size_t size = strlen(samples[index]);
     if (size > size_max) return 0;

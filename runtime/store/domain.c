@@ -33,6 +33,7 @@ void __tsan_release(void *address);
 
 #define BLOCK_ITEMS 32 /* few: what is freed soon is still in the cache when it is used again */
 #define BLOCK_SIZE  (128 * 1024) /* of all entries in it */
+#define FREE_AHEAD  4 /* items: the heads of all slabs compete for the same places in the caches */
 #define FREE_BUDGET 300
 
 enum { ITEM_ENTRY, ITEM_BUCKET, ITEM_TABLE, ITEM_KIND_MASK = 7 }; /* in the low bits of a pointer */
@@ -262,6 +263,8 @@ static void free_ready(struct myco_domain *domain, size_t budget)
     while (domain->ready != NULL && budget > 0) {
         struct block *block = domain->ready;
         while (block->count > 0 && budget > 0) {
+            if (block->count > FREE_AHEAD)
+                myco__slabs_expect(block->items[block->count - 1 - FREE_AHEAD]);
             if (!item_free(domain, block->items[block->count - 1], &budget)) return;
             block->count--;
         }

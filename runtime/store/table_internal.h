@@ -46,6 +46,11 @@ void myco__slabs_close(struct myco__slabs *slabs); /* all slabs, also when items
 /* Aligned to 8 bytes. NULL when there is none. */
 void *myco__slabs_alloc(struct myco__slabs *slabs, size_t size);
 void myco__slabs_free(struct myco__slabs *slabs, void *memory, size_t size); /* as allocated */
+/* An item at this address will be freed soon; any other address does no harm. */
+static inline void myco__slabs_expect(uintptr_t address)
+{
+    __builtin_prefetch((const void *)(address & ~(uintptr_t)(MYCO__SLAB_SIZE - 1)), 1);
+}
 /* Counts one thing freed, and what it led to, down from *budget. */
 static inline void myco__slabs_spend(struct myco__slabs *slabs, size_t *budget)
 {

@@ -25,6 +25,7 @@ static void read_some(struct redis_ahead *ahead, struct redis_run *run)
 {
     struct myco_resp_reader *reader = &ahead->reader;
     size_t used = 0, room = sizeof ahead->arguments / sizeof *ahead->arguments;
+    enum redis_command command = REDIS_COMMAND_COUNT;
     ahead->at = ahead->count = 0;
     while (ahead->rest.size && ahead->count < REDIS_AHEAD_MAX && used < room) {
         const char *from = ahead->rest.data;
@@ -36,8 +37,9 @@ static void read_some(struct redis_ahead *ahead, struct redis_run *run)
         if (!arguments) return;
         for (uint32_t i = 0; i < reader->count; i++)
             arguments[i] = myco_bytes(from + reader->arguments[i].at, reader->arguments[i].size);
-        ahead->reads[ahead->count++] = (struct redis_read){
-            arguments, reader->count, redis_find_command(arguments[0]), reader->at};
+        command = redis_find_again(arguments[0], command);
+        ahead->reads[ahead->count++] =
+            (struct redis_read){arguments, reader->count, command, reader->at};
         ahead->rest = myco_bytes(from + reader->at, ahead->rest.size - reader->at);
     }
 }

@@ -81,6 +81,12 @@ enum redis_command redis_find_command(struct myco_slice name)
     return REDIS_COMMAND_COUNT;
 }
 
+enum redis_command redis_find_again(struct myco_slice name, enum redis_command former)
+{
+    bool is_same = former < REDIS_COMMAND_COUNT && redis_is_word(name, redis_names[former].name);
+    return is_same ? former : redis_find_command(name);
+}
+
 bool redis_arity_fits(enum redis_command command, size_t count)
 {
     int arity = redis_names[command].arity;

@@ -201,6 +201,8 @@ extern const struct redis_name redis_names[REDIS_COMMAND_COUNT];
 
 /* Upper and lower case are the same. REDIS_COMMAND_COUNT: there is none of that name. */
 enum redis_command redis_find_command(struct myco_slice name);
+/* The same, and faster when it is the former one again, as in most pipelines. */
+enum redis_command redis_find_again(struct myco_slice name, enum redis_command former);
 bool redis_arity_fits(enum redis_command command, size_t count);
 
 /* Which arguments are keys: `count` of them, from `first` on; and `also`, unless that is 0. */

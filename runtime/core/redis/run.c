@@ -159,11 +159,13 @@ bool redis_put(
     struct redis_call *call, struct myco_slice key, struct myco_slice value, uint64_t expires_ms)
 {
     uint32_t value_max = call->run->core->options.value_size_max;
-    struct myco_write write = {
-        .op = MYCO_OP_PUT, .key = key, .value = value, .expires_ms = expires_ms};
+    struct myco_write *write = &call->run->put;
     bool fits = is_key(key) && value.size <= value_max;
+    write->key = key;
+    write->value = value;
+    write->expires_ms = expires_ms;
     if (fits)
-        redis_draft_write(&call->run->draft, &write);
+        redis_draft_write(&call->run->draft, write);
     else if (value.size > value_max)
         myco_resp_error(call->out, "ERR string exceeds maximum allowed size: %u bytes", value_max);
     else
@@ -440,6 +442,7 @@ static void begin(struct redis_run *run, struct myco_core *core, struct core_hyp
     *run = (struct redis_run){.core = core,
         .copy = copy,
         .septum = septum,
+        .put = {.op = MYCO_OP_PUT},
         .version = flags & MYCO_REDIS_VERSION_3 ? 3 : 2,
         .now_ms = core_expiry_now(copy),
         .writes = !(flags & MYCO_REDIS_READS),

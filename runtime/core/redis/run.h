@@ -34,6 +34,7 @@ struct redis_run {
     struct myco_buf reply;
     struct myco_buf told; /* what is published once it is committed: tell.h */
     struct redis_draft draft;
+    struct myco_write put; /* is filled in for each: clearing one takes longer than copying it */
     /* private */
     struct redis_block *blocks;
     size_t made_size;

@@ -77,7 +77,7 @@ function facts.stats(self)
     { "total_connections_received", counts.connections }, { "total_commands_processed", counts.commands },
     { "rejected_connections", counts.refused }, { "pubsub_channels", counts.channels },
     { "pubsub_patterns", counts.patterns }, { "tracking_total_keys", counts.cached },
-    { "client_output_buffer_limit_disconnections", counts.slow },
+    { "client_output_buffer_limit_disconnections", counts.slow }, { "total_gatherings", counts.gathered },
   }
 end
 

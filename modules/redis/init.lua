@@ -103,7 +103,7 @@ local function open_door(node, options, limits, listen, septa)
     calls = calls, node = handle, loop = ours, host = host, port = math.tointeger(tonumber(port)),
     certificate = given "certificate", key = given "key", clients = given "clients", everybody = options.everybody,
     cluster = is_cluster, connections = options.connections, databases = #septa, value = VALUE_MAX,
-    timeout = limits.timeout, patience = limits.patience, unread = limits.unread,
+    timeout = limits.timeout, patience = limits.patience, unread = limits.unread, gather = options.gather,
     on_command = function(...) start(self, ...) end,
     on_open = function(database, makes) task.start(databases.open, self, database, makes) end,
     on_closed = function() if on_closed then on_closed() end end,
@@ -171,6 +171,9 @@ return {
     },
     events = { type = "string", default = "", doc = "what is told of keys, as notify-keyspace-events says it: KEA" },
     connections = { type = "integer", default = 10000, doc = "open at once; one more is refused" },
+    gather = {
+      type = "boolean", default = true, doc = "while many clients are busy, a command may wait 60 µs for others",
+    },
     timeout = { type = "string", default = "5s", doc = "that a command waits for a primary, before it is refused" },
     unread = {
       type = "string", default = "32MiB", doc = "of replies that a client does not take: then it is read no more",

@@ -1,5 +1,7 @@
 /* What connections do in the next turn of the loop. So a callback of the node, or a walk over a
  * line, never runs commands or closes a socket; and many messages for one client are one write. */
+#include <time.h>
+
 #include "redis/server.h"
 
 static void run(struct redis_connection *connection)
@@ -38,23 +40,43 @@ void redis_later(struct redis_connection *connection, unsigned due)
 /* ── replies ── are written once all that came in this turn was read: a client that is woken by the
  * first one does not take the processor from the others. */
 
+/* Once the loop has nothing else to do: see crowd.h. A signal only makes it shorter. */
+static void on_lull(uv_prepare_t *lull)
+{
+    struct redis_server *server = lull->data;
+    if (uv_backend_timeout(server->loop) == 0) return;
+    uv_prepare_stop(lull);
+    uint64_t from_ns = uv_hrtime();
+    nanosleep(&(struct timespec){.tv_nsec = REDIS_CROWD_SLEEP_NS}, NULL);
+    redis_crowd_slept(&server->crowd, uv_hrtime() - from_ns, uv_now(server->loop));
+    server->counts.gathered++;
+}
+
 static void on_all_read(uv_check_t *sends)
 {
     struct redis_server *server = sends->data;
     struct myco_list *link;
+    unsigned count = 0;
     uv_check_stop(sends);
     redis_bundles_send(server);
-    while ((link = myco_list_pop(&server->unsent)))
+    for (; (link = myco_list_pop(&server->unsent)); count++)
         redis_connection_send(MYCO_CONTAINER(link, struct redis_connection, unsent_link));
+    if (server->options.gathers && !server->closing &&
+        redis_crowd_gathers(&server->crowd, count, uv_now(server->loop)))
+        uv_prepare_start(&server->lull, on_lull);
+    else
+        uv_prepare_stop(&server->lull);
 }
 
 void redis_send_soon(struct redis_connection *connection)
 {
+    struct redis_server *server = connection->server;
     if (!myco_list_empty(&connection->unsent_link) ||
         uv_is_closing((uv_handle_t *)&connection->socket))
         return;
-    myco_list_append(&connection->server->unsent, &connection->unsent_link);
-    uv_check_start(&connection->server->sends, on_all_read);
+    redis_crowd_hear(&server->crowd, &connection->heard_ms, uv_now(server->loop));
+    myco_list_append(&server->unsent, &connection->unsent_link);
+    uv_check_start(&server->sends, on_all_read);
 }
 
 /* ── what a client did not ask for ── */

@@ -136,7 +136,7 @@ static int get_function(lua_State *L, const char *name)
 }
 
 /* open { calls =, node =, loop =, host =, port =, certificate =, key =, clients =, connections =, databases =, value =,
- * timeout =, patience =, unread =, everybody =, cluster =, on_command =, on_open =, on_closed =, on_trouble = } */
+ * timeout =, patience =, unread =, everybody =, cluster =, gather =, on_command =, on_open =, on_closed =, on_trouble = } */
 static int open_server(lua_State *L)
 {
     struct myco_err err = {0};
@@ -148,6 +148,7 @@ static int open_server(lua_State *L)
         .connections_max = (unsigned)get_integer(L, "connections"),
         .database_count = (unsigned)get_integer(L, "databases"),
         .is_cluster = get_boolean(L, "cluster"),
+        .gathers = get_boolean(L, "gather"),
         .value_max = (unsigned)get_integer(L, "value"),
         .timeout_ms = (unsigned)get_integer(L, "timeout"),
         .patience_ms = (unsigned)get_integer(L, "patience"),
@@ -476,7 +477,7 @@ static int push_clients(lua_State *L)
     return 1;
 }
 
-/* counts(): { node =, most =, connections =, open =, refused =, commands =, slow =, waiting =, channels =, patterns =, cached = } */
+/* counts(): { node =, most =, connections =, open =, refused =, commands =, slow =, gathered =, waiting =, channels =, patterns =, cached = } */
 static int push_counts(lua_State *L)
 {
     const struct redis_server *server = check_server(L);
@@ -488,6 +489,7 @@ static int push_counts(lua_State *L)
     set_field(L, "node", server->self);
     set_field(L, "most", server->options.connections_max);
     set_field(L, "slow", server->counts.slow);
+    set_field(L, "gathered", server->counts.gathered);
     set_field(L, "channels", server->lines[REDIS_CHANNEL].count);
     set_field(L, "patterns", server->lines[REDIS_PATTERN].count);
     set_field(L, "cached", server->lines[REDIS_CACHED].count);

@@ -133,13 +133,14 @@ struct redis_server *redis_server_open(struct myco *node, uv_loop_t *loop,
     myco_list_init(&server->bundles);
     redis_rolls_init(server->lines);
     for (unsigned i = 0; i < REDIS_DATABASES_MAX; i++) server->databases[i].server = server;
-    server->handle_count = 5;
+    server->handle_count = 6;
     uv_tcp_init(loop, &server->socket);
     uv_timer_init(loop, &server->look);
     uv_timer_init(loop, &server->patience);
     uv_idle_init(loop, &server->turn);
     uv_check_init(loop, &server->sends);
-    server->sends.data = server;
+    uv_prepare_init(loop, &server->lull);
+    server->sends.data = server->lull.data = server;
     server->socket.data = server->look.data = server->patience.data = server->turn.data = server;
     if (listen_at(server, &address, err) == 0) return server;
     server->events.closed = NULL;
@@ -157,6 +158,7 @@ void redis_server_close(struct redis_server *server)
     redis_events_choose(server, "");
     uv_close((uv_handle_t *)&server->patience, on_closed);
     uv_close((uv_handle_t *)&server->look, on_closed);
+    uv_close((uv_handle_t *)&server->lull, on_closed);
     uv_close((uv_handle_t *)&server->sends, on_closed);
     uv_close((uv_handle_t *)&server->turn, on_closed);
     uv_close((uv_handle_t *)&server->socket, on_closed);

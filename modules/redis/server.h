@@ -19,6 +19,7 @@
 #include "bridge/redis.h"
 #include "core/redis/names.h"
 #include "door/tls.h"
+#include "redis/crowd.h"
 #include "redis/roll.h"
 
 #define REDIS_DATABASES_MAX 64
@@ -50,6 +51,7 @@ struct redis_options {
     unsigned connections_max;
     unsigned database_count;
     bool is_cluster;      /* it speaks as a Redis Cluster, and its databases are shards: slots.c */
+    bool gathers;         /* the commands of a crowd: crowd.h */
     unsigned value_max;   /* bytes */
     unsigned timeout_ms;  /* that a command waits for a primary */
     unsigned patience_ms; /* for a client to take its replies */
@@ -70,6 +72,7 @@ struct redis_events {
 struct redis_counts {
     uint64_t connections, refused, commands; /* refused: one too many */
     uint64_t slow;                           /* closed, since they did not take their messages */
+    uint64_t gathered;                       /* times that it slept for more commands */
 };
 
 #define REDIS_SPARES_MAX 64
@@ -79,8 +82,10 @@ struct redis_server {
     uv_timer_t look;     /* after clients that take nothing, and feeds that nobody uses */
     uv_timer_t patience; /* of the next one of those that wait */
     uint64_t patience_ms;
-    uv_idle_t turn;   /* the next one of the loop: later.c */
-    uv_check_t sends; /* behind the reads of this one: there, too */
+    uv_idle_t turn;    /* the next one of the loop: later.c */
+    uv_check_t sends;  /* behind the reads of this one: there, too */
+    uv_prepare_t lull; /* before it waits for the next ones: likewise */
+    struct redis_crowd crowd;
     uv_loop_t *loop;
     struct myco *node;
     uint64_t self, first_door; /* ids of nodes: this one, and the lowest with a door */
@@ -175,7 +180,7 @@ struct redis_connection {
     unsigned due; /* REDIS_DUE_… */
     struct redis_server *server;
     struct door_session *session; /* of TLS; NULL: plain */
-    uint64_t id, since_ms, last_ms;
+    uint64_t id, since_ms, last_ms, heard_ms;
     enum redis_end end;
     bool busy;      /* something of it is under way */
     bool asked;     /* … at the core, which calls back: it stays until then */

@@ -1,4 +1,5 @@
--- Catches: clients that say nothing and cost much memory; and so many that the node has no file left for itself.
+-- Catches: clients that say nothing and cost much memory; and so many that the node has no file left for itself; busy
+-- ones whose commands are never gathered, or although that is switched off.
 
 local door <const> = require "spec.support.redis_door"
 local helper <const> = require "spec.support.helper"
@@ -56,4 +57,33 @@ describe("a crowd of clients of the redis module", function()
     assert.equal(344, fact(client, "connected_clients"))
     assert.equal("+OK", client:ask("set", "k", 1))
   end)
+end)
+
+describe("the commands of busy clients", function()
+  -- What lets so many clients talk without a pause, and says how often the server has waited for more by then.
+  local function start_busy(options)
+    local folder <const> = helper.new_folder()
+    local node <const>, address = door.start(folder, options)
+    local client <const> = resp.connect(address)
+    finally(function()
+      client:close()
+      helper.stop_node(node)
+      helper.remove(folder)
+    end)
+    return function(clients)
+      local load <const> = helper.run_program {
+        "redis-benchmark", "-p", address:match "%d+$", "-c", tostring(clients), "-n", "20000", "-q", "ping",
+      }
+      assert.equal(0, load.status, load.err)
+      return fact(client, "total_gatherings")
+    end
+  end
+
+  it("are gathered when they are many, and never when they are few", function()
+    local talk <const> = start_busy()
+    assert.equal(0, talk(16))
+    helper.wait_until("commands to be gathered", 60, function() return talk(50) > 0 end)
+  end)
+
+  it("are not, with gather = false", function() assert.equal(0, start_busy "gather = false"(50)) end)
 end)

@@ -243,7 +243,7 @@ int myco_hypha_write_group(
  * is computed from, whose result is then written in the same turn. Lent until the hypha is called
  * again. An answer that shows it waits for the commit: by that write, or by one with `look`. */
 bool myco_hypha_latest(
-    const struct myco_hypha *hypha, struct myco_slice key, struct myco_table_item *item);
+    struct myco_hypha *hypha, struct myco_slice key, struct myco_table_item *item);
 /* Primary: what edits will make of a container, for who computes several writes before the first is
  * written. *next is given: myco_hypha_let_go(); NULL: nothing is left. ENOMEM. */
 int myco_hypha_edit(struct myco_hypha *hypha, const struct myco_container *former,

@@ -202,6 +202,7 @@ struct myco_hypha {
     uint64_t session;                        /* the last one begun */
     struct myco__part **index;               /* the latest pending change of a key */
     size_t index_size, index_count;
+    size_t unindexed_count; /* the last records of the log: pending, and not in it yet */
 
     /* as backup */
     uint64_t leader, leader_generation; /* of `epoch`; 0: not known */
@@ -299,9 +300,9 @@ void myco__fences_forget_pending(struct myco_hypha *hypha);
 
 /* ── hypha_pending.c ── */
 bool myco__pending_reserve(struct myco_hypha *hypha, size_t more); /* for `more` keys */
-struct myco__part *myco__pending_find(const struct myco_hypha *hypha, struct myco_slice key);
-void myco__pending_insert(struct myco_hypha *hypha, struct myco__record *record);
-void myco__pending_remove(struct myco_hypha *hypha, struct myco__record *record);
+struct myco__part *myco__pending_find(struct myco_hypha *hypha, struct myco_slice key);
+void myco__pending_add(struct myco_hypha *hypha); /* the last record of the log */
+void myco__pending_remove(struct myco_hypha *hypha, struct myco__record *record); /* the oldest */
 void myco__pending_free(struct myco_hypha *hypha);
 
 /* ── hypha_edit.c ── */

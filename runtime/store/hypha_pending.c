@@ -1,5 +1,5 @@
 /* The latest write of each key that is not committed yet: an index from keys to parts of records.
- * */
+ * A record comes into it when somebody looks for a key: most are committed before that. */
 #include <string.h>
 
 #include "base/assert.h"
@@ -42,11 +42,6 @@ static struct myco__part *find(const struct myco_hypha *hypha, struct myco_slice
     return NULL;
 }
 
-struct myco__part *myco__pending_find(const struct myco_hypha *hypha, struct myco_slice key)
-{
-    return hypha->index_count > 0 ? find(hypha, key, myco_hash(key.data, key.size)) : NULL;
-}
-
 static void index_remove(struct myco_hypha *hypha, struct myco__part *part)
 {
     if (!part->indexed) return;
@@ -58,14 +53,9 @@ static void index_remove(struct myco_hypha *hypha, struct myco__part *part)
     hypha->index_count--;
 }
 
-void myco__pending_remove(struct myco_hypha *hypha, struct myco__record *record)
+static void index_insert(struct myco_hypha *hypha, struct myco__record *record)
 {
-    for (uint32_t i = 0; i < record->part_count; i++) index_remove(hypha, &record->parts[i]);
-    if (record->edited) myco__edits_forget(hypha, record);
-}
-
-void myco__pending_insert(struct myco_hypha *hypha, struct myco__record *record)
-{
+    (void)myco__pending_reserve(hypha, record->part_count); /* there is an index already */
     for (uint32_t i = 0; i < record->part_count; i++) {
         struct myco__part *part = &record->parts[i];
         struct myco__part *former = find(hypha, part->write->key, part->hash);
@@ -78,12 +68,38 @@ void myco__pending_insert(struct myco_hypha *hypha, struct myco__record *record)
     }
 }
 
+static struct myco__record *first_unindexed(const struct myco_hypha *hypha)
+{
+    return myco__log_at(&hypha->log, hypha->log.count - hypha->unindexed_count);
+}
+
+void myco__pending_add(struct myco_hypha *hypha)
+{
+    hypha->unindexed_count++;
+}
+
+struct myco__part *myco__pending_find(struct myco_hypha *hypha, struct myco_slice key)
+{
+    for (; hypha->unindexed_count > 0; hypha->unindexed_count--)
+        index_insert(hypha, first_unindexed(hypha));
+    return hypha->index_count > 0 ? find(hypha, key, myco_hash(key.data, key.size)) : NULL;
+}
+
+void myco__pending_remove(struct myco_hypha *hypha, struct myco__record *record)
+{
+    if (hypha->unindexed_count > 0 && record == first_unindexed(hypha))
+        hypha->unindexed_count--;
+    else
+        for (uint32_t i = 0; i < record->part_count; i++) index_remove(hypha, &record->parts[i]);
+    if (record->edited) myco__edits_forget(hypha, record);
+}
+
 void myco__pending_free(struct myco_hypha *hypha)
 {
     for (size_t i = hypha->log.applied_count; i < hypha->log.count; i++) {
         myco__pending_remove(hypha, myco__log_at(&hypha->log, i));
     }
-    MYCO_ASSERT(hypha->index_count == 0);
+    MYCO_ASSERT(hypha->index_count == 0 && hypha->unindexed_count == 0);
     myco_free(hypha->index);
     hypha->index = NULL;
     hypha->index_size = 0;

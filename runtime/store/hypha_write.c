@@ -102,7 +102,7 @@ struct present {
     struct myco_table_item item; /* when it is there */
 };
 
-static struct present find_present(const struct myco_hypha *hypha, struct myco_slice key)
+static struct present find_present(struct myco_hypha *hypha, struct myco_slice key)
 {
     struct present present = {0};
     const struct myco__part *part = myco__pending_find(hypha, key);
@@ -126,7 +126,7 @@ static struct present find_present(const struct myco_hypha *hypha, struct myco_s
 }
 
 bool myco_hypha_latest(
-    const struct myco_hypha *hypha, struct myco_slice key, struct myco_table_item *item)
+    struct myco_hypha *hypha, struct myco_slice key, struct myco_table_item *item)
 {
     struct present present = find_present(hypha, key);
     *item = present.item;
@@ -201,7 +201,7 @@ int myco__hypha_append(struct myco_hypha *hypha, const struct myco_write *write,
         myco_table_expect_entry(hypha->table, record->parts[i].hash);
     myco__log_push(log, record, sequence);
     myco__hypha_keep_time(hypha);
-    myco__pending_insert(hypha, record);
+    myco__pending_add(hypha);
     if (record->write.fence.size > 0) myco__fence_logged(hypha, record);
     if (given != NULL) *given = record;
     return 0;
@@ -229,8 +229,8 @@ struct asked {
 };
 
 /* Of a group: by each write; what is refused waits for the newest record that any of them saw. */
-static int judge_all(const struct myco_hypha *hypha, const struct asked *asked,
-    struct myco__record **by, uint64_t *version)
+static int judge_all(struct myco_hypha *hypha, const struct asked *asked, struct myco__record **by,
+    uint64_t *version)
 {
     int status = 0;
     *by = NULL;
@@ -255,7 +255,7 @@ static bool asks_nothing(const struct myco_write *writes, size_t count)
     return true;
 }
 
-static int judge_asked(const struct myco_hypha *hypha, const struct asked *asked,
+static int judge_asked(struct myco_hypha *hypha, const struct asked *asked,
     struct myco__record **by, uint64_t *version)
 {
     if (asked->count > 0 ? asks_nothing(asked->writes, asked->count)

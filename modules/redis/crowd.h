@@ -12,9 +12,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define REDIS_CROWD_MIN      24    /* clients that are heard in one millisecond */
-#define REDIS_CROWD_FEW      8     /* a turn that heard so many needs no more */
-#define REDIS_CROWD_SLEEP_NS 10000 /* that are asked for; Linux adds 50 µs */
+#define REDIS_CROWD_MIN      24   /* clients that are heard in one millisecond */
+#define REDIS_CROWD_FEW      4    /* a turn that heard so many needs no more */
+#define REDIS_CROWD_SLEEP_NS 1000 /* that are asked for; Linux adds 50 µs */
 
 /* Zero-initialised; all is private. */
 struct redis_crowd {

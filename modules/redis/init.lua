@@ -172,7 +172,7 @@ return {
     events = { type = "string", default = "", doc = "what is told of keys, as notify-keyspace-events says it: KEA" },
     connections = { type = "integer", default = 10000, doc = "open at once; one more is refused" },
     gather = {
-      type = "boolean", default = true, doc = "while many clients are busy, a command may wait 60 µs for others",
+      type = "boolean", default = true, doc = "while many clients are busy, a command may wait 50 µs for others",
     },
     timeout = { type = "string", default = "5s", doc = "that a command waits for a primary, before it is refused" },
     unread = {

@@ -1,4 +1,4 @@
-# What reads bytes in modules/http and modules/nats.
+# What reads bytes in modules/http, modules/nats and the engine of modules/redis.
 myco_fuzz(http LAYERS base)
 myco_fuzz(frames LAYERS record)
 if(TARGET fuzz_http)
@@ -14,4 +14,9 @@ if(TARGET fuzz_nats)
   target_sources(fuzz_nats PRIVATE ${PROJECT_SOURCE_DIR}/modules/nats/talk.c
     ${PROJECT_SOURCE_DIR}/modules/nats/headers.c)
   target_include_directories(fuzz_nats PRIVATE ${PROJECT_SOURCE_DIR}/modules)
+endif()
+if(MYCO_LUA51_ARCHIVE)
+  myco_fuzz(scripts LAYERS core LIBS ${CMAKE_DL_LIBS} RUNS 5000)
+  target_compile_definitions(fuzz_scripts PRIVATE ENGINE_PATH="$<TARGET_FILE:myco_module_redis-scripts>")
+  add_dependencies(fuzz_scripts myco_module_redis-scripts)
 endif()

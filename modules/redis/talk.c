@@ -2,6 +2,7 @@
  * others are answered one by one, here or by Lua. */
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/mem.h"
 #include "redis/server.h"
 
@@ -288,6 +289,7 @@ static struct myco_slice *slices_of(
 {
     const struct myco_resp_reader *reader = &connection->reader;
     const char *from = (const char *)connection->in.data + connection->at;
+    MYCO_ASSERT(reader->count > 0);
     struct myco_slice *slices =
         reader->count > few_count ? myco_try_alloc(reader->count * sizeof *few) : few;
     for (uint32_t i = 0; slices && i < reader->count; i++)

@@ -91,6 +91,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t size)
 
 size_t myco_fuzz_sample(unsigned index, uint8_t *bytes, size_t size_max)
 {
+    static const char source[] =
+        "redis.setresp(3) redis.log(1, 'x') table.sort({ 3, 1 }) "
+        "local t = { redis.call('get', ARGV[2], 1.5), bit.tohex(7, -4) } "
+        "return { t, { map = { a = { double = 2 } } }, ('%5s'):format(redis.sha1hex 'a') }";
     static const char *const samples[SCRIPT_COUNT] = {
         "[1,-2.5e3,true,null,{\"a\":{}},\"b\\u00e9\\ud83d\\ude00\\n\\\"\"]",
         "\x95\x81\xa1k\x01\xcd\x01\x02\xcb\x3f\xf8\x01\x01\x01\x01\x01\x01\xd9\x02hi\xc3",
@@ -98,10 +102,7 @@ size_t myco_fuzz_sample(unsigned index, uint8_t *bytes, size_t size_max)
         "<!4bI2xi3>dc2\x1f-------------------------------",
         "^(%a+)%s-(%b())%f[%w]([^%d-]*)()%1$\037one (two (2))three one",
         "(%w+)=?[%]a-f]*.\x1fk=abc, l=def;",
-        "redis.setresp(3) redis.log(1, 'x') local t = { redis.call('get', ARGV[2], 1.5), "
-        "bit.tohex(7, -4) } "
-        "table.sort({ 3, 1 }) return { t, { map = { a = { double = 2 } } }, "
-        "('%5s'):format(redis.sha1hex 'a') }",
+        source,
     };
     size_t size = index < SCRIPT_COUNT ? strlen(samples[index]) : 0;
     if (!size || size >= size_max) return 0;

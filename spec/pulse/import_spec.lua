@@ -2,11 +2,13 @@
 -- arrive, or arrives twice; a change that is missed while it follows, also when a primary dies; something that is left
 -- out without a word, or with the exit status 0; keys of a septum that are lost though nobody said --replace.
 
+local changes = require "mycorrizal.import.changes"
 local clusters = require "spec.support.cluster"
 local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
 local redis = require "mycorrizal.io.redis"
 local servers = require "spec.support.redis"
+local sources = require "mycorrizal.import.source"
 local task = require "mycorrizal.task"
 
 local function connect(port)
@@ -269,6 +271,22 @@ describe("pulse import", function()
     following = follow(cluster.nodes.n1, server.url)
     server:kill()
     assert.same({ 2, 1 }, { task.deadline(60, following.wait_end, following), call(here, "DBSIZE") })
+  end)
+
+  it("hears an answer of the server that comes before the system says that the question is out", function()
+    start_node()
+    local settings <const> = { host = "127.0.0.1", port = tonumber(server.port), tls = false, timeout = 5 }
+    local source <close> = sources.open(settings)
+    local heard <close> = assert(changes.open(source, settings))
+    local send <const> = heard.client.tell
+    function heard.client.tell(...)
+      local sent <const> = send(...)
+      call(there, "PING") -- two turns of the server: it has answered the other one, and that was read
+      call(there, "PING")
+      return sent
+    end
+    call(there, "SET", "k", 1)
+    assert.same({ k = true }, heard:take().keys)
   end)
 
   it("keeps up with a server that is written to, over a failover, until the switch", function()

@@ -30,6 +30,7 @@ local TOLD <const> = {
 ---@field private news myco.import.news
 ---@field private size integer of its keys
 ---@field private calls { swaps: integer, groups: integer }
+---@field private is_answered boolean? the last PING
 ---@field private wake fun(is_pong: boolean)? who waits for the server
 ---@field private failure string? why nothing more is heard
 ---@field private listener myco.task
@@ -52,15 +53,18 @@ local function listen(self)
     self.failure = message or redis.trouble(reply)
     if not self.failure and reply[1] == "message" then
       note(self, reply[3])
-    elseif self.wake then
-      self.wake(true)
+    else
+      self.is_answered = true
+      if self.wake then self.wake(true) end
     end
   end
 end
 
+-- The answer may be heard before the system has told that the question is out.
 local function ping(self)
+  self.is_answered, self.wake = false, nil
   if not self.failure then self.failure = select(2, self.client:tell "PING") end
-  if self.failure then return end
+  if self.failure or self.is_answered then return end
   local stop_timer
   local is_answered <const> = task.await(function(callback)
     self.wake, stop_timer = callback, loop.after(self.timeout * 1000, function() callback(false) end)

@@ -14,7 +14,10 @@ local M <const> = {}
 local Cluster <const> = {}
 Cluster.__index = Cluster
 
---- Ports that nobody has now: all are held until each is known, so that they differ.
+local RECENT <const> = 200 -- ports that were given out last: who got one may not have bound it yet
+local given_at, given_count = {}, 0 -- by port
+
+--- Ports that nobody has now, and that were not given out lately.
 ---@param count integer
 ---@return integer[]
 function M.free_ports(count)
@@ -23,7 +26,11 @@ function M.free_ports(count)
     local tcp, udp = uv.new_tcp(), uv.new_udp()
     assert(tcp:bind("127.0.0.1", 0))
     local port = tcp:getsockname().port
-    if udp:bind("127.0.0.1", port) then ports[#ports + 1] = port end
+    local is_recent = given_at[port] and given_count - given_at[port] < RECENT
+    if not is_recent and udp:bind("127.0.0.1", port) then
+      given_count = given_count + 1
+      ports[#ports + 1], given_at[port] = port, given_count
+    end
     held[#held + 1], held[#held + 2] = tcp, udp
   end
   for _, handle in ipairs(held) do handle:close() end

@@ -262,7 +262,9 @@ static void run_timers(struct myco_env *env)
 {
     uint64_t now_ns = myco_now_ns(env), sequence_end = env->timer_sequence;
     uint64_t due_ns = env->heap_count > 0 ? env->heap[0]->due_ns : now_ns;
-    if (due_ns < now_ns && now_ns - due_ns > env->late_ns) env->late_ns = now_ns - due_ns;
+    uint64_t late_ns = env->turned && due_ns < now_ns ? now_ns - due_ns : 0;
+    if (late_ns > env->late_ns) env->late_ns = late_ns;
+    env->turned = true;
     while (env->heap_count > 0) {
         struct myco_timer *first = env->heap[0];
         if (first->due_ns > now_ns || first->sequence >= sequence_end) break;
@@ -310,7 +312,8 @@ void myco__env_init(struct myco_env *env, const struct myco_env_ops *ops)
     env->heap_count = env->heap_capacity = 0;
     env->timer_sequence = 0;
     env->wake_at_ns = NEVER;
-    env->beat_ns = 0;
+    env->beat_ns = env->late_ns = 0;
+    env->turned = false;
     myco_list_init(&env->deferred);
 }
 

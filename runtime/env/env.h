@@ -46,6 +46,7 @@ struct myco_env {
     uint64_t timer_sequence, wake_at_ns, beat_ns; /* beat_ns: when the first ticked */
     struct myco_list deferred;
     uint64_t late_ns; /* see myco_env_late_ns() */
+    bool turned;      /* its loop has begun */
 };
 
 static inline uint64_t myco_now_ns(struct myco_env *env)
@@ -60,7 +61,8 @@ uint64_t myco_random_u64(struct myco_env *env);
 uint64_t myco_random_below(struct myco_env *env, uint64_t bound); /* 0 … bound-1 */
 
 /* By how much the latest of all timers was late since this was asked last: how long the process did
- * not run, or its loop was busy. */
+ * not run, or its loop was busy. What was due before the loop's first turn does not count: that the
+ * rest took long to open says nothing of the turns to come. */
 static inline uint64_t myco_env_late_ns(struct myco_env *env)
 {
     uint64_t late_ns = env->late_ns;

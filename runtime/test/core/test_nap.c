@@ -2,6 +2,7 @@
  * while somebody leads or something is due; naps that cost a leader, a lease or the order of writes; a first operation
  * that waits for the end of the nap; and, under faults, two that serve at once, or a write that is lost. */
 #include "core/later/later.h"
+#include "core/member/member.h"
 #include "core/member/nap.h"
 #include "core_kit.h"
 
@@ -135,6 +136,18 @@ static void test_idle(void)
     into_nap();
     ok(!myco_lease_valid(node(0)->lease) && core_nap_leased(node(0)),
         "who naps has no lease, and does not look ill for that");
+    myco_sim_free(trio.sim);
+}
+
+static void test_late(void)
+{
+    core_trio_start(&trio, 8);
+    myco_sim_pause(trio.sim, 1, 200);
+    ok(naps_within(2 * CORE_NAP_QUIET_MS), "that one took long to open does not put the naps off");
+    myco_sim_pause(trio.sim, 1, CORE_NAP_MS + 100);
+    myco_sim_run(trio.sim, 2 * CORE_NAP_MS);
+    ok(!naps_within(MYCO_LAG_WINDOW_MS - CORE_NAP_MS), "a loop that is late after that does");
+    ok(naps_within(MYCO_LAG_WINDOW_MS), "until it has been in time for a while");
     myco_sim_free(trio.sim);
 }
 
@@ -325,6 +338,7 @@ static void test_faults(void)
 int main(void)
 {
     test_idle();
+    test_late();
     test_first_operation();
     test_leader_goes();
     test_who_stays_awake();

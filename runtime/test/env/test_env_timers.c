@@ -112,6 +112,23 @@ static void test_repeat(void)
     myco__env_close(&world.env);
 }
 
+static void test_late(void)
+{
+    struct myco_timer r;
+    reset();
+    start(&r, "r", 10, 10);
+    world.now_ns += 500 * MS; /* the rest is opened, or the host has other things to prepare */
+    myco__env_wake(&world.env);
+    is_str(world.seen, "r", "what was due before the loop began fires on its first turn");
+    is_int(myco_env_late_ns(&world.env), 0, "and is not late");
+    world.now_ns += 80 * MS;
+    myco__env_wake(&world.env);
+    run(50, 99);
+    is_int(myco_env_late_ns(&world.env), 70 * MS, "from then on the latest counts");
+    is_int(myco_env_late_ns(&world.env), 0, "once");
+    myco__env_close(&world.env);
+}
+
 static void test_ticks(void)
 {
     struct myco_timer a, b, c;
@@ -357,6 +374,7 @@ int main(void)
 {
     test_order();
     test_repeat();
+    test_late();
     test_ticks();
     test_beats();
     test_stopped_wake();

@@ -192,10 +192,15 @@ static bool may_nap(struct myco_core *core)
            myco_rlog_applied_index(core->log) == myco_rlog_last_index(core->log) && all_vote(core);
 }
 
-/* Since its last nap everything has ticked, with a lease. */
-static bool is_ready(struct myco_core *core)
+static bool is_willing(const struct myco_core *core)
 {
-    return core->drowsy && !core->napping && !core->nap->waking && core->rest > 0;
+    return core->drowsy && !core->napping && !core->nap->waking;
+}
+
+/* Since its last nap everything has ticked, with a lease. */
+static bool is_ready(const struct myco_core *core)
+{
+    return is_willing(core) && core->rest > 0;
 }
 
 static void call_nap(void *data)
@@ -243,8 +248,8 @@ bool core_nap_receive(struct myco_core *core, uint64_t from, struct myco_slice p
 {
     switch (payload.size == 1 ? *(const uint8_t *)payload.data : 0) {
     case DROWSY: hear_drowsy(core, from); return true;
-    case NAP:
-        if (is_ready(core) && from == myco_rlog_leader(core->log)) fall_asleep(core);
+    case NAP: /* it was ready when it said DROWSY; its rest may have run out since */
+        if (is_willing(core) && from == myco_rlog_leader(core->log)) fall_asleep(core);
         return true;
     case UP:
         core->stirred = true;

@@ -139,6 +139,31 @@ static void test_idle(void)
     myco_sim_free(trio.sim);
 }
 
+static bool one_naps(void *data)
+{
+    (void)data;
+    return node(0)->napping || node(1)->napping || node(2)->napping;
+}
+
+/* Who stayed awake would miss the heartbeats, and stand for leader. */
+static void test_together(void)
+{
+    unsigned apart = 0;
+    for (uint64_t seed = 1; seed <= 40; seed++) {
+        core_trio_start(&trio, seed);
+        steady_paths();
+        if (!myco_sim_run_until(trio.sim, core_trio_ready, &trio, 20000)) bail_out("no cluster");
+        for (unsigned i = 0; i < CORE_TRIO; i++) { /* their ticks at rest are out of step */
+            myco_sim_run(trio.sim, 500 + seed * 37 * (i + 1) % 200);
+            core_refresh_soon(node(i));
+        }
+        if (!myco_sim_run_until(trio.sim, one_naps, NULL, 20000)) bail_out("no nap");
+        apart += !naps_within(5);
+        myco_sim_free(trio.sim);
+    }
+    is_int(apart, 0, "all who said that they are drowsy nap when they are called");
+}
+
 static void test_late(void)
 {
     core_trio_start(&trio, 8);
@@ -338,6 +363,7 @@ static void test_faults(void)
 int main(void)
 {
     test_idle();
+    test_together();
     test_late();
     test_first_operation();
     test_leader_goes();

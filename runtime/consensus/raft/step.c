@@ -437,12 +437,20 @@ static bool was_paused(struct myco_rlog *log)
 /* libraft's leader steps down after one election time-out in which no majority answered. With one
  * of three voters starved, it takes only a pause of 100 ms of the other one; and then nobody's
  * lease is renewed until there is a leader again. What it can't do meanwhile it could not do as a
- * follower, and others may elect another one at any time. */
+ * follower, and others may elect another one at any time.
+ *
+ * And it takes for lost who has not answered since the last time-out, asked or not: from then on
+ * entries go there only with heartbeats. Time-outs for a dead server fall between the heartbeats of
+ * a live one, so here an answer counts until the next is overdue. */
 static int leader_timeout(struct myco_rlog *log, struct raft_event *event)
 {
     struct raft *raft = &log->raft;
+    raft_time last_ms = raft->election_timer_start, valid_ms = log->heartbeat_ms * 3 / 2;
+    raft_time now_ms = myco__rlog_now_ms(log), since_ms = now_ms > valid_ms ? now_ms - valid_ms : 0;
+    if (since_ms < last_ms) raft->election_timer_start = since_ms;
     raft_set_election_timeout(raft, LONELY * log->election_ms);
     int code = myco__rlog_step(log, event);
+    if (raft->election_timer_start < last_ms) raft->election_timer_start = last_ms;
     raft_set_election_timeout(raft, log->election_ms); /* a follower draws its own anew */
     return code;
 }

@@ -1,7 +1,7 @@
 /* How long three voters are without an established leader after theirs died: by time-out, and when
  * they are told. Would catch: elections that split again and again, a floor under the timers, a
  * death notice that does nothing, or that unseats a living leader for good; a leader that gives up
- * when the only other voter is late. */
+ * when the only other voter is late, or that holds entries back for a heartbeat while one is dead. */
 #include "log_cluster.h"
 #include "tap.h"
 
@@ -138,11 +138,40 @@ static void late_follower(void)
     world_free(&world);
 }
 
+static bool has_committed(struct world *world, void *data)
+{
+    return myco_rlog_commit_index(world_leader(world)->log) >= *(const uint64_t *)data;
+}
+
+/* Now and then an entry, as after a death: each is all that service waits for. */
+static void seldom_entries(bool one_dead)
+{
+    struct world world;
+    uint64_t longest_ns = 0;
+    world_init(&world, 3, 6);
+    world_bootstrap(&world, 3);
+    if (!world_commit(&world, 5)) bail_out("no leader");
+    struct server *leader = world_leader(&world);
+    if (one_dead) world_crash(&world, (size_t)(leader - world.servers + 1) % 3);
+    for (int i = 0; i < 100; i++) {
+        world_run(&world, 1 + world_random(&world, 300));
+        uint64_t index = myco_rlog_last_index(leader->log) + 1, began_ns = world.now_ns;
+        if (world_submit(&world, "seldom") || !world_until(&world, has_committed, &index, 1000))
+            bail_out("no commit");
+        if (world.now_ns - began_ns > longest_ns) longest_ns = world.now_ns - began_ns;
+    }
+    ok(longest_ns < 10 * MS, "%s, no entry waits for a heartbeat (%.1f ms)",
+        one_dead ? "with a dead voter" : "with all there", (double)longest_ns / MS);
+    world_free(&world);
+}
+
 int main(void)
 {
     measure(false, 350, 700);
     measure(true, 60, 450);
     false_alarm();
     late_follower();
+    seldom_entries(false);
+    seldom_entries(true);
     return plan_done();
 }

@@ -10,17 +10,26 @@ local DIGITS_MAX <const> = 18 -- that a whole number always holds
 
 M.ZERO = { 0, 0 } ---@type myco.decimal
 
+-- Piece by piece: one pattern for all would try each way to share the digits out.
+local function split(digits)
+  local sign, whole, part, rest = digits:match "^%s*([+-]?)(%d*)%.?(%d*)(.*)"
+  local power, behind = rest:match "^[eE]([+-]?%d+)(.*)"
+  if whole == "" and part == "" or (behind or rest):find "%S" then return nil end
+  return sign, whole, part, power or "0"
+end
+
 --- nil: it is no number, or has more digits than are held.
 ---@param digits string "-12.50", "3e2"
 ---@return myco.decimal?
 function M.read(digits)
-  local sign, whole, part, power = digits:match "^%s*([+-]?)(%d*)%.?(%d*)[eE]?([+-]?%d*)%s*$"
-  if not whole or whole == "" and part == "" or digits:find "[eE]" and power == "" then return nil end
-  local shift = math.tointeger(tonumber(power)) or 0
-  local all, scale = (whole .. part):gsub("^0+", ""), #part - shift
+  local sign, whole, part, power = split(digits)
+  if not sign then return nil end
+  local all, zeros = (whole .. part):gsub("^0+", ""):match "^(.*[1-9])(0*)"
+  if not all then return M.ZERO end
+  local shift = math.tointeger(tonumber(power))
+  if not shift then return nil end
+  local scale = #part - #zeros - shift
   if scale < 0 and scale >= -DIGITS_MAX then all, scale = all .. ("0"):rep(-scale), 0 end
-  while scale > 0 and all:sub(-1) == "0" do all, scale = all:sub(1, -2), scale - 1 end
-  if all == "" then return M.ZERO end
   if #all > DIGITS_MAX or scale > DIGITS_MAX or scale < 0 then return nil end
   return { math.tointeger(tonumber(sign == "-" and "-" .. all or all)), scale }
 end

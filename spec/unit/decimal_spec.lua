@@ -1,0 +1,36 @@
+-- The numbers that `aggregate` adds. Catches: a text that is no number and is added as one; a long field that keeps a
+-- workflow busy for hours.
+local decimal = require "mycorrizal.decimal"
+
+local function again(digits)
+  local number = decimal.read(digits)
+  return number and decimal.text(number)
+end
+
+describe("a decimal", function()
+  it("is read as people and programs write it", function()
+    local same = {
+      ["-12.50"] = "-12.5", [" +7 "] = "7", [".5"] = "0.5", ["5."] = "5", ["3e2"] = "300", ["25E-3"] = "0.025",
+      ["1.5e+1"] = "15", ["000.000"] = "0", ["100"] = "100", ["1200e-2"] = "12", ["1200e-1"] = "120",
+    }
+    for digits, text in pairs(same) do assert.equal(text, again(digits), digits) end
+  end)
+
+  it("is no date, range or half of a number", function()
+    for _, text in ipairs({ "2024-05", "5-", "1+2", "1e", "1e+", "e5", "", ".", "1.2.3", "1 2" }) do
+      assert.is_nil(again(text), text)
+    end
+  end)
+
+  it("is none with more digits than are held", function()
+    for _, text in ipairs({ "1e19", "1e-19", "1234567890123456789", "1e99999999999999999999" }) do
+      assert.is_nil(again(text), text)
+    end
+  end)
+
+  it("is judged in one pass, however long", function()
+    assert.is_nil(again(("1"):rep(1000000) .. "x"))
+    assert.is_nil(again((" "):rep(1000000) .. "x"))
+    assert.equal("1", again("1." .. ("0"):rep(1000000)))
+  end)
+end)

@@ -54,6 +54,12 @@ describe("what a request takes", function()
       rights.of({ op = "command", name = "backup list", flags = { store = "file:/" } }))
   end)
 
+  it("is found in one pass, however long the name of a workflow's file", function()
+    local path = ("a"):rep(1000000) .. "\nreturn {}"
+    local needs = rights.of({ op = "command", name = "workflow apply", args = { path = path } })
+    assert.equal(#"workflows/" + 1000000, #needs[1][3])
+  end)
+
   it("is a right on one workflow, or on all", function()
     local function needed(name, args)
       return table.unpack(rights.of({ op = "command", name = name, args = args })[1])

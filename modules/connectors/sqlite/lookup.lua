@@ -50,7 +50,7 @@ local function literals(keys)
   local list = {}
   for _, key in ipairs(keys) do
     if not key:find("\0", 1, true) then list[#list + 1] = sessions.text(key) end
-    if key:find "^-?%d+%.?%d*$" and #key < 18 then list[#list + 1] = key end
+    if #key < 18 and key:find "^-?%d+%.?%d*$" then list[#list + 1] = key end
   end
   return table.concat(list, ", ")
 end

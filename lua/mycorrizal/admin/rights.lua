@@ -117,6 +117,7 @@ M.COMMANDS, M.REQUESTS, M.TOPICS, M.FREE = COMMANDS, REQUESTS, TOPICS, FREE
 local function workflow_of(value)
   if type(value) ~= "string" then return "" end
   local file = value:match "^([^\n]*)\n"
+  -- The slash in front: without one the pattern is tried from each letter on.
   return file and (("/" .. file):match "/([^/]+)%.%w+$" or file) or value:match "^[^/]*"
 end
 

@@ -1,5 +1,5 @@
 -- The audit log, when somebody takes something out of it. It would catch a beginning, an end or a whole file that goes
--- without a word: while the node runs, and while it does not.
+-- without a word: while the node runs, and while it does not. And a slow disk that is taken for such a one.
 
 local cluster_module <const> = require "spec.support.cluster"
 local helper <const> = require "spec.support.helper"
@@ -16,6 +16,7 @@ describe("the audit log", function()
     helper.wait_until("the cluster to know it", 5, function()
       return tonumber(cluster:pulse("a", "-e", ask).out) >= 3
     end)
+    assert.matches("none changed", verify().out, 1, true) -- waits for the disk: that question is an entry, too
     local found = {}
     for line in io.lines(path) do found[#found + 1] = line .. "\n" end
     return found
@@ -35,7 +36,6 @@ describe("the audit log", function()
 
   it("shows that its beginning, its end or all of it was taken out", function()
     local lines <const> = written()
-    assert.matches("none changed", verify().out, 1, true)
     for what, kept in pairs {
       ["beginning is missing"] = { table.unpack(lines, 2) },
       ["end is missing"] = { table.unpack(lines, 1, #lines - 1) },
@@ -51,6 +51,21 @@ describe("the audit log", function()
     create "four"
     assert.matches("its file is gone", cluster:log("a"), 1, true)
     assert.matches("beginning is missing", verify().err, 1, true)
+  end)
+
+  it("waits for a slow disk, and takes it for no damage", function()
+    -- The threads that write the file wait at a pipe instead, until it has a writer.
+    local pipe <const> = cluster.folder .. "/pipe"
+    assert.equal(0, helper.run_program({ "mkfifo", pipe }).status)
+    local hold <const> = "local uv = require 'luv' for _ = 1, 64 do uv.fs_open(%q, 'r', 0, function() end) end"
+    assert.equal(0, cluster:pulse("a", "-e", hold:format(pipe)).status)
+    assert.equal(0, cluster:pulse("a", "-e", "'the newest'").status)
+    assert.matches("the disk has not taken the newest entries", verify().err, 1, true)
+
+    local free <const> = "require('mycorrizal.io.loop').after(500, function() require('luv').fs_open(%q, 'r+', 0) end)"
+    assert.equal(0, cluster:pulse("a", "-e", free:format(pipe)).status)
+    assert.matches("the newest", cluster:pulse("a", "audit").out, 1, true)
+    assert.matches("none changed", verify().out, 1, true)
   end)
 
   it("shows it after a restart", function()

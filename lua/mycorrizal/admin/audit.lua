@@ -160,10 +160,12 @@ function M.start(node)
   return self
 end
 
---- All entries, the oldest first: function(entry, hash), entry nil for a line that is damaged. It may yield.
+--- All entries, the oldest first: function(entry, hash), entry nil for a line that is damaged. It waits for those
+--- on their way to the disk; one that is too slow does not keep the older ones from being read.
 ---@param node myco.node
 ---@param each fun(entry: table?, hash: string?, place: string)
 function M.read(node, each)
+  if node.audit and node.audit.chain then node.audit.chain:settle() end
   chain.read(path_of(node), each)
 end
 

@@ -12,6 +12,7 @@ local M <const> = { KEEP = 8 } -- files beside the one that is written
 
 local FIRST <const> = ("0"):rep(64)
 local AGREE_MS <const> = 1000
+local SETTLE_S <const> = 5
 
 ---@class myco.audit.chain
 ---@field n integer of the last entry
@@ -152,15 +153,23 @@ function Chain:close()
   if self.stop then self.stop() end
 end
 
+--- A request is answered before its entry is in the file: who reads that waits for it first. False: the disk is slow.
+---@return boolean
+function Chain:settle()
+  local end_ms <const> = loop.now_ms() + SETTLE_S * 1000
+  while not self.file:is_idle() and loop.now_ms() < end_ms do task.sleep "10ms" end
+  return self.file:is_idle()
+end
+
 --- Whether all that was written is there, unchanged: how many entries, and the last hash; or nil and where it is
 --- broken.
 ---@return { entries: integer, hash: string }?
 ---@return string? message
 ---@return string? code
 function Chain:verify()
-  task.deadline(5, function()
-    while not self.file:is_idle() do task.sleep "10ms" end
-  end)
+  if not self:settle() then
+    return nil, ("the disk has not taken the newest entries within %d s: try again"):format(SETTLE_S), "ETIMEDOUT"
+  end
   local n, newest, start = self.n, self.hash, self.start
   local count, last, broken, ends = 0, nil, nil, n == 0
   M.read(self.path, function(entry, hash, place)

@@ -182,10 +182,10 @@ function Lines:on_turn(callback)
   self.on_turned = callback
 end
 
---- Whether all is written.
+--- Whether nothing is on its way to the disk: all is written, or has failed.
 ---@return boolean
 function Lines:is_idle()
-  return self.size == 0
+  return not self.busy
 end
 
 --- Closes it once all is written; then calls back.

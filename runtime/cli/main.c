@@ -44,7 +44,7 @@ static const struct myco_command myco_lua_command = {.name = "lua",
 #if HAS_SIM
 static const struct myco_command myco_sim_command = {.name = "sim",
     .usage = "[OPTION…]",
-    .summary = "run a whole cluster in virtual time, on a network that fails",
+    .summary = "run a cluster in virtual time, on a network that fails",
     .doc = "Runs a cluster of whole nodes in virtual time on a network and disks that fail, and "
            "checks that nothing acknowledged is lost, no two nodes hold the same at once, and "
            "every history is linearizable. The same seed gives the same run, to the byte.",
@@ -65,9 +65,14 @@ const struct myco_command *const myco_commands[] = {&myco_run_command, &myco_dae
 
 static int print_usage(FILE *file)
 {
+    int width = 0;
+    for (size_t i = 0; myco_commands[i]; i++) {
+        int size = (int)strlen(myco_commands[i]->name);
+        if (size > width) width = size;
+    }
     fprintf(file, "usage: mycorrizal COMMAND [OPTION…]\n\n");
     for (size_t i = 0; myco_commands[i]; i++) {
-        fprintf(file, "  %-15s%s\n", myco_commands[i]->name, myco_commands[i]->summary);
+        fprintf(file, "  %-*s  %s\n", width, myco_commands[i]->name, myco_commands[i]->summary);
     }
     fprintf(file, "\nmycorrizal COMMAND --help says more, mycorrizal --version which one this is;\n"
                   "source <(mycorrizal --completion bash) completes it all (also zsh, fish).\n");

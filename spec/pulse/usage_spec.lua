@@ -39,6 +39,15 @@ describe("a wrong command line", function()
 end)
 
 describe("help", function()
+  it("keeps each command of mycorrizal apart from what it does, within 80 columns", function()
+    local rows <const> = helper.run({ "--help" }).out:match("\n\n(.-)\n\n")
+    assert.matches("\n  daemon uninstall  end the service", rows, 1, true)
+    for row in rows:gmatch("[^\n]+") do
+      assert.matches("^  %l[%l ]*%l  +%l", row)
+      assert.is_true(utf8.len(row) < 80, row)
+    end
+  end)
+
   it("explains every command of both programs, and groups of them, without a node", function()
     local function said(program, ...)
       local ran = helper.run_program({ ("%s/bin/%s"):format(helper.build, program), ... })

@@ -32,7 +32,11 @@ end
 local function choose(role, question, otherwise)
   local names = names_of(role)
   say(question, "\n")
-  for _, name in ipairs(names) do say(("  %-12s%s\n"):format(name, catalog.connector(name).doc)) end
+  local width = 0
+  for _, name in ipairs(names) do width = math.max(width, #name) end
+  for _, name in ipairs(names) do
+    say("  ", text.pad(name, width + 2), text.wrap(catalog.connector(name).doc or "", width + 4), "\n")
+  end
   while true do
     local answer = ask(role, otherwise)
     local connector = answer and answer ~= "" and catalog.connector(answer)

@@ -63,7 +63,7 @@ static void pass_on(struct myco_route *route, const struct myco__relay *relay, u
         route->hops[i] = NULL;
         if (dest.to == route->options.self) continue;
         bool may = relay->hops > 0 && relay->from != route->options.self;
-        if (may) route->hops[i] = myco__next_hop(route, dest.to, prev);
+        if (may) route->hops[i] = myco__onward_hop(route, dest.to, prev);
         if (!route->hops[i])
             refuse(route, relay, &dest, prev, may ? MYCO_ROUTE_DROP_NO_PATH : MYCO_ROUTE_DROP_LOOP);
     }

@@ -51,12 +51,17 @@ static bool placed_together(const struct myco_route *route, const struct myco_ro
     return a->standby == b->id || b->standby == a->id;
 }
 
-bool myco_route_wants(const struct myco_route *route, uint64_t peer)
+/* By the stars: those of now, or those before the mesh. */
+static bool stars_want(const struct myco_route *route, uint64_t peer)
 {
-    if (route->mesh) return true;
     if (route->own_direct && myco_map_get(&route->direct, peer)) return true;
     const struct myco_route_place *theirs = route->own ? myco__place(route, peer) : NULL;
     return theirs && placed_together(route, route->own, theirs);
+}
+
+bool myco_route_wants(const struct myco_route *route, uint64_t peer)
+{
+    return route->mesh || stars_want(route, peer);
 }
 
 /* ── The next hop ───────────────────────────────────────────────────────────────────────────── */
@@ -88,6 +93,19 @@ struct myco__peer *myco__next_hop(const struct myco_route *route, uint64_t to, u
     if (mine && !hop) hop = usable(route, mine->hub, to, but);
     if (mine && !hop) hop = usable(route, mine->standby, to, but);
     return hop;
+}
+
+/* A connection that comes with a mesh (the other side may know of that first) is no short cut for
+ * what is passed on: it would overtake what is still on its way by the hub of `to`. */
+struct myco__peer *myco__onward_hop(const struct myco_route *route, uint64_t to, uint64_t prev)
+{
+    const struct myco_route_place *theirs = myco__place(route, to);
+    struct myco__peer *hop = myco__next_hop(route, to, prev);
+    if (!hop || hop->id != to || !(route->mesh || hop->invited)) return hop;
+    if (!theirs || prev == theirs->hub || prev == theirs->standby || stars_want(route, to))
+        return hop;
+    struct myco__peer *hub = usable(route, theirs->hub, to, prev);
+    return hub ? hub : hop;
 }
 
 bool myco__has_way(const struct myco_route *route)

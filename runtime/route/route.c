@@ -375,6 +375,9 @@ static void copy_places(struct myco_route *route, const struct myco_route_topolo
 static void copy_direct(struct myco_route *route, const struct myco_route_topology *topology)
 {
     size_t count = topology->direct_count;
+    if (route->mesh) return;
+    myco_map_free(&route->direct);
+    myco_free(route->direct_store);
     route->direct_store =
         count ? myco_memdup(topology->direct, count * sizeof *topology->direct) : NULL;
     for (size_t i = 0; i < count; i++)
@@ -383,8 +386,6 @@ static void copy_direct(struct myco_route *route, const struct myco_route_topolo
 
 void myco_route_set(struct myco_route *route, const struct myco_route_topology *topology)
 {
-    myco_map_free(&route->direct);
-    myco_free(route->direct_store);
     route->mesh = topology->place_count == 0 && !topology->sparse;
     route->decided = true;
     copy_places(route, topology);

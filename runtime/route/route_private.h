@@ -128,6 +128,8 @@ const struct myco_route_place *myco__place(const struct myco_route *route, uint6
 void myco__consider(struct myco_route *route, struct myco__peer *peer);
 /* The neighbour to hand a message for `to` to, which is not `but`; NULL: there is no path. */
 struct myco__peer *myco__next_hop(const struct myco_route *route, uint64_t to, uint64_t but);
+/* The same, of a message of others that came from `prev`. */
+struct myco__peer *myco__onward_hop(const struct myco_route *route, uint64_t to, uint64_t prev);
 /* May others be reached over it? */
 bool myco__is_way(const struct myco_route *route, uint64_t id);
 /* Is one of our own hubs there? Then everybody is reached, and nobody needs to be looked at. */

@@ -141,6 +141,41 @@ static void test_other_hub(void)
     world_close(&world);
 }
 
+/* 2 talks to 5 by the hubs 0 and 3, and is the last to be linked with it in the mesh. 0 hears of
+ * the mesh with the others, or only after 5 has dialled it; or both vote, and were linked before. */
+static void test_short_cut(bool hub_knows, bool voters)
+{
+    struct world world;
+    struct myco_sim_path slow = {
+        .delay_min_ns = 80 * MYCO_SIM_MS, .delay_max_ns = 80 * MYCO_SIM_MS};
+    uint64_t direct[] = {id_of(0), id_of(5)};
+    struct myco_route_topology stars = {.places = world.places,
+        .place_count = HOSTS,
+        .direct = direct,
+        .direct_count = voters ? 2 : 0};
+    world_open(&world, 14);
+    world_start(&world);
+    for (unsigned i = 0; i < HOSTS; i++) myco_route_set(world.hosts[i].route, &stars);
+    myco_sim_run_until(world.sim, all_up, &world, 5000);
+    myco_sim_run(world.sim, 3000);
+    unsigned downs = world.downs;
+    myco_sim_set_path(world.sim, 0, voters ? 5 : 3, &slow);
+    myco_sim_set_path(world.sim, 2, 5, &slow);
+    myco_sim_set_path(world.sim, 5, 2, &slow);
+    for (int i = 0; i < 100; i++) {
+        send(&world.hosts[2], 5, MYCO_LANE_DATA, 100);
+        myco_sim_run(world.sim, 10);
+        if (i != 10) continue;
+        world.mesh = true;
+        for (unsigned j = !hub_knows; j < HOSTS; j++) set_topology(&world.hosts[j]);
+    }
+    myco_sim_run(world.sim, 3000);
+    ok(world.hosts[5].messages == 100 && world.downs == downs && !world.wrong,
+        "a hub keeps to its way while a mesh comes (it knows: %d, voters: %d): %u of 100 came",
+        hub_knows, voters, world.hosts[5].messages);
+    world_close(&world);
+}
+
 /* One that a hub had kept back: of a session before the present one. */
 static void test_late_word(void)
 {
@@ -420,6 +455,9 @@ int main(int argc, char **argv)
     test_hub_dies();
     test_refused();
     test_other_hub();
+    test_short_cut(true, false);
+    test_short_cut(false, false);
+    test_short_cut(true, true);
     test_late_word();
     test_started_again();
     test_full();

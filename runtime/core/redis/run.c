@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "core/hypha/copies.h"
 #include "core/redis/ahead.h"
+#include "core/redis/commit.h"
 #include "core/redis/redis.h"
 #include "core/redis/tell.h"
 #include "core/redis/types.h"
@@ -26,173 +27,13 @@
 #define ENOUGH_KEYS  512  /* that are written, likewise */
 #define ENOUGH_MADE  (16u * 1024 * 1024) /* bytes of values on their way, likewise */
 #define REPLY_ROOM   1000                /* at first: what malloc has at hand */
-#define LOOKED_MAX   256                 /* keys that are noted */
 #define ALL          UINT32_MAX
-
-struct redis_block {
-    struct redis_block *next;
-    _Alignas(16) char bytes[];
-};
-
-struct redis_held {
-    struct redis_held *next;
-    struct myco_container *container;
-};
-
-void redis_hold(struct redis_run *run, struct myco_container *container)
-{
-    struct redis_held *held = myco_alloc(sizeof *held);
-    *held = (struct redis_held){run->held, container};
-    run->held = held;
-}
-
-char *redis_make(struct redis_run *run, size_t size)
-{
-    struct redis_block *block = myco_try_alloc(sizeof *block + size);
-    if (!block) {
-        run->status = MYCO_ENOMEM;
-        return NULL;
-    }
-    run->made_size += size;
-    block->next = run->blocks;
-    run->blocks = block;
-    return block->bytes;
-}
 
 static void run_free(struct redis_run *run)
 {
-    while (run->held) {
-        struct redis_held *next = run->held->next;
-        myco_hypha_let_go(run->copy->hypha, run->held->container);
-        myco_free(run->held);
-        run->held = next;
-    }
-    while (run->blocks) {
-        struct redis_block *next = run->blocks->next;
-        myco_free(run->blocks);
-        run->blocks = next;
-    }
-    redis_draft_free(&run->draft);
-    myco_free(run->looked);
+    redis_run_release(run);
     myco_buf_free(&run->reply);
     myco_buf_free(&run->told);
-}
-
-/* ── keys ── */
-
-/* As it was written: values of septa with compression lie there as they are stored. */
-static bool load(struct redis_run *run, struct myco_slice *value)
-{
-    struct myco_buf room = {0};
-    struct myco_slice plain;
-    if (!run->septum->options.compressed) return true;
-    int rc = core_load_value(&run->septum->options, *value, &room, &plain);
-    if (rc) {
-        run->status = rc;
-    } else if (room.size) {
-        char *kept = redis_make(run, plain.size);
-        if (kept) memcpy(kept, plain.data, plain.size);
-        *value = myco_bytes(kept, plain.size);
-    } else {
-        *value = plain;
-    }
-    myco_buf_free(&room);
-    return !run->status;
-}
-
-/* If nothing comes to be written, the answer waits until what it rests on is committed. */
-static void note_look(struct redis_run *run, struct myco_slice key)
-{
-    if (run->draft.count || run->looked_count == LOOKED_MAX) {
-        run->looked_at_more = true;
-        return;
-    }
-    if (run->looked_count == run->looked_capacity) {
-        run->looked_capacity = run->looked_capacity ? run->looked_capacity * 2 : 4;
-        run->looked = myco_realloc(run->looked, run->looked_capacity * sizeof *run->looked);
-    }
-    run->looked[run->looked_count++] =
-        (struct myco_write){.op = MYCO_OP_DEL, .key = key, .look = true};
-}
-
-/* A look counts as a use where that is kept track of, as it does in a run that only reads. */
-static void note_use(const struct redis_run *run, struct myco_slice key)
-{
-    struct myco_table *table = myco_hypha_table(run->copy->hypha);
-    struct myco_table_item applied;
-    if (myco_table_hinted(table) && myco_table_find(table, key, &applied))
-        myco_table_touch(table, &applied);
-}
-
-static bool is_key(struct myco_slice key)
-{
-    return key.size > 0 && key.size <= MYCO_KEY_SIZE_MAX;
-}
-
-bool redis_look(struct redis_run *run, struct myco_slice key, struct redis_entry *entry)
-{
-    struct myco_table_item item;
-    bool there = false;
-    *entry = (struct redis_entry){0};
-    if (!is_key(key)) return false;
-    const struct myco_write *drafted = redis_draft_find(&run->draft, key);
-    if (drafted) {
-        bool edited = drafted->op == MYCO_OP_EDIT;
-        *entry = (struct redis_entry){.value = drafted->value, .expires_ms = drafted->expires_ms};
-        if (edited) entry->value = myco_bytes(NULL, 0);
-        if (edited) entry->container = redis_drafted(run, drafted);
-        return edited ? entry->container != NULL : drafted->op == MYCO_OP_PUT;
-    }
-    if (run->writes) {
-        there = core_limits_latest(run->core, run->copy, key, &item);
-        note_look(run, key);
-        if (there) note_use(run, key);
-    } else {
-        there = core_limits_find(run->core, run->copy, key, &item);
-    }
-    if (!there) return false;
-    *entry = (struct redis_entry){item.value, item.container, item.version, item.expires_ms};
-    return item.container || load(run, &entry->value);
-}
-
-bool redis_put(
-    struct redis_call *call, struct myco_slice key, struct myco_slice value, uint64_t expires_ms)
-{
-    uint32_t value_max = call->run->core->options.value_size_max;
-    struct myco_write *write = &call->run->put;
-    bool fits = is_key(key) && value.size <= value_max;
-    write->key = key;
-    write->value = value;
-    write->expires_ms = expires_ms;
-    if (fits)
-        redis_draft_write(&call->run->draft, write);
-    else if (value.size > value_max)
-        myco_resp_error(call->out, "ERR string exceeds maximum allowed size: %u bytes", value_max);
-    else
-        myco_resp_error(
-            call->out, key.size ? "ERR a key has at most 64 KiB" : "ERR the key is empty");
-    return fits;
-}
-
-bool redis_string(
-    struct redis_call *call, struct myco_slice key, struct redis_entry *entry, bool *there)
-{
-    *there = redis_look(call->run, key, entry);
-    if (!*there || !entry->container) return true;
-    myco_resp_error(call->out, REDIS_WRONGTYPE);
-    return false;
-}
-
-void redis_del(struct redis_run *run, struct myco_slice key)
-{
-    struct myco_write write = {.op = MYCO_OP_DEL, .key = key};
-    redis_draft_write(&run->draft, &write);
-}
-
-uint64_t redis_default_expiry(const struct redis_run *run)
-{
-    uint64_t ttl_ms = run->septum->options.ttl_ms;
-    return ttl_ms ? run->now_ms + ttl_ms : 0;
 }
 
 bool redis_integer(const struct redis_call *call, uint32_t argument, int64_t *number)
@@ -260,16 +101,14 @@ void redis_undo(struct redis_run *run)
 /* Can all of it be one record, and one answer? */
 static bool fits(const struct redis_run *run)
 {
-    return run->draft.count <= MYCO_LARGE_GROUP_MAX && run->told.size <= REPLY_MAX &&
-           (run->draft.count < 2 || run->draft.size <= MYCO_VALUE_SIZE_MAX) &&
-           run->reply.size <= REPLY_MAX;
+    return redis_writes_fit(run) && run->told.size <= REPLY_MAX && run->reply.size <= REPLY_MAX;
 }
 
 static bool is_enough(const struct redis_run *run)
 {
     return run->reply.size >= ENOUGH_SIZE || run->draft.size >= ENOUGH_SIZE ||
            run->draft.count >= ENOUGH_KEYS || run->told.size >= ENOUGH_SIZE ||
-           run->made_size >= ENOUGH_MADE;
+           run->keyspace.made_size >= ENOUGH_MADE;
 }
 
 struct taken {
@@ -317,68 +156,6 @@ static struct taken take(
 }
 
 /* ── answers ── */
-
-static void answer_now(const struct redis_run *run, size_t done, const struct core_token *token)
-{
-    struct myco_result result = {
-        .message = "", .value = myco_buf_as_slice(&run->reply), .count = done};
-    token->answered(token, &result);
-}
-
-/* Values as they are to be stored. */
-static int store_all(struct redis_run *run)
-{
-    struct myco_buf room = {0};
-    struct myco_slice stored;
-    int rc = 0;
-    for (uint32_t i = 0; i < run->draft.count && !rc; i++) {
-        struct myco_write *write = &run->draft.writes[i];
-        if (write->op != MYCO_OP_PUT) continue;
-        rc = core_store_value(&run->septum->options, write->value, &room, &stored);
-        char *kept = rc ? NULL : redis_make(run, stored.size);
-        if (kept && stored.size) memcpy(kept, stored.data, stored.size);
-        write->value = myco_bytes(kept, stored.size);
-        if (!kept && !rc) rc = MYCO_ENOMEM;
-    }
-    myco_buf_free(&room);
-    return rc;
-}
-
-/* One that was put and deleted again in this run is not there: alone, that would be an error. */
-static bool is_single(const struct redis_run *run, const struct myco_write *writes, uint32_t count)
-{
-    struct myco_table_item item;
-    return count == 1 && (writes->op == MYCO_OP_PUT || writes->op == MYCO_OP_NOOP || writes->look ||
-                             myco_hypha_latest(run->copy->hypha, writes->key, &item));
-}
-
-/* 0: the token is answered once that is committed. */
-static int give(struct redis_run *run, size_t done, const struct core_token *token)
-{
-    static const struct myco_write behind_all = {.op = MYCO_OP_NOOP};
-    bool look = !run->draft.count;
-    const struct myco_write *writes = look ? run->looked : run->draft.writes;
-    uint32_t count = look ? run->looked_count : run->draft.count;
-    struct core_token replies = *token;
-    if (look && run->looked_at_more) writes = &behind_all, count = 1;
-    if (!count) {
-        core_redis_tell(run->core, myco_buf_as_slice(&run->told));
-        answer_now(run, done, token);
-        return 0;
-    }
-    int rc = !look && run->septum->options.compressed ? store_all(run) : 0;
-    if (rc) return rc;
-    replies.reply = myco_alloc(sizeof *replies.reply);
-    replies.reply->look = look;
-    replies.reply->count = done;
-    myco_buf_move(&replies.reply->value, &run->reply);
-    myco_buf_move(&replies.reply->told, &run->told);
-    rc = is_single(run, writes, count)
-             ? core_give_token(run->core, run->copy, writes, &replies)
-             : core_give_group(run->core, run->copy, writes, count, &replies);
-    if (rc) core_reply_free(replies.reply);
-    return rc;
-}
 
 /* What will not be otherwise a little later: the command hears it. */
 static bool is_final(int status)
@@ -442,7 +219,6 @@ static void begin(struct redis_run *run, struct myco_core *core, struct core_hyp
     *run = (struct redis_run){.core = core,
         .copy = copy,
         .septum = septum,
-        .put = {.op = MYCO_OP_PUT},
         .version = flags & MYCO_REDIS_VERSION_3 ? 3 : 2,
         .now_ms = core_expiry_now(copy),
         .writes = !(flags & MYCO_REDIS_READS),
@@ -457,7 +233,7 @@ static int answer_error(struct redis_run *run, struct myco_slice commands, unsig
     const struct core_token *token)
 {
     if (run->reply.failed) return MYCO_ENOMEM;
-    answer_now(run, end_of_first(commands, flags & MYCO_REDIS_ATOMIC), token);
+    redis_answer_now(run, end_of_first(commands, flags & MYCO_REDIS_ATOMIC), token);
     return 0;
 }
 
@@ -478,7 +254,7 @@ static int serve(struct redis_run *run, struct myco_slice commands, unsigned fla
     }
     if (atomic) wrap(run, taken.count - run->silent);
     if (run->refused) run->draft.count = 0;
-    return give(run, atomic ? commands.size : taken.done, token);
+    return redis_commit(run, atomic ? commands.size : taken.done, token);
 }
 
 int core_serve_redis(struct myco_core *core, struct core_hypha *copy, struct myco_slice commands,

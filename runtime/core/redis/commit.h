@@ -1,0 +1,19 @@
+/* The end of a run: its writes go to the log, and its replies wait for the commit. */
+#ifndef MYCO_CORE_REDIS_COMMIT_H
+#define MYCO_CORE_REDIS_COMMIT_H
+
+#include "core/redis/run.h"
+
+struct core_token;
+
+/* Returns whether the log can take the run's writes as one atomic change. */
+bool redis_writes_fit(const struct redis_run *run);
+/* Logs the run's writes and takes its reply. Returns 0 if the token will be answered, which happens
+ * once the writes are committed. `done` is the number of command bytes that the reply covers. */
+int redis_commit(struct redis_run *run, size_t done, const struct core_token *token);
+/* Answers the token with the run's reply immediately. */
+void redis_answer_now(const struct redis_run *run, size_t done, const struct core_token *token);
+/* Frees the run's draft and everything that its commands allocated or held. */
+void redis_run_release(struct redis_run *run);
+
+#endif

@@ -1,0 +1,174 @@
+/* How the commands of a run read and write keys, and the memory that a run holds until it ends. */
+#include "base/mem.h"
+#include "core/hypha/copies.h"
+#include "core/redis/commit.h"
+#include "core/redis/types.h"
+#include "core/serve/serve.h"
+#include "core/serve/stored.h"
+
+#define LOOKED_MAX 256 /* keys that are noted */
+
+struct redis_block {
+    struct redis_block *next;
+    _Alignas(16) char bytes[];
+};
+
+struct redis_held {
+    struct redis_held *next;
+    struct myco_container *container;
+};
+
+void redis_hold(struct redis_run *run, struct myco_container *container)
+{
+    struct redis_held *held = myco_alloc(sizeof *held);
+    *held = (struct redis_held){run->keyspace.held, container};
+    run->keyspace.held = held;
+}
+
+char *redis_make(struct redis_run *run, size_t size)
+{
+    struct redis_block *block = myco_try_alloc(sizeof *block + size);
+    if (!block) {
+        run->status = MYCO_ENOMEM;
+        return NULL;
+    }
+    run->keyspace.made_size += size;
+    block->next = run->keyspace.blocks;
+    run->keyspace.blocks = block;
+    return block->bytes;
+}
+
+void redis_run_release(struct redis_run *run)
+{
+    while (run->keyspace.held) {
+        struct redis_held *next = run->keyspace.held->next;
+        myco_hypha_let_go(run->copy->hypha, run->keyspace.held->container);
+        myco_free(run->keyspace.held);
+        run->keyspace.held = next;
+    }
+    while (run->keyspace.blocks) {
+        struct redis_block *next = run->keyspace.blocks->next;
+        myco_free(run->keyspace.blocks);
+        run->keyspace.blocks = next;
+    }
+    redis_draft_free(&run->draft);
+    myco_free(run->keyspace.looked);
+}
+
+/* As it was written: values of septa with compression lie there as they are stored. */
+static bool load(struct redis_run *run, struct myco_slice *value)
+{
+    struct myco_buf room = {0};
+    struct myco_slice plain;
+    if (!run->septum->options.compressed) return true;
+    int rc = core_load_value(&run->septum->options, *value, &room, &plain);
+    if (rc) {
+        run->status = rc;
+    } else if (room.size) {
+        char *kept = redis_make(run, plain.size);
+        if (kept) memcpy(kept, plain.data, plain.size);
+        *value = myco_bytes(kept, plain.size);
+    } else {
+        *value = plain;
+    }
+    myco_buf_free(&room);
+    return !run->status;
+}
+
+/* If nothing comes to be written, the answer waits until what it rests on is committed. */
+static void note_look(struct redis_run *run, struct myco_slice key)
+{
+    if (run->draft.count || run->keyspace.looked_count == LOOKED_MAX) {
+        run->keyspace.looked_at_more = true;
+        return;
+    }
+    if (run->keyspace.looked_count == run->keyspace.looked_capacity) {
+        run->keyspace.looked_capacity =
+            run->keyspace.looked_capacity ? run->keyspace.looked_capacity * 2 : 4;
+        run->keyspace.looked = myco_realloc(
+            run->keyspace.looked, run->keyspace.looked_capacity * sizeof *run->keyspace.looked);
+    }
+    run->keyspace.looked[run->keyspace.looked_count++] =
+        (struct myco_write){.op = MYCO_OP_DEL, .key = key, .look = true};
+}
+
+/* A look counts as a use where that is kept track of, as it does in a run that only reads. */
+static void note_use(const struct redis_run *run, struct myco_slice key)
+{
+    struct myco_table *table = myco_hypha_table(run->copy->hypha);
+    struct myco_table_item applied;
+    if (myco_table_hinted(table) && myco_table_find(table, key, &applied))
+        myco_table_touch(table, &applied);
+}
+
+static bool is_key(struct myco_slice key)
+{
+    return key.size > 0 && key.size <= MYCO_KEY_SIZE_MAX;
+}
+
+bool redis_look(struct redis_run *run, struct myco_slice key, struct redis_entry *entry)
+{
+    struct myco_table_item item;
+    bool there = false;
+    *entry = (struct redis_entry){0};
+    if (!is_key(key)) return false;
+    const struct myco_write *drafted = redis_draft_find(&run->draft, key);
+    if (drafted) {
+        bool edited = drafted->op == MYCO_OP_EDIT;
+        *entry = (struct redis_entry){.value = drafted->value, .expires_ms = drafted->expires_ms};
+        if (edited) entry->value = myco_bytes(NULL, 0);
+        if (edited) entry->container = redis_drafted(run, drafted);
+        return edited ? entry->container != NULL : drafted->op == MYCO_OP_PUT;
+    }
+    if (run->writes) {
+        there = core_limits_latest(run->core, run->copy, key, &item);
+        note_look(run, key);
+        if (there) note_use(run, key);
+    } else {
+        there = core_limits_find(run->core, run->copy, key, &item);
+    }
+    if (!there) return false;
+    *entry = (struct redis_entry){item.value, item.container, item.version, item.expires_ms};
+    return item.container || load(run, &entry->value);
+}
+
+bool redis_put(
+    struct redis_call *call, struct myco_slice key, struct myco_slice value, uint64_t expires_ms)
+{
+    uint32_t value_max = call->run->core->options.value_size_max;
+    struct myco_write *write = &call->run->keyspace.put;
+    bool fits = is_key(key) && value.size <= value_max;
+    write->op = MYCO_OP_PUT;
+    write->key = key;
+    write->value = value;
+    write->expires_ms = expires_ms;
+    if (fits)
+        redis_draft_write(&call->run->draft, write);
+    else if (value.size > value_max)
+        myco_resp_error(call->out, "ERR string exceeds maximum allowed size: %u bytes", value_max);
+    else
+        myco_resp_error(
+            call->out, key.size ? "ERR a key has at most 64 KiB" : "ERR the key is empty");
+    return fits;
+}
+
+bool redis_string(
+    struct redis_call *call, struct myco_slice key, struct redis_entry *entry, bool *there)
+{
+    *there = redis_look(call->run, key, entry);
+    if (!*there || !entry->container) return true;
+    myco_resp_error(call->out, REDIS_WRONGTYPE);
+    return false;
+}
+
+void redis_del(struct redis_run *run, struct myco_slice key)
+{
+    struct myco_write write = {.op = MYCO_OP_DEL, .key = key};
+    redis_draft_write(&run->draft, &write);
+}
+
+uint64_t redis_default_expiry(const struct redis_run *run)
+{
+    uint64_t ttl_ms = run->septum->options.ttl_ms;
+    return ttl_ms ? run->now_ms + ttl_ms : 0;
+}

@@ -1,0 +1,50 @@
+/* How the commands of a run read and write keys, and the memory that a run holds until it ends. */
+#ifndef MYCO_CORE_REDIS_KEYSPACE_H
+#define MYCO_CORE_REDIS_KEYSPACE_H
+
+#include "store/hypha.h"
+
+struct myco_container;
+struct redis_block;
+struct redis_call;
+struct redis_held;
+struct redis_run;
+
+/* Zero-initialised is empty. */
+struct redis_keyspace {
+    struct myco_write put; /* is filled in for each: clearing one takes longer than copying it */
+    struct redis_block *blocks;
+    size_t made_size;
+    struct redis_held *held;   /* containers */
+    struct myco_write *looked; /* keys that it looked at */
+    uint32_t looked_count, looked_capacity;
+    bool looked_at_more; /* than are noted there */
+};
+
+struct redis_entry {
+    struct myco_slice value;                /* lent until the run ends, as its container is */
+    const struct myco_container *container; /* in place of the value; or NULL */
+    uint64_t version;
+    uint64_t expires_ms; /* by the log's time; 0: never */
+};
+
+/* false: absent. */
+bool redis_look(struct redis_run *run, struct myco_slice key, struct redis_entry *entry);
+/* The same for commands of strings. false: the key has another type, and the reply says so. */
+bool redis_string(
+    struct redis_call *call, struct myco_slice key, struct redis_entry *entry, bool *there);
+/* Has `key` hold what an entry has, of whatever type. from: the key of that entry. */
+bool redis_put_entry(struct redis_call *call, struct myco_slice key, struct myco_slice from,
+    const struct redis_entry *entry, uint64_t expires_ms);
+/* Key and value stay until the run ends: they are arguments, of an entry, or from redis_make().
+ * false: the key is none, or the value too long, and the reply says so. */
+bool redis_put(
+    struct redis_call *call, struct myco_slice key, struct myco_slice value, uint64_t expires_ms);
+void redis_del(struct redis_run *run, struct myco_slice key); /* one that is there */
+/* The time at which what is put expires when nobody said so: by the septum's option ttl. */
+uint64_t redis_default_expiry(const struct redis_run *run);
+void redis_hold(struct redis_run *run, struct myco_container *container); /* takes */
+/* Room for a value, until the run ends. NULL: there is no memory, and the run ends. */
+char *redis_make(struct redis_run *run, size_t size);
+
+#endif

@@ -423,6 +423,16 @@ bool myco_hypha_idle(const struct myco_hypha *hypha)
     return !owes && !hypha->again_wanted && hypha->staging == NULL;
 }
 
+void myco_hypha_lock(struct myco_hypha *hypha, bool locked)
+{
+    hypha->locked = locked;
+}
+
+bool myco_hypha_locked(const struct myco_hypha *hypha)
+{
+    return hypha->locked;
+}
+
 void myco_hypha_seal(struct myco_hypha *hypha)
 {
     hypha->sealed = true;

@@ -84,6 +84,10 @@ struct myco_write {
     /* No epoch that the cluster gives out under that name is above this; 0: it gives out none. A
      * higher one that the hypha saw was somebody's own making, from before, and counts no more. */
     uint64_t fence_limit;
+    /* The result of an EDIT, if the caller has already applied it to the key's latest value. NULL
+     * with has_edited means that the container becomes empty. */
+    const struct myco_container *edited;
+    bool has_edited;
 };
 
 enum myco_propose { MYCO_PROPOSE_SHRINK, MYCO_PROPOSE_EXPAND };
@@ -249,6 +253,10 @@ bool myco_hypha_latest(
 int myco_hypha_edit(struct myco_hypha *hypha, const struct myco_container *former,
     struct myco_slice edits, struct myco_container **next);
 void myco_hypha_let_go(struct myco_hypha *hypha, struct myco_container *container);
+/* Reserves the hypha for a caller that computes a write over several event-loop iterations. While it
+ * is locked, writes fail with EFULL. The caller unlocks it just before its own write. */
+void myco_hypha_lock(struct myco_hypha *hypha, bool locked);
+bool myco_hypha_locked(const struct myco_hypha *hypha);
 /* Stops taking writes (EUNAVAILABLE) until the next configure: before a hand-over. */
 void myco_hypha_seal(struct myco_hypha *hypha);
 void myco_hypha_unseal(struct myco_hypha *hypha); /* it stays, after all */

@@ -196,7 +196,7 @@ struct myco_hypha {
     struct myco__member *members[MYCO__MEMBERS_MAX];
     size_t member_count;
     uint64_t noop; /* offset of the record that began the epoch; 0: not yet written */
-    bool serving, sealed;
+    bool serving, sealed, locked;
     bool proposed;                           /* not answered yet */
     uint64_t propose_at_ms, propose_wait_ms; /* after a refusal */
     uint64_t session;                        /* the last one begun */

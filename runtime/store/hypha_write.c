@@ -299,6 +299,7 @@ static int may_write(const struct myco_hypha *hypha)
 {
     if (hypha->role != MYCO__ROLE_PRIMARY) return MYCO_ENOTLEADER;
     if (!myco_hypha_serving(hypha) || hypha->sealed) return MYCO_EUNAVAILABLE;
+    if (hypha->locked) return MYCO_EFULL;
     size_t pending = hypha->log.pending_size + hypha->answers_size;
     return pending >= hypha->options.pending_size_max ? MYCO_EFULL : 0;
 }

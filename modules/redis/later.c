@@ -83,7 +83,8 @@ void redis_send_soon(struct redis_connection *connection)
 
 struct myco_buf *redis_push(struct redis_connection *connection, const char *word, size_t count)
 {
-    struct myco_buf *out = connection->asked ? &connection->pushes : &connection->out;
+    struct myco_buf *out =
+        connection->asked || connection->large_reply ? &connection->pushes : &connection->out;
     size_t unread = connection->out.size + connection->pushes.size;
     if (unread > connection->server->options.unread_max && !(connection->due & REDIS_DUE_CLOSE)) {
         connection->server->counts.slow++;

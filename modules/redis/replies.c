@@ -11,6 +11,7 @@ static const char *code_of(int status)
     case MYCO_ECLOSED:
     case MYCO_ECANCELED:
     case MYCO_EVERSION: return "LOADING";
+    case MYCO_EBUSY: return "BUSY";
     case MYCO_ENOSPC:
     case MYCO_ENOMEM: return "OOM";
     default: return "ERR";
@@ -21,6 +22,13 @@ void redis_reply(
     struct redis_connection *connection, const struct myco_result *result, size_t count)
 {
     const char *message = result->message ? result->message : "";
+    struct myco_reader in = myco_reader(result->value.data, result->value.size);
+    int64_t id;
+    if (!result->status && result->value.size && *in.at == '@' && redis_read_head(&in, '@', &id)) {
+        connection->large_reply = (uint64_t)id;
+        connection->large_reply_at = 0;
+        return;
+    }
     if (!result->status) {
         redis_buffer_take(connection->server, &connection->out);
         myco_buf_bytes(&connection->out, result->value.data, result->value.size);

@@ -218,7 +218,8 @@ struct redis_connection {
     uint64_t commands;
     struct redis_queue queue;
     unsigned asked_database;
-    int64_t listeners; /* of the message that it publishes */
+    uint64_t large_reply, large_reply_at; /* the id of the reply being fetched, or 0; the offset */
+    int64_t listeners;                    /* of the message that it publishes */
     struct redis_walk walk;
     struct redis_wait wait;
     struct redis_tracking tracking;
@@ -284,6 +285,11 @@ bool redis_may(struct redis_connection *connection, enum redis_command command);
 bool redis_bundle_add(
     struct redis_connection *connection, struct myco_septum *septum, unsigned flags);
 void redis_bundles_send(struct redis_server *server);
+
+/* ── large_reply.c ── */
+
+/* Does nothing while a piece is on its way or waits to be sent. */
+void redis_large_reply_fetch_next(struct redis_connection *connection);
 
 /* ── gets.c ── */
 

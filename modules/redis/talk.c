@@ -23,6 +23,7 @@ static void ask_now(struct redis_connection *connection, struct myco_septum *sep
         redis_tracking_note(
             connection, connection->asked_database, commands, flags & MYCO_REDIS_ATOMIC);
     if (!redis_rights_of(connection)->tells) flags |= MYCO_REDIS_MUTE;
+    flags |= MYCO_REDIS_PIECES;
     if (connection->version == 3) flags |= MYCO_REDIS_VERSION_3;
     if (is_for_bundle && redis_bundle_add(connection, septum, flags)) return;
     int rc = server->calls->run(
@@ -63,8 +64,8 @@ bool redis_answered(struct redis_connection *connection)
 
 void redis_done(struct redis_connection *connection)
 {
-    connection->busy = false;
-    redis_pushes_release(connection);
+    connection->busy = connection->large_reply != 0;
+    if (!connection->busy) redis_pushes_release(connection);
     if (!connection->talking) redis_talk(connection);
 }
 
@@ -507,6 +508,9 @@ void redis_talk(struct redis_connection *connection)
     if (is_full && may_go_on(connection))
         redis_later(connection, REDIS_DUE_TALK); /* all was taken */
     redis_connection_read(connection);
+    if (!connection->large_reply) return;
+    if (connection->is_heard) redis_later(connection, REDIS_DUE_TALK); /* `out` is not sent yet */
+    redis_large_reply_fetch_next(connection);
 }
 
 void redis_talk_freely(struct redis_connection *connection)

@@ -15,6 +15,11 @@ extern "C" {
 /* Not from a callback of the node's, and no more runs come in this turn of the loop: what needs
  * neither a disk nor another node is committed, and answered, in the call. */
 #define MYCO_REDIS_PROMPT 16u
+/* A reply above 12 MiB is not refused: result->value is then "@ID\r\n", with a decimal id. */
+#define MYCO_REDIS_PIECES 32u
+/* With MYCO_REDIS_READS: `commands` is such an id and an offset, as two little-endian 64-bit numbers.
+ * result->value is the next piece, and result->count the number of bytes that follow it. */
+#define MYCO_REDIS_FETCH 64u
 
 /* Runs commands (borrowed), one after the other as Redis' clients send them, at the primary of a
  * septum with hyphae=1. result->value: their replies, likewise; result->count: how many bytes of

@@ -6,8 +6,7 @@
 #include "base/locale.h"
 #include "base/mem.h"
 
-#define ANSWER_MAX (12u * 1024 * 1024) /* bytes: as the replies of a run */
-#define KEPT_MAX   (64u * 1024)        /* bytes of a buffer that stay for the next job */
+#define KEPT_MAX (64u * 1024) /* bytes of a buffer that stay for the next job */
 
 /* ── errors ── */
 
@@ -241,7 +240,7 @@ static struct redis_engine *open_engine(size_t size_max, uint64_t seed)
 {
     struct redis_engine *engine = myco_alloc(sizeof *engine);
     engine->size_max = engine->scratch.size_max = size_max;
-    engine->answer.size_max = ANSWER_MAX;
+    engine->answer.size_max = size_max;
     memcpy(engine->dice, &seed, sizeof engine->dice);
     engine->L = lua_newstate(engine_allocate, engine);
     if (engine->L && lua_cpcall(engine->L, furnish, NULL) == 0) return engine;

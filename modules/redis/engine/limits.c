@@ -15,7 +15,8 @@
 
 #define INSTRUCTIONS 100
 #define CHECK_SIZE   (256u * 1024)
-#define SHORT_NS     500000 /* so much of a job counts as the clock on the wall has it */
+#define SLICE_NS     2000000 /* between yields of a long run */
+#define SHORT_NS     500000  /* so much of a job counts as the clock on the wall has it */
 
 static uint64_t now_ns(void)
 {
@@ -42,7 +43,13 @@ static void look_at_clock(struct redis_engine *engine)
 {
     uint64_t now = now_ns();
     engine->unchecked = 0;
-    if (!engine->job || engine->ended || now < engine->next_look_ns) return;
+    if (!engine->job || engine->ended) return;
+    struct redis_script_host *host = engine->job->host;
+    if (host && host->yield && now >= engine->next_yield_ns) {
+        if (!host->yield(host)) engine->ended = REDIS_TOO_LONG;
+        engine->next_yield_ns = now_ns() + SLICE_NS;
+    }
+    if (now < engine->next_look_ns) return;
     if (!engine->cpu_ns) engine->cpu_ns = myco_cpu_ns();
     uint64_t spent_ns = engine_spent_ns(engine);
     if (spent_ns >= engine->job->limit_ns)
@@ -102,6 +109,7 @@ void engine_begin(struct redis_engine *engine, struct redis_job *job)
     engine->job = job;
     engine->began_ns = now_ns();
     engine->next_look_ns = engine->began_ns + SHORT_NS;
+    engine->next_yield_ns = engine->began_ns + SLICE_NS;
     engine->cpu_ns = 0;
     lua_sethook(engine->L, hook, LUA_MASKCALL | LUA_MASKCOUNT, INSTRUCTIONS);
 }

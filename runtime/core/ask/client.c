@@ -15,13 +15,15 @@
 #include "core/look/trace.h"
 #include "core/member/member.h"
 #include "core/member/nap.h"
+#include "core/redis/redis.h"
 #include "core/serve/change.h"
 #include "core/serve/reads.h"
 #include "core/serve/serve.h"
 #include "core/serve/stored.h"
 #include "core/stream/stream.h"
 
-#define RETRY_MS 10 /* between attempts of what waits */
+#define RETRY_MS 10    /* between attempts of what waits */
+#define BUSY_MS  10000 /* that a Redis command waits behind a long run, at least */
 #define OPS_MAX  65536
 
 static void tell(void *data)
@@ -125,8 +127,31 @@ static bool repeat(struct core_op *op, int status)
     return true;
 }
 
+static void extend_deadline(struct core_op *op, uint64_t ms)
+{
+    uint64_t deadline_ns = myco_now_ns(op->core->env) + ms * 1000000;
+    if (op->deadline_ns && op->deadline_ns < deadline_ns) op->deadline_ns = deadline_ns;
+}
+
+/* Returns whether the result only reports a long Redis run: this operation's, or one ahead of it. */
+static bool awaits_long_run(struct core_op *op, const struct myco_result *result)
+{
+    op->is_busy = false;
+    if (op->what != MYCO_REQUEST_REDIS || result->status != MYCO_EBUSY) return false;
+    if (result->count == REDIS_IN_PROGRESS) {
+        extend_deadline(op, op->core->options.timeout_ms);
+        return true;
+    }
+    if (!op->was_busy) extend_deadline(op, BUSY_MS);
+    op->was_busy = op->is_busy = true;
+    if (op->is_last_try && op->deadline_ns) op->deadline_ns = 1;
+    core_op_wait(op);
+    return true;
+}
+
 void core_op_replied(struct core_op *op, const struct myco_result *result)
 {
+    if (awaits_long_run(op, result)) return;
     if (repeat(op, result->status)) return;
     if (core_op_again(result->status)) {
         core_op_wait(op);
@@ -274,6 +299,16 @@ static void attempt(struct core_op *op)
 static void late(struct core_op *op)
 {
     char message[160];
+    if (op->is_busy && op->deadline_ns && op->where == CORE_OP_WAITING) {
+        core_op_fail(op, MYCO_EBUSY, "the database is busy running a script or a long command");
+        return;
+    }
+    if (op->is_busy && op->deadline_ns) { /* a retry is in flight: its answer decides */
+        op->is_busy = false;
+        op->deadline_ns = myco_now_ns(op->core->env) + UINT64_C(1000000000);
+        op->is_last_try = true;
+        return;
+    }
     int status = core_op_why(op, message, sizeof message);
     core_op_fail(op, status, message);
 }
@@ -372,7 +407,7 @@ void core_ops_response(struct myco_core *core, uint64_t from, struct myco_slice 
     if (!in.bad && request & MYCO_REQUEST_FAR && core->events.on_replied)
         core->events.on_replied(from, request, &result, core->events.data);
     if (in.bad || !op || op->sent_to != from) return;
-    if (repeat(op, result.status)) return;
+    if (awaits_long_run(op, &result) || repeat(op, result.status)) return;
     if (core_op_again(result.status)) {
         bool generic = strcmp(message, myco_strerror(result.status)) == 0;
         snprintf(op->message, sizeof op->message, "%s", generic ? "" : message);

@@ -41,7 +41,7 @@ void myco_core_redis(struct myco_core *core, uint64_t septum, struct myco_slice 
     struct core_op *op = core_op_new(core, MYCO_REQUEST_REDIS, septum, timeout_ms, cb, data);
     op->writes = !reads;
     op->needs = MYCO_FEATURE_REDIS;
-    op->limit = flags;
+    op->limit = flags | REDIS_CALLER_WAITS;
     myco_buf_bytes(&op->value, commands.data, commands.size);
     struct core_hypha *copy;
     prompt = prompt && core_serve_table(core, septum, 0, &copy) == 0;

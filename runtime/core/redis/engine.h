@@ -36,6 +36,8 @@ struct redis_script_host {
     /* Whether the script may run a command: 1, 0; -1: there is none of that name. */
     int (*may)(struct redis_script_host *host, struct myco_slice command);
     void (*log)(struct redis_script_host *host, int level, struct myco_slice text); /* 0 … 3 */
+    /* Called every few milliseconds, unless it is NULL. false: the script must stop. */
+    bool (*yield)(struct redis_script_host *host);
 };
 
 struct redis_job {

@@ -1,13 +1,12 @@
 /* Commands that the node of a client answers, as a primary runs them within transactions and
- * scripts. There all is one turn of the loop: so those that go over all keys have a limit. */
+ * scripts. */
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "core/hypha/copies.h"
 #include "core/redis/glob.h"
 #include "core/redis/types.h"
-
-#define KEYS_MAX 100000 /* of a database: some 10 ms */
+#include "core/redis/work.h"
 
 void redis_do_ping(struct redis_call *call)
 {
@@ -62,7 +61,7 @@ static bool visit(const struct myco_table_item *item, void *data)
 {
     struct found *found = data;
     if (!redis_draft_find(&found->run->draft, item->key)) consider(found, item->key);
-    return true;
+    return redis_work(found->run, 20);
 }
 
 /* Those of the table, and what this run has made of them. false: the reply says why not. */
@@ -70,14 +69,9 @@ static bool find_all(struct redis_call *call, struct found *found)
 {
     struct redis_run *run = call->run;
     const struct myco_table *table = myco_hypha_table(run->copy->hypha);
-    if (myco_table_count(table) > KEYS_MAX) {
-        myco_resp_error(call->out,
-            "ERR in a transaction or script '%s' is for databases of at most %d keys: use SCAN",
-            redis_names[call->command].name, KEYS_MAX);
-        return false;
-    }
     myco_table_each(table, visit, found);
-    for (uint32_t i = 0; i < run->draft.count; i++) consider(found, run->draft.writes[i].key);
+    for (uint32_t i = 0; i < run->draft.count && redis_work(run, 20); i++)
+        consider(found, run->draft.writes[i].key);
     if (found->keys.failed) run->status = MYCO_ENOMEM;
     return !run->status;
 }
@@ -88,7 +82,8 @@ void redis_do_keys(struct redis_call *call)
     if (find_all(call, &found)) {
         struct myco_reader in = myco_reader(found.keys.data, found.keys.size);
         myco_resp_array(call->out, found.count);
-        while (myco_read_left(&in)) myco_resp_bytes(call->out, myco_read_slice(&in));
+        while (myco_read_left(&in) && redis_work(call->run, 10))
+            myco_resp_bytes(call->out, myco_read_slice(&in));
     }
     myco_buf_free(&found.keys);
 }
@@ -100,7 +95,8 @@ void redis_do_flushdb(struct redis_call *call)
     if (kept) {
         if (found.count) memcpy(kept, found.keys.data, found.keys.size);
         struct myco_reader in = myco_reader(kept, found.keys.size);
-        while (myco_read_left(&in)) redis_del(call->run, myco_read_slice(&in));
+        while (myco_read_left(&in) && redis_work(call->run, 10))
+            redis_del(call->run, myco_read_slice(&in));
         myco_resp_text(call->out, "OK");
     }
     myco_buf_free(&found.keys);
@@ -114,7 +110,7 @@ void redis_do_dbsize(struct redis_call *call)
     struct myco_table_item item;
     struct redis_entry entry;
     int64_t count = (int64_t)myco_table_count(table);
-    for (uint32_t i = 0; i < run->draft.count; i++) {
+    for (uint32_t i = 0; i < run->draft.count && redis_work(run, 40); i++) {
         struct myco_slice key = run->draft.writes[i].key;
         count += redis_look(run, key, &entry) - myco_table_find(table, key, &item);
     }

@@ -11,6 +11,17 @@ struct core_token;
 
 #define MYCO_REQUEST_REDIS ((enum myco_request)108) /* feature redis */
 
+/* A flag between nodes: the caller understands EBUSY. With the count REDIS_IN_PROGRESS, that status
+ * means that its run continues and another answer follows. Otherwise another run holds the database,
+ * and the caller retries. Earlier releases neither set nor read the flag. */
+#define REDIS_CALLER_WAITS (1u << 16)
+#define REDIS_IN_PROGRESS  1
+
+static inline int redis_busy_status(unsigned flags)
+{
+    return flags & REDIS_CALLER_WAITS ? MYCO_EBUSY : MYCO_EFULL;
+}
+
 /* At the primary. `commands`: one after the other, as clients send them; flags: MYCO_REDIS_….
  * Answered with the replies as value, and as count the bytes of commands that were run: the caller
  * asks for the others again. 0: the token is answered, now or later; else nothing happened. */

@@ -14,9 +14,12 @@
 #include "core/hypha/copies.h"
 #include "core/redis/ahead.h"
 #include "core/redis/commit.h"
+#include "core/redis/large_reply.h"
+#include "core/redis/long_run.h"
 #include "core/redis/redis.h"
 #include "core/redis/tell.h"
 #include "core/redis/types.h"
+#include "core/redis/work.h"
 #include "core/serve/serve.h"
 #include "core/serve/stored.h"
 #include "mycorrizal_redis.h"
@@ -27,9 +30,10 @@
 #define ENOUGH_KEYS  512  /* that are written, likewise */
 #define ENOUGH_MADE  (16u * 1024 * 1024) /* bytes of values on their way, likewise */
 #define REPLY_ROOM   1000                /* at first: what malloc has at hand */
+#define INLINE_WORK  1000000             /* units: about 10 ms */
 #define ALL          UINT32_MAX
 
-static void run_free(struct redis_run *run)
+void redis_run_free(struct redis_run *run)
 {
     redis_run_release(run);
     myco_buf_free(&run->reply);
@@ -75,12 +79,13 @@ static void run_command(struct redis_run *run, struct myco_buf *out, enum redis_
         refuse_call(&call);
         return;
     }
+    if (!redis_work(run, 20 + 10 * (uint64_t)count)) return;
     struct redis_mark outer = redis_draft_mark(&run->draft);
     size_t outer_told = run->told_before;
     uint32_t number = ++run->calls;
     run->told_before = run->told.size;
     calls[call.command](&call);
-    if (run->has_events && number == run->calls)
+    if (run->has_events && !run->status && number == run->calls)
         redis_tell_events(&call); /* else those within have */
     run->told_before = outer_told;
     run->draft.mark = outer;
@@ -99,9 +104,10 @@ void redis_undo(struct redis_run *run)
 }
 
 /* Can all of it be one record, and one answer? */
-static bool fits(const struct redis_run *run)
+static bool fits(const struct redis_run *run, bool alone)
 {
-    return redis_writes_fit(run) && run->told.size <= REPLY_MAX && run->reply.size <= REPLY_MAX;
+    return redis_writes_fit(run) && run->told.size <= REPLY_MAX &&
+           (run->reply.size <= REPLY_MAX || (run->in_pieces && alone));
 }
 
 static bool is_enough(const struct redis_run *run)
@@ -111,19 +117,12 @@ static bool is_enough(const struct redis_run *run)
            run->keyspace.made_size >= ENOUGH_MADE;
 }
 
-struct taken {
-    size_t done;    /* bytes of commands that were run */
-    uint32_t count; /* of them */
-    bool too_large; /* the next one does not fit, and would not alone */
-    bool bad;       /* there are no commands from there on */
-};
-
 /* Takes commands from the beginning, as many as one record has room for. */
-static struct taken take(
+struct redis_taken redis_run_take(
     struct redis_run *run, struct myco_slice commands, uint32_t count_max, bool atomic)
 {
     struct redis_ahead ahead;
-    struct taken taken = {0};
+    struct redis_taken taken = {0};
     size_t words = 0;
     redis_ahead_init(&ahead, commands);
     while (taken.done < commands.size && taken.count < count_max && !run->status && !run->refused) {
@@ -137,10 +136,10 @@ static struct taken take(
         redis_draft_settle(&run->draft);
         run->told_before = run->told.size;
         run_command(run, &run->reply, command, read->count, read->arguments);
-        bool later =
-            run->status == MYCO_EUNAVAILABLE && taken.count && !atomic; /* without those before */
+        bool later = (run->status == MYCO_EUNAVAILABLE || run->status == REDIS_OVER_BUDGET) &&
+                     taken.count && !atomic; /* without those before */
         if (later) run->status = 0;
-        if (later || !fits(run)) {
+        if (later || !fits(run, atomic || !taken.count)) {
             redis_undo(run);
             run->reply.size = replied;
             taken.too_large = atomic || !taken.count;
@@ -213,7 +212,7 @@ static void wrap(struct redis_run *run, uint32_t count)
     myco_buf_free(&replies);
 }
 
-static void begin(struct redis_run *run, struct myco_core *core, struct core_hypha *copy,
+void redis_run_begin(struct redis_run *run, struct myco_core *core, struct core_hypha *copy,
     const struct myco_septum_record *septum, unsigned flags)
 {
     *run = (struct redis_run){.core = core,
@@ -223,6 +222,8 @@ static void begin(struct redis_run *run, struct myco_core *core, struct core_hyp
         .now_ms = core_expiry_now(copy),
         .writes = !(flags & MYCO_REDIS_READS),
         .atomic = flags & MYCO_REDIS_ATOMIC,
+        .work_max = INLINE_WORK,
+        .in_pieces = flags & MYCO_REDIS_PIECES,
         .is_mute = flags & MYCO_REDIS_MUTE};
     myco_buf_reserve(&run->reply, REPLY_ROOM);
     run->has_events = run->writes && core_redis_has_events(core, septum);
@@ -237,14 +238,10 @@ static int answer_error(struct redis_run *run, struct myco_slice commands, unsig
     return 0;
 }
 
-/* Of `commands` as many as fit, count_max at most. Returns as core_serve_redis(); *count: how many
- * it took. */
-static int serve(struct redis_run *run, struct myco_slice commands, unsigned flags,
-    uint32_t count_max, const struct core_token *token, uint32_t *count)
+static int commit(struct redis_run *run, struct myco_slice commands, unsigned flags,
+    struct redis_taken taken, const struct core_token *token)
 {
     bool atomic = flags & MYCO_REDIS_ATOMIC;
-    struct taken taken = take(run, commands, count_max, atomic);
-    *count = taken.count;
     if (taken.bad && (atomic || !taken.count)) return MYCO_EPROTO;
     if (run->status || run->reply.failed || run->told.failed)
         return run->status ? run->status : MYCO_ENOMEM;
@@ -254,7 +251,22 @@ static int serve(struct redis_run *run, struct myco_slice commands, unsigned fla
     }
     if (atomic) wrap(run, taken.count - run->silent);
     if (run->refused) run->draft.count = 0;
-    return redis_commit(run, atomic ? commands.size : taken.done, token);
+    if (run->reply.failed) return MYCO_ENOMEM;
+    struct myco_core *core = run->core;
+    uint64_t kept = run->in_pieces && run->reply.size > REPLY_MAX ? redis_large_reply_keep(run) : 0;
+    int rc = redis_commit(run, atomic ? commands.size : taken.done, token);
+    if (rc && kept) redis_large_reply_drop(core, kept);
+    return rc;
+}
+
+int redis_run_finish(struct redis_run *run, struct myco_slice commands, unsigned flags,
+    struct redis_taken taken, const struct core_token *token)
+{
+    int rc = commit(run, commands, flags, taken, token);
+    bool alone = taken.count <= 1 || flags & MYCO_REDIS_ATOMIC;
+    if (!is_final(rc) || !alone) return rc;
+    explain(run, rc);
+    return answer_error(run, commands, flags, token);
 }
 
 int core_serve_redis(struct myco_core *core, struct core_hypha *copy, struct myco_slice commands,
@@ -262,18 +274,19 @@ int core_serve_redis(struct myco_core *core, struct core_hypha *copy, struct myc
 {
     const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
     struct redis_run run;
-    uint32_t count = 0, count_max = ALL;
+    uint32_t count_max = ALL;
     if (!septum) return MYCO_ENOTFOUND;
     if (septum->options.hyphae != 1 || septum->options.stream) return MYCO_EINVAL;
+    if (flags & MYCO_REDIS_FETCH) return redis_large_reply_fetch(copy, commands, token);
+    if (!(flags & MYCO_REDIS_READS) && myco_hypha_locked(copy->hypha))
+        return redis_busy_status(flags);
     for (;;) {
-        begin(&run, core, copy, septum, flags);
-        int rc = serve(&run, commands, flags, count_max, token, &count);
-        bool alone = count <= 1 || flags & MYCO_REDIS_ATOMIC;
-        if (is_final(rc) && alone) {
-            explain(&run, rc);
-            rc = answer_error(&run, commands, flags, token);
-        }
-        run_free(&run);
+        redis_run_begin(&run, core, copy, septum, flags);
+        struct redis_taken taken = redis_run_take(&run, commands, count_max, run.atomic);
+        bool is_long = run.status == REDIS_OVER_BUDGET, alone = taken.count <= 1 || run.atomic;
+        int rc = is_long ? 0 : redis_run_finish(&run, commands, flags, taken, token);
+        redis_run_free(&run);
+        if (is_long) return redis_long_start(core, copy, commands, flags, token);
         if (!is_final(rc) || alone) return rc;
         count_max = 1; /* one of them is to blame: the others are not */
     }

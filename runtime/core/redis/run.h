@@ -23,13 +23,16 @@ struct redis_run {
     uint64_t now_ms;  /* the log's time */
     bool writes;  /* it looks at the latest writes, committed or not; else at what is committed */
     bool refused; /* a transaction: what it watched has changed */
-    uint32_t silent;     /* commands of it that reply nothing */
-    int status;          /* ENOMEM, ECORRUPT: the run can't go on */
-    bool atomic;         /* it is a transaction */
-    bool is_mute;        /* its client may not publish */
-    bool has_events;     /* somebody listens to what happens to keys */
-    uint64_t scripts_ns; /* that its scripts computed */
-    uint64_t work;       /* units charged so far: work.h */
+    uint32_t silent;                 /* commands of it that reply nothing */
+    int status;                      /* ENOMEM, ECORRUPT: the run can't go on */
+    bool atomic;                     /* it is a transaction */
+    bool is_mute;                    /* its client may not publish */
+    bool has_events;                 /* somebody listens to what happens to keys */
+    uint64_t scripts_ns;             /* that its scripts computed */
+    uint64_t work;                   /* units charged so far: work.h */
+    uint64_t work_max;               /* at which it yields, or restarts as a long run */
+    struct redis_long_run *long_run; /* NULL: it runs inline */
+    bool in_pieces;                  /* its caller can fetch a large reply */
     struct myco_buf reply;
     struct myco_buf told; /* what is published once it is committed: tell.h */
     struct redis_draft draft;

@@ -1,18 +1,20 @@
 /* EVAL, FCALL and their kin: a script is one command of its run, and what it calls are commands within
  * that. So all that it writes is one record, and one that is ended leaves nothing behind.
  *
- * The loop that runs it also renews the node's lease: a script has a limit of time, those of a
- * transaction have it together, and once scripts have had their part of a turn the next ones wait. */
+ * A script that exceeds INLINE_MS is undone and restarts as a long run (long_run.h), which yields to
+ * the event loop. The scripts of a transaction share one time limit. */
 #include <ctype.h>
 #include <string.h>
 
 #include "base/err.h"
-#include "base/hash.h"
 #include "core/hypha/copies.h"
+#include "core/redis/long_run.h"
 #include "core/redis/shelf.h"
 
-#define LEASE_PART 3 /* of the lease, is the time of a script unless one is given */
-#define TURN_PART  4 /* of that, is what scripts get of a turn */
+#define SCRIPT_MS  5000 /* the default of script_time */
+#define INLINE_MS  10   /* for a script before it becomes a long run */
+#define TURN_MS    25   /* for all inline scripts of one event-loop iteration */
+#define LEASE_PART 3    /* compiling cannot yield, and gets this fraction of the lease */
 #define MEMORY_MAX (128u * 1024 * 1024) /* bytes, unless they are given */
 #define LOGGED_MAX 1024                 /* bytes of a line */
 #define NO_SCRIPT  "NOSCRIPT No matching script. Please use EVAL."
@@ -40,10 +42,11 @@ void redis_put_off(struct redis_run *run)
 
 /* ── the engine ── */
 
-static uint64_t limit_ms(const struct myco_core *core)
+static uint64_t limit_ms(const struct myco_core *core, bool compiles)
 {
     uint32_t lease_ms = core->state->lease_ms ? core->state->lease_ms : core->options.lease_ms;
-    return core->options.script_ms ? core->options.script_ms : lease_ms / LEASE_PART;
+    uint32_t script_ms = core->options.script_ms ? core->options.script_ms : SCRIPT_MS;
+    return compiles && lease_ms / LEASE_PART < script_ms ? lease_ms / LEASE_PART : script_ms;
 }
 
 static size_t size_max(const struct myco_core *core)
@@ -81,8 +84,8 @@ static bool is_ready(struct redis_call *call)
         myco_resp_error(call->out, "ERR the node %s runs no scripts: %s", core->name, err.message);
         return false;
     }
-    bool has_begun = call->run->atomic && call->run->scripts_ns;
-    if (!has_begun && room->turn_ns > limit_ms(core) * 1000000 / TURN_PART) {
+    bool has_begun = call->run->long_run || (call->run->atomic && call->run->scripts_ns);
+    if (!has_begun && room->turn_ns > TURN_MS * UINT64_C(1000000)) {
         redis_put_off(call->run);
         return false;
     }
@@ -167,6 +170,11 @@ static int host_may(struct redis_script_host *host, struct myco_slice name)
     return is_known(command) ? !refusal(MYCO_CONTAINER(host, struct running, host), command) : -1;
 }
 
+static bool host_yield(struct redis_script_host *host)
+{
+    return redis_long_yield(MYCO_CONTAINER(host, struct running, host)->run);
+}
+
 static void host_log(struct redis_script_host *host, int level, struct myco_slice text)
 {
     const struct running *running = MYCO_CONTAINER(host, struct running, host);
@@ -178,7 +186,7 @@ static void host_log(struct redis_script_host *host, int level, struct myco_slic
 
 /* ── jobs ── */
 
-static void explain(const struct redis_call *call, enum redis_outcome outcome)
+static void explain(const struct redis_call *call, enum redis_outcome outcome, bool compiles)
 {
     const struct myco_core *core = call->run->core;
     if (outcome == REDIS_TOO_LONG)
@@ -188,41 +196,35 @@ static void explain(const struct redis_call *call, enum redis_outcome outcome)
             call->command == REDIS_DO_library ? "FUNCTION LOAD timeout: the library"
             : call->run->atomic               ? "with those before it in the transaction the script"
                                               : "the script",
-            (unsigned long long)limit_ms(core));
+            (unsigned long long)limit_ms(core, compiles));
     else
         myco_resp_error(call->out,
-            "OOM the script took more than %zu MiB (the node's option script_memory), or its reply "
-            "more than 12 MiB, and nothing of it happened",
+            "OOM the script took more than %zu MiB (the node's option script_memory), and "
+            "nothing of it happened",
             size_max(core) >> 20);
 }
 
-/* On a loaded machine a script may cost the node its lease before it is ended. Then the answer can't
- * be given, and the run comes again: it is told what came of it, and does not do that once more. */
-
-static uint64_t mark_of(const struct redis_call *call)
+/* Runs a script of a long run. Other scripts run while it is paused, so it takes the engine with it
+ * and they open another one. They may also drop the script, which owns job->name. */
+static enum redis_outcome run_yielding(struct redis_call *call, struct redis_job *job)
 {
-    uint64_t mark = call->run->copy->stream;
-    for (uint32_t i = 0; i < call->count; i++)
-        mark = mark * 31 + myco_hash(call->arguments[i].data, call->arguments[i].size);
-    return mark;
-}
-
-static void note_ended(const struct redis_call *call, enum redis_outcome outcome)
-{
-    struct myco_core *core = call->run->core;
-    if (myco_lease_valid(core->lease)) return;
-    core->scripts->ended = (struct redis_ended){
-        outcome, mark_of(call), myco_now_ms(core->env) + core->options.timeout_ms};
-}
-
-static bool was_ended(const struct redis_call *call)
-{
-    struct redis_ended *ended = &call->run->core->scripts->ended;
-    if (ended->until_ms <= myco_now_ms(call->run->core->env) || ended->mark != mark_of(call))
-        return false;
-    explain(call, ended->outcome);
-    ended->until_ms = 0;
-    return true;
+    struct core_scripts *room = call->run->core->scripts;
+    struct redis_engine *engine = room->engine;
+    uint64_t life = room->life;
+    char *name = myco_strdup(job->name);
+    room->engine = NULL;
+    job->name = name;
+    job->host->yield = host_yield;
+    enum redis_outcome outcome = room->calls->run(engine, job);
+    if (outcome <= REDIS_FAILED) myco_buf_bytes(call->out, job->answer.data, job->answer.size);
+    job->answer = myco_bytes(NULL, 0);
+    job->name = NULL;
+    myco_free(name);
+    if (outcome <= REDIS_FAILED && room->life == life)
+        room->engine = engine;
+    else
+        room->calls->close(engine);
+    return outcome;
 }
 
 /* false: the reply says why not. Else job->answer is lent until the next job. */
@@ -230,25 +232,32 @@ static bool work(struct redis_call *call, struct redis_job *job, redis_engine_jo
 {
     struct redis_run *run = call->run;
     struct core_scripts *room = run->core->scripts;
-    struct running running = {{host_call, host_may, host_log}, .run = run, .reads = reads};
-    uint64_t began_ns = myco_now_ns(run->core->env), limit_ns = limit_ms(run->core) * 1000000;
-    uint64_t spent_ns = run->atomic ? run->scripts_ns : 0;
-    if (was_ended(call)) return false;
+    struct running running = {{host_call, host_may, host_log, NULL}, .run = run, .reads = reads};
+    bool compiles = how != room->calls->run, yields = run->long_run && !compiles;
+    uint64_t began_ns = myco_now_ns(run->core->env),
+             limit_ns = limit_ms(run->core, compiles) * 1000000;
+    uint64_t spent_ns = run->atomic && !compiles ? run->scripts_ns : 0,
+             inline_ns = INLINE_MS * UINT64_C(1000000);
+    bool may_restart = !run->long_run && !compiles && limit_ns > inline_ns;
+    if (may_restart) limit_ns = inline_ns;
     job->host = &running.host;
     job->limit_ns = spent_ns < limit_ns ? limit_ns - spent_ns : 0;
-    enum redis_outcome outcome = job->limit_ns ? how(room->engine, job) : REDIS_TOO_LONG;
+    enum redis_outcome outcome = !job->limit_ns ? REDIS_TOO_LONG
+                                 : yields       ? run_yielding(call, job)
+                                                : how(room->engine, job);
     job->host = NULL;
     myco_buf_free(&running.reply);
     if (outcome == REDIS_FAILED) myco_buf_bytes(call->out, job->answer.data, job->answer.size);
+    if (outcome == REDIS_TOO_LONG && may_restart && !run->status) run->status = REDIS_OVER_BUDGET;
     if (outcome > REDIS_FAILED) {
         redis_undo(run);
-        redis_close_engine(room);
-        explain(call, outcome);
-        note_ended(call, outcome);
+        if (!yields) redis_close_engine(room);
+        explain(call, outcome, compiles);
     }
     redis_turn(room);
-    room->turn_ns += myco_now_ns(run->core->env) - began_ns;
+    if (!yields) room->turn_ns += myco_now_ns(run->core->env) - began_ns;
     run->scripts_ns += job->spent_ns;
+    if (run->long_run) run->work += job->spent_ns / 10; /* the next command may yield */
     return outcome == REDIS_DONE;
 }
 

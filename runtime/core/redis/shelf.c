@@ -9,6 +9,8 @@
 #include "base/hash.h"
 #include "core/ask/ask.h"
 #include "core/hypha/copies.h"
+#include "core/redis/large_reply.h"
+#include "core/redis/long_run.h"
 #include "core/room.h"
 
 /* As in modules/redis/shelves.lua. */
@@ -352,16 +354,30 @@ static void open(struct myco_core *core)
     core->scripts = myco_alloc(sizeof *core->scripts);
     *core->scripts = (struct core_scripts){.core = core, .doubts = 1, .turn = 1};
     myco_list_init(&core->scripts->errands);
+    myco_list_init(&core->scripts->long_runs);
+}
+
+static void tick(struct myco_core *core)
+{
+    redis_large_replies_expire(core, false);
+}
+
+static void septum_changed(struct myco_core *core, const struct myco_septum_record *septum)
+{
+    (void)septum;
+    redis_long_review(core);
 }
 
 static void gone(struct core_hypha *copy)
 {
+    redis_long_cancel(copy->core, copy);
     myco_free(myco_map_del(&copy->core->scripts->leading, copy->stream));
 }
 
 static void stop(struct myco_core *core)
 {
     core->scripts->closing = true;
+    redis_long_cancel(core, NULL);
     myco_defer_cancel(&core->scripts->going);
     myco_defer_cancel(&core->scripts->turning);
 }
@@ -374,10 +390,16 @@ static void free_all(struct myco_core *core)
     MYCO_MAP_EACH (struct redis_script, script, &room->scripts) redis_shelf_drop(room, script);
     MYCO_MAP_EACH (uint64_t, epoch, &room->leading) myco_free(epoch);
     MYCO_LIST_EACH (link, &room->errands) myco_free(MYCO_CONTAINER(link, struct errand, link));
+    redis_large_replies_expire(core, true);
+    myco_map_free(&room->large_replies);
     myco_map_free(&room->scripts);
     myco_map_free(&room->leading);
     myco_free(room);
 }
 
-const struct core_room core_scripts_room = {
-    .open = open, .gone = gone, .stop = stop, .free = free_all};
+const struct core_room core_scripts_room = {.open = open,
+    .tick = tick,
+    .septum = septum_changed,
+    .gone = gone,
+    .stop = stop,
+    .free = free_all};

@@ -51,12 +51,6 @@ struct redis_function {
     size_t library; /* its place among them */
 };
 
-/* A script that was ended, and whose answer could not be given. */
-struct redis_ended {
-    enum redis_outcome outcome;
-    uint64_t mark, until_ms;
-};
-
 struct core_scripts {
     struct myco_core *core;
     bool closing;
@@ -68,7 +62,10 @@ struct core_scripts {
     uint64_t turn, turn_ns;                 /* of the loop; what scripts took of this one */
     uint64_t put_off_turn;                  /* the last in which a transaction was put off */
     struct myco_deferred turning;
-    struct redis_ended ended;
+
+    struct myco_list long_runs;    /* long_run.c */
+    struct myco_map large_replies; /* large_reply.c: by id, the oldest first */
+    size_t large_replies_size;
 
     /* shelf.c */
     uint64_t doubts;         /* from 1 on */

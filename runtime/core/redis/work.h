@@ -4,6 +4,8 @@
 
 #include "core/redis/run.h"
 
+void redis_work_exceeded(struct redis_run *run);
+
 /* Charges `units` of work to the run. A unit is about 10 ns of CPU time: visiting one element costs
  * 1, and a key lookup or a search in a large container costs about 20.
  *
@@ -13,6 +15,7 @@
 static inline bool redis_work(struct redis_run *run, uint64_t units)
 {
     run->work += units;
+    if (run->work > run->work_max) redis_work_exceeded(run);
     return !run->status;
 }
 

@@ -1,0 +1,39 @@
+/* Fetches a large reply from the primary, one piece at a time, as fast as the client reads it. */
+#include "redis/server.h"
+
+static void on_piece(const struct myco_result *result, void *data)
+{
+    struct redis_connection *connection = data;
+    if (!redis_answered(connection)) return;
+    if (result->status) { /* the client may have a part of the reply, so no error can follow */
+        redis_later(connection, REDIS_DUE_CLOSE);
+        return;
+    }
+    myco_buf_bytes(&connection->out, result->value.data, result->value.size);
+    connection->large_reply_at += result->value.size;
+    if (!result->count) {
+        connection->large_reply = 0;
+        connection->busy = false;
+        redis_pushes_release(connection);
+    }
+    redis_later(connection, REDIS_DUE_TALK);
+}
+
+void redis_large_reply_fetch_next(struct redis_connection *connection)
+{
+    struct redis_server *server = connection->server;
+    if (connection->asked || connection->out.size || connection->due & REDIS_DUE_CLOSE ||
+        uv_is_closing((uv_handle_t *)&connection->socket))
+        return;
+    struct myco_septum *septum = server->databases[connection->asked_database].septum;
+    struct myco_buf request = {0};
+    myco_buf_u64(&request, connection->large_reply);
+    myco_buf_u64(&request, connection->large_reply_at);
+    connection->asked = true;
+    int rc = !septum ? MYCO_ECLOSED
+                     : server->calls->run(septum, myco_buf_as_slice(&request),
+                           MYCO_REDIS_READS | MYCO_REDIS_FETCH, server->options.timeout_ms,
+                           on_piece, connection);
+    if (rc) on_piece(&(struct myco_result){.status = rc}, connection);
+    myco_buf_free(&request);
+}

@@ -1,0 +1,73 @@
+/* The large replies that a primary keeps until they are fetched. */
+#include "core/redis/large_reply.h"
+
+#include <inttypes.h>
+
+#include "core/hypha/copies.h"
+#include "core/redis/shelf.h"
+#include "core/serve/serve.h"
+
+#define PIECE_SIZE (1024u * 1024)
+#define IDLE_MS    30000
+#define TOTAL_MAX  ((size_t)1 << 30) /* bytes, unless a single reply is larger */
+
+struct large_reply {
+    uint64_t id, septum, used_ms;
+    struct myco_buf bytes;
+};
+
+void redis_large_reply_drop(struct myco_core *core, uint64_t id)
+{
+    struct large_reply *reply = myco_map_del(&core->scripts->large_replies, id);
+    if (!reply) return;
+    core->scripts->large_replies_size -= reply->bytes.size;
+    myco_buf_free(&reply->bytes);
+    myco_free(reply);
+}
+
+uint64_t redis_large_reply_keep(struct redis_run *run)
+{
+    struct core_scripts *room = run->core->scripts;
+    MYCO_MAP_EACH (struct large_reply, oldest, &room->large_replies)
+        if (room->large_replies_size + run->reply.size > TOTAL_MAX)
+            redis_large_reply_drop(run->core, oldest->id);
+    struct large_reply *reply = myco_alloc(sizeof *reply);
+    reply->id = myco_random_u64(run->core->env) >> 1 | 1; /* differs between primaries */
+    reply->septum = run->copy->septum;
+    reply->used_ms = myco_now_ms(run->core->env);
+    myco_buf_move(&reply->bytes, &run->reply);
+    room->large_replies_size += reply->bytes.size;
+    myco_map_put(&room->large_replies, reply->id, reply);
+    myco_buf_printf(&run->reply, "@%" PRIu64 "\r\n", reply->id);
+    return reply->id;
+}
+
+int redis_large_reply_fetch(
+    const struct core_hypha *copy, struct myco_slice request, const struct core_token *token)
+{
+    struct myco_core *core = copy->core;
+    struct myco_reader in = myco_reader(request.data, request.size);
+    struct large_reply *reply = myco_map_get(&core->scripts->large_replies, myco_read_u64(&in));
+    uint64_t offset = myco_read_u64(&in);
+    if (!myco_read_done(&in)) return MYCO_EINVAL;
+    if (!reply || reply->septum != copy->septum) return MYCO_ENOTFOUND;
+    size_t left = offset < reply->bytes.size ? reply->bytes.size - (size_t)offset : 0;
+    struct myco_buf piece = {0}; /* a copy, because the callback may drop the reply */
+    if (left)
+        myco_buf_bytes(&piece, reply->bytes.data + offset, left < PIECE_SIZE ? left : PIECE_SIZE);
+    if (piece.failed) return MYCO_ENOMEM;
+    reply->used_ms = myco_now_ms(core->env);
+    if (left == piece.size) redis_large_reply_drop(core, reply->id);
+    token->answered(
+        token, &(struct myco_result){
+                   .message = "", .value = myco_buf_as_slice(&piece), .count = left - piece.size});
+    myco_buf_free(&piece);
+    return 0;
+}
+
+void redis_large_replies_expire(struct myco_core *core, bool all)
+{
+    MYCO_MAP_EACH (struct large_reply, reply, &core->scripts->large_replies)
+        if (all || myco_now_ms(core->env) > reply->used_ms + IDLE_MS)
+            redis_large_reply_drop(core, reply->id);
+}

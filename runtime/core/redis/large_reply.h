@@ -1,0 +1,19 @@
+/* Replies that are too large for one message. The primary keeps them, and the client's node fetches
+ * them in pieces (MYCO_REDIS_PIECES in mycorrizal_redis.h). */
+#ifndef MYCO_CORE_REDIS_LARGE_REPLY_H
+#define MYCO_CORE_REDIS_LARGE_REPLY_H
+
+#include "core/redis/run.h"
+
+struct core_token;
+
+/* Takes run->reply and leaves a reference to it there. Returns its id. */
+uint64_t redis_large_reply_keep(struct redis_run *run);
+void redis_large_reply_drop(struct myco_core *core, uint64_t id);
+/* Answers with the requested piece and returns 0, or returns ENOTFOUND or EINVAL. */
+int redis_large_reply_fetch(
+    const struct core_hypha *copy, struct myco_slice request, const struct core_token *token);
+/* Drops the replies that nobody has fetched from recently, or all of them. */
+void redis_large_replies_expire(struct myco_core *core, bool all);
+
+#endif

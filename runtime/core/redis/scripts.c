@@ -396,7 +396,7 @@ void redis_do_eval(struct redis_call *call)
     struct redis_job job;
     char sha[REDIS_SHA_SIZE + 1];
     if (!read_keys(call, REDIS_NO_INTEGER, &job)) return;
-    redis_sha(call->arguments[1], sha);
+    redis_shelf_sha(call->run->core->scripts, call->arguments[1], sha);
     struct redis_script *script = redis_shelf_keep(call->run, sha, call->arguments[1]);
     if (script) run_script(call, &job, script);
 }

@@ -53,8 +53,22 @@ static struct redis_script *find(const struct core_scripts *room, const char *sh
     return script && strcmp(script->sha, sha) == 0 ? script : NULL;
 }
 
+void redis_shelf_sha(
+    const struct core_scripts *room, struct myco_slice source, char sha[REDIS_SHA_SIZE + 1])
+{
+    const struct redis_script *script =
+        myco_map_get(&room->by_source, myco_hash(source.data, source.size));
+    if (script && script->source.size == source.size &&
+        memcmp(script->source.data, source.data, source.size) == 0)
+        memcpy(sha, script->sha, sizeof script->sha);
+    else
+        redis_sha(source, sha);
+}
+
 static void empty(struct core_scripts *room, struct redis_script *script)
 {
+    if (script->source.size)
+        myco_map_del(&room->by_source, myco_hash(script->source.data, script->source.size));
     redis_forget_compiled(room, &script->compiled);
     room->scripts_size -= script->source.size;
     myco_buf_free(&script->source);
@@ -95,6 +109,8 @@ static bool fill(struct core_scripts *room, struct redis_script *script, struct 
     myco_buf_clear(&script->source);
     myco_buf_bytes(&script->source, source.data, source.size);
     script->is_there = !script->source.failed;
+    if (script->is_there && source.size)
+        myco_map_put(&room->by_source, myco_hash(source.data, source.size), script);
     script->heard.doubts = 0;
     room->scripts_size += script->source.size;
     make_room(room, script);
@@ -393,6 +409,7 @@ static void free_all(struct myco_core *core)
     redis_large_replies_expire(core, true);
     myco_map_free(&room->large_replies);
     myco_map_free(&room->scripts);
+    myco_map_free(&room->by_source);
     myco_map_free(&room->leading);
     myco_free(room);
 }

@@ -72,9 +72,10 @@ struct core_scripts {
     struct myco_map leading; /* hypha → the epoch in which its runs came here */
     struct myco_map scripts; /* hash of the SHA1 → struct redis_script, the oldest first */
     size_t scripts_size;
-    struct myco_list errands; /* that have not begun */
-    unsigned errand_count;    /* with those that have */
-    bool was_answered;        /* who waits may try again */
+    struct myco_map by_source; /* hash of the source → a script of `scripts` */
+    struct myco_list errands;  /* that have not begun */
+    unsigned errand_count;     /* with those that have */
+    bool was_answered;         /* who waits may try again */
     struct myco_deferred going;
     struct redis_heard heard;             /* of the libraries */
     uint64_t version;                     /* … on their shelf */
@@ -94,6 +95,9 @@ void redis_shelf_drop(struct core_scripts *room, struct redis_script *script);
 /* Whether the shelf has it, too; else run->status says that it is to be tried again. */
 bool redis_shelf_has(struct redis_run *run, struct redis_script *script);
 
+/* The same digest, without computing it if the script is kept here. */
+void redis_shelf_sha(
+    const struct core_scripts *room, struct myco_slice source, char sha[REDIS_SHA_SIZE + 1]);
 void redis_sha(struct myco_slice source, char sha[REDIS_SHA_SIZE + 1]);
 
 /* ── scripts.c ── */

@@ -4,7 +4,7 @@
 # that come and go, a start of all nodes together, a machine that stood still, what producers sent twice, and what a birth,
 # a move, an offer and a restart must not do; and when a node rests, a cluster naps, and a run is answered in the call.
 if(TARGET myco_node)
-  foreach(test birth cancel consumers copies fresh gates leaving lookup nap offsets patience pledge producers prompt resigned rest stood stream_fences together uploads visitors voters)
+  foreach(test birth cancel consumers copies fresh gates leaving long_runs lookup nap offsets patience pledge producers prompt resigned rest stood stream_fences together uploads visitors voters)
     myco_test(${test} LAYERS node)
   endforeach()
 endif()

@@ -69,6 +69,18 @@ describe("long Redis commands", function()
     end
   end)
 
+  it("run the new code of a function whose old code timed out", function()
+    local client <close> = resp.connect(addresses[other])
+    local function load(body)
+      return client:ask("function", "load", "replace",
+        ("#!lua name=l\nredis.register_function('f', function() %s end)"):format(body))
+    end
+    load "redis.call('set', 'undone', 1) while true do end"
+    assert.matches("^%-ERR the script took more than 5000 ms", client:ask("fcall", "f", 0))
+    load "return redis.call('exists', 'undone')"
+    assert.equal(":0", client:ask("fcall", "f", 0))
+  end)
+
   it("delete 50,000 keys in one script", function()
     local client <close> = resp.connect(addresses[other])
     assert.equal(":1", client:ask("eval", "for i = 1, 50000 do redis.call('set', 'job' .. i, i) end return 1", 0))

@@ -16,8 +16,10 @@
 #include "core/serve/reads.h"
 #include "env/turn.h"
 
-#define REST_TICKS 3 /* of four */
-#define FREE_MS    5 /* between two pieces of memory that are freed */
+#define REST_TICKS 3  /* of four */
+#define FREE_POLLS 32 /* At most this many per event-loop iteration. */
+#define FREE_MS    1  /* The pause while there is more to free. */
+#define GRACE_MS   10 /* The pause while readers may still see retired memory. */
 #define TIMEOUT_MS 5000
 #define LEASE_MS   300
 
@@ -68,7 +70,12 @@ void core_refresh_soon(struct myco_core *core)
 static void free_retired(void *data)
 {
     struct myco_core *core = data;
-    if (myco_domain_poll(core->domain)) myco_timer_start(&core->freeing, FREE_MS, 0);
+    uint64_t began_ns = myco_now_ns(core->env);
+    bool more = myco_domain_poll(core->domain);
+    for (int i = 1; more && i < FREE_POLLS && !myco_turn_over(core->env, began_ns, 0); i++)
+        more = myco_domain_poll(core->domain);
+    if (more || myco_domain_retired(core->domain))
+        myco_timer_start(&core->freeing, more ? FREE_MS : GRACE_MS, 0);
 }
 
 static bool rests(struct myco_core *core)

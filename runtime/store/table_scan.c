@@ -1,4 +1,6 @@
 /* Going through a table: all of it, a page in the order of keys, or a few buckets at a time. */
+#include "store/table_scan.h"
+
 #include "base/mem.h"
 #include "store/container.h"
 #include "store/table_internal.h"
@@ -73,6 +75,8 @@ uint64_t myco_table_walk(
     uint64_t at = bucket_at(table->index.bucket_count, from, &bits), first = reversed(at);
     const struct myco__bucket *bucket = myco__index_bucket(&table->index, at);
     for (; bucket != NULL; bucket = bucket->next) {
+        for (unsigned i = 0; i < MYCO__BUCKET_SLOTS && bucket->slots[i] != 0; i++)
+            __builtin_prefetch(myco__slot_entry(bucket->slots[i]));
         for (unsigned i = 0; i < MYCO__BUCKET_SLOTS && bucket->slots[i] != 0; i++) {
             struct myco_table_item item;
             myco__entry_item(myco__slot_entry(bucket->slots[i]), &item);
@@ -231,27 +235,30 @@ static void entry_copy(struct myco__entry *to, const struct myco__entry *from, s
 }
 
 /* A copy in another slab, which is not one that is to be emptied; failing that, it stays. */
-static void slot_relocate(struct myco_table *table, uint64_t *slot)
+static bool slot_relocate(struct myco_table *table, uint64_t *slot)
 {
     struct myco__slabs *slabs = myco__domain_slabs(table->domain);
     struct myco__entry *entry = myco__slot_entry(*slot), *copy;
     size_t size = myco__entry_size(entry);
-    if (!myco__slabs_evacuating(slabs, entry, size)) return;
+    if (!myco__slabs_evacuating(slabs, entry, size)) return false;
     copy = myco__slabs_alloc(slabs, size);
-    if (copy == NULL) return;
+    if (copy == NULL) return false;
     entry_copy(copy, entry, size);
     myco__container_hold(myco__entry_container(copy));
     MYCO__STORE(slot, (*slot >> 48 << 48) | (uint64_t)(uintptr_t)copy);
     myco__domain_retire_entry(table->domain, entry);
+    return true;
 }
 
-static void bucket_relocate(struct myco_table *table, struct myco__bucket *bucket)
+static size_t bucket_relocate(struct myco_table *table, struct myco__bucket *bucket)
 {
+    size_t moved = 0;
     for (; bucket != NULL; bucket = bucket->next) {
         for (unsigned i = 0; i < MYCO__BUCKET_SLOTS && bucket->slots[i] != 0; i++) {
-            slot_relocate(table, &bucket->slots[i]);
+            moved += slot_relocate(table, &bucket->slots[i]);
         }
     }
+    return moved;
 }
 
 static unsigned chain_expired(const struct myco__bucket *bucket, uint64_t now_ms,
@@ -293,4 +300,34 @@ void myco_table_sweep(
     }
     myco__domain_unhold(table->domain);
     myco__domain_settle(table->domain);
+}
+
+/* ── Compaction ──────────────────────────────────────────────────────────────────────────────── */
+
+#define FRAGMENTED_SHARE 16
+
+uint64_t myco_table_bucket_count(const struct myco_table *table)
+{
+    return table->index.bucket_count;
+}
+
+bool myco_table_compact(struct myco_table *table, uint64_t *bucket, size_t *budget, size_t *moved)
+{
+    for (; *budget > 0 && *bucket < table->index.bucket_count; --*budget) {
+        *moved += bucket_relocate(table, myco__index_bucket(&table->index, (*bucket)++));
+        myco__domain_settle(table->domain);
+    }
+    return *bucket >= table->index.bucket_count;
+}
+
+uint32_t myco_domain_sparse_slabs(struct myco_domain *domain)
+{
+    return myco__domain_slabs(domain)->evacuating_count;
+}
+
+bool myco_domain_fragmented(struct myco_domain *domain)
+{
+    const struct myco__slabs *slabs = myco__domain_slabs(domain);
+    return (size_t)slabs->evacuating_count * MYCO__SLAB_SIZE * FRAGMENTED_SHARE >
+           slabs->mapped_size;
 }

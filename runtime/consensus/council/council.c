@@ -47,6 +47,7 @@ void myco_council_free(struct myco_council *council)
     MYCO_MAP_EACH (struct myco_council_holder, holder, &council->holders) myco_free(holder);
     myco_map_free(&council->holders);
     myco__council_book_free(council);
+    myco__council_summary_free(council);
     myco_buf_free(&council->granted);
     myco_free(council->members);
     myco_free(council);
@@ -152,14 +153,12 @@ static void mark(struct myco_council *council, uint64_t node, uint64_t now)
 
 static void look_at_holders(struct myco_council *council)
 {
-    const struct myco_state *state = council->options.state;
     uint64_t now = myco_now_ns(council->options.env);
     MYCO_MAP_EACH (struct myco_council_holder, holder, &council->holders) holder->now = false;
     if (myco__council_book(council)) council->settled = false;
     MYCO_MAP_EACH (struct myco_council_held, held, &council->held) mark(council, held->node, now);
-    for (uint32_t s = 0; s < state->septum_count; s++)
-        for (uint32_t h = 0; h < state->septa[s]->options.hyphae; h++)
-            mark(council, state->septa[s]->hyphae[h].set.primary, now);
+    MYCO_MAP_EACH (struct myco_holder, primary, &council->summary.primaries)
+        mark(council, primary->node, now);
     MYCO_MAP_EACH (struct myco_council_holder, holder, &council->holders)
         if (!holder->now) holder->since_ns = 0;
 }
@@ -227,6 +226,7 @@ void myco_council_applied(struct myco_council *council, const struct myco_comman
     bool ours = head->node == council->options.self &&
                 head->generation == council->options.generation && !head->sequence;
     ours |= head->kind == MYCO_COMMAND_LEAVE; /* also in the place of who is gone */
+    myco__council_summary_applied(council, head->kind);
     if (ours && council->outstanding) council->outstanding--;
     if (myco_rlog_is_established(council->options.log)) myco_council_poke(council);
 }
@@ -280,6 +280,7 @@ static void sit(void *data)
         council->outstanding = council->placed_hash = council->elections_view = 0;
         council->wanted = (struct myco_council_group){0};
         council->voters_hash = 0;
+        council->summary.valid = false;
         forget_dead(council);
     }
     uint64_t waited = myco_now_ns(options->env) - council->outstanding_ns;
@@ -287,6 +288,7 @@ static void sit(void *data)
     council->outstanding = 0;
     if (leaves_out(council)) return;
     look(council);
+    myco__council_summarize(council);
     look_at_holders(council);
     wait_for_leases(council);
     /* What restores service first, then what improves it. Sets and elections may go together. */

@@ -83,6 +83,14 @@ struct myco_council_group {
     uint64_t again_ms;      /* when it is asked anew in any case; 0: never */
     uint64_t since_ms;      /* the same are to vote since then */
 };
+/* Facts about all shards, cached between changes (summary.c). */
+struct myco_council_summary {
+    bool valid;
+    bool unplaced;             /* A shard lacks targets or a primary. */
+    bool surplus;              /* A shard has a replica on a node that is not a target. */
+    uint64_t options_hash;     /* Changes when a septum is altered. */
+    struct myco_map primaries; /* One struct myco_holder per node that is a primary. */
+};
 struct myco_council {
     struct myco_council_options options;
     struct myco_timer timer, over; /* over: the lease of one that died ends */
@@ -90,6 +98,8 @@ struct myco_council {
     uint64_t term, outstanding, outstanding_ns;
     uint64_t placed_hash, septa_placed; /* of what the placement policy was last asked about */
     uint64_t reign_began_ms;
+    struct myco_council_summary summary;
+    uint64_t shard_scans; /* Passes over all shards since the node started. */
     struct myco_map held; /* (node, generation) → struct myco_council_held */
     uint64_t seen_elections, seen_locks, elections_view;
     uint32_t free_elections;
@@ -118,6 +128,10 @@ bool myco__council_slow(const struct myco_council *council, uint64_t id); /* its
 /* Others are preferred: it is slow, or was given something and stayed silent. */
 bool myco__council_shunned(const struct myco_council *council, uint64_t id);
 void myco__council_shun(struct myco_council *council, uint64_t id);
+/* council/summary.c */
+void myco__council_summarize(struct myco_council *council);
+void myco__council_summary_applied(struct myco_council *council, uint8_t kind);
+void myco__council_summary_free(struct myco_council *council);
 /* council/book.c */
 bool myco__council_book(struct myco_council *council);
 void myco__council_book_free(struct myco_council *council);

@@ -6,7 +6,8 @@
 #include "consensus/council/council.h"
 #include "consensus/state/policy_docs.h"
 
-#define JOINS_MS 2000 /* so long a member that started again may take to say so in the log */
+#define JOINS_MS     2000 /* so long a member that started again may take to say so in the log */
+#define ROUND_SHARDS 1024 /* A round asks the policy about this many placed shards at most. */
 
 static void pack_members(msgpack_packer *pack, const struct myco_council *council)
 {
@@ -190,10 +191,7 @@ static uint64_t placement_hash(const struct myco_council *council)
     const struct myco_policy_version *policy =
         myco_state_policy(council->options.state, MYCO_POLICY_PLACEMENT);
     uint64_t hash = myco_hash_mix(council->members_hash, policy ? policy->version : 0);
-    for (uint32_t i = 0; i < council->options.state->septum_count; i++)
-        if (council->options.state->septa[i]->version)
-            hash = myco_hash_mix(myco_hash_mix(hash, i), council->options.state->septa[i]->version);
-    return hash;
+    return myco_hash_mix(hash, council->summary.options_hash);
 }
 
 static bool needs_place(const struct myco_septum_record *septum)
@@ -264,8 +262,18 @@ bool myco__council_place(struct myco_council *council)
         council->placed_hash = hash;
         council->septa_placed = 0;
     }
+    bool all_asked = early || council->septa_placed >= state->septum_count;
+    if (all_asked && !council->summary.unplaced) return !early && tell_placed(council);
+    council->shard_scans++;
+    uint32_t asked_shards = 0;
     for (uint32_t s = 0; s < state->septum_count; s++) {
-        if ((early || s < council->septa_placed) && !needs_place(state->septa[s])) continue;
+        bool placed = !needs_place(state->septa[s]);
+        if ((early || s < council->septa_placed) && placed) continue;
+        if (asked_shards >= ROUND_SHARDS) {
+            council->calm_rounds = 0; /* The next round continues. */
+            return false;
+        }
+        if (placed) asked_shards += state->septa[s]->options.hyphae;
         if (waits_for_members(council, state->septa[s])) return false;
         struct myco_buf body = {0};
         uint32_t moved = place_septum(council, state->septa[s], &body);

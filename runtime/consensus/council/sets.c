@@ -133,11 +133,20 @@ static enum verdict judge(const struct myco_council *council,
     return CHANGE;
 }
 
+static bool any_primary_gone(const struct myco_council *council)
+{
+    MYCO_MAP_EACH (struct myco_holder, primary, &council->summary.primaries)
+        if (myco__council_gone(council, primary->node, primary->generation)) return true;
+    return false;
+}
+
 bool myco__council_sets(struct myco_council *council)
 {
     const struct myco_state *state = council->options.state;
     struct myco_buf body = {0};
     uint32_t changes = 0, forgotten = 0;
+    if (!council->summary.surplus && !any_primary_gone(council)) return false;
+    council->shard_scans++;
     for (uint32_t s = 0; s < state->septum_count; s++)
         for (uint32_t h = 0; h < state->septa[s]->options.hyphae && changes < CHANGES_MAX; h++) {
             enum verdict verdict = judge(council, state->septa[s], h, &body);

@@ -131,8 +131,15 @@ struct myco_election_record *myco__state_election_make(struct myco_state *state,
 
 struct myco_septum_record *myco_state_septum(const struct myco_state *state, uint64_t id)
 {
-    for (uint32_t i = 0; i < state->septum_count; i++)
-        if (state->septa[i]->id == id) return state->septa[i];
+    uint32_t low = 0, high = state->septum_count;
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+        if (state->septa[middle]->id == id) return state->septa[middle];
+        if (state->septa[middle]->id < id)
+            low = middle + 1;
+        else
+            high = middle;
+    }
     return NULL;
 }
 

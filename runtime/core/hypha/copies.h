@@ -3,6 +3,7 @@
 #define MYCO_CORE_HYPHA_COPIES_H
 
 #include "core/internal.h"
+#include "core/serve/maintenance.h"
 
 /* A copy of a hypha on this node. */
 struct core_hypha {
@@ -11,11 +12,18 @@ struct core_hypha {
     uint32_t index;
     uint64_t stream; /* of the journal: septum, level and index in one number */
     struct myco_hypha *hypha;
-    struct myco_list dirty;  /* waits for the journal */
-    struct myco_list parked; /* questions of watches that wait for a commit */
-    struct core_part *part;  /* of a stream, once it was counted (core/stream/stream.h) */
-    struct myco_list save;   /* waits for its snapshot, or is being saved */
-    struct myco_list move;   /* waits for its turn to be copied, or is being copied */
+    struct myco_list dirty;       /* waits for the journal */
+    struct myco_list parked;      /* questions of watches that wait for a commit */
+    struct core_part *part;       /* of a stream, once it was counted (core/stream/stream.h) */
+    struct myco_list save;        /* waits for its snapshot, or is being saved */
+    struct myco_list move;        /* waits for its turn to be copied, or is being copied */
+    struct myco_list active;      /* In core_copies.active, unless it is inactive (active.h). */
+    struct myco_timer activation; /* Runs while it is inactive. */
+    bool touched;                 /* It was used since the last maintenance visit. */
+    bool inactive_primary;        /* It was a primary when it was deactivated. */
+    uint64_t touched_ms;
+    uint64_t reported_keys, reported_lag; /* Its share of the node's metrics. */
+    struct core_expiry expiry;
     bool moving;
     bool watch_due;
     uint64_t last_sequence; /* last record given to the journal */
@@ -54,6 +62,11 @@ struct core_space {
 struct core_copies {
     struct myco_map all;    /* stream → struct core_hypha */
     struct myco_list dirty; /* those that wait for the journal */
+    struct myco_list active;
+    uint32_t inactive_primaries;
+    uint64_t stream_lag;   /* The sum of reported_lag. */
+    uint64_t upload_epoch; /* Of the manifest against which inactive copies were checked. */
+    struct core_maintenance maintenance;
     struct core_moves *moves;
     struct core_saves *saves;
     struct myco_timer hand_over;

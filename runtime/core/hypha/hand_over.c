@@ -8,7 +8,7 @@
  * On a full disk what is pending stays so. Then the hypha is offered as it is, and this node leaves
  * its set, so that the next primary need not wait for it: it has all that was acknowledged, as
  * every member has. What was under way ends as when a primary dies: it may have happened. */
-#include "core/hypha/copies.h"
+#include "core/hypha/active.h"
 #include "core/internal.h"
 #include "core/member/member.h"
 #include "core/serve/reads.h"
@@ -68,7 +68,7 @@ static void offers_ended(const struct myco_command_result *result, void *data)
     struct myco_core *core = data;
     if (result->status == MYCO_ECLOSED) return;
     core->copies->offering = false;
-    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) copy->offered = 0;
+    CORE_EACH_ACTIVE (copy, core) copy->offered = 0;
 }
 
 static void offer(struct myco_core *core, struct myco_buf *body)
@@ -86,6 +86,14 @@ static void keep(struct core_hypha *copy)
     if (myco_hypha_sealed(copy->hypha) && !core_given_away(copy)) myco_hypha_unseal(copy->hypha);
 }
 
+/* A primary that is away from its first target is always active. Others move only in an emergency. */
+static void activate_movable(struct myco_core *core, bool all)
+{
+    if (core->copies->inactive_primaries == 0 || core->up.count == 0) return;
+    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all)
+        if (heir(core, copy, must_go(core, copy, all))) core_activate(copy);
+}
+
 bool core_hyphae_hand_over(struct myco_core *core, bool all)
 {
     if (!core->joined || myco_commands_pending(core->commands) > 64) return all && core->joined;
@@ -93,7 +101,8 @@ bool core_hyphae_hand_over(struct myco_core *core, bool all)
     uint32_t sealed = 0, sealed_max = SEALED_MAX + core->copies->all.count / SEALED_PART;
     bool left = false;
     if (core->disk_full) sealed_max = FULL_MAX;
-    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
+    if (all || core_space_gone(core)) activate_movable(core, all);
+    CORE_EACH_ACTIVE (copy, core) {
         uint64_t next = heir(core, copy, must_go(core, copy, all));
         if (!next || sealed == sealed_max) {
             left |= next != 0;

@@ -5,7 +5,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "core/ask/ask.h"
-#include "core/hypha/copies.h"
+#include "core/hypha/active.h"
 #include "core/hypha/moves.h"
 #include "core/look/look.h"
 #include "core/look/trace.h"
@@ -44,6 +44,7 @@ static int send(uint64_t node, bool bulk, struct myco_buf *payload, void *data)
     struct core_hypha *copy = data;
     struct myco_core *core = copy->core;
     struct myco_buf out = {0};
+    core_activate(copy);
     myco_buf_u64(&out, copy->septum);
     myco_buf_u32(&out, copy->index);
     myco_buf_bytes(&out, payload->data, payload->size);
@@ -63,6 +64,7 @@ static int journal(
     struct core_hypha *copy = data;
     struct myco_core *core = copy->core;
     if (!core->journal) return MYCO_ECLOSED;
+    core_activate(copy);
     int rc = myco_journal_append(core->journal, copy->stream, offset, kind, bytes, sequence);
     if (rc == MYCO_ENOSPC && core_hypha_has_heir(core, copy)) return MYCO_EUNAVAILABLE;
     if (rc) return rc;
@@ -89,6 +91,7 @@ static void proposal_ended(const struct myco_command_result *result, void *data)
     struct core_hypha *copy = result->status == MYCO_ECLOSED
                                   ? NULL
                                   : myco_map_get(&proposal->core->copies->all, proposal->stream);
+    if (copy) core_activate(copy);
     if (copy && result->status)
         myco_hypha_refused(copy->hypha); /* what was taken came back as on_hypha */
     myco_free(proposal);
@@ -119,6 +122,8 @@ static void propose(enum myco_propose what, uint64_t node, uint64_t generation, 
 
 static void replaced(void *data)
 {
+    core_activate(data);
+    core_expire_reset(data);
     core_part_free(data); /* counted anew */
     core_save(data);
 }
@@ -127,6 +132,7 @@ static void committed(
     uint64_t epoch, uint64_t offset, const struct myco_write *write, uint64_t time_ms, void *data)
 {
     struct core_hypha *copy = data;
+    core_activate(copy);
     copy->fresh_bytes += write->key.size + write->value.size;
     copy->fresh_writes++;
     copy->behind_bytes += write->key.size + write->value.size;
@@ -154,6 +160,8 @@ static struct core_hypha *make(struct myco_core *core, uint64_t stream)
     myco_list_init(&copy->parked);
     myco_list_init(&copy->save);
     myco_list_init(&copy->move);
+    myco_list_init(&copy->expiry.link);
+    core_active_add(copy);
     struct myco_hypha_options options = {.env = core->env,
         .domain = core->domain,
         .self = core->identity.id,
@@ -182,7 +190,9 @@ static void destroy(struct myco_core *core, struct core_hypha *copy)
     core_move_forget(copy);
     core_save_forget(copy);
     CORE_TELL(gone, copy);
+    core_activate(copy);
     myco_hypha_free(copy->hypha);
+    myco_list_remove(&copy->active);
     myco_free(copy);
 }
 
@@ -286,6 +296,7 @@ void core_hypha_sync(struct myco_core *core, struct myco_septum_record *septum, 
     uint64_t self = core->identity.id;
     bool holds = myco_set_has(&record->set, self, core->identity.generation) ||
                  myco_set_joining(&record->set, self);
+    if (copy) core_activate(copy);
     if (copy) core_gate_close(copy); /* who answers may have changed */
     if (copy && is_void(copy, record, self)) {
         discard(core, copy);
@@ -430,8 +441,15 @@ void core_hyphae_receive(struct myco_core *core, uint64_t from, struct myco_slic
     if (in.bad) return;
     struct core_hypha *copy = core_hypha_find(core, septum, index);
     if (!copy || copy->loading_epoch || copy->frozen || !core->joined) return;
+    core_activate(copy);
     myco_hypha_receive(copy->hypha, from, myco_bytes(in.at, myco_read_left(&in)));
     if (!myco_list_empty(&core->look->traces)) core_trace_look(core);
+}
+
+/* A peer came or went. It may hold a copy, or read a stream. */
+static void activate_if_affected(struct core_hypha *copy)
+{
+    if (copy->part || !myco_hypha_idle(copy->hypha)) core_activate(copy);
 }
 
 void core_hyphae_peer_up(struct myco_core *core, uint64_t node, uint64_t generation)
@@ -439,6 +457,7 @@ void core_hyphae_peer_up(struct myco_core *core, uint64_t node, uint64_t generat
     bool kept = false;
     MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
         myco_hypha_peer_up(copy->hypha, node, generation);
+        activate_if_affected(copy);
         kept |= copy->frozen && copy->frozen <= core->copies->barriers_passed;
     }
     if (kept) send_barrier(core);
@@ -449,27 +468,19 @@ void core_hyphae_peer_down(struct myco_core *core, uint64_t node)
     MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
         if (myco_hypha_set(copy->hypha)->primary == node) core_gate_close(copy);
         myco_hypha_peer_down(copy->hypha, node);
+        activate_if_affected(copy);
     }
 }
 
 void core_hyphae_drained(struct myco_core *core, uint64_t node)
 {
-    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all)
-        myco_hypha_peer_drained(copy->hypha, node);
+    CORE_EACH_ACTIVE (copy, core) myco_hypha_peer_drained(copy->hypha, node);
 }
 
 void core_hyphae_tick(struct myco_core *core)
 {
-    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all)
+    CORE_EACH_ACTIVE (copy, core)
         if (!copy->loading_epoch && !myco_hypha_idle(copy->hypha)) myco_hypha_tick(copy->hypha);
-}
-
-uint32_t core_hyphae_primary_count(struct myco_core *core)
-{
-    uint32_t count = 0;
-    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all)
-        count += copy->loading_epoch || myco_hypha_set(copy->hypha)->primary == core->identity.id;
-    return count;
 }
 
 /* ── the dead ── said by gossip: faster than waiting for an answer that does not come */
@@ -492,7 +503,7 @@ void core_hyphae_shrink(struct myco_core *core)
 {
     struct myco_buf body = {0};
     if (!core->joined || core->leaving) return;
-    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
+    CORE_EACH_ACTIVE (copy, core) {
         const struct myco_set *set = myco_hypha_set(copy->hypha);
         if (copy->loading_epoch || set->primary != core->identity.id ||
             copy->shrunk == set->version)

@@ -1,7 +1,7 @@
 /* The copies of hyphae on this node, as a room (core/room.h). */
 #include "core/room.h"
 
-#include "core/hypha/copies.h"
+#include "core/hypha/active.h"
 #include "core/hypha/moves.h"
 #include "core/internal.h"
 #include "core/member/member.h"
@@ -20,6 +20,7 @@ static void open(struct myco_core *core)
 {
     core->copies = myco_alloc(sizeof *core->copies);
     myco_list_init(&core->copies->dirty);
+    myco_list_init(&core->copies->active);
     myco_list_init(&core->copies->losses);
     myco_timer_init(&core->copies->hand_over, core->env, hand_over, core);
     core_moves_open(core);
@@ -35,7 +36,7 @@ static void tick(struct myco_core *core)
 
 static bool rests(struct myco_core *core)
 {
-    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all)
+    CORE_EACH_ACTIVE (copy, core)
         if (copy->loading_epoch || copy->frozen || myco_hypha_sealed(copy->hypha) ||
             !myco_hypha_idle(copy->hypha))
             return false;
@@ -44,8 +45,27 @@ static bool rests(struct myco_core *core)
 
 static void septum_changed(struct myco_core *core, const struct myco_septum_record *septum)
 {
-    (void)septum;
+    for (uint32_t i = 0; i < septum->options.hyphae; i++) {
+        struct core_hypha *copy = core_hypha_find(core, septum->id, i);
+        if (!copy) continue;
+        core_activate(copy);
+        core_expire_reset(copy);
+    }
     core_moves_changed(core);
+}
+
+/* Primaries remove dead members from their sets (core_hyphae_shrink). */
+static void member_changed(
+    struct myco_core *core, const struct myco_member *now, const struct myco_member *was)
+{
+    if (now->state >= MYCO_MEMBER_DEAD && (!was || was->state < MYCO_MEMBER_DEAD))
+        core_activate_all(core);
+}
+
+static void features_changed(struct myco_core *core, uint64_t active)
+{
+    (void)active;
+    core_activate_all(core);
 }
 
 static void policy_changed(
@@ -71,6 +91,9 @@ static void free_all(struct myco_core *core)
 const struct core_room core_hypha_room = {.open = open,
     .tick = tick,
     .rests = rests,
+    .member = member_changed,
+    .members = core_activate_all,
+    .features = features_changed,
     .peer_up = core_hyphae_peer_up,
     .peer_down = core_hyphae_peer_down,
     .septum = septum_changed,

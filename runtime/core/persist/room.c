@@ -1,8 +1,17 @@
 /* The object store, as a room (core/room.h). */
 #include "core/room.h"
 
-#include "core/internal.h"
+#include "core/hypha/active.h"
 #include "core/persist/persist.h"
+
+/* A new leader's manifest may hold less than the previous leader reported. */
+static void tick(struct myco_core *core)
+{
+    uint64_t epoch = core->persist ? core->persist->known_epoch : 0;
+    if (epoch == core->copies->upload_epoch) return;
+    core->copies->upload_epoch = epoch;
+    core_activate_all(core);
+}
 
 static bool rests(struct myco_core *core)
 {
@@ -30,6 +39,7 @@ static void policy_changed(
 }
 
 const struct core_room core_persist_room = {.open = core_persist_open,
+    .tick = tick,
     .rests = rests,
     .septum = septum_changed,
     .policy = policy_changed,

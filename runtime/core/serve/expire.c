@@ -1,66 +1,240 @@
-/* The expiry sweep. Expired keys are deleted through the log, so that all copies agree. */
-#include "core/hypha/copies.h"
+/* The expiry sweep. A primary deletes expired keys through its log, so that all copies agree. This
+ * covers both a key's time to live and a septum's idle timeout.
+ *
+ * Each pass over a table finds the earliest expiry, and nothing is swept before that time. After it,
+ * three rules set the pace:
+ *   - Every tick sweeps a few buckets, so that each pass ends.
+ *   - Writes pay for their own expiry: rewriting a quarter of the table's bytes buys a full pass.
+ *   - The sweep continues without a pause while over a tenth of what it sees has expired.
+ *
+ * The work is done in short steps, one per event-loop iteration. Deletions go in batches, and each
+ * batch waits for the commit of the previous one, so that they never fill the shard's write queue.
+ * Steps and batches both grow with the write rate. */
+#include "core/hypha/active.h"
 #include "core/redis/redis.h"
+#include "core/serve/maintenance.h"
 #include "core/serve/serve.h"
-#include "core/stream/stream.h"
+#include "store/table_scan.h"
 
-#define SWEEP_PARTS    5    /* of all hyphae, one after the other, a tick each */
-#define SWEEP_BUCKETS  64   /* of each hypha, each time */
-#define SWEEP_SHARE    160  /* a bucket more for so many keys: all within 10 s */
-#define SWEEP_MORE_MAX 8192 /* some milliseconds */
+#define TICK_BUCKETS_MIN   16
+#define TICK_BUCKETS_MAX   2048
+#define PASS_TICKS         1200 /* One minute. */
+#define PASS_TICKS_REDIS   200  /* Ten seconds, because Redis clients wait for expiry events. */
+#define PASSES_PER_REWRITE 4
+#define EXPIRED_SHARE      10
+#define SAMPLE_BUCKETS     64
+#define STEP_COST          2048 /* Visiting a bucket costs 1. */
+#define DELETE_COST        4
+#define COST_PER_WRITE     16
+#define BATCH_MIN          2048
+#define BATCH_MAX          131072
+#define IDLE_SLACK_MS      1000 /* Idle time is recorded in whole seconds. */
 
-struct sweep {
-    struct myco_core *core;
+static uint64_t smaller(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static bool is_serving(const struct core_hypha *copy)
+{
+    return !copy->loading_epoch && myco_hypha_serving(copy->hypha);
+}
+
+static bool is_current(const struct core_hypha *copy)
+{
+    return is_serving(copy) && copy->expiry.epoch == myco_hypha_set(copy->hypha)->epoch;
+}
+
+/* ── Sweeping ── */
+
+struct sample {
     struct core_hypha *copy;
-    struct myco_buf keys; /* the table must not change while it is swept */
-    size_t count, count_max;
+    uint64_t now_ms;
+    struct myco_buf keys; /* The table must not change during a walk, so deletions come after it. */
+    size_t seen, expired;
 };
 
+/* Uses from before this node became primary are unknown, so they count as that recent. */
+static uint64_t deadline_ms(const struct sample *sample, const struct myco_table_item *item)
+{
+    const struct core_hypha *copy = sample->copy;
+    uint64_t deadline = item->expires_ms ? item->expires_ms : UINT64_MAX;
+    if (!copy->expiry.idle_ms) return deadline;
+    uint64_t idle_ms = (uint64_t)myco_table_idle(myco_hypha_table(copy->hypha), item) * 1000;
+    uint64_t known_ms = sample->now_ms - smaller(copy->used_since_ms, sample->now_ms);
+    uint64_t used_ms = sample->now_ms - smaller(idle_ms, known_ms);
+    return smaller(deadline, used_ms + copy->expiry.idle_ms + IDLE_SLACK_MS);
+}
+
+/* An expired key also counts towards the next pass, which retries a deletion that failed. */
 static bool collect(const struct myco_table_item *item, void *data)
 {
-    struct sweep *sweep = data;
-    myco_buf_slice(&sweep->keys, item->key);
-    return ++sweep->count < sweep->count_max;
+    struct sample *sample = data;
+    struct core_expiry *expiry = &sample->copy->expiry;
+    uint64_t deadline = deadline_ms(sample, item);
+    expiry->pass_next_ms = smaller(expiry->pass_next_ms, deadline);
+    sample->seen++;
+    if (deadline > sample->now_ms) return true;
+    sample->expired++;
+    myco_buf_slice(&sample->keys, item->key);
+    myco_buf_u64(&sample->keys, item->version);
+    myco_buf_u8(&sample->keys, item->expires_ms && item->expires_ms <= sample->now_ms);
+    return true;
 }
 
-/* A hypha that is a whole septum may be a database of Redis' clients, which wait for what expires. */
-static size_t sweep_buckets(const struct core_hypha *copy)
+/* Returns false if the shard accepts no more writes for now. */
+static bool delete_expired(const struct sample *sample)
 {
-    const struct myco_septum_record *septum = myco_state_septum(copy->core->state, copy->septum);
-    bool is_whole = septum && septum->options.types && septum->options.hyphae == 1;
-    size_t share = myco_table_count(myco_hypha_table(copy->hypha)) / SWEEP_SHARE;
-    return SWEEP_BUCKETS + (!is_whole ? 0 : share < SWEEP_MORE_MAX ? share : SWEEP_MORE_MAX);
-}
-
-void core_serve_sweep(struct myco_core *core)
-{
-    uint64_t part = core->serve->sweep_turn++ % SWEEP_PARTS;
-    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
-        if (copy->index % SWEEP_PARTS != part) continue;
-        core_watch_sweep(copy);
-        core_limits_tick(core, copy);
-        core_part_tick(copy);
-        if (copy->loading_epoch || !myco_hypha_serving(copy->hypha)) continue;
-        core->serve->swept_keys += myco_table_count(myco_hypha_table(copy->hypha));
-        size_t buckets = sweep_buckets(copy);
-        struct sweep sweep = {
-            .core = core, .copy = copy, .count_max = buckets > 256 ? buckets : 256};
-        myco_table_sweep(
-            myco_hypha_table(copy->hypha), core_expiry_now(copy), buckets, collect, &sweep);
-        struct myco_reader in = myco_reader(sweep.keys.data, sweep.keys.size);
-        /* a del with a time is one by expiry: what watches tell it by */
-        uint64_t now_log = core_expiry_now(copy);
-        while (myco_read_left(&in) && !in.bad) {
-            struct myco_write write = {.op = MYCO_OP_DEL,
-                .key = myco_read_slice(&in),
-                .if_expired = true,
-                .expires_ms = now_log};
-            core_use(core, copy->septum)->expirations += core_redis_drop(core, copy, &write) == 0;
-        }
-        myco_buf_free(&sweep.keys);
+    struct core_hypha *copy = sample->copy;
+    struct myco_reader in = myco_reader(sample->keys.data, sample->keys.size);
+    if (sample->keys.failed) return false;
+    while (myco_read_left(&in)) {
+        struct myco_slice key = myco_read_slice(&in);
+        uint64_t version = myco_read_u64(&in);
+        bool by_ttl = myco_read_u8(&in);
+        struct myco_table_item latest;
+        myco_hypha_latest(copy->hypha, key, &latest);
+        if (latest.version != version) continue; /* A newer write awaits its commit. */
+        /* Watches recognise an expiry by the time in the deletion. */
+        struct myco_write write = {.op = MYCO_OP_DEL,
+            .key = key,
+            .expires_ms = sample->now_ms,
+            .if_version = by_ttl ? 0 : version,
+            .if_expired = by_ttl};
+        if (core_redis_drop(copy->core, copy, &write)) return false;
+        core_use(copy->core, copy->septum)->expirations++;
+        copy->expiry.batch_offset = myco_hypha_offset(copy->hypha);
+        copy->expiry.batch_left -= copy->expiry.batch_left > 0;
     }
-    if (part < SWEEP_PARTS - 1) return;
-    MYCO_METRIC_SET(core->env->metrics, KEYS, core->serve->swept_keys);
-    core->serve->swept_keys = 0;
-    core_streams_measure(core);
+    return true;
+}
+
+static bool may_delete(struct core_hypha *copy)
+{
+    struct core_expiry *expiry = &copy->expiry;
+    if (myco_hypha_committed(copy->hypha) < expiry->batch_offset) return expiry->batch_left > 0;
+    expiry->batch_left = smaller(BATCH_MIN + 2 * expiry->written_count, BATCH_MAX);
+    expiry->written_count = 0;
+    return true;
+}
+
+/* Sweeps a few buckets and returns the cost. */
+static uint64_t sweep_sample(struct core_hypha *copy)
+{
+    struct core_expiry *expiry = &copy->expiry;
+    struct sample sample = {.copy = copy, .now_ms = core_expiry_now(copy)};
+    uint64_t buckets = 0, buckets_max = smaller(expiry->buckets_due, SAMPLE_BUCKETS);
+    do {
+        expiry->cursor =
+            myco_table_walk(myco_hypha_table(copy->hypha), expiry->cursor, collect, &sample);
+    } while (++buckets < buckets_max && expiry->cursor);
+    copy->core->copies->maintenance.swept_buckets += buckets;
+    expiry->buckets_due -= buckets;
+    if (sample.expired * EXPIRED_SHARE > sample.seen && expiry->buckets_due < SAMPLE_BUCKETS)
+        expiry->buckets_due = SAMPLE_BUCKETS;
+    if (!expiry->cursor) {
+        expiry->next_ms = expiry->pass_next_ms;
+        expiry->pass_next_ms = UINT64_MAX;
+        expiry->buckets_due = 0;
+    }
+    if (!delete_expired(&sample)) expiry->buckets_due = 0;
+    myco_buf_free(&sample.keys);
+    return buckets + DELETE_COST * sample.expired;
+}
+
+/* The copies take turns. One that cannot continue is queued again by a commit or a tick. */
+static void sweep_step(void *data)
+{
+    struct myco_core *core = data;
+    struct core_maintenance *state = &core->copies->maintenance;
+    uint64_t budget = STEP_COST + COST_PER_WRITE * state->expiring_writes;
+    state->expiring_writes = 0;
+    for (struct myco_list *link; budget > 0 && (link = myco_list_pop(&state->sweeping));) {
+        struct core_hypha *copy = MYCO_CONTAINER(link, struct core_hypha, expiry.link);
+        if (!is_current(copy) || myco_hypha_locked(copy->hypha)) continue;
+        if (!copy->expiry.buckets_due || !may_delete(copy)) continue;
+        myco_list_append(&state->sweeping, link);
+        budget -= smaller(budget, sweep_sample(copy));
+    }
+    if (!myco_list_empty(&state->sweeping)) myco_defer(core->env, &state->sweep, sweep_step, core);
+}
+
+static void enqueue(struct core_hypha *copy)
+{
+    struct core_maintenance *state = &copy->core->copies->maintenance;
+    if (!myco_list_empty(&copy->expiry.link)) return;
+    if (myco_list_empty(&state->sweeping)) state->expiring_writes = 0;
+    myco_list_append(&state->sweeping, &copy->expiry.link);
+    myco_defer(copy->core->env, &state->sweep, sweep_step, copy->core);
+}
+
+/* ── Pacing ── */
+
+static bool may_expire(const struct core_hypha *copy)
+{
+    const struct myco_table *table = myco_hypha_table(copy->hypha);
+    return myco_table_expires(table) || (copy->expiry.idle_ms && myco_table_count(table));
+}
+
+void core_expire_reset(struct core_hypha *copy)
+{
+    myco_list_remove(&copy->expiry.link);
+    copy->expiry = (struct core_expiry){.pass_next_ms = UINT64_MAX};
+    myco_list_init(&copy->expiry.link);
+}
+
+uint64_t core_expire_delay_ms(const struct core_hypha *copy)
+{
+    if (!is_serving(copy)) return UINT64_MAX;
+    if (!is_current(copy)) return 0;
+    if (!may_expire(copy) || copy->expiry.next_ms == UINT64_MAX) return UINT64_MAX;
+    return copy->expiry.next_ms - smaller(copy->expiry.next_ms, core_expiry_now(copy));
+}
+
+static uint64_t buckets_per_tick(
+    const struct core_hypha *copy, const struct myco_septum_options *options)
+{
+    const struct myco_table *table = myco_hypha_table(copy->hypha);
+    uint64_t buckets = myco_table_bucket_count(table);
+    uint64_t ticks = options->types && options->hyphae == 1 ? PASS_TICKS_REDIS : PASS_TICKS;
+    uint64_t bucket_bytes = myco_table_bytes(table) / (buckets + 1) + 1;
+    return TICK_BUCKETS_MIN + smaller(buckets / ticks, TICK_BUCKETS_MAX) +
+           PASSES_PER_REWRITE * copy->expiry.written_bytes / bucket_bytes;
+}
+
+void core_expire_tick(struct core_hypha *copy)
+{
+    struct core_expiry *expiry = &copy->expiry;
+    if (core_expire_delay_ms(copy) > 0) {
+        expiry->written_bytes = expiry->written_count = 0;
+        return;
+    }
+    const struct myco_septum_record *septum = myco_state_septum(copy->core->state, copy->septum);
+    if (!septum) return;
+    if (!is_current(copy)) {
+        core_expire_reset(copy);
+        expiry->epoch = myco_hypha_set(copy->hypha)->epoch;
+        expiry->idle_ms = septum->options.idle_ms;
+    }
+    if (!may_expire(copy)) return;
+    expiry->buckets_due += buckets_per_tick(copy, &septum->options);
+    expiry->written_bytes = 0;
+    enqueue(copy);
+}
+
+void core_expire_committed(struct core_hypha *copy, const struct myco_write *write)
+{
+    struct core_expiry *expiry = &copy->expiry;
+    if (!expiry->epoch) return;
+    if (expiry->buckets_due && myco_hypha_committed(copy->hypha) >= expiry->batch_offset)
+        enqueue(copy);
+    if (write->op == MYCO_OP_DEL || (!write->expires_ms && !expiry->idle_ms)) return;
+    uint64_t deadline = write->expires_ms ? write->expires_ms : UINT64_MAX;
+    if (expiry->idle_ms) deadline = smaller(deadline, core_expiry_now(copy) + expiry->idle_ms);
+    expiry->next_ms = smaller(expiry->next_ms, deadline);
+    expiry->pass_next_ms = smaller(expiry->pass_next_ms, deadline);
+    expiry->written_bytes += myco_table_cost(
+        myco_hypha_table(copy->hypha), write->key.size, write->value.size, write->expires_ms);
+    expiry->written_count++;
+    copy->core->copies->maintenance.expiring_writes++;
 }

@@ -107,6 +107,7 @@ struct core_reads {
     uint64_t wall_ms; /* ahead of the other clock */
     uint64_t told;    /* reads that were counted */
     struct core_gates *septa;
+    struct myco_map by_septum; /* The same gates by septum ID, for the event loop. */
     struct place places[CORE_SAMPLES];
 };
 
@@ -134,6 +135,7 @@ void core_reads_free(struct core_reads *reads)
         next = gates->next;
         myco_free(gates);
     }
+    myco_map_free(&reads->by_septum);
     myco_domain_free(reads->domain);
     myco_free(reads);
 }
@@ -153,9 +155,7 @@ void core_reads_lease(struct core_reads *reads, uint64_t deadline_ns)
 
 static struct core_gates *find(const struct core_reads *reads, uint64_t septum)
 {
-    struct core_gates *gates = reads->septa;
-    while (gates && gates->septum != septum) gates = gates->next;
-    return gates;
+    return myco_map_get(&reads->by_septum, septum);
 }
 
 static void know_options(struct core_gates *gates, const struct myco_septum_options *options)
@@ -176,6 +176,7 @@ struct core_gates *core_gates_of(struct myco_core *core, uint64_t septum)
     gates->hyphae = hyphae;
     know_options(gates, &record->options);
     gates->next = core->reads->septa;
+    myco_map_put(&core->reads->by_septum, septum, gates);
     return core->reads->septa = gates;
 }
 
@@ -247,8 +248,10 @@ void core_gates_changed(struct myco_core *core, const struct myco_septum_record 
     struct core_gates *gates = find(core->reads, septum->id);
     if (gates) know_options(gates, &septum->options);
     for (uint32_t i = 0; gates && i < gates->hyphae; i++) SET(&gates->gates[i].leader, 0);
-    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all)
-        if (copy->septum == septum->id) core_gate_close(copy);
+    for (uint32_t i = 0; i < septum->options.hyphae; i++) {
+        struct core_hypha *copy = core_hypha_find(core, septum->id, i);
+        if (copy) core_gate_close(copy);
+    }
 }
 
 void core_gate_time(struct core_hypha *copy)

@@ -1,7 +1,7 @@
 /* Operations at the primaries here, as a room (core/room.h). */
 #include "core/room.h"
 
-#include "core/hypha/copies.h"
+#include "core/hypha/active.h"
 #include "core/internal.h"
 #include "core/member/nap.h"
 #include "core/serve/hot.h"
@@ -11,6 +11,7 @@
 static void open(struct myco_core *core)
 {
     core->serve = myco_alloc(sizeof *core->serve);
+    core_maintenance_open(core);
 }
 
 /* Keys that other threads read meanwhile count, too. */
@@ -33,12 +34,8 @@ static void tick(struct myco_core *core)
 /* What expires, is limited or is waited for is looked after in turn. */
 static bool rests(struct myco_core *core)
 {
-    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
-        const struct myco_table *table = myco_hypha_table(copy->hypha);
-        if (copy->part || !myco_list_empty(&copy->parked) || myco_table_hinted(table) ||
-            myco_table_expires(table))
-            return false;
-    }
+    CORE_EACH_ACTIVE (copy, core)
+        if (core_maintenance_busy(copy)) return false;
     return true;
 }
 
@@ -46,13 +43,16 @@ static void policy_changed(
     struct myco_core *core, int kind, const struct myco_policy_version *version)
 {
     (void)version;
-    if (kind == MYCO_POLICY_EVICTION) core_eviction_changed(core);
+    if (kind != MYCO_POLICY_EVICTION) return;
+    core_eviction_changed(core);
+    core_activate_all(core);
 }
 
 static void committed(struct core_hypha *copy, const struct myco_write *write, uint64_t time_ms)
 {
     (void)time_ms;
     core_gate_time(copy);
+    core_expire_committed(copy, write);
     core_watch_committed(copy, write);
 }
 
@@ -60,11 +60,13 @@ static void gone(struct core_hypha *copy)
 {
     core_gate_close(copy);
     core_watch_gone(copy);
+    core_maintenance_gone(copy);
 }
 
 /* The copies are gone, and answered what they worked on. */
 static void close(struct myco_core *core)
 {
+    core_maintenance_stop(core);
     myco_defer_cancel(&core->serve->watch_due);
     MYCO_MAP_EACH (struct core_token, token, &core->serve->tokens) core_token_free(token);
     myco_map_free(&core->serve->tokens);

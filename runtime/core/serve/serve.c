@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/hypha/copies.h"
+#include "core/hypha/active.h"
 #include "core/later/timed.h"
 #include "core/look/trace.h"
 #include "core/member/nap.h"
@@ -38,7 +38,9 @@ int core_serve_table(
     struct myco_core *core, uint64_t septum, uint32_t index, struct core_hypha **copy)
 {
     core_stir(core);
-    return core_serve_peek(core, septum, index, copy);
+    int rc = core_serve_peek(core, septum, index, copy);
+    if (*copy) core_activate(*copy);
+    return rc;
 }
 
 static int claim_all(struct myco_core *core, struct core_hypha *copy,

@@ -5,7 +5,8 @@
 
 #include "base/text.h"
 #include "core/ask/op.h"
-#include "core/hypha/copies.h"
+#include "core/hypha/active.h"
+#include "core/member/nap.h"
 #include "core/serve/serve.h"
 #include "core/stream/stream.h"
 
@@ -106,12 +107,13 @@ static void answer(struct core_asked *asked)
 static void run_due(void *data)
 {
     struct myco_core *core = data;
-    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
+    CORE_EACH_ACTIVE (copy, core) {
         struct core_part *part = copy->part;
         struct core_hypha *serves;
         if (!part || !part->due) continue;
         part->due = false;
-        if (core_serve_table(core, copy->septum, copy->index, &serves)) continue;
+        core_stir(core);
+        if (core_serve_peek(core, copy->septum, copy->index, &serves)) continue;
         core_part_lead(part);
         if (part->tier_due)
             core_tier_run(part, &myco_state_septum(core->state, copy->septum)->options);
@@ -128,6 +130,7 @@ void core_asked_due(struct core_part *part)
     bool idle = myco_list_empty(&part->asked) && myco_list_empty(&part->groups);
     if (part->due || (idle && !part->tier_due)) return;
     part->due = true;
+    if (myco_list_empty(&part->copy->active)) core_activate(part->copy);
     myco_defer(core->env, &core->streams->due, run_due, core);
 }
 

@@ -4,7 +4,7 @@
 #include "consensus/state/policy_docs.h"
 #include "core/ask/op.h"
 #include "core/hypha/copies.h"
-#include "core/stream/stream.h"
+#include "core/stream/schedule.h"
 
 static uint64_t lag_of(const struct core_group *group, struct myco_group_counts *counts)
 {
@@ -52,21 +52,34 @@ void core_part_look(struct core_part *part, struct myco_buf *out)
         pack_group(&pack, MYCO_CONTAINER(item, struct core_group, link));
 }
 
-void core_streams_measure(struct myco_core *core)
+static void report_lag(struct core_hypha *copy, uint64_t lag)
+{
+    copy->core->copies->stream_lag += lag - copy->reported_lag;
+    copy->reported_lag = lag;
+}
+
+void core_part_measure(struct core_hypha *copy)
 {
     uint64_t lag = 0;
-    core_tier_tick(core);
-    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
-        if (!copy->part) continue;
-        MYCO_LIST_EACH (item, &copy->part->groups) {
-            struct myco_group_counts counts;
-            struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
-            lag += lag_of(group, &counts);
-            MYCO_METRIC_ADD(core->env->metrics, STREAM_FAILURES, counts.failures - group->failures);
-            group->failures = counts.failures;
-        }
+    if (!copy->part) {
+        report_lag(copy, 0);
+        return;
     }
-    MYCO_METRIC_SET(core->env->metrics, STREAM_LAG, lag);
+    MYCO_LIST_EACH (item, &copy->part->groups) {
+        struct myco_group_counts counts;
+        struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
+        lag += lag_of(group, &counts);
+        MYCO_METRIC_ADD(
+            copy->core->env->metrics, STREAM_FAILURES, counts.failures - group->failures);
+        group->failures = counts.failures;
+    }
+    report_lag(copy, lag);
+}
+
+void core_streams_measure(struct myco_core *core)
+{
+    core_tier_tick(core);
+    MYCO_METRIC_SET(core->env->metrics, STREAM_LAG, core->copies->stream_lag);
 }
 
 /* ── of all partitions ── */

@@ -1,7 +1,7 @@
 /* Streams that last, as a room (core/room.h). */
 #include "core/room.h"
 
-#include "core/stream/stream.h"
+#include "core/stream/schedule.h"
 
 static void open(struct myco_core *core)
 {
@@ -20,6 +20,12 @@ static void committed(struct core_hypha *copy, const struct myco_write *write, u
 {
     (void)time_ms;
     core_part_committed(copy, write);
+}
+
+static void gone(struct core_hypha *copy)
+{
+    core_part_free(copy);
+    core_part_measure(copy);
 }
 
 static void stop(struct myco_core *core)
@@ -42,7 +48,7 @@ static void free_all(struct myco_core *core)
 const struct core_room core_stream_room = {.open = open,
     .septum = septum_changed,
     .committed = committed,
-    .gone = core_part_free,
+    .gone = gone,
     .stop = stop,
     .close = close,
     .free = free_all};

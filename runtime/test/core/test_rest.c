@@ -1,6 +1,6 @@
 /* A node with nothing to do leaves most of its ticks out; on three whole nodes in the simulator. Catches: one that
  * never rests, or rests while something here waits for a tick: keys that expire, an operation that waits. */
-#include "core/internal.h"
+#include "core/hypha/copies.h"
 #include "core_kit.h"
 
 #define KEYS 200
@@ -36,6 +36,16 @@ static bool all_rest(void *data)
     return resting() == CORE_TRIO;
 }
 
+static bool some_work(void *data)
+{
+    (void)data;
+    for (unsigned i = 0; i < CORE_TRIO; i++) {
+        struct myco_core *core = trio.nodes[i].core;
+        if (!core->rest && !myco_list_empty(&core->copies->maintenance.sweeping)) return true;
+    }
+    return false;
+}
+
 static void put(uint64_t septum, unsigned number, uint64_t ttl_ms)
 {
     char key[16];
@@ -62,13 +72,8 @@ int main(void)
     ok(myco_sim_run_until(trio.sim, all_rest, NULL, 20000), "with a key, too");
 
     for (unsigned i = 0; i < KEYS; i++) put(septum, i, 8000);
-    myco_sim_run(trio.sim, 1000);
-    unsigned most = 0;
-    for (int i = 0; i < 100; i++) {
-        myco_sim_run(trio.sim, 20);
-        if (resting() > most) most = resting();
-    }
-    is_int(most, 0, "but not while keys will expire");
+    ok(myco_sim_run_until(trio.sim, all_rest, NULL, 3000), "with keys that expire later, too");
+    ok(myco_sim_run_until(trio.sim, some_work, NULL, 8000), "but not when those keys are due");
     ok(myco_sim_run_until(trio.sim, all_rest, NULL, 30000), "once they are gone, again");
 
     myco_sim_pause(trio.sim, 1, 150);

@@ -1,0 +1,67 @@
+/* Returns memory after deletions, by moving entries out of sparse slabs.
+ *
+ * All tables of a node share its slabs, so a round visits every copy: primaries and replicas, active
+ * or not. A slab may also hold items that cannot move. Rounds therefore stop when one has moved
+ * nothing, and start again only after more slabs have become sparse. */
+#include "core/hypha/copies.h"
+#include "core/serve/maintenance.h"
+#include "store/table_scan.h"
+
+#define STEP_BUCKETS     2048
+#define SPARSE_SLABS_MIN 4
+#define URGENT_PAUSE_MS  1
+
+static void end_round(struct myco_core *core)
+{
+    struct core_compaction *state = &core->copies->maintenance.compaction;
+    state->running = false;
+    state->stuck_slabs = state->moved ? 0 : myco_domain_sparse_slabs(core->domain);
+    state->cursor = 0;
+    state->moved = 0;
+}
+
+/* A suspended command has borrowed pointers into a locked table, so nothing in it may move. It
+ * counts as progress, so that another round comes back to it. */
+static bool compact_copy(struct core_compaction *state, struct core_hypha *copy, size_t *budget)
+{
+    if (copy->loading_epoch) return true;
+    if (!myco_hypha_locked(copy->hypha))
+        return myco_table_compact(
+            myco_hypha_table(copy->hypha), &state->bucket, budget, &state->moved);
+    state->moved++;
+    return true;
+}
+
+static void step(void *data)
+{
+    struct myco_core *core = data;
+    struct core_compaction *state = &core->copies->maintenance.compaction;
+    for (size_t budget = STEP_BUCKETS; budget > 0; budget -= budget > 0) {
+        uint32_t next = state->cursor;
+        struct core_hypha *copy = myco_map_next(&core->copies->all, &next, NULL);
+        if (!copy) {
+            end_round(core);
+            return;
+        }
+        if (!compact_copy(state, copy, &budget)) break;
+        state->cursor = next;
+        state->bucket = 0;
+    }
+    myco_timer_start(
+        &state->timer, myco_domain_fragmented(core->domain) ? URGENT_PAUSE_MS : CORE_TICK_MS, 0);
+}
+
+void core_compact_open(struct myco_core *core)
+{
+    myco_timer_init(&core->copies->maintenance.compaction.timer, core->env, step, core);
+}
+
+void core_compact_tick(struct myco_core *core)
+{
+    struct core_compaction *state = &core->copies->maintenance.compaction;
+    uint32_t sparse = myco_domain_sparse_slabs(core->domain);
+    if (sparse < state->stuck_slabs) state->stuck_slabs = sparse;
+    if (state->running || sparse < state->stuck_slabs + SPARSE_SLABS_MIN) return;
+    state->running = true;
+    myco_timer_start(&state->timer, 0, 0);
+}

@@ -1,0 +1,62 @@
+/* Background work on the shard copies of a node: expiry, compaction and the periodic visit. */
+#ifndef MYCO_CORE_SERVE_MAINTENANCE_H
+#define MYCO_CORE_SERVE_MAINTENANCE_H
+
+#include "core/internal.h"
+
+/* The expiry sweep of one primary. Times are those of the shard's log. */
+struct core_expiry {
+    struct myco_list link; /* In core_maintenance.sweeping. */
+    uint64_t epoch;        /* The epoch that this state describes, or 0 to start again. */
+    uint64_t idle_ms;      /* The septum's idle timeout. */
+    uint64_t next_ms;      /* No key expires earlier. */
+    uint64_t pass_next_ms; /* The value that next_ms takes when the current pass ends. */
+    uint64_t cursor;
+    uint64_t buckets_due;
+    uint64_t written_bytes; /* Of expiring keys, since the last tick. */
+    uint64_t written_count; /* Of expiring keys, since the last batch of deletions began. */
+    uint64_t batch_left;    /* Deletions that may follow without waiting for a commit. */
+    uint64_t batch_offset;  /* The log offset of the latest deletion. */
+};
+
+struct core_compaction {
+    struct myco_timer timer;
+    bool running;
+    uint32_t cursor; /* In the map of all copies. */
+    uint64_t bucket;
+    size_t moved;         /* Entries moved in this round. */
+    uint32_t stuck_slabs; /* Sparse slabs that the last round could not empty. */
+};
+
+struct core_maintenance {
+    struct myco_list sweeping; /* Copies whose expiry sweep has work to do now. */
+    struct myco_deferred sweep;
+    uint64_t expiring_writes; /* Since the previous step of the sweep. */
+    uint64_t swept_buckets;   /* Since the node started. */
+    struct core_compaction compaction;
+    int64_t wall_offset_ms; /* The wall clock minus the monotonic clock. */
+};
+
+/* ── maintenance.c ── */
+
+void core_maintenance_open(struct myco_core *core);
+void core_maintenance_stop(struct myco_core *core);
+void core_maintenance_gone(struct core_hypha *copy);
+/* Returns true if the copy needs its visits at the full rate. */
+bool core_maintenance_busy(const struct core_hypha *copy);
+
+/* ── expire.c ── */
+
+void core_expire_tick(struct core_hypha *copy);
+void core_expire_committed(struct core_hypha *copy, const struct myco_write *write);
+/* Discards the sweep's state, after the table or the septum's options have changed. */
+void core_expire_reset(struct core_hypha *copy);
+/* The time until a key may have to be deleted: 0 means now, and UINT64_MAX means never. */
+uint64_t core_expire_delay_ms(const struct core_hypha *copy);
+
+/* ── compact.c ── */
+
+void core_compact_open(struct myco_core *core);
+void core_compact_tick(struct myco_core *core);
+
+#endif

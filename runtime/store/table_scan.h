@@ -1,0 +1,19 @@
+/* Passes over a table that are spread over several event-loop iterations. Writer only. */
+#ifndef MYCO_STORE_TABLE_SCAN_H
+#define MYCO_STORE_TABLE_SCAN_H
+
+#include "store/table.h"
+
+/* The number of myco_table_walk() calls that one pass takes at the table's current size. */
+uint64_t myco_table_bucket_count(const struct myco_table *table);
+
+/* Moves entries out of sparse slabs, so that the slabs can be freed. Starts at *bucket (0 at first)
+ * and visits at most *budget buckets. Advances *bucket, reduces *budget, and adds the entries that
+ * it moved to *moved. Returns true at the end of the table. Invalidates borrowed items. */
+bool myco_table_compact(struct myco_table *table, uint64_t *bucket, size_t *budget, size_t *moved);
+
+/* The number of slabs that wait to be emptied, and whether they are a large share of all slabs. */
+uint32_t myco_domain_sparse_slabs(struct myco_domain *domain);
+bool myco_domain_fragmented(struct myco_domain *domain);
+
+#endif

@@ -1,0 +1,160 @@
+/* Background work on three nodes in the simulator, judged by counters. Idle septa must cost no
+ * periodic work, expiry must keep pace with writes, and replicas must return memory. */
+#include "core/hypha/active.h"
+#include "core_kit.h"
+#include "store/table_scan.h"
+
+static struct core_trio trio;
+static unsigned pending;
+static uint64_t last_version;
+
+static void on_result(const struct myco_result *result, void *data)
+{
+    (void)data;
+    pending--;
+    if (result->status) bail_out("a request failed: %s", result->message);
+    last_version = result->version;
+}
+
+static bool all_answered(void *data)
+{
+    (void)data;
+    return pending == 0;
+}
+
+static void await_answers(void)
+{
+    if (!myco_sim_run_until(trio.sim, all_answered, NULL, 20000))
+        bail_out("%u requests are unanswered", pending);
+}
+
+static uint64_t create(const char *name, const char *options)
+{
+    pending++;
+    myco_core_septum(trio.nodes[0].core, name, options, 5000, on_result, NULL);
+    await_answers();
+    return last_version;
+}
+
+static void put(uint64_t septum, unsigned first, unsigned count, uint64_t ttl_ms)
+{
+    struct myco_put_options options = {.timeout_ms = 10000, .ttl_ms = ttl_ms};
+    char key[16], value[100] = {0};
+    for (unsigned i = first; i < first + count; i++) {
+        snprintf(key, sizeof key, "k%07u", i);
+        pending++;
+        myco_core_put(trio.nodes[0].core, septum, myco_str(key), myco_bytes(value, sizeof value),
+            &options, on_result, NULL);
+        if (pending == 2000) await_answers();
+    }
+    await_answers();
+}
+
+/* The largest number of keys, expired or not, that any node holds in the first shard. */
+static size_t stored_keys(uint64_t septum)
+{
+    size_t most = 0;
+    for (unsigned i = 0; i < CORE_TRIO; i++) {
+        struct core_hypha *copy = core_hypha_find(trio.nodes[i].core, septum, 0);
+        size_t count = copy ? myco_table_count(myco_hypha_table(copy->hypha)) : 0;
+        if (count > most) most = count;
+    }
+    return most;
+}
+
+struct work {
+    uint64_t active, primaries, swept_buckets, shard_scans, sparse_slabs;
+};
+
+static struct work measure(void)
+{
+    struct work work = {0};
+    for (unsigned i = 0; i < CORE_TRIO; i++) {
+        struct myco_core *core = trio.nodes[i].core;
+        CORE_EACH_ACTIVE (copy, core) work.active++;
+        work.primaries += core_hyphae_primary_count(core);
+        work.swept_buckets += core->copies->maintenance.swept_buckets;
+        work.shard_scans += core->council->shard_scans;
+        work.sparse_slabs += myco_domain_sparse_slabs(core->domain);
+    }
+    return work;
+}
+
+static void idle_septa_cost_nothing(void)
+{
+    static const char *const kinds[] = {"kind=durable hyphae=4", "kind=cache hyphae=4 ttl=1h",
+        "kind=cache hyphae=4 size=1MiB", "kind=cache hyphae=4 idle=1h"};
+    for (unsigned i = 0; i < 8; i++) {
+        char name[16];
+        snprintf(name, sizeof name, "idle%u", i);
+        put(create(name, kinds[i % 4]), 0, 20, 0);
+    }
+    pending++;
+    myco_core_stream(trio.nodes[0].core, "stream", "ttl=1h", 5000, on_result, NULL);
+    await_answers();
+    uint64_t busy = create("busy", "kind=durable replicas=2 hyphae=1");
+    myco_sim_run(trio.sim, 15000);
+    struct work before = measure();
+    is_int(before.active, 0, "no copy of an idle septum or stream stays active");
+    for (unsigned i = 0; i < 50; i++) {
+        put(busy, i, 1, 0);
+        myco_sim_run(trio.sim, 100);
+    }
+    struct work after = measure();
+    is_int(after.active, CORE_TRIO, "a busy septum activates only its own copies");
+    is_int(after.primaries, before.primaries, "inactive primaries are still counted");
+    is_int(after.swept_buckets, before.swept_buckets, "nothing is swept before a key is due");
+    is_int(after.shard_scans, before.shard_scans, "the council does not scan unchanged shards");
+}
+
+static void inactive_copies_expire_keys(void)
+{
+    uint64_t ttl = create("ttl", "kind=cache hyphae=1 ttl=20s");
+    uint64_t idle = create("unused", "kind=cache hyphae=1 idle=20s");
+    put(ttl, 0, 3000, 0);
+    put(idle, 0, 3000, 0);
+    myco_sim_run(trio.sim, 18000);
+    is_int(measure().active, 0, "copies are inactive until their keys expire");
+    is_int(stored_keys(ttl) + stored_keys(idle), 6000, "no key is deleted early");
+    myco_sim_run(trio.sim, 5000);
+    is_int(stored_keys(ttl), 0, "keys are deleted after their time to live");
+    is_int(stored_keys(idle), 0, "keys are deleted after the idle timeout");
+}
+
+static void expiry_keeps_pace(void)
+{
+    uint64_t septum = create("churn", "kind=durable replicas=2 hyphae=1");
+    size_t most = 0;
+    for (unsigned round = 0; round < 20; round++) {
+        put(septum, round * 1000, 1000, 100);
+        myco_sim_run(trio.sim, 50);
+        if (stored_keys(septum) > most) most = stored_keys(septum);
+    }
+    ok(most <= 4000, "at most 2,000 live keys take %zu entries", most);
+}
+
+static void replicas_return_memory(void)
+{
+    uint64_t septum = create("sparse", "kind=durable replicas=2 hyphae=1");
+    for (unsigned i = 0; i < 200; i++) {
+        put(septum, i * 100, 90, 15000);
+        put(septum, i * 100 + 90, 10, 0);
+    }
+    is_int(stored_keys(septum), 20000, "short-lived and lasting keys share slabs");
+    myco_sim_run(trio.sim, 25000);
+    is_int(stored_keys(septum), 2000, "the short-lived keys are deleted");
+    uint64_t sparse = measure().sparse_slabs;
+    ok(sparse < 12, "all three nodes compact their slabs (%u are left)", (unsigned)sparse);
+}
+
+int main(void)
+{
+    core_trio_start(&trio, 11);
+    if (!myco_sim_run_until(trio.sim, core_trio_ready, &trio, 20000)) bail_out("no cluster");
+    idle_septa_cost_nothing();
+    inactive_copies_expire_keys();
+    expiry_keeps_pace();
+    replicas_return_memory();
+    myco_sim_free(trio.sim);
+    return plan_done();
+}

@@ -1,5 +1,5 @@
 -- Three nodes that have nothing to do: what each of them holds in memory, and how long it was on a processor. Run by
--- scripts/bench/idle in the top folder: idle.lua FOLDER BIN SECONDS
+-- scripts/bench/idle in the top folder: idle.lua FOLDER BIN SECONDS SEPTA
 
 package.path = "scripts/?.lua;" .. package.path
 
@@ -9,7 +9,8 @@ local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
 
 local FOLDER <const>, BIN <const>, SECONDS <const> = arg[1], arg[2], tonumber(arg[3])
-local GOAL_MB <const>, GOAL_PERCENT <const> = 6, 0.2
+local SEPTA <const> = tonumber(arg[4] or 0)
+local GOAL_MB <const>, GOAL_PERCENT <const> = SEPTA > 0 and math.huge or 6, SEPTA > 0 and 2 or 0.2
 local SETTLE_S <const> = 5 -- elections and greetings are no idling, and naps begin three seconds after them
 
 local function read(path)
@@ -53,7 +54,8 @@ end
 local three <const> = cluster.new(FOLDER, BIN, { "n1", "n2", "n3" })
 local ok, most, interrupted = cluster.supervise(function()
   three:start_all()
-  task.sleep(SETTLE_S)
+  for i = 1, SEPTA do three:pulse(three.nodes[1], "septum", "create", "idle" .. i) end
+  task.sleep(SEPTA > 0 and 2 * SETTLE_S or SETTLE_S)
   return measure(three.nodes)
 end)
 three:kill_all()

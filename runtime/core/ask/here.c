@@ -100,21 +100,15 @@ static int get(struct core_op *op, struct core_hypha *copy)
 
 static int count(struct core_op *op, struct core_hypha *copy)
 {
-    struct myco_result result = {
-        .message = "", .count = core_serve_count(copy, myco_buf_as_slice(&op->key))};
-    core_op_finish(op, &result);
-    return 0;
+    struct core_token token = {.answered = answered, .op = op, .number = &op->token};
+    return core_serve_count(copy, myco_buf_as_slice(&op->key), &token);
 }
 
 static int scan(struct core_op *op, struct core_hypha *copy)
 {
-    struct myco_buf page = {0};
-    struct myco_result result = {0};
-    core_serve_scan(copy, myco_buf_as_slice(&op->key), myco_buf_as_slice(&op->value), op->limit,
-        op->keys_only, op->put.if_absent, &page, &result);
-    core_op_finish(op, &result);
-    myco_buf_free(&page);
-    return 0;
+    struct core_token token = {.answered = answered, .op = op, .number = &op->token};
+    return core_serve_scan(copy, myco_buf_as_slice(&op->key), myco_buf_as_slice(&op->value),
+        op->limit, op->keys_only, op->put.if_absent, &token);
 }
 
 static int watch(struct core_op *op, struct core_hypha *copy)

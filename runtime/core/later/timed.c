@@ -8,6 +8,7 @@
 #include "base/hash.h"
 #include "core/hypha/copies.h"
 #include "core/serve/change.h"
+#include "core/serve/pass.h"
 #include "core/serve/serve.h"
 #include "core/stream/stream.h"
 
@@ -161,6 +162,8 @@ static int list(
 {
     struct myco_buf page = {0};
     struct myco_result result = {.message = ""};
+    if (ask->verb == MYCO_TIMED_LIST && core_pass_needed(copy))
+        return core_timed_list_in_steps(copy, ask, token);
     result.count = core_timed_list(copy, copy->agenda->items, ask, &page);
     result.value = myco_buf_as_slice(&page);
     if (!page.failed) token->answered(token, &result);

@@ -44,6 +44,9 @@ struct myco_zone *core_zone_read(const char *name, struct myco_err *err);
 /* later/timed_list.c: what is there, as MessagePack maps one after the other; returns how many. */
 uint32_t core_timed_list(struct core_hypha *copy, struct myco_agenda *agenda,
     const struct myco_timed_ask *ask, struct myco_buf *out);
+/* Lists a large table over several event-loop iterations, and then answers the token. */
+int core_timed_list_in_steps(
+    struct core_hypha *copy, const struct myco_timed_ask *ask, const struct core_token *token);
 
 /* later/timed_client.c: false: the operation waits for the septum, or has ended. */
 bool core_timed_attempt(struct core_op *op);

@@ -5,6 +5,7 @@
 #include "consensus/state/policy_docs.h"
 #include "core/hypha/copies.h"
 #include "core/later/timed.h"
+#include "core/serve/pass.h"
 #include "core/serve/serve.h"
 
 #define SHOWN_DATA_MAX 4096 /* what is larger is not shown */
@@ -107,6 +108,36 @@ static uint64_t ahead_ms(const struct core_hypha *copy)
     struct myco_env *env = copy->core->env;
     uint64_t now_ms = core_expiry_now(copy), wall_ms = env->ops->wall_ms(env);
     return now_ms > wall_ms + AHEAD_MS_MIN ? now_ms - wall_ms : 0;
+}
+
+static bool has_state(const struct myco_table_item *item, uint32_t states)
+{
+    struct myco_timed timed;
+    if (!states) return true;
+    return myco_timed_read(item->value, &timed) &&
+           (timed.kind != MYCO_TIMED_JOB || states >> timed.state & 1);
+}
+
+static void finish_list(const struct core_pass *pass, struct core_hypha *copy,
+    const struct core_pass_query *query, struct core_reply *reply)
+{
+    struct page page = {
+        .state = copy->core->state, .limit = query->limit, .ahead_ms = ahead_ms(copy)};
+    myco_pack_init(&page.pack, &reply->value);
+    core_pass_each(pass, pack_item, &page);
+    reply->count = page.count;
+    if (reply->value.failed) reply->status = MYCO_ENOMEM;
+}
+
+int core_timed_list_in_steps(
+    struct core_hypha *copy, const struct myco_timed_ask *ask, const struct core_token *token)
+{
+    struct core_pass_query query = {.prefix = ask->key,
+        .limit = ask->limit < CORE_TIMED_LIST_MAX ? ask->limit : CORE_TIMED_LIST_MAX,
+        .flags = ask->states,
+        .matches = has_state,
+        .finish = finish_list};
+    return core_pass_start(copy, &query, token);
 }
 
 uint32_t core_timed_list(struct core_hypha *copy, struct myco_agenda *agenda,

@@ -11,6 +11,7 @@
 #include "core/member/nap.h"
 #include "core/persist/persist.h"
 #include "core/serve/hot.h"
+#include "core/serve/pass.h"
 #include "core/serve/reads.h"
 #include "core/serve/serve.h"
 
@@ -240,6 +241,14 @@ static void pack_moving(msgpack_packer *pack, struct myco_core *core, const stru
     }
 }
 
+/* An exact count reads the table. A large one reports expired keys too, until they are deleted. */
+static uint64_t count_keys(const struct core_hypha *copy)
+{
+    const struct myco_table *table = myco_hypha_table(copy->hypha);
+    return core_pass_needed(copy) ? myco_table_count(table)
+                                  : myco_table_count_live(table, core_expiry_now(copy));
+}
+
 static void pack_hypha(msgpack_packer *pack, struct myco_core *core,
     const struct myco_septum_record *septum, uint32_t index)
 {
@@ -262,8 +271,7 @@ static void pack_hypha(msgpack_packer *pack, struct myco_core *core,
     myco_pack_key_bool(pack, "loading", record->from_store);
     myco_pack_key_u64(pack, "persisted", core_persist_offset(core, septum->id, index));
     if (!copy) return;
-    myco_pack_key_u64(
-        pack, "keys", myco_table_count_live(myco_hypha_table(copy->hypha), core_expiry_now(copy)));
+    myco_pack_key_u64(pack, "keys", count_keys(copy));
     myco_pack_key_u64(pack, "bytes", myco_table_bytes(myco_hypha_table(copy->hypha)));
     pack_moving(pack, core, copy);
     myco_pack_key_u64(pack, "offset", myco_hypha_offset(copy->hypha));

@@ -6,6 +6,7 @@
 
 #include "core/hypha/active.h"
 #include "core/persist/persist.h"
+#include "core/serve/pass.h"
 #include "core/serve/serve.h"
 #include "core/stream/schedule.h"
 
@@ -16,11 +17,13 @@
 void core_maintenance_open(struct myco_core *core)
 {
     myco_list_init(&core->copies->maintenance.sweeping);
+    myco_list_init(&core->copies->maintenance.passes);
     core_compact_open(core);
 }
 
 void core_maintenance_stop(struct myco_core *core)
 {
+    core_passes_close(core);
     myco_defer_cancel(&core->copies->maintenance.sweep);
     myco_timer_stop(&core->copies->maintenance.compaction.timer);
 }

@@ -11,6 +11,7 @@
 #include "core/redis/redis.h"
 #include "core/serve/change.h"
 #include "core/serve/hot.h"
+#include "core/serve/pass.h"
 #include "core/serve/serve.h"
 #include "core/serve/stored.h"
 #include "core/stream/stream.h"
@@ -254,22 +255,28 @@ static bool add_to_page(const struct myco_table_item *item, void *data)
     return true;
 }
 
-void core_serve_scan(const struct core_hypha *copy, struct myco_slice prefix,
-    struct myco_slice after, uint32_t limit, bool keys_only, bool expiries, struct myco_buf *out,
-    struct myco_result *result)
+enum { SCAN_KEYS_ONLY = 1, SCAN_EXPIRIES = 2 };
+
+/* Without a pass, the table is read at once. The query's limit is one more than the page's. */
+static void write_page(const struct core_pass *pass, struct core_hypha *copy,
+    const struct core_pass_query *query, struct myco_buf *out, struct myco_result *result)
 {
     const struct myco_septum_record *septum = myco_state_septum(copy->core->state, copy->septum);
+    struct myco_slice after = query->after;
+    bool keys_only = query->flags & SCAN_KEYS_ONLY, expiries = query->flags & SCAN_EXPIRIES;
     struct page page = {.options = &septum->options,
         .out = out,
-        .limit = limit,
+        .limit = query->limit - 1,
         .now_ms = core_expiry_now(copy),
         .keys_only = keys_only,
         .expiries = expiries};
     myco_buf_u32(out, 0);
     myco_buf_u8(out, 0);
     if (!after.size) after.data = NULL;
-    myco_table_page(myco_hypha_table(copy->hypha), prefix, after, (size_t)limit + 1, page.now_ms,
-        add_to_page, &page);
+    if (pass && core_pass_each(pass, add_to_page, &page)) page.more = true;
+    if (!pass)
+        myco_table_page(myco_hypha_table(copy->hypha), query->prefix, after, query->limit,
+            page.now_ms, add_to_page, &page);
     myco_buf_free(&page.room);
     if (out->failed) page.status = MYCO_ENOMEM;
     result->status = page.status;
@@ -281,6 +288,32 @@ void core_serve_scan(const struct core_hypha *copy, struct myco_slice prefix,
     out->data[4] = (page.more ? CORE_SCAN_MORE : 0) | (expiries ? CORE_SCAN_EXPIRIES : 0) |
                    (septum->options.types ? CORE_SCAN_TYPES : 0);
     result->value = myco_buf_as_slice(out);
+}
+
+static void finish_page(const struct core_pass *pass, struct core_hypha *copy,
+    const struct core_pass_query *query, struct core_reply *reply)
+{
+    struct myco_result result = {0};
+    write_page(pass, copy, query, &reply->value, &result);
+    reply->status = result.status;
+    snprintf(reply->message, sizeof reply->message, "%s", result.message);
+}
+
+int core_serve_scan(struct core_hypha *copy, struct myco_slice prefix, struct myco_slice after,
+    uint32_t limit, bool keys_only, bool expiries, const struct core_token *token)
+{
+    struct core_pass_query query = {.prefix = prefix,
+        .after = after,
+        .limit = (limit > 10000 ? 10000 : limit) + 1,
+        .flags = (keys_only ? SCAN_KEYS_ONLY : 0) | (expiries ? SCAN_EXPIRIES : 0),
+        .finish = finish_page};
+    if (core_pass_needed(copy)) return core_pass_start(copy, &query, token);
+    struct myco_buf page = {0};
+    struct myco_result result = {0};
+    write_page(NULL, copy, &query, &page, &result);
+    token->answered(token, &result);
+    myco_buf_free(&page);
+    return 0;
 }
 
 struct counted {
@@ -298,12 +331,22 @@ static bool count_one(const struct myco_table_item *item, void *data)
     return true;
 }
 
-uint64_t core_serve_count(const struct core_hypha *copy, struct myco_slice prefix)
+static uint64_t count_keys(const struct core_hypha *copy, struct myco_slice prefix)
 {
     struct counted counted = {.prefix = prefix, .now_ms = core_expiry_now(copy)};
     if (!prefix.size) return myco_table_count_live(myco_hypha_table(copy->hypha), counted.now_ms);
     myco_table_each(myco_hypha_table(copy->hypha), count_one, &counted);
     return counted.count;
+}
+
+int core_serve_count(
+    struct core_hypha *copy, struct myco_slice prefix, const struct core_token *token)
+{
+    bool needs_reading = prefix.size || myco_table_expires(myco_hypha_table(copy->hypha));
+    if (needs_reading && core_pass_needed(copy))
+        return core_pass_start(copy, &(struct core_pass_query){.prefix = prefix}, token);
+    token->answered(token, &(struct myco_result){.message = "", .count = count_keys(copy, prefix)});
+    return 0;
 }
 
 /* ── requests of other nodes ── */
@@ -314,7 +357,6 @@ static void serve_read(const struct core_token *token, enum myco_request what,
 {
     struct myco_core *core = token->core;
     struct myco_result result = {.message = ""};
-    struct myco_buf page = {0};
     struct myco_table_item item;
     uint64_t now = core_expiry_now(copy);
     if (what == MYCO_REQUEST_GET) {
@@ -332,13 +374,13 @@ static void serve_read(const struct core_token *token, enum myco_request what,
             result.message = myco_strerror(MYCO_ENOTFOUND);
         }
     } else if (what == MYCO_REQUEST_COUNT || what == MYCO_REQUEST_COUNT_PREFIX) {
-        result.count = core_serve_count(copy, key);
+        result.status = core_serve_count(copy, key, token);
+        if (!result.status) return;
     } else {
-        core_serve_scan(
-            copy, key, value, limit > 10000 ? 10000 : limit, keys_only, expiries, &page, &result);
+        result.status = core_serve_scan(copy, key, value, limit, keys_only, expiries, token);
+        if (!result.status) return;
     }
     respond(token, &result);
-    myco_buf_free(&page);
 }
 
 /* Of a fenced get: it reads once the fence stands; the copy may have gone meanwhile. */

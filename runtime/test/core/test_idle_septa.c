@@ -147,6 +147,53 @@ static void replicas_return_memory(void)
     ok(sparse < 12, "all three nodes compact their slabs (%u are left)", (unsigned)sparse);
 }
 
+static uint64_t seen_keys;
+static struct myco_buf cursor;
+
+static void on_count(const struct myco_result *result, void *data)
+{
+    seen_keys = result->count;
+    on_result(result, data);
+}
+
+static void on_page(const struct myco_page *page, void *data)
+{
+    (void)data;
+    if (page->status) bail_out("a scan failed: %s", page->message);
+    for (size_t i = 0; i < page->count; i++) {
+        char key[16];
+        snprintf(key, sizeof key, "k%07u", (unsigned)seen_keys++);
+        if (memcmp(key, page->items[i].key.data, 8) != 0) bail_out("%s is missing", key);
+    }
+    myco_buf_clear(&cursor);
+    myco_buf_bytes(&cursor, page->cursor.data, page->cursor.size);
+    pending--;
+}
+
+static void large_tables_are_read_in_steps(void)
+{
+    uint64_t septum = create("large", "kind=durable hyphae=1");
+    put(septum, 0, 12000, 0);
+    unsigned primary = (unsigned)core_trio_primary(&trio, septum);
+    for (unsigned remote = 0; remote < 2; remote++) {
+        struct myco_core *core = trio.nodes[(primary + remote) % CORE_TRIO].core;
+        pending++;
+        myco_core_count(core, septum, myco_str("k000"), 5000, on_count, NULL);
+        is_int(pending, 1, "a count does not read the table within the call");
+        await_answers();
+        is_int(seen_keys, 10000, "it counts the keys with the prefix");
+        seen_keys = 0;
+        do {
+            pending++;
+            myco_core_scan(core, septum, myco_str("k"), myco_buf_as_slice(&cursor), 2500, true,
+                5000, on_page, NULL);
+            await_answers();
+        } while (cursor.size);
+        is_int(seen_keys, 12000, "a scan returns every key once, in order");
+    }
+    myco_buf_free(&cursor);
+}
+
 int main(void)
 {
     core_trio_start(&trio, 11);
@@ -155,6 +202,7 @@ int main(void)
     inactive_copies_expire_keys();
     expiry_keeps_pace();
     replicas_return_memory();
+    large_tables_are_read_in_steps();
     myco_sim_free(trio.sim);
     return plan_done();
 }

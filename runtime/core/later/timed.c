@@ -16,7 +16,12 @@
 #define FIRING_MAX 1024 /* published and not confirmed; more wait */
 #define STAMP_BITS 20
 
+#define LOAD_BUCKETS 512 /* Read into the agenda per event-loop iteration. */
+
 struct core_agenda {
+    struct myco_deferred load;
+    uint64_t cursor; /* In the table, while the agenda is loading. */
+    bool loaded;
     struct myco_agenda *items;
     uint64_t epoch; /* of the primary that made it */
     uint64_t stamp; /* the last that was given out */
@@ -37,6 +42,7 @@ struct firing {
 void core_timed_gone(struct core_hypha *copy)
 {
     if (!copy->agenda) return;
+    myco_defer_cancel(&copy->agenda->load);
     myco_agenda_free(copy->agenda->items);
     myco_free(copy->agenda);
     copy->agenda = NULL;
@@ -51,6 +57,25 @@ static bool note(const struct myco_table_item *item, void *data)
     return true;
 }
 
+static void wake_for(struct core_hypha *copy);
+
+/* Commits keep the agenda current while it loads. Nothing is served from it until it is complete. */
+static void load_step(void *data)
+{
+    struct core_hypha *copy = data;
+    struct core_agenda *agenda = copy->agenda;
+    unsigned buckets = 0;
+    do {
+        agenda->cursor =
+            myco_table_walk(myco_hypha_table(copy->hypha), agenda->cursor, note, agenda);
+    } while (agenda->cursor && ++buckets < LOAD_BUCKETS);
+    agenda->loaded = !agenda->cursor;
+    if (agenda->loaded)
+        wake_for(copy);
+    else
+        myco_defer(copy->core->env, &agenda->load, load_step, copy);
+}
+
 /* Its first stamp is above all that were given out in earlier epochs: log time does not run back.
  */
 static struct core_agenda *agenda_of(struct core_hypha *copy)
@@ -62,7 +87,11 @@ static struct core_agenda *agenda_of(struct core_hypha *copy)
     agenda->items = myco_agenda_new();
     agenda->epoch = epoch;
     agenda->stamp = (core_expiry_now(copy) + 1) << STAMP_BITS;
-    myco_table_each(myco_hypha_table(copy->hypha), note, agenda);
+    agenda->loaded = !core_pass_needed(copy);
+    if (agenda->loaded)
+        myco_table_each(myco_hypha_table(copy->hypha), note, agenda);
+    else
+        myco_defer(copy->core->env, &agenda->load, load_step, copy);
     return agenda;
 }
 
@@ -181,7 +210,7 @@ int core_serve_timed(struct myco_core *core, struct core_hypha *copy, struct myc
     if (!myco_timed_ask_read(bytes, &ask)) return MYCO_EPROTO;
     if (ask.record.size > CORE_TIMED_DATA_MAX + 4096) return MYCO_ETOOBIG;
     if (fence->name && core_fence_newer(core, fence)) return MYCO_EFENCED;
-    agenda_of(copy);
+    if (!agenda_of(copy)->loaded) return MYCO_EUNAVAILABLE;
     if (ask.verb >= MYCO_TIMED_LIST) return list(copy, &ask, token);
     bool there = ask.verb == MYCO_TIMED_TAKE ? choose(copy, &ask, &item, &timed)
                                              : latest(copy, ask.key, &item, &timed);
@@ -360,7 +389,7 @@ void core_timed_tick(struct myco_core *core)
             continue;
         }
         const struct myco_agenda *items = agenda_of(copy)->items;
-        serve_due(core, copy);
+        if (copy->agenda->loaded) serve_due(core, copy);
         waiting += myco_agenda_jobs(items, MYCO_JOB_WAITING);
         dead += myco_agenda_jobs(items, MYCO_JOB_DEAD);
     }

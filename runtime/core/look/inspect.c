@@ -179,8 +179,14 @@ static void pack_options(msgpack_packer *pack, const struct myco_septum_options 
 static void pack_use(msgpack_packer *pack, struct myco_core *core, uint64_t septum)
 {
     const struct core_use *use = core_use(core, septum);
-    uint64_t entries, bytes, hits, misses; /* the last two: of other threads */
-    core_limits_sum(core, septum, &entries, &bytes);
+    uint64_t entries = 0, bytes = 0, hits, misses; /* the last two: of other threads */
+    uint32_t shards = myco_state_septum(core->state, septum)->options.hyphae;
+    for (uint32_t i = 0; i < shards; i++) {
+        const struct core_hypha *copy = core_hypha_find(core, septum, i);
+        if (!copy || !myco_hypha_serving(copy->hypha)) continue;
+        entries += myco_table_count(myco_hypha_table(copy->hypha));
+        bytes += myco_table_bytes(myco_hypha_table(copy->hypha));
+    }
     core_reads_sum(core->reads, septum, &hits, &misses);
     myco_pack_str(pack, "here");
     msgpack_pack_map(pack, 9);

@@ -1,6 +1,7 @@
 /* Background work on three nodes in the simulator, judged by counters. Idle septa must cost no
  * periodic work, expiry must keep pace with writes, and replicas must return memory. */
 #include "core/hypha/active.h"
+#include "core/later/timed.h"
 #include "core_kit.h"
 #include "store/table_scan.h"
 
@@ -194,6 +195,58 @@ static void large_tables_are_read_in_steps(void)
     myco_buf_free(&cursor);
 }
 
+static void push_jobs(unsigned count)
+{
+    struct myco_buf record = {0};
+    myco_timed_write(&(struct myco_timed){.kind = MYCO_TIMED_JOB, .timeout_ms = 30000}, &record);
+    for (unsigned i = 0; i < count; i++) {
+        char key[24];
+        snprintf(key, sizeof key, "j/q/%07u", i);
+        struct myco_timed_ask ask = {.verb = MYCO_TIMED_ADD,
+            .key = myco_str(key),
+            .record = myco_buf_as_slice(&record),
+            .relative = true};
+        pending++;
+        myco_core_timed(trio.nodes[0].core, myco_str("q"), &ask, 10000, &(struct myco_fence){0},
+            on_result, NULL);
+        if (i % 500 == 0) await_answers();
+    }
+    await_answers();
+    myco_buf_free(&record);
+}
+
+static uint64_t list_jobs(enum myco_job_state state)
+{
+    struct myco_timed_ask ask = {.verb = MYCO_TIMED_LIST,
+        .key = myco_str("j/q/"),
+        .limit = 100,
+        .states = (uint8_t)(1u << state)};
+    pending++;
+    myco_core_timed_list(trio.nodes[0].core, &ask, 10000, on_count, NULL);
+    await_answers();
+    return seen_keys;
+}
+
+static void large_queues_are_read_in_steps(void)
+{
+    push_jobs(5000);
+    is_int(list_jobs(MYCO_JOB_WAITING), 100, "a listing of a large queue fills its page");
+    is_int(list_jobs(MYCO_JOB_DEAD), 0, "it filters by state");
+    uint64_t at_once = 0, later = 0;
+    for (unsigned i = 0; i < CORE_TRIO; i++) {
+        struct myco_core *core = trio.nodes[i].core;
+        /* A new primary has no agenda either. */
+        MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) core_timed_gone(copy);
+        core_timed_tick(core);
+        at_once += core->env->metrics->values[MYCO_METRIC_JOBS_WAITING];
+    }
+    myco_sim_run(trio.sim, 1000);
+    for (unsigned i = 0; i < CORE_TRIO; i++)
+        later += trio.nodes[i].core->env->metrics->values[MYCO_METRIC_JOBS_WAITING];
+    is_int(at_once, 0, "a large agenda is not rebuilt within one call");
+    is_int(later, 5000, "it holds every job afterwards");
+}
+
 int main(void)
 {
     core_trio_start(&trio, 11);
@@ -203,6 +256,7 @@ int main(void)
     expiry_keeps_pace();
     replicas_return_memory();
     large_tables_are_read_in_steps();
+    large_queues_are_read_in_steps();
     myco_sim_free(trio.sim);
     return plan_done();
 }

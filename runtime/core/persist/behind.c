@@ -6,7 +6,7 @@
  * as recovery needs it. When the store is back, records that are still in memory go as records, and
  * a hypha whose records are gone goes as a whole. So the backlog is never more than the tables. */
 #include "base/text.h"
-#include "core/hypha/copies.h"
+#include "core/hypha/active.h"
 #include "core/look/chronicle.h"
 #include "core/look/look.h"
 #include "core/persist/persist.h"
@@ -64,7 +64,7 @@ bool core_persist_owes(struct myco_core *core)
     const struct core_persist *persist = core->persist;
     if (!persist || !persist->store) return false;
     if (persist->epoch && (persist->dirty || persist->writing || !persist->took_over)) return true;
-    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
+    CORE_EACH_ACTIVE (copy, core) {
         const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
         if (septum && septum->options.kind == MYCO_SEPTUM_DURABLE &&
             myco_hypha_serving(copy->hypha) &&
@@ -81,7 +81,7 @@ void persist_measure(struct core_persist *persist)
     uint64_t now = myco_now_ms(core->env), bytes = 0, oldest = now + 1;
     if (now < persist->measure_at_ms) return;
     persist->measure_at_ms = now + MEASURE_MS;
-    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
+    CORE_EACH_ACTIVE (copy, core) {
         uint64_t held = core_persist_offset(core, copy->septum, copy->index);
         const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
         bool durable = septum && septum->options.kind == MYCO_SEPTUM_DURABLE;

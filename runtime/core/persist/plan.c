@@ -5,7 +5,7 @@
 
 #include "base/err.h"
 #include "consensus/state/policy_docs.h"
-#include "core/hypha/copies.h"
+#include "core/hypha/active.h"
 #include "core/later/timed.h"
 #include "core/persist/persist.h"
 
@@ -140,7 +140,7 @@ static bool enough_is_new(struct core_persist *persist, const struct persist_pla
 {
     uint64_t bytes = 0, writes = 0;
     if (!plan->bytes && !plan->writes) return false;
-    MYCO_MAP_EACH (struct core_hypha, copy, &persist->core->copies->all) {
+    CORE_EACH_ACTIVE (copy, persist->core) {
         if (copy->septum != plan->septum || !myco_hypha_serving(copy->hypha)) continue;
         bytes += copy->fresh_bytes;
         writes += copy->fresh_writes;

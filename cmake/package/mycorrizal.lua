@@ -37,7 +37,7 @@ return {
   -- value_size_max = "8MiB", -- of one value
   -- disk_reserve = "64MiB", -- with less left on the disk, streams take no new messages
   -- no_nap = false,         -- true: the cluster stays awake while nothing happens
-  -- script_time = "100ms",  -- of the processor, for a script of Redis' clients; default: a third of the lease
+  -- script_time = "5s",     -- of the processor, for a script of Redis' clients
   -- script_memory = "128MiB", -- that those scripts have together
   -- septa = {               -- created when they are not there
   --   carts = { kind = "durable", replicas = 1 },

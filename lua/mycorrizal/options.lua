@@ -24,7 +24,7 @@ local M <const> = {}
 ---@field lease number|string? of all that a node leads
 ---@field value_size_max integer|string?
 ---@field disk_reserve integer|string? with less left on its disk, streams take no messages; default "64MiB"
----@field script_time number|string? that a script of Redis' clients gets; default: a third of the lease
+---@field script_time number|string? that a script of Redis' clients gets; default "5s"
 ---@field script_memory integer|string? that those scripts have together; default "128MiB"
 ---@field events_max integer? events kept in memory for hypha:events(); default 4096
 ---@field log "text"|"json"? lines on stderr

@@ -137,8 +137,7 @@ const struct myco_option myco_run_options[] = {
         .doc = "with less left on the disk of --data, streams take no new messages: it is for what "
                "makes room again"},
     {"script_time", MYCO_OPTION_DURATION, NODE(script_ms), .max = 60000,
-        .doc =
-            "of the processor, that a script of Redis' clients gets; default: a third of --lease"},
+        .doc = "of the processor, that a script of Redis' clients gets; default: 5s"},
     {"script_memory", MYCO_OPTION_SIZE, NODE(script_size_max), .initial = "128MiB", .min = 1 << 20,
         .max = 1u << 31, .doc = "that the scripts of Redis' clients have together"},
     {"lua_path", MYCO_OPTION_TEXT, NODE(lua_path), .hint = "DIR", .doc = "folder of the Lua layer",

@@ -1,7 +1,9 @@
 -- What a version is asked to keep for those after it: something of every subsystem, written by `write` and read back by
 -- `read`, both on a cluster of three nodes that are processes of their own.
 
+local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
+local protocols <const> = require "spec.released.protocols"
 
 local M <const> = {}
 
@@ -80,11 +82,24 @@ local function pulse(cluster, name, ...)
   assert(ended.status == 0, ended.err)
 end
 
+-- A node writes snapshots of what it restores from the object store. The alternative is 64 MiB of journal.
+local function restart_from_store(cluster)
+  for _, name in ipairs(cluster.names) do cluster.nodes[name].process:kill "sigterm" end
+  for _, name in ipairs(cluster.names) do
+    assert(cluster:wait_end(name) == 0, cluster:log(name))
+    helper.remove(cluster.nodes[name].data)
+  end
+  cluster:start(cluster.names)
+end
+
 --- Fills a cluster by way of one of its nodes.
 ---@param cluster spec.cluster
 ---@param name string
 function M.write(cluster, name)
   pulse(cluster, name, "policy", "apply", "scripts/examples/persistence-1s.lua")
+  protocols.write(cluster, name, "create")
+  restart_from_store(cluster)
+  protocols.write(cluster, name, "edit")
   pulse(cluster, name, "role", "set", "buyer", "--", "mycel:write:carts")
   pulse(cluster, name, "user", "set", "alice", "--role", "buyer")
   assert(evaluate(cluster, name, WRITE) == 25)
@@ -114,7 +129,7 @@ function M.read(cluster, name)
   end
   table.sort(orders)
   local lag, waiting, policy = 0, 0, nil
-  for _, group in ipairs(assert(cluster:ask(name, "consumers"))) do lag = lag + group.lag end
+  for _, group in ipairs(assert(cluster:ask(name, "consumers", "orders"))) do lag = lag + group.lag end
   for _, queue in ipairs(assert(cluster:ask(name, "jobs"))) do waiting = waiting + queue.waiting end
   for _, row in ipairs(assert(cluster:ask(name, "policy", "list"))) do
     if row.kind == "persistence" and row.in_force then policy = row.name end

@@ -5,6 +5,7 @@ local cluster_module <const> = require "spec.support.cluster"
 local data <const> = require "spec.released.data"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
+local protocols <const> = require "spec.released.protocols"
 local uv <const> = require "luv"
 
 local NODES <const> = { "n1", "n2", "n3" }
@@ -44,7 +45,7 @@ for _, version in ipairs(versions()) do
 
     before_each(function()
       cluster = cluster_module.new(NODES, { expect = 3, cluster = "default" })
-      cluster.options.args = { "--store", "file:" .. cluster.folder .. "/store" }
+      cluster.options.args = protocols.arguments(cluster)
       local file <close> = assert(io.open(folder .. "/expected.json", "rb"))
       expected = assert(json.decode(file:read "a"))
       lacks, expected.store_lacks = expected.store_lacks or {}, nil
@@ -54,24 +55,33 @@ for _, version in ipairs(versions()) do
     after_each(function() cluster:close() end)
 
     local function unpack_from(archive)
-      run { "tar", "--no-same-owner", "-xzf", ("%s/%s.tar.gz"):format(folder, archive), "-C", cluster.folder }
+      local path <const> = ("%s/%s.tar"):format(folder, archive)
+      local suffix <const> = uv.fs_stat(path .. ".xz") and ".xz" or ".gz"
+      run { "tar", "--no-same-owner", "-xf", path .. suffix, "-C", cluster.folder }
       for _, name in ipairs(NODES) do assert(uv.fs_rename(cluster.folder .. "/" .. name, cluster.nodes[name].data)) end
+    end
+
+    -- Releases without the Redis and NATS modules have no `protocols` in their fixture.
+    local function read(name)
+      local found = data.read(cluster, name)
+      found.protocols = expected.protocols and protocols.read(cluster, name)
+      return found
     end
 
     for _, archive in ipairs { "killed", "stopped" } do
       it("starts again where its nodes were " .. archive, function()
         unpack_from(archive)
         cluster:start(NODES)
-        assert.same(expected, data.read(cluster, "n2"))
+        assert.same(expected, read "n2")
       end)
     end
 
     it("comes back from the object store alone", function()
       unpack_from "stopped"
       for _, name in ipairs(NODES) do helper.remove(cluster.nodes[name].data) end
-      cluster:start(NODES, { args = { "--store", "file:" .. cluster.folder .. "/store", "--admin", "127.0.0.1:0" } })
+      cluster:start(NODES, { args = protocols.arguments(cluster, "--admin", "127.0.0.1:0") })
       check_guards(cluster, lacks)
-      local found = data.read(cluster, "n3")
+      local found = read "n3"
       for _, key in ipairs(lacks) do found[key], expected[key] = nil, nil end
       assert.same(expected, found)
     end)

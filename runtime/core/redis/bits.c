@@ -2,21 +2,27 @@
  * zeros. */
 #include <string.h>
 
-#include "core/redis/types.h"
+#include "core/redis/string_value.h"
+#include "core/redis/work.h"
 
 #define NO_OFFSET "ERR bit offset is not an integer or out of range"
 #define BITS_MAX  (INT64_C(1) << 32) /* what Redis has, and may be read; values are shorter here */
 
-static unsigned byte_at(struct myco_slice value, uint64_t at)
+#define BLOCK_SIZE     4096 /* Long strings are read in blocks of this many bytes. */
+#define FIELD_SIZE_MAX 9    /* 64 bits that do not start at a byte boundary. */
+
+static size_t bytes_spanned(uint64_t from, unsigned count)
 {
-    return at < value.size ? ((const uint8_t *)value.data)[at] : 0;
+    return (from % 8 + count + 7) / 8;
 }
 
-static uint64_t get_bits(struct myco_slice value, uint64_t from, unsigned count)
+static uint64_t get_bits(const struct redis_string *string, uint64_t from, unsigned count)
 {
+    uint8_t bytes[FIELD_SIZE_MAX];
     uint64_t bits = 0;
-    for (uint64_t at = from; at < from + count; at++)
-        bits = bits << 1 | (byte_at(value, at / 8) >> (7 - at % 8) & 1);
+    redis_string_read(&string->entry, from / 8, bytes_spanned(from, count), bytes);
+    for (uint64_t at = from % 8; at < from % 8 + count; at++)
+        bits = bits << 1 | (bytes[at / 8] >> (7 - at % 8) & 1u);
     return bits;
 }
 
@@ -26,6 +32,16 @@ static void set_bits(uint8_t *bytes, uint64_t from, unsigned count, uint64_t bit
         unsigned mask = 0x80u >> at % 8;
         bytes[at / 8] = (uint8_t)(bits & 1 ? bytes[at / 8] | mask : bytes[at / 8] & ~mask);
     }
+}
+
+static bool write_bits(struct redis_call *call, struct redis_string *string, uint64_t from,
+    unsigned count, uint64_t bits)
+{
+    uint8_t bytes[FIELD_SIZE_MAX];
+    size_t size = bytes_spanned(from, count);
+    redis_string_read(&string->entry, from / 8, size, bytes);
+    set_bits(bytes, from % 8, count, bits);
+    return redis_string_write(call, string, from / 8, myco_bytes(bytes, size));
 }
 
 /* `width` not 0: "#3" is three times that. */
@@ -46,31 +62,25 @@ static bool read_offset(
 
 void redis_do_getbit(struct redis_call *call)
 {
-    struct redis_entry entry;
+    struct redis_string string;
     uint64_t offset = 0;
-    bool there;
-    if (read_offset(call, 2, 0, &offset) && redis_string(call, call->arguments[1], &entry, &there))
-        myco_resp_integer(call->out, (int64_t)get_bits(entry.value, offset, 1));
+    if (read_offset(call, 2, 0, &offset) && redis_string_open(call, call->arguments[1], &string))
+        myco_resp_integer(call->out, (int64_t)get_bits(&string, offset, 1));
 }
 
 void redis_do_setbit(struct redis_call *call)
 {
-    struct redis_entry entry;
+    struct redis_string string;
     uint64_t offset = 0, bit = redis_is_word(call->arguments[3], "1");
-    bool there;
     if (!read_offset(call, 2, 0, &offset)) return;
     if (!bit && !redis_is_word(call->arguments[3], "0")) {
         myco_resp_error(call->out, "ERR bit is not an integer or out of range");
         return;
     }
-    if (!redis_string(call, call->arguments[1], &entry, &there)) return;
-    uint64_t former = get_bits(entry.value, offset, 1);
-    if (bit != former || offset / 8 >= entry.value.size) {
-        uint8_t *bytes = redis_widen(call, &entry.value, offset / 8 + 1);
-        if (!bytes) return;
-        set_bits(bytes, offset, 1, bit);
-        if (!redis_put_again(call, &entry, there)) return;
-    }
+    if (!redis_string_open(call, call->arguments[1], &string)) return;
+    uint64_t former = get_bits(&string, offset, 1);
+    bool changes = bit != former || offset / 8 >= string.size;
+    if (changes && !write_bits(call, &string, offset, 1, bit)) return;
     myco_resp_integer(call->out, (int64_t)former);
 }
 
@@ -114,6 +124,22 @@ static unsigned mask_at(const struct range *range, int64_t at)
     return at == range->last / 8 ? mask & 0xff80u >> (range->last & 7) : mask;
 }
 
+/* Takes the next block off the front of `rest`. `block` counts its bits from *bytes. Returns false
+ * at the end of the range, or if the run cannot continue. */
+static bool next_block(struct redis_run *run, const struct redis_string *string, struct range *rest,
+    uint8_t buffer[BLOCK_SIZE], const uint8_t **bytes, struct range *block)
+{
+    if (rest->first > rest->last) return false;
+    int64_t start = rest->first / 8 * 8, last = start + BLOCK_SIZE * INT64_C(8) - 1;
+    if (last > rest->last) last = rest->last;
+    *block = (struct range){rest->first - start, last - start, true};
+    size_t size = (size_t)(block->last / 8 + 1);
+    if (!redis_work(run, size / 16)) return false;
+    *bytes = redis_string_view(&string->entry, (size_t)(start / 8), size, buffer);
+    rest->first = last + 1;
+    return true;
+}
+
 static int64_t count_ones(const uint8_t *bytes, const struct range *range)
 {
     int64_t count = 0;
@@ -129,18 +155,18 @@ static int64_t count_ones(const uint8_t *bytes, const struct range *range)
 
 void redis_do_bitcount(struct redis_call *call)
 {
-    struct redis_entry entry;
-    struct range range;
-    bool there;
+    struct redis_string string;
+    struct range range, block;
+    uint8_t buffer[BLOCK_SIZE];
+    const uint8_t *bytes;
+    int64_t count = 0;
     if (!read_range(call, 2, &range)) return;
-    if (call->count == 3) {
-        myco_resp_error(call->out, REDIS_SYNTAX);
-        return;
-    }
-    if (!redis_string(call, call->arguments[1], &entry, &there)) return;
+    if (!redis_string_open(call, call->arguments[1], &string)) return;
     bool is_backwards = range.first < 0 && range.first > range.last;
-    bool has_any = !is_backwards && place_range(&range, entry.value.size);
-    myco_resp_integer(call->out, has_any ? count_ones(entry.value.data, &range) : 0);
+    bool has_any = !is_backwards && place_range(&range, string.size);
+    while (has_any && next_block(call->run, &string, &range, buffer, &bytes, &block))
+        count += count_ones(bytes, &block);
+    myco_resp_integer(call->out, count);
 }
 
 /* -1: nowhere. */
@@ -153,23 +179,35 @@ static int64_t find_bit(const uint8_t *bytes, const struct range *range, bool bi
     return -1;
 }
 
+static int64_t search(
+    struct redis_run *run, const struct redis_string *string, struct range range, bool bit)
+{
+    uint8_t buffer[BLOCK_SIZE];
+    const uint8_t *bytes;
+    struct range block;
+    while (next_block(run, string, &range, buffer, &bytes, &block)) {
+        int64_t found = find_bit(bytes, &block, bit);
+        if (found >= 0) return range.first - 1 - block.last + found;
+    }
+    return -1;
+}
+
 /* Who names no end finds a zero behind the value. */
 void redis_do_bitpos(struct redis_call *call)
 {
-    struct redis_entry entry;
+    struct redis_string string;
     struct range range;
     int64_t bit;
-    bool there;
     if (!redis_integer(call, 2, &bit)) return;
     if (bit != 0 && bit != 1) {
         myco_resp_error(call->out, "ERR The bit argument must be 1 or 0.");
         return;
     }
-    if (!read_range(call, 3, &range) || !redis_string(call, call->arguments[1], &entry, &there))
+    if (!read_range(call, 3, &range) || !redis_string_open(call, call->arguments[1], &string))
         return;
-    int64_t found = there || bit ? -1 : 0;
-    if (place_range(&range, entry.value.size)) {
-        found = find_bit(entry.value.data, &range, bit);
+    int64_t found = string.exists || bit ? -1 : 0;
+    if (place_range(&range, string.size)) {
+        found = search(call->run, &string, range, bit);
         if (found < 0 && !bit && call->count < 5) found = range.last + 1;
     }
     myco_resp_integer(call->out, found);
@@ -179,17 +217,29 @@ void redis_do_bitpos(struct redis_call *call)
 
 enum operation { AND, OR, XOR, NOT, OPERATIONS };
 
-static void operate(enum operation operation, uint8_t *bytes, size_t size, struct myco_slice value)
+static void operate(enum operation operation, uint8_t *bytes, const uint8_t *other, size_t size)
 {
-    for (size_t i = 0; i < (operation == AND ? size : value.size); i++) {
-        unsigned byte = byte_at(value, i);
-        if (operation == AND)
-            bytes[i] &= (uint8_t)byte;
-        else if (operation == OR)
-            bytes[i] |= (uint8_t)byte;
-        else
-            bytes[i] ^= (uint8_t)byte;
+    if (operation == AND)
+        for (size_t i = 0; i < size; i++) bytes[i] &= other[i];
+    else if (operation == OR)
+        for (size_t i = 0; i < size; i++) bytes[i] |= other[i];
+    else
+        for (size_t i = 0; i < size; i++) bytes[i] ^= other[i];
+}
+
+/* Returns false if the run cannot continue. */
+static bool combine(struct redis_run *run, enum operation operation, uint8_t *bytes, size_t size,
+    const struct redis_entry *source)
+{
+    uint8_t block[BLOCK_SIZE];
+    size_t end = operation == AND ? size : redis_string_size(source);
+    for (size_t at = 0; at < end; at += BLOCK_SIZE) {
+        size_t count = end - at < BLOCK_SIZE ? end - at : BLOCK_SIZE;
+        if (!redis_work(run, count / 16)) return false;
+        redis_string_read(source, at, count, block);
+        operate(operation, bytes + at, block, count);
     }
+    return true;
 }
 
 static bool read_operation(const struct redis_call *call, enum operation *operation)
@@ -206,26 +256,26 @@ static bool read_operation(const struct redis_call *call, enum operation *operat
 void redis_do_bitop(struct redis_call *call)
 {
     struct redis_run *run = call->run;
-    struct redis_entry entry;
+    struct redis_string string;
     enum operation operation;
     size_t size = 0;
-    bool there;
     if (!read_operation(call, &operation)) return;
-    struct myco_slice *values =
-        (struct myco_slice *)(void *)redis_make(run, call->count * sizeof *values);
-    if (!values) return;
+    struct redis_entry *sources =
+        (struct redis_entry *)(void *)redis_make(run, call->count * sizeof *sources);
+    if (!sources) return;
     for (uint32_t i = 3; i < call->count; i++) {
-        if (!redis_string(call, call->arguments[i], &entry, &there)) return;
-        values[i] = entry.value;
-        if (entry.value.size > size) size = entry.value.size;
+        if (!redis_work(run, 10) || !redis_string_open(call, call->arguments[i], &string)) return;
+        sources[i] = string.entry;
+        if (string.size > size) size = string.size;
     }
     uint8_t *bytes = (uint8_t *)redis_make(run, size);
     if (!bytes) return;
     memset(bytes, operation == AND || operation == NOT ? 0xff : 0, size);
-    for (uint32_t i = 3; i < call->count; i++) operate(operation, bytes, size, values[i]);
+    for (uint32_t i = 3; i < call->count; i++)
+        if (!combine(run, operation, bytes, size, &sources[i])) return;
     struct myco_slice key = call->arguments[2];
     if (size && !redis_put(call, key, myco_bytes(bytes, size), redis_default_expiry(run))) return;
-    if (!size && redis_look(run, key, &entry)) redis_del(run, key);
+    if (!size && redis_look(run, key, &string.entry)) redis_del(run, key);
     myco_resp_integer(call->out, (int64_t)size);
 }
 
@@ -304,45 +354,47 @@ static bool compute(const struct field *field, int64_t former, int64_t *next)
     return field->overflow != FAIL;
 }
 
-/* `bytes` are those of the value, when it is written. Whether that became another. */
-static bool run_field(const struct redis_call *call, const struct field *field,
-    struct myco_slice value, uint8_t *bytes)
+/* Returns false if the run cannot continue. */
+static bool run_field(
+    struct redis_call *call, const struct field *field, struct redis_string *string)
 {
-    int64_t former = number_of(field, get_bits(value, field->offset, field->width)), next = former;
+    int64_t former = number_of(field, get_bits(string, field->offset, field->width)), next = former;
     if (field->what != GET && !compute(field, former, &next)) {
         myco_resp_null(call->out, call->run->version);
-        return false;
+        return true;
     }
-    if (bytes && next != former) set_bits(bytes, field->offset, field->width, (uint64_t)next);
     myco_resp_integer(call->out, field->what == ADD ? next : former);
-    return next != former;
+    return next == former || write_bits(call, string, field->offset, field->width, (uint64_t)next);
 }
 
 void redis_do_bitfield(struct redis_call *call)
 {
-    struct redis_entry entry;
+    struct redis_string string;
     struct field field = {.width = 1};
-    size_t count = 0, size = 0; /* size: bytes that are written to */
-    bool there;
+    size_t count = 0, write_count = 0, size = 0; /* size: bytes that are written to */
     for (uint32_t at = 2; at < call->count; count += field.what != NOTHING) {
         if (!read_field(call, &at, &field)) return;
         size_t end = (field.offset + field.width + 7) / 8;
-        if ((field.what == SET || field.what == ADD) && end > size) size = end;
+        if (field.what != SET && field.what != ADD) continue;
+        write_count++;
+        if (end > size) size = end;
     }
     if (size && call->command == REDIS_DO_bitfield_ro) {
         myco_resp_error(call->out, "ERR BITFIELD_RO only supports the GET subcommand");
         return;
     }
-    if (!redis_string(call, call->arguments[1], &entry, &there)) return;
-    bool changed = size > entry.value.size;
-    uint8_t *bytes = size ? redis_widen(call, &entry.value, size) : NULL;
-    if (size && !bytes) return;
-    if (changed && !redis_put_again(call, &entry, there)) return; /* or nothing is replied */
+    if (!redis_string_open(call, call->arguments[1], &string)) return;
+    string.write_count = write_count;
+    /* Whatever can be refused must be refused before the reply begins. */
+    if (size && !redis_string_fits(call, string.size)) return;
+    if (size > string.size && !redis_string_write(call, &string, size - 1, myco_bytes("", 1)))
+        return;
     myco_resp_array(call->out, count);
     field.overflow = WRAP;
-    for (uint32_t at = 2; at < call->count && read_field(call, &at, &field);)
-        if (field.what != NOTHING) changed |= run_field(call, &field, entry.value, bytes);
-    if (changed) redis_put_again(call, &entry, there);
+    for (uint32_t at = 2; at < call->count && read_field(call, &at, &field);) {
+        if (!redis_work(call->run, 10)) return;
+        if (field.what != NOTHING && !run_field(call, &field, &string)) return;
+    }
 }
 
 void redis_do_bitfield_ro(struct redis_call *call)

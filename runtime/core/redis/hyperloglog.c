@@ -12,7 +12,8 @@
 #include <math.h>
 #include <string.h>
 
-#include "core/redis/types.h"
+#include "core/redis/string_value.h"
+#include "core/redis/work.h"
 
 #define INDEX_BITS  14
 #define REGISTERS   (1u << INDEX_BITS)
@@ -22,6 +23,10 @@
 #define SPARSE_MAX  3000 /* bytes: what is longer becomes dense */
 #define SPARSE_RANK 32   /* likewise what has a higher register */
 #define NOT_KNOWN   0x80 /* in the last byte of the head */
+
+#define SKETCH_WORK 2000 /* Units of work for one pass over all registers. */
+#define SPLICED_MAX 32   /* With more elements, decoding a sparse value once is cheaper. */
+#define SPLIT_SIZE  5    /* A run splits into at most this many bytes. */
 
 struct sketch {
     uint8_t registers[REGISTERS];
@@ -55,10 +60,17 @@ static bool raise_to(struct sketch *sketch, unsigned index, unsigned rank)
     return true;
 }
 
-static bool add(struct sketch *sketch, struct myco_slice element)
+/* Returns the element's rank, and the register that it belongs to in *index. */
+static unsigned rank_of(struct myco_slice element, unsigned *index)
 {
     uint64_t hash = hash_of(element), rest = hash >> INDEX_BITS | UINT64_C(1) << (RANK_MAX - 1);
-    return raise_to(sketch, hash % REGISTERS, (unsigned)__builtin_ctzll(rest) + 1);
+    *index = hash % REGISTERS;
+    return (unsigned)__builtin_ctzll(rest) + 1;
+}
+
+static bool charge_element(struct redis_run *run, struct myco_slice element)
+{
+    return redis_work(run, 3 + element.size / 32);
 }
 
 /* ── values ── */
@@ -87,20 +99,40 @@ static bool merge_sparse(struct sketch *sketch, struct myco_reader in)
     return index == REGISTERS && !in.bad;
 }
 
-/* Adds what a key has. false: the reply says what is wrong with that. */
-static bool merge(struct redis_call *call, uint32_t argument, struct sketch *sketch,
-    struct redis_entry *entry, bool *there)
+/* Opens a key and reads its header. Returns false after replying with an error. */
+static bool open_value(struct redis_call *call, uint32_t argument, struct redis_string *string,
+    uint8_t head[HEAD_SIZE])
 {
-    if (!redis_string(call, call->arguments[argument], entry, there)) return false;
-    if (!*there) return true;
-    const uint8_t *bytes = entry->value.data;
-    size_t size = entry->value.size;
-    if (size < HEAD_SIZE || memcmp(bytes, "HYLL", 4) != 0 || bytes[4] > 1 ||
-        (!bytes[4] && size != DENSE_SIZE))
-        return redis_refuse(call, "WRONGTYPE Key is not a valid HyperLogLog string value.");
-    if (!bytes[4]) merge_dense(sketch, bytes + HEAD_SIZE);
-    return !bytes[4] || merge_sparse(sketch, myco_reader(bytes + HEAD_SIZE, size - HEAD_SIZE)) ||
+    if (!redis_string_open(call, call->arguments[argument], string)) return false;
+    redis_string_read(&string->entry, 0, HEAD_SIZE, head);
+    bool valid = string->size >= HEAD_SIZE && memcmp(head, "HYLL", 4) == 0 && head[4] <= 1 &&
+                 (head[4] || string->size == DENSE_SIZE);
+    return !string->exists || valid ||
+           redis_refuse(call, "WRONGTYPE Key is not a valid HyperLogLog string value.");
+}
+
+/* Adds what a key has. false: the reply says what is wrong with that. */
+static bool merge(
+    struct redis_call *call, uint32_t argument, struct sketch *sketch, struct redis_string *string)
+{
+    uint8_t head[HEAD_SIZE], buffer[DENSE_SIZE - HEAD_SIZE];
+    if (!redis_work(call->run, 10) || !open_value(call, argument, string, head)) return false;
+    if (!string->exists) return true;
+    if (!redis_work(call->run, SKETCH_WORK)) return false;
+    size_t size = string->size - HEAD_SIZE;
+    if (size > sizeof buffer && !redis_string_flatten(call->run, &string->entry)) return false;
+    const uint8_t *bytes = redis_string_view(&string->entry, HEAD_SIZE, size, buffer);
+    if (!head[4]) merge_dense(sketch, bytes);
+    return !head[4] || merge_sparse(sketch, myco_reader(bytes, size)) ||
            redis_refuse(call, "INVALIDOBJ Corrupted HLL object detected");
+}
+
+/* Writes one run of the sparse encoding, unless it is empty. Returns its end. */
+static uint8_t *write_run(uint8_t *to, unsigned rank, unsigned count)
+{
+    if (count > 64) *to++ = (uint8_t)(0x40 | (count - 1) >> 8);
+    if (count) *to++ = (uint8_t)(rank ? 0x80 | (rank - 1) << 2 | (count - 1) : count - 1);
+    return to;
 }
 
 /* Where it ends; NULL: it can't be sparse. */
@@ -111,8 +143,7 @@ static uint8_t *write_sparse(const struct sketch *sketch, uint8_t *to, const uin
         for (count = 1; count < most && index + count < REGISTERS; count++)
             if (sketch->registers[index + count] != rank) break;
         if (rank > SPARSE_RANK || to + (count > 64 ? 2 : 1) > end) return NULL;
-        if (count > 64) *to++ = (uint8_t)(0x40 | (count - 1) >> 8);
-        *to++ = (uint8_t)(rank ? 0x80 | (rank - 1) << 2 | (count - 1) : count - 1);
+        to = write_run(to, rank, count);
     }
     return to;
 }
@@ -127,17 +158,129 @@ static uint8_t *write_dense(const struct sketch *sketch, uint8_t *to)
     return to;
 }
 
-/* To the key that argument 1 is, which had that entry. */
-static bool put(
-    struct redis_call *call, const struct sketch *sketch, struct redis_entry *entry, bool there)
+static bool put(struct redis_call *call, const struct sketch *sketch, struct redis_string *string)
 {
     uint8_t bytes[DENSE_SIZE] = {'H', 'Y', 'L', 'L', [HEAD_SIZE - 1] = NOT_KNOWN};
     const uint8_t *end =
         sketch->dense ? NULL : write_sparse(sketch, bytes + HEAD_SIZE, bytes + SPARSE_MAX);
     bytes[4] = end != NULL;
     if (!end) end = write_dense(sketch, bytes + HEAD_SIZE);
-    entry->value = myco_bytes(bytes, (size_t)(end - bytes));
-    return redis_widen(call, &entry->value, 0) && redis_put_again(call, entry, there);
+    return redis_work(call->run, SKETCH_WORK) &&
+           redis_string_replace(call, string, myco_bytes(bytes, (size_t)(end - bytes)));
+}
+
+/* ── adding without decoding ── */
+
+struct sparse {
+    uint8_t bytes[SPARSE_MAX + SPLIT_SIZE];
+    size_t size;
+    bool changed;
+};
+
+/* Joins adjacent runs of equal nonzero rank that start in [at, end). */
+static void join_runs(struct sparse *sparse, size_t at, size_t end)
+{
+    uint8_t *bytes = sparse->bytes;
+    while (at < end && at + 1 < sparse->size) {
+        unsigned a = bytes[at], b = bytes[at + 1];
+        if (a & 0x80 && a >> 2 == b >> 2 && (a & 3) + (b & 3) + 2 <= 4) {
+            bytes[at] = (uint8_t)(a + (b & 3) + 1);
+            memmove(bytes + at + 1, bytes + at + 2, --sparse->size - at - 1);
+        } else {
+            at += a >> 6 == 1 ? 2 : 1;
+        }
+    }
+}
+
+/* Raises one register by splitting the run that holds it. Returns false if the value has to become
+ * dense, or is corrupt. */
+static bool raise_sparse(struct sparse *sparse, unsigned index, unsigned rank)
+{
+    uint8_t *bytes = sparse->bytes, split[SPLIT_SIZE];
+    size_t previous = HEAD_SIZE, at = HEAD_SIZE, width;
+    unsigned count;
+    for (;; index -= count, previous = at, at += width) {
+        if (at >= sparse->size) return false;
+        unsigned byte = bytes[at];
+        width = byte >> 6 == 1 ? 2 : 1;
+        if (at + width > sparse->size) return false;
+        count = 1 + (width == 2 ? (byte & 63) << 8 | bytes[at + 1] : byte & (byte & 0x80 ? 3 : 63));
+        if (index < count) break;
+    }
+    unsigned former = bytes[at] & 0x80 ? (bytes[at] >> 2 & 31u) + 1 : 0;
+    if (former >= rank) return true;
+    if (rank > SPARSE_RANK) return false;
+    uint8_t *end = write_run(write_run(split, former, index), rank, 1);
+    size_t size = (size_t)(write_run(end, former, count - index - 1) - split);
+    memmove(bytes + at + size, bytes + at + width, sparse->size - at - width);
+    memcpy(bytes + at, split, size);
+    sparse->size = sparse->size + size - width;
+    join_runs(sparse, previous, at + size);
+    sparse->changed = true;
+    return sparse->size <= SPARSE_MAX;
+}
+
+/* Adds the command's elements to a copy of a sparse or missing value. Returns false if that takes
+ * add_decoded() instead. */
+static bool add_sparse(
+    struct redis_call *call, const struct redis_string *string, struct sparse *sparse)
+{
+    static const uint8_t empty[] = {'H', 'Y', 'L', 'L', 1, [HEAD_SIZE] = 0x7f, 0xff};
+    if (call->count - 2 > SPLICED_MAX || string->size > SPARSE_MAX) return false;
+    sparse->size = string->exists ? string->size : sizeof empty;
+    sparse->changed = !string->exists;
+    if (string->exists)
+        redis_string_read(&string->entry, 0, string->size, sparse->bytes);
+    else
+        memcpy(sparse->bytes, empty, sizeof empty);
+    sparse->bytes[HEAD_SIZE - 1] |= NOT_KNOWN;
+    for (uint32_t i = 2; i < call->count; i++) {
+        unsigned index, rank = rank_of(call->arguments[i], &index);
+        if (!redis_work(call->run, sparse->size / 16) ||
+            !charge_element(call->run, call->arguments[i]) || !raise_sparse(sparse, index, rank))
+            return false;
+    }
+    return true;
+}
+
+/* Reads and writes only the registers of the command's elements. `flags` is the header's last byte. */
+static void add_dense(struct redis_call *call, struct redis_string *string, uint8_t flags)
+{
+    bool changed = false;
+    string->write_count = call->count - 2;
+    for (uint32_t i = 2; i < call->count; i++) {
+        if (!charge_element(call->run, call->arguments[i])) return;
+        unsigned index, rank = rank_of(call->arguments[i], &index), shift = index * 6 % 8;
+        size_t offset = HEAD_SIZE + index * 6 / 8, size = shift > 2 ? 2 : 1;
+        uint8_t bytes[2] = {0};
+        redis_string_read(&string->entry, offset, size, bytes);
+        unsigned word = bytes[0] | (unsigned)bytes[1] << 8;
+        if ((word >> shift & 63) >= rank) continue;
+        word = (word & ~(63u << shift)) | rank << shift;
+        bytes[0] = (uint8_t)word;
+        bytes[1] = (uint8_t)(word >> 8);
+        if (!redis_string_write(call, string, offset, myco_bytes(bytes, size))) return;
+        changed = true;
+    }
+    if (changed && !(flags & NOT_KNOWN)) {
+        flags |= NOT_KNOWN;
+        if (!redis_string_write(call, string, HEAD_SIZE - 1, myco_bytes(&flags, 1))) return;
+    }
+    myco_resp_integer(call->out, changed);
+}
+
+static void add_decoded(struct redis_call *call)
+{
+    struct sketch sketch = {0};
+    struct redis_string string;
+    if (!merge(call, 1, &sketch, &string)) return;
+    bool changed = !string.exists;
+    for (uint32_t i = 2; i < call->count; i++) {
+        if (!charge_element(call->run, call->arguments[i])) return;
+        unsigned index, rank = rank_of(call->arguments[i], &index);
+        changed |= raise_to(&sketch, index, rank);
+    }
+    if (!changed || put(call, &sketch, &string)) myco_resp_integer(call->out, changed);
 }
 
 /* ── the estimate ── */
@@ -186,33 +329,35 @@ static int64_t estimate(const struct sketch *sketch)
 
 void redis_do_pfadd(struct redis_call *call)
 {
-    struct sketch sketch = {0};
-    struct redis_entry entry;
-    bool there;
-    if (!merge(call, 1, &sketch, &entry, &there)) return;
-    bool changed = !there;
-    for (uint32_t i = 2; i < call->count; i++) changed |= add(&sketch, call->arguments[i]);
-    if (!changed || put(call, &sketch, &entry, there)) myco_resp_integer(call->out, changed);
+    struct redis_string string;
+    struct sparse sparse;
+    uint8_t head[HEAD_SIZE];
+    if (!open_value(call, 1, &string, head)) return;
+    if (string.exists && !head[4])
+        add_dense(call, &string, head[HEAD_SIZE - 1]);
+    else if (!add_sparse(call, &string, &sparse))
+        add_decoded(call);
+    else if (!sparse.changed ||
+             redis_string_replace(call, &string, myco_bytes(sparse.bytes, sparse.size)))
+        myco_resp_integer(call->out, sparse.changed);
 }
 
 /* It counts each time, and does not keep the count in the value: so it only reads. */
 void redis_do_pfcount(struct redis_call *call)
 {
     struct sketch sketch = {0};
-    struct redis_entry entry;
-    bool there;
+    struct redis_string string;
     for (uint32_t i = 1; i < call->count; i++)
-        if (!merge(call, i, &sketch, &entry, &there)) return;
-    myco_resp_integer(call->out, estimate(&sketch));
+        if (!merge(call, i, &sketch, &string)) return;
+    if (redis_work(call->run, SKETCH_WORK)) myco_resp_integer(call->out, estimate(&sketch));
 }
 
 void redis_do_pfmerge(struct redis_call *call)
 {
     struct sketch sketch = {0};
-    struct redis_entry entry, other;
-    bool there, other_there;
-    if (!merge(call, 1, &sketch, &entry, &there)) return;
+    struct redis_string string, other;
+    if (!merge(call, 1, &sketch, &string)) return;
     for (uint32_t i = 2; i < call->count; i++)
-        if (!merge(call, i, &sketch, &other, &other_there)) return;
-    if (put(call, &sketch, &entry, there)) myco_resp_text(call->out, "OK");
+        if (!merge(call, i, &sketch, &other)) return;
+    if (put(call, &sketch, &string)) myco_resp_text(call->out, "OK");
 }

@@ -1,6 +1,7 @@
 /* LCS: the longest sequence of bytes that two values have in common, with gaps. */
 #include "base/mem.h"
-#include "core/redis/types.h"
+#include "core/redis/string_value.h"
+#include "core/redis/work.h"
 
 #define CELLS_MAX (16u * 1024 * 1024) /* one length times the other: a turn of the loop is short */
 
@@ -17,8 +18,9 @@ static bool read_arguments(const struct redis_call *call, struct comparing *comp
     struct redis_entry a, b;
     redis_look(call->run, call->arguments[1], &a);
     redis_look(call->run, call->arguments[2], &b);
-    if (a.container || b.container)
+    if (!redis_is_string(&a) || !redis_is_string(&b))
         return redis_refuse(call, "ERR The specified keys must contain string values");
+    if (!redis_string_flatten(call->run, &a) || !redis_string_flatten(call->run, &b)) return false;
     *comparing = (struct comparing){
         .a = a.value.data, .b = b.value.data, .a_size = a.value.size, .b_size = b.value.size};
     for (uint32_t i = 3; i < call->count; i++) {
@@ -49,10 +51,11 @@ static unsigned length_at(const struct comparing *comparing, size_t i, size_t j)
     return i && j ? comparing->lengths[(i - 1) * comparing->b_size + j - 1] : 0;
 }
 
-static void fill(struct comparing *comparing)
+/* Stops early if the run cannot continue. */
+static void fill(struct redis_run *run, struct comparing *comparing)
 {
     uint16_t *next = comparing->lengths;
-    for (size_t i = 0; i < comparing->a_size; i++)
+    for (size_t i = 0; i < comparing->a_size && redis_work(run, 1 + comparing->b_size / 4); i++)
         for (size_t j = 0; j < comparing->b_size; j++) {
             unsigned up = length_at(comparing, i, j + 1), left = length_at(comparing, i + 1, j);
             bool same = comparing->a[i] == comparing->b[j];
@@ -105,6 +108,15 @@ static void tell_bytes(const struct redis_call *call, const struct comparing *co
     myco_resp_bytes(call->out, myco_bytes(common, length));
 }
 
+static void reply(const struct redis_call *call, const struct comparing *comparing)
+{
+    if (comparing->places) tell_places(call, comparing);
+    if (comparing->places || comparing->length_only)
+        myco_resp_integer(call->out, length_at(comparing, comparing->a_size, comparing->b_size));
+    else
+        tell_bytes(call, comparing);
+}
+
 void redis_do_lcs(struct redis_call *call)
 {
     struct comparing comparing = {0};
@@ -115,11 +127,7 @@ void redis_do_lcs(struct redis_call *call)
         call->run->status = MYCO_ENOMEM;
         return;
     }
-    fill(&comparing);
-    if (comparing.places) tell_places(call, &comparing);
-    if (comparing.places || comparing.length_only)
-        myco_resp_integer(call->out, length_at(&comparing, comparing.a_size, comparing.b_size));
-    else
-        tell_bytes(call, &comparing);
+    fill(call->run, &comparing);
+    if (!call->run->status) reply(call, &comparing);
     myco_free(comparing.lengths);
 }

@@ -6,7 +6,8 @@
 #include "base/locale.h"
 #include "core/internal.h"
 #include "core/redis/expiry.h"
-#include "core/redis/types.h"
+#include "core/redis/string_value.h"
+#include "core/redis/work.h"
 
 #define NUMBER_SIZE_MAX 24
 #define NUMBER_TEXT_MAX (5 * 1024) /* a long double has up to 4,933 digits */
@@ -16,54 +17,50 @@
 static void reply_value(const struct redis_call *call, bool there, const struct redis_entry *entry)
 {
     if (there)
-        myco_resp_bytes(call->out, entry->value);
+        redis_reply_string(call, entry, 0, redis_string_size(entry));
     else
         myco_resp_null(call->out, call->run->version);
 }
 
 void redis_do_get(struct redis_call *call)
 {
-    struct redis_entry entry;
-    bool there;
-    if (!redis_string(call, call->arguments[1], &entry, &there)) return;
-    reply_value(call, there, &entry);
+    struct redis_string string;
+    if (!redis_string_open(call, call->arguments[1], &string)) return;
+    reply_value(call, string.exists, &string.entry);
 }
 
 void redis_do_mget(struct redis_call *call)
 {
     struct redis_entry entry;
     myco_resp_array(call->out, call->count - 1);
-    for (uint32_t i = 1; i < call->count; i++) {
+    for (uint32_t i = 1; i < call->count && redis_work(call->run, 10); i++) {
         bool there = redis_look(call->run, call->arguments[i], &entry);
-        reply_value(call, there && !entry.container, &entry); /* of another type: none */
+        reply_value(call, there && redis_is_string(&entry), &entry); /* of another type: none */
     }
 }
 
 void redis_do_strlen(struct redis_call *call)
 {
-    struct redis_entry entry;
-    bool there;
-    if (redis_string(call, call->arguments[1], &entry, &there))
-        myco_resp_integer(call->out, (int64_t)entry.value.size);
+    struct redis_string string;
+    if (!redis_string_open(call, call->arguments[1], &string)) return;
+    myco_resp_integer(call->out, (int64_t)string.size);
 }
 
 /* From first to last, both included; negative ones are counted from the end. */
 void redis_do_getrange(struct redis_call *call)
 {
-    struct redis_entry entry;
+    struct redis_string string;
     int64_t first, last;
     if (!redis_integer(call, 2, &first) || !redis_integer(call, 3, &last)) return;
-    bool there;
-    if (!redis_string(call, call->arguments[1], &entry, &there)) return;
-    int64_t size = (int64_t)entry.value.size;
+    if (!redis_string_open(call, call->arguments[1], &string)) return;
+    int64_t size = (int64_t)string.size;
     bool backwards = first < 0 && last < 0 && first > last;
     if (first < 0) first = first < -size ? 0 : first + size;
     if (last < 0) last = last < -size ? 0 : last + size;
     if (last >= size) last = size - 1;
     bool none = backwards || !size || first > last;
-    const char *from = entry.value.data;
-    myco_resp_bytes(
-        call->out, none ? myco_bytes("", 0) : myco_bytes(from + first, (size_t)(last - first) + 1));
+    redis_reply_string(
+        call, &string.entry, none ? 0 : (size_t)first, none ? 0 : (size_t)(last - first) + 1);
 }
 
 void redis_do_substr(struct redis_call *call)
@@ -138,10 +135,11 @@ void redis_do_set(struct redis_call *call)
     struct redis_run *run = call->run;
     if (!read_setting(call, &setting)) return;
     bool there = looks(&setting) && redis_look(run, call->arguments[1], &entry);
-    if (entry.container && (setting.gives_former || setting.if_equal)) {
+    if (!redis_is_string(&entry) && (setting.gives_former || setting.if_equal)) {
         myco_resp_error(call->out, REDIS_WRONGTYPE);
         return;
     }
+    if (setting.if_equal && !redis_string_flatten(run, &entry)) return;
     bool refused = (setting.if_absent && there) || (setting.if_present && !there) ||
                    (setting.if_equal && !(there && is_equal(entry.value, *setting.if_equal)));
     uint64_t expires_ms = setting.has_time                ? setting.expires_ms
@@ -188,7 +186,8 @@ static bool put_all(struct redis_call *call)
 {
     uint64_t expires_ms = redis_default_expiry(call->run);
     for (uint32_t i = 1; i < call->count; i += 2)
-        if (!redis_put(call, call->arguments[i], call->arguments[i + 1], expires_ms)) {
+        if (!redis_work(call->run, 10) ||
+            !redis_put(call, call->arguments[i], call->arguments[i + 1], expires_ms)) {
             redis_draft_undo(&call->run->draft); /* all or none */
             return false;
         }
@@ -213,7 +212,7 @@ void redis_do_msetnx(struct redis_call *call)
     struct redis_entry entry;
     bool there = false;
     if (!are_pairs(call)) return;
-    for (uint32_t i = 1; i < call->count; i += 2)
+    for (uint32_t i = 1; i < call->count && redis_work(call->run, 10); i += 2)
         there |= redis_look(call->run, call->arguments[i], &entry);
     if (there || put_all(call)) myco_resp_integer(call->out, !there);
 }
@@ -222,27 +221,25 @@ void redis_do_msetnx(struct redis_call *call)
 
 void redis_do_getset(struct redis_call *call)
 {
-    struct redis_entry entry;
-    bool there;
-    if (!redis_string(call, call->arguments[1], &entry, &there)) return;
+    struct redis_string string;
+    if (!redis_string_open(call, call->arguments[1], &string)) return;
     uint64_t expires_ms = redis_default_expiry(call->run);
     if (redis_put(call, call->arguments[1], call->arguments[2], expires_ms))
-        reply_value(call, there, &entry);
+        reply_value(call, string.exists, &string.entry);
 }
 
 void redis_do_getdel(struct redis_call *call)
 {
-    struct redis_entry entry;
-    bool there;
-    if (!redis_string(call, call->arguments[1], &entry, &there)) return;
-    reply_value(call, there, &entry);
-    if (there) redis_del(call->run, call->arguments[1]);
+    struct redis_string string;
+    if (!redis_string_open(call, call->arguments[1], &string)) return;
+    reply_value(call, string.exists, &string.entry);
+    if (string.exists) redis_del(call->run, call->arguments[1]);
 }
 
 /* getex KEY [EX seconds | … | PERSIST] */
 void redis_do_getex(struct redis_call *call)
 {
-    struct redis_entry entry;
+    struct redis_string string;
     unsigned how;
     uint64_t expires_ms = 0;
     bool persists = call->count == 3 && redis_is_word(call->arguments[2], "persist");
@@ -252,57 +249,27 @@ void redis_do_getex(struct redis_call *call)
         return;
     }
     if (has_time && !redis_read_time(call, 3, how, true, &expires_ms)) return;
-    bool there;
-    if (!redis_string(call, call->arguments[1], &entry, &there)) return;
-    bool changes = there && (has_time || (persists && entry.expires_ms));
-    if (changes && !put_or_drop(call, entry.value, expires_ms)) return;
-    reply_value(call, there, &entry);
+    if (!redis_string_open(call, call->arguments[1], &string)) return;
+    bool changes = string.exists && (has_time || (persists && string.entry.expires_ms));
+    if (changes && !(redis_string_flatten(call->run, &string.entry) &&
+                       put_or_drop(call, string.entry.value, expires_ms)))
+        return;
+    reply_value(call, string.exists, &string.entry);
 }
 
 void redis_do_append(struct redis_call *call)
 {
-    struct redis_entry entry;
-    struct redis_run *run = call->run;
+    struct redis_string string;
     struct myco_slice more = call->arguments[2];
-    bool there;
-    if (!redis_string(call, call->arguments[1], &entry, &there)) return;
-    size_t size = entry.value.size + more.size;
-    uint64_t expires_ms = there ? entry.expires_ms : redis_default_expiry(run);
-    if (!there || more.size) {
-        char *made = redis_make(run, size);
-        if (!made) return;
-        if (entry.value.size) memcpy(made, entry.value.data, entry.value.size);
-        if (more.size) memcpy(made + entry.value.size, more.data, more.size);
-        if (!redis_put(call, call->arguments[1], myco_bytes(made, size), expires_ms)) return;
-    }
-    myco_resp_integer(call->out, (int64_t)size);
-}
-
-uint8_t *redis_widen(struct redis_call *call, struct myco_slice *value, size_t size)
-{
-    uint32_t size_max = call->run->core->options.value_size_max;
-    if (size < value->size) size = value->size;
-    if (size > size_max) {
-        myco_resp_error(call->out, "ERR string exceeds maximum allowed size: %u bytes", size_max);
-        return NULL;
-    }
-    uint8_t *bytes = (uint8_t *)redis_make(call->run, size);
-    if (!bytes) return NULL;
-    if (value->size) memcpy(bytes, value->data, value->size);
-    memset(bytes + value->size, 0, size - value->size);
-    *value = myco_bytes(bytes, size);
-    return bytes;
-}
-
-bool redis_put_again(struct redis_call *call, const struct redis_entry *entry, bool there)
-{
-    uint64_t expires_ms = there ? entry->expires_ms : redis_default_expiry(call->run);
-    return redis_put(call, call->arguments[1], entry->value, expires_ms);
+    if (!redis_string_open(call, call->arguments[1], &string)) return;
+    bool changes = !string.exists || more.size;
+    if (changes && !redis_string_write(call, &string, string.size, more)) return;
+    myco_resp_integer(call->out, (int64_t)string.size);
 }
 
 void redis_do_setrange(struct redis_call *call)
 {
-    struct redis_entry entry;
+    struct redis_string string;
     struct myco_slice part = call->arguments[3];
     int64_t offset;
     if (!redis_integer(call, 2, &offset)) return;
@@ -310,41 +277,21 @@ void redis_do_setrange(struct redis_call *call)
         myco_resp_error(call->out, "ERR offset is out of range");
         return;
     }
-    bool there;
-    if (!redis_string(call, call->arguments[1], &entry, &there)) return;
-    size_t size = entry.value.size;
-    if (!part.size) {
-        myco_resp_integer(call->out, (int64_t)size);
-        return;
-    }
-    uint8_t *bytes = redis_widen(call, &entry.value, (size_t)offset + part.size);
-    if (!bytes) return;
-    memcpy(bytes + offset, part.data, part.size);
-    if (redis_put_again(call, &entry, there))
-        myco_resp_integer(call->out, (int64_t)entry.value.size);
+    if (!redis_string_open(call, call->arguments[1], &string)) return;
+    if (part.size && !redis_string_write(call, &string, (size_t)offset, part)) return;
+    myco_resp_integer(call->out, (int64_t)string.size);
 }
 
 /* ── counters ── */
 
-/* Its time to live stays. */
-static bool put_number(struct redis_call *call, const struct redis_entry *entry, bool there,
-    const char *text, size_t size)
-{
-    uint64_t expires_ms = there ? entry->expires_ms : redis_default_expiry(call->run);
-    char *made = redis_make(call->run, size);
-    if (!made) return false;
-    memcpy(made, text, size);
-    return redis_put(call, call->arguments[1], myco_bytes(made, size), expires_ms);
-}
-
+/* A paged string is too long to be a number. Its entry.value is empty, which is no number either. */
 static void add(struct redis_call *call, int64_t more)
 {
-    struct redis_entry entry;
+    struct redis_string string;
     char text[NUMBER_SIZE_MAX];
     int64_t number = 0;
-    bool there;
-    if (!redis_string(call, call->arguments[1], &entry, &there)) return;
-    if (there && !myco_resp_number(entry.value, &number)) {
+    if (!redis_string_open(call, call->arguments[1], &string)) return;
+    if (string.exists && !myco_resp_number(string.entry.value, &number)) {
         myco_resp_error(call->out, REDIS_NO_INTEGER);
         return;
     }
@@ -353,7 +300,8 @@ static void add(struct redis_call *call, int64_t more)
         return;
     }
     int size = snprintf(text, sizeof text, "%lld", (long long)number);
-    if (put_number(call, &entry, there, text, (size_t)size)) myco_resp_integer(call->out, number);
+    if (redis_string_replace(call, &string, myco_bytes(text, (size_t)size)))
+        myco_resp_integer(call->out, number);
 }
 
 void redis_do_incr(struct redis_call *call)
@@ -435,13 +383,11 @@ bool redis_add_fraction(struct redis_call *call, const struct myco_slice *before
 
 void redis_do_incrbyfloat(struct redis_call *call)
 {
-    struct redis_entry entry;
+    struct redis_string string;
     struct myco_slice sum;
-    bool there;
-    if (!redis_string(call, call->arguments[1], &entry, &there)) return;
-    uint64_t expires_ms = there ? entry.expires_ms : redis_default_expiry(call->run);
-    if (redis_add_fraction(call, there ? &entry.value : NULL, call->arguments[2],
+    if (!redis_string_open(call, call->arguments[1], &string)) return;
+    if (redis_add_fraction(call, string.exists ? &string.entry.value : NULL, call->arguments[2],
             "ERR value is not a valid float", &sum) &&
-        redis_put(call, call->arguments[1], sum, expires_ms))
+        redis_string_replace(call, &string, sum))
         myco_resp_bytes(call->out, sum);
 }

@@ -1,0 +1,116 @@
+/* Reading and editing the value of a string key, whether it is plain or paged. */
+#include "core/redis/string_value.h"
+
+#include <string.h>
+
+#include "core/internal.h"
+#include "core/redis/work.h"
+
+#define BYTES_PER_UNIT 64 /* Bytes copied per unit of work. */
+
+size_t redis_string_size(const struct redis_entry *entry)
+{
+    return entry->value.size;
+}
+
+void redis_string_read(const struct redis_entry *entry, size_t offset, size_t size, void *out)
+{
+    size_t length = redis_string_size(entry);
+    size_t present = offset >= length ? 0 : size < length - offset ? size : length - offset;
+    if (present) memcpy(out, (const char *)entry->value.data + offset, present);
+    if (present < size) memset((char *)out + present, 0, size - present);
+}
+
+const uint8_t *redis_string_view(
+    const struct redis_entry *entry, size_t offset, size_t size, uint8_t *buffer)
+{
+    if (!entry->container) return (const uint8_t *)entry->value.data + offset;
+    redis_string_read(entry, offset, size, buffer);
+    return buffer;
+}
+
+bool redis_string_flatten(struct redis_run *run, struct redis_entry *entry)
+{
+    if (!entry->container || !redis_is_string(entry)) return true;
+    size_t size = redis_string_size(entry);
+    char *bytes = redis_work(run, size / BYTES_PER_UNIT) ? redis_make(run, size) : NULL;
+    if (!bytes) return false;
+    redis_string_read(entry, 0, size, bytes);
+    entry->value = myco_bytes(bytes, size);
+    entry->container = NULL;
+    return true;
+}
+
+void redis_reply_string(
+    const struct redis_call *call, const struct redis_entry *entry, size_t offset, size_t size)
+{
+    struct myco_buf *out = call->out;
+    if (!redis_work(call->run, size / BYTES_PER_UNIT)) return;
+    if (!entry->container) {
+        myco_resp_bytes(
+            out, myco_bytes(size ? (const char *)entry->value.data + offset : "", size));
+        return;
+    }
+    myco_buf_printf(out, "$%zu\r\n", size);
+    if (!myco_buf_reserve(out, size + 2)) return;
+    redis_string_read(entry, offset, size, out->data + out->size);
+    out->size += size;
+    myco_buf_bytes(out, "\r\n", 2);
+}
+
+bool redis_string_open(struct redis_call *call, struct myco_slice key, struct redis_string *string)
+{
+    string->exists = redis_look(call->run, key, &string->entry);
+    if (!redis_is_string(&string->entry)) return redis_refuse(call, REDIS_WRONGTYPE);
+    string->key = key;
+    string->size = redis_string_size(&string->entry);
+    string->write_count = 1;
+    string->copy = NULL;
+    return true;
+}
+
+bool redis_string_fits(const struct redis_call *call, size_t size)
+{
+    uint32_t size_max = call->run->core->options.value_size_max;
+    if (size <= size_max) return true;
+    myco_resp_error(call->out, "ERR string exceeds maximum allowed size: %u bytes", size_max);
+    return false;
+}
+
+/* Makes `copy`, from redis_make(), the key's value. */
+static bool put_copy(struct redis_call *call, struct redis_string *string, char *copy, size_t size)
+{
+    struct redis_entry *entry = &string->entry;
+    if (!string->exists) entry->expires_ms = redis_default_expiry(call->run);
+    entry->value = myco_bytes(copy, size);
+    entry->container = NULL;
+    string->copy = (uint8_t *)copy;
+    string->size = size;
+    string->exists = true;
+    return redis_put(call, string->key, entry->value, entry->expires_ms);
+}
+
+bool redis_string_replace(
+    struct redis_call *call, struct redis_string *string, struct myco_slice value)
+{
+    char *copy = redis_make(call->run, value.size);
+    if (!copy) return false;
+    if (value.size) memcpy(copy, value.data, value.size);
+    return put_copy(call, string, copy, value.size);
+}
+
+bool redis_string_write(
+    struct redis_call *call, struct redis_string *string, size_t offset, struct myco_slice bytes)
+{
+    size_t end = offset + bytes.size, size = end > string->size ? end : string->size;
+    if (!redis_string_fits(call, size)) return false;
+    if (!string->copy || size > string->size) {
+        if (!redis_work(call->run, size / BYTES_PER_UNIT)) return false;
+        char *copy = redis_make(call->run, size);
+        if (!copy) return false;
+        redis_string_read(&string->entry, 0, size, copy);
+        if (!put_copy(call, string, copy, size)) return false;
+    }
+    if (bytes.size) memcpy(string->copy + offset, bytes.data, bytes.size);
+    return true;
+}

@@ -134,7 +134,8 @@ describe("the redis module's strings", function()
   end)
 
   it("keep their edits and TTL over a restart", function()
-    compare { { "set", "a", text(5000), "exat", "4000000000" }, { "append", "a", "x" }, { "setbit", "a", "99999", "1" } }
+    compare { { "set", "a", text(5000), "exat", "4000000000" }, { "append", "a", "x" } }
+    compare { { "setbit", "a", "49999", "1" } }
     ours:close()
     helper.stop_node(node)
     start()
@@ -143,8 +144,8 @@ describe("the redis module's strings", function()
 
   it("count bits from a start to the end", function() -- The Redis beside these specs may predate this form.
     ours:ask("set", "a", "foobar")
-    for start, count in pairs { [0] = ":26", [1] = ":22", [-1] = ":4", [-99] = ":26", [6] = ":0" } do
-      assert.equal(count, ours:ask("bitcount", "a", start))
+    for first, count in pairs { [0] = ":26", [1] = ":22", [-1] = ":4", [-99] = ":26", [6] = ":0" } do
+      assert.equal(count, ours:ask("bitcount", "a", first))
     end
   end)
 

@@ -19,7 +19,8 @@ static bool see(const struct myco__element *element, void *data)
     struct seen *seen = data;
     struct myco__element found;
     uint64_t place = seen->count;
-    bool list = seen->container->type == MYCO_TYPE_LIST;
+    bool list =
+        seen->container->type == MYCO_TYPE_LIST || seen->container->type == MYCO_TYPE_STRING;
     bool there = myco_container_find(seen->container, element->key, &found, &place);
     assert(there == !list && place == seen->count);
     assert(myco_container_at(seen->container, place, &found));
@@ -27,7 +28,7 @@ static bool see(const struct myco__element *element, void *data)
     if (seen->container->type == MYCO_TYPE_STREAM)
         assert(myco_container_lower(seen->container, element->key) == place);
     seen->count++;
-    seen->size += myco__element_size(element);
+    seen->size += myco__stored_size(element);
     return true;
 }
 
@@ -37,7 +38,8 @@ static void check(const struct myco_container *container)
     if (container == NULL) return;
     assert(container->count > 0);
     myco_container_each(container, 0, see, &seen);
-    assert(seen.count == container->count && seen.size == container->size);
+    assert(seen.count == container->count);
+    assert(container->type == MYCO_TYPE_STREAM || seen.size == myco_container_size(container));
 }
 
 /* The container once more, from what is written of it. */

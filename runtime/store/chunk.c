@@ -1,22 +1,44 @@
 /* The memory of chunks, and elements as bytes. */
 #include "store/chunk.h"
 
+#include <endian.h>
+
 #include "base/assert.h"
 #include "base/hash.h"
 #include "store/table_internal.h"
 
+#define SIZE_STEP    128 /* few sizes keep slabs full while chunks grow and shrink */
+#define FREE_FOR_NEW (2 * MYCO__CHUNK_LINKS)
+
 /* ── References ──────────────────────────────────────────────────────────────────────────────── */
 
-static void chunk_free(struct myco__chunks *chunks, struct myco__chunk *chunk)
+size_t myco__chunk_capacity(size_t size)
 {
-    myco__slabs_free(chunks->slabs, chunk, sizeof(*chunk) + chunk->size);
+    if (size > MYCO__LEAF_SIZE) return size;
+    return (MYCO__CHUNK_HEAD + size + SIZE_STEP - 1) / SIZE_STEP * SIZE_STEP - MYCO__CHUNK_HEAD;
+}
+
+struct myco__chunk *myco__chunk_new(struct myco__chunks *chunks, size_t size, unsigned level)
+{
+    size_t capacity = myco__chunk_capacity(size), budget = FREE_FOR_NEW + size / SIZE_STEP;
+    if (chunks->dead != NULL) myco__chunks_free_some(chunks, &budget);
+    struct myco__chunk *chunk = myco__slabs_alloc(chunks->slabs, sizeof(*chunk) + capacity);
+    if (chunk == NULL) return NULL;
+    *chunk =
+        (struct myco__chunk){.refs = 1, .capacity = (uint32_t)capacity, .level = (uint8_t)level};
+    return chunk;
+}
+
+void myco__chunk_free(struct myco__chunks *chunks, struct myco__chunk *chunk)
+{
+    myco__slabs_free(chunks->slabs, chunk, sizeof(*chunk) + chunk->capacity);
 }
 
 void myco__chunk_drop(struct myco__chunks *chunks, struct myco__chunk *chunk)
 {
     if (chunk == NULL || --chunk->refs > 0) return;
     if (chunk->level == 0) {
-        chunk_free(chunks, chunk);
+        myco__chunk_free(chunks, chunk);
         return;
     }
     chunk->dead = chunks->dead;
@@ -30,11 +52,12 @@ bool myco__chunks_free_some(struct myco__chunks *chunks, size_t *budget)
         struct myco__chunk *chunk = chunks->dead;
         const struct myco__link *links = myco__chunk_links(chunk);
         chunks->dead = chunk->dead;
+        for (unsigned i = 0; i < chunk->count; i++) __builtin_prefetch(links[i].chunk, 1);
         for (unsigned i = 0; i < chunk->count; i++) {
             myco__chunk_drop(chunks, links[i].chunk);
             myco__slabs_spend(chunks->slabs, budget);
         }
-        chunk_free(chunks, chunk);
+        myco__chunk_free(chunks, chunk);
     }
     return true;
 }
@@ -102,6 +125,19 @@ const uint8_t *myco__element_read(
     return at + key_size + value_size;
 }
 
+size_t myco__stored_size(const struct myco__element *element)
+{
+    return myco__element_size(element) - (element->value.size == 0);
+}
+
+uint8_t *myco__stored_write(uint8_t *to, const struct myco__element *element)
+{
+    if (element->value.size > 0) return myco__element_write(to, element);
+    to = myco__number_write(to, element->key.size * 2 + 1);
+    if (element->key.size > 0) memcpy(to, element->key.data, element->key.size);
+    return to + element->key.size;
+}
+
 /* As numbers without a sign that have the order of the scores; both zeros are one. */
 static uint64_t score_rank(struct myco_slice value)
 {
@@ -117,6 +153,10 @@ static uint64_t key_rank(struct myco_slice key)
 {
     const uint8_t *bytes = key.data;
     uint64_t rank = 0;
+    if (key.size >= sizeof(rank)) {
+        memcpy(&rank, bytes, sizeof(rank));
+        return be64toh(rank);
+    }
     for (size_t i = 0; i < sizeof(rank); i++) rank = rank << 8 | (i < key.size ? bytes[i] : 0);
     return rank;
 }

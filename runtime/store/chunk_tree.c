@@ -1,322 +1,175 @@
-/* Trees of chunks: looking, and making the next version.
+/* Changing a tree of chunks.
  *
- * A change goes down one path and comes back with up to three chunks for the one that it took;
- * where links become too many they are shared out, where few are left neighbours join. What is put
- * at either end leaves full chunks behind it: lists and what comes in order take no more than they
- * must. */
+ * A change follows one path from the root, copies each shared chunk on it, and edits the rest in
+ * place. A leaf that overflows is split, and small neighbours are merged. An insertion at either end
+ * of the tree leaves full chunks behind, so lists and ordered input waste no space.
+ *
+ * When memory runs out, every link in the tree is either valid or NULL, so the tree can be dropped. */
 #include "base/assert.h"
 #include "store/chunk.h"
-#include "store/table_internal.h"
 
-#define PIECES_MAX 3
+#define SIBLINGS_MAX    2
+#define LEAF_MERGE_MAX  (MYCO__LEAF_SIZE * 3 / 4)
+#define INNER_MERGE_MAX (MYCO__CHUNK_LINKS * 3 / 4)
 
-/* Chunks that take the place of one, in order. */
-struct pieces {
-    struct myco__link links[PIECES_MAX];
+/* New subtrees that follow the one that was split. */
+struct siblings {
+    struct myco__link links[SIBLINGS_MAX];
     unsigned count;
 };
 
-struct work {
+struct change {
     struct myco__chunks *chunks;
     enum myco__order order;
-    bool instead, first, last; /* first, last: the element comes to that end of the whole tree */
-    const struct myco__element *element;
+    const struct myco__cursor *cursor;
+    const struct myco__element *element; /* NULL: nothing is inserted */
+    bool removes;
+    bool first, last; /* the path has kept to that edge of the tree so far */
 };
 
-/* ── Looking ─────────────────────────────────────────────────────────────────────────────────── */
+/* ── Chunks ──────────────────────────────────────────────────────────────────────────────────── */
 
-static const uint8_t *chunk_end(const struct myco__chunk *leaf)
+/* Recomputes a link from its chunk. */
+static void summarize(const struct change *change, struct myco__link *link)
 {
-    return myco__chunk_bytes(leaf) + leaf->size;
-}
-
-static const uint8_t *element_next(
-    const struct myco__chunk *leaf, const uint8_t *at, struct myco__element *element)
-{
-    at = myco__element_read(at, chunk_end(leaf), element);
-    MYCO_ASSERT(at != NULL);
-    return at;
-}
-
-static const uint8_t *element_skip(
-    const struct myco__chunk *leaf, const uint8_t *at, uint64_t count)
-{
-    struct myco__element element;
-    while (count-- > 0) at = element_next(leaf, at, &element);
-    return at;
-}
-
-uint64_t myco__tree_count(const struct myco__chunk *top)
-{
-    if (top == NULL || top->level == 0) return top != NULL ? top->count : 0;
-    uint64_t count = 0;
-    for (unsigned i = 0; i < top->count; i++) count += myco__chunk_links(top)[i].count;
-    return count;
-}
-
-uint64_t myco__tree_size(const struct myco__chunk *top)
-{
-    if (top == NULL || top->level == 0) return top != NULL ? top->size : 0;
-    uint64_t size = 0;
-    for (unsigned i = 0; i < top->count; i++) size += myco__chunk_links(top)[i].size;
-    return size;
-}
-
-void myco__tree_at(const struct myco__chunk *top, uint64_t place, struct myco__element *element)
-{
-    while (top->level > 0) {
-        const struct myco__link *link = myco__chunk_links(top);
-        while (place >= link->count) place -= link++->count;
-        top = link->chunk;
-    }
-    element_next(top, element_skip(top, myco__chunk_bytes(top), place), element);
-}
-
-static int compare_keys(struct myco_slice a, struct myco_slice b)
-{
-    size_t size = a.size < b.size ? a.size : b.size;
-    int order = size > 0 ? memcmp(a.data, b.data, size) : 0;
-    return order != 0 ? order : (a.size > b.size) - (a.size < b.size);
-}
-
-/* Whether the first element below a link stands behind (rank, key). */
-static bool begins_behind(const struct myco__link *link, uint64_t rank, struct myco_slice key)
-{
-    if (link->rank != rank) return link->rank > rank;
-    struct myco__element first;
-    myco__tree_at(link->chunk, 0, &first);
-    return compare_keys(first.key, key) > 0;
-}
-
-static bool find_key(const struct myco__chunk *leaf, struct myco_slice key, uint64_t *place,
-    struct myco__element *element)
-{
-    const uint8_t *at = myco__chunk_bytes(leaf);
-    for (unsigned i = 0; i < leaf->count; i++) {
-        at = element_next(leaf, at, element);
-        if (element->key.size != key.size) continue;
-        if (key.size > 0 && memcmp(element->key.data, key.data, key.size) != 0) continue;
-        *place += i;
-        return true;
-    }
-    return false;
-}
-
-/* Elements are hashed only when the key is not there. */
-static bool find_in_leaf(const struct myco__chunk *leaf, enum myco__order order, uint64_t rank,
-    struct myco_slice key, uint64_t *place, struct myco__element *element)
-{
-    if (order != MYCO__BY_SCORE && find_key(leaf, key, place, element)) return true;
-    if (order == MYCO__BY_PLACE) {
-        *place += leaf->count;
-        return false;
-    }
-    const uint8_t *at = myco__chunk_bytes(leaf);
-    for (unsigned i = 0; i < leaf->count; i++, ++*place) {
-        at = element_next(leaf, at, element);
-        uint64_t there = myco__element_rank(order, element);
-        int behind = there != rank ? (there > rank ? 1 : -1) : compare_keys(element->key, key);
-        if (behind >= 0) return behind == 0;
-    }
-    return false;
-}
-
-bool myco__tree_find(const struct myco__chunk *top, enum myco__order order, uint64_t rank,
-    struct myco_slice key, uint64_t *place, struct myco__element *element)
-{
-    *place = 0;
-    while (top != NULL && top->level > 0) {
-        const struct myco__link *links = myco__chunk_links(top);
-        unsigned low = 0, high = top->count; /* the last that does not begin behind it, or 0 */
-        while (high - low > 1) {
-            unsigned middle = (low + high) / 2;
-            if (begins_behind(&links[middle], rank, key))
-                high = middle;
-            else
-                low = middle;
-        }
-        for (unsigned i = 0; i < low; i++) *place += links[i].count;
-        top = links[low].chunk;
-    }
-    return top != NULL && find_in_leaf(top, order, rank, key, place, element);
-}
-
-bool myco__tree_each(const struct myco__chunk *top, uint64_t from, myco__element_cb cb, void *data)
-{
-    if (top == NULL) return true;
-    if (top->level > 0) {
-        const struct myco__link *links = myco__chunk_links(top);
-        for (unsigned i = 0; i < top->count; i++) {
-            if (from >= links[i].count) {
-                from -= links[i].count;
-                continue;
-            }
-            if (!myco__tree_each(links[i].chunk, from, cb, data)) return false;
-            from = 0;
-        }
-        return true;
-    }
-    if (from >= top->count) return true;
-    const uint8_t *at = element_skip(top, myco__chunk_bytes(top), from);
-    for (uint64_t i = from; i < top->count; i++) {
-        struct myco__element element;
-        at = element_next(top, at, &element);
-        if (!cb(&element, data)) return false;
-    }
-    return true;
-}
-
-/* ── Making chunks ───────────────────────────────────────────────────────────────────────────── */
-
-static struct myco__chunk *chunk_new(struct myco__chunks *chunks, size_t size, uint64_t count)
-{
-    struct myco__chunk *chunk = myco__slabs_alloc(chunks->slabs, sizeof(*chunk) + size);
-    if (chunk == NULL) return NULL;
-    *chunk = (struct myco__chunk){.refs = 1, .size = (uint32_t)size, .count = (uint16_t)count};
-    return chunk;
-}
-
-static struct myco__link link_to(enum myco__order order, struct myco__chunk *chunk)
-{
-    struct myco__link link = {
-        .chunk = chunk, .count = myco__tree_count(chunk), .size = myco__tree_size(chunk)};
-    if (order == MYCO__BY_PLACE) return link;
-    if (chunk->level > 0) {
-        link.rank = myco__chunk_links(chunk)->rank;
-    } else {
+    const struct myco__chunk *chunk = link->chunk;
+    if (chunk->level == 0) {
         struct myco__element first;
-        element_next(chunk, myco__chunk_bytes(chunk), &first);
-        link.rank = myco__element_rank(order, &first);
+        myco__stored_read(myco__chunk_bytes(chunk), &first);
+        link->rank = myco__element_rank(change->order, &first);
+        link->count = chunk->count;
+        link->size = chunk->size;
+        return;
     }
-    return link;
+    const struct myco__link *links = myco__chunk_links(chunk);
+    *link = (struct myco__link){.chunk = link->chunk, .rank = links[0].rank};
+    for (unsigned i = 0; i < chunk->count; i++) {
+        link->count += links[i].count;
+        link->size += links[i].size;
+    }
 }
 
-/* Bytes of whole elements. */
-struct run {
-    const uint8_t *bytes;
-    size_t size;
-    uint64_t count;
-};
-
-/* A leaf of what stands before the element, the element (NULL: none), and what stands behind it.
- * Nothing of all that is no piece. */
-static int add_leaf(struct work *work, struct run before, const struct myco__element *element,
-    struct run behind, struct pieces *pieces)
+/* Whether a chunk can hold `size` bytes without wasting more than half of its memory. */
+static bool suits(const struct myco__chunk *chunk, size_t size)
 {
-    size_t size = before.size + behind.size + (element ? myco__element_size(element) : 0);
-    uint64_t count = before.count + behind.count + (element != NULL);
-    if (count == 0) return 0;
-    struct myco__chunk *leaf = chunk_new(work->chunks, size, count);
-    if (leaf == NULL) return MYCO_ENOMEM;
-    uint8_t *to = (uint8_t *)(leaf + 1);
-    memcpy(to, before.bytes, before.size);
-    to += before.size;
-    if (element != NULL) to = myco__element_write(to, element);
-    memcpy(to, behind.bytes, behind.size);
-    pieces->links[pieces->count++] = link_to(work->order, leaf);
+    return size <= chunk->capacity &&
+           (size * 2 >= chunk->capacity || myco__chunk_capacity(size) == chunk->capacity);
+}
+
+static void drop_links(const struct change *change, const struct myco__link *links, unsigned count)
+{
+    for (unsigned i = 0; i < count; i++) myco__chunk_drop(change->chunks, links[i].chunk);
+}
+
+/* Makes an inner chunk unshared. */
+static int own(const struct change *change, struct myco__link *link)
+{
+    struct myco__chunk *shared = link->chunk;
+    if (shared->refs == 1) return 0;
+    struct myco__chunk *copy = myco__chunk_new(change->chunks, shared->size, shared->level);
+    if (copy == NULL) return MYCO_ENOMEM;
+    const struct myco__link *links = myco__chunk_links(shared);
+    copy->size = shared->size;
+    copy->count = shared->count;
+    memcpy(myco__chunk_links(copy), links, shared->size);
+    for (unsigned i = 0; i < copy->count; i++) links[i].chunk->refs++;
+    myco__chunk_drop(change->chunks, shared);
+    link->chunk = copy;
     return 0;
 }
 
-/* Takes a chunk: its links are the caller's now. */
-static unsigned links_take(
-    struct myco__chunks *chunks, struct myco__chunk *chunk, struct myco__link *links)
+/* Makes `link` an inner chunk with these links, which it takes even without memory. The link's
+ * former chunk, if any, is unshared and has given up its own links. */
+static int store_links(const struct change *change, struct myco__link *link,
+    const struct myco__link *links, unsigned count, unsigned level)
 {
-    unsigned count = chunk->count;
-    memcpy(links, myco__chunk_links(chunk), count * sizeof(*links));
-    if (chunk->refs == 1) {
-        myco__slabs_free(chunks->slabs, chunk, sizeof(*chunk) + chunk->size);
-        return count;
+    struct myco__chunk *chunk = link->chunk;
+    size_t size = count * sizeof(*links);
+    if (chunk == NULL || count == 0 || !suits(chunk, size)) {
+        if (chunk != NULL) myco__chunk_free(change->chunks, chunk);
+        chunk = count > 0 ? myco__chunk_new(change->chunks, size, level) : NULL;
     }
-    chunk->refs--;
-    for (unsigned i = 0; i < count; i++) links[i].chunk->refs++;
-    return count;
-}
-
-static void links_drop(struct myco__chunks *chunks, const struct myco__link *links, unsigned count)
-{
-    for (unsigned i = 0; i < count; i++) myco__chunk_drop(chunks, links[i].chunk);
-}
-
-/* Takes the links, also when there is no memory. */
-static int add_inner(struct work *work, const struct myco__link *links, unsigned count,
-    unsigned level, struct pieces *pieces)
-{
-    if (count == 0) return 0;
-    struct myco__chunk *chunk = chunk_new(work->chunks, count * sizeof(*links), count);
+    *link = (struct myco__link){.chunk = chunk};
     if (chunk == NULL) {
-        links_drop(work->chunks, links, count);
-        return MYCO_ENOMEM;
+        drop_links(change, links, count);
+        return count > 0 ? MYCO_ENOMEM : 0;
     }
-    chunk->level = (uint16_t)level;
-    memcpy(chunk + 1, links, count * sizeof(*links));
-    pieces->links[pieces->count++] = link_to(work->order, chunk);
+    chunk->size = (uint32_t)size;
+    chunk->count = (uint16_t)count;
+    memcpy(myco__chunk_links(chunk), links, size);
+    summarize(change, link);
     return 0;
 }
 
-/* The same for as many as a change can leave. */
-static int share_out(struct work *work, const struct myco__link *links, unsigned count,
-    unsigned level, struct pieces *pieces)
+/* Makes `link` a new leaf of `before`, the element unless it is NULL, and `after`. */
+static int new_leaf(const struct change *change, struct myco__link *link, struct myco__run before,
+    const struct myco__element *element, struct myco__run after)
 {
-    unsigned left = count;
-    if (count > MYCO__CHUNK_LINKS) {
-        left = count / 2;
-        if (work->first) left = count - MYCO__CHUNK_LINKS;
-        if (work->last) left = MYCO__CHUNK_LINKS;
-    }
-    int rc = add_inner(work, links, left, level, pieces);
-    if (rc != 0)
-        links_drop(work->chunks, links + left, count - left);
-    else
-        rc = add_inner(work, links + left, count - left, level, pieces);
-    if (rc != 0) {
-        links_drop(work->chunks, pieces->links, pieces->count);
-        pieces->count = 0;
-    }
-    return rc;
+    size_t size = before.size + after.size + (element != NULL ? myco__stored_size(element) : 0);
+    uint64_t count = before.count + after.count + (element != NULL);
+    *link = (struct myco__link){0};
+    if (count == 0) return 0;
+    struct myco__chunk *leaf = link->chunk = myco__chunk_new(change->chunks, size, 0);
+    if (leaf == NULL) return MYCO_ENOMEM;
+    leaf->size = (uint32_t)size;
+    leaf->count = (uint16_t)count;
+    uint8_t *to = myco__chunk_bytes(leaf);
+    if (before.size > 0) memcpy(to, before.bytes, before.size);
+    to += before.size;
+    if (element != NULL) to = myco__stored_write(to, element);
+    if (after.size > 0) memcpy(to, after.bytes, after.size);
+    summarize(change, link);
+    return 0;
 }
 
-/* ── Joining ─────────────────────────────────────────────────────────────────────────────────── */
-
-static bool may_join(const struct myco__chunk *a, const struct myco__chunk *b)
+static struct myco__run run_of(const struct myco__chunk *leaf)
 {
-    if (a->level > 0) return a->count + b->count <= MYCO__CHUNK_LINKS / 2;
-    return a->size + b->size <= MYCO__LEAF_SIZE / 2;
+    return (struct myco__run){myco__chunk_bytes(leaf), leaf->size, leaf->count};
 }
 
-static struct run run_of(const struct myco__chunk *leaf)
+/* ── Merging ─────────────────────────────────────────────────────────────────────────────────── */
+
+static bool may_merge(const struct myco__link *links, unsigned level)
 {
-    return (struct run){myco__chunk_bytes(leaf), leaf->size, leaf->count};
+    if (level > 0) return links[0].chunk->count + links[1].chunk->count <= INNER_MERGE_MAX;
+    return links[0].size + links[1].size <= LEAF_MERGE_MAX && !links[0].chunk->packed &&
+           !links[1].chunk->packed;
 }
 
-/* Makes one of links[0] and links[1]. No memory: they stay two. */
-static bool join(struct work *work, struct myco__link *links)
+/* Merges links[1] into links[0]. Without memory they stay apart, which is also a valid tree. */
+static bool merge(const struct change *change, struct myco__link *links)
 {
-    struct myco__chunk *a = links[0].chunk, *b = links[1].chunk;
-    struct pieces pieces = {.count = 0};
-    if (!may_join(a, b)) return false;
-    if (a->level == 0) {
-        if (add_leaf(work, run_of(a), NULL, run_of(b), &pieces) != 0) return false;
-        links_drop(work->chunks, links, 2);
-    } else {
-        size_t size = (a->count + b->count) * sizeof(*links);
-        struct myco__chunk *both = chunk_new(work->chunks, size, (uint64_t)a->count + b->count);
-        if (both == NULL) return false;
-        struct myco__link *to = (struct myco__link *)(void *)(both + 1);
-        both->level = a->level;
-        unsigned count = links_take(work->chunks, a, to);
-        links_take(work->chunks, b, to + count);
-        pieces.links[0] = link_to(work->order, both);
+    struct myco__chunk *parts[] = {links[0].chunk, links[1].chunk};
+    struct myco__chunk *both =
+        myco__chunk_new(change->chunks, (size_t)parts[0]->size + parts[1]->size, parts[0]->level);
+    if (both == NULL) return false;
+    for (unsigned i = 0; i < 2; i++) {
+        memcpy(myco__chunk_bytes(both) + both->size, myco__chunk_bytes(parts[i]), parts[i]->size);
+        both->size += parts[i]->size;
+        both->count = (uint16_t)(both->count + parts[i]->count);
     }
-    links[0] = pieces.links[0];
+    for (unsigned i = 0; both->level > 0 && i < both->count; i++)
+        myco__chunk_hold(myco__chunk_links(both)[i].chunk);
+    drop_links(change, links, 2);
+    links[0].chunk = both;
+    summarize(change, links);
     return true;
 }
 
-/* The chunk at `at` may have become small: it joins a neighbour. How many are left. */
-static unsigned join_near(struct work *work, struct myco__link *links, unsigned count, unsigned at)
+static bool has_mergeable(
+    const struct myco__link *links, unsigned count, unsigned at, unsigned level)
+{
+    return (at > 0 && may_merge(&links[at - 1], level)) ||
+           (at + 1 < count && may_merge(&links[at], level));
+}
+
+/* Merges the chunk at `at` with its neighbours where they are small. Returns the new count. */
+static unsigned merge_near(const struct change *change, struct myco__link *links, unsigned count,
+    unsigned at, unsigned level)
 {
     if (at > 0) at--;
     for (unsigned tries = 2; tries > 0 && at + 1 < count; tries--) {
-        if (!join(work, &links[at])) {
+        if (!may_merge(&links[at], level) || !merge(change, &links[at])) {
             at++;
             continue;
         }
@@ -326,173 +179,245 @@ static unsigned join_near(struct work *work, struct myco__link *links, unsigned 
     return count;
 }
 
-/* ── One element ─────────────────────────────────────────────────────────────────────────────── */
+/* ── Leaves ──────────────────────────────────────────────────────────────────────────────────── */
 
-/* Two leaves of about the same size, if each fits. */
-static int halve(struct work *work, struct run before, struct run behind, struct pieces *pieces)
+/* Appends a leaf to the result of a split: first `link` itself, then its siblings. */
+static int add_leaf(const struct change *change, struct myco__link *link, struct siblings *siblings,
+    struct myco__run before, const struct myco__element *element, struct myco__run after)
 {
-    uint8_t bytes[2 * MYCO__LEAF_SIZE];
-    struct myco__element element;
-    memcpy(bytes, before.bytes, before.size);
-    uint8_t *end = myco__element_write(bytes + before.size, work->element);
-    memcpy(end, behind.bytes, behind.size);
-    end += behind.size;
-    size_t size = (size_t)(end - bytes);
-    struct run left = {bytes, 0, 0}, none = {bytes, 0, 0};
-    for (;;) {
-        const uint8_t *next = myco__element_read(bytes + left.size, end, &element);
-        if ((size_t)(next - bytes) > size / 2) break;
-        left.size = (size_t)(next - bytes);
-        left.count++;
-    }
-    uint64_t count = before.count + 1 + behind.count;
-    struct run right = {bytes + left.size, size - left.size, count - left.count};
-    if (left.count == 0 || right.size > MYCO__LEAF_SIZE) return MYCO_ETOOBIG;
-    int rc = add_leaf(work, left, NULL, none, pieces);
-    return rc == 0 ? add_leaf(work, none, NULL, right, pieces) : rc;
-}
-
-/* `leaf` NULL: of an empty tree. */
-static int splice_leaf(
-    struct work *work, struct myco__chunk *leaf, uint64_t place, struct pieces *pieces)
-{
-    static const uint8_t nothing[1];
-    struct run before = {nothing, 0, 0}, behind = before, none = before;
-    if (leaf != NULL) {
-        const uint8_t *cut = element_skip(leaf, myco__chunk_bytes(leaf), place);
-        const uint8_t *rest = element_skip(leaf, cut, work->instead);
-        before =
-            (struct run){myco__chunk_bytes(leaf), (size_t)(cut - myco__chunk_bytes(leaf)), place};
-        behind = (struct run){
-            rest, (size_t)(chunk_end(leaf) - rest), leaf->count - place - work->instead};
-    }
-    size_t size = myco__element_size(work->element), all = before.size + size + behind.size;
-    bool apart = size > MYCO__LEAF_SIZE || before.size + behind.size > MYCO__LEAF_SIZE ||
-                 work->first || work->last;
-    int rc = MYCO_ETOOBIG;
-    if (all <= MYCO__LEAF_SIZE || before.count + behind.count == 0)
-        rc = add_leaf(work, before, work->element, behind, pieces);
-    else if (!apart)
-        rc = halve(work, before, behind, pieces);
-    if (rc == MYCO_ETOOBIG) {
-        rc = add_leaf(work, before, NULL, none, pieces);
-        if (rc == 0) rc = add_leaf(work, none, work->element, none, pieces);
-        if (rc == 0) rc = add_leaf(work, none, NULL, behind, pieces);
-    }
-    myco__chunk_drop(work->chunks, leaf);
-    if (rc == 0) return 0;
-    links_drop(work->chunks, pieces->links, pieces->count);
-    pieces->count = 0;
+    if (link->chunk == NULL) return new_leaf(change, link, before, element, after);
+    struct myco__link leaf;
+    int rc = new_leaf(change, &leaf, before, element, after);
+    if (leaf.chunk != NULL) siblings->links[siblings->count++] = leaf;
     return rc;
 }
 
-static int splice(
-    struct work *work, struct myco__chunk *chunk, uint64_t place, struct pieces *given)
+/* Splits into two leaves of about the same size. ETOOBIG: no two would do. */
+static int halve(const struct change *change, struct myco__link *link, struct siblings *siblings,
+    struct myco__run before, struct myco__run after)
 {
-    if (chunk == NULL || chunk->level == 0) return splice_leaf(work, chunk, place, given);
-    struct myco__link links[MYCO__CHUNK_LINKS + PIECES_MAX];
-    unsigned level = chunk->level, count = links_take(work->chunks, chunk, links), at = 0;
-    while (at + 1 < count && place >= links[at].count) place -= links[at++].count;
-    struct pieces pieces = {.count = 0};
-    int rc = splice(work, links[at].chunk, place, &pieces);
-    unsigned behind = count - at - 1;
-    if (rc != 0) {
-        links_drop(work->chunks, links, at);
-        links_drop(work->chunks, &links[at + 1], behind);
-        return rc;
-    }
-    memmove(&links[at + pieces.count], &links[at + 1], behind * sizeof(*links));
-    memcpy(&links[at], pieces.links, pieces.count * sizeof(*links));
-    count += pieces.count - 1;
-    if (work->instead) count = join_near(work, links, count, at);
-    return share_out(work, links, count, level, given);
+    uint8_t bytes[2 * MYCO__LEAF_SIZE];
+    memcpy(bytes, before.bytes, before.size);
+    uint8_t *end = myco__stored_write(bytes + before.size, change->element);
+    memcpy(end, after.bytes, after.size);
+    size_t size = (size_t)(end - bytes) + after.size;
+    struct myco__run left = {bytes, 0, 0}, none = left;
+    for (size_t next;
+         (next = (size_t)(myco__stored_skip(bytes + left.size, 1) - bytes)) <= size / 2;
+         left.count++)
+        left.size = next;
+    struct myco__run right = {
+        bytes + left.size, size - left.size, before.count + 1 + after.count - left.count};
+    if (left.count == 0 || right.size > MYCO__LEAF_SIZE) return MYCO_ETOOBIG;
+    int rc = add_leaf(change, link, siblings, left, NULL, none);
+    return rc != 0 ? rc : add_leaf(change, link, siblings, right, NULL, none);
 }
 
-/* A tree of the pieces that its top became. */
-static int crown(struct work *work, struct pieces *pieces, struct myco__chunk **top)
+/* Whether the element is a stream's newest entry, which only the stream's other elements follow. */
+static bool appends_entry(const struct change *change, struct myco__run after)
 {
-    struct pieces one = {.count = 0};
-    *top = NULL;
-    if (pieces->count > 1) {
-        unsigned level = pieces->links[0].chunk->level + 1u;
-        int rc = add_inner(work, pieces->links, pieces->count, level, &one);
-        if (rc != 0) return rc;
-        pieces = &one;
+    struct myco__element next;
+    if (change->order != MYCO__BY_KEY || !myco__is_stream_entry(change->element)) return false;
+    if (after.count > 0) myco__stored_read(after.bytes, &next);
+    return after.count == 0 || !myco__is_stream_entry(&next);
+}
+
+static int split_leaf(const struct change *change, struct myco__link *link,
+    struct siblings *siblings, struct myco__run before, struct myco__run after)
+{
+    const struct myco__element *element = change->element;
+    size_t size = myco__stored_size(element);
+    struct myco__run none = {NULL, 0, 0};
+    bool appends = appends_entry(change, after);
+    bool at_end = !change->removes &&
+                  ((change->first && before.count == 0) || (change->last && after.count == 0));
+    int rc = MYCO_ETOOBIG;
+    if (!appends && !at_end && size <= MYCO__LEAF_SIZE &&
+        before.size + after.size <= MYCO__LEAF_SIZE)
+        rc = halve(change, link, siblings, before, after);
+    if (rc != MYCO_ETOOBIG) return rc;
+    if (appends && after.size > before.size && before.size + size <= MYCO__LEAF_SIZE) {
+        rc = add_leaf(change, link, siblings, before, element, none);
+        return rc != 0 ? rc : add_leaf(change, link, siblings, after, NULL, none);
     }
-    if (pieces->count == 0) return 0;
-    *top = pieces->links[0].chunk;
-    while ((*top)->level > 0 && (*top)->count == 1) {
-        struct myco__link only[MYCO__CHUNK_LINKS];
-        links_take(work->chunks, *top, only);
-        *top = only[0].chunk;
+    rc = add_leaf(change, link, siblings, before, NULL, none);
+    if (rc != 0) return rc;
+    if (appends && link->chunk != NULL) myco__leaf_pack(change->chunks, link);
+    if (size + after.size <= MYCO__LEAF_SIZE)
+        return add_leaf(change, link, siblings, none, element, after);
+    rc = add_leaf(change, link, siblings, none, element, none);
+    return rc != 0 ? rc : add_leaf(change, link, siblings, after, NULL, none);
+}
+
+/* Replaces `removed` elements at (index, offset) with the change's element, if it has one. An offset
+ * of SIZE_MAX is found from the index. */
+static int edit_leaf(const struct change *change, struct myco__link *link,
+    struct siblings *siblings, uint64_t index, size_t offset, uint64_t removed)
+{
+    uint8_t room[MYCO__LEAF_SIZE];
+    struct myco__chunk *leaf = link->chunk;
+    const struct myco__element *element = change->element;
+    struct myco__run all = leaf->packed ? myco__leaf_unpack(leaf, room) : run_of(leaf);
+    if (offset == SIZE_MAX) offset = (size_t)(myco__stored_skip(all.bytes, index) - all.bytes);
+    const uint8_t *rest = myco__stored_skip(all.bytes + offset, removed);
+    struct myco__run before = {all.bytes, offset, index};
+    struct myco__run after = {
+        rest, all.size - (size_t)(rest - all.bytes), all.count - index - removed};
+    size_t added = element != NULL ? myco__stored_size(element) : 0;
+    size_t size = before.size + added + after.size;
+    bool fits = size <= MYCO__LEAF_SIZE || before.count + after.count == 0;
+    if (leaf->refs == 1 && !leaf->packed && size > 0 && fits && suits(leaf, size)) {
+        uint8_t *at = myco__chunk_bytes(leaf) + offset;
+        if (at + added != rest) memmove(at + added, rest, after.size);
+        if (element != NULL) myco__stored_write(at, element);
+        link->size = leaf->size = (uint32_t)size;
+        link->count = leaf->count = (uint16_t)(before.count + (element != NULL) + after.count);
+        if (index == 0) summarize(change, link);
+        return 0;
     }
+    *link = (struct myco__link){0};
+    int rc = fits || element == NULL ? new_leaf(change, link, before, element, after)
+                                     : split_leaf(change, link, siblings, before, after);
+    myco__chunk_drop(change->chunks, leaf);
+    return rc;
+}
+
+/* ── One element ─────────────────────────────────────────────────────────────────────────────── */
+
+/* Rebuilds an inner chunk whose child at `at` was split, became empty, or can be merged. */
+static int relink(const struct change *change, struct myco__link *link, struct siblings *siblings,
+    unsigned at, const struct siblings *below)
+{
+    struct myco__link links[MYCO__CHUNK_LINKS + SIBLINGS_MAX];
+    const struct myco__link *former = myco__chunk_links(link->chunk);
+    unsigned level = link->chunk->level, after = link->chunk->count - at - 1;
+    unsigned count = at + (former[at].chunk != NULL);
+    memcpy(links, former, count * sizeof(*links));
+    memcpy(links + count, below->links, below->count * sizeof(*links));
+    memcpy(links + count + below->count, former + at + 1, after * sizeof(*links));
+    count += below->count + after;
+    if (below->count == 0) count = merge_near(change, links, count, at, level - 1);
+    if (count <= MYCO__CHUNK_LINKS) return store_links(change, link, links, count, level);
+    unsigned left = change->last    ? MYCO__CHUNK_LINKS
+                    : change->first ? count - MYCO__CHUNK_LINKS
+                                    : count / 2;
+    siblings->links[siblings->count++] = (struct myco__link){0};
+    int rc = store_links(change, link, links, left, level);
+    int right_rc = store_links(change, siblings->links, links + left, count - left, level);
+    return rc != 0 ? rc : right_rc;
+}
+
+static int splice(struct change *change, struct myco__link *link, struct siblings *siblings)
+{
+    const struct myco__cursor *cursor = change->cursor;
+    unsigned level = link->chunk->level;
+    if (level == 0)
+        return edit_leaf(change, link, siblings, cursor->index, cursor->offset, change->removes);
+    if (own(change, link) != 0) return MYCO_ENOMEM;
+    struct myco__link *links = myco__chunk_links(link->chunk);
+    unsigned at = cursor->path[level], count = link->chunk->count;
+    struct myco__link former = links[at];
+    struct siblings below;
+    below.count = 0;
+    change->first &= at == 0;
+    change->last &= at + 1 == count;
+    int rc = splice(change, &links[at], &below);
+    if (rc != 0) {
+        drop_links(change, below.links, below.count);
+        return rc;
+    }
+    bool shrank = links[at].size < former.size;
+    if (below.count > 0 || links[at].chunk == NULL ||
+        (shrank && has_mergeable(links, count, at, level - 1)))
+        return relink(change, link, siblings, at, &below);
+    link->rank = links[0].rank;
+    link->count += links[at].count - former.count;
+    link->size += links[at].size - former.size;
     return 0;
 }
 
-int myco__tree_splice(struct myco__chunks *chunks, struct myco__chunk **top, enum myco__order order,
-    uint64_t place, bool instead, const struct myco__element *element)
+/* Removes roots that have a single child. */
+static void lower_root(const struct change *change, struct myco__link *tree)
 {
-    struct work work = {.chunks = chunks, .order = order, .instead = instead, .element = element};
-    struct pieces pieces = {.count = 0};
-    work.first = !instead && place == 0;
-    work.last = !instead && place == myco__tree_count(*top);
-    int rc = splice(&work, *top, place, &pieces);
-    *top = NULL;
-    return rc != 0 ? rc : crown(&work, &pieces, top);
+    while (tree->chunk != NULL && tree->chunk->level > 0 && tree->chunk->count == 1) {
+        struct myco__chunk *root = tree->chunk;
+        tree->chunk = myco__chunk_links(root)->chunk;
+        myco__chunk_hold(tree->chunk);
+        myco__chunk_drop(change->chunks, root);
+    }
 }
 
-/* ── Many elements go ────────────────────────────────────────────────────────────────────────── */
-
-/* `count` elements of the chunk from `place` on, at most all that are behind it. */
-static int cut(struct work *work, struct myco__chunk *chunk, uint64_t place, uint64_t cut_count,
-    struct pieces *given)
+int myco__tree_splice(struct myco__chunks *chunks, struct myco__link *tree, enum myco__order order,
+    const struct myco__cursor *cursor, bool removes, const struct myco__element *element)
 {
-    if (chunk->level == 0) {
-        const uint8_t *from = myco__chunk_bytes(chunk);
-        const uint8_t *begin = element_skip(chunk, from, place);
-        const uint8_t *rest = element_skip(chunk, begin, cut_count);
-        struct run before = {from, (size_t)(begin - from), place};
-        struct run behind = {
-            rest, (size_t)(chunk_end(chunk) - rest), chunk->count - place - cut_count};
-        int rc = add_leaf(work, before, NULL, behind, given);
-        myco__chunk_drop(work->chunks, chunk);
-        return rc;
-    }
-    struct myco__link links[MYCO__CHUNK_LINKS];
-    unsigned level = chunk->level, count = links_take(work->chunks, chunk, links), kept = 0;
-    unsigned seam = 0;
-    int rc = 0;
-    for (unsigned i = 0; i < count; i++) {
-        uint64_t there = links[i].count, skipped = place < there ? place : there;
-        uint64_t gone = cut_count < there - skipped ? cut_count : there - skipped;
-        place -= skipped;
-        cut_count -= gone;
-        struct pieces pieces = {.count = 0};
-        if (gone == 0) {
-            links[kept++] = links[i];
-            continue;
-        }
-        seam = kept;
-        if (gone == there || rc != 0)
-            myco__chunk_drop(work->chunks, links[i].chunk);
-        else
-            rc = cut(work, links[i].chunk, skipped, gone, &pieces);
-        if (pieces.count > 0) links[kept++] = pieces.links[0];
-    }
+    struct change change = {chunks, order, cursor, element, removes, true, true};
+    struct myco__run none = {NULL, 0, 0};
+    struct siblings siblings;
+    siblings.count = 0;
+    if (tree->chunk == NULL) return new_leaf(&change, tree, none, element, none);
+    int rc = splice(&change, tree, &siblings);
     if (rc != 0) {
-        links_drop(work->chunks, links, kept);
+        drop_links(&change, siblings.links, siblings.count);
         return rc;
     }
-    return add_inner(work, links, join_near(work, links, kept, seam), level, given);
+    if (siblings.count == 0) {
+        lower_root(&change, tree);
+        return 0;
+    }
+    struct myco__link links[1 + SIBLINGS_MAX] = {*tree};
+    unsigned level = tree->chunk->level + 1u;
+    MYCO_ASSERT(level < MYCO__DEPTH_MAX);
+    memcpy(links + 1, siblings.links, siblings.count * sizeof(*links));
+    tree->chunk = NULL;
+    return store_links(&change, tree, links, 1 + siblings.count, level);
 }
 
-int myco__tree_cut(struct myco__chunks *chunks, struct myco__chunk **top, enum myco__order order,
+int myco__tree_of_run(struct myco__chunks *chunks, struct myco__link *tree, enum myco__order order,
+    struct myco__run run)
+{
+    struct change change = {.chunks = chunks, .order = order};
+    return new_leaf(&change, tree, run, NULL, (struct myco__run){NULL, 0, 0});
+}
+
+/* ── Ranges ──────────────────────────────────────────────────────────────────────────────────── */
+
+static int cut(const struct change *change, struct myco__link *link, uint64_t place, uint64_t count)
+{
+    if (count == link->count) {
+        myco__chunk_drop(change->chunks, link->chunk);
+        *link = (struct myco__link){0};
+        return 0;
+    }
+    struct siblings none = {.count = 0};
+    if (link->chunk->level == 0) return edit_leaf(change, link, &none, place, SIZE_MAX, count);
+    if (own(change, link) != 0) return MYCO_ENOMEM;
+    struct myco__link links[MYCO__CHUNK_LINKS], *former = myco__chunk_links(link->chunk);
+    unsigned level = link->chunk->level, kept = 0, seam = 0;
+    for (unsigned i = 0; i < link->chunk->count; i++) {
+        uint64_t there = former[i].count, skipped = place < there ? place : there;
+        uint64_t removed = count < there - skipped ? count : there - skipped;
+        place -= skipped;
+        count -= removed;
+        if (removed > 0) seam = kept;
+        if (removed > 0 && cut(change, &former[i], skipped, removed) != 0) return MYCO_ENOMEM;
+        if (former[i].chunk != NULL) links[kept++] = former[i];
+    }
+    return store_links(
+        change, link, links, merge_near(change, links, kept, seam, level - 1), level);
+}
+
+int myco__tree_cut(struct myco__chunks *chunks, struct myco__link *tree, enum myco__order order,
     uint64_t place, uint64_t count)
 {
-    struct work work = {.chunks = chunks, .order = order};
-    struct pieces pieces = {.count = 0};
+    struct change change = {.chunks = chunks, .order = order, .removes = true};
+    struct myco__cursor cursor;
+    struct myco__element element;
     if (count == 0) return 0;
-    int rc = cut(&work, *top, place, count, &pieces);
-    *top = NULL;
-    return rc != 0 ? rc : crown(&work, &pieces, top);
+    if (count == 1) {
+        myco__tree_seek_place(tree, place, &cursor, &element);
+        return myco__tree_splice(chunks, tree, order, &cursor, true, NULL);
+    }
+    int rc = cut(&change, tree, place, count);
+    if (rc == 0) lower_root(&change, tree);
+    return rc;
 }

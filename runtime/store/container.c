@@ -1,6 +1,8 @@
 /* What containers are made of, seen from outside: reading them, and writing edits. */
 #include "store/container.h"
 
+#include <endian.h>
+
 #include "base/hash.h"
 #include "store/container_internal.h"
 
@@ -19,42 +21,76 @@ void myco_score_bytes(double score, uint8_t bytes[MYCO_SCORE_SIZE])
 
 double myco_score_of(struct myco_slice value)
 {
-    struct myco_reader reader = myco_reader(value.data, value.size);
-    uint64_t bits = myco_read_u64(&reader);
+    uint64_t bits = 0;
     double score;
+    if (value.size >= sizeof(bits)) memcpy(&bits, value.data, sizeof(bits));
+    bits = le64toh(bits);
     memcpy(&score, &bits, sizeof(score));
     return score;
 }
 
 /* ── Reading ─────────────────────────────────────────────────────────────────────────────────── */
 
+uint64_t myco_container_size(const struct myco_container *container)
+{
+    return container->flat ? container->flat_size : myco__trees_of(container)->tree.size;
+}
+
 uint64_t myco_container_bytes(const struct myco_container *container)
 {
-    return container->members != NULL ? 2 * container->size : container->size;
+    uint64_t members = container->flat ? 0 : myco__trees_of(container)->members.size;
+    return myco_container_size(container) + members;
+}
+
+/* Searches the elements in their own order. `place` may be NULL. */
+static bool seek(const struct myco_container *container, enum myco__order order, uint64_t rank,
+    struct myco_slice key, struct myco__element *element, uint64_t *place)
+{
+    struct myco__cursor room, *cursor = place != NULL ? &room : NULL;
+    if (container->flat) {
+        bool found = myco__run_seek(myco__flat_run(container), order, rank, key, cursor, element);
+        if (place != NULL) *place = room.index;
+        return found;
+    }
+    const struct myco__link *tree = &myco__trees_of(container)->tree;
+    bool found = myco__tree_seek(tree, order, rank, key, cursor, element);
+    if (place != NULL) *place = myco__cursor_place(tree, cursor);
+    return found;
+}
+
+static const struct myco__link *members_of(const struct myco_container *container)
+{
+    bool indexed = container->type == MYCO_TYPE_SORTED && container->spread;
+    return indexed ? &myco__trees_of(container)->members : NULL;
 }
 
 bool myco_container_find(const struct myco_container *container, struct myco_slice key,
     struct myco__element *element, uint64_t *place)
 {
-    struct myco__element wanted = {.key = key};
-    uint64_t there;
-    if (container->type == MYCO_TYPE_LIST) return false;
+    if (container->type == MYCO_TYPE_LIST || container->type == MYCO_TYPE_STRING) return false;
     enum myco__order order = myco__order_of_keys(container);
-    const struct myco__chunk *tree = container->members ? container->members : container->tree;
-    uint64_t rank = myco__element_rank(order, &wanted);
-    if (!myco__tree_find(tree, order, rank, key, &there, element)) return false;
-    if (place == NULL) return true;
-    *place = there;
-    if (container->members == NULL) return true;
-    rank = myco__element_rank(MYCO__BY_SCORE, element);
-    return myco__tree_find(container->tree, MYCO__BY_SCORE, rank, key, place, element);
+    uint64_t rank = myco__element_rank(order, &(struct myco__element){.key = key}), there;
+    const struct myco__link *members = members_of(container);
+    if (members != NULL) {
+        if (!myco__tree_seek(members, order, rank, key, NULL, element)) return false;
+        if (place == NULL) return true;
+        order = MYCO__BY_SCORE;
+        rank = myco__element_rank(order, element);
+    }
+    if (!seek(container, order, rank, key, element, place != NULL ? &there : NULL)) return false;
+    if (place != NULL) *place = there;
+    return true;
 }
 
 bool myco_container_at(
     const struct myco_container *container, uint64_t place, struct myco__element *element)
 {
+    struct myco__cursor cursor;
     if (place >= container->count) return false;
-    myco__tree_at(container->tree, place, element);
+    if (container->flat)
+        myco__stored_read(myco__stored_skip(myco__flat_run(container).bytes, place), element);
+    else
+        myco__tree_seek_place(&myco__trees_of(container)->tree, place, &cursor, element);
     return true;
 }
 
@@ -69,9 +105,8 @@ static uint64_t rank_of(double score)
 uint64_t myco_container_below(const struct myco_container *container, double score, bool through)
 {
     struct myco__element there;
-    uint64_t place, rank = rank_of(score) + through;
-    struct myco_slice none = {NULL, 0};
-    myco__tree_find(container->tree, MYCO__BY_SCORE, rank, none, &place, &there);
+    uint64_t place;
+    seek(container, MYCO__BY_SCORE, rank_of(score) + through, myco_bytes(NULL, 0), &there, &place);
     return place;
 }
 
@@ -79,23 +114,30 @@ uint64_t myco_container_before(
     const struct myco_container *container, double score, struct myco_slice member, bool through)
 {
     struct myco__element there;
-    uint64_t place, rank = rank_of(score);
-    bool found = myco__tree_find(container->tree, MYCO__BY_SCORE, rank, member, &place, &there);
+    uint64_t place;
+    bool found = seek(container, MYCO__BY_SCORE, rank_of(score), member, &there, &place);
     return place + (found && through);
 }
 
 uint64_t myco_container_lower(const struct myco_container *container, struct myco_slice key)
 {
     struct myco__element there = {.key = key};
-    uint64_t place, rank = myco__element_rank(MYCO__BY_KEY, &there);
-    myco__tree_find(container->tree, MYCO__BY_KEY, rank, key, &place, &there);
+    uint64_t place;
+    seek(container, MYCO__BY_KEY, myco__element_rank(MYCO__BY_KEY, &there), key, &there, &place);
     return place;
+}
+
+static bool each(
+    const struct myco_container *container, uint64_t from, myco__element_cb cb, void *data)
+{
+    if (container->flat) return myco__run_each(myco__flat_run(container), from, cb, data);
+    return myco__tree_each(myco__trees_of(container)->tree.chunk, from, cb, data);
 }
 
 void myco_container_each(
     const struct myco_container *container, uint64_t from, myco__element_cb cb, void *data)
 {
-    myco__tree_each(container->tree, from, cb, data);
+    each(container, from, cb, data);
 }
 
 uint64_t myco_container_mark(struct myco_slice key)
@@ -107,12 +149,44 @@ uint64_t myco_container_mark(struct myco_slice key)
 bool myco_container_walk(
     const struct myco_container *container, uint64_t from, myco__element_cb cb, void *data)
 {
-    const struct myco__chunk *tree = container->members ? container->members : container->tree;
     struct myco__element there;
-    uint64_t place = 0;
-    if (container->spread)
-        myco__tree_find(tree, MYCO__BY_HASH, from, myco_bytes(NULL, 0), &place, &there);
-    return myco__tree_each(tree, place, cb, data);
+    struct myco__cursor cursor;
+    if (!container->spread) return each(container, 0, cb, data);
+    const struct myco__link *tree = members_of(container);
+    if (tree == NULL) tree = &myco__trees_of(container)->tree;
+    myco__tree_seek(tree, MYCO__BY_HASH, from, myco_bytes(NULL, 0), &cursor, &there);
+    return myco__tree_each(tree->chunk, myco__cursor_place(tree, &cursor), cb, data);
+}
+
+uint64_t myco_container_length(const struct myco_container *string)
+{
+    struct myco__element last = {{NULL, 0}, {NULL, 0}};
+    myco_container_at(string, string->count - 1, &last);
+    return (string->count - 1) * (uint64_t)MYCO__PAGE_SIZE + last.value.size;
+}
+
+struct copying {
+    uint8_t *to;
+    size_t skip, left;
+};
+
+static bool copy_page(const struct myco__element *page, void *data)
+{
+    struct copying *copying = data;
+    size_t size = page->value.size - copying->skip;
+    if (size > copying->left) size = copying->left;
+    memcpy(copying->to, (const uint8_t *)page->value.data + copying->skip, size);
+    copying->to += size;
+    copying->left -= size;
+    copying->skip = 0;
+    return copying->left > 0;
+}
+
+void myco_container_read(
+    const struct myco_container *string, uint64_t offset, size_t size, void *out)
+{
+    struct copying copying = {out, offset % MYCO__PAGE_SIZE, size};
+    if (size > 0) each(string, offset / MYCO__PAGE_SIZE, copy_page, &copying);
 }
 
 static bool add_to_digest(const struct myco__element *element, void *data)
@@ -140,7 +214,9 @@ uint64_t myco_container_digest(const struct myco_container *container)
  *     INSERT, SET   place │ element     a place is a number: 2 × place, or -2 × place - 1 below 0
  *     REMOVE        place │ number
  *     SPREAD                            of a state: what the container once was larger than
- *     CLEAR                             nothing is left */
+ *     CLEAR                             nothing is left
+ *     FROM          element             only as the first edit: start from the value of that key
+ *     PATCH         place │ element     of a string: the element's value is written at that offset */
 
 void myco_number_write(struct myco_buf *edits, uint64_t number)
 {
@@ -218,6 +294,18 @@ void myco_edit_set(struct myco_buf *edits, int64_t place, struct myco_slice valu
     write_placed(edits, MYCO__EDIT_SET, place, value);
 }
 
+void myco_edit_patch(struct myco_buf *edits, uint64_t offset, struct myco_slice bytes)
+{
+    write_placed(edits, MYCO__EDIT_PATCH, (int64_t)offset, bytes);
+}
+
+void myco_edit_from(struct myco_buf *edits, struct myco_slice key)
+{
+    struct myco__element element = {.key = key};
+    myco_buf_u8(edits, MYCO__EDIT_FROM);
+    myco_element_write(edits, &element);
+}
+
 void myco_edit_clear(struct myco_buf *edits)
 {
     myco_buf_u8(edits, MYCO__EDIT_CLEAR);
@@ -236,7 +324,7 @@ struct part {
     struct myco_buf *edits;
     enum myco_type type;
     size_t size;
-    uint64_t written;
+    uint64_t place;
 };
 
 static bool write_one(const struct myco__element *element, void *data)
@@ -244,18 +332,20 @@ static bool write_one(const struct myco__element *element, void *data)
     struct part *part = data;
     if (part->type == MYCO_TYPE_LIST)
         myco_edit_insert(part->edits, -1, element->value);
+    else if (part->type == MYCO_TYPE_STRING)
+        myco_edit_patch(part->edits, part->place * MYCO__PAGE_SIZE, element->value);
     else
         myco_edit_put(part->edits, element);
-    part->written++;
+    part->place++;
     return part->edits->size < part->size;
 }
 
 uint64_t myco_container_write(
     const struct myco_container *container, uint64_t from, size_t size, struct myco_buf *edits)
 {
-    struct part part = {edits, container->type, edits->size + size, 0};
+    struct part part = {edits, container->type, edits->size + size, from};
     myco_edits_begin(edits, container->type);
     if (container->spread && from == 0) myco_buf_u8(edits, MYCO__EDIT_SPREAD);
     myco_container_each(container, from, write_one, &part);
-    return from + part.written;
+    return part.place;
 }

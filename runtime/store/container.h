@@ -1,11 +1,13 @@
-/* Containers: values of keys that are made of elements. A container never changes; an edit gives
- * the next one, which shares nearly all of its memory with the former (store/chunk.h).
+/* Containers: values of keys that are made of elements. A shared container never changes; an
+ * edit gives a new version that shares nearly all of its memory (store/chunk.h). A container with a
+ * single reference is edited in place. A small one is a single allocation.
  *
  *     hash     fields with values     as they came while all fit into one chunk, then by their hash
  *     set      the same without values
  *     sorted   members with scores    by score, then by the member's bytes
  *     list     values                 by place
  *     stream   keys with values       by the key's bytes; what they mean: core/redis/stream.h
+ *     string   pages of bytes         by place; a large string that has been patched
  *
  * Edits are bytes: what the primary computed from a command, as it stands in the log. Each copy,
  * and each recovery, applies the same edits to the same container by the same function, and so gets
@@ -38,17 +40,24 @@ struct myco__chunks;
 
 /* Of no elements there is none: NULL. */
 struct myco_container {
-    uint64_t refs; /* the writer's */
-    enum myco_type type;
-    bool spread;          /* it was larger than one chunk once, and stays so; no list or stream */
-    uint64_t count, size; /* elements, and their bytes */
-    struct myco__chunk *tree;    /* of the elements */
-    struct myco__chunk *members; /* of a sorted set that is spread: the same, by hash */
+    uint32_t count;    /* elements */
+    unsigned type : 3; /* enum myco_type */
+    bool spread : 1;   /* it was larger than one chunk once, and stays so; no list or stream */
+    /* private */
+    bool flat : 1; /* the elements follow this header; otherwise trees do */
+    unsigned flat_size : 10;
+    unsigned refs : 17;
 };
 
-/* ── Reading ── on any thread that keeps the container from being freed. What elements show is
- * lent as long. */
+/* ── Reading ── on the writer's thread. Elements are lent while the container is held and not
+ * edited. The entries of a stream are an exception, because they may be stored packed: they are valid
+ * only during the callback, or until the next call on any stream. */
+uint64_t myco_container_size(const struct myco_container *container);  /* bytes of its elements */
 uint64_t myco_container_bytes(const struct myco_container *container); /* of memory, about */
+/* For strings. The range that is read must exist. */
+uint64_t myco_container_length(const struct myco_container *string);
+void myco_container_read(
+    const struct myco_container *string, uint64_t offset, size_t size, void *out);
 /* By field or member. place: where it stands; may be NULL. */
 bool myco_container_find(const struct myco_container *container, struct myco_slice key,
     struct myco__element *element, uint64_t *place);
@@ -89,9 +98,18 @@ void myco_edit_insert(struct myco_buf *edits, int64_t place, struct myco_slice v
 void myco_edit_set(struct myco_buf *edits, int64_t place, struct myco_slice value);
 /* List, sorted, stream: `count` elements from a place on; below 0: those up to it. */
 void myco_edit_remove(struct myco_buf *edits, int64_t place, uint64_t count);
+/* String: overwrites bytes from `offset` on, and extends the string with zeros where needed. */
+void myco_edit_patch(struct myco_buf *edits, uint64_t offset, struct myco_slice bytes);
 /* All go. Edits that begin with it may come to a key of any type. */
 void myco_edit_clear(struct myco_buf *edits);
-bool myco_edits_anew(struct myco_slice edits);
+/* Only as the first edit: the edits start from the value that `key` had before their log record.
+ * Whoever applies them finds that key with myco_edits_source(), and passes its value. */
+void myco_edit_from(struct myco_buf *edits, struct myco_slice key);
+bool myco_edits_source(struct myco_slice edits, struct myco_slice *key);
+bool myco_edits_anew(struct myco_slice edits); /* they ignore the former value of their own key */
+/* Returns the boundary between edits at which a part ends that begins at byte `from` and has at most
+ * `size` bytes, or one edit. */
+size_t myco_edits_split(struct myco_slice edits, size_t from, size_t size);
 /* The edits that make a part of a container, for states and copies: its elements from a place on,
  * about `size` bytes, one at least. Where the next part begins. */
 uint64_t myco_container_write(
@@ -101,12 +119,27 @@ bool myco_edits_take(const struct myco_container *container, struct myco_slice e
     uint64_t *place, uint64_t *count);
 /* Whether bytes are edits. Only such may be applied, or asked for their type. */
 bool myco_edits_right(struct myco_slice edits);
+/* Whether an application may submit these bytes: valid edits of a collection, from no other key. */
+bool myco_edits_public(struct myco_slice edits);
 static inline enum myco_type myco_edits_type(struct myco_slice edits)
 {
     return (enum myco_type)((const uint8_t *)edits.data)[0];
 }
 
 /* ── For the writer ── */
+/* Edits that are being applied. */
+struct myco__editing {
+    /* A held reference to the former value, or NULL. A container of another type counts as NULL.
+     * In the end it is the result: NULL if no element is left. */
+    struct myco_container *container;
+    struct myco_slice string; /* the former value, if that is a plain string */
+    size_t at;                /* progress; zero at first */
+    uint64_t removed;
+};
+/* Applies edits until *budget, in units of about 10 ns, is spent. EBUSY: call again, and do not read
+ * the container meanwhile. ENOMEM: the container was dropped. */
+int myco__container_edit_some(struct myco__chunks *chunks, struct myco__editing *editing,
+    struct myco_slice edits, size_t *budget);
 /* Gives the container after the edits, NULL when nothing is left in it; `former` stays as it is,
  * and is taken for none if its type is another. ENOMEM. */
 int myco__container_edit(struct myco__chunks *chunks, const struct myco_container *former,

@@ -1,343 +1,350 @@
-/* The next version of a container: edits are read, and applied one after the other.
+/* Applying edits to a container, a bounded amount of work at a time.
  *
- * Hashes and sets that fit into one chunk have their elements as they came; sorted sets are found
- * by their scores, and a look at all members of one chunk is cheap. What grows beyond that is
- * spread, and stays so: the first two are ordered by hash from then on, the third gets a second
- * tree, from member to score. When that happens follows from the elements alone, so that each copy
- * has the same order. Lists and streams have one order at any size. */
-#include <math.h>
-
+ * A hash or set that fits into one leaf keeps its elements in insertion order, and a sorted set of
+ * that size is searched linearly. A container that outgrows one leaf is "spread" until it is empty:
+ * a hash or set is then ordered by hash, and a sorted set gets a second tree, from member to score.
+ * The moment follows from the edits alone, so all replicas have the same order.
+ *
+ * Edits work on trees. A result that fits into one leaf is stored flat, in one allocation. */
 #include "base/assert.h"
 #include "store/container_internal.h"
 #include "store/table_internal.h"
 
-struct edit {
-    enum myco__edit what;
-    int64_t place;
-    uint64_t count;
-    struct myco__element element;
-    size_t size; /* of the element */
+#define STEP_COST     30 /* of one change to a tree, in units of about 10 ns */
+#define BYTES_OF_UNIT 32
+#define FREE_AT_DROP  256 /* enough for a replaced path, while it is still in the CPU's cache */
+#define REFS_MAX      ((1u << 17) - 1)
+
+struct editor {
+    struct myco__chunks *chunks;
+    struct myco__trees trees; /* holds its chunks */
+    size_t *budget;
 };
 
-/* ── Reading edits ───────────────────────────────────────────────────────────────────────────── */
-
-static const uint8_t *read_place(const uint8_t *at, const uint8_t *end, int64_t *place)
+static void spend(const struct editor *editor, size_t units)
 {
-    uint64_t number;
-    at = myco__number_read(at, end, &number);
-    if (at != NULL) *place = (int64_t)((number >> 1) ^ (0 - (number & 1)));
-    return at;
+    *editor->budget -= units < *editor->budget ? units : *editor->budget;
 }
 
-/* NULL: none stands there. */
-static const uint8_t *read_edit(const uint8_t *at, const uint8_t *end, struct edit *edit)
+static enum myco__order order_of(const struct myco_container *container)
 {
-    *edit = (struct edit){.what = (enum myco__edit)at[0]};
-    at++;
-    bool placed = edit->what >= MYCO__EDIT_INSERT && edit->what <= MYCO__EDIT_REMOVE;
-    if (placed) at = read_place(at, end, &edit->place);
-    bool bare = edit->what == MYCO__EDIT_SPREAD || edit->what == MYCO__EDIT_CLEAR;
-    if (at == NULL || bare) return at;
-    if (edit->what == MYCO__EDIT_REMOVE) return myco__number_read(at, end, &edit->count);
-    const uint8_t *next = myco__element_read(at, end, &edit->element);
-    edit->size = next != NULL ? (size_t)(next - at) : 0;
-    return next;
+    if (container->type == MYCO_TYPE_LIST || container->type == MYCO_TYPE_STRING)
+        return MYCO__BY_PLACE;
+    return container->type == MYCO_TYPE_SORTED ? MYCO__BY_SCORE : myco__order_of_keys(container);
 }
 
-static bool element_fits(enum myco_type type, const struct edit *edit)
+static void clear(struct editor *editor)
 {
-    const struct myco__element *element = &edit->element;
-    if (element->key.size > MYCO_VALUE_SIZE_MAX || element->value.size > MYCO_VALUE_SIZE_MAX)
-        return false;
-    if (type == MYCO_TYPE_LIST) return element->key.size == 0;
-    if (edit->what == MYCO__EDIT_DROP || type == MYCO_TYPE_SET) return element->value.size == 0;
-    if (type != MYCO_TYPE_SORTED) return true;
-    return element->value.size == MYCO_SCORE_SIZE && !isnan(myco_score_of(element->value));
-}
-
-static bool edit_fits(enum myco_type type, const struct edit *edit)
-{
-    bool list = type == MYCO_TYPE_LIST, stream = type == MYCO_TYPE_STREAM;
-    switch (edit->what) {
-    case MYCO__EDIT_PUT:
-    case MYCO__EDIT_DROP: return !list && element_fits(type, edit);
-    case MYCO__EDIT_INSERT:
-    case MYCO__EDIT_SET: return list && element_fits(type, edit);
-    case MYCO__EDIT_REMOVE: return list || stream || type == MYCO_TYPE_SORTED;
-    case MYCO__EDIT_SPREAD: return !list && !stream;
-    case MYCO__EDIT_CLEAR: return true;
-    }
-    return false;
-}
-
-bool myco_edits_right(struct myco_slice edits)
-{
-    const uint8_t *at = edits.data, *end = at + edits.size;
-    if (edits.size == 0 || *at < MYCO_TYPE_HASH || *at > MYCO_TYPE_STREAM) return false;
-    enum myco_type type = (enum myco_type)at[0];
-    at++;
-    while (at < end) {
-        struct edit edit;
-        at = read_edit(at, end, &edit);
-        if (at == NULL || !edit_fits(type, &edit)) return false;
-    }
-    return true;
+    myco__chunk_drop(editor->chunks, editor->trees.tree.chunk);
+    myco__chunk_drop(editor->chunks, editor->trees.members.chunk);
+    editor->trees = (struct myco__trees){.head = {.type = editor->trees.head.type}};
 }
 
 /* ── Elements with keys ──────────────────────────────────────────────────────────────────────── */
 
-static enum myco__order order_of(const struct myco_container *container)
+static bool seek(const struct myco__link *tree, enum myco__order order,
+    const struct myco__element *element, struct myco__cursor *cursor, struct myco__element *found)
 {
-    return container->type == MYCO_TYPE_SORTED ? MYCO__BY_SCORE : myco__order_of_keys(container);
+    uint64_t rank = myco__element_rank(order, element);
+    return myco__tree_seek(tree, order, rank, element->key, cursor, found);
 }
 
-static int put_in_order(struct myco__chunks *chunks, struct myco__chunk **tree,
-    enum myco__order order, const struct myco__element *element)
-{
-    struct myco__element former;
-    uint64_t place, rank = myco__element_rank(order, element);
-    bool there = myco__tree_find(*tree, order, rank, element->key, &place, &former);
-    return myco__tree_splice(chunks, tree, order, place, there, element);
-}
-
-struct spreading {
-    struct myco__chunks *chunks;
-    struct myco__chunk *tree;
-    int rc;
-};
-
-static bool spread_one(const struct myco__element *element, void *data)
-{
-    struct spreading *spreading = data;
-    spreading->rc = put_in_order(spreading->chunks, &spreading->tree, MYCO__BY_HASH, element);
-    return spreading->rc == 0;
-}
-
-static int spread(struct myco__chunks *chunks, struct myco_container *container)
-{
-    struct spreading spreading = {.chunks = chunks};
-    if (container->spread) return 0;
-    container->spread = true;
-    myco__tree_each(container->tree, 0, spread_one, &spreading);
-    if (container->type == MYCO_TYPE_SORTED) {
-        container->members = spreading.tree;
-    } else {
-        myco__chunk_drop(chunks, container->tree);
-        container->tree = spreading.tree;
-    }
-    return spreading.rc;
-}
-
-static int cut_one(struct myco__chunks *chunks, struct myco__chunk **tree, enum myco__order order,
+static int put_in_order(struct editor *editor, struct myco__link *tree, enum myco__order order,
     const struct myco__element *element)
 {
-    struct myco__element there;
-    uint64_t place, rank = myco__element_rank(order, element);
-    bool found = myco__tree_find(*tree, order, rank, element->key, &place, &there);
-    MYCO_ASSERT(found);
-    return myco__tree_cut(chunks, tree, order, place, 1);
-}
-
-/* Where it stands in a sorted set changes with its score. */
-static int put_sorted(struct myco__chunks *chunks, struct myco_container *container,
-    const struct myco__element *element, const struct myco__element *former)
-{
-    int rc = 0;
-    if (former != NULL) rc = cut_one(chunks, &container->tree, MYCO__BY_SCORE, former);
-    if (rc == 0) rc = put_in_order(chunks, &container->tree, MYCO__BY_SCORE, element);
-    if (rc != 0 || !container->spread) return rc;
-    return put_in_order(chunks, &container->members, MYCO__BY_HASH, element);
-}
-
-static int put(
-    struct myco__chunks *chunks, struct myco_container *container, const struct edit *edit)
-{
-    const struct myco__element *element = &edit->element;
-    bool sorted = container->type == MYCO_TYPE_SORTED;
-    enum myco__order order = order_of(container);
+    struct myco__cursor cursor;
     struct myco__element former;
-    uint64_t place, rank = sorted ? 0 : myco__element_rank(order, element);
-    bool there = sorted
-                     ? myco_container_find(container, element->key, &former, NULL)
-                     : myco__tree_find(container->tree, order, rank, element->key, &place, &former);
-    size_t size = there ? myco__element_size(&former) : 0;
-    bool may_spread = !container->spread && container->type != MYCO_TYPE_STREAM;
-    if (may_spread && container->size - size + edit->size > MYCO__LEAF_SIZE) {
-        int rc = spread(chunks, container);
-        return rc != 0 ? rc : put(chunks, container, edit);
-    }
-    if (sorted) return put_sorted(chunks, container, element, there ? &former : NULL);
-    return myco__tree_splice(chunks, &container->tree, order, place, there, element);
+    bool there = seek(tree, order, element, &cursor, &former);
+    spend(editor, STEP_COST);
+    return myco__tree_splice(editor->chunks, tree, order, &cursor, there, element);
 }
 
-static int drop(
-    struct myco__chunks *chunks, struct myco_container *container, const struct edit *edit)
+/* The element is in the tree. */
+static int remove_in_order(struct editor *editor, struct myco__link *tree, enum myco__order order,
+    const struct myco__element *element)
 {
+    struct myco__cursor cursor;
     struct myco__element former;
-    if (!myco_container_find(container, edit->element.key, &former, NULL)) return 0;
-    /* what it shows lies in one of the trees: that one last */
-    struct myco__chunk **shown = container->members ? &container->members : &container->tree;
-    if (container->members != NULL) {
-        int rc = cut_one(chunks, &container->tree, MYCO__BY_SCORE, &former);
-        if (rc != 0) return rc;
-    }
-    return cut_one(chunks, shown, myco__order_of_keys(container), &former);
+    bool there = seek(tree, order, element, &cursor, &former);
+    MYCO_ASSERT(there);
+    spend(editor, STEP_COST);
+    return myco__tree_splice(editor->chunks, tree, order, &cursor, true, NULL);
 }
 
-/* ── Places ──────────────────────────────────────────────────────────────────────────────────── */
-
-/* -1 is the last of `count`; beyond the ends are the ends. */
-static uint64_t place_of(int64_t place, uint64_t count)
-{
-    uint64_t back = place < 0 ? 0 - (uint64_t)place : 0;
-    if (place < 0) return back < count ? count - back : 0;
-    return (uint64_t)place < count ? (uint64_t)place : count;
-}
-
-static int insert(
-    struct myco__chunks *chunks, struct myco_container *container, const struct edit *edit)
-{
-    uint64_t place = place_of(edit->place, container->count + 1);
-    if (place > container->count) place = container->count;
-    return myco__tree_splice(
-        chunks, &container->tree, MYCO__BY_PLACE, place, false, &edit->element);
-}
-
-static int set(
-    struct myco__chunks *chunks, struct myco_container *container, const struct edit *edit)
-{
-    uint64_t place = place_of(edit->place, container->count);
-    bool before = edit->place < 0 && 0 - (uint64_t)edit->place > container->count;
-    if (before || place >= container->count) return 0;
-    return myco__tree_splice(chunks, &container->tree, MYCO__BY_PLACE, place, true, &edit->element);
-}
-
-struct removing {
-    struct myco__chunks *chunks;
-    struct myco__chunk **members;
+struct visit {
+    struct editor *editor;
+    struct myco__link *tree;
     uint64_t left;
     int rc;
 };
 
-static bool remove_member(const struct myco__element *element, void *data)
+static bool index_one(const struct myco__element *element, void *data)
 {
-    struct removing *removing = data;
-    removing->rc = cut_one(removing->chunks, removing->members, MYCO__BY_HASH, element);
-    return removing->rc == 0 && --removing->left > 0;
+    struct visit *visit = data;
+    visit->rc = put_in_order(visit->editor, visit->tree, MYCO__BY_HASH, element);
+    return visit->rc == 0;
 }
 
-bool myco_edits_anew(struct myco_slice edits)
+static int spread(struct editor *editor)
 {
-    return edits.size > 1 && ((const uint8_t *)edits.data)[1] == MYCO__EDIT_CLEAR;
-}
-
-/* Which places a REMOVE means. */
-static void places_of(const struct edit *edit, uint64_t all, uint64_t *begin, uint64_t *count)
-{
-    *begin = place_of(edit->place, all);
-    *count = edit->count;
-    if (edit->place < 0) { /* up to it */
-        uint64_t end = 0 - (uint64_t)edit->place > all ? 0 : *begin + 1;
-        *begin = end > *count ? end - *count : 0;
-        *count = end - *begin;
+    struct myco__trees *trees = &editor->trees;
+    struct myco__link by_hash = {0};
+    struct visit visit = {.editor = editor, .tree = &by_hash};
+    if (trees->head.spread) return 0;
+    trees->head.spread = true;
+    myco__tree_each(trees->tree.chunk, 0, index_one, &visit);
+    if (trees->head.type == MYCO_TYPE_SORTED) {
+        trees->members = by_hash;
+    } else {
+        myco__chunk_drop(editor->chunks, trees->tree.chunk);
+        trees->tree = by_hash;
     }
-    if (*count > all - *begin) *count = all - *begin;
+    return visit.rc;
 }
 
-bool myco_edits_take(const struct myco_container *container, struct myco_slice edits,
-    uint64_t *place, uint64_t *count)
+/* Puts the element, or with `drops` removes the element of its key. */
+static int edit_keyed(struct editor *editor, const struct myco__element *element, bool drops)
 {
-    const uint8_t *at = (const uint8_t *)edits.data + 1, *end = at + edits.size - 1;
-    struct edit edit;
-    if (at == end || read_edit(at, end, &edit) != end || edit.what != MYCO__EDIT_REMOVE)
-        return false;
-    places_of(&edit, container->count, place, count);
-    return true;
+    struct myco__trees *trees = &editor->trees;
+    bool sorted = trees->head.type == MYCO_TYPE_SORTED, indexed = sorted && trees->head.spread;
+    struct myco__link *keys = indexed ? &trees->members : &trees->tree;
+    enum myco__order order = myco__order_of_keys(&trees->head);
+    struct myco__cursor cursor;
+    struct myco__element former;
+    bool there = seek(keys, order, element, &cursor, &former);
+    if (drops && !there) return 0;
+    if (!drops && order == MYCO__BY_PLACE) {
+        size_t rest = keys->size - (there ? myco__stored_size(&former) : 0);
+        if (rest + myco__stored_size(element) > MYCO__LEAF_SIZE) {
+            int rc = spread(editor);
+            return rc != 0 ? rc : edit_keyed(editor, element, false);
+        }
+    }
+    if (sorted) {
+        int rc = there ? remove_in_order(editor, &trees->tree, MYCO__BY_SCORE, &former) : 0;
+        if (rc == 0 && !drops) rc = put_in_order(editor, &trees->tree, MYCO__BY_SCORE, element);
+        if (rc != 0 || !indexed) return rc;
+    }
+    return myco__tree_splice(editor->chunks, keys, order, &cursor, there, drops ? NULL : element);
 }
 
-static int cut(
-    struct myco__chunks *chunks, struct myco_container *container, const struct edit *edit)
+/* ── Places ──────────────────────────────────────────────────────────────────────────────────── */
+
+static int put_at(
+    struct editor *editor, uint64_t place, bool replaces, const struct myco__element *element)
 {
+    struct myco__link *tree = &editor->trees.tree;
+    struct myco__cursor cursor;
+    struct myco__element former;
+    myco__tree_seek_place(tree, place, &cursor, &former);
+    return myco__tree_splice(editor->chunks, tree, MYCO__BY_PLACE, &cursor, replaces, element);
+}
+
+static int insert(struct editor *editor, const struct myco__step *step)
+{
+    uint64_t count = editor->trees.tree.count, place = myco__place_of(step->place, count + 1);
+    return put_at(editor, place < count ? place : count, false, &step->element);
+}
+
+static int set(struct editor *editor, const struct myco__step *step)
+{
+    uint64_t count = editor->trees.tree.count, place = myco__place_of(step->place, count);
+    bool before = step->place < 0 && 0 - (uint64_t)step->place > count;
+    return before || place >= count ? 0 : put_at(editor, place, true, &step->element);
+}
+
+static bool unindex_one(const struct myco__element *element, void *data)
+{
+    struct visit *visit = data;
+    visit->rc = remove_in_order(visit->editor, visit->tree, MYCO__BY_HASH, element);
+    return visit->rc == 0 && --visit->left > 0 && *visit->editor->budget > 0;
+}
+
+/* The range goes by subtrees. Only a sorted set's index loses its members one by one, and *removed
+ * counts them from one call to the next. */
+static int remove_range(struct editor *editor, const struct myco__step *step, uint64_t *removed)
+{
+    struct myco__trees *trees = &editor->trees;
     uint64_t begin, count;
-    places_of(edit, container->count, &begin, &count);
+    myco__step_range(step, trees->tree.count, &begin, &count);
     if (count == 0) return 0;
-    struct removing removing = {chunks, &container->members, count, 0};
-    if (container->members != NULL)
-        myco__tree_each(container->tree, begin, remove_member, &removing);
-    if (removing.rc != 0) return removing.rc;
-    return myco__tree_cut(chunks, &container->tree, order_of(container), begin, count);
+    if (count == trees->tree.count) {
+        clear(editor);
+        return 0;
+    }
+    if (trees->members.chunk != NULL) {
+        struct visit visit = {editor, &trees->members, count - *removed, 0};
+        myco__tree_each(trees->tree.chunk, begin + *removed, unindex_one, &visit);
+        if (visit.rc != 0) return visit.rc;
+        *removed = visit.left > 0 ? count - visit.left : 0;
+        if (visit.left > 0) return MYCO_EBUSY;
+    }
+    return myco__tree_cut(editor->chunks, &trees->tree, order_of(&trees->head), begin, count);
 }
 
-/* ── All of them ─────────────────────────────────────────────────────────────────────────────── */
+/* ── Strings ── Every page but the last is full. ─────────────────────────────────────────────── */
 
-static void drop_trees(struct myco__chunks *chunks, const struct myco_container *container)
+static int patch_page(
+    struct editor *editor, uint64_t page, uint64_t offset, struct myco_slice bytes)
 {
-    myco__chunk_drop(chunks, container->tree);
-    myco__chunk_drop(chunks, container->members);
+    uint8_t room[MYCO__PAGE_SIZE];
+    struct myco__link *tree = &editor->trees.tree;
+    struct myco__cursor cursor;
+    struct myco__element element = {{NULL, 0}, {NULL, 0}};
+    uint64_t begin = page * MYCO__PAGE_SIZE, end = offset + bytes.size - begin;
+    uint64_t from = offset > begin ? offset - begin : 0;
+    if (end > MYCO__PAGE_SIZE) end = MYCO__PAGE_SIZE;
+    myco__tree_seek_place(tree, page, &cursor, &element);
+    size_t size = element.value.size;
+    if (size > 0) memcpy(room, element.value.data, size);
+    if (size < end) memset(room + size, 0, end - size);
+    if (from < end)
+        memcpy(room + from, (const uint8_t *)bytes.data + (begin + from - offset), end - from);
+    element.value = myco_bytes(room, size > end ? size : end);
+    spend(editor, STEP_COST);
+    return myco__tree_splice(
+        editor->chunks, tree, MYCO__BY_PLACE, &cursor, page < tree->count, &element);
 }
 
-static int apply(
-    struct myco__chunks *chunks, struct myco_container *container, const struct edit *edit)
+static int patch(struct editor *editor, uint64_t offset, struct myco_slice bytes)
 {
-    switch (edit->what) {
-    case MYCO__EDIT_PUT: return put(chunks, container, edit);
-    case MYCO__EDIT_DROP: return drop(chunks, container, edit);
-    case MYCO__EDIT_INSERT: return insert(chunks, container, edit);
-    case MYCO__EDIT_SET: return set(chunks, container, edit);
-    case MYCO__EDIT_REMOVE: return cut(chunks, container, edit);
-    case MYCO__EDIT_SPREAD: return spread(chunks, container);
-    case MYCO__EDIT_CLEAR:
-        drop_trees(chunks, container);
-        *container = (struct myco_container){.type = container->type};
-        break;
+    uint64_t count = editor->trees.tree.count, page = offset / MYCO__PAGE_SIZE;
+    int rc = 0;
+    if (page >= count) page = count > 0 ? count - 1 : 0;
+    for (; rc == 0 && page * MYCO__PAGE_SIZE < offset + bytes.size; page++)
+        rc = patch_page(editor, page, offset, bytes);
+    return rc;
+}
+
+/* ── Containers ──────────────────────────────────────────────────────────────────────────────── */
+
+static size_t allocated_size(const struct myco_container *container)
+{
+    return container->flat ? sizeof(*container) + container->flat_size : sizeof(struct myco__trees);
+}
+
+/* Takes the reference to `former`. The trees stay unshared if it was the only one. */
+static int open_trees(struct editor *editor, struct myco_container *former)
+{
+    int rc = 0;
+    if (former == NULL) return 0;
+    if (former->type == editor->trees.head.type && former->flat) {
+        rc = myco__tree_of_run(
+            editor->chunks, &editor->trees.tree, order_of(former), myco__flat_run(former));
+    } else if (former->type == editor->trees.head.type) {
+        editor->trees = *myco__trees_of(former);
+        myco__chunk_hold(editor->trees.tree.chunk);
+        myco__chunk_hold(editor->trees.members.chunk);
+    }
+    myco__container_drop(editor->chunks, former);
+    return rc;
+}
+
+/* Makes a container of the editor's trees, and leaves the editor empty unless memory runs out. */
+static int close_trees(struct editor *editor, struct myco_container **container)
+{
+    struct myco__trees *trees = &editor->trees;
+    const struct myco__chunk *top = trees->tree.chunk;
+    struct myco_container *head = &trees->head;
+    if (top == NULL) return 0;
+    if (trees->tree.count > UINT32_MAX) return MYCO_ENOMEM;
+    head->count = (uint32_t)trees->tree.count;
+    head->refs = 1;
+    head->flat = !head->spread && top->level == 0 && !top->packed && top->size <= MYCO__LEAF_SIZE;
+    head->flat_size = (head->flat ? top->size : 0) & 0x3ffu;
+    *container = myco__slabs_alloc(editor->chunks->slabs, allocated_size(head));
+    if (*container == NULL) return MYCO_ENOMEM;
+    if (!head->flat) {
+        memcpy(*container, trees, sizeof(*trees));
+        return 0;
+    }
+    **container = *head;
+    memcpy(*container + 1, myco__chunk_bytes(top), top->size);
+    clear(editor);
+    return 0;
+}
+
+static int apply(struct editor *editor, const struct myco__step *step, uint64_t *removed)
+{
+    switch (step->what) {
+    case MYCO__EDIT_PUT: return edit_keyed(editor, &step->element, false);
+    case MYCO__EDIT_DROP: {
+        int rc = edit_keyed(editor, &step->element, true);
+        if (rc == 0 && editor->trees.tree.count == 0) clear(editor);
+        return rc;
+    }
+    case MYCO__EDIT_INSERT: return insert(editor, step);
+    case MYCO__EDIT_SET: return set(editor, step);
+    case MYCO__EDIT_REMOVE: return remove_range(editor, step, removed);
+    case MYCO__EDIT_SPREAD: return spread(editor);
+    case MYCO__EDIT_PATCH: return patch(editor, (uint64_t)step->place, step->element.value);
+    case MYCO__EDIT_CLEAR: clear(editor); break;
+    case MYCO__EDIT_FROM: break; /* the caller has passed that key's value */
     }
     return 0;
 }
 
-/* Takes its trees. */
-static int give(struct myco__chunks *chunks, const struct myco_container *container,
-    struct myco_container **given)
+static int apply_some(struct editor *editor, struct myco__editing *editing, struct myco_slice edits)
 {
-    if (container->count == 0) return 0;
-    *given = myco__slabs_alloc(chunks->slabs, sizeof(**given));
-    if (*given == NULL) return MYCO_ENOMEM;
-    **given = *container;
-    (*given)->refs = 1;
+    const uint8_t *begin = edits.data;
+    while (editing->at < edits.size) {
+        struct myco__step step;
+        const uint8_t *next = myco__step_read(begin + editing->at, begin + edits.size, &step);
+        MYCO_ASSERT(next != NULL);
+        int rc = apply(editor, &step, &editing->removed);
+        if (rc != 0) return rc;
+        spend(editor, STEP_COST + ((size_t)(next - begin) - editing->at) / BYTES_OF_UNIT);
+        editing->at = (size_t)(next - begin);
+        /* An empty container is NULL, and could not remember a SPREAD. */
+        bool may_pause = editor->trees.tree.count > 0 || !editor->trees.head.spread;
+        if (*editor->budget == 0 && editing->at < edits.size && may_pause) return MYCO_EBUSY;
+    }
     return 0;
+}
+
+int myco__container_edit_some(struct myco__chunks *chunks, struct myco__editing *editing,
+    struct myco_slice edits, size_t *budget)
+{
+    enum myco_type type = myco_edits_type(edits);
+    struct editor editor = {.chunks = chunks, .trees.head.type = type & 7u, .budget = budget};
+    bool pages = editing->at == 0 && type == MYCO_TYPE_STRING && editing->container == NULL;
+    int rc = open_trees(&editor, editing->container);
+    editing->container = NULL;
+    if (editing->at == 0) editing->at = 1;
+    if (pages) rc = patch(&editor, 0, editing->string);
+    if (rc == 0) rc = apply_some(&editor, editing, edits);
+    if (rc != MYCO_ENOMEM && close_trees(&editor, &editing->container) != 0) rc = MYCO_ENOMEM;
+    if (rc == MYCO_ENOMEM) clear(&editor);
+    return rc;
 }
 
 int myco__container_edit(struct myco__chunks *chunks, const struct myco_container *former,
-    struct myco_slice edits, struct myco_container **given)
+    struct myco_slice edits, struct myco_container **next)
 {
-    const uint8_t *at = (const uint8_t *)edits.data + 1, *end = at + edits.size - 1;
-    struct myco_container next = {.type = myco_edits_type(edits)};
-    int rc = 0;
-    *given = NULL;
-    if (former != NULL && former->type == next.type) next = *former;
-    myco__chunk_hold(next.tree);
-    myco__chunk_hold(next.members);
-    while (at < end && rc == 0) {
-        struct edit edit;
-        at = read_edit(at, end, &edit);
-        MYCO_ASSERT(at != NULL);
-        rc = apply(chunks, &next, &edit);
-        next.count = myco__tree_count(next.tree);
-        next.size = myco__tree_size(next.tree);
-    }
-    if (rc == 0) rc = give(chunks, &next, given);
-    if (rc != 0) drop_trees(chunks, &next);
+    struct myco__editing editing = {
+        .container = myco__container_hold((struct myco_container *)(uintptr_t)former)};
+    size_t budget = SIZE_MAX;
+    int rc = myco__container_edit_some(chunks, &editing, edits, &budget);
+    *next = editing.container;
     return rc;
 }
 
 struct myco_container *myco__container_hold(struct myco_container *container)
 {
-    if (container != NULL) container->refs++;
+    if (container == NULL) return NULL;
+    MYCO_ASSERT(container->refs < REFS_MAX);
+    container->refs++;
     return container;
 }
 
 void myco__container_drop(struct myco__chunks *chunks, struct myco_container *container)
 {
+    size_t budget = FREE_AT_DROP;
     if (container == NULL || --container->refs > 0) return;
-    drop_trees(chunks, container);
-    myco__slabs_free(chunks->slabs, container, sizeof(*container));
+    if (!container->flat) {
+        myco__chunk_drop(chunks, myco__trees_of(container)->tree.chunk);
+        myco__chunk_drop(chunks, myco__trees_of(container)->members.chunk);
+    }
+    myco__slabs_free(chunks->slabs, container, allocated_size(container));
+    if (chunks->dead != NULL) myco__chunks_free_some(chunks, &budget);
 }

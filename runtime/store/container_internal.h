@@ -12,7 +12,44 @@ enum myco__edit { /* for ever */
     MYCO__EDIT_REMOVE,
     MYCO__EDIT_SPREAD,
     MYCO__EDIT_CLEAR,
+    MYCO__EDIT_FROM,
+    MYCO__EDIT_PATCH,
 };
+
+#define MYCO__PAGE_SIZE (MYCO__LEAF_SIZE - 3) /* bytes of a string in one element: a full leaf */
+
+/* One edit, decoded. */
+struct myco__step {
+    enum myco__edit what;
+    int64_t place;
+    uint64_t count;
+    struct myco__element element;
+};
+/* Returns where the next edit begins, or NULL if the bytes are not an edit. */
+const uint8_t *myco__step_read(const uint8_t *at, const uint8_t *end, struct myco__step *step);
+/* Resolves a place among `count` elements: -1 is the last, and places beyond an end are that end. */
+uint64_t myco__place_of(int64_t place, uint64_t count);
+/* The elements that a REMOVE selects among `all`. */
+void myco__step_range(
+    const struct myco__step *step, uint64_t all, uint64_t *begin, uint64_t *count);
+
+/* A container that is not flat. */
+struct myco__trees {
+    struct myco_container head;
+    struct myco__link tree;    /* of the elements */
+    struct myco__link members; /* of a sorted set that is spread: the same elements, by hash */
+};
+
+static inline const struct myco__trees *myco__trees_of(const struct myco_container *container)
+{
+    return (const struct myco__trees *)(const void *)container;
+}
+
+static inline struct myco__run myco__flat_run(const struct myco_container *container)
+{
+    return (struct myco__run){
+        (const uint8_t *)(container + 1), container->flat_size, container->count};
+}
 
 /* In which order a key is looked for: in `members` where there are such, else in `tree`. */
 static inline enum myco__order myco__order_of_keys(const struct myco_container *container)

@@ -2,8 +2,8 @@
  *
  * The writer fills blocks with what it retires. A full block, by number or by size, or any at a
  * poll, is given to ck_epoch_call(); when its grace period has passed, ck_epoch_poll() hands it
- * back, and polls free what is in it in steps of at most FREE_BUDGET, so that no turn of the loop
- * gets long. A write that filled a block polls at its end. The loop never waits for a reader.
+ * back, and polls free what is in it in steps of FREE_BUDGET for each block filled since the last
+ * poll, so that freeing outpaces writing and no event-loop iteration gets long. A write that filled a block polls at its end. The loop never waits for a reader.
  *
  * A thread that reads gets a record at its first read of the domain, found again through
  * thread-local storage. Record and thread may each go first:
@@ -214,8 +214,10 @@ void myco__domain_settle(struct myco_domain *domain)
     if (domain->closed_count > 0) myco_domain_poll(domain);
 }
 
+/* Readers on other threads never follow the pointer to a container, so it needs no grace period. */
 void myco__domain_retire_entry(struct myco_domain *domain, struct myco__entry *entry)
 {
+    myco__container_drop(&domain->chunks, myco__entry_container(entry));
     domain_retire(domain, entry, ITEM_ENTRY, myco__entry_size(entry));
 }
 
@@ -250,7 +252,7 @@ static bool item_free(struct myco_domain *domain, uintptr_t item, size_t *budget
     } else if ((item & ITEM_KIND_MASK) == ITEM_BUCKET) {
         myco__lines_free(&domain->slabs, memory, sizeof(struct myco__bucket));
     } else {
-        myco__domain_free_entry(domain, memory);
+        myco__slabs_free(&domain->slabs, memory, myco__entry_size(memory));
     }
     domain->retired--;
     myco__slabs_spend(&domain->slabs, budget);
@@ -259,7 +261,8 @@ static bool item_free(struct myco_domain *domain, uintptr_t item, size_t *budget
 
 static void free_ready(struct myco_domain *domain, size_t budget)
 {
-    myco__chunks_free_some(&domain->chunks, &budget);
+    size_t chunk_budget = budget;
+    myco__chunks_free_some(&domain->chunks, &chunk_budget);
     while (domain->ready != NULL && budget > 0) {
         struct block *block = domain->ready;
         while (block->count > 0 && budget > 0) {
@@ -278,10 +281,11 @@ bool myco_domain_poll(struct myco_domain *domain)
 {
     if (domain->retired == 0 && domain->chunks.dead == NULL) return false;
     if (domain->filling != NULL) block_close(domain);
+    size_t blocks = domain->closed_count > 0 ? domain->closed_count : 1;
     domain->closed_count = 0;
     ck_epoch_poll(&domain->writer);
     TSAN_ACQUIRE(&domain->epoch);
-    free_ready(domain, FREE_BUDGET);
+    free_ready(domain, blocks * FREE_BUDGET);
     return domain->ready != NULL || domain->chunks.dead != NULL;
 }
 

@@ -11,9 +11,8 @@ struct myco__entry *myco__entry_new(struct myco__slabs *slabs, struct myco_slice
     struct myco_slice value, bool contained, uint64_t version, uint64_t expires_ms, bool hinted)
 {
     struct myco__entry_head head = {expires_ms, (uint32_t)key.size, (uint32_t)value.size};
-    bool is_short = expires_ms >> MYCO__EXPIRES_BITS == 0 && key.size < 256 &&
-                    value.size < MYCO__ENTRY_LONG && !contained;
-    if (contained) head.value_size = MYCO__ENTRY_CONTAINER;
+    bool is_short =
+        expires_ms >> MYCO__EXPIRES_BITS == 0 && key.size < 256 && value.size < MYCO__ENTRY_LONG;
     size_t head_size = is_short ? 0 : sizeof(head);
     size_t hint_size = hinted ? sizeof(uint32_t) : 0;
     size_t size = sizeof(struct myco__entry) + hint_size + head_size + key.size + value.size;
@@ -24,6 +23,7 @@ struct myco__entry *myco__entry_new(struct myco__slabs *slabs, struct myco_slice
     if (is_short) {
         entry->packed = expires_ms | (uint64_t)key.size << 44 | (uint64_t)value.size << 52;
     }
+    if (contained) entry->packed |= MYCO__ENTRY_CONTAINED;
     if (hinted) entry->packed |= MYCO__ENTRY_HINTED;
     memset(entry + 1, 0, hint_size);
     uint8_t *to = (uint8_t *)(entry + 1) + hint_size;

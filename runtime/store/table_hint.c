@@ -86,7 +86,7 @@ unsigned myco_table_usage(
 size_t myco_table_item_bytes(const struct myco_table_item *item)
 {
     bool is_long = item->expires_ms >> MYCO__EXPIRES_BITS != 0 || item->key.size > 255 ||
-                   item->value.size >= MYCO__ENTRY_LONG || item->container != NULL;
+                   item->value.size >= MYCO__ENTRY_LONG;
     size_t value_size = item->value.size;
     if (item->container != NULL)
         value_size = sizeof(item->container) + myco_container_bytes(item->container);

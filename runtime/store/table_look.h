@@ -25,20 +25,21 @@ static inline unsigned myco_visitor_number(const struct myco_visitor *visitor)
  *     | version | packed   | key … | value … |                 short form
  *     | version | packed   | expires_ms 8 | key size 4 | value size 4 | key … | value … |
  *
- * packed, from the lowest bit: expires_ms 43 (the year 2248), hinted 1, key size 8, value size 12.
+ * packed, from the lowest bit: expires_ms 42 (the year 2109), contained 1, hinted 1, key size 8, value
+ * size 12.
  * A value size of 4095 says that it did not fit, and that the real numbers follow. Hinted: 4 bytes
- * come first behind it that the writer changes in place; readers pass over them. A container is a
- * pointer in the place of the value, always in the long form: so a glance never finds one. */
+ * come first behind it that the writer changes in place; readers pass over them. Contained: the value
+ * is a pointer to a container, which only the writer may follow. A glance never finds one. */
 struct myco__entry {
     uint64_t version;
     uint64_t packed;
 };
 
-#define MYCO__ENTRY_LONG      0xfffu
-#define MYCO__ENTRY_CONTAINER UINT32_MAX /* as the size of a value */
+#define MYCO__ENTRY_LONG 0xfffu
 
-#define MYCO__EXPIRES_BITS 43
-#define MYCO__ENTRY_HINTED (UINT64_C(1) << MYCO__EXPIRES_BITS)
+#define MYCO__EXPIRES_BITS    42
+#define MYCO__ENTRY_CONTAINED (UINT64_C(1) << MYCO__EXPIRES_BITS)
+#define MYCO__ENTRY_HINTED    (MYCO__ENTRY_CONTAINED << 1)
 
 struct myco__entry_head {
     uint64_t expires_ms;
@@ -59,10 +60,9 @@ static inline struct myco__entry_head myco__entry_head(const struct myco__entry 
     uint32_t value_size = (uint32_t)(entry->packed >> 52);
     if (value_size == MYCO__ENTRY_LONG) {
         memcpy(&head, myco__entry_body(entry), sizeof(head));
-        if (head.value_size == MYCO__ENTRY_CONTAINER) head.value_size = sizeof(void *);
         return head;
     }
-    head.expires_ms = entry->packed & (MYCO__ENTRY_HINTED - 1);
+    head.expires_ms = entry->packed & (MYCO__ENTRY_CONTAINED - 1);
     head.key_size = (uint32_t)(entry->packed >> 44) & 0xff;
     head.value_size = value_size;
     return head;
@@ -80,12 +80,10 @@ static inline size_t myco__entry_size(const struct myco__entry *entry)
 }
 static inline struct myco_container *myco__entry_container(const struct myco__entry *entry)
 {
-    struct myco__entry_head head;
     struct myco_container *container;
-    if (entry->packed >> 52 != MYCO__ENTRY_LONG) return NULL;
-    memcpy(&head, myco__entry_body(entry), sizeof(head));
-    if (head.value_size != MYCO__ENTRY_CONTAINER) return NULL;
-    memcpy(&container, myco__entry_key(entry) + head.key_size, sizeof(container));
+    if ((entry->packed & MYCO__ENTRY_CONTAINED) == 0) return NULL;
+    memcpy(
+        &container, myco__entry_key(entry) + myco__entry_head(entry).key_size, sizeof(container));
     return container;
 }
 static inline void myco__entry_item(const struct myco__entry *entry, struct myco_table_item *item)

@@ -137,7 +137,8 @@ static const char *encoding_of(const struct redis_entry *entry)
     if (!container) return entry->value.size <= SMALL_STRING ? "embstr" : "raw";
     enum myco_type type = container->type;
     if (type == MYCO_TYPE_STREAM) return "stream";
-    if (type == MYCO_TYPE_LIST) return container->size <= SMALL_LIST ? "listpack" : "quicklist";
+    if (type == MYCO_TYPE_LIST)
+        return myco_container_size(container) <= SMALL_LIST ? "listpack" : "quicklist";
     const char *large = type == MYCO_TYPE_SORTED ? "skiplist" : "hashtable";
     if (container->count > SMALL_FIELDS) return large;
     myco_container_each(container, 0, measure, &smallness);

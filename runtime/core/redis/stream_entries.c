@@ -90,7 +90,8 @@ static uint64_t count_trimmed(
                 (coming && stream_id_compare(*coming, trimming->from) < 0);
     if (trimming->limit && count > (uint64_t)trimming->limit) count = (uint64_t)trimming->limit;
     if (!trimming->rough || !count || count == length) return count;
-    uint64_t batch = 1 + BATCH_SIZE * stream->container->count / stream->container->size;
+    uint64_t batch =
+        1 + BATCH_SIZE * stream->container->count / myco_container_size(stream->container);
     return count - count % (batch < BATCH_COUNT ? batch : BATCH_COUNT);
 }
 

@@ -5,7 +5,7 @@
 #include "base/fault.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "store/chunk.h"
+#include "store/container_internal.h"
 #include "store/table_internal.h"
 #include "tap.h"
 
@@ -167,7 +167,7 @@ static struct myco__element make_element(struct fixture *f, struct item *item)
     item->key = myco_hash(element.key.data, element.key.size);
     item->value = myco_hash(element.value.data, element.value.size);
     item->size = size_of_number(element.key.size * 2) + size_of_number(element.value.size) +
-                 element.key.size + element.value.size;
+                 element.key.size + element.value.size - (element.value.size == 0);
     return element;
 }
 
@@ -238,6 +238,7 @@ static void edit_once(struct fixture *f, struct myco_buf *edits, bool grow)
         edit_list(f, edits, grow);
     else
         edit_keyed(f, edits, grow);
+    if (f->model.count == 0) f->model.spread = false;
 }
 
 /* ── What must hold ──────────────────────────────────────────────────────────────────────────── */
@@ -273,15 +274,21 @@ static void check_places(struct fixture *f)
     f->wrong += myco_container_below(f->container, item->score, true) != through;
 }
 
+static unsigned level_of(const struct myco_container *container)
+{
+    return container->flat ? 0 : myco__trees_of(container)->tree.chunk->level;
+}
+
 static void check(struct fixture *f)
 {
     const struct myco_container *container = f->container;
     f->wrong += (container == NULL) != (f->model.count == 0);
     if (container == NULL || f->model.count == 0) return;
-    f->wrong += container->count != f->model.count || container->size != f->model.size;
+    f->wrong +=
+        container->count != f->model.count || myco_container_size(container) != f->model.size;
     if (f->model.count < 100 || draw(f, 8) == 0)
         f->wrong += myco_container_digest(container) != model_digest(&f->model);
-    if (container->tree->level > f->levels) f->levels = container->tree->level;
+    if (level_of(container) > f->levels) f->levels = level_of(container);
     check_places(f);
 }
 
@@ -332,6 +339,19 @@ static void apply(struct fixture *f, struct myco_slice edits)
     f->container = next;
 }
 
+/* In steps of a random size. */
+static void apply_in_place(struct fixture *f, struct myco_slice edits)
+{
+    struct myco__editing editing = {.container = f->container};
+    int rc;
+    do {
+        size_t budget = draw(f, 3000);
+        rc = myco__container_edit_some(&f->chunks, &editing, edits, &budget);
+    } while (rc == MYCO_EBUSY);
+    if (rc != 0) bail_out("an edit ended with %d", rc);
+    f->container = editing.container;
+}
+
 static void run(struct fixture *f, unsigned rounds)
 {
     bool grow = true;
@@ -341,8 +361,10 @@ static void run(struct fixture *f, unsigned rounds)
         myco_edits_begin(&edits, f->model.type);
         for (uint64_t count = draw(f, 30) ? 1 + draw(f, 4) : 200; count > 0; count--)
             edit_once(f, &edits, grow);
-        if (f->model.count == 0) f->model.spread = false;
-        apply(f, myco_buf_as_slice(&edits));
+        if (draw(f, 2))
+            apply(f, myco_buf_as_slice(&edits));
+        else
+            apply_in_place(f, myco_buf_as_slice(&edits));
         myco_buf_free(&edits);
         check(f);
         if (draw(f, 10) == 0) keep_former(f);
@@ -399,8 +421,8 @@ static void test_boundary(void)
         myco_edit_put(&edits, &a);
         myco_edit_put(&edits, &b);
         wrong += myco__container_edit(&f->chunks, NULL, myco_buf_as_slice(&edits), &container) != 0;
-        bool beyond = myco__element_size(&a) + myco__element_size(&b) > MYCO__LEAF_SIZE;
-        wrong += container->spread != beyond || (container->tree->level == 1) != beyond;
+        bool beyond = myco__stored_size(&a) + myco__stored_size(&b) > MYCO__LEAF_SIZE;
+        wrong += container->spread != beyond || (level_of(container) == 1) != beyond;
         wrong += container->count != 2;
         myco__container_drop(&f->chunks, container);
         myco_buf_free(&edits);
@@ -420,7 +442,8 @@ static void test_wrong_edits(void)
         const char *why;
     } wrong[] = {
         {"", 0, "nothing"},
-        {"\0", 1, "a string"},
+        {"\0\x01\x02\x00k", 5, "a field of a string"},
+        {"\x01\x07\x08\x02\x00k", 6, "a source key after another edit"},
         {"\x06", 1, "a type that is not known"},
         {"\x05\x06", 2, "a stream that is spread"},
         {"\x01\x07\0\0", 4, "an edit that is not known"},

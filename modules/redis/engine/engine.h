@@ -27,6 +27,7 @@ struct redis_engine {
     enum redis_outcome ended; /* REDIS_DONE: the job may go on */
     size_t size, size_max;    /* bytes that Lua has */
     size_t unchecked;         /* bytes that it got since the clock was looked at */
+    unsigned free_calls;      /* Calls that may still skip the clock. */
     uint64_t began_ns, cpu_ns, next_look_ns, next_yield_ns;
     bool loads;       /* a library: it may register functions, and nothing else */
     unsigned version; /* of the protocol in which the script gets replies */

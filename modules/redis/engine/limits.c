@@ -14,6 +14,7 @@
 #include "redis/engine/engine.h"
 
 #define INSTRUCTIONS 100
+#define FREE_CALLS   5 /* A job's first calls skip the clock, which would dominate a short script. */
 #define CHECK_SIZE   (256u * 1024)
 #define SLICE_NS     2000000 /* between yields of a long run */
 #define SHORT_NS     500000  /* so much of a job counts as the clock on the wall has it */
@@ -84,8 +85,11 @@ void *engine_allocate(void *data, void *memory, size_t before, size_t size)
 
 static void hook(lua_State *L, lua_Debug *where)
 {
-    (void)where;
-    engine_check(L);
+    struct redis_engine *engine = engine_of(L);
+    if (where->event == LUA_HOOKCALL && engine->free_calls && !engine->ended)
+        engine->free_calls--;
+    else
+        engine_check(L);
 }
 
 int engine_end(lua_State *L, enum redis_outcome why)
@@ -111,6 +115,7 @@ void engine_begin(struct redis_engine *engine, struct redis_job *job)
     engine->next_look_ns = engine->began_ns + SHORT_NS;
     engine->next_yield_ns = engine->began_ns + SLICE_NS;
     engine->cpu_ns = 0;
+    engine->free_calls = FREE_CALLS;
     lua_sethook(engine->L, hook, LUA_MASKCALL | LUA_MASKCOUNT, INSTRUCTIONS);
 }
 

@@ -104,6 +104,12 @@ void redis_draft_write(struct redis_draft *draft, const struct myco_write *write
     *there = *write;
 }
 
+void redis_draft_forget_result(struct redis_draft *draft, const struct myco_write *write)
+{
+    draft->writes[write - draft->writes].edited = NULL;
+    draft->writes[write - draft->writes].has_edited = false;
+}
+
 struct redis_mark redis_draft_mark(struct redis_draft *draft)
 {
     struct redis_mark former = draft->mark;
@@ -136,6 +142,7 @@ void redis_draft_undo(struct redis_draft *draft)
         struct myco_write *there = &draft->writes[undo->at];
         draft->size += size_of(&undo->before) - size_of(there);
         *there = undo->before;
+        redis_draft_forget_result(draft, there); /* the undone edit may have changed it */
     }
     while (draft->count > draft->mark.count) {
         struct myco_write *last = &draft->writes[draft->count - 1];

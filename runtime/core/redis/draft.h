@@ -26,6 +26,8 @@ void redis_draft_free(struct redis_draft *draft);
 /* NULL: the key is not written. */
 const struct myco_write *redis_draft_find(const struct redis_draft *draft, struct myco_slice key);
 void redis_draft_write(struct redis_draft *draft, const struct myco_write *write);
+/* The container that resulted from this write, an EDIT of the draft, is about to be changed. */
+void redis_draft_forget_result(struct redis_draft *draft, const struct myco_write *write);
 /* What is written from now on can be undone. The mark that it had, which may be put back. */
 struct redis_mark redis_draft_mark(struct redis_draft *draft);
 void redis_draft_undo(struct redis_draft *draft);

@@ -3,9 +3,15 @@
 #include "core/hypha/copies.h"
 #include "core/redis/commit.h"
 #include "core/redis/types.h"
+#include "core/redis/work.h"
 #include "core/serve/serve.h"
 #include "core/serve/stored.h"
 
+#define ALIGNMENT 16
+#define SHARED_MAX                                                                                 \
+    992 /* bytes: smaller allocations share a block, and the first block is this small */
+#define BLOCK_SIZE (16u * 1024)
+#define LOOK_COST  15
 #define LOOKED_MAX 256 /* keys that are noted */
 
 struct redis_block {
@@ -13,39 +19,38 @@ struct redis_block {
     _Alignas(16) char bytes[];
 };
 
-struct redis_held {
-    struct redis_held *next;
-    struct myco_container *container;
-};
-
-void redis_hold(struct redis_run *run, struct myco_container *container)
-{
-    struct redis_held *held = myco_alloc(sizeof *held);
-    *held = (struct redis_held){run->keyspace.held, container};
-    run->keyspace.held = held;
-}
-
-char *redis_make(struct redis_run *run, size_t size)
+static char *new_block(struct redis_run *run, size_t size)
 {
     struct redis_block *block = myco_try_alloc(sizeof *block + size);
     if (!block) {
         run->status = MYCO_ENOMEM;
         return NULL;
     }
-    run->keyspace.made_size += size;
     block->next = run->keyspace.blocks;
     run->keyspace.blocks = block;
     return block->bytes;
 }
 
+char *redis_make(struct redis_run *run, size_t size)
+{
+    struct redis_keyspace *keyspace = &run->keyspace;
+    size_t aligned = (size + ALIGNMENT - 1) / ALIGNMENT * ALIGNMENT;
+    keyspace->made_size += size;
+    if (size > SHARED_MAX) return new_block(run, size);
+    if (!keyspace->spare || aligned > keyspace->spare_size) {
+        size_t block_size = keyspace->spare ? BLOCK_SIZE : SHARED_MAX;
+        char *block = new_block(run, block_size);
+        if (!block) return NULL;
+        keyspace->spare = block;
+        keyspace->spare_size = block_size;
+    }
+    keyspace->spare_size -= aligned;
+    return keyspace->spare + keyspace->spare_size;
+}
+
 void redis_run_release(struct redis_run *run)
 {
-    while (run->keyspace.held) {
-        struct redis_held *next = run->keyspace.held->next;
-        myco_hypha_let_go(run->copy->hypha, run->keyspace.held->container);
-        myco_free(run->keyspace.held);
-        run->keyspace.held = next;
-    }
+    redis_edits_release(run);
     while (run->keyspace.blocks) {
         struct redis_block *next = run->keyspace.blocks->next;
         myco_free(run->keyspace.blocks);
@@ -111,7 +116,7 @@ bool redis_look(struct redis_run *run, struct myco_slice key, struct redis_entry
     struct myco_table_item item;
     bool there = false;
     *entry = (struct redis_entry){0};
-    if (!is_key(key)) return false;
+    if (!is_key(key) || !redis_work(run, LOOK_COST)) return false;
     const struct myco_write *drafted = redis_draft_find(&run->draft, key);
     if (drafted) {
         bool edited = drafted->op == MYCO_OP_EDIT;
@@ -142,6 +147,7 @@ bool redis_put(
     write->key = key;
     write->value = value;
     write->expires_ms = expires_ms;
+    if (!redis_work(call->run, LOOK_COST)) return false;
     if (fits)
         redis_draft_write(&call->run->draft, write);
     else if (value.size > value_max)

@@ -7,7 +7,7 @@
 struct myco_container;
 struct redis_block;
 struct redis_call;
-struct redis_held;
+struct redis_edited;
 struct redis_run;
 
 /* Zero-initialised is empty. */
@@ -15,8 +15,10 @@ struct redis_keyspace {
     struct myco_write put; /* is filled in for each: clearing one takes longer than copying it */
     struct redis_block *blocks;
     size_t made_size;
-    struct redis_held *held;   /* containers */
-    struct myco_write *looked; /* keys that it looked at */
+    char *spare; /* the unused beginning of the newest shared block */
+    size_t spare_size;
+    struct redis_edited *edited; /* owns the containers that edits have produced */
+    struct myco_write *looked;   /* keys that it looked at */
     uint32_t looked_count, looked_capacity;
     bool looked_at_more; /* than are noted there */
 };
@@ -43,7 +45,7 @@ bool redis_put(
 void redis_del(struct redis_run *run, struct myco_slice key); /* one that is there */
 /* The time at which what is put expires when nobody said so: by the septum's option ttl. */
 uint64_t redis_default_expiry(const struct redis_run *run);
-void redis_hold(struct redis_run *run, struct myco_container *container); /* takes */
+void redis_edits_release(struct redis_run *run); /* drops the containers that edits have produced */
 /* Room for a value, until the run ends. NULL: there is no memory, and the run ends. */
 char *redis_make(struct redis_run *run, size_t size);
 

@@ -1,5 +1,4 @@
-/* Containers in a run: what each key has after the edits so far, and these edits as they are to be
- * logged. */
+/* What the commands of all collection types share: replies, scores, random elements and scans. */
 #include "core/redis/types.h"
 
 #include <errno.h>
@@ -10,45 +9,10 @@
 
 #include "base/hash.h"
 #include "base/locale.h"
-#include "base/mem.h"
-#include "core/hypha/copies.h"
+#include "base/map.h"
 #include "core/internal.h"
 #include "core/redis/glob.h"
-#include "core/serve/serve.h"
-
-/* In front of the edits of a key, as the draft has them. An undone edit leaves bytes behind them,
- * and a container that is too new: then `seen` is another size than the draft's. */
-struct made {
-    size_t capacity, seen;
-    struct myco_container *now; /* after `seen` bytes of edits */
-};
-
-static struct made *made_of(const struct myco_write *write)
-{
-    return (struct made *)(void *)((char *)(uintptr_t)write->value.data - sizeof(struct made));
-}
-
-static bool compute(struct redis_run *run, const struct myco_container *former,
-    struct myco_slice edits, struct myco_container **next)
-{
-    int rc = myco_hypha_edit(run->copy->hypha, former, edits, next);
-    if (rc)
-        run->status = rc;
-    else if (*next)
-        redis_hold(run, *next);
-    return rc == 0;
-}
-
-const struct myco_container *redis_drafted(struct redis_run *run, const struct myco_write *write)
-{
-    struct made *made = made_of(write);
-    struct myco_table_item item;
-    if (made->seen == write->value.size) return made->now;
-    bool there = core_limits_latest(run->core, run->copy, write->key, &item);
-    if (compute(run, there ? item.container : NULL, write->value, &made->now))
-        made->seen = write->value.size;
-    return made->now;
-}
+#include "core/redis/work.h"
 
 const char *redis_type_name(const struct redis_entry *entry)
 {
@@ -141,141 +105,6 @@ void redis_run_subcommand(struct redis_call *call, const struct redis_subcommand
         it->run(call);
 }
 
-/* ── edits ── */
-
-/* Behind those that the draft has of the key. */
-static struct made *append(
-    struct redis_run *run, const struct myco_write *drafted, struct myco_slice more, size_t *size)
-{
-    bool goes_on = drafted && drafted->op == MYCO_OP_EDIT;
-    struct made *made = goes_on ? made_of(drafted) : NULL;
-    size_t before = goes_on ? drafted->value.size : 0;
-    const void *former = goes_on ? drafted->value.data : NULL;
-    *size = before + more.size;
-    if (!made || made->seen != before || made->capacity < *size) {
-        size_t capacity = goes_on ? *size * 2 : *size;
-        struct made *anew = (struct made *)(void *)redis_make(run, sizeof *made + capacity);
-        if (!anew) return NULL;
-        anew->capacity = capacity;
-        if (former) memcpy(anew + 1, former, before);
-        made = anew;
-    }
-    memcpy((char *)(made + 1) + before, more.data, more.size);
-    return made;
-}
-
-static bool write_edits(struct redis_call *call, struct myco_slice key, struct myco_slice edits,
-    bool anew, const struct myco_container **next)
-{
-    struct redis_run *run = call->run;
-    struct redis_entry entry;
-    struct myco_container *now;
-    bool there = redis_look(run, key, &entry);
-    if (!compute(run, anew ? NULL : entry.container, edits, &now)) return false;
-    const struct myco_write *drafted = redis_draft_find(&run->draft, key);
-    bool goes_on = drafted && drafted->op == MYCO_OP_EDIT && !anew;
-    if (goes_on) edits = myco_bytes((const char *)edits.data + 1, edits.size - 1);
-    size_t size;
-    struct made *made = append(run, goes_on ? drafted : NULL, edits, &size);
-    if (!made) return false;
-    made->now = now;
-    made->seen = size;
-    struct myco_write write = {.op = MYCO_OP_EDIT,
-        .key = key,
-        .value = myco_bytes(made + 1, size),
-        .expires_ms = there && !anew ? entry.expires_ms : redis_default_expiry(run)};
-    redis_draft_write(&run->draft, &write);
-    *next = now;
-    return true;
-}
-
-static bool may_edit(const struct redis_call *call, struct myco_slice key, struct myco_buf *edits)
-{
-    bool right = key.size && key.size <= MYCO_KEY_SIZE_MAX && !edits->failed;
-    if (!call->run->septum->options.types)
-        myco_resp_error(call->out,
-            "ERR the septum of this database has ordinary values only: it takes "
-            "the option types=yes");
-    else if (!right)
-        myco_resp_error(call->out, edits->failed ? "OOM no memory for so many elements"
-                                                 : "ERR a key has 1 byte to 64 KiB");
-    return right && call->run->septum->options.types;
-}
-
-/* Where the draft says that there is nothing, or something else, it is not what the log has. */
-static bool begins_anew(const struct redis_run *run, struct myco_slice key)
-{
-    const struct myco_write *drafted = redis_draft_find(&run->draft, key);
-    return drafted && drafted->op != MYCO_OP_EDIT;
-}
-
-bool redis_edit(struct redis_call *call, struct myco_slice key, struct myco_buf *edits,
-    const struct myco_container **next)
-{
-    struct myco_buf all = {0};
-    bool done = may_edit(call, key, edits);
-    bool anew = done && begins_anew(call->run, key);
-    if (anew) {
-        myco_edits_begin(&all, myco_edits_type(myco_buf_as_slice(edits)));
-        myco_edit_clear(&all);
-        myco_buf_bytes(&all, edits->data + 1, edits->size - 1);
-    }
-    if (done) done = write_edits(call, key, myco_buf_as_slice(anew ? &all : edits), anew, next);
-    myco_buf_free(&all);
-    myco_buf_free(edits);
-    return done;
-}
-
-bool redis_edit_anew(struct redis_call *call, struct myco_slice key, struct myco_buf *edits,
-    const struct myco_container **next)
-{
-    bool done =
-        may_edit(call, key, edits) && write_edits(call, key, myco_buf_as_slice(edits), true, next);
-    myco_buf_free(edits);
-    if (done && !*next) redis_del(call->run, key);
-    return done;
-}
-
-struct myco_buf redis_edits_anew(enum myco_type type)
-{
-    struct myco_buf edits = {0};
-    myco_edits_begin(&edits, type);
-    myco_edit_clear(&edits);
-    return edits;
-}
-
-void redis_store(struct redis_call *call, struct myco_slice key, struct myco_buf *edits)
-{
-    const struct myco_container *made;
-    if (redis_edit_anew(call, key, edits, &made))
-        myco_resp_integer(call->out, (int64_t)redis_count(made));
-}
-
-bool redis_put_entry(struct redis_call *call, struct myco_slice key, struct myco_slice from,
-    const struct redis_entry *entry, uint64_t expires_ms)
-{
-    const struct myco_container *next;
-    struct myco_buf edits = {0};
-    bool same = key.size == from.size && memcmp(key.data, from.data, key.size) == 0;
-    if (!entry->container) return redis_put(call, key, entry->value, expires_ms);
-    myco_edits_begin(&edits, entry->container->type);
-    if (!same) { /* all that makes it, behind the type that it begins with */
-        struct myco_buf all = {0};
-        myco_edit_clear(&edits);
-        myco_container_write(entry->container, 0, SIZE_MAX / 2, &all);
-        myco_buf_bytes(&edits, all.data + 1, all.size ? all.size - 1 : 0);
-        edits.failed |= all.failed;
-        myco_buf_free(&all);
-    }
-    bool done =
-        same ? redis_edit(call, key, &edits, &next) : redis_edit_anew(call, key, &edits, &next);
-    if (!done) return false;
-    struct myco_write write = *redis_draft_find(&call->run->draft, key);
-    write.expires_ms = expires_ms;
-    redis_draft_write(&call->run->draft, &write);
-    return true;
-}
-
 /* ── scores ── */
 
 void redis_put_score(struct myco_buf *edits, struct myco_slice member, double score)
@@ -293,12 +122,30 @@ int redis_compare(struct myco_slice a, struct myco_slice b)
     return order ? order : (a.size > b.size) - (a.size < b.size);
 }
 
+static bool is_whole(double score)
+{
+    return fabs(score) <= 0x1p62 && score == (double)(int64_t)score;
+}
+
+static struct myco_slice whole_text(double score, char text[40])
+{
+    char digits[20], *first = digits + sizeof digits;
+    size_t sign = signbit(score) != 0;
+    uint64_t left = (uint64_t)fabs(score);
+    do *--first = (char)('0' + left % 10);
+    while ((left /= 10) > 0);
+    size_t size = (size_t)(digits + sizeof digits - first);
+    text[0] = '-';
+    memcpy(text + sign, first, size);
+    text[sign + size] = 0;
+    return myco_bytes(text, sign + size);
+}
+
 /* As few digits as say the same number, with an exponent where there would be many zeros. */
 struct myco_slice redis_score_text(double score, char text[40])
 {
     if (isinf(score)) return myco_str(score > 0 ? "inf" : "-inf");
-    if (score == floor(score) && fabs(score) <= 0x1p62)
-        return myco_bytes(text, (size_t)snprintf(text, 40, "%.0f", score));
+    if (is_whole(score)) return whole_text(score, text);
     for (int digits = fabs(score) < DBL_MIN ? 1 : 15; digits <= 17; digits++) {
         snprintf(text, 40, "%.*e", digits - 1, score);
         if (strtod(text, NULL) == score) break;
@@ -324,10 +171,28 @@ struct myco_slice redis_score_text(double score, char text[40])
 void redis_reply_score(const struct redis_call *call, double score)
 {
     char text[40];
+    if (is_whole(score)) {
+        myco_resp_double(call->out, whole_text(score, text), call->run->version);
+        return;
+    }
+    redis_work(call->run, 50);
     locale_t hosts = myco_locale_plain();
     struct myco_slice shown = redis_score_text(score, text);
     uselocale(hosts);
     myco_resp_double(call->out, shown, call->run->version);
+}
+
+/* Up to 15 digits are exact in a double, and need no strtod(). */
+static bool read_digits(const char *text, size_t size, double *score)
+{
+    uint64_t number = 0;
+    if (size > 15) return false;
+    for (size_t i = 0; i < size; i++) {
+        if (text[i] < '0' || text[i] > '9') return false;
+        number = number * 10 + (uint64_t)(text[i] - '0');
+    }
+    *score = (double)number;
+    return true;
 }
 
 bool redis_read_score(struct myco_slice given, double *score, bool *open)
@@ -338,6 +203,7 @@ bool redis_read_score(struct myco_slice given, double *score, bool *open)
     if (open) *open = opens;
     if (opens) from++, given.size--;
     if (!given.size || given.size >= sizeof text || *from == ' ') return false;
+    if (read_digits(from, given.size, score)) return true;
     memcpy(text, from, given.size);
     text[given.size] = 0;
     locale_t hosts = myco_locale_plain();
@@ -351,6 +217,7 @@ bool redis_read_score(struct myco_slice given, double *score, bool *open)
 /* ── by chance ── */
 
 #define REDIS_RANDOM_MAX (1024 * 1024) /* elements */
+#define DRAWN_SHARE      16
 
 uint64_t redis_dice(struct redis_run *run, uint64_t all)
 {
@@ -396,18 +263,27 @@ void redis_random(struct redis_call *call, enum myco_type type, const char *word
     uint64_t wanted = repeats ? 0 - (uint64_t)count : (uint64_t)count;
     if (!all) wanted = 0;
     if (!repeats && wanted > all) wanted = all;
-    if (wanted > REDIS_RANDOM_MAX) {
+    if (repeats && wanted > REDIS_RANDOM_MAX) {
         myco_resp_error(call->out, "ERR value is out of range");
         return;
     }
     if (counts) myco_resp_array(call->out, valued && !pairs ? wanted * 2 : wanted);
-    for (uint64_t place = 0, left = wanted; left; place++) {
-        uint64_t at = repeats ? redis_dice(call->run, all) : place;
-        if (!repeats && redis_dice(call->run, all - place) >= left) continue;
+    /* A few distinct elements are drawn directly. Many are chosen in one pass over all. */
+    struct myco_map drawn = {0};
+    bool passes = !repeats && wanted > all / DRAWN_SHARE;
+    for (uint64_t place = 0, left = wanted; left && redis_work(call->run, 10); place++) {
+        if (passes && redis_dice(call->run, all - place) >= left) continue;
+        uint64_t at = passes ? place : redis_dice(call->run, all);
+        if (!passes && !repeats && wanted > 1) {
+            if (myco_map_get(&drawn, at + 1)) continue;
+            myco_map_put(&drawn, at + 1, &drawn);
+        }
         myco_container_at(container, at, &element);
         reply_element(call, container, &element, valued, pairs);
+        redis_work(call->run, 20 + (element.key.size + element.value.size) / 32);
         left--;
     }
+    myco_map_free(&drawn);
 }
 
 /* ── scans ── */
@@ -417,6 +293,7 @@ void redis_random(struct redis_call *call, enum myco_type type, const char *word
 
 struct scanning {
     struct redis_call call; /* whose reply the elements go to */
+    struct redis_run *run;  /* that is charged for the work */
     const struct myco_container *container;
     struct myco_slice pattern;
     uint64_t seen, count, found, next; /* next: the cursor at which it goes on */
@@ -430,7 +307,7 @@ static bool scan_one(const struct myco__element *element, void *data)
     /* all with one mark come together, so that none is missed */
     bool is_enough = scanning->seen >= scanning->count && mark != scanning->next;
     scanning->next = mark;
-    if (is_enough) return false;
+    if (is_enough || !redis_work(scanning->run, 20 + element->value.size / 32)) return false;
     scanning->seen++;
     if (scanning->pattern.data && !redis_glob_fits(scanning->pattern, element->key)) return true;
     reply_element(&scanning->call, scanning->container, element, scanning->valued, false);
@@ -448,7 +325,8 @@ static bool read_scan(const struct redis_call *call, enum myco_type type, struct
             scanning->pattern = call->arguments[++i];
         } else if (has_next && redis_is_word(call->arguments[i], "count")) {
             if (!redis_integer(call, ++i, &count)) return false;
-        } else if (type == MYCO_TYPE_HASH && redis_is_word(call->arguments[i], "novalues")) {
+        } else if (type != MYCO_TYPE_SET && redis_is_word(call->arguments[i],
+                                                type == MYCO_TYPE_HASH ? "novalues" : "noscores")) {
             scanning->valued = false;
         } else {
             count = 0;
@@ -465,7 +343,7 @@ static bool read_scan(const struct redis_call *call, enum myco_type type, struct
 /* One that fits into a chunk comes whole; others go on where an element stands whatever is edited. */
 void redis_scan_container(struct redis_call *call, enum myco_type type)
 {
-    struct scanning scanning = {.valued = type != MYCO_TYPE_SET};
+    struct scanning scanning = {.run = call->run, .valued = type != MYCO_TYPE_SET};
     struct myco_buf replies = {0};
     char text[24];
     int64_t cursor;
@@ -475,7 +353,8 @@ void redis_scan_container(struct redis_call *call, enum myco_type type)
     }
     if (!read_scan(call, type, &scanning)) return;
     if (!redis_open(call, call->arguments[1], type, &scanning.container)) return;
-    struct redis_run as_text = {.version = 2}; /* scores are text here, in both versions */
+    struct redis_run as_text = {
+        .version = 2, .work_max = UINT64_MAX}; /* scores are text here, in both versions */
     scanning.call = (struct redis_call){.run = &as_text, .out = &replies};
     if (scanning.container && !scanning.container->spread) scanning.count = UINT64_MAX;
     bool over = !scanning.container || myco_container_walk(scanning.container,

@@ -8,12 +8,13 @@
 
 const char *redis_type_name(const struct redis_entry *entry); /* "zset" */
 
-/* What the key has, lent until the run ends; NULL: nothing. false: it is of another type, and the
+/* What the key has, lent until the key is edited or the run ends; NULL: nothing. false: it is of another type, and the
  * reply says so. */
 bool redis_open(struct redis_call *call, struct myco_slice key, enum myco_type type,
     const struct myco_container **container);
-/* Edits what the key has: `edits` (taken) were begun with its type. *next, likewise lent: what is
- * there after it; may be NULL. false: the reply says why. */
+/* Applies `edits` (taken), which were begun with the key's type. *next is the result, and may be NULL.
+ * The key's former container and its elements are invalid afterwards, because it may have been edited
+ * in place. Returns false if the reply or the run's status has the reason. */
 bool redis_edit(struct redis_call *call, struct myco_slice key, struct myco_buf *edits,
     const struct myco_container **next);
 /* Has the key hold what `edits` make, in place of whatever it had; without any it goes. */

@@ -10,6 +10,7 @@
 #include "core/serve/change.h"
 #include "core/serve/reads.h"
 #include "core/serve/serve.h"
+#include "core/serve/stored.h"
 #include "core/stream/stream.h"
 
 /* ── answers ── */
@@ -60,6 +61,10 @@ static void get_plain(struct core_op *op, struct core_hypha *copy)
     core_gate_open(copy);
     if (!core_limits_find(op->core, copy, myco_buf_as_slice(&op->key), &item)) {
         core_op_fail(op, MYCO_ENOTFOUND, myco_strerror(MYCO_ENOTFOUND));
+        return;
+    }
+    if (core_flatten(&item, &op->plain)) {
+        core_op_fail(op, MYCO_ENOMEM, myco_strerror(MYCO_ENOMEM));
         return;
     }
     if (item.container) {

@@ -229,6 +229,8 @@ static bool in_copy(struct core_hypha *copy, const struct myco_septum_record *se
         result->message = myco_strerror(MYCO_ENOTFOUND);
         return true;
     }
+    /* The primary explains why a collection cannot be read with a get. */
+    if (core_flatten(&item, &op->plain) || item.container) return false;
     answer_item(&item, now, result);
     return core_load_value(&septum->options, item.value, &op->plain, &result->value) == 0;
 }

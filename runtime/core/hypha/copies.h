@@ -26,8 +26,9 @@ struct core_hypha {
     struct core_expiry expiry;
     bool moving;
     bool watch_due;
-    uint64_t last_sequence; /* last record given to the journal */
-    uint64_t loading_epoch; /* being loaded from the object store for this epoch; 0: no */
+    uint64_t values_watched_until_ms; /* See core_watch_wants_values(). */
+    uint64_t last_sequence;           /* last record given to the journal */
+    uint64_t loading_epoch;           /* being loaded from the object store for this epoch; 0: no */
     uint64_t primary_since_ms;
     uint64_t fresh_bytes, fresh_writes; /* committed since the last upload */
     uint64_t behind_bytes;              /* committed, and not in the manifest as far as we know */

@@ -5,19 +5,23 @@
 
 #include "core/internal.h"
 #include "core/redis/work.h"
+#include "core/serve/serve.h"
 
 #define BYTES_PER_UNIT 64 /* Bytes copied per unit of work. */
 
 size_t redis_string_size(const struct redis_entry *entry)
 {
-    return entry->value.size;
+    return entry->container ? (size_t)myco_container_length(entry->container) : entry->value.size;
 }
 
 void redis_string_read(const struct redis_entry *entry, size_t offset, size_t size, void *out)
 {
     size_t length = redis_string_size(entry);
     size_t present = offset >= length ? 0 : size < length - offset ? size : length - offset;
-    if (present) memcpy(out, (const char *)entry->value.data + offset, present);
+    if (present && entry->container)
+        myco_container_read(entry->container, offset, present, out);
+    else if (present)
+        memcpy(out, (const char *)entry->value.data + offset, present);
     if (present < size) memset((char *)out + present, 0, size - present);
 }
 

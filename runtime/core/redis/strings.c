@@ -251,8 +251,9 @@ void redis_do_getex(struct redis_call *call)
     if (has_time && !redis_read_time(call, 3, how, true, &expires_ms)) return;
     if (!redis_string_open(call, call->arguments[1], &string)) return;
     bool changes = string.exists && (has_time || (persists && string.entry.expires_ms));
-    if (changes && !(redis_string_flatten(call->run, &string.entry) &&
-                       put_or_drop(call, string.entry.value, expires_ms)))
+    if (changes && redis_is_over(call->run, expires_ms))
+        redis_del(call->run, string.key);
+    else if (changes && !redis_put_entry(call, string.key, string.key, &string.entry, expires_ms))
         return;
     reply_value(call, string.exists, &string.entry);
 }

@@ -89,7 +89,7 @@ int core_change_check(const struct myco_change *change, size_t value_size_max, c
         *why = "only a change of kind PROCESS has a processor";
     else if (change->if_absent && change->if_present)
         *why = "if_absent and if_present exclude each other";
-    else if (change->kind == MYCO_CHANGE_EDIT && !myco_edits_right(change->value))
+    else if (change->kind == MYCO_CHANGE_EDIT && !myco_edits_public(change->value))
         *why = "the value is no edits of a type: see myco_edits_pack()";
     if (**why) return MYCO_EINVAL;
     if (change->key.size > MYCO_KEY_SIZE_MAX)

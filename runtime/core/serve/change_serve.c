@@ -39,7 +39,7 @@ uint64_t core_latest_count(const struct core_hypha *copy, struct myco_slice key)
 {
     struct myco_table_item item;
     bool there = myco_hypha_latest(copy->hypha, key, &item) && item.container;
-    return there ? item.container->count : 0;
+    return there && !core_is_paged(&item) ? item.container->count : 0;
 }
 
 int core_give_outcome(struct myco_core *core, struct core_hypha *copy, struct myco_slice key,
@@ -83,7 +83,8 @@ int core_change_look(struct myco_core *core, const struct core_hypha *copy,
     if (!core_limits_latest(core, copy, change->key, &latest->item)) return 0;
     world->item = &latest->item;
     latest->stored = latest->item.value;
-    if (!needs_value(change->kind) || latest->item.container) return 0;
+    if (!needs_value(change->kind)) return 0;
+    if (latest->item.container) return core_flatten(&latest->item, &latest->room);
     return core_load_value(&septum->options, latest->stored, &latest->room, &latest->item.value);
 }
 

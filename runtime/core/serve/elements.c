@@ -126,7 +126,7 @@ void core_elements_compute(const struct myco_change *change, const struct core_c
 {
     const struct myco_container *container = world->item->container;
     struct myco_reader in = myco_reader(change->value.data, change->value.size);
-    if (!container) {
+    if (!container || container->type == MYCO_TYPE_STRING) {
         refuse(out, MYCO_EINVAL, "the key has an ordinary value: get it");
         return;
     }

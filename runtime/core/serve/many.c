@@ -6,6 +6,7 @@
 #include "core/serve/reads.h"
 #include "core/serve/serve.h"
 #include "core/serve/stored.h"
+#include "store/container.h"
 
 #define ANSWER_SIZE_MAX (8u * 1024 * 1024) /* what passes it is asked for again */
 
@@ -85,6 +86,10 @@ static int get_one(struct core_batch *batch, const struct myco_septum_record *se
     if (!batch->asker.node) core_gate_open(copy);
     if (!core_limits_find(batch->core, copy, key, &item)) return MYCO_ENOTFOUND;
     size_t size;
+    if (core_is_paged(&item) && batch->size &&
+        batch->size + myco_container_length(item.container) > ANSWER_SIZE_MAX)
+        return MYCO_EFULL;
+    if (core_flatten(&item, room)) return MYCO_ENOMEM;
     if (item.container) result->message = core_type_why(item.container);
     if (item.container) return MYCO_EINVAL;
     int rc = core_stored_size(&septum->options, item.value, &size);

@@ -235,7 +235,9 @@ static bool add_to_page(const struct myco_table_item *item, void *data)
     struct myco_slice value = {NULL, 0};
     size_t size = 0;
     bool valued = !page->keys_only && !item->container;
+    bool paged = !page->keys_only && core_is_paged(item);
     if (valued) page->status = core_stored_size(page->options, item->value, &size);
+    if (paged) size = (size_t)myco_container_length(item->container);
     if (page->status) return false;
     if (page->count == page->limit ||
         (page->count && page->out->size + item->key.size + size > PAGE_BYTES_MAX)) {
@@ -243,6 +245,11 @@ static bool add_to_page(const struct myco_table_item *item, void *data)
         return false;
     }
     if (valued) page->status = core_load_value(page->options, item->value, &page->room, &value);
+    if (paged) {
+        struct myco_table_item flat = *item;
+        page->status = core_flatten(&flat, &page->room);
+        value = flat.value;
+    }
     if (page->status) return false;
     myco_buf_slice(page->out, item->key);
     myco_buf_slice(page->out, value);
@@ -358,11 +365,15 @@ static void serve_read(const struct core_token *token, enum myco_request what,
     struct myco_core *core = token->core;
     struct myco_result result = {.message = ""};
     struct myco_table_item item;
+    struct myco_buf room = {0};
     uint64_t now = core_expiry_now(copy);
     if (what == MYCO_REQUEST_GET) {
         MYCO_METRIC_ADD(core->env->metrics, GETS, 1);
         bool found = core_limits_find(core, copy, key, &item);
-        if (found && item.container) {
+        if (found && core_flatten(&item, &room)) {
+            result.status = MYCO_ENOMEM;
+            result.message = myco_strerror(MYCO_ENOMEM);
+        } else if (found && item.container) {
             result.status = MYCO_EINVAL;
             result.message = core_type_why(item.container);
         } else if (found) {
@@ -381,6 +392,7 @@ static void serve_read(const struct core_token *token, enum myco_request what,
         if (!result.status) return;
     }
     respond(token, &result);
+    myco_buf_free(&room);
 }
 
 /* Of a fenced get: it reads once the fence stands; the copy may have gone meanwhile. */

@@ -141,6 +141,8 @@ int core_serve_watch(struct myco_core *core, struct core_hypha *copy, struct myc
     struct myco_slice from, bool keys_only, const struct core_token *token,
     struct core_parked **given);
 void core_watch_forget(struct core_parked *parked);
+/* Whether a watch has asked this shard for values recently. Strings are then logged whole. */
+bool core_watch_wants_values(const struct core_hypha *copy);
 void core_watch_committed(struct core_hypha *copy, const struct myco_write *write);
 void core_watch_sweep(struct core_hypha *copy);
 void core_watch_gone(struct core_hypha *copy);

@@ -2,6 +2,8 @@
 #include "core/serve/stored.h"
 
 #include "base/compress.h"
+#include "store/container.h"
+#include "store/table.h"
 
 #define SIZE_MIN_DEFAULT 1024
 
@@ -35,4 +37,22 @@ int core_stored_size(
 {
     *size = stored.size;
     return options->compressed ? myco_compressed_size(stored, size) : 0;
+}
+
+bool core_is_paged(const struct myco_table_item *item)
+{
+    return item->container && item->container->type == MYCO_TYPE_STRING;
+}
+
+int core_flatten(struct myco_table_item *item, struct myco_buf *room)
+{
+    if (!core_is_paged(item)) return 0;
+    size_t size = (size_t)myco_container_length(item->container);
+    myco_buf_clear(room);
+    if (!myco_buf_reserve(room, size)) return MYCO_ENOMEM;
+    myco_container_read(item->container, 0, size, room->data);
+    room->size = size;
+    item->value = myco_buf_as_slice(room);
+    item->container = NULL;
+    return 0;
 }

@@ -12,6 +12,8 @@
 #include "base/buf.h"
 #include "consensus/state/septum.h"
 
+struct myco_table_item;
+
 extern const char core_stored_damaged[]; /* what ECORRUPT of these means, for people */
 
 /* Fewer bytes stay as they are. */
@@ -26,5 +28,12 @@ int core_load_value(const struct myco_septum_options *options, struct myco_slice
 /* How many bytes were written. ECORRUPT. */
 int core_stored_size(
     const struct myco_septum_options *options, struct myco_slice stored, size_t *size);
+
+/* A large string that Redis commands have patched is held in pages, as a container. To everything
+ * but those commands it is an ordinary value. Septa with compression have no such strings. */
+bool core_is_paged(const struct myco_table_item *item);
+/* Turns the item of a paged string into an ordinary one whose value lies in `room`, which the
+ * caller frees. Other items are left alone. ENOMEM. */
+int core_flatten(struct myco_table_item *item, struct myco_buf *room);
 
 #endif

@@ -12,11 +12,13 @@
 #include "core/internal.h"
 #include "core/serve/serve.h"
 #include "core/serve/stored.h"
+#include "store/container.h"
 
-#define PARKED_MAX     65536u
-#define PAGE_SIZE_MAX  (256u * 1024)
-#define PAGE_COUNT_MAX 2048u
-#define WAIT_MS_MAX    60000u
+#define PARKED_MAX      65536u
+#define PAGE_SIZE_MAX   (256u * 1024)
+#define PAGE_COUNT_MAX  2048u
+#define WAIT_MS_MAX     60000u
+#define VALUES_GRACE_MS 60000u /* How long a watcher may take to ask for its next page. */
 
 struct core_parked {
     struct myco_list link; /* of the copy */
@@ -33,6 +35,7 @@ struct core_parked {
 
 struct page {
     const struct myco_septum_options *options;
+    const struct myco_table *table;
     struct myco_buf *out;
     struct myco_buf room;
     struct myco_slice prefix;
@@ -48,6 +51,20 @@ static bool begins(struct myco_slice key, struct myco_slice prefix)
            (!prefix.size || memcmp(key.data, prefix.data, prefix.size) == 0);
 }
 
+static bool is_patch(const struct myco_write *write)
+{
+    return write->op == MYCO_OP_EDIT && myco_edits_type(write->value) == MYCO_TYPE_STRING;
+}
+
+/* A patch does not hold the value that it produced; only the table does. Returns false if a later
+ * record has replaced that value. The watcher then gets the later record in place of this one. */
+static bool find_patched(
+    const struct page *page, struct myco_slice key, uint64_t offset, struct myco_table_item *item)
+{
+    return myco_table_find(page->table, key, item) && item->version <= offset &&
+           core_is_paged(item);
+}
+
 static bool add_record(
     uint64_t epoch, uint64_t offset, uint64_t time_ms, const struct myco_write *write, void *data)
 {
@@ -58,20 +75,28 @@ static bool add_record(
     size_t size = 0;
     bool valued = wanted && write->op == MYCO_OP_PUT && !page->keys_only;
     if (valued) page->status = core_stored_size(page->options, write->value, &size);
+    struct myco_table_item item;
+    bool patched = wanted && is_patch(write) && !page->keys_only;
+    if (patched) wanted = patched = find_patched(page, write->key, offset, &item);
+    if (patched) size = (size_t)myco_container_length(item.container);
     if (wanted && page->count && !inside &&
         (page->count == PAGE_COUNT_MAX || page->out->size + size > PAGE_SIZE_MAX))
         return false;
     if (valued && !page->status)
         page->status = core_load_value(page->options, write->value, &page->room, &value);
+    if (patched) {
+        page->status = core_flatten(&item, &page->room);
+        value = item.value;
+    }
     if (page->status) return false;
     page->epoch = epoch;
     page->offset = offset;
     if (!wanted) return true;
     bool expired = write->op == MYCO_OP_DEL && write->expires_ms;
-    myco_buf_u8(page->out, write->op == MYCO_OP_PUT    ? MYCO_WATCH_PUT
-                           : write->op == MYCO_OP_EDIT ? MYCO_WATCH_EDIT
-                           : expired                   ? MYCO_WATCH_EXPIRE
-                                                       : MYCO_WATCH_DEL);
+    myco_buf_u8(page->out, write->op == MYCO_OP_PUT || is_patch(write) ? MYCO_WATCH_PUT
+                           : write->op == MYCO_OP_EDIT                 ? MYCO_WATCH_EDIT
+                           : expired                                   ? MYCO_WATCH_EXPIRE
+                                                                       : MYCO_WATCH_DEL);
     myco_buf_u64(page->out, offset);
     myco_buf_u64(page->out, time_ms);
     myco_buf_slice(page->out, write->key);
@@ -87,6 +112,7 @@ static int read_page(const struct core_hypha *copy, struct core_parked *parked,
     struct myco_buf events = {0};
     const struct myco_septum_record *septum = myco_state_septum(copy->core->state, copy->septum);
     struct page page = {.options = &septum->options,
+        .table = myco_hypha_table(copy->hypha),
         .out = &events,
         .prefix = myco_buf_as_slice(&parked->prefix),
         .keys_only = parked->keys_only,
@@ -165,6 +191,8 @@ int core_serve_watch(struct myco_core *core, struct core_hypha *copy, struct myc
              : parked->prefix.failed                   ? MYCO_ENOMEM
              : core->serve->parked_count >= PARKED_MAX ? MYCO_EFULL
                                                        : 0;
+    if (rc == 0 && !keys_only && parked->until_ms + VALUES_GRACE_MS > copy->values_watched_until_ms)
+        copy->values_watched_until_ms = parked->until_ms + VALUES_GRACE_MS;
     if (rc == 0 && !try_answer(parked, wait_ms == 0)) {
         myco_list_append(&copy->parked, &parked->link);
         core->serve->parked_count++;
@@ -174,6 +202,12 @@ int core_serve_watch(struct myco_core *core, struct core_hypha *copy, struct myc
     myco_buf_free(&parked->prefix);
     myco_free(parked);
     return rc;
+}
+
+bool core_watch_wants_values(const struct core_hypha *copy)
+{
+    return copy->values_watched_until_ms &&
+           myco_now_ms(copy->core->env) < copy->values_watched_until_ms;
 }
 
 void core_watch_forget(struct core_parked *parked)

@@ -26,6 +26,7 @@ struct core_hypha {
     struct core_expiry expiry;
     bool moving;
     bool watch_due;
+    bool was_replica;                 /* It has applied writes of another primary. */
     uint64_t values_watched_until_ms; /* See core_watch_wants_values(). */
     uint64_t last_sequence;           /* last record given to the journal */
     uint64_t loading_epoch;           /* being loaded from the object store for this epoch; 0: no */

@@ -14,11 +14,12 @@
 #include "core/serve/stored.h"
 #include "store/container.h"
 
-#define PARKED_MAX      65536u
-#define PAGE_SIZE_MAX   (256u * 1024)
-#define PAGE_COUNT_MAX  2048u
-#define WAIT_MS_MAX     60000u
-#define VALUES_GRACE_MS 60000u /* How long a watcher may take to ask for its next page. */
+#define PARKED_MAX        65536u
+#define PAGE_SIZE_MAX     (256u * 1024)
+#define PAGE_COUNT_MAX    2048u
+#define WAIT_MS_MAX       60000u
+#define VALUES_GRACE_MS   60000u /* How long a watcher may take to ask for its next page. */
+#define FAILOVER_GRACE_MS 5000u  /* How long watchers may take to find a new primary. */
 
 struct core_parked {
     struct myco_list link; /* of the copy */
@@ -56,19 +57,21 @@ static bool is_patch(const struct myco_write *write)
     return write->op == MYCO_OP_EDIT && myco_edits_type(write->value) == MYCO_TYPE_STRING;
 }
 
-/* A patch does not hold the value that it produced; only the table does. Returns false if a later
- * record has replaced that value. The watcher then gets the later record in place of this one. */
-static bool find_patched(
+/* A patch does not hold the value that it produced; only the table does, until a later record
+ * replaces it. Patches are not logged while core_watch_wants_values(), so this concerns watches
+ * that have just begun or were away. */
+static int find_patched(
     const struct page *page, struct myco_slice key, uint64_t offset, struct myco_table_item *item)
 {
-    return myco_table_find(page->table, key, item) && item->version <= offset &&
-           core_is_paged(item);
+    bool found = myco_table_find(page->table, key, item) && item->version <= offset;
+    return found && core_is_paged(item) ? 0 : MYCO_ECOMPACTED;
 }
 
 static bool add_record(
     uint64_t epoch, uint64_t offset, uint64_t time_ms, const struct myco_write *write, void *data)
 {
     struct page *page = data;
+    if (page->status) return false;
     bool wanted = write->op != MYCO_OP_NOOP && begins(write->key, page->prefix);
     bool inside = offset == page->offset; /* of a group, which comes as a whole */
     struct myco_slice value = {NULL, 0};
@@ -77,7 +80,8 @@ static bool add_record(
     if (valued) page->status = core_stored_size(page->options, write->value, &size);
     struct myco_table_item item;
     bool patched = wanted && is_patch(write) && !page->keys_only;
-    if (patched) wanted = patched = find_patched(page, write->key, offset, &item);
+    if (patched) page->status = find_patched(page, write->key, offset, &item);
+    if (page->status) return false;
     if (patched) size = (size_t)myco_container_length(item.container);
     if (wanted && page->count && !inside &&
         (page->count == PAGE_COUNT_MAX || page->out->size + size > PAGE_SIZE_MAX))
@@ -123,6 +127,10 @@ static int read_page(const struct core_hypha *copy, struct core_parked *parked,
         rc = myco_hypha_records(copy->hypha, parked->epoch, parked->offset, add_record, &page);
     myco_buf_free(&page.room);
     if (page.status) rc = page.status;
+    if (rc == MYCO_ECOMPACTED) {
+        page.count = 0;
+        myco_buf_clear(&events);
+    }
     if (rc || !parked->epoch) myco_hypha_position(copy->hypha, &page.epoch, &page.offset);
     parked->epoch = page.epoch;
     parked->offset = page.offset;
@@ -206,8 +214,10 @@ int core_serve_watch(struct myco_core *core, struct core_hypha *copy, struct myc
 
 bool core_watch_wants_values(const struct core_hypha *copy)
 {
-    return copy->values_watched_until_ms &&
-           myco_now_ms(copy->core->env) < copy->values_watched_until_ms;
+    if (!copy->values_watched_until_ms && !copy->was_replica) return false;
+    uint64_t now = myco_now_ms(copy->core->env);
+    return now < copy->values_watched_until_ms ||
+           (copy->was_replica && now < copy->primary_since_ms + FAILOVER_GRACE_MS);
 }
 
 void core_watch_forget(struct core_parked *parked)
@@ -242,6 +252,7 @@ static void answer_due(void *data)
 
 void core_watch_committed(struct core_hypha *copy, const struct myco_write *write)
 {
+    if (myco_hypha_set(copy->hypha)->primary != copy->core->identity.id) copy->was_replica = true;
     MYCO_LIST_EACH (item, &copy->parked) {
         struct core_parked *parked = MYCO_CONTAINER(item, struct core_parked, link);
         if (parked->due || !begins(write->key, myco_buf_as_slice(&parked->prefix))) continue;

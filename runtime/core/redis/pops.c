@@ -35,9 +35,6 @@ static void pop_from(struct redis_call *call, const struct popping *popping, str
     struct myco__element element;
     uint64_t all = container->count;
     uint64_t count = (uint64_t)popping->count < all ? (uint64_t)popping->count : all;
-    myco_edits_begin(&edits, container->type);
-    myco_edit_remove(&edits, popping->from_last ? -1 : 0, count);
-    if (!redis_edit(call, key, &edits, &rest)) return;
     myco_resp_array(call->out, 2);
     myco_resp_bytes(call->out, key);
     myco_resp_array(call->out, count);
@@ -51,6 +48,9 @@ static void pop_from(struct redis_call *call, const struct popping *popping, str
         myco_resp_bytes(call->out, element.key);
         redis_reply_score(call, myco_score_of(element.value));
     }
+    myco_edits_begin(&edits, container->type);
+    myco_edit_remove(&edits, popping->from_last ? -1 : 0, count);
+    redis_edit(call, key, &edits, &rest);
 }
 
 static void pop(struct redis_call *call, enum myco_type type, const char *first, const char *last)

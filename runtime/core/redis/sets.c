@@ -152,14 +152,17 @@ void redis_do_smove(struct redis_call *call)
     }
     if (!open_set(call, 2, &to)) return;
     bool there = has(from, member);
-    if (there && from != to) {
+    bool moves = there && redis_compare(call->arguments[1], call->arguments[2]) != 0;
+    bool adds = moves && !has(to, member); /* otherwise a WATCH of the target must not fail */
+    if (moves) {
         myco_edits_begin(&drops, MYCO_TYPE_SET);
         myco_edit_drop(&drops, member);
+        if (!redis_edit(call, call->arguments[1], &drops, &from)) return;
+    }
+    if (adds) {
         myco_edits_begin(&puts, MYCO_TYPE_SET);
         put(&puts, member);
-        bool moved = redis_edit(call, call->arguments[1], &drops, &from);
-        if (!moved) myco_buf_free(&puts);
-        if (!moved || !redis_edit(call, call->arguments[2], &puts, &to)) return;
+        if (!redis_edit(call, call->arguments[2], &puts, &to)) return;
     }
     myco_resp_integer(call->out, there);
 }

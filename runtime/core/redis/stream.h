@@ -81,7 +81,7 @@ void stream_drop_entry(struct stream *stream, struct stream_id id);
 void stream_reply_entry(const struct stream *stream, uint64_t place);
 void stream_reply_entries(const struct stream *stream, struct stream_span span); /* an array */
 
-/* ── Groups ── Names are lent until the run ends. */
+/* ── Groups ── Names are borrowed until the next stream_save(). */
 
 #define STREAM_UNKNOWN (-1)
 

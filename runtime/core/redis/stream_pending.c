@@ -261,7 +261,8 @@ static void claim_named(struct stream *stream)
     size_t at = call->out->size;
     for (uint32_t i = 5; i < end && stream_id_parse(call->arguments[i], 0, &id); i++) {
         bool is_lowest = stream_id_compare(id, low)<0, is_highest = stream_id_compare(id, high)> 0;
-        if (!is_lowest && !is_highest) stream_save(stream); /* it may have been named before */
+        bool may_repeat = !is_lowest && !is_highest;
+        if (may_repeat && !stream_save(stream)) return;
         if (is_lowest) low = id;
         if (is_highest) high = id;
         claim_id(stream, &claiming, id);

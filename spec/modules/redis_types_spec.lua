@@ -92,6 +92,61 @@ describe("the redis module's types", function()
     }, 2000), 2)
   end)
 
+  it("search and pop lists from either end as Redis does", function()
+    compare(random_commands({
+      "rpush l # # # # # # # #", "lpush l # # #", "lrem l -# #", "lrem l 1# #", "lrem l -1# #", "lpos l # rank -1#",
+      "lpos l # rank -2 count # maxlen 1#", "lpos l # rank 2 count # maxlen #", "linsert l after # #", "rpop l #",
+      "lmove l l left right", "lmpop 1 l right count 2", "lrange l 0 -1",
+    }, 1000), 2)
+  end)
+
+  it("accept any expiry time that fits into 63 bits", function()
+    compare({
+      "set far 1", "pexpireat far 9223372036854775807", "pexpiretime far", "get far", "pexpire far 9223372036854775807",
+      "expireat far 9223372036854775", "pexpiretime far", "expireat far 9223372036854776",
+      "expireat far -9223372036854776", "set far 2 pxat 9223372036854775807", "pexpiretime far", "rpush farther a",
+      "pexpireat farther 9223372036854775807", "rpush farther b", "pexpiretime farther",
+      "pexpireat far -9223372036854775808", "exists far",
+    }, 2)
+  end)
+
+  it("leave the target of SMOVE unchanged if it has the member", function()
+    compare({
+      "sadd source a b", "copy source target", "watch target", "smove source target a", "multi", "scard target", "exec",
+      "smembers source", "smove source source b", "smembers source",
+    }, 2)
+  end)
+
+  it("read the last entry with XREAD +", function() -- the Redis beside these specs may be too old for it
+    local client <close> = resp.connect(address)
+    assert.equal("*-1", client:ask("xread", "streams", "latest", "+"))
+    for id = 1, 3 do client:ask("xadd", "latest", id, "n", id) end
+    client:ask("xdel", "latest", 3)
+    assert.equal('*[*["latest" *[*["2-0" *["n" "2"]]]]]', client:ask("xread", "count", 5, "streams", "latest", "+"))
+    client:ask("xgroup", "create", "latest", "g", 0)
+    assert.matches("^%-ERR The %+ ID", client:ask("xreadgroup", "group", "g", "c", "streams", "latest", "+"))
+    client:ask("xtrim", "latest", "maxlen", 0)
+    local reader <close> = resp.connect(address)
+    reader:send(resp.command(resp.words "xread block 0 streams latest +"))
+    client:ask("xadd", "latest", 4, "n", 4)
+    assert.equal('*[*["latest" *[*["4-0" *["n" "4"]]]]]', reader:read())
+  end)
+
+  it("pop distinct members, any of them, with SPOP", function()
+    local client <close> = resp.connect(address)
+    local members <const>, popped, sum = {}, {}, 0
+    for i = 1, 4000 do members[i] = i end
+    client:ask("sadd", "urn", table.unpack(members))
+    for _, count in ipairs { 200, 1, 1799 } do -- by position, a single one, in one pass
+      for member in client:ask("spop", "urn", count):gmatch "%d+" do
+        assert.is_nil(popped[member])
+        popped[member], sum = true, sum + tonumber(member)
+      end
+    end
+    assert.equal(":2000", client:ask("scard", "urn"))
+    assert.near(2000, sum / 2000, 200) -- 11 standard deviations
+  end)
+
   it("count what Redis began to count, and Redis goes on with theirs", function()
     local ours <close>, theirs = resp.connect(address), resp.connect("127.0.0.1:" .. real.port)
     finally(function() theirs:close() end)

@@ -1,8 +1,6 @@
 /* Commands that say when keys expire, and that tell it. */
 #include "core/redis/expiry.h"
 
-#define TIME_MAX (INT64_MAX / 4)
-
 static void refuse_time(const struct redis_call *call)
 {
     myco_resp_error(
@@ -16,7 +14,7 @@ bool redis_read_time(const struct redis_call *call, uint32_t argument, unsigned 
     if (!redis_integer(call, argument, &time)) return false;
     int64_t unit = how & REDIS_SECONDS ? 1000 : 1;
     int64_t from = how & REDIS_ABSOLUTE ? 0 : (int64_t)call->run->now_ms;
-    if ((positive && time <= 0) || time > (TIME_MAX - from) / unit || time < -TIME_MAX / unit) {
+    if ((positive && time <= 0) || time > (INT64_MAX - from) / unit || time < INT64_MIN / unit) {
         refuse_time(call);
         return false;
     }

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/locale.h"
+#include "core/redis/work.h"
 
 #define CELLS     (1u << GEO_STEPS)
 #define TEXT_SIZE 24 /* of a score */
@@ -153,7 +154,8 @@ void redis_do_geoadd(struct redis_call *call)
     memcpy(arguments, call->arguments, count * sizeof *arguments);
     for (uint32_t at = count; at < call->count; at += 3, text += TEXT_SIZE) {
         struct geo_point point;
-        if (!geo_read_point(call, at, &point)) return;
+        if (!redis_work(call->run, 2 * REDIS_SCORE_WORK) || !geo_read_point(call, at, &point))
+            return;
         snprintf(text, TEXT_SIZE, "%" PRIu64,
             geo_score(geo_cell(point.east, GEO_EAST), geo_cell(point.north, GEO_NORTH)));
         arguments[count++] = myco_str(text);
@@ -183,7 +185,7 @@ static void tell_each(struct redis_call *call,
     const struct myco_container *sorted;
     if (!redis_open(call, call->arguments[1], MYCO_TYPE_SORTED, &sorted)) return;
     myco_resp_array(call->out, call->count - 2);
-    for (uint32_t i = 2; i < call->count; i++) {
+    for (uint32_t i = 2; i < call->count && redis_work(call->run, GEO_REPLY_WORK); i++) {
         struct geo_point point;
         if (geo_find(sorted, call->arguments[i], &point))
             reply(call, point);

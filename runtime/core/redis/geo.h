@@ -10,6 +10,8 @@
 #define GEO_NORTH    85.05112878    /* where Mercator's square map ends */
 #define GEO_RADIUS_M 6372797.560856 /* of the earth */
 
+#define GEO_REPLY_WORK 150 /* units of work.h to format a position or a distance */
+
 struct geo_point {
     double east, north; /* degrees */
 };

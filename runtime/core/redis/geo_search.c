@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "core/redis/geo.h"
+#include "core/redis/work.h"
 
 #define SIDE 4 /* columns, and rows: the cells that are looked into are as large as that takes */
 
@@ -151,7 +152,7 @@ static bool look_at(const struct myco__element *element, void *data)
     double distance_m = geo_distance_m(search->middle, point);
     struct place place = {element->key, score, distance_m / search->unit_m};
     if (is_within(search, point, distance_m)) myco_buf_bytes(&search->found, &place, sizeof place);
-    return --search->left > 0;
+    return redis_work(search->call->run, 30) && --search->left > 0;
 }
 
 /* Columns and rows, as of the smallest cells. Columns go on round the earth beyond both ends. */
@@ -192,7 +193,7 @@ static void find_places(struct search *search)
         for (int64_t row = bounds.south >> shift; row <= bounds.north >> shift; row++)
             cells[count++] = geo_score((uint32_t)(column << shift), (uint32_t)(row << shift));
     qsort(cells, count, sizeof *cells, by_number);
-    for (unsigned i = 0; i < count; i++) {
+    for (unsigned i = 0; i < count && redis_work(search->call->run, 2 * REDIS_SEARCH_WORK); i++) {
         if (i && cells[i] == cells[i - 1]) continue;
         uint64_t next = cells[i] + (UINT64_C(1) << 2 * shift);
         uint64_t from = myco_container_below(search->sorted, (double)cells[i], false);
@@ -203,11 +204,11 @@ static void find_places(struct search *search)
 
 /* ── what comes of it ── */
 
-static int by_distance(const void *a, const void *b)
+static int by_distance(const void *a, const void *b, struct redis_run *run)
 {
     const struct place *one = a, *other = b;
     if (one->distance != other->distance) return one->distance < other->distance ? -1 : 1;
-    return redis_compare(one->member, other->member);
+    return redis_work_compare(run, one->member, other->member);
 }
 
 static void tell(const struct search *search, const struct place *place)
@@ -227,14 +228,17 @@ static void give(const struct search *search)
     size_t all = count_found(search);
     size_t count = search->max && (uint64_t)search->max < all ? (size_t)search->max : all;
     struct myco_buf edits = {0};
-    if (all && (search->order || (search->max && !search->any)))
-        qsort(places, all, sizeof *places, by_distance);
+    struct redis_run *run = search->call->run;
+    uint64_t work = search->with_distance || search->with_point ? GEO_REPLY_WORK : 10;
+    bool sorts = search->order || (search->max && !search->any);
+    if (sorts && !redis_sort(run, places, all, sizeof *places, by_distance)) return;
     if (search->store)
         edits = redis_edits_anew(MYCO_TYPE_SORTED);
     else
         myco_resp_array(search->call->out, count);
     for (size_t i = 0; i < count; i++) {
         const struct place *place = &places[search->order < 0 ? all - i - 1 : i];
+        if (!redis_work_bytes(run, work, place->member.size)) break;
         if (search->store)
             redis_put_score(
                 &edits, place->member, search->stores_distance ? place->distance : place->score);
@@ -256,7 +260,7 @@ static void find(struct redis_call *call, enum form form)
         !(read_middle(&search, &at, form == RADIUS_OF_MEMBER) && read_shape(&search, &at, false)))
         return;
     while (at < call->count)
-        if (!read_option(&search, &at)) return;
+        if (!redis_work(call->run, REDIS_SCORE_WORK) || !read_option(&search, &at)) return;
     if (!check(&search)) return;
     if (search.sorted) find_places(&search);
     if (search.found.failed)

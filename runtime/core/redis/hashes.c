@@ -3,7 +3,9 @@
 #include <math.h>
 #include <stdio.h>
 
+#include "core/redis/range_reply.h"
 #include "core/redis/types.h"
+#include "core/redis/work.h"
 
 static bool open_hash(struct redis_call *call, const struct myco_container **hash)
 {
@@ -30,11 +32,12 @@ static void put(struct myco_buf *edits, struct myco_slice field, struct myco_sli
 static void reply_field(
     const struct redis_call *call, const struct myco_container *hash, struct myco_slice field)
 {
-    struct myco_slice value;
+    struct myco_slice value = {NULL, 0};
     if (find(hash, field, &value))
         myco_resp_bytes(call->out, value);
     else
         myco_resp_null(call->out, call->run->version);
+    redis_work_bytes(call->run, 0, value.size);
 }
 
 void redis_do_hget(struct redis_call *call)
@@ -48,7 +51,8 @@ void redis_do_hmget(struct redis_call *call)
     const struct myco_container *hash;
     if (!open_hash(call, &hash)) return;
     myco_resp_array(call->out, call->count - 2);
-    for (uint32_t i = 2; i < call->count; i++) reply_field(call, hash, call->arguments[i]);
+    for (uint32_t i = 2; i < call->count && redis_work_argument(call, i); i++)
+        reply_field(call, hash, call->arguments[i]);
 }
 
 void redis_do_hexists(struct redis_call *call)
@@ -74,45 +78,30 @@ void redis_do_hlen(struct redis_call *call)
     if (open_hash(call, &hash)) myco_resp_integer(call->out, (int64_t)redis_count(hash));
 }
 
-static bool add_field(const struct myco__element *element, void *out)
+static void reply_all(struct redis_call *call, enum redis_style style)
 {
-    myco_resp_bytes(out, element->key);
-    return true;
-}
-
-static bool add_value(const struct myco__element *element, void *out)
-{
-    myco_resp_bytes(out, element->value);
-    return true;
-}
-
-static bool add_both(const struct myco__element *element, void *out)
-{
-    return add_field(element, out) && add_value(element, out);
+    const struct myco_container *hash;
+    if (!open_hash(call, &hash)) return;
+    if (style == REDIS_STYLE_FIELDS)
+        myco_resp_map(call->out, redis_count(hash), call->run->version);
+    else
+        myco_resp_array(call->out, redis_count(hash));
+    redis_reply_range(call, &(struct redis_range){hash, 0, redis_count(hash), style, false});
 }
 
 void redis_do_hkeys(struct redis_call *call)
 {
-    const struct myco_container *hash;
-    if (!open_hash(call, &hash)) return;
-    myco_resp_array(call->out, redis_count(hash));
-    if (hash) myco_container_each(hash, 0, add_field, call->out);
+    reply_all(call, REDIS_STYLE_KEYS);
 }
 
 void redis_do_hvals(struct redis_call *call)
 {
-    const struct myco_container *hash;
-    if (!open_hash(call, &hash)) return;
-    myco_resp_array(call->out, redis_count(hash));
-    if (hash) myco_container_each(hash, 0, add_value, call->out);
+    reply_all(call, REDIS_STYLE_VALUES);
 }
 
 void redis_do_hgetall(struct redis_call *call)
 {
-    const struct myco_container *hash;
-    if (!open_hash(call, &hash)) return;
-    myco_resp_map(call->out, redis_count(hash), call->run->version);
-    if (hash) myco_container_each(hash, 0, add_both, call->out);
+    reply_all(call, REDIS_STYLE_FIELDS);
 }
 
 /* hrandfield KEY [count [WITHVALUES]]: a count below 0 may give a field several times. */
@@ -141,7 +130,7 @@ static int64_t set_fields(struct redis_call *call)
     if (!open_hash(call, &hash)) return -1;
     int64_t before = (int64_t)redis_count(hash);
     myco_edits_begin(&edits, MYCO_TYPE_HASH);
-    for (uint32_t i = 2; i < call->count; i += 2)
+    for (uint32_t i = 2; i < call->count && redis_work_argument(call, i); i += 2)
         put(&edits, call->arguments[i], call->arguments[i + 1]);
     if (!redis_edit(call, call->arguments[1], &edits, &hash)) return -1;
     return (int64_t)redis_count(hash) - before;
@@ -184,7 +173,7 @@ void redis_do_hdel(struct redis_call *call)
     if (!open_hash(call, &hash)) return;
     uint64_t before = redis_count(hash);
     myco_edits_begin(&edits, MYCO_TYPE_HASH);
-    for (uint32_t i = 2; i < call->count; i++)
+    for (uint32_t i = 2; i < call->count && redis_work_argument(call, i); i++)
         if (find(hash, call->arguments[i], &value)) myco_edit_drop(&edits, call->arguments[i]);
     if (edits.size == 1)
         myco_buf_free(&edits);

@@ -93,7 +93,7 @@ void redis_do_flushdb(struct redis_call *call)
     struct found found = {.run = call->run};
     char *kept = find_all(call, &found) ? redis_make(call->run, found.keys.size) : NULL;
     if (kept) {
-        if (found.count) memcpy(kept, found.keys.data, found.keys.size);
+        redis_work_copy(call->run, kept, found.keys.data, found.keys.size);
         struct myco_reader in = myco_reader(kept, found.keys.size);
         while (myco_read_left(&in) && redis_work(call->run, 10))
             redis_del(call->run, myco_read_slice(&in));

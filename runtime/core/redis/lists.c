@@ -1,5 +1,8 @@
 /* Commands of lists. */
+#include "base/list.h"
+#include "core/redis/range_reply.h"
 #include "core/redis/types.h"
+#include "core/redis/work.h"
 
 static bool open_list(struct redis_call *call, const struct myco_container **list)
 {
@@ -47,27 +50,6 @@ static uint64_t range_of(uint64_t count, int64_t first, int64_t last, uint64_t *
     return first > last || first >= all ? 0 : (uint64_t)(last - first) + 1;
 }
 
-struct adding {
-    struct myco_buf *out;
-    uint64_t left;
-};
-
-static bool add_value(const struct myco__element *element, void *data)
-{
-    struct adding *adding = data;
-    if (!adding->left) return false;
-    myco_resp_bytes(adding->out, element->value);
-    return --adding->left > 0;
-}
-
-static void reply_values(
-    const struct redis_call *call, const struct myco_container *list, uint64_t from, uint64_t count)
-{
-    struct adding adding = {call->out, count};
-    myco_resp_array(call->out, count);
-    if (count) myco_container_each(list, from, add_value, &adding);
-}
-
 void redis_do_lrange(struct redis_call *call)
 {
     const struct myco_container *list;
@@ -76,7 +58,8 @@ void redis_do_lrange(struct redis_call *call)
     if (!redis_integer(call, 2, &first) || !redis_integer(call, 3, &last)) return;
     if (!open_list(call, &list)) return;
     uint64_t count = range_of(redis_count(list), first, last, &from);
-    reply_values(call, list, from, count);
+    myco_resp_array(call->out, count);
+    redis_reply_range(call, &(struct redis_range){list, from, count, REDIS_STYLE_VALUES, false});
 }
 
 /* ── pushing and popping ── */
@@ -88,7 +71,8 @@ static void push(struct redis_call *call, int64_t place, bool if_there)
     if (!open_list(call, &list)) return;
     if (list || !if_there) {
         myco_edits_begin(&edits, MYCO_TYPE_LIST);
-        for (uint32_t i = 2; i < call->count; i++)
+        for (uint32_t i = 2;
+             i < call->count && redis_work_bytes(call->run, 3, call->arguments[i].size); i++)
             myco_edit_insert(&edits, place, call->arguments[i]);
         if (!redis_edit(call, call->arguments[1], &edits, &list)) return;
     }
@@ -127,7 +111,6 @@ static bool remove_values(struct redis_call *call, int64_t place, uint64_t count
 static void pop(struct redis_call *call, bool last)
 {
     const struct myco_container *list;
-    struct myco__element element;
     int64_t count = 1;
     bool counts = call->count == 3;
     if (call->count > 3) {
@@ -146,11 +129,9 @@ static void pop(struct redis_call *call, bool last)
     }
     uint64_t all = redis_count(list), taken = (uint64_t)count < all ? (uint64_t)count : all;
     if (counts) myco_resp_array(call->out, taken);
-    for (uint64_t i = 0; i < taken; i++) {
-        myco_container_at(list, last ? all - i - 1 : i, &element);
-        myco_resp_bytes(call->out, element.value);
-    }
-    if (taken) remove_values(call, last ? (int64_t)(all - taken) : 0, taken);
+    uint64_t from = last ? all - taken : 0;
+    redis_reply_range(call, &(struct redis_range){list, from, taken, REDIS_STYLE_VALUES, last});
+    if (taken) remove_values(call, (int64_t)from, taken);
 }
 
 void redis_do_lpop(struct redis_call *call)
@@ -201,12 +182,17 @@ void redis_do_ltrim(struct redis_call *call)
     myco_resp_text(call->out, "OK");
 }
 
-/* Places of a value, at most `max` (0: all), the last ones when `back`. */
+/* A search for the elements that equal a value. */
 struct finding {
+    struct redis_run *run;
     struct myco_slice value;
-    uint64_t place, count, max;
-    uint64_t *places;
-    bool back;
+    bool back;            /* from the last element to the first */
+    uint64_t skip;        /* matches to pass over first */
+    uint64_t max, length; /* limits for matches and for elements compared; 0: none */
+    void (*on_match)(struct finding *finding); /* may be NULL */
+    struct myco_buf *out;                      /* for on_match */
+    uint64_t count, place;                     /* of the matches so far, and of the latest one */
+    uint64_t all, seen;
 };
 
 static bool is_value(const struct myco__element *element, struct myco_slice value)
@@ -218,24 +204,55 @@ static bool is_value(const struct myco__element *element, struct myco_slice valu
 static bool find_value(const struct myco__element *element, void *data)
 {
     struct finding *finding = data;
-    if (is_value(element, finding->value)) finding->places[finding->count++] = finding->place;
-    finding->place++;
-    return finding->back || !finding->max || finding->count < finding->max;
+    bool matches = is_value(element, finding->value);
+    finding->seen++;
+    if (matches && finding->skip) {
+        finding->skip--;
+    } else if (matches) {
+        finding->place = finding->back ? finding->all - finding->seen : finding->seen - 1;
+        if (finding->on_match) finding->on_match(finding);
+        if (++finding->count == finding->max) return false;
+    }
+    size_t compared = element->value.size == finding->value.size ? element->value.size : 0;
+    return redis_work_bytes(finding->run, matches ? 4 : 1, compared) &&
+           finding->seen != finding->length;
 }
 
+/* Returns false if the run cannot continue. */
 static bool find_all(
     struct redis_call *call, const struct myco_container *list, struct finding *found)
 {
-    if (!list) return true;
-    found->places =
-        (uint64_t *)(void *)redis_make(call->run, redis_count(list) * sizeof *found->places);
-    if (!found->places) return false;
-    myco_container_each(list, 0, find_value, found);
-    if (found->back && found->max && found->count > found->max) {
-        found->places += found->count - found->max;
-        found->count = found->max;
-    }
-    return true;
+    found->run = call->run;
+    found->all = redis_count(list);
+    if (found->back)
+        redis_each_reverse(list, found->all, find_value, found);
+    else if (list)
+        myco_container_each(list, 0, find_value, found);
+    return !call->run->status;
+}
+
+/* Adjacent matches are removed by one edit. */
+struct removal {
+    struct finding found;
+    uint64_t from, count; /* matches that have no edit yet, by their positions after the edits */
+};
+
+static void flush_removal(struct removal *removal)
+{
+    struct myco_buf *edits = removal->found.out;
+    if (!removal->count) return;
+    if (!edits->size) myco_edits_begin(edits, MYCO_TYPE_LIST);
+    myco_edit_remove(edits, (int64_t)removal->from, removal->count);
+    removal->count = 0;
+}
+
+static void remove_match(struct finding *found)
+{
+    struct removal *removal = MYCO_CONTAINER(found, struct removal, found);
+    uint64_t place = found->back ? found->place : found->place - found->count;
+    if (place + found->back != removal->from) flush_removal(removal);
+    removal->from = place;
+    removal->count++;
 }
 
 /* lrem KEY count value: the first ones; with a count below 0 the last; 0: all */
@@ -245,17 +262,18 @@ void redis_do_lrem(struct redis_call *call)
     struct myco_buf edits = {0};
     int64_t count;
     if (!redis_count_either_way(call, 2, &count) || !open_list(call, &list)) return;
-    struct finding found = {.value = call->arguments[3],
-        .max = count < 0 ? 0 - (uint64_t)count : (uint64_t)count,
-        .back = count < 0};
-    if (!find_all(call, list, &found)) return;
-    if (found.count) {
-        myco_edits_begin(&edits, MYCO_TYPE_LIST);
-        for (uint64_t i = found.count; i > 0; i--) /* from the end, so that places stay */
-            myco_edit_remove(&edits, (int64_t)found.places[i - 1], 1);
-        if (!redis_edit(call, call->arguments[1], &edits, &list)) return;
+    struct removal removal = {.found = {.value = call->arguments[3],
+                                  .max = count < 0 ? 0 - (uint64_t)count : (uint64_t)count,
+                                  .back = count < 0,
+                                  .on_match = remove_match,
+                                  .out = &edits}};
+    if (!find_all(call, list, &removal.found)) {
+        myco_buf_free(&edits);
+        return;
     }
-    myco_resp_integer(call->out, (int64_t)found.count);
+    flush_removal(&removal);
+    if (!removal.found.count || redis_edit(call, call->arguments[1], &edits, &list))
+        myco_resp_integer(call->out, (int64_t)removal.found.count);
 }
 
 /* linsert KEY BEFORE|AFTER pivot value */
@@ -276,7 +294,7 @@ void redis_do_linsert(struct redis_call *call)
         return;
     }
     myco_edits_begin(&edits, MYCO_TYPE_LIST);
-    myco_edit_insert(&edits, (int64_t)found.places[0] + after, call->arguments[4]);
+    myco_edit_insert(&edits, (int64_t)found.place + after, call->arguments[4]);
     if (redis_edit(call, call->arguments[1], &edits, &list))
         myco_resp_integer(call->out, (int64_t)redis_count(list));
 }
@@ -298,6 +316,11 @@ static bool read_rank(const struct redis_call *call, uint32_t argument, int64_t 
                                         "from the end of the list"));
 }
 
+static void reply_match(struct finding *found)
+{
+    myco_resp_integer(found->out, (int64_t)found->place);
+}
+
 void redis_do_lpos(struct redis_call *call)
 {
     const struct myco_container *list;
@@ -314,22 +337,17 @@ void redis_do_lpos(struct redis_call *call)
             right = redis_refuse(call, REDIS_SYNTAX);
         if (!right) return;
     }
-    struct finding found = {.value = call->arguments[2]};
+    struct finding found = {.value = call->arguments[2],
+        .back = rank < 0,
+        .skip = (uint64_t)(rank < 0 ? -rank : rank) - 1,
+        .max = count < 0 ? 1 : (uint64_t)count,
+        .length = (uint64_t)length,
+        .on_match = reply_match,
+        .out = call->out};
+    size_t at = call->out->size;
     if (!open_list(call, &list) || !find_all(call, list, &found)) return;
-    uint64_t skipped = (uint64_t)(rank < 0 ? -rank : rank) - 1, all = redis_count(list), shown = 0;
-    uint64_t wanted = count < 0 ? 1 : count == 0 ? UINT64_MAX : (uint64_t)count;
-    struct myco_buf places = {0};
-    for (uint64_t i = skipped; i < found.count && shown < wanted; i++) {
-        uint64_t place = found.places[rank < 0 ? found.count - i - 1 : i];
-        uint64_t distance = rank < 0 ? all - place - 1 : place;
-        if (length && distance >= (uint64_t)length) break;
-        myco_resp_integer(&places, (int64_t)place);
-        shown++;
-    }
-    if (count >= 0) myco_resp_array(call->out, shown);
-    if (count < 0 && !shown) myco_resp_null(call->out, call->run->version);
-    myco_buf_bytes(call->out, places.data, places.size);
-    myco_buf_free(&places);
+    if (count >= 0) redis_reply_before(call->out, at, false, found.count, call->run->version);
+    if (count < 0 && !found.count) myco_resp_null(call->out, call->run->version);
 }
 
 /* ── from one to another ── */

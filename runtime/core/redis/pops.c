@@ -1,5 +1,7 @@
 /* LMPOP and ZMPOP: elements from an end of the first key that has any. */
+#include "core/redis/range_reply.h"
 #include "core/redis/types.h"
+#include "core/redis/work.h"
 
 struct popping {
     uint32_t key_count; /* from argument 2 on */
@@ -32,22 +34,15 @@ static void pop_from(struct redis_call *call, const struct popping *popping, str
 {
     const struct myco_container *rest;
     struct myco_buf edits = {0};
-    struct myco__element element;
     uint64_t all = container->count;
     uint64_t count = (uint64_t)popping->count < all ? (uint64_t)popping->count : all;
     myco_resp_array(call->out, 2);
     myco_resp_bytes(call->out, key);
     myco_resp_array(call->out, count);
-    for (uint64_t i = 0; i < count; i++) {
-        myco_container_at(container, popping->from_last ? all - i - 1 : i, &element);
-        if (container->type == MYCO_TYPE_LIST) {
-            myco_resp_bytes(call->out, element.value);
-            continue;
-        }
-        myco_resp_array(call->out, 2);
-        myco_resp_bytes(call->out, element.key);
-        redis_reply_score(call, myco_score_of(element.value));
-    }
+    redis_reply_range(
+        call, &(struct redis_range){container, popping->from_last ? all - count : 0, count,
+                  container->type == MYCO_TYPE_LIST ? REDIS_STYLE_VALUES : REDIS_STYLE_PAIRS,
+                  popping->from_last});
     myco_edits_begin(&edits, container->type);
     myco_edit_remove(&edits, popping->from_last ? -1 : 0, count);
     redis_edit(call, key, &edits, &rest);
@@ -58,7 +53,7 @@ static void pop(struct redis_call *call, enum myco_type type, const char *first,
     const struct myco_container *container;
     struct popping popping = {0};
     if (!read_popping(call, first, last, &popping)) return;
-    for (uint32_t i = 2; i < 2 + popping.key_count; i++) {
+    for (uint32_t i = 2; i < 2 + popping.key_count && redis_work(call->run, 1); i++) {
         if (!redis_open(call, call->arguments[i], type, &container)) return;
         if (!container) continue;
         pop_from(call, &popping, call->arguments[i], container);

@@ -1,8 +1,35 @@
 /* Replies that consist of consecutive elements of a container. */
 #include "core/redis/range_reply.h"
 
-#include "core/redis/types.h"
 #include "core/redis/work.h"
+
+#define BATCH_COUNT 64 /* elements that a reverse walk reads with one search */
+
+struct batch {
+    struct myco__element elements[BATCH_COUNT];
+    size_t count, wanted;
+};
+
+static bool add_to_batch(const struct myco__element *element, void *data)
+{
+    struct batch *batch = data;
+    batch->elements[batch->count++] = *element;
+    return batch->count < batch->wanted;
+}
+
+void redis_each_reverse(
+    const struct myco_container *container, uint64_t end, myco__element_cb visit, void *data)
+{
+    struct batch batch;
+    for (size_t step = 1; end; step = step * 4 < BATCH_COUNT ? step * 4 : BATCH_COUNT) {
+        batch.count = 0;
+        batch.wanted = end < step ? (size_t)end : step;
+        end -= batch.wanted;
+        myco_container_each(container, end, add_to_batch, &batch);
+        while (batch.count)
+            if (!visit(&batch.elements[--batch.count], data)) return;
+    }
+}
 
 struct writer {
     const struct redis_call *call;
@@ -10,30 +37,35 @@ struct writer {
     uint64_t left;
 };
 
+static uint64_t work_of(enum redis_style style)
+{
+    return style >= REDIS_STYLE_SCORES ? REDIS_SCORE_WORK : 3;
+}
+
 static bool write_element(const struct myco__element *element, void *data)
 {
     struct writer *writer = data;
     const struct redis_call *call = writer->call;
+    enum redis_style style = writer->style;
     size_t before = call->out->size;
-    if (writer->style == REDIS_STYLE_SCORES && call->run->version == 3)
+    if (style == REDIS_STYLE_PAIRS || (style == REDIS_STYLE_SCORES && call->run->version == 3))
         myco_resp_array(call->out, 2);
-    if (writer->style != REDIS_STYLE_VALUES) myco_resp_bytes(call->out, element->key);
-    if (writer->style == REDIS_STYLE_SCORES)
+    if (style != REDIS_STYLE_VALUES) myco_resp_bytes(call->out, element->key);
+    if (style >= REDIS_STYLE_SCORES)
         redis_reply_score(call, myco_score_of(element->value));
-    else if (writer->style != REDIS_STYLE_KEYS)
+    else if (style != REDIS_STYLE_KEYS)
         myco_resp_bytes(call->out, element->value);
-    return redis_work(call->run, 3 + (call->out->size - before) / 32) && --writer->left > 0;
+    return redis_work_bytes(call->run, work_of(style), call->out->size - before) &&
+           --writer->left > 0;
 }
 
 void redis_reply_range(const struct redis_call *call, const struct redis_range *range)
 {
     struct writer writer = {call, range->style, range->count};
-    struct myco__element element;
-    if (!range->count) return;
-    if (!range->reverse) {
-        myco_container_each(range->container, range->from, write_element, &writer);
+    if (!range->count || !redis_work_expect(call->run, range->count * work_of(range->style)))
         return;
-    }
-    do myco_container_at(range->container, range->from + writer.left - 1, &element);
-    while (write_element(&element, &writer));
+    if (range->reverse)
+        redis_each_reverse(range->container, range->from + range->count, write_element, &writer);
+    else
+        myco_container_each(range->container, range->from, write_element, &writer);
 }

@@ -2,13 +2,14 @@
 #ifndef MYCO_CORE_REDIS_RANGE_REPLY_H
 #define MYCO_CORE_REDIS_RANGE_REPLY_H
 
-#include "core/redis/run.h"
+#include "core/redis/types.h"
 
 enum redis_style {
     REDIS_STYLE_KEYS,   /* the key of each element */
     REDIS_STYLE_VALUES, /* the value */
     REDIS_STYLE_FIELDS, /* the key, then the value */
     REDIS_STYLE_SCORES, /* the key, then the score; a two-element array in RESP3 */
+    REDIS_STYLE_PAIRS,  /* the same, but a two-element array in RESP2 as well */
 };
 
 struct redis_range {
@@ -20,5 +21,10 @@ struct redis_range {
 
 /* Appends the elements to the reply. The caller has written the array, set or map header. */
 void redis_reply_range(const struct redis_call *call, const struct redis_range *range);
+
+/* Visits the elements before position `end`, last first, until the callback returns false. Not for
+ * streams. */
+void redis_each_reverse(
+    const struct myco_container *container, uint64_t end, myco__element_cb visit, void *data);
 
 #endif

@@ -7,6 +7,7 @@
 #include "core/internal.h"
 #include "core/redis/glob.h"
 #include "core/redis/types.h"
+#include "core/redis/work.h"
 
 #define CURSOR_SHIFT 24
 #define COUNT        10    /* keys looked at for one SCAN that does not say how many */
@@ -43,6 +44,7 @@ static uint64_t go_on(struct walk *walk, uint64_t cursor, uint32_t count)
     do {
         place = myco_table_walk(table, place, visit, walk);
     } while (place && walk->seen < count && walk->keys.size < CLEAR_SIZE);
+    redis_work_bytes(walk->run, (uint64_t)walk->seen * 10, walk->keys.size);
     if (walk->keys.failed) walk->run->status = MYCO_ENOMEM;
     return place >> CURSOR_SHIFT;
 }

@@ -1,7 +1,10 @@
 /* Commands of sets. */
 #include "base/hash.h"
 #include "base/mem.h"
+#include "core/redis/pick.h"
+#include "core/redis/range_reply.h"
 #include "core/redis/types.h"
+#include "core/redis/work.h"
 
 static bool open_set(struct redis_call *call, uint32_t argument, const struct myco_container **set)
 {
@@ -39,14 +42,8 @@ void redis_do_smismember(struct redis_call *call)
     const struct myco_container *set;
     if (!open_set(call, 1, &set)) return;
     myco_resp_array(call->out, call->count - 2);
-    for (uint32_t i = 2; i < call->count; i++)
+    for (uint32_t i = 2; i < call->count && redis_work_argument(call, i); i++)
         myco_resp_integer(call->out, has(set, call->arguments[i]));
-}
-
-static bool add_member(const struct myco__element *element, void *out)
-{
-    myco_resp_bytes(out, element->key);
-    return true;
 }
 
 void redis_do_smembers(struct redis_call *call)
@@ -54,7 +51,8 @@ void redis_do_smembers(struct redis_call *call)
     const struct myco_container *set;
     if (!open_set(call, 1, &set)) return;
     myco_resp_set(call->out, redis_count(set), call->run->version);
-    if (set) myco_container_each(set, 0, add_member, call->out);
+    redis_reply_range(
+        call, &(struct redis_range){set, 0, redis_count(set), REDIS_STYLE_KEYS, false});
 }
 
 void redis_do_sscan(struct redis_call *call)
@@ -75,7 +73,7 @@ static int64_t change(struct redis_call *call, bool adds)
     if (!open_set(call, 1, &set)) return -1;
     uint64_t before = redis_count(set);
     myco_edits_begin(&edits, MYCO_TYPE_SET);
-    for (uint32_t i = 2; i < call->count; i++) {
+    for (uint32_t i = 2; i < call->count && redis_work_argument(call, i); i++) {
         if (has(set, call->arguments[i]) == adds) continue;
         if (adds)
             put(&edits, call->arguments[i]);
@@ -102,11 +100,23 @@ void redis_do_srem(struct redis_call *call)
     if (count >= 0) myco_resp_integer(call->out, count);
 }
 
+struct popping {
+    const struct redis_call *call;
+    struct myco_buf *edits;
+};
+
+static bool pop_member(const struct myco__element *element, void *data)
+{
+    const struct popping *popping = data;
+    myco_resp_bytes(popping->call->out, element->key);
+    myco_edit_drop(popping->edits, element->key);
+    return redis_work_bytes(popping->call->run, 6, 2 * element->key.size);
+}
+
 /* spop KEY [count]: what is logged says which members. */
 void redis_do_spop(struct redis_call *call)
 {
     const struct myco_container *set;
-    struct myco__element element;
     struct myco_buf edits = {0};
     int64_t count = 1;
     bool counts = call->count == 3;
@@ -126,14 +136,7 @@ void redis_do_spop(struct redis_call *call)
     }
     if (counts) myco_resp_set(call->out, taken, call->run->version);
     myco_edits_begin(&edits, MYCO_TYPE_SET);
-    uint64_t left = taken;
-    for (uint64_t place = 0; left; place++) { /* each with the same chance */
-        if (redis_dice(call->run, all - place) >= left) continue;
-        myco_container_at(set, place, &element);
-        myco_resp_bytes(call->out, element.key);
-        myco_edit_drop(&edits, element.key);
-        left--;
-    }
+    redis_pick(call->run, set, taken, pop_member, &(struct popping){call, &edits});
     if (taken)
         redis_edit(call, call->arguments[1], &edits, &set);
     else
@@ -171,11 +174,14 @@ void redis_do_smove(struct redis_call *call)
 
 enum how { INTERSECT, UNITE, DIFFER };
 
+#define UNION_SEARCH_MAX 8 /* a union of more sets finds duplicates by sorting */
+
 struct sets {
+    struct redis_run *run;
     const struct myco_container **all;
     uint32_t count;
     enum how how;
-    struct myco_buf *members; /* replies, or edits */
+    struct myco_buf *members; /* replies, or edits; NULL: they are only counted */
     bool edits;
     uint64_t found, max;
     uint32_t at; /* UNITE: of this set; what one before has is there already */
@@ -183,26 +189,63 @@ struct sets {
 
 static bool is_wanted(const struct sets *sets, struct myco_slice member)
 {
-    if (sets->how == UNITE) {
-        for (uint32_t i = 0; i < sets->at; i++)
-            if (has(sets->all[i], member)) return false;
-        return true;
+    uint32_t end = sets->how == UNITE ? sets->at : sets->count;
+    for (uint32_t i = 0; i < end; i++) {
+        if (i == sets->at) continue;
+        if (!redis_work_bytes(sets->run, REDIS_SEARCH_WORK, member.size)) return false;
+        if (has(sets->all[i], member) != (sets->how == INTERSECT)) return false;
     }
-    for (uint32_t i = 0; i < sets->count; i++)
-        if (i != sets->at && has(sets->all[i], member) != (sets->how == INTERSECT)) return false;
     return true;
+}
+
+static bool add_result(struct sets *sets, struct myco_slice member)
+{
+    if (sets->edits)
+        put(sets->members, member);
+    else if (sets->members)
+        myco_resp_bytes(sets->members, member);
+    return redis_work_bytes(sets->run, 4, member.size) && ++sets->found != sets->max;
 }
 
 static bool collect(const struct myco__element *element, void *data)
 {
     struct sets *sets = data;
-    if (!is_wanted(sets, element->key)) return true;
-    sets->found++;
-    if (sets->edits)
-        put(sets->members, element->key);
-    else
-        myco_resp_bytes(sets->members, element->key);
-    return !sets->max || sets->found < sets->max;
+    return is_wanted(sets, element->key) ? add_result(sets, element->key) : !sets->run->status;
+}
+
+struct gathering {
+    struct redis_run *run;
+    struct myco_slice *members;
+    size_t count;
+};
+
+static bool gather(const struct myco__element *element, void *data)
+{
+    struct gathering *gathering = data;
+    gathering->members[gathering->count++] = element->key;
+    return redis_work(gathering->run, 2);
+}
+
+static int by_bytes(const void *a, const void *b, struct redis_run *run)
+{
+    return redis_work_compare(run, *(const struct myco_slice *)a, *(const struct myco_slice *)b);
+}
+
+static bool unite_by_sorting(struct sets *sets)
+{
+    struct redis_run *run = sets->run;
+    uint64_t total = 0;
+    for (uint32_t i = 0; i < sets->count && redis_work(run, 1); i++)
+        total += redis_count(sets->all[i]);
+    struct myco_slice *members = (void *)redis_make(run, total * sizeof *members);
+    struct gathering gathering = {run, members, 0};
+    for (uint32_t i = 0; i < sets->count && redis_work(run, 1); i++)
+        if (sets->all[i]) myco_container_each(sets->all[i], 0, gather, &gathering);
+    if (!redis_sort(run, members, total, sizeof *members, by_bytes)) return false;
+    for (size_t i = 0; i < total && redis_work(run, 3); i++)
+        if (!i || redis_work_compare(run, members[i - 1], members[i]) != 0)
+            add_result(sets, members[i]);
+    return !run->status;
 }
 
 /* false: the reply says what is wrong. */
@@ -211,18 +254,20 @@ static bool combine(struct redis_call *call, uint32_t first, uint32_t count, str
     sets->all =
         (const struct myco_container **)(void *)redis_make(call->run, count * sizeof *sets->all);
     sets->count = count;
+    sets->run = call->run;
     if (!sets->all) return false;
     for (uint32_t i = 0; i < count; i++)
-        if (!open_set(call, first + i, &sets->all[i])) return false;
+        if (!redis_work(call->run, 1) || !open_set(call, first + i, &sets->all[i])) return false;
+    if (sets->how == UNITE && count > UNION_SEARCH_MAX) return unite_by_sorting(sets);
     if (sets->how == INTERSECT) /* the smallest is gone through */
         for (uint32_t i = 1; i < count; i++)
             if (redis_count(sets->all[i]) < redis_count(sets->all[sets->at])) sets->at = i;
     uint32_t last = sets->how == UNITE ? count - 1 : sets->at;
-    for (; sets->at <= last; sets->at++) {
+    for (; sets->at <= last && !call->run->status; sets->at++) {
         const struct myco_container *set = sets->all[sets->at];
         if (set) myco_container_each(set, 0, collect, sets);
     }
-    return true;
+    return !call->run->status;
 }
 
 static void reply_combined(struct redis_call *call, enum how how)
@@ -231,8 +276,7 @@ static void reply_combined(struct redis_call *call, enum how how)
     struct sets sets = {.how = how, .members = &members};
     if (combine(call, 1, call->count - 1, &sets)) {
         myco_resp_set(call->out, sets.found, call->run->version);
-        myco_buf_bytes(call->out, members.data, members.size);
-        call->out->failed |= members.failed;
+        redis_work_append(call->run, call->out, &members);
     }
     myco_buf_free(&members);
 }
@@ -281,8 +325,7 @@ void redis_do_sdiffstore(struct redis_call *call)
 void redis_do_sintercard(struct redis_call *call)
 {
     int64_t count, limit = 0;
-    struct myco_buf members = {0};
-    struct sets sets = {.how = INTERSECT, .members = &members};
+    struct sets sets = {.how = INTERSECT};
     if (!myco_resp_number(call->arguments[1], &count) || count < 1) {
         myco_resp_error(call->out, "ERR numkeys should be greater than 0");
         return;
@@ -302,5 +345,4 @@ void redis_do_sintercard(struct redis_call *call)
     }
     sets.max = (uint64_t)limit;
     if (combine(call, 2, (uint32_t)count, &sets)) myco_resp_integer(call->out, (int64_t)sets.found);
-    myco_buf_free(&members);
 }

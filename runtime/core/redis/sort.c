@@ -1,8 +1,10 @@
 /* SORT: the elements of a list, a set or a sorted set, ordered by themselves or by other keys. */
-#include <stdlib.h>
 #include <string.h>
 
 #include "core/redis/types.h"
+#include "core/redis/work.h"
+
+#define KEY_BLOCK_SIZE (64u * 1024)
 
 struct item {
     struct myco_slice element, by; /* by.data NULL: there is nothing */
@@ -17,6 +19,8 @@ struct sorting {
     uint32_t *gets, get_count; /* arguments */
     struct item *items;
     size_t count;
+    char *room; /* for the keys that patterns make */
+    size_t room_size, block_size;
 };
 
 static const char *star_of(struct myco_slice pattern)
@@ -51,18 +55,34 @@ static bool read_options(struct sorting *sorting)
     return true;
 }
 
+/* A key must stay valid until the run ends. Keys share blocks, because there may be millions. */
+static char *make_key(struct sorting *sorting, size_t size)
+{
+    if (!sorting->room || size > sorting->room_size) {
+        if (sorting->block_size < KEY_BLOCK_SIZE)
+            sorting->block_size = 2 * sorting->block_size + 256;
+        sorting->room_size = size + sorting->block_size;
+        sorting->room = redis_make(sorting->call->run, sorting->room_size);
+        if (!sorting->room) return NULL;
+    }
+    sorting->room_size -= size;
+    return sorting->room + sorting->room_size;
+}
+
 /* "#" is the element; "weight:*" the value of the key that has it in place of the star; and
  * "user:*->age" a field of that key's hash. data NULL: there is nothing. */
 static struct myco_slice look_up(
-    struct redis_run *run, struct myco_slice pattern, struct myco_slice element)
+    struct sorting *sorting, struct myco_slice pattern, struct myco_slice element)
 {
     static const struct myco_slice nothing = {NULL, 0};
+    struct redis_run *run = sorting->call->run;
+    if (!redis_work_bytes(run, 10, pattern.size + element.size)) return nothing;
     const char *star = star_of(pattern);
     if (!star) return redis_is_word(pattern, "#") ? element : nothing;
     const char *begin = pattern.data, *end = begin + pattern.size;
     const char *arrow = memmem(star, (size_t)(end - star - 1), "->", 2);
     size_t before = (size_t)(star - begin), behind = (size_t)((arrow ? arrow : end) - star - 1);
-    char *key = redis_make(run, before + element.size + behind);
+    char *key = make_key(sorting, before + element.size + behind);
     if (!key) return nothing;
     memcpy(mempcpy(mempcpy(key, begin, before), element.data, element.size), star + 1, behind);
     struct redis_entry entry;
@@ -76,41 +96,41 @@ static struct myco_slice look_up(
 
 /* ── the order ── */
 
-static int by_score(const void *a, const void *b)
+static int by_score(const void *a, const void *b, struct redis_run *run)
 {
     const struct item *one = a, *other = b;
     if (one->score != other->score) return one->score < other->score ? -1 : 1;
-    return redis_compare(one->element, other->element);
+    return redis_work_compare(run, one->element, other->element);
 }
 
-static int by_text(const void *a, const void *b)
+static int by_text(const void *a, const void *b, struct redis_run *run)
 {
     const struct item *one = a, *other = b;
     int order = (one->by.data != NULL) - (other->by.data != NULL);
-    if (!order) order = redis_compare(one->by, other->by);
-    return order ? order : redis_compare(one->element, other->element);
+    if (!order) order = redis_work_compare(run, one->by, other->by);
+    return order ? order : redis_work_compare(run, one->element, other->element);
 }
 
 static bool order(struct sorting *sorting)
 {
-    for (size_t i = 0; i < sorting->count; i++) {
+    struct redis_run *run = sorting->call->run;
+    for (size_t i = 0; i < sorting->count && redis_work(run, sorting->by_text ? 1 : 15); i++) {
         struct item *item = &sorting->items[i];
         item->by = item->element;
-        if (sorting->by) item->by = look_up(sorting->call->run, *sorting->by, item->element);
+        if (sorting->by) item->by = look_up(sorting, *sorting->by, item->element);
         if (!sorting->by_text && item->by.size && !redis_read_score(item->by, &item->score, NULL))
             return redis_refuse(
                 sorting->call, "ERR One or more scores can't be converted into double");
     }
-    qsort(
-        sorting->items, sorting->count, sizeof(struct item), sorting->by_text ? by_text : by_score);
-    return true;
+    return redis_sort(run, sorting->items, sorting->count, sizeof(struct item),
+        sorting->by_text ? by_text : by_score);
 }
 
 static bool collect_value(const struct myco__element *element, void *data)
 {
     struct sorting *sorting = data;
     sorting->items[sorting->count++] = (struct item){.element = element->value};
-    return true;
+    return redis_work(sorting->call->run, 3);
 }
 
 static bool collect_member(const struct myco__element *element, void *data)
@@ -127,11 +147,14 @@ static bool find_items(struct sorting *sorting)
     enum myco_type type = container ? container->type : MYCO_TYPE_STRING;
     if (type != MYCO_TYPE_LIST && type != MYCO_TYPE_SET && type != MYCO_TYPE_SORTED)
         return redis_refuse(call, REDIS_WRONGTYPE);
+    if (!redis_work_expect(call->run, container->count * (sorting->keeps_order ? 3 : 50)))
+        return false;
     sorting->items =
         (struct item *)(void *)redis_make(call->run, container->count * sizeof(struct item));
     if (!sorting->items) return false;
     myco_container_each(
         container, 0, type == MYCO_TYPE_LIST ? collect_value : collect_member, sorting);
+    if (call->run->status) return false;
     if (sorting->keeps_order && type != MYCO_TYPE_SET) return true;
     if (sorting->keeps_order) { /* a set has none */
         sorting->by = NULL;
@@ -151,21 +174,22 @@ static void give(const struct sorting *sorting, struct myco_buf *edits, struct m
         myco_resp_bytes(sorting->call->out, value);
     else
         myco_resp_null(sorting->call->out, sorting->call->run->version);
+    redis_work_bytes(sorting->call->run, 10, value.size);
 }
 
-static void give_all(const struct sorting *sorting, struct myco_buf *edits)
+static void give_all(struct sorting *sorting, struct myco_buf *edits)
 {
     struct redis_call *call = sorting->call;
     size_t from = sorting->skip > 0 ? (size_t)sorting->skip : 0;
     size_t count = from < sorting->count ? sorting->count - from : 0;
     if (sorting->max >= 0 && (size_t)sorting->max < count) count = (size_t)sorting->max;
     if (!edits) myco_resp_array(call->out, count * (sorting->get_count ? sorting->get_count : 1));
-    for (size_t i = from; i < from + count; i++) {
+    for (size_t i = from; i < from + count && !call->run->status; i++) {
         struct myco_slice element =
             sorting->items[sorting->descending ? sorting->count - i - 1 : i].element;
         if (!sorting->get_count) give(sorting, edits, element);
-        for (uint32_t get = 0; get < sorting->get_count; get++)
-            give(sorting, edits, look_up(call->run, call->arguments[sorting->gets[get]], element));
+        for (uint32_t get = 0; get < sorting->get_count && !call->run->status; get++)
+            give(sorting, edits, look_up(sorting, call->arguments[sorting->gets[get]], element));
     }
 }
 

@@ -1,8 +1,9 @@
 /* Commands of sorted sets. */
 #include <math.h>
-#include <stdlib.h>
 
+#include "core/redis/range_reply.h"
 #include "core/redis/types.h"
+#include "core/redis/work.h"
 
 static bool open_sorted(
     struct redis_call *call, struct myco_slice key, const struct myco_container **sorted)
@@ -72,26 +73,26 @@ struct pair {
     double score;
 };
 
-static int by_member(const void *a, const void *b)
+static int by_member(const void *a, const void *b, struct redis_run *run)
 {
     const struct pair *one = a, *other = b;
-    int order = redis_compare(*one->member, *other->member);
-    return order ? order : (one->member > other->member) - (one->member < other->member);
+    return redis_work_compare(run, *one->member, *other->member);
 }
 
-/* Those of one member come together, as they were given. NULL: the reply says what is wrong. */
-static const struct pair *read_pairs(struct redis_call *call, uint32_t from, uint32_t count)
+/* Those of one member come together, as they were given. `one` is room for a single pair.
+ * NULL: the reply says what is wrong, or the run cannot continue. */
+static const struct pair *read_pairs(
+    struct redis_call *call, uint32_t from, uint32_t count, struct pair *one)
 {
-    struct pair *pairs = (struct pair *)(void *)redis_make(call->run, count * sizeof *pairs);
+    struct pair *pairs = count == 1 ? one : (void *)redis_make(call->run, count * sizeof *pairs);
     if (!pairs) return NULL;
-    for (uint32_t i = 0; i < count; i++, from += 2) {
+    for (uint32_t i = 0; i < count && redis_work(call->run, 15); i++, from += 2) {
         pairs[i].member = &call->arguments[from + 1];
         if (redis_read_score(call->arguments[from], &pairs[i].score, NULL)) continue;
         myco_resp_error(call->out, "ERR value is not a valid float");
         return NULL;
     }
-    qsort(pairs, count, sizeof *pairs, by_member);
-    return pairs;
+    return redis_sort(call->run, pairs, count, sizeof *pairs, by_member) ? pairs : NULL;
 }
 
 /* Each pair sees those before it: a member may be named twice. */
@@ -100,12 +101,14 @@ static bool add_pairs(struct redis_call *call, uint32_t from, unsigned options, 
     const struct myco_container *sorted;
     struct myco_slice key = call->arguments[1];
     uint32_t count = (call->count - from) / 2;
-    const struct pair *pairs = read_pairs(call, from, count);
+    struct pair one;
+    const struct pair *pairs = read_pairs(call, from, count, &one);
     if (!pairs || !open_sorted(call, key, &sorted)) return false;
     struct myco_buf edits = {0};
     double before = 0;
     bool there = false;
     for (uint32_t i = 0; i < count; i++) {
+        if (!redis_work_bytes(call->run, REDIS_SEARCH_WORK, pairs[i].member->size)) break;
         if (!i || redis_compare(*pairs[i].member, *pairs[i - 1].member) != 0)
             there = find(sorted, *pairs[i].member, &before, NULL);
         bool adds = options & INCREMENT && there && !(options & IF_ABSENT); /* the only pair */
@@ -175,7 +178,10 @@ void redis_do_zmscore(struct redis_call *call)
     const struct myco_container *sorted;
     if (!open_sorted(call, call->arguments[1], &sorted)) return;
     myco_resp_array(call->out, call->count - 2);
-    for (uint32_t i = 2; i < call->count; i++) reply_member(call, sorted, call->arguments[i]);
+    for (uint32_t i = 2; i < call->count && redis_work_argument(call, i); i++) {
+        reply_member(call, sorted, call->arguments[i]);
+        redis_work(call->run, REDIS_SCORE_WORK);
+    }
 }
 
 static void reply_rank(struct redis_call *call, bool from_last)
@@ -221,7 +227,7 @@ void redis_do_zrem(struct redis_call *call)
     if (!open_sorted(call, call->arguments[1], &sorted)) return;
     uint64_t before = redis_count(sorted);
     myco_edits_begin(&edits, MYCO_TYPE_SORTED);
-    for (uint32_t i = 2; i < call->count; i++)
+    for (uint32_t i = 2; i < call->count && redis_work_argument(call, i); i++)
         if (find(sorted, call->arguments[i], &score, NULL))
             myco_edit_drop(&edits, call->arguments[i]);
     if (edits.size == 1)
@@ -346,16 +352,12 @@ static void limit(const struct range *range, uint64_t *from, uint64_t *end)
 static void reply_range(const struct redis_call *call, const struct myco_container *sorted,
     const struct range *range, uint64_t from, uint64_t end)
 {
-    struct myco__element element;
     bool pairs = range->scored && call->run->version == 3;
     uint64_t count = end - from;
     myco_resp_array(call->out, range->scored && !pairs ? count * 2 : count);
-    for (uint64_t i = 0; i < count; i++) {
-        myco_container_at(sorted, range->backwards ? end - i - 1 : from + i, &element);
-        if (pairs) myco_resp_array(call->out, 2);
-        myco_resp_bytes(call->out, element.key);
-        if (range->scored) redis_reply_score(call, myco_score_of(element.value));
-    }
+    redis_reply_range(
+        call, &(struct redis_range){sorted, from, count,
+                  range->scored ? REDIS_STYLE_SCORES : REDIS_STYLE_KEYS, range->backwards});
 }
 
 /* What stands behind the bounds: BYSCORE, BYLEX and REV only where `all`. */
@@ -421,10 +423,22 @@ void redis_do_zrange(struct redis_call *call)
     tell_range(call, (struct range){0}, true);
 }
 
+struct copying {
+    struct redis_run *run;
+    struct myco_buf *edits;
+    uint64_t left;
+};
+
+static bool copy_element(const struct myco__element *element, void *data)
+{
+    struct copying *copying = data;
+    myco_edit_put(copying->edits, element);
+    return redis_work_bytes(copying->run, 4, element->key.size) && --copying->left > 0;
+}
+
 void redis_do_zrangestore(struct redis_call *call)
 {
     const struct myco_container *sorted;
-    struct myco__element element;
     struct range range = {0};
     uint64_t from, end;
     if (!read_range(call, 5, true, &range)) return;
@@ -434,8 +448,9 @@ void redis_do_zrangestore(struct redis_call *call)
         return;
     limit(&range, &from, &end);
     struct myco_buf edits = redis_edits_anew(MYCO_TYPE_SORTED);
-    while (from < end && myco_container_at(sorted, from++, &element))
-        myco_edit_put(&edits, &element);
+    if (from < end)
+        myco_container_each(
+            sorted, from, copy_element, &(struct copying){call->run, &edits, end - from});
     redis_store(call, call->arguments[1], &edits);
 }
 

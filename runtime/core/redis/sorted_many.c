@@ -1,8 +1,8 @@
 /* Commands that combine several sorted sets. A set counts as one whose scores are all 1. */
 #include <math.h>
-#include <stdlib.h>
 
 #include "core/redis/types.h"
+#include "core/redis/work.h"
 
 enum how { INTERSECT, UNITE, DIFFER };
 enum use { TELL, STORE, COUNT };
@@ -10,16 +10,15 @@ enum use { TELL, STORE, COUNT };
 struct source {
     const struct myco_container *container; /* or NULL */
     double weight;
-    uint32_t argument;
 };
 
 struct member {
     struct myco_slice name;
     double score;
-    uint32_t source;
 };
 
 struct combining {
+    struct redis_run *run;
     enum how how;
     enum use use;
     enum { SUM, MIN, MAX } aggregate;
@@ -49,11 +48,12 @@ static bool read_sources(struct redis_call *call, uint32_t *at, struct combining
         (struct source *)(void *)redis_make(call->run, (size_t)count * sizeof(struct source));
     for (uint32_t i = 0; combining->sources && i < count; i++, ++*at) {
         struct redis_entry entry;
+        if (!redis_work(call->run, 1)) return false;
         bool there = redis_look(call->run, call->arguments[*at], &entry);
         enum myco_type type = entry.container ? entry.container->type : MYCO_TYPE_STRING;
         if (there && type != MYCO_TYPE_SET && type != MYCO_TYPE_SORTED)
             return redis_refuse(call, REDIS_WRONGTYPE);
-        combining->sources[i] = (struct source){entry.container, 1, *at};
+        combining->sources[i] = (struct source){entry.container, 1};
     }
     return combining->sources != NULL;
 }
@@ -71,11 +71,11 @@ static bool read_aggregate(const struct redis_call *call, uint32_t at, struct co
 static bool read_options(const struct redis_call *call, uint32_t at, struct combining *combining)
 {
     bool weighs = combining->how != DIFFER && combining->use != COUNT;
-    for (; at < call->count; at++) {
+    for (; at < call->count && redis_work(call->run, 3); at++) {
         struct myco_slice word = call->arguments[at];
         uint32_t more = call->count - at - 1;
         if (weighs && more >= combining->source_count && redis_is_word(word, "weights")) {
-            for (uint32_t i = 0; i < combining->source_count; i++)
+            for (uint32_t i = 0; i < combining->source_count && redis_work(call->run, 15); i++)
                 if (!redis_read_score(call->arguments[++at], &combining->sources[i].weight, NULL))
                     return redis_refuse(call, "ERR weight value is not a float");
         } else if (weighs && more && redis_is_word(word, "aggregate")) {
@@ -115,36 +115,36 @@ static bool collect(const struct myco__element *element, void *data)
     for (uint32_t i = 1; combining->how != UNITE && i < combining->source_count; i++) {
         const struct source *other = &combining->sources[i];
         struct myco__element theirs;
+        if (!redis_work_bytes(combining->run, REDIS_SEARCH_WORK, element->key.size)) return false;
         bool has =
             other->container && myco_container_find(other->container, element->key, &theirs, NULL);
         if (has != (combining->how == INTERSECT)) return true;
         if (has) score = aggregate(combining, score, weigh(other, &theirs));
     }
     if (combining->members)
-        combining->members[combining->count] = (struct member){element->key, score, combining->at};
-    return ++combining->count != (uint64_t)combining->limit;
+        combining->members[combining->count] = (struct member){element->key, score};
+    return ++combining->count != (uint64_t)combining->limit && redis_work(combining->run, 3);
 }
 
-static int by_size(const void *a, const void *b)
+static int by_size(const void *a, const void *b, struct redis_run *run)
 {
     const struct source *one = a, *other = b;
     uint64_t count = redis_count(one->container), theirs = redis_count(other->container);
-    if (count != theirs) return count < theirs ? -1 : 1;
-    return (one->argument > other->argument) - (one->argument < other->argument);
+    (void)run;
+    return (count > theirs) - (count < theirs);
 }
 
-static int by_name(const void *a, const void *b)
+static int by_name(const void *a, const void *b, struct redis_run *run)
 {
     const struct member *one = a, *other = b;
-    int order = redis_compare(one->name, other->name);
-    return order ? order : (one->source > other->source) - (one->source < other->source);
+    return redis_work_compare(run, one->name, other->name);
 }
 
-static int by_score(const void *a, const void *b)
+static int by_score(const void *a, const void *b, struct redis_run *run)
 {
     const struct member *one = a, *other = b;
     if (one->score != other->score) return one->score < other->score ? -1 : 1;
-    return redis_compare(one->name, other->name);
+    return redis_work_compare(run, one->name, other->name);
 }
 
 /* Those of one name become one. */
@@ -152,9 +152,10 @@ static void merge(struct combining *combining)
 {
     struct member *members = combining->members;
     size_t kept = 0;
-    qsort(members, combining->count, sizeof *members, by_name);
-    for (size_t i = 0; i < combining->count; i++) {
-        if (kept && redis_compare(members[kept - 1].name, members[i].name) == 0)
+    struct redis_run *run = combining->run;
+    if (!redis_sort(run, members, combining->count, sizeof *members, by_name)) return;
+    for (size_t i = 0; i < combining->count && redis_work(run, 5); i++) {
+        if (kept && redis_work_compare(run, members[kept - 1].name, members[i].name) == 0)
             members[kept - 1].score =
                 aggregate(combining, members[kept - 1].score, members[i].score);
         else
@@ -163,26 +164,28 @@ static void merge(struct combining *combining)
     combining->count = kept;
 }
 
-/* The smallest comes first: of an intersection only that one is gone through. false: no memory. */
+/* The smallest comes first: of an intersection only that one is gone through. Returns false if
+ * the run cannot continue. */
 static bool find_members(struct redis_run *run, struct combining *combining)
 {
     uint32_t count = combining->how == UNITE ? combining->source_count : 1;
     uint64_t most = 0;
-    if (combining->how != DIFFER)
-        qsort(combining->sources, combining->source_count, sizeof(struct source), by_size);
+    if (combining->how != DIFFER && !redis_sort(run, combining->sources, combining->source_count,
+                                        sizeof(struct source), by_size))
+        return false;
     for (uint32_t i = 0; i < count; i++) most += redis_count(combining->sources[i].container);
     if (combining->use != COUNT) {
+        if (!redis_work_expect(run, most * REDIS_SEARCH_WORK)) return false;
         combining->members = (struct member *)(void *)redis_make(run, most * sizeof(struct member));
         if (!combining->members) return false;
     }
-    for (; combining->at < count; combining->at++) {
+    for (; combining->at < count && redis_work(run, 1); combining->at++) {
         const struct myco_container *container = combining->sources[combining->at].container;
         if (container) myco_container_each(container, 0, collect, combining);
     }
-    if (combining->use == COUNT) return true;
+    if (combining->use == COUNT) return !run->status;
     if (combining->how == UNITE) merge(combining);
-    qsort(combining->members, combining->count, sizeof(struct member), by_score);
-    return true;
+    return redis_sort(run, combining->members, combining->count, sizeof(struct member), by_score);
 }
 
 /* ── what comes of them ── */
@@ -192,6 +195,8 @@ static void tell(const struct redis_call *call, const struct combining *combinin
     bool pairs = combining->scored && call->run->version == 3;
     myco_resp_array(call->out, combining->count * (combining->scored && !pairs ? 2 : 1));
     for (size_t i = 0; i < combining->count; i++) {
+        uint64_t work = combining->scored ? REDIS_SCORE_WORK : 10;
+        if (!redis_work_bytes(call->run, work, combining->members[i].name.size)) return;
         if (pairs) myco_resp_array(call->out, 2);
         myco_resp_bytes(call->out, combining->members[i].name);
         if (combining->scored) redis_reply_score(call, combining->members[i].score);
@@ -201,14 +206,16 @@ static void tell(const struct redis_call *call, const struct combining *combinin
 static void store(struct redis_call *call, const struct combining *combining)
 {
     struct myco_buf edits = redis_edits_anew(MYCO_TYPE_SORTED);
-    for (size_t i = 0; i < combining->count; i++)
+    for (size_t i = 0; i < combining->count && !call->run->status; i++) {
         redis_put_score(&edits, combining->members[i].name, combining->members[i].score);
+        redis_work_bytes(call->run, 10, combining->members[i].name.size);
+    }
     redis_store(call, call->arguments[1], &edits);
 }
 
 static void combine(struct redis_call *call, enum how how, enum use use)
 {
-    struct combining combining = {.how = how, .use = use};
+    struct combining combining = {.run = call->run, .how = how, .use = use};
     uint32_t at = use == STORE ? 2 : 1;
     if (!read_sources(call, &at, &combining) || !read_options(call, at, &combining)) return;
     if (!combining.sources || !find_members(call->run, &combining)) return;

@@ -1,9 +1,12 @@
 /* A stream as the elements of its container. */
 #include "core/redis/stream.h"
 
-#include <inttypes.h>
-#include <stdio.h>
+#include <endian.h>
 #include <string.h>
+
+#define XADD_EDITS_SIZE 128           /* bytes besides the fields: the key, the head and a trim */
+#define REPLY_BATCH     128           /* entries that are replied between two chances to yield */
+#define REPLY_BYTES     (256u * 1024) /* the same in bytes */
 
 enum kind { ENTRY = MYCO_STREAM_ENTRY, HEAD, GROUP, CONSUMER, PENDING, OWNED }; /* for ever */
 
@@ -69,17 +72,33 @@ bool stream_read_bound(
     return false;
 }
 
+/* Writes backwards from `end`, and returns the first digit. */
+static char *write_digits(char *end, uint64_t number)
+{
+    do *--end = (char)('0' + number % 10);
+    while (number /= 10);
+    return end;
+}
+
 void stream_reply_id(struct myco_buf *out, struct stream_id id)
 {
-    char text[48];
-    int size = snprintf(text, sizeof text, "%" PRIu64 "-%" PRIu64, id.ms, id.number);
-    myco_resp_bytes(out, myco_bytes(text, (size_t)size));
+    char text[48], *end = text + sizeof text, *at = write_digits(end, id.number);
+    *--at = '-';
+    at = write_digits(at, id.ms);
+    myco_resp_bytes(out, myco_bytes(at, (size_t)(end - at)));
+}
+
+static void encode_id(uint8_t bytes[MYCO_STREAM_ID_SIZE], struct stream_id id)
+{
+    uint64_t parts[] = {htobe64(id.ms), htobe64(id.number)};
+    memcpy(bytes, parts, sizeof parts);
 }
 
 static void write_id(struct myco_buf *out, struct stream_id id)
 {
-    myco_buf_u64(out, __builtin_bswap64(id.ms));
-    myco_buf_u64(out, __builtin_bswap64(id.number));
+    uint8_t bytes[MYCO_STREAM_ID_SIZE];
+    encode_id(bytes, id);
+    myco_buf_bytes(out, bytes, sizeof bytes);
 }
 
 static struct stream_id read_id(struct myco_reader *in)
@@ -203,12 +222,15 @@ struct stream_id stream_id_at(const struct stream *stream, uint64_t place)
     return id_of(&element);
 }
 
+static const uint8_t head_key[] = {HEAD};
+
 static void read_head(struct stream *stream)
 {
     struct myco__element head;
-    name_kind(stream, HEAD);
-    if (!find(stream, &head, &stream->length)) {
-        stream->length = count_lower(stream);
+    struct myco_slice key = {head_key, sizeof head_key};
+    if (!stream->container) return;
+    if (!myco_container_find(stream->container, key, &head, &stream->length)) {
+        stream->length = myco_container_lower(stream->container, key);
         stream->added = stream->length;
         if (stream->length) stream->last = stream_id_at(stream, stream->length - 1);
         return;
@@ -221,11 +243,13 @@ static void read_head(struct stream *stream)
 
 void stream_put_head(struct stream *stream)
 {
-    name_kind(stream, HEAD);
-    write_id(&stream->value, stream->last);
-    write_id(&stream->value, stream->deleted);
-    myco_buf_u64(&stream->value, stream->added);
-    put(stream);
+    uint8_t value[2 * MYCO_STREAM_ID_SIZE + sizeof(uint64_t)];
+    uint64_t added = htole64(stream->added);
+    encode_id(value, stream->last);
+    encode_id(value + MYCO_STREAM_ID_SIZE, stream->deleted);
+    memcpy(value + sizeof value - sizeof added, &added, sizeof added);
+    myco_edit_put(edits_of(stream),
+        &(struct myco__element){{head_key, sizeof head_key}, {value, sizeof value}});
 }
 
 bool stream_open(struct redis_call *call, struct myco_slice key, struct stream *stream)
@@ -238,10 +262,9 @@ bool stream_open(struct redis_call *call, struct myco_slice key, struct stream *
 
 bool stream_save(struct stream *stream)
 {
+    if (stream->call->run->status) return false;
     if (!stream->edits.size && !stream->edits.failed) return true;
-    if (!redis_edit(stream->call, stream->key, &stream->edits, &stream->container)) return false;
-    read_head(stream);
-    return true;
+    return redis_edit(stream->call, stream->key, &stream->edits, &stream->container);
 }
 
 void stream_close(struct stream *stream)
@@ -301,10 +324,14 @@ bool stream_find_entry(struct stream *stream, struct stream_id id, uint64_t *pla
 void stream_put_entry(
     struct stream *stream, struct stream_id id, const struct myco_slice *pairs, uint32_t count)
 {
-    name_entry(stream, id);
-    for (uint32_t i = 0; i + 1 < count; i += 2)
+    uint8_t key[1 + MYCO_STREAM_ID_SIZE] = {ENTRY};
+    encode_id(key + 1, id);
+    stream->value.size = 0;
+    for (uint32_t i = 0; i + 1 < count && redis_work(stream->call->run, 3); i += 2)
         myco_element_write(&stream->value, &(struct myco__element){pairs[i], pairs[i + 1]});
-    put(stream);
+    myco_buf_reserve(&stream->edits, stream->value.size + XADD_EDITS_SIZE);
+    myco_edit_put(edits_of(stream),
+        &(struct myco__element){{key, sizeof key}, myco_buf_as_slice(&stream->value)});
 }
 
 void stream_drop_entry(struct stream *stream, struct stream_id id)
@@ -328,29 +355,47 @@ static void reply_entry(struct myco_buf *out, const struct myco__element *entry)
     }
 }
 
+/* Yielding ends the lifetime of an entry, so work is charged only after it has been replied. */
+static bool charge_entries(const struct stream *stream, uint64_t count, size_t size)
+{
+    return redis_work(stream->call->run, REDIS_SEARCH_WORK + count * 10 + size / 8);
+}
+
 void stream_reply_entry(const struct stream *stream, uint64_t place)
 {
+    struct myco_buf *out = stream->call->out;
     struct myco__element entry = element_at(stream, place);
-    reply_entry(stream->call->out, &entry);
+    size_t before = out->size;
+    reply_entry(out, &entry);
+    charge_entries(stream, 1, out->size - before);
 }
 
 struct telling {
     struct myco_buf *out;
-    uint64_t left;
+    uint64_t count, count_max;
+    size_t size_max; /* of `out` */
 };
 
 static bool tell_entry(const struct myco__element *entry, void *data)
 {
     struct telling *telling = data;
     reply_entry(telling->out, entry);
-    return --telling->left > 0;
+    return ++telling->count < telling->count_max && telling->out->size < telling->size_max;
 }
 
 void stream_reply_entries(const struct stream *stream, struct stream_span span)
 {
-    struct telling telling = {stream->call->out, span.end - span.from};
-    myco_resp_array(telling.out, telling.left);
-    if (telling.left) myco_container_each(stream->container, span.from, tell_entry, &telling);
+    struct myco_buf *out = stream->call->out;
+    myco_resp_array(out, span.end - span.from);
+    if (!redis_work_expect(stream->call->run, (span.end - span.from) * 10)) return;
+    while (span.from < span.end) {
+        size_t before = out->size;
+        struct telling telling = {
+            out, 0, stream_span_first(span, REPLY_BATCH).end - span.from, before + REPLY_BYTES};
+        myco_container_each(stream->container, span.from, tell_entry, &telling);
+        span.from += telling.count;
+        if (!charge_entries(stream, telling.count, out->size - before)) return;
+    }
 }
 
 /* ── groups ── */
@@ -574,7 +619,7 @@ uint64_t stream_drop_consumer(struct stream *stream, const struct stream_consume
     struct stream_span owned =
         stream_pendings(stream, consumer->group, &consumer->name, STREAM_ID_MIN, STREAM_ID_MAX);
     stream_remove(stream, owned);
-    for (uint64_t place = owned.from; place < owned.end; place++) {
+    for (uint64_t place = owned.from; place < owned.end && stream_work(stream, 2); place++) {
         struct stream_pending pending = {
             .group = consumer->group, .id = stream_id_at(stream, place)};
         name_pending(stream, &pending, false);

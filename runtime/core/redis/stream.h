@@ -17,6 +17,7 @@
 #define MYCO_CORE_REDIS_STREAM_H
 
 #include "core/redis/types.h"
+#include "core/redis/work.h"
 
 /* ── Ids ── */
 
@@ -58,11 +59,18 @@ struct stream_span stream_span_first(struct stream_span span, uint64_t count);
 
 /* false: the key has another type, and the reply says so. Either way it is closed. */
 bool stream_open(struct redis_call *call, struct myco_slice key, struct stream *stream);
-/* What is put and dropped is seen, and counts, after this only. false: the reply says why. */
+/* Applies what was put and dropped; `length` is not updated. Returns false if the reply says why not,
+ * or the run cannot continue. */
 bool stream_save(struct stream *stream);
 void stream_close(struct stream *stream);
 /* Opens the stream that an argument names, for as long as `run` takes. */
 void stream_with(struct redis_call *call, uint32_t argument, void (*run)(struct stream *stream));
+
+/* Charges for a step of a loop that makes so many searches. Returns false if the run cannot continue. */
+static inline bool stream_work(const struct stream *stream, uint64_t searches)
+{
+    return redis_work(stream->call->run, searches * REDIS_SEARCH_WORK);
+}
 
 void stream_put_head(struct stream *stream);
 /* Places are those of what was saved last: so several spans go from the last to the first. */

@@ -190,9 +190,9 @@ void redis_do_xtrim(struct redis_call *call)
 static void delete_entries(struct stream *stream)
 {
     struct redis_call *call = stream->call;
-    uint64_t before = stream->length;
+    uint64_t before = stream_entries(stream, STREAM_ID_MIN, STREAM_ID_MAX).end;
     bool any = false;
-    for (uint32_t i = 2; stream->container && i < call->count; i++) {
+    for (uint32_t i = 2; stream->container && i < call->count && stream_work(stream, 2); i++) {
         struct stream_id id;
         if (!stream_read_id(call, i, &id)) return;
         if (!stream_find_entry(stream, id, NULL)) continue;
@@ -201,7 +201,9 @@ static void delete_entries(struct stream *stream)
         any = true;
     }
     if (any) stream_put_head(stream);
-    if (stream_save(stream)) myco_resp_integer(call->out, (int64_t)(before - stream->length));
+    if (stream_save(stream))
+        myco_resp_integer(call->out,
+            (int64_t)(before - stream_entries(stream, STREAM_ID_MIN, STREAM_ID_MAX).end));
 }
 
 void redis_do_xdel(struct redis_call *call)
@@ -304,7 +306,7 @@ static void tell_range(struct stream *stream)
         myco_resp_null_array(call->out, call->run->version);
     } else if (backwards) {
         myco_resp_array(call->out, span.end - span.from);
-        for (uint64_t i = 1; i <= span.end - span.from; i++)
+        for (uint64_t i = 1; i <= span.end - span.from && !call->run->status; i++)
             stream_reply_entry(stream, all.end - i);
     } else {
         stream_reply_entries(stream, span);
@@ -330,7 +332,10 @@ void redis_do_lastids(struct redis_call *call)
 {
     const struct myco_container *container;
     for (uint32_t i = 1; i < call->count; i++)
-        if (!redis_open(call, call->arguments[i], MYCO_TYPE_STREAM, &container)) return;
+        if (!redis_work(call->run, 1) ||
+            !redis_open(call, call->arguments[i], MYCO_TYPE_STREAM, &container))
+            return;
     myco_resp_array(call->out, call->count - 1);
-    for (uint32_t i = 1; i < call->count; i++) stream_with(call, i, tell_last);
+    for (uint32_t i = 1; i < call->count && redis_work(call->run, REDIS_SEARCH_WORK); i++)
+        stream_with(call, i, tell_last);
 }

@@ -171,7 +171,7 @@ static void tell_pending(struct stream *stream, struct myco_slice group,
     tell_name(stream, "pending");
     span = stream_span_first(span, count);
     myco_resp_array(out, span.end - span.from);
-    for (uint64_t place = span.from; place < span.end; place++) {
+    for (uint64_t place = span.from; place < span.end && stream_work(stream, 6); place++) {
         struct stream_pending pending = stream_pending_at(stream, place);
         myco_resp_array(out, consumer ? 3 : 4);
         stream_reply_id(out, pending.id);
@@ -189,7 +189,7 @@ static void tell_full_group(struct stream *stream, struct stream_group group, ui
     tell_pending(stream, group.name, NULL, count);
     tell_name(stream, "consumers");
     myco_resp_array(stream->call->out, span.end - span.from);
-    for (uint64_t place = span.from; place < span.end; place++) {
+    for (uint64_t place = span.from; place < span.end && stream_work(stream, 6); place++) {
         struct stream_consumer consumer = stream_consumer_at(stream, place);
         begin_named(stream, 5, consumer.name);
         tell_number(stream, "seen-time", consumer.seen_ms);
@@ -205,7 +205,7 @@ static void tell_full(struct stream *stream, uint64_t count)
     stream_reply_entries(stream, stream_span_first(entries, count));
     tell_name(stream, "groups");
     myco_resp_array(stream->call->out, groups.end - groups.from);
-    for (uint64_t place = groups.from; place < groups.end; place++)
+    for (uint64_t place = groups.from; place < groups.end && stream_work(stream, 6); place++)
         tell_full_group(stream, stream_group_at(stream, place), count);
 }
 
@@ -261,7 +261,7 @@ static void describe_groups(struct stream *stream)
     if (!check_key(stream)) return;
     struct stream_span span = stream_groups(stream);
     myco_resp_array(stream->call->out, span.end - span.from);
-    for (uint64_t place = span.from; place < span.end; place++) {
+    for (uint64_t place = span.from; place < span.end && stream_work(stream, 6); place++) {
         struct stream_group group = stream_group_at(stream, place);
         begin_named(stream, 6, group.name);
         tell_count(stream, "consumers", stream_consumers(stream, group.name));
@@ -276,7 +276,7 @@ static void describe_consumers(struct stream *stream)
     if (!check_key(stream) || !find_group(stream, &group)) return;
     struct stream_span span = stream_consumers(stream, group.name);
     myco_resp_array(stream->call->out, span.end - span.from);
-    for (uint64_t place = span.from; place < span.end; place++) {
+    for (uint64_t place = span.from; place < span.end && stream_work(stream, 6); place++) {
         struct stream_consumer consumer = stream_consumer_at(stream, place);
         bool was_active = consumer.active_ms != STREAM_UNKNOWN;
         begin_named(stream, 4, consumer.name);

@@ -34,7 +34,7 @@ static void acknowledge(struct stream *stream)
     struct stream_group group;
     bool there = stream_find_group(stream, name, &group);
     uint64_t before = count_pending(stream, name, NULL);
-    for (uint32_t i = 3; there && i < call->count; i++) {
+    for (uint32_t i = 3; there && i < call->count && stream_work(stream, 2); i++) {
         struct stream_pending pending;
         struct stream_id id;
         if (!stream_read_id(call, i, &id)) return;
@@ -56,7 +56,7 @@ static void tell_owners(struct stream *stream, struct myco_slice group)
     struct myco_buf *out = stream->call->out;
     struct stream_span span = stream_consumers(stream, group);
     size_t at = out->size, told = 0;
-    for (uint64_t place = span.from; place < span.end; place++) {
+    for (uint64_t place = span.from; place < span.end && stream_work(stream, 6); place++) {
         struct myco_slice name = stream_consumer_at(stream, place).name;
         uint64_t count = count_pending(stream, group, &name);
         char text[24];
@@ -119,7 +119,8 @@ static void tell_each(struct stream *stream)
         stream_pendings(stream, group.name, listing.consumer, listing.first, listing.last);
     size_t at = out->size;
     int64_t told = 0;
-    for (uint64_t place = span.from; place < span.end && told < listing.count; place++) {
+    for (uint64_t place = span.from;
+         place < span.end && stream_work(stream, 6) && told < listing.count; place++) {
         struct stream_pending pending = stream_pending_at(stream, place);
         int64_t idle_ms = stream_since(stream, pending.delivered_ms);
         if (idle_ms < listing.idle_ms) continue;
@@ -252,7 +253,9 @@ static void claim_named(struct stream *stream)
     struct stream_id id, last = STREAM_ID_MIN, low = STREAM_ID_MAX, high = STREAM_ID_MIN;
     uint32_t end = 5;
     if (!find_group(stream, &group) || !begin_claims(stream, &claiming)) return;
-    while (end < call->count && stream_id_parse(call->arguments[end], 0, &id)) end++;
+    while (end < call->count && redis_work(call->run, 3) &&
+           stream_id_parse(call->arguments[end], 0, &id))
+        end++;
     if (!read_claim_options(call, end, &claiming, &last)) return;
     if (stream_id_compare(last, group.last) > 0) {
         group.last = last;
@@ -261,6 +264,7 @@ static void claim_named(struct stream *stream)
     size_t at = call->out->size;
     for (uint32_t i = 5; i < end && stream_id_parse(call->arguments[i], 0, &id); i++) {
         bool is_lowest = stream_id_compare(id, low)<0, is_highest = stream_id_compare(id, high)> 0;
+        if (!stream_work(stream, 6)) return;
         bool may_repeat = !is_lowest && !is_highest;
         if (may_repeat && !stream_save(stream)) return;
         if (is_lowest) low = id;
@@ -297,7 +301,7 @@ static uint64_t end_of_looks(
     struct stream *stream, const struct claiming *claiming, struct stream_span span, uint64_t count)
 {
     span = stream_span_first(span, count * AUTOCLAIM_LOOKS);
-    for (; span.from < span.end && count; span.from++) {
+    for (; span.from < span.end && count && stream_work(stream, 3); span.from++) {
         struct stream_pending pending = stream_pending_at(stream, span.from);
         count -= is_due(stream, claiming, &pending) || !stream_find_entry(stream, pending.id, NULL);
     }
@@ -320,7 +324,7 @@ static void claim_due(struct stream *stream)
     stream_reply_id(call->out, end < span.end ? stream_id_at(stream, end) : STREAM_ID_MIN);
     struct myco_buf deleted = {0};
     size_t at = call->out->size, deleted_count = 0;
-    for (uint64_t place = span.from; place < end; place++) {
+    for (uint64_t place = span.from; place < end && stream_work(stream, 6); place++) {
         struct stream_pending pending = stream_pending_at(stream, place);
         if (!stream_find_entry(stream, pending.id, &entry)) {
             stream_drop_pending(stream, &pending);
@@ -332,8 +336,7 @@ static void claim_due(struct stream *stream)
     }
     end_claims(stream, &claiming, at);
     myco_resp_array(call->out, deleted_count);
-    myco_buf_bytes(call->out, deleted.data, deleted.size);
-    call->out->failed |= deleted.failed;
+    redis_work_append(call->run, call->out, &deleted);
     myco_buf_free(&deleted);
 }
 

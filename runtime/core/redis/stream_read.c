@@ -81,6 +81,10 @@ static bool check_stream(struct stream *stream, const struct reading *reading, u
         return !reading->in_group ||
                redis_refuse(call, "ERR The $ ID is meaningless in the context of XREADGROUP: "
                                   "> reads new entries, and an ID those that the consumer has");
+    if (redis_is_word(call->arguments[argument], "+"))
+        return !reading->in_group ||
+               redis_refuse(call, "ERR The + ID is meaningless in the context of XREADGROUP: "
+                                  "> reads new entries, and an ID those that the consumer has");
     if (redis_is_word(call->arguments[argument], ">"))
         return reading->in_group ||
                redis_refuse(call, "ERR The > ID can be specified only when calling XREADGROUP "
@@ -107,6 +111,14 @@ static bool tell_behind(struct stream *stream, const struct reading *reading, st
     return true;
 }
 
+static bool reply_last_entry(const struct stream *stream)
+{
+    if (!stream->length) return false;
+    reply_key(stream);
+    stream_reply_entries(stream, (struct stream_span){stream->length - 1, stream->length});
+    return true;
+}
+
 static bool deliver_new(
     struct stream *stream, const struct reading *reading, struct stream_consumer *consumer)
 {
@@ -114,7 +126,7 @@ static bool deliver_new(
     struct stream_span span;
     if (!stream_find_group(stream, consumer->group, &group)) return false;
     if (!tell_behind(stream, reading, group.last, &span)) return false;
-    for (uint64_t place = span.from; place < span.end; place++) {
+    for (uint64_t place = span.from; place < span.end && stream_work(stream, 6); place++) {
         struct stream_pending pending = {
             group.name, consumer->name, stream_id_at(stream, place), consumer->seen_ms, 1};
         stream_advance(stream, &group, pending.id);
@@ -136,7 +148,7 @@ static uint64_t deliver_again(struct stream *stream, const struct reading *readi
     span = stream_span_first(span, (uint64_t)reading->count);
     reply_key(stream);
     myco_resp_array(call->out, span.end - span.from);
-    for (uint64_t place = span.from; place < span.end; place++) {
+    for (uint64_t place = span.from; place < span.end && stream_work(stream, 6); place++) {
         struct stream_pending pending = stream_pending_at(stream, place);
         uint64_t entry;
         if (!stream_find_entry(stream, pending.id, &entry)) {
@@ -159,6 +171,7 @@ static bool read_stream(struct stream *stream, const struct reading *reading, ui
     struct stream_consumer consumer;
     struct stream_span span;
     struct stream_id id;
+    if (redis_is_word(arguments[argument], "+")) return reply_last_entry(stream);
     bool has_id = stream_id_parse(arguments[argument], 0, &id); /* else "$" or ">" */
     if (!reading->in_group) return has_id && tell_behind(stream, reading, id, &span);
     bool known = stream_find_consumer(
@@ -182,10 +195,10 @@ static void read_streams(struct redis_call *call, bool in_group)
         bool right = stream_open(call, call->arguments[i], &stream) &&
                      check_stream(&stream, &reading, i + reading.key_count);
         stream_close(&stream);
-        if (!right) return;
+        if (!right || !stream_work(&stream, 2)) return;
     }
     size_t at = call->out->size, count = 0;
-    for (uint32_t i = reading.keys; i < end; i++) {
+    for (uint32_t i = reading.keys; i < end && redis_work(call->run, 5 * REDIS_SEARCH_WORK); i++) {
         if (stream_open(call, call->arguments[i], &stream))
             count += read_stream(&stream, &reading, i + reading.key_count);
         stream_close(&stream);

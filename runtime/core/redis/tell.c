@@ -9,6 +9,7 @@
 #include "core/redis/channels.h"
 #include "core/redis/redis.h"
 #include "core/redis/types.h"
+#include "core/redis/work.h"
 #include "core/serve/serve.h"
 
 /* ── publishing ── */
@@ -190,6 +191,7 @@ static void tell_writes(const struct redis_call *call, const struct event *event
     const char *name = of_first || !event->others ? event->first : event->others;
     struct myco_slice first = call->arguments[1];
     for (uint32_t at = 0; (write = redis_draft_next(&call->run->draft, &at)); before = write) {
+        if (!redis_work_bytes(call->run, 10, write->key.size)) return;
         bool is_first =
             write->key.size == first.size && memcmp(write->key.data, first.data, first.size) == 0;
         if (is_first == of_first && write != before) tell_write(call, event, name, write);

@@ -2,6 +2,7 @@
  * none, and the node of the client asks again once a key has changed (modules/redis/waits.c). So a
  * primary keeps nothing for who waits, and a client that is gone takes nothing. */
 #include "core/redis/types.h"
+#include "core/redis/work.h"
 
 static bool read_patience(const struct redis_call *call, uint32_t argument)
 {
@@ -52,7 +53,7 @@ static void pop_first(struct redis_call *call, enum myco_type type, const char *
     struct myco_buf taken = {0};
     uint32_t at = 0;
     if (!read_patience(call, call->count - 1)) return;
-    while (!container && ++at < call->count - 1)
+    while (!container && ++at < call->count - 1 && redis_work(call->run, 1))
         if (!redis_open(call, call->arguments[at], type, &container)) return;
     if (!container) {
         myco_resp_null_array(call->out, call->run->version);

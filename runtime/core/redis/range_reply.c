@@ -39,7 +39,7 @@ struct writer {
 
 static uint64_t work_of(enum redis_style style)
 {
-    return style >= REDIS_STYLE_SCORES ? REDIS_SCORE_WORK : 3;
+    return style >= REDIS_STYLE_SCORES ? 8 : 3;
 }
 
 static bool write_element(const struct myco__element *element, void *data)

@@ -1,6 +1,7 @@
 /* SORT: the elements of a list, a set or a sorted set, ordered by themselves or by other keys. */
 #include <string.h>
 
+#include "core/redis/string_value.h"
 #include "core/redis/types.h"
 #include "core/redis/work.h"
 
@@ -88,6 +89,7 @@ static struct myco_slice look_up(
     struct redis_entry entry;
     struct myco__element field;
     if (!redis_look(run, myco_bytes(key, before + element.size + behind), &entry)) return nothing;
+    if (!arrow && !redis_string_flatten(run, &entry)) return nothing;
     if (!arrow && !entry.container) return entry.value.size ? entry.value : myco_str("");
     if (!arrow || !entry.container || entry.container->type != MYCO_TYPE_HASH) return nothing;
     struct myco_slice name = myco_bytes(arrow + 2, (size_t)(end - arrow - 2));
@@ -147,7 +149,7 @@ static bool find_items(struct sorting *sorting)
     enum myco_type type = container ? container->type : MYCO_TYPE_STRING;
     if (type != MYCO_TYPE_LIST && type != MYCO_TYPE_SET && type != MYCO_TYPE_SORTED)
         return redis_refuse(call, REDIS_WRONGTYPE);
-    if (!redis_work_expect(call->run, container->count * (sorting->keeps_order ? 3 : 50)))
+    if (!redis_work_expect(call->run, redis_count(container) * (sorting->keeps_order ? 3 : 50)))
         return false;
     sorting->items =
         (struct item *)(void *)redis_make(call->run, container->count * sizeof(struct item));

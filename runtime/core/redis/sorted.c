@@ -178,10 +178,8 @@ void redis_do_zmscore(struct redis_call *call)
     const struct myco_container *sorted;
     if (!open_sorted(call, call->arguments[1], &sorted)) return;
     myco_resp_array(call->out, call->count - 2);
-    for (uint32_t i = 2; i < call->count && redis_work_argument(call, i); i++) {
+    for (uint32_t i = 2; i < call->count && redis_work_argument(call, i); i++)
         reply_member(call, sorted, call->arguments[i]);
-        redis_work(call->run, REDIS_SCORE_WORK);
-    }
 }
 
 static void reply_rank(struct redis_call *call, bool from_last)

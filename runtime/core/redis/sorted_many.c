@@ -195,8 +195,7 @@ static void tell(const struct redis_call *call, const struct combining *combinin
     bool pairs = combining->scored && call->run->version == 3;
     myco_resp_array(call->out, combining->count * (combining->scored && !pairs ? 2 : 1));
     for (size_t i = 0; i < combining->count; i++) {
-        uint64_t work = combining->scored ? REDIS_SCORE_WORK : 10;
-        if (!redis_work_bytes(call->run, work, combining->members[i].name.size)) return;
+        if (!redis_work_bytes(call->run, 15, combining->members[i].name.size)) return;
         if (pairs) myco_resp_array(call->out, 2);
         myco_resp_bytes(call->out, combining->members[i].name);
         if (combining->scored) redis_reply_score(call, combining->members[i].score);

@@ -1,0 +1,80 @@
+-- Clients that rewrite a bounded data set as fast as a cluster accepts it: 10,000 items of 100 bytes at most.
+-- Used by scripts/bench/steady and spec/flow/steady_spec.lua. A failed operation raises an error.
+
+local client <const> = require "pulse.client"
+local plain <const> = require "spec.nats.plain"
+local task <const> = require "mycorrizal.task"
+local uv <const> = require "luv"
+
+local ITEMS <const>, VALUE <const>, WINDOW <const> = 10000, ("x"):rep(100), 500
+
+local M <const> = {}
+
+---@class spec.steady_load
+---@field run fun(count: integer) makes this many writes, and waits for their results
+---@field delete fun() deletes the data and disconnects
+
+local function native(name, socket)
+  local connection <const> = assert(client.connect(socket))
+  local function eval(code)
+    assert(task.deadline("60s", function() return assert(connection:request { op = "eval", code = code }) end))
+  end
+  eval(("steady = dofile(%q)(node, %q)"):format(uv.cwd() .. "/spec/support/steady_native.lua", name))
+  return {
+    run = function(count) eval(("steady.run(%d)"):format(count)) end,
+    delete = function()
+      eval "steady.delete()"
+      connection:close()
+    end,
+  }
+end
+
+local function publication(subject, data) return ("PUB %s inbox %d\r\n%s\r\n"):format(subject, #data, data) end
+
+local function jetstream(address, stream, config, subject_of)
+  local talk <const>, written = plain.talk(address, '{"verbose":false}'), 0
+  local function request_all(publications)
+    assert(talk:send(table.concat(publications)))
+    local missing = #publications
+    while missing > 0 do
+      local lines <const> = assert(talk:read "^.*\r\n", "the server does not answer")
+      if lines:find('"error"', 1, true) or lines:find("-ERR", 1, true) then error(lines:sub(1, 1000)) end
+      if lines:find("PING\r\n", 1, true) then assert(talk:send "PONG\r\n") end
+      missing = missing - select(2, lines:gsub("}\r\n", ""))
+    end
+  end
+  assert(talk:send "SUB inbox 1\r\n")
+  request_all { publication("$JS.API.STREAM.CREATE." .. stream,
+    ('{"name":"%s","num_replicas":3,%s}'):format(stream, config)) }
+  return {
+    run = function(count)
+      for first = 1, count, WINDOW do
+        local publications <const> = {}
+        for i = 1, math.min(WINDOW, count - first + 1) do publications[i] = publication(subject_of(written + i), VALUE) end
+        written = written + #publications
+        request_all(publications)
+      end
+    end,
+    delete = function()
+      request_all { publication("$JS.API.STREAM.DELETE." .. stream, "") }
+      talk:close()
+    end,
+  }
+end
+
+--- Creates what a workload needs.
+---@param name string jobs, delayed, streams, watches, jetstream or kv
+---@param socket string a node's pulse socket
+---@param nats string the address of its NATS module
+---@return spec.steady_load
+function M.open(name, socket, nats)
+  if name == "jetstream" then
+    return jetstream(nats, "steady", ('"subjects":["steady"],"max_msgs":%d'):format(ITEMS), function() return "steady" end)
+  elseif name == "kv" then
+    return jetstream(nats, "KV_steady", '"subjects":["$KV.steady.>"],"max_msgs_per_subject":1,"allow_direct":true',
+      function(number) return ("$KV.steady.%012d"):format(number % ITEMS) end)
+  end
+  return native(name, socket)
+end
+
+return M

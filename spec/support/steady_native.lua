@@ -1,0 +1,65 @@
+-- Sustained writes to a bounded data set, through the Lua API. This file runs inside a node; see steady.lua.
+
+local task <const> = require "mycorrizal.task"
+
+local ITEMS <const>, VALUE <const> = 10000, ("x"):rep(100)
+local WRITERS <const>, BACKLOG <const> = 100, 1000
+
+-- Each workload returns a function that makes one write, and one that stops the consumer and deletes the data.
+-- The consumer calls `consumed` once for each write.
+local workloads <const> = {}
+
+function workloads.jobs(node, consumed)
+  local worker <const> = assert(node.jobs:work("steady", { concurrency = 64 }, consumed))
+  return function() return node.jobs:push("steady", VALUE) end, function() worker:stop() end
+end
+
+function workloads.delayed(node, consumed)
+  local subscription <const> = assert(node.cytoplasm:subscribe("steady", consumed))
+  local function write() return node.cytoplasm:publish("steady", VALUE, { delay = "10ms" }) end
+  return write, function() subscription:close() end
+end
+
+function workloads.streams(node, consumed)
+  local stream <const> = assert(node.cytoplasm:stream("steady", { messages = ITEMS }))
+  local consumer <const> = assert(stream:consume("group", {}, consumed))
+  return function(number) return stream:publish("steady", VALUE, { id = tostring(number) }) end, function()
+    consumer:close()
+    assert(node.cytoplasm:delete_stream("steady"))
+  end
+end
+
+function workloads.watches(node, consumed)
+  local septum <const> = assert(node.mycel:septum("steady", { kind = "durable" }))
+  local watch <const> = assert(septum:watch("", consumed))
+  return function(number) return septum:put(("%012d"):format(number % ITEMS), VALUE) end, function()
+    watch:close()
+    assert(node.mycel:delete_septum("steady"))
+  end
+end
+
+return function(node, name)
+  local written, consumed = 0, 0
+  local write <const>, delete <const> = workloads[name](node, function() consumed = consumed + 1 end)
+
+  local function write_until(last)
+    while written < last do
+      if written - consumed < BACKLOG then
+        written = written + 1
+        assert(write(written))
+      else
+        task.sleep "1ms"
+      end
+    end
+    return true
+  end
+
+  local function run(count)
+    local last <const>, writers <const> = written + count, {}
+    for i = 1, WRITERS do writers[i] = task.spawn(write_until, last) end
+    for _, writer in ipairs(writers) do assert(writer:join()) end
+    while consumed < last do task.sleep "1ms" end
+  end
+
+  return { run = run, delete = delete }
+end

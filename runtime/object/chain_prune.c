@@ -9,13 +9,12 @@
 #include "object/chain_private.h"
 
 #define PRUNE_AHEAD_MS (2 * 60 * 1000)
-#define PRUNE_MAX      1000 /* of one call; the next one goes on */
 
 static void prune_next(struct chain_task *task);
 
 static void gone(struct chain_task *task)
 {
-    if (task->status != 0 || task->chain->fenced || ++task->tries >= PRUNE_MAX)
+    if (task->status != 0 || task->chain->fenced)
         myco__chain_finish(task, 0, "", NULL);
     else
         prune_next(task);

@@ -103,6 +103,7 @@ int myco__journal_record(struct myco_journal *journal, struct myco__log_record *
     batch->last = record->sequence;
     myco__log_record_write(&batch->bytes, record);
     journal->waiting_size += size;
+    journal->appended_size += size;
     myco__journal_schedule(journal);
     return 0;
 }
@@ -299,6 +300,11 @@ static void on_second(void *data)
 uint64_t myco_journal_durable(const struct myco_journal *journal)
 {
     return journal->durable;
+}
+
+uint64_t myco_journal_appended(const struct myco_journal *journal)
+{
+    return journal->appended_size;
 }
 
 bool myco_journal_idle(const struct myco_journal *journal)

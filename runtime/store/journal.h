@@ -65,7 +65,8 @@ void myco_journal_snapshot_end(struct myco_journal_job *job, myco_disk_cb done, 
 void myco_journal_snapshot_drop(struct myco_journal_job *job);
 /* The stream is gone: forgets its snapshot, and pins nothing any more. */
 void myco_journal_drop(struct myco_journal *journal, uint64_t stream);
-uint64_t myco_journal_durable(const struct myco_journal *journal); /* highest durable sequence */
+uint64_t myco_journal_durable(const struct myco_journal *journal);  /* highest durable sequence */
+uint64_t myco_journal_appended(const struct myco_journal *journal); /* bytes since it was opened */
 bool myco_journal_idle(const struct myco_journal *journal);
 /* Commits what is appended and finishes snapshots (a disk that refuses now is not waited for),
  * frees the journal, then calls back; afterwards no other call. */

@@ -96,6 +96,7 @@ struct myco_journal {
 
     struct myco_list segments; /* oldest first; at least one */
     bool trimming;
+    uint64_t appended_size; /* Bytes of all records since the journal was opened. */
 
     struct myco_map streams; /* by id */
     struct myco_list working;

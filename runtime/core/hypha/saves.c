@@ -1,12 +1,16 @@
 /* Snapshots for the journal, one after the other, a little of them in each turn of the loop, while
- * writes go on: see store/hypha_image.c. */
+ * writes go on: see store/hypha_image.c.
+ *
+ * Snapshots advance by at least one byte for each byte that is appended to the journal. So the
+ * journal grows by no more than their size while they are written, at any write rate. */
 #include "core/hypha/copies.h"
 #include "core/hypha/moves.h"
 #include "core/internal.h"
 #include "env/turn.h"
 
-#define TURN_MS 1
-#define REST    4 /* times as long as it worked */
+#define TURN_MS       1
+#define REST          4                         /* times as long as it worked */
+#define TURN_SIZE_MAX ((size_t)4 * 1024 * 1024) /* Also when writes are further ahead. */
 
 /* The one that is being written. */
 struct core_saves {
@@ -15,6 +19,7 @@ struct core_saves {
     struct myco_list queue; /* struct core_hypha, by `save` */
     struct myco_image *image;
     struct myco_journal_job *job;
+    uint64_t matched; /* The value of myco_journal_appended() that snapshots have kept up with. */
 };
 
 static struct core_hypha *first_of(struct core_saves *saves)
@@ -75,12 +80,19 @@ static void turn(void *data)
 {
     struct core_saves *saves = data;
     uint64_t began_ns = myco_now_ns(saves->core->env);
-    for (size_t done = 0; !myco_list_empty(&saves->queue);) {
+    uint64_t owed = myco_journal_appended(saves->core->journal) - saves->matched;
+    size_t done = 0;
+    bool overtime = false;
+    while (!myco_list_empty(&saves->queue) && done < TURN_SIZE_MAX) {
         done += write_some(saves);
-        if (myco_turn_over(saves->core->env, began_ns, done)) break;
+        if (!myco_turn_over(saves->core->env, began_ns, done)) continue;
+        if (done >= owed) break;
+        overtime = true;
     }
+    saves->matched += done < owed ? done : owed;
     uint64_t rest_ms = (myco_now_ns(saves->core->env) - began_ns) * REST / 1000000;
-    if (rest_ms > TURN_MS) myco_timer_start(&saves->timer, rest_ms, TURN_MS);
+    if (done < owed) myco_timer_start(&saves->timer, 0, TURN_MS);
+    if (!overtime && rest_ms > TURN_MS) myco_timer_start(&saves->timer, rest_ms, TURN_MS);
     if (myco_list_empty(&saves->queue)) myco_timer_stop(&saves->timer);
 }
 
@@ -89,6 +101,7 @@ void core_save(struct core_hypha *copy)
     struct core_saves *saves = copy->core->copies->saves;
     if (!copy->core->journal) return;
     core_save_forget(copy); /* one under way is of before: begun anew */
+    if (myco_list_empty(&saves->queue)) saves->matched = myco_journal_appended(copy->core->journal);
     myco_list_append(&saves->queue, &copy->save);
     if (!myco_timer_active(&saves->timer)) myco_timer_start(&saves->timer, 0, TURN_MS);
 }

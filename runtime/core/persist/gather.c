@@ -153,7 +153,11 @@ bool persist_gather_some(struct core_persist *persist)
     struct persist_gather *gather = &persist->gather;
     uint64_t began_ns = myco_now_ns(persist->core->env);
     size_t before = gather->bytes.size;
-    if (!gather->busy) gather->flushes = persist->flushed != NULL;
+    if (!gather->busy) {
+        /* A flush needs a whole pass that began after it did. */
+        if (persist->flushed && !gather->flushes) persist_gather_free(persist);
+        gather->flushes = persist->flushed != NULL;
+    }
     gather->busy = true;
     while (gather->image || gather->bytes.size < OBJECT_SIZE_MAX) { /* the rest at the next tick */
         gather->all = !gather->septum && !next_plan(persist);
@@ -163,9 +167,19 @@ bool persist_gather_some(struct core_persist *persist)
         if (myco_turn_over(persist->core->env, began_ns, done)) return false;
     }
     gather->busy = false;
-    gather->plan = 0;
-    gather->septum = 0;
     return true;
+}
+
+void persist_gather_next(struct core_persist *persist)
+{
+    const struct persist_gather *gather = &persist->gather;
+    struct persist_gather next = {.flushes = gather->flushes,
+        .plan = gather->plan,
+        .septum = gather->septum,
+        .hypha = gather->hypha};
+    bool finished = gather->all;
+    persist_gather_free(persist);
+    if (!finished) persist->gather = next;
 }
 
 void persist_gather_free(struct core_persist *persist)

@@ -124,6 +124,7 @@ static void uploaded(int status, const char *message, void *data)
         for (uint32_t i = 0; i < persist->plan_count; i++)
             persist->plans[i].due_ms = persist->backoff_until_ms;
         persist_vouch_free(&persist->vouch);
+        persist_gather_free(persist); /* The pass starts again, to include what failed. */
         persist->flushing_last = false;
         return;
     }
@@ -233,7 +234,7 @@ static void upload_due(struct core_persist *persist)
     }
     persist->flushing_last = persist->gather.flushes && persist->gather.all;
     if (persist->gather.vouch.count) upload(persist);
-    persist_gather_free(persist);
+    persist_gather_next(persist);
     settle(persist);
 }
 
@@ -307,6 +308,7 @@ void core_persist_receive(struct myco_core *core, uint64_t from, struct myco_sli
             forget_vouch(persist); /* an orphan in the store; exported again from what the
                                       manifest holds */
             for (uint32_t i = 0; i < persist->plan_count; i++) persist->plans[i].due_ms = 0;
+            persist_gather_free(persist);
             persist->known_epoch = 0;
         }
     } else if (kind == PERSIST_UPLOADED) {
@@ -390,7 +392,7 @@ void core_persist_flush(struct myco_core *core, void (*done)(void *data), void *
     persist->flushed = done;
     persist->flushed_data = data;
     persist->flush_until_ms = myco_now_ms(core->env) + 3000;
-    persist->flushing_last = false;
+    persist->flushing_last = persist->gather.flushes = false;
     persist->backoff_until_ms = 0;
     tick(persist);
 }

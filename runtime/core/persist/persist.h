@@ -175,6 +175,8 @@ uint64_t persist_hypha_key(uint64_t septum, uint32_t hypha);
 void persist_soon(struct core_persist *persist); /* looks for what is due on the next turn */
 
 /* persist/gather.c */
+/* Frees the gathered object. The next one continues with the shard at which this one was full. */
+void persist_gather_next(struct core_persist *persist);
 bool persist_gather_some(struct core_persist *persist); /* in this turn; true: that was all */
 void persist_gather_free(struct core_persist *persist);
 

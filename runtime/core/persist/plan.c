@@ -170,6 +170,7 @@ void persist_plans_make(struct core_persist *persist)
 {
     const struct myco_state *state = persist->core->state;
     persist_plans_free(persist);
+    persist_gather_free(persist); /* Its position refers to the old plans. */
     persist->plans_stale = false;
     persist->plans = myco_alloc((state->septum_count + 1) * sizeof *persist->plans);
     for (uint32_t i = 0; i < state->septum_count; i++) {

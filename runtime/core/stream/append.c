@@ -283,7 +283,7 @@ static int is_full(const struct core_part *part)
         &myco_state_septum(core->state, part->copy->septum)->options;
     if (core_space_low(core)) return MYCO_ENOSPC;
     if (myco_septum_refuses(options) && core_part_over(part, options, 0, 0)) return MYCO_ENOSPC;
-    return core_tier_full(part, options) ? MYCO_EFULL : 0;
+    return core_tier_full(part, options) || core_retention_blocks(part) ? MYCO_EFULL : 0;
 }
 
 static int judge_append(struct core_part *part, const struct append *ask,

@@ -115,9 +115,11 @@ static void run_due(void *data)
         core_stir(core);
         if (core_serve_peek(core, copy->septum, copy->index, &serves)) continue;
         core_part_lead(part);
+        if (part->retention.due)
+            core_part_retain(part, &myco_state_septum(core->state, copy->septum)->options);
         if (part->tier_due)
             core_tier_run(part, &myco_state_septum(core->state, copy->septum)->options);
-        part->tier_due = false;
+        part->tier_due = part->retention.due = false;
         MYCO_LIST_EACH (item, &part->groups)
             core_group_write(MYCO_CONTAINER(item, struct core_group, link));
         MYCO_LIST_EACH (item, &part->asked) answer(MYCO_CONTAINER(item, struct core_asked, link));
@@ -128,7 +130,7 @@ void core_asked_due(struct core_part *part)
 {
     struct myco_core *core = part->copy->core;
     bool idle = myco_list_empty(&part->asked) && myco_list_empty(&part->groups);
-    if (part->due || (idle && !part->tier_due)) return;
+    if (part->due || (idle && !part->tier_due && !part->retention.due)) return;
     part->due = true;
     if (myco_list_empty(&part->copy->active)) core_activate(part->copy);
     myco_defer(core->env, &core->streams->due, run_due, core);

@@ -9,6 +9,8 @@
 
 #define DROPS_MAX     16384 /* messages, each time */
 #define DROPS_AT_ONCE 512
+#define RETAIN_BYTES                                                                               \
+    (1024 * 1024) /* So many appended bytes, or DROPS_AT_ONCE messages, start a pass. */
 
 struct dropping {
     struct myco_write writes[DROPS_AT_ONCE + 1];
@@ -129,15 +131,42 @@ static uint64_t keep_from(const struct core_part *part, const struct myco_septum
     return at;
 }
 
+static void drop_excess(struct core_part *part, const struct myco_septum_options *options)
+{
+    struct core_token nobody = {0};
+    uint64_t to = keep_from(part, options);
+    bool limited = to - part->first == DROPS_MAX;
+    int rc = drop_until(part, to, &nobody, false);
+    part->retention.behind = limited || rc;
+    if (!rc) part->retention.next = part->next;
+}
+
+void core_retention_check(struct core_part *part)
+{
+    struct core_retention *retention = &part->retention;
+    bool wanted =
+        retention->behind || retention->count >= DROPS_AT_ONCE || retention->bytes >= RETAIN_BYTES;
+    if (!wanted || part->dropping > part->first || !myco_hypha_serving(part->copy->hypha)) return;
+    retention->due = true;
+    core_asked_due(part);
+}
+
+/* While retention is behind, each pass admits half as many messages as it drops. */
+bool core_retention_blocks(const struct core_part *part)
+{
+    return part->retention.behind && part->next >= part->retention.next + DROPS_MAX / 2;
+}
+
 void core_part_retain(struct core_part *part, const struct myco_septum_options *options)
 {
     struct core_token nobody = {0};
     uint64_t read = options->unread ? core_groups_have(part) : 0;
     if (part->dropping > part->first) return;
+    part->retention = (struct core_retention){.next = part->retention.next};
     if (read >= part->first)
         core_part_trim(part, read + 1, &nobody);
     else if (part->segment_count)
         core_tier_retain(part, options);
     else if (!part->cooling && myco_state_feature(part->copy->core->state, MYCO_FEATURE_GROUPS))
-        drop_until(part, keep_from(part, options), &nobody, false);
+        drop_excess(part, options);
 }

@@ -5,6 +5,8 @@
 #include "base/hash.h"
 #include "core/stream/stream.h"
 
+#define RING_MIN 64
+
 void core_ids_free(struct core_ids *ids)
 {
     myco_free(ids->ring);
@@ -21,9 +23,8 @@ static void drop_first(struct core_ids *ids)
     ids->count--;
 }
 
-static void grow(struct core_ids *ids)
+static void resize(struct core_ids *ids, uint32_t size)
 {
-    uint32_t size = ids->size ? ids->size * 2 : 64;
     struct core_id *ring = myco_alloc(size * sizeof *ring);
     for (uint32_t i = 0; i < ids->count; i++)
         ring[i] = ids->ring[(ids->head + i) & (ids->size - 1)];
@@ -38,7 +39,7 @@ void core_ids_add(
 {
     if (!id.size || core_ids_find(ids, id) == offset) return;
     if (ids->count == CORE_IDS_MAX) drop_first(ids);
-    if (ids->count == ids->size) grow(ids);
+    if (ids->count == ids->size) resize(ids, ids->size ? ids->size * 2 : RING_MIN);
     uint64_t hash = myco_hash(id.data, id.size);
     ids->ring[(ids->head + ids->count++) & (ids->size - 1)] =
         (struct core_id){hash, offset, time_ms, seen_ms};
@@ -50,9 +51,23 @@ uint64_t core_ids_find(const struct core_ids *ids, struct myco_slice id)
     return (uintptr_t)myco_map_get(&ids->index, myco_hash(id.data, id.size));
 }
 
+/* A map never shrinks, so the index is rebuilt. */
+static void shrink(struct core_ids *ids)
+{
+    uint32_t size = ids->size;
+    while (size > RING_MIN && ids->count <= size / 4) size /= 2;
+    if (size == ids->size) return;
+    resize(ids, size);
+    myco_map_free(&ids->index);
+    ids->index = (struct myco_map){0};
+    for (uint32_t i = 0; i < ids->count; i++)
+        myco_map_put(&ids->index, ids->ring[i].hash, (void *)(uintptr_t)ids->ring[i].offset);
+}
+
 void core_ids_forget(struct core_ids *ids, uint64_t before_ms, uint64_t seen_before_ms)
 {
     while (ids->count && ids->ring[ids->head].time_ms < before_ms &&
            ids->ring[ids->head].seen_ms < seen_before_ms)
         drop_first(ids);
+    shrink(ids);
 }

@@ -192,7 +192,8 @@ void core_part_lead(struct core_part *part)
     part->epoch = epoch;
     part->next = part->last;
     part->dropping = part->cooling = part->deleting = part->cool_at_ms = 0;
-    part->tidy_at_ms = 0;
+    part->tidy_at_ms = part->tidy_offset = 0;
+    part->retention = (struct core_retention){0};
     if (part->segment_count) core_tier_untidy(part);
     do myco_entry_key(++part->next, key);
     while (myco_hypha_latest(part->copy->hypha, myco_bytes(key, sizeof key), &item));
@@ -211,6 +212,9 @@ void core_part_committed(struct core_hypha *copy, const struct myco_write *write
         part->last = offset;
         if (myco_entry_read(write->value, &entry)) core_part_know(part, offset, &entry);
         core_tier_due(part);
+        part->retention.count++;
+        part->retention.bytes += write->value.size;
+        core_retention_check(part);
     } else if (offset >= part->hot && offset <= core_tier_cold(part)) {
         part->hot = offset + 1; /* deleted in their order */
         core_tier_due(part);
@@ -222,6 +226,7 @@ void core_part_committed(struct core_hypha *copy, const struct myco_write *write
         struct myco_reader in = myco_reader(write->value.data, write->value.size);
         part->first = myco_read_u64(&in);
         if (part->hot < part->first) part->hot = part->first;
+        core_retention_check(part);
     }
 }
 

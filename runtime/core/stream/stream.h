@@ -127,6 +127,16 @@ struct core_part {
     uint64_t cooling, cooling_last; /* the segment that is on its way there; 0: none */
     uint64_t deleting, cool_at_ms;
     uint64_t tidy_at_ms, tidy_offset, tidy_round;
+    struct core_tidy_start {
+        uint64_t round;
+        uint64_t epoch, number; /* The oldest segment name that was in use, or the next one. */
+    } tidy_start;               /* As of `tidy_offset`. */
+    size_t tidy_reported;       /* Unused objects that earlier listings of this pass reported. */
+    struct core_retention {
+        uint64_t count, bytes; /* Committed since the last pass. */
+        uint64_t next;         /* The partition's `next` at the last pass that dropped messages. */
+        bool due, behind;      /* behind: the last pass left messages that should be dropped. */
+    } retention;
     uint32_t group_count, asked_count;
     bool due; /* something was committed, or is to be written */
     bool tier_due;
@@ -208,6 +218,10 @@ int core_part_drop(struct core_part *part, uint64_t offset, struct core_token *t
 int core_part_trim(struct core_part *part, uint64_t to, struct core_token *token);
 /* Now and then: what the options don't keep. */
 void core_part_retain(struct core_part *part, const struct myco_septum_options *options);
+/* Schedules retention if enough was appended since its last pass, or if it is behind. */
+void core_retention_check(struct core_part *part);
+/* Whether appends must wait until retention has caught up. */
+bool core_retention_blocks(const struct core_part *part);
 
 /* ── core/stream/tier.c ── */
 struct myco_segment *core_tier_segment(const struct core_part *part, uint64_t offset); /* or NULL */

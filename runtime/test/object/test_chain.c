@@ -538,6 +538,25 @@ static void test_claim(void)
     empty_store();
 }
 
+static void test_prune_backlog(void)
+{
+    struct result result = {0};
+    struct myco_object *store = open_store();
+    struct myco_chain *chain = myco_chain_new(store);
+    myco_chain_set_grace(chain, 0);
+    take_over(chain, 1, &result);
+    for (int i = 0; i < 0x410; i++) write_text(chain, "x");
+    myco_chain_prune(chain);
+    myco_sim_run(world.sim, 60000);
+    ok(!exists("m/0000000000000001/000000000000040f") &&
+            exists("m/0000000000000001/0000000000000410"),
+        "one pass deletes all replaced manifests, however many there are");
+    reset(&result);
+    myco_chain_free(chain);
+    store->ops->close(store);
+    empty_store();
+}
+
 /* History: manifests stay until the grace is over, then all but claims, seals and the newest go. */
 static void test_prune(void)
 {
@@ -608,6 +627,7 @@ int main(void)
     test_without_put_if_absent();
     test_gc();
     test_prune();
+    test_prune_backlog();
     test_corrupt();
     test_misuse();
     test_claim();

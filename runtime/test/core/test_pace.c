@@ -1,0 +1,245 @@
+/* Background work must keep pace with writes: stream retention, journal snapshots, uploads and the
+ * deletion of old stream segments. One node in the simulator, judged by counters. */
+#include "consensus/state/policy_docs.h"
+#include "core/hypha/copies.h"
+#include "core/hypha/moves.h"
+#include "core/persist/persist.h"
+#include "core/stream/stream.h"
+#include "core_kit.h"
+
+#define MIB        (UINT64_C(1) << 20)
+#define VALUE_SIZE 65536
+#define BURST      32 /* Values that are written at once. */
+
+static struct core_kit kit;
+static struct myco_sim *sim;
+static uint64_t septum, result_version;
+static unsigned pending;
+static size_t object_count;
+
+/* Uploads every write at once, and keeps no history. */
+static int policy(
+    int kind, struct myco_slice world, struct myco_buf *answer, struct myco_err *err, void *data)
+{
+    msgpack_packer pack;
+    (void)world, (void)err, (void)data;
+    if (kind != MYCO_POLICY_PERSISTENCE) return MYCO_EPOLICY;
+    myco_pack_init(&pack, answer);
+    msgpack_pack_map(&pack, 2);
+    myco_pack_key_u64(&pack, "writes", 1);
+    myco_pack_key_u64(&pack, "retain_ms", 1000);
+    return 0;
+}
+
+static void on_start(struct myco_sim *world, unsigned host, void *with_store)
+{
+    struct myco_core_events events = {0};
+    struct myco_core_options options = {.cluster = "one", .expect = 1, .policy = {.ask = policy}};
+    if (with_store)
+        options.store =
+            myco_object_file(myco_sim_env(world, host), myco_sim_shared_disk(world, host));
+    core_kit_start_with(&kit, world, host, options, &events);
+}
+
+static void on_crash(struct myco_sim *world, unsigned host, void *data)
+{
+    (void)data;
+    core_kit_crash(&kit, world, host);
+}
+
+static void on_result(const struct myco_result *result, void *data)
+{
+    (void)data;
+    if (result->status) bail_out("a request failed: %s", result->message);
+    pending--;
+    result_version = result->version;
+}
+
+static bool all_answered(void *data)
+{
+    (void)data;
+    return pending == 0;
+}
+
+static void await_answers(void)
+{
+    if (!myco_sim_run_until(sim, all_answered, NULL, 20000)) bail_out("no answer");
+}
+
+static void start(bool stream, const char *settings, bool with_store)
+{
+    struct myco_sim_options options;
+    myco_sim_options_init(&options, 1, 1);
+    options.on_start = on_start;
+    options.on_crash = on_crash;
+    options.data = with_store ? &kit : NULL;
+    sim = myco_sim_new(&options);
+    myco_sim_start(sim, 0);
+    pending++;
+    (stream ? myco_core_stream : myco_core_septum)(
+        kit.core, "data", settings, 20000, on_result, NULL);
+    await_answers();
+    septum = result_version;
+    myco_sim_run(sim, 2000);
+}
+
+static struct core_hypha *shard(uint32_t index)
+{
+    return core_hypha_find(kit.core, septum, index);
+}
+
+/* ── Streams ── */
+
+/* Sends `batches` requests of `count` messages each, and waits for all. */
+static void publish(unsigned batches, uint32_t count, size_t size)
+{
+    static const char value[VALUE_SIZE];
+    struct myco_buf messages = {0};
+    myco_buf_u32(&messages, count);
+    for (uint32_t i = 0; i < count; i++) {
+        myco_buf_str(&messages, "s");
+        myco_buf_str(&messages, "");
+        myco_buf_slice(&messages, myco_bytes(value, size));
+    }
+    struct core_append append = {
+        .subject = myco_str("s"), .data = myco_buf_as_slice(&messages), .timeout_ms = 20000};
+    pending += batches;
+    while (batches--) core_stream_append_many(kit.core, septum, &append, on_result, NULL);
+    myco_buf_free(&messages);
+    await_answers();
+}
+
+/* The largest number of messages that a stream holds during some rounds of publishing. */
+static size_t peak_messages(
+    const char *settings, unsigned rounds, unsigned batches, uint32_t count, size_t size)
+{
+    size_t peak = 0;
+    start(true, settings, false);
+    while (rounds--) {
+        publish(batches, count, size);
+        size_t stored = myco_table_count(myco_hypha_table(shard(0)->hypha));
+        if (stored > peak) peak = stored;
+    }
+    myco_sim_free(sim);
+    return peak;
+}
+
+static void retention_keeps_pace(void)
+{
+    size_t peak = peak_messages("entries=1000", 200, 1, 1000, 1);
+    ok(peak <= 5000, "a stream of 1,000 messages stays near its limit: %zu", peak);
+    peak = peak_messages("size=1MiB", 50, 1, 16, VALUE_SIZE);
+    ok(peak <= 80, "so does a stream of 16 large messages: %zu", peak);
+    peak = peak_messages("entries=1000", 6, 60, 1000, 1);
+    ok(peak <= 125000, "publishers that outrun retention wait: %zu of 360,000", peak);
+}
+
+static void expired_ids_return_memory(void)
+{
+    struct core_ids ids = {0};
+    for (uint64_t i = 1; i <= 10000; i++) core_ids_add(&ids, myco_bytes(&i, sizeof i), i, i, i);
+    core_ids_forget(&ids, 9991, 9991);
+    ok(ids.size <= 64 && ids.index.slot_count <= 128, "the deduplication window shrinks");
+    unsigned found = 0;
+    for (uint64_t i = 1; i <= 10000; i++)
+        found += core_ids_find(&ids, myco_bytes(&i, sizeof i)) == (i > 9990 ? i : 0);
+    is_int(found, 10000, "and still has exactly the recent IDs");
+    core_ids_free(&ids);
+}
+
+static void on_listed(
+    int status, const char *message, const struct myco_object_info *infos, size_t count, void *data)
+{
+    size_t *kept = data;
+    const struct core_part *part = shard(0)->part;
+    if (status) bail_out("the listing failed: %s", message);
+    for (size_t i = 0; i < count; i++)
+        for (uint32_t j = 0; j < part->segment_count; j++)
+            *kept += strcmp(part->segments[j].name, infos[i].key) == 0;
+    object_count = count;
+    pending--;
+}
+
+/* Writes about one segment per publish, without a pause long enough for the list to settle. */
+static void old_segments_are_deleted(unsigned seconds, unsigned pause_ms)
+{
+    size_t kept = 0;
+    start(true, "size=256KiB memory=64KiB", true);
+    struct myco_env *env = myco_sim_env(sim, 0);
+    for (uint64_t end_ms = myco_now_ms(env) + seconds * 1000; myco_now_ms(env) < end_ms;) {
+        publish(1, 1, 33000);
+        myco_sim_run(sim, pause_ms);
+    }
+    myco_sim_run(sim, 1000);
+    struct myco_object *store = core_persist_store(kit.core);
+    pending++;
+    store->ops->list(store, "t/", on_listed, &kept);
+    await_answers();
+    uint64_t written = kit.core->streams->segments_named;
+    ok(object_count < written / 2, "old segments are deleted during writes: %zu of %llu are left",
+        object_count, (unsigned long long)written);
+    ok(kept > 0 && kept == shard(0)->part->segment_count, "the stream's own segments stay");
+    myco_sim_free(sim);
+}
+
+/* ── Snapshots and uploads ── */
+
+/* Overwrites the next BURST of `keys` keys. */
+static void put_burst(unsigned keys)
+{
+    static const char value[VALUE_SIZE];
+    static unsigned next;
+    struct myco_put_options options = {.timeout_ms = 20000};
+    for (unsigned i = 0; i < BURST; i++) {
+        char key[16];
+        snprintf(key, sizeof key, "k%u", next++ % keys);
+        pending++;
+        myco_core_put(kit.core, septum, myco_str(key), myco_bytes(value, sizeof value), &options,
+            on_result, NULL);
+    }
+    await_answers();
+}
+
+static void fill(unsigned keys)
+{
+    for (unsigned i = 0; i < keys; i += BURST) put_burst(keys);
+}
+
+/* Rewriting few keys leaves the rest of the table to the background walk. */
+static void snapshot_keeps_pace(void)
+{
+    uint64_t written = 0;
+    start(false, "kind=durable hyphae=1", false);
+    fill(32 * MIB / VALUE_SIZE);
+    core_save(shard(0));
+    for (; !myco_list_empty(&shard(0)->save); written += BURST * VALUE_SIZE) put_burst(BURST);
+    ok(written <= 40 * MIB, "the journal grows by %llu MiB during a snapshot of 32 MiB",
+        (unsigned long long)(written / MIB));
+    myco_sim_free(sim);
+}
+
+/* Each shard has more new data than fits into one object, every time. */
+static void uploads_reach_every_shard(void)
+{
+    const unsigned keys = 24 * MIB / VALUE_SIZE;
+    start(false, "kind=durable hyphae=2", true);
+    fill(keys);
+    uint64_t wanted = myco_hypha_committed(shard(1)->hypha);
+    for (unsigned i = 0; i < 400 && core_persist_offset(kit.core, septum, 1) < wanted; i++) {
+        put_burst(keys);
+        myco_sim_run(sim, 5);
+    }
+    ok(core_persist_offset(kit.core, septum, 1) >= wanted,
+        "a busy shard does not keep the next one from being uploaded");
+    myco_sim_free(sim);
+}
+
+int main(void)
+{
+    retention_keeps_pace();
+    expired_ids_return_memory();
+    old_segments_are_deleted(200, 50);
+    snapshot_keeps_pace();
+    uploads_reach_every_shard();
+    return plan_done();
+}

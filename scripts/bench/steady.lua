@@ -6,10 +6,10 @@ package.path = "./?.lua;" .. package.path
 local loop <const> = require "mycorrizal.io.loop"
 local steady <const> = require "spec.support.steady"
 
-local BATCH <const> = 20000
+local BATCH <const>, ITEMS <const>, SIZE <const> = 20000, 10000, 100
 
 local name <const>, seconds <const>, socket <const>, nats <const> = ...
-local load <const> = steady.open(name, socket, nats)
+local load <const> = steady.open(name, socket, nats, ITEMS, SIZE)
 local began_ms <const>, operations = loop.now_ms(), 0
 repeat
   load.run(BATCH)

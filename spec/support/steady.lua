@@ -1,4 +1,4 @@
--- Clients that rewrite a bounded data set as fast as a cluster accepts it: 10,000 items of 100 bytes at most.
+-- Clients that rewrite a bounded data set as fast as a cluster accepts it.
 -- Used by scripts/bench/steady and spec/flow/steady_spec.lua. A failed operation raises an error.
 
 local client <const> = require "pulse.client"
@@ -6,7 +6,7 @@ local plain <const> = require "spec.nats.plain"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
 
-local ITEMS <const>, VALUE <const>, WINDOW <const> = 10000, ("x"):rep(100), 500
+local WINDOW <const> = 500 -- JetStream publications in flight
 
 local M <const> = {}
 
@@ -14,12 +14,12 @@ local M <const> = {}
 ---@field run fun(count: integer) makes this many writes, and waits for their results
 ---@field delete fun() deletes the data and disconnects
 
-local function native(name, socket)
+local function native(name, socket, items, size)
   local connection <const> = assert(client.connect(socket))
   local function eval(code)
     assert(task.deadline("60s", function() return assert(connection:request { op = "eval", code = code }) end))
   end
-  eval(("steady = dofile(%q)(node, %q)"):format(uv.cwd() .. "/spec/support/steady_native.lua", name))
+  eval(("steady = dofile(%q)(node, %q, %d, %d)"):format(uv.cwd() .. "/spec/support/steady_native.lua", name, items, size))
   return {
     run = function(count) eval(("steady.run(%d)"):format(count)) end,
     delete = function()
@@ -31,7 +31,7 @@ end
 
 local function publication(subject, data) return ("PUB %s inbox %d\r\n%s\r\n"):format(subject, #data, data) end
 
-local function jetstream(address, stream, config, subject_of)
+local function jetstream(address, stream, config, value, subject_of)
   local talk <const>, written = plain.talk(address, '{"verbose":false}'), 0
   local function request_all(publications)
     assert(talk:send(table.concat(publications)))
@@ -50,7 +50,9 @@ local function jetstream(address, stream, config, subject_of)
     run = function(count)
       for first = 1, count, WINDOW do
         local publications <const> = {}
-        for i = 1, math.min(WINDOW, count - first + 1) do publications[i] = publication(subject_of(written + i), VALUE) end
+        for i = 1, math.min(WINDOW, count - first + 1) do
+          publications[i] = publication(subject_of(written + i), value)
+        end
         written = written + #publications
         request_all(publications)
       end
@@ -66,15 +68,19 @@ end
 ---@param name string jobs, delayed, streams, watches, jetstream or kv
 ---@param socket string a node's pulse socket
 ---@param nats string the address of its NATS module
+---@param items integer how many items are kept
+---@param size integer the bytes of each
 ---@return spec.steady_load
-function M.open(name, socket, nats)
+function M.open(name, socket, nats, items, size)
+  local value <const> = ("x"):rep(size)
   if name == "jetstream" then
-    return jetstream(nats, "steady", ('"subjects":["steady"],"max_msgs":%d'):format(ITEMS), function() return "steady" end)
+    return jetstream(nats, "steady", ('"subjects":["steady"],"max_msgs":%d'):format(items), value,
+      function() return "steady" end)
   elseif name == "kv" then
     return jetstream(nats, "KV_steady", '"subjects":["$KV.steady.>"],"max_msgs_per_subject":1,"allow_direct":true',
-      function(number) return ("$KV.steady.%012d"):format(number % ITEMS) end)
+      value, function(number) return ("$KV.steady.%012d"):format(number % items) end)
   end
-  return native(name, socket)
+  return native(name, socket, items, size)
 end
 
 return M

@@ -1,0 +1,41 @@
+-- The short form of scripts/bench/steady. Each workload makes a fixed number of writes to a small data set on three
+-- nodes. Together they are larger than the memory allowance, so a node that keeps what was overwritten, consumed or
+-- dropped fails. The result depends on the peak of resident bytes, not on speed.
+
+local cluster_module <const> = require "spec.support.cluster"
+local helper <const> = require "spec.support.helper"
+local steady <const> = require "spec.support.steady"
+
+local NAMES <const> = { "a", "b", "c" }
+local ITEMS <const>, SIZE <const>, WRITES <const> = 1000, 4000, 12000
+local LIMIT <const> = 2 * ITEMS * SIZE + 32000000
+
+local function peak_bytes(process)
+  local status <close> = assert(io.open(("/proc/%d/status"):format(process.pid)))
+  return tonumber(status:read("a"):match "VmHWM:%s*(%d+)") * 1024
+end
+
+describe("memory under sustained writes", function()
+  local cluster
+
+  after_each(function() cluster:close() end)
+
+  for _, workload in ipairs { "jobs", "delayed", "streams", "watches", "jetstream", "kv" } do
+    it("stays within twice the live data plus 32 MB: " .. workload, function()
+      cluster = cluster_module.new(NAMES, { expect = #NAMES })
+      local config <const> = helper.write(cluster.folder .. "/node.lua",
+        'return { modules = { { "nats", listen = "127.0.0.1:0" } } }')
+      cluster:start(NAMES, { args = { "--config", config, "--lease", "10s", "--timeout", "30s" } })
+      local nats <const> = helper.wait_until("the NATS module", 20, function()
+        return cluster:log("a"):match "nats: listening[^\n]*(127%.0%.0%.1:%d+)"
+      end)
+      local load <const> = steady.open(workload, cluster.nodes.a.socket, nats, ITEMS, SIZE)
+      load.run(WRITES)
+      load.delete()
+      for _, name in ipairs(NAMES) do
+        local peak <const> = peak_bytes(cluster.nodes[name].process)
+        assert.is_true(peak <= LIMIT, ("node %s reached %d bytes; the limit is %d"):format(name, peak, LIMIT))
+      end
+    end)
+  end
+end)

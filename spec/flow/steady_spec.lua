@@ -7,6 +7,9 @@ local helper <const> = require "spec.support.helper"
 local steady <const> = require "spec.support.steady"
 
 local NAMES <const> = { "a", "b", "c" }
+local WORKLOADS <const> = {
+  "strings", "hashes", "lists", "zsets", "xstreams", "jobs", "delayed", "streams", "watches", "jetstream", "kv",
+}
 local ITEMS <const>, SIZE <const>, WRITES <const> = 1000, 4000, 12000
 local LIMIT <const> = 2 * ITEMS * SIZE + 32000000
 
@@ -20,16 +23,17 @@ describe("memory under sustained writes", function()
 
   after_each(function() cluster:close() end)
 
-  for _, workload in ipairs { "jobs", "delayed", "streams", "watches", "jetstream", "kv" } do
+  for _, workload in ipairs(WORKLOADS) do
     it("stays within twice the live data plus 32 MB: " .. workload, function()
       cluster = cluster_module.new(NAMES, { expect = #NAMES })
+      local module <const> = steady.module_of(workload)
       local config <const> = helper.write(cluster.folder .. "/node.lua",
-        'return { modules = { { "nats", listen = "127.0.0.1:0" } } }')
+        module and ('return { modules = { { %q, listen = "127.0.0.1:0" } } }'):format(module) or "return {}")
       cluster:start(NAMES, { args = { "--config", config, "--lease", "10s", "--timeout", "30s" } })
-      local nats <const> = helper.wait_until("the NATS module", 20, function()
-        return cluster:log("a"):match "nats: listening[^\n]*(127%.0%.0%.1:%d+)"
+      local address <const> = module and helper.wait_until("the module", 20, function()
+        return cluster:log("a"):match(module .. ": listening[^\n]*(127%.0%.0%.1:%d+)")
       end)
-      local load <const> = steady.open(workload, cluster.nodes.a.socket, nats, ITEMS, SIZE)
+      local load <const> = steady.open(workload, cluster.nodes.a.socket, address, ITEMS, SIZE)
       load.run(WRITES)
       load.delete()
       for _, name in ipairs(NAMES) do

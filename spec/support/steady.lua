@@ -3,10 +3,11 @@
 
 local client <const> = require "pulse.client"
 local plain <const> = require "spec.nats.plain"
+local resp <const> = require "spec.support.resp"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
 
-local WINDOW <const> = 500 -- JetStream publications in flight
+local WINDOW <const> = 500 -- requests in flight, for JetStream and Redis
 
 local M <const> = {}
 
@@ -19,7 +20,8 @@ local function native(name, socket, items, size)
   local function eval(code)
     assert(task.deadline("60s", function() return assert(connection:request { op = "eval", code = code }) end))
   end
-  eval(("steady = dofile(%q)(node, %q, %d, %d)"):format(uv.cwd() .. "/spec/support/steady_native.lua", name, items, size))
+  local file <const> = uv.cwd() .. "/spec/support/steady_native.lua"
+  eval(("steady = dofile(%q)(node, %q, %d, %d)"):format(file, name, items, size))
   return {
     run = function(count) eval(("steady.run(%d)"):format(count)) end,
     delete = function()
@@ -64,20 +66,67 @@ local function jetstream(address, stream, config, value, subject_of)
   }
 end
 
+-- The commands of one write, for an item's name, a value that differs each time, the write's number and the item count.
+local REDIS <const> = {
+  strings = function(item, value) return { { "set", item, value } } end,
+  hashes = function(item, value) return { { "hset", "k", item, value } } end,
+  lists = function(_, value, _, items)
+    return { { "lpush", "k", value }, { "ltrim", "k", "0", tostring(items - 1) } }
+  end,
+  zsets = function(_, value, number, items)
+    return { { "zadd", "k", tostring(number), value }, { "zremrangebyrank", "k", "0", tostring(-items - 1) } }
+  end,
+  xstreams = function(_, value, _, items) return { { "xadd", "k", "maxlen", tostring(items), "*", "f", value } } end,
+}
+
+local function redis(commands_of, address, items, value)
+  local connection <const>, written = resp.connect(address), 0
+  local function expect_success(reply) assert(not reply:find "^%-", reply) end
+  return {
+    run = function(count)
+      local last <const> = written + count
+      while written < last do
+        local batch <const> = {}
+        while written < last and #batch < WINDOW do
+          written = written + 1
+          for _, words in ipairs(commands_of(tostring(written % items), written .. value, written, items)) do
+            batch[#batch + 1] = resp.command(words)
+          end
+        end
+        assert(connection:send(table.concat(batch)))
+        for _ = 1, #batch do expect_success(connection:read()) end
+      end
+    end,
+    delete = function()
+      expect_success(connection:ask "flushdb")
+      connection:close()
+    end,
+  }
+end
+
+--- The module that a workload's client connects to, if any.
+---@param name string
+---@return string?
+function M.module_of(name)
+  return REDIS[name] and "redis" or (name == "jetstream" or name == "kv") and "nats" or nil
+end
+
 --- Creates what a workload needs.
----@param name string jobs, delayed, streams, watches, jetstream or kv
+---@param name string jobs, delayed, streams, watches, jetstream, kv, or a key of REDIS
 ---@param socket string a node's pulse socket
----@param nats string the address of its NATS module
+---@param address string? where the workload's module listens
 ---@param items integer how many items are kept
 ---@param size integer the bytes of each
 ---@return spec.steady_load
-function M.open(name, socket, nats, items, size)
+function M.open(name, socket, address, items, size)
   local value <const> = ("x"):rep(size)
-  if name == "jetstream" then
-    return jetstream(nats, "steady", ('"subjects":["steady"],"max_msgs":%d'):format(items), value,
+  if REDIS[name] then
+    return redis(REDIS[name], address, items, value)
+  elseif name == "jetstream" then
+    return jetstream(address, "steady", ('"subjects":["steady"],"max_msgs":%d'):format(items), value,
       function() return "steady" end)
   elseif name == "kv" then
-    return jetstream(nats, "KV_steady", '"subjects":["$KV.steady.>"],"max_msgs_per_subject":1,"allow_direct":true',
+    return jetstream(address, "KV_steady", '"subjects":["$KV.steady.>"],"max_msgs_per_subject":1,"allow_direct":true',
       value, function(number) return ("$KV.steady.%012d"):format(number % items) end)
   end
   return native(name, socket, items, size)

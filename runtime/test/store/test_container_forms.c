@@ -1,0 +1,197 @@
+/* The special forms of containers, and their garbage: packed stream entries, paged strings, and memory
+ * that stays level under any number of edits without a poll. */
+#include <endian.h>
+
+#include "base/hash.h"
+#include "store/container_internal.h"
+#include "store/table_internal.h"
+#include "tap.h"
+
+#define ENTRIES    20000
+#define STRING_MAX 20000
+
+static struct myco__slabs slabs;
+static struct myco__chunks chunks = {.slabs = &slabs};
+static uint64_t random_state = 88172645463325252u;
+
+static uint64_t draw(uint64_t bound)
+{
+    random_state ^= random_state << 13;
+    random_state ^= random_state >> 7;
+    random_state ^= random_state << 17;
+    return random_state % bound;
+}
+
+/* Takes the container and the edits. */
+static struct myco_container *edit(
+    struct myco_container *container, struct myco_slice string, struct myco_buf *edits)
+{
+    struct myco__editing editing = {.container = container, .string = string};
+    size_t budget = SIZE_MAX;
+    if (!myco_edits_right(myco_buf_as_slice(edits)) ||
+        myco__container_edit_some(&chunks, &editing, myco_buf_as_slice(edits), &budget) != 0)
+        bail_out("an edit failed");
+    myco_buf_free(edits);
+    return editing.container;
+}
+
+/* ── Streams ── */
+
+struct entry {
+    uint8_t key[1 + MYCO_STREAM_ID_SIZE];
+    uint64_t value_hash;
+    bool deleted;
+};
+static struct entry entries[ENTRIES];
+
+static void write_fields(struct myco_buf *value, unsigned number, bool regular)
+{
+    static const char filler[1500];
+    char text[16];
+    snprintf(text, sizeof text, "%u", number);
+    uint64_t kind = regular ? 9 : draw(40);
+    if (kind == 0) return;
+    if (kind == 1) myco_buf_bytes(value, "\xff\xff not fields", 13);
+    myco_element_write(value, &(struct myco__element){myco_str("sensor"), myco_str("17")});
+    myco_element_write(value, &(struct myco__element){myco_str(kind == 2 ? "other" : "value"),
+                                  kind == 3   ? myco_bytes(filler, draw(sizeof filler))
+                                  : kind == 4 ? myco_str("")
+                                              : myco_str(text)});
+}
+
+static struct myco_container *fill_stream(bool regular)
+{
+    struct myco_container *stream = NULL;
+    uint64_t ms = 1700000000000, sequence = 0;
+    for (unsigned i = 0; i < ENTRIES; i++) {
+        struct myco_buf edits = {0}, value = {0};
+        uint64_t later = draw(10) == 0 ? draw(300) : 0;
+        if (!regular && i == ENTRIES - 100) later = UINT64_C(1) << 63;
+        ms += later;
+        sequence = later > 0 ? draw(2) : sequence + 1 + (regular ? 0 : draw(1000));
+        uint64_t words[2] = {htobe64(ms), htobe64(sequence)};
+        write_fields(&value, i, regular);
+        entries[i] = (struct entry){.value_hash = myco_hash(value.data, value.size)};
+        memcpy(entries[i].key + 1, words, sizeof words);
+        myco_edits_begin(&edits, MYCO_TYPE_STREAM);
+        myco_edit_put(
+            &edits, &(struct myco__element){myco_bytes(entries[i].key, sizeof entries[i].key),
+                        myco_buf_as_slice(&value)});
+        myco_edit_put(
+            &edits, &(struct myco__element){myco_str("\1"), myco_bytes(words, sizeof words)});
+        stream = edit(stream, myco_bytes(NULL, 0), &edits);
+        myco_buf_free(&value);
+    }
+    return stream;
+}
+
+static size_t wrong_entries(const struct myco_container *stream, bool with_deleted)
+{
+    size_t wrong = 0;
+    uint64_t expected = 0, place;
+    for (const struct entry *entry = entries; entry < entries + ENTRIES; entry++) {
+        struct myco__element element;
+        bool there = with_deleted || !entry->deleted;
+        wrong += myco_container_find(
+                     stream, myco_bytes(entry->key, sizeof entry->key), &element, &place) != there;
+        if (!there) continue;
+        wrong += place != expected ||
+                 myco_hash(element.value.data, element.value.size) != entry->value_hash;
+        wrong += !myco_container_at(stream, expected++, &element) ||
+                 memcmp(element.key.data, entry->key, sizeof entry->key) != 0;
+    }
+    return wrong + (stream->count != expected + 1);
+}
+
+static void test_stream(bool regular)
+{
+    const char *name = regular ? "regular entries" : "irregular entries";
+    struct myco_container *stream = fill_stream(regular), *former = myco__container_hold(stream);
+    is_int(wrong_entries(stream, true), 0, "%s are read back", name);
+    if (regular) ok(myco_container_bytes(stream) < 16 * ENTRIES, "and take under 16 bytes each");
+    for (unsigned i = 0; i < 1000; i++) {
+        struct myco_buf edits = {0};
+        struct entry *entry = &entries[i < 100 ? i : 100 + draw(ENTRIES - 100)];
+        entry->deleted = true;
+        myco_edits_begin(&edits, MYCO_TYPE_STREAM);
+        if (i >= 100)
+            myco_edit_drop(&edits, myco_bytes(entry->key, sizeof entry->key));
+        else if (i % 50 == 0)
+            myco_edit_remove(&edits, 0, 50);
+        stream = edit(stream, myco_bytes(NULL, 0), &edits);
+    }
+    is_int(wrong_entries(stream, false), 0, "%s can be trimmed and deleted", name);
+    is_int(wrong_entries(former, true), 0, "while a held version keeps them");
+    myco__container_drop(&chunks, stream);
+    myco__container_drop(&chunks, former);
+}
+
+/* ── Strings ── */
+
+static void test_string(void)
+{
+    static uint8_t model[STRING_MAX], bytes[STRING_MAX], back[STRING_MAX];
+    size_t wrong = 0;
+    for (unsigned round = 0; round < 100; round++) {
+        struct myco_container *string = NULL;
+        size_t length = round % 4 ? draw(3000) : MYCO__PAGE_SIZE * draw(3);
+        memset(model, 0, sizeof model);
+        memset(model, 'm', length);
+        for (unsigned i = 0; i < 30; i++) {
+            struct myco_buf edits = {0};
+            size_t size = 1 + draw(draw(4) ? 8 : 2500),
+                   offset = draw(3) ? draw(length + 1200) : length;
+            if (offset + size > STRING_MAX) break;
+            memset(bytes, (int)draw(256), size);
+            myco_edits_begin(&edits, MYCO_TYPE_STRING);
+            myco_edit_patch(&edits, offset, myco_bytes(bytes, size));
+            string = edit(string, myco_bytes(model, string ? 0 : length), &edits);
+            memcpy(model + offset, bytes, size);
+            if (offset + size > length) length = offset + size;
+            size_t from = draw(length);
+            wrong += myco_container_length(string) != length;
+            myco_container_read(string, from, length - from, back);
+            wrong += memcmp(back, model + from, length - from) != 0;
+        }
+        myco__container_drop(&chunks, string);
+    }
+    is_int(wrong, 0, "patches of a paged string match those of a plain one");
+}
+
+/* ── Garbage ── */
+
+static void test_level_memory(void)
+{
+    struct myco_container *board = NULL;
+    size_t settled = 0;
+    for (unsigned i = 0; i < 100000; i++) {
+        struct myco_buf edits = {0};
+        uint8_t score[MYCO_SCORE_SIZE];
+        char member[24];
+        snprintf(member, sizeof member, "player:%u", (unsigned)draw(10000));
+        myco_score_bytes((double)draw(1000000), score);
+        myco_edits_begin(&edits, MYCO_TYPE_SORTED);
+        myco_edit_put(
+            &edits, &(struct myco__element){myco_str(member), myco_bytes(score, sizeof score)});
+        struct myco_container *committed = myco__container_hold(board);
+        board = edit(board, myco_bytes(NULL, 0), &edits);
+        myco__container_drop(&chunks, committed);
+        if (i == 40000) settled = slabs.mapped_size;
+    }
+    ok(slabs.mapped_size <= settled + (1u << 20),
+        "a leaderboard takes no more memory after 60,000 updates");
+    myco__container_drop(&chunks, board);
+}
+
+int main(void)
+{
+    size_t budget = SIZE_MAX;
+    myco__slabs_init(&slabs);
+    test_level_memory();
+    test_stream(true);
+    test_stream(false);
+    test_string();
+    myco__chunks_free_some(&chunks, &budget);
+    myco__slabs_close(&slabs);
+    return plan_done();
+}

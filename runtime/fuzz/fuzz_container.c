@@ -81,6 +81,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t size)
     copy(&chunks, container);
     myco__container_drop(&chunks, container);
     assert(myco__chunks_free_some(&chunks, &budget));
+    myco__chunks_free_spares(&chunks);
     assert(slabs.large_size == 0);
     myco__slabs_close(&slabs);
     return 0;

@@ -7,7 +7,12 @@
 #include "base/hash.h"
 #include "store/table_internal.h"
 
-#define SIZE_STEP    128 /* few sizes keep slabs full while chunks grow and shrink */
+#define SIZE_STEP 128 /* few sizes keep slabs full while chunks grow and shrink */
+#if defined(__SANITIZE_ADDRESS__)
+#define SPARES_MAX 0 /* so that the slabs can detect every use after free */
+#else
+#define SPARES_MAX 8
+#endif
 #define FREE_FOR_NEW (2 * MYCO__CHUNK_LINKS)
 
 /* ── References ──────────────────────────────────────────────────────────────────────────────── */
@@ -22,7 +27,14 @@ struct myco__chunk *myco__chunk_new(struct myco__chunks *chunks, size_t size, un
 {
     size_t capacity = myco__chunk_capacity(size), budget = FREE_FOR_NEW + size / SIZE_STEP;
     if (chunks->dead != NULL) myco__chunks_free_some(chunks, &budget);
-    struct myco__chunk *chunk = myco__slabs_alloc(chunks->slabs, sizeof(*chunk) + capacity);
+    size_t kind = capacity / SIZE_STEP;
+    struct myco__chunk *chunk = capacity <= MYCO__LEAF_SIZE ? chunks->spares[kind] : NULL;
+    if (chunk != NULL) {
+        chunks->spares[kind] = chunk->dead;
+        chunks->spare_counts[kind]--;
+    } else {
+        chunk = myco__slabs_alloc(chunks->slabs, sizeof(*chunk) + capacity);
+    }
     if (chunk == NULL) return NULL;
     *chunk =
         (struct myco__chunk){.refs = 1, .capacity = (uint32_t)capacity, .level = (uint8_t)level};
@@ -31,7 +43,26 @@ struct myco__chunk *myco__chunk_new(struct myco__chunks *chunks, size_t size, un
 
 void myco__chunk_free(struct myco__chunks *chunks, struct myco__chunk *chunk)
 {
-    myco__slabs_free(chunks->slabs, chunk, sizeof(*chunk) + chunk->capacity);
+    size_t kind = chunk->capacity / SIZE_STEP;
+    if (chunk->packed || chunk->capacity > MYCO__LEAF_SIZE ||
+        chunks->spare_counts[kind] == SPARES_MAX) {
+        myco__slabs_free(chunks->slabs, chunk, sizeof(*chunk) + chunk->capacity);
+        return;
+    }
+    chunk->dead = chunks->spares[kind];
+    chunks->spares[kind] = chunk;
+    chunks->spare_counts[kind]++;
+}
+
+void myco__chunks_free_spares(struct myco__chunks *chunks)
+{
+    for (size_t kind = 0; kind < MYCO__CHUNK_SIZES; kind++) {
+        for (; chunks->spare_counts[kind] > 0; chunks->spare_counts[kind]--) {
+            struct myco__chunk *chunk = chunks->spares[kind];
+            chunks->spares[kind] = chunk->dead;
+            myco__slabs_free(chunks->slabs, chunk, sizeof(*chunk) + chunk->capacity);
+        }
+    }
 }
 
 void myco__chunk_drop(struct myco__chunks *chunks, struct myco__chunk *chunk)
@@ -58,6 +89,35 @@ bool myco__chunks_free_some(struct myco__chunks *chunks, size_t *budget)
             myco__slabs_spend(chunks->slabs, budget);
         }
         myco__chunk_free(chunks, chunk);
+    }
+    return true;
+}
+
+bool myco__tree_compact(struct myco__chunks *chunks, struct myco__link *tree, uint64_t *place,
+    size_t *budget, size_t *moved)
+{
+    struct myco__chunk *chunk = tree->chunk;
+    if (chunk == NULL) return true;
+    size_t size = sizeof(*chunk) + chunk->capacity;
+    bool moves = chunk->refs == 1 && myco__slabs_evacuating(chunks->slabs, chunk, size);
+    struct myco__chunk *copy = moves ? myco__slabs_alloc(chunks->slabs, size) : NULL;
+    if (copy != NULL) {
+        tree->chunk = memcpy(copy, chunk, sizeof(*chunk) + chunk->size);
+        myco__slabs_free(chunks->slabs, chunk, size);
+        chunk = copy;
+        ++*moved;
+    }
+    *budget -= *budget > 0;
+    uint64_t begin = 0;
+    for (unsigned i = 0; chunk->level > 0 && i < chunk->count; i++) {
+        struct myco__link *link = &myco__chunk_links(chunk)[i];
+        uint64_t within = *place > begin ? *place - begin : 0;
+        if (within < link->count) {
+            bool whole = myco__tree_compact(chunks, link, &within, budget, moved);
+            *place = begin + (whole ? link->count : within);
+            if (!whole || (*budget == 0 && i + 1u < chunk->count)) return false;
+        }
+        begin += link->count;
     }
     return true;
 }

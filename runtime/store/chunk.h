@@ -54,10 +54,19 @@ struct myco__link {
     uint64_t count, size; /* elements below, and the bytes that they occupy */
 };
 
+#define MYCO__CHUNK_SIZES 8
+
 /* Where chunks come from, and where they wait to be freed. */
 struct myco__chunks {
     struct myco__slabs *slabs;
     struct myco__chunk *dead;
+    /* A few freed chunks of each size. Without them a short-lived chunk could be the only one of its
+     * slab, and each edit would map and unmap memory. */
+    struct myco__chunk *spares[MYCO__CHUNK_SIZES];
+    uint8_t spare_counts[MYCO__CHUNK_SIZES];
+    /* Where myco_table_compact() paused within a bucket: containers done, and progress in the next. */
+    unsigned compacted;
+    uint64_t compact_progress;
 };
 
 static inline uint8_t *myco__chunk_bytes(const struct myco__chunk *chunk)
@@ -75,6 +84,7 @@ struct myco__chunk *myco__chunk_new(struct myco__chunks *chunks, size_t size, un
 size_t myco__chunk_capacity(size_t size); /* that myco__chunk_new() gives for that size */
 /* Frees the chunk itself; the caller has taken over its links. */
 void myco__chunk_free(struct myco__chunks *chunks, struct myco__chunk *chunk);
+void myco__chunks_free_spares(struct myco__chunks *chunks);
 static inline void myco__chunk_hold(struct myco__chunk *chunk) /* NULL is ignored */
 {
     if (chunk != NULL) chunk->refs++;
@@ -83,6 +93,12 @@ static inline void myco__chunk_hold(struct myco__chunk *chunk) /* NULL is ignore
 void myco__chunk_drop(struct myco__chunks *chunks, struct myco__chunk *chunk);
 /* Frees about *budget chunks, counting them down. True once none waits. */
 bool myco__chunks_free_some(struct myco__chunks *chunks, size_t *budget);
+
+/* Moves the tree's unshared chunks out of slabs that are being emptied, from the element at *place
+ * on, and spends one unit of *budget for each chunk that it visits. Adds to *moved. Returns true
+ * when it has reached the end; otherwise *place is where to continue. */
+bool myco__tree_compact(struct myco__chunks *chunks, struct myco__link *tree, uint64_t *place,
+    size_t *budget, size_t *moved);
 
 /* ── Elements in edits and replies ── The value size is always present. Readers return where the
  * next item begins, or NULL if the bytes are invalid. */

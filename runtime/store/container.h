@@ -144,6 +144,13 @@ int myco__container_edit_some(struct myco__chunks *chunks, struct myco__editing 
  * and is taken for none if its type is another. ENOMEM. */
 int myco__container_edit(struct myco__chunks *chunks, const struct myco_container *former,
     struct myco_slice edits, struct myco_container **next);
+/* Moves the container's memory out of slabs that are being emptied, for about *budget chunks. Nobody
+ * may have borrowed its elements. *progress is 0 at first; returns true when it is done. */
+bool myco__container_compact(struct myco__chunks *chunks, struct myco_container *container,
+    uint64_t *progress, size_t *budget, size_t *moved);
+/* Returns an equal container with one reference if this one's header lies in such a slab, or NULL. */
+struct myco_container *myco__container_relocated(
+    struct myco__chunks *chunks, const struct myco_container *container);
 /* NULL is ignored. What was held is dropped as often. */
 struct myco_container *myco__container_hold(struct myco_container *container);
 void myco__container_drop(struct myco__chunks *chunks, struct myco_container *container);

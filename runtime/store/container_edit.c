@@ -329,6 +329,35 @@ int myco__container_edit(struct myco__chunks *chunks, const struct myco_containe
     return rc;
 }
 
+bool myco__container_compact(struct myco__chunks *chunks, struct myco_container *container,
+    uint64_t *progress, size_t *budget, size_t *moved)
+{
+    if (container->flat) return true;
+    struct myco__trees *trees = (struct myco__trees *)(void *)container;
+    uint64_t count = container->count;
+    if (*progress < count && !myco__tree_compact(chunks, &trees->tree, progress, budget, moved))
+        return false;
+    uint64_t place = *progress > count ? *progress - count : 0;
+    bool whole = myco__tree_compact(chunks, &trees->members, &place, budget, moved);
+    *progress = count + place;
+    return whole;
+}
+
+struct myco_container *myco__container_relocated(
+    struct myco__chunks *chunks, const struct myco_container *container)
+{
+    size_t size = allocated_size(container);
+    if (!myco__slabs_evacuating(chunks->slabs, container, size)) return NULL;
+    struct myco_container *copy = myco__slabs_alloc(chunks->slabs, size);
+    if (copy == NULL) return NULL;
+    memcpy(copy, container, size);
+    copy->refs = 1;
+    if (copy->flat) return copy;
+    myco__chunk_hold(myco__trees_of(copy)->tree.chunk);
+    myco__chunk_hold(myco__trees_of(copy)->members.chunk);
+    return copy;
+}
+
 struct myco_container *myco__container_hold(struct myco_container *container)
 {
     if (container == NULL) return NULL;

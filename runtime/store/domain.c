@@ -209,9 +209,11 @@ static void domain_retire(struct myco_domain *domain, void *memory, unsigned kin
     if (block->count == BLOCK_ITEMS || block->size >= BLOCK_SIZE) block_close(domain);
 }
 
+static bool collect(struct myco_domain *domain);
+
 void myco__domain_settle(struct myco_domain *domain)
 {
-    if (domain->closed_count > 0) myco_domain_poll(domain);
+    if (domain->closed_count > 0) collect(domain);
 }
 
 /* Readers on other threads never follow the pointer to a container, so it needs no grace period. */
@@ -277,7 +279,7 @@ static void free_ready(struct myco_domain *domain, size_t budget)
     }
 }
 
-bool myco_domain_poll(struct myco_domain *domain)
+static bool collect(struct myco_domain *domain)
 {
     if (domain->retired == 0 && domain->chunks.dead == NULL) return false;
     if (domain->filling != NULL) block_close(domain);
@@ -287,6 +289,13 @@ bool myco_domain_poll(struct myco_domain *domain)
     TSAN_ACQUIRE(&domain->epoch);
     free_ready(domain, blocks * FREE_BUDGET);
     return domain->ready != NULL || domain->chunks.dead != NULL;
+}
+
+bool myco_domain_poll(struct myco_domain *domain)
+{
+    bool more = collect(domain);
+    myco__chunks_free_spares(&domain->chunks);
+    return more;
 }
 
 size_t myco_domain_retired(const struct myco_domain *domain)

@@ -2,7 +2,7 @@
 #include "store/table_scan.h"
 
 #include "base/mem.h"
-#include "store/container.h"
+#include "store/chunk.h"
 #include "store/table_internal.h"
 
 /* ── All ─────────────────────────────────────────────────────────────────────────────────────── */
@@ -240,11 +240,20 @@ static bool slot_relocate(struct myco_table *table, uint64_t *slot)
     struct myco__slabs *slabs = myco__domain_slabs(table->domain);
     struct myco__entry *entry = myco__slot_entry(*slot), *copy;
     size_t size = myco__entry_size(entry);
-    if (!myco__slabs_evacuating(slabs, entry, size)) return false;
+    struct myco__chunks *chunks = myco__domain_chunks(table->domain);
+    struct myco_container *container = myco__entry_container(entry);
+    struct myco_container *moved = container ? myco__container_relocated(chunks, container) : NULL;
+    if (moved == NULL && !myco__slabs_evacuating(slabs, entry, size)) return false;
     copy = myco__slabs_alloc(slabs, size);
-    if (copy == NULL) return false;
+    if (copy == NULL) {
+        myco__container_drop(chunks, moved);
+        return false;
+    }
     entry_copy(copy, entry, size);
-    myco__container_hold(myco__entry_container(copy));
+    if (moved != NULL)
+        memcpy((uint8_t *)copy + size - sizeof(void *), &moved, sizeof(void *));
+    else
+        myco__container_hold(container);
     MYCO__STORE(slot, (*slot >> 48 << 48) | (uint64_t)(uintptr_t)copy);
     myco__domain_retire_entry(table->domain, entry);
     return true;
@@ -311,10 +320,37 @@ uint64_t myco_table_bucket_count(const struct myco_table *table)
     return table->index.bucket_count;
 }
 
+/* Returns false if the budget ended first. If the bucket changes before the next call, some chunks
+ * may wait for the next round. */
+static bool compact_containers(
+    struct myco__chunks *chunks, const struct myco__bucket *bucket, size_t *budget, size_t *moved)
+{
+    unsigned seen = 0;
+    for (; bucket != NULL; bucket = bucket->next) {
+        for (unsigned i = 0; i < MYCO__BUCKET_SLOTS && bucket->slots[i] != 0; i++) {
+            struct myco_container *container =
+                myco__entry_container(myco__slot_entry(bucket->slots[i]));
+            if (container == NULL || seen++ < chunks->compacted) continue;
+            if (!myco__container_compact(
+                    chunks, container, &chunks->compact_progress, budget, moved))
+                return false;
+            chunks->compacted++;
+            chunks->compact_progress = 0;
+        }
+    }
+    chunks->compacted = 0;
+    chunks->compact_progress = 0;
+    return true;
+}
+
 bool myco_table_compact(struct myco_table *table, uint64_t *bucket, size_t *budget, size_t *moved)
 {
-    for (; *budget > 0 && *bucket < table->index.bucket_count; --*budget) {
-        *moved += bucket_relocate(table, myco__index_bucket(&table->index, (*bucket)++));
+    struct myco__chunks *chunks = myco__domain_chunks(table->domain);
+    for (; *budget > 0 && *bucket<table->index.bucket_count; *budget -= *budget> 0) {
+        struct myco__bucket *home = myco__index_bucket(&table->index, *bucket);
+        if (table->contained && !compact_containers(chunks, home, budget, moved)) return false;
+        *moved += bucket_relocate(table, home);
+        ++*bucket;
         myco__domain_settle(table->domain);
     }
     return *bucket >= table->index.bucket_count;

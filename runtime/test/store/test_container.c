@@ -378,6 +378,7 @@ static bool all_free(struct fixture *f)
 {
     size_t budget = SIZE_MAX;
     bool free = myco__chunks_free_some(&f->chunks, &budget) && f->slabs.large_size == 0;
+    myco__chunks_free_spares(&f->chunks);
     for (unsigned i = 0; i < MYCO__SLAB_CLASSES; i++) {
         free = free && myco_list_empty(&f->slabs.classes[i].partial);
         free = free && myco_list_empty(&f->slabs.classes[i].evacuating);

@@ -5,6 +5,7 @@
 #include "base/hash.h"
 #include "store/container_internal.h"
 #include "store/table_internal.h"
+#include "store/table_scan.h"
 #include "tap.h"
 
 #define ENTRIES    20000
@@ -183,6 +184,48 @@ static void test_level_memory(void)
     myco__container_drop(&chunks, board);
 }
 
+/* Builds 20,000 containers, large and small, and deletes nine in ten. */
+static void test_compaction(void)
+{
+    struct myco_domain *domain = myco_domain_new();
+    struct myco_table *table = myco_table_new(domain);
+    struct myco__chunks *own = myco__domain_chunks(domain);
+    uint64_t digests[2] = {0, 0};
+    for (uint32_t key = 0; key < 20000; key++) {
+        struct myco_buf edits = {0};
+        struct myco_container *set;
+        myco_edits_begin(&edits, MYCO_TYPE_SET);
+        for (uint64_t i = 0; i < (key % 3 ? 40 : 400); i++)
+            myco_edit_put(
+                &edits, &(struct myco__element){.key = myco_bytes(&(uint64_t){i + key}, 8)});
+        if (myco__container_edit(own, NULL, myco_buf_as_slice(&edits), &set) != 0 ||
+            myco_table_put_container(table, myco_bytes(&key, sizeof key), set, 1, 0, NULL) != 0)
+            bail_out("no memory");
+        if (key % 10 == 0) digests[0] ^= myco_container_digest(set);
+        myco__container_drop(own, set);
+        myco_buf_free(&edits);
+    }
+    for (uint32_t key = 0; key < 20000; key++)
+        if (key % 10) myco_table_del(table, myco_bytes(&key, sizeof key));
+    ok(myco_domain_sparse_slabs(domain) > 300, "deleting most containers leaves sparse slabs");
+    for (unsigned round = 0; round < 3; round++) {
+        uint64_t bucket = 0;
+        size_t budget, moved = 0;
+        do budget = 1 + draw(8);
+        while (!myco_table_compact(table, &bucket, &budget, &moved));
+        while (myco_domain_retired(domain) > 0) myco_domain_poll(domain);
+    }
+    ok(myco_domain_sparse_slabs(domain) < 10, "compaction empties them in small steps");
+    for (uint32_t key = 0; key < 20000; key += 10) {
+        struct myco_table_item item;
+        if (myco_table_find(table, myco_bytes(&key, sizeof key), &item))
+            digests[1] ^= myco_container_digest(item.container);
+    }
+    ok(digests[0] == digests[1], "and leaves the containers as they were");
+    myco_table_free(table);
+    myco_domain_free(domain);
+}
+
 int main(void)
 {
     size_t budget = SIZE_MAX;
@@ -191,6 +234,7 @@ int main(void)
     test_stream(true);
     test_stream(false);
     test_string();
+    test_compaction();
     myco__chunks_free_some(&chunks, &budget);
     myco__slabs_close(&slabs);
     return plan_done();

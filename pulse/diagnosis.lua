@@ -7,6 +7,7 @@ local M <const> = {}
 local SKEW_MAX_MS <const> = 500
 local CERTIFICATE_DAYS <const> = 21
 local LIST_DAYS <const> = 3
+local MEMORY_SHARE_MAX <const> = 0.65
 local DISK_FREE_MIN <const>, DISK_SHARE_MIN <const> = 1 << 30, 0.1
 local FILES_SHARE_MAX <const> = 0.8
 local FILES_MIN <const> = 4096
@@ -79,6 +80,18 @@ function node_checks.disk(add_here, node)
   add_here(free < DISK_FREE_MIN // 10 and "problem" or "warning",
     ("its disk has %sB left of %sB"):format(text.show_count(free, 1024), text.show_count(total, 1024)),
     "make room: a node without any refuses writes")
+end
+
+function node_checks.memory(add_here, node)
+  local metrics = node.said and node.said.metrics or {}
+  local used, limit = metrics.mycorrizal_memory_used_bytes, metrics.mycorrizal_memory_limit_bytes
+  if not limit or limit == 0 then return end
+  local is_full = metrics.mycorrizal_memory_full == 1
+  if not is_full and used < limit * MEMORY_SHARE_MAX then return end
+  local usage = ("it uses %sB of its memory limit of %sB"):format(
+    text.show_count(used, 1024), text.show_count(limit, 1024))
+  add_here(is_full and "problem" or "warning", is_full and usage .. ", and rejects writes" or usage,
+    "delete data, add nodes or raise --memory: caches evict from 70 %, and other writes fail from 75 %")
 end
 
 function node_checks.files(add_here, node)

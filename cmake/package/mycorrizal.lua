@@ -36,6 +36,7 @@ return {
   -- store_key = "…",        -- file of keys that seal what goes there, or "env:NAME"; default: it is not sealed
   -- value_size_max = "8MiB", -- of one value
   -- disk_reserve = "64MiB", -- with less left on the disk, streams take no new messages
+  -- memory = "2GiB",        -- near this limit, caches evict and other writes fail
   -- no_nap = false,         -- true: the cluster stays awake while nothing happens
   -- script_time = "5s",     -- of the processor, for a script of Redis' clients
   -- script_memory = "128MiB", -- that those scripts have together

@@ -24,6 +24,7 @@ local M <const> = {}
 ---@field lease number|string? of all that a node leads
 ---@field value_size_max integer|string?
 ---@field disk_reserve integer|string? with less left on its disk, streams take no messages; default "64MiB"
+---@field memory integer|string? limit for the whole process: near it, caches evict and other writes fail
 ---@field script_time number|string? that a script of Redis' clients gets; default "5s"
 ---@field script_memory integer|string? that those scripts have together; default "128MiB"
 ---@field events_max integer? events kept in memory for hypha:events(); default 4096
@@ -99,7 +100,7 @@ local PLAIN <const> = {
 local KNOWN <const> = {
   join = true, labels = true, timeout = true, lease = true, value_size_max = true, disk_reserve = true, no_lua = true,
   insecure_network = true, no_rejoin = true, thread = true, script_time = true, script_memory = true,
-  no_nap = true,
+  no_nap = true, memory = true,
 }
 for _, name in ipairs(PLAIN) do KNOWN[name] = true end
 
@@ -131,6 +132,7 @@ function M.for_open(given)
   out.lease_ms = milliseconds(given.lease)
   out.value_size_max = given.value_size_max and text.size_bytes(given.value_size_max)
   out.disk_reserve = given.disk_reserve and text.size_bytes(given.disk_reserve)
+  out.memory_max = given.memory and text.size_bytes(given.memory)
   out.script_ms = milliseconds(given.script_time)
   out.script_size_max = given.script_memory and text.size_bytes(given.script_memory)
   out.no_lua = given.no_lua and 1 or nil

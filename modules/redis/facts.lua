@@ -59,11 +59,19 @@ function facts.clients(self)
   }
 end
 
+-- The node's metrics, by name.
+local function metrics_of(self)
+  local metrics = {}
+  for _, metric in ipairs(self.node:inspect "metrics" or {}) do metrics[metric.name] = metric.value end
+  return metrics
+end
+
 ---@param self redis.server
 function facts.memory(self)
-  local used <const> = loop.memory()
+  local metrics <const> = metrics_of(self)
   return {
-    { "used_memory", used }, { "used_memory_rss", used }, { "maxmemory", 0 },
+    { "used_memory", metrics.mycorrizal_memory_used_bytes }, { "used_memory_rss", loop.memory() },
+    { "used_memory_dataset", metrics.mycorrizal_data_bytes }, { "maxmemory", metrics.mycorrizal_memory_limit_bytes },
     { "maxmemory_policy", policy_of(self) },
   }
 end
@@ -126,7 +134,7 @@ local function settings(self)
   return {
     { "appendonly", options_of(self, 0).kind == "cache" and "no" or "yes" }, { "bind", host },
     { "databases", self.doors and 1 or #self.septa },
-    { "maxclients", self.server:counts().most }, { "maxmemory", 0 },
+    { "maxclients", self.server:counts().most }, { "maxmemory", metrics_of(self).mycorrizal_memory_limit_bytes },
     { "maxmemory-policy", policy_of(self) }, { "notify-keyspace-events", self.events }, { "port", port },
     { "proto-max-bulk-len", self.value_max }, { "save", "" }, { "timeout", 0 },
   }

@@ -64,6 +64,14 @@
         "how late the loop was at most, in the last 10 s")                                         \
     X(SLOW, "mycorrizal_slow", GAUGE, "1: the loop is late, and others lead instead")              \
     X(KEYS, "mycorrizal_keys", GAUGE, "keys this node is primary of")                              \
+    X(DATA_BYTES, "mycorrizal_data_bytes", GAUGE,                                                  \
+        "keys and values of all primaries and replicas here")                                      \
+    X(MEMORY_USED, "mycorrizal_memory_used_bytes", GAUGE, "memory that counts against the limit")  \
+    X(MEMORY_LIMIT, "mycorrizal_memory_limit_bytes", GAUGE, "the memory limit; 0: none")           \
+    X(MEMORY_FULL, "mycorrizal_memory_full", GAUGE,                                                \
+        "1: near the memory limit, writes that add data are rejected")                             \
+    X(MEMORY_REJECTED, "mycorrizal_memory_rejected_total", COUNTER,                                \
+        "writes rejected because this node or a replica was near its memory limit")                \
     X(GETS, "mycorrizal_gets_total", COUNTER, "gets served as primary")                            \
     X(GETS_ASKED, "mycorrizal_gets_asked_total", COUNTER,                                          \
         "gets that the caller's own thread asked of another node, past the loop")                  \

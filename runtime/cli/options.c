@@ -136,6 +136,9 @@ const struct myco_option myco_run_options[] = {
     {"disk_reserve", MYCO_OPTION_SIZE, NODE(disk_reserve), .initial = "64MiB", .min = 1,
         .doc = "with less left on the disk of --data, streams take no new messages: it is for what "
                "makes room again"},
+    {"memory", MYCO_OPTION_SIZE, NODE(memory_max), .min = 1 << 20,
+        .doc = "near this limit, caches evict and other writes fail; default: 90 % of the cgroup "
+               "limit or of the machine's memory"},
     {"script_time", MYCO_OPTION_DURATION, NODE(script_ms), .max = 60000,
         .doc = "of the processor, that a script of Redis' clients gets; default: 5s"},
     {"script_memory", MYCO_OPTION_SIZE, NODE(script_size_max), .initial = "128MiB", .min = 1 << 20,

@@ -18,6 +18,7 @@
 #include "consensus/state/state.h"
 #include "env/disk.h"
 #include "env/env.h"
+#include "env/memory_limit.h"
 #include "env/transport.h"
 #include "gossip/swim.h"
 #include "object/object.h"
@@ -59,6 +60,10 @@ struct myco_core_options {
     /* For the scripts of Redis' clients, when the first comes. NULL, or it gives that: none run. */
     const struct redis_engine_calls *(*engine)(struct myco_err *err);
     bool no_nap;
+    uint64_t memory_max; /* bytes; 0: no limit */
+    /* Both are NULL in the simulator. See env/memory_limit.h. */
+    bool (*measure_memory)(uint64_t limit, struct myco_memory_usage *usage);
+    void (*trim_memory)(void);
     uint32_t script_ms, script_size_max; /* as in struct myco_options */
 };
 

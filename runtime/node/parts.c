@@ -193,6 +193,10 @@ static int load_core(struct myco *node, const struct myco_keys *keys, struct myc
         .value_size_max = node->options.value_size_max,
         .disk_reserve = node->options.disk_reserve ? node->options.disk_reserve : DISK_RESERVE,
         .engine = node_load_engine,
+        .memory_max = node->options.memory_max || !node->alone ? node->options.memory_max
+                                                               : myco_memory_default_limit(),
+        .measure_memory = myco_memory_measure,
+        .trim_memory = myco_memory_trim,
         .no_nap = node->options.no_nap,
         .script_ms = node->options.script_ms,
         .script_size_max = node->options.script_size_max,

@@ -34,6 +34,7 @@ struct myco__slabs {
     struct myco_list arenas; /* those with free slabs first */
     size_t mapped_size;      /* by mmap: arenas and large segments of indexes */
     size_t large_size;       /* from malloc */
+    size_t freed_size;       /* of freed items in slabs that are still in use */
     uint32_t evacuating_count;
     uint32_t dirty_count; /* free slabs whose pages the system did not get back */
     uint32_t cost;        /* of system calls since the last myco__slabs_spend() */

@@ -9,6 +9,8 @@
  * full, while the others of its size have room for what is in it, is marked, gets nothing new, and
  * the table's sweep copies what is left in it elsewhere. An empty slab can serve any other size;
  * its pages go back to the system beyond the first few. */
+#include "store/table_slab.h"
+
 #include <pthread.h>
 #include <signal.h>
 #include <sys/mman.h>
@@ -255,6 +257,7 @@ static void slab_free(struct myco__slabs *slabs, struct slab *slab)
         slabs->classes[slab->class_index].room -= slab->capacity;
     }
     myco_list_remove(&slab->link);
+    slabs->freed_size -= (size_t)slab->fresh * slab->item_size;
     UNPOISON(slab, SLAB_SIZE);
     if (slabs->dirty_count < DIRTY_COUNT_MAX) {
         slabs->dirty_count++;
@@ -312,6 +315,7 @@ static void *item_take(struct myco__slabs *slabs, struct slab *slab)
     uint8_t *item;
     if (slab->free_head != 0) {
         item = (uint8_t *)slab + (size_t)slab->free_head * 8;
+        slabs->freed_size -= slab->item_size;
         UNPOISON(item, slab->item_size);
         memcpy(&slab->free_head, item, sizeof(slab->free_head));
     } else {
@@ -331,6 +335,7 @@ static void item_give(struct myco__slabs *slabs, uint8_t *item)
     memcpy(item, &slab->free_head, sizeof(slab->free_head));
     slab->free_head = (uint16_t)((size_t)(item - (uint8_t *)slab) / 8);
     POISON(item, slab->item_size);
+    slabs->freed_size += slab->item_size;
     if (slab->live-- == slab->capacity) myco_list_append(class->partial.next, &slab->link);
     if (!slab->evacuating) class->room++;
     if (slab->live == 0) slab_free(slabs, slab);
@@ -420,6 +425,12 @@ void myco__lines_forget(struct myco__slabs *slabs, void *memory)
 }
 
 /* ── All of it ───────────────────────────────────────────────────────────────────────────────── */
+
+/* Of a slab's free items, only those that were used before have pages. */
+uint64_t myco_domain_reusable_bytes(struct myco_domain *domain)
+{
+    return myco__domain_slabs(domain)->freed_size;
+}
 
 void myco__slabs_init(struct myco__slabs *slabs)
 {

@@ -42,6 +42,15 @@ local CASES <const> = {
     facts.nodes[2].said.metrics.mycorrizal_lease_lost_total = 3
   end,
   ["its disk has 50.0MB left of 100GB"] = function(facts) facts.nodes[2].said.disk_free = 50 << 20 end,
+  ["it uses 700MB of its memory limit of 1.0GB"] = function(facts)
+    local metrics = facts.nodes[2].said.metrics
+    metrics.mycorrizal_memory_used_bytes, metrics.mycorrizal_memory_limit_bytes = 700 << 20, 1 << 30
+  end,
+  ["it uses 800MB of its memory limit of 1.0GB, and rejects writes"] = function(facts)
+    local metrics = facts.nodes[2].said.metrics
+    metrics.mycorrizal_memory_used_bytes, metrics.mycorrizal_memory_limit_bytes = 800 << 20, 1 << 30
+    metrics.mycorrizal_memory_full = 1
+  end,
   ["it may open only 1024 files and connections"] = function(facts) facts.nodes[2].said.files_max = 1024 end,
   ["its certificate ends in 7 days"] = function(facts)
     facts.nodes[2].said.metrics.mycorrizal_certificate_expires_seconds = NOW_MS // 1000 + 7 * 86400 + 60

@@ -118,6 +118,7 @@ static void read_options(lua_State *L, struct myco_options *options)
     options->lease_ms = number_option(L, "lease_ms", 0);
     options->value_size_max = number_option(L, "value_size_max", 0);
     options->disk_reserve = size_option(L, "disk_reserve");
+    options->memory_max = size_option(L, "memory_max");
     options->script_ms = number_option(L, "script_ms", 0);
     options->script_size_max = number_option(L, "script_size_max", 0);
     options->events_max = number_option(L, "events_max", 0);

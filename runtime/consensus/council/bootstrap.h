@@ -27,6 +27,8 @@ struct myco_node_meta {
     bool slow;     /* its loop is late: others shall lead */
     bool full;     /* its disk is: others shall be primary */
     bool embedded; /* in a program that is more than a node */
+    /* It is near its memory limit. Short: caches that it holds evict. Full: writes to the rest fail. */
+    bool memory_short, memory_full;
     uint32_t expect;
     uint64_t term;
     uint64_t cluster;                 /* 0: none yet */

@@ -4,23 +4,29 @@
  * goes into the log, and its claim ends with it: so what is under way counts, too. When there is no
  * room, a cache drops others first, by DELs in the log like any other, so that all copies agree;
  * the victim is the worst of some that are looked at, not of all (sampling: Redis 3.0). A durable
- * septum refuses.
+ * septum refuses. The same happens when a node that holds the hypha is near its memory limit
+ * (memory.c). A group of writes is judged as a whole, and one that adds nothing always passes.
  *
  * Idle time counts from the last use at this primary. What it did not see itself, such as reads at
  * a primary before it, is taken to have happened until it took over: nothing expires too early. */
 #include <stdio.h>
 
+#include "base/hash.h"
 #include "core/hypha/copies.h"
 #include "core/internal.h"
 #include "core/redis/redis.h"
+#include "core/serve/growth.h"
 #include "core/serve/hot.h"
 #include "core/serve/serve.h"
 #include "core/serve/stored.h"
+#include "store/container.h"
 
-#define VICTIMS_MAX    64  /* for one write, or one tick */
-#define IDLE_LOOKED_AT 512 /* entries, each tick */
-#define IDLE_DROPS_MAX 128 /* each tick */
+/* Bounds one stall of the event loop, not the rate: each write evicts for itself, and one that needs
+ * more victims is retried. */
+#define VICTIMS_MAX    8192
 #define MS_OF_A_SECOND 1000
+/* Claiming or failing a job makes its record a little larger, and must work on a full node. */
+#define BOOKKEEPING_SIZE_MAX 4096
 
 struct core_use *core_use(struct myco_core *core, uint64_t septum)
 {
@@ -54,7 +60,14 @@ static enum myco_eviction algorithm_of(
 
 static bool evicts(const struct core_hypha *copy, const struct myco_septum_options *options)
 {
-    return options->kind == MYCO_SEPTUM_CACHE && algorithm_of(copy, options) != MYCO_EVICT_NONE;
+    return options->kind == MYCO_SEPTUM_CACHE && !options->stream &&
+           algorithm_of(copy, options) != MYCO_EVICT_NONE;
+}
+
+bool core_limits_evicts(const struct core_hypha *copy)
+{
+    const struct myco_septum_options *options = options_of(copy->core, copy);
+    return options && evicts(copy, options);
 }
 
 static bool limited(const struct myco_septum_options *options)
@@ -64,7 +77,10 @@ static bool limited(const struct myco_septum_options *options)
 
 static bool wants_hints(const struct core_hypha *copy, const struct myco_septum_options *options)
 {
-    return options->idle_ms || (limited(options) && evicts(copy, options));
+    if (options->idle_ms) return true;
+    if (options->kind != MYCO_SEPTUM_CACHE) return false;
+    return (limited(options) || core_memory_pressure(copy, NULL) >= CORE_PRESSURE_TRACK) &&
+           evicts(copy, options);
 }
 
 static void keep_hints(struct core_hypha *copy, const struct myco_septum_options *options)
@@ -140,8 +156,39 @@ bool core_limits_latest(const struct myco_core *core, const struct core_hypha *c
 
 /* ── room ── */
 
+/* One round of eviction. It spares the keys that the writes edit or copy from, because their results
+ * were computed from the present values. */
+struct round {
+    struct myco_core *core;
+    struct core_hypha *copy;
+    const struct myco_septum_options *options;
+    const struct myco_write *writes;
+    size_t count;
+    struct myco_map spared; /* by the hash of the key; filled for the first victim */
+    unsigned victims;
+    int64_t freed; /* bytes */
+};
+
+static uint64_t spared_id(struct myco_slice key)
+{
+    return myco_hash(key.data, key.size);
+}
+
+static void spare_written_keys(struct round *round)
+{
+    for (size_t i = 0; i < round->count; i++) {
+        const struct myco_write *write = &round->writes[i];
+        struct myco_slice source;
+        myco_map_put(&round->spared, spared_id(write->key), round);
+        if (write->op == MYCO_OP_EDIT && myco_edits_source(write->value, &source))
+            myco_map_put(&round->spared, spared_id(source), round);
+    }
+}
+
 struct pick {
     const struct core_hypha *copy;
+    const struct myco_map *spared;
+    bool busy; /* A candidate was skipped because a write to it is in flight. */
     bool lru, found;
     uint64_t now_ms, best;
     uint32_t decay_s;
@@ -164,7 +211,9 @@ static bool consider(const struct myco_table_item *item, void *data)
     struct myco_table_item latest;
     uint64_t value = worth(pick, item);
     if (pick->found && value <= pick->best) return true;
+    if (myco_map_get(pick->spared, spared_id(item->key))) return true;
     myco_hypha_latest(pick->copy->hypha, item->key, &latest);
+    pick->busy |= latest.version != item->version;
     if (latest.version != item->version) return true; /* something is under way */
     pick->found = true;
     pick->best = value;
@@ -181,19 +230,32 @@ static uint32_t roll(struct core_hypha *copy) /* xorshift, 32 bits */
     return copy->dice = x;
 }
 
-static bool evict(
-    struct myco_core *core, struct core_hypha *copy, const struct myco_septum_options *options)
+/* Evicts one entry. EFULL: not now, but later. ENOSPC: there is nothing to evict. */
+static int evict(struct round *round)
 {
+    struct core_hypha *copy = round->copy;
     const struct core_eviction *rule = rule_of(copy);
     struct pick pick = {.copy = copy,
-        .lru = algorithm_of(copy, options) == MYCO_EVICT_LRU,
+        .spared = &round->spared,
+        .lru = algorithm_of(copy, round->options) == MYCO_EVICT_LRU,
         .now_ms = core_expiry_now(copy),
         .decay_s = rule->decay_s};
-    myco_table_sample(myco_hypha_table(copy->hypha), roll(copy), rule->samples, consider, &pick);
-    if (!pick.found || drop(core, copy, &pick.item, false)) return false;
-    core_use(core, copy->septum)->evictions++;
-    MYCO_METRIC_ADD(core->env->metrics, EVICTIONS, 1);
-    return true;
+    const struct myco_table *table = myco_hypha_table(copy->hypha);
+    if (round->victims == VICTIMS_MAX) return MYCO_EFULL;
+    if (!round->spared.count) spare_written_keys(round);
+    myco_table_sample(table, roll(copy), rule->samples, consider, &pick);
+    if (!pick.found) {
+        bool later = pick.busy || myco_table_count(table) > round->spared.count ||
+                     !myco_hypha_idle(copy->hypha);
+        return later ? MYCO_EFULL : MYCO_ENOSPC;
+    }
+    size_t size = myco_table_item_bytes(&pick.item);
+    if (drop(round->core, copy, &pick.item, false)) return MYCO_EFULL;
+    round->victims++;
+    round->freed += (int64_t)size;
+    core_use(round->core, copy->septum)->evictions++;
+    MYCO_METRIC_ADD(round->core->env->metrics, EVICTIONS, 1);
+    return 0;
 }
 
 static uint64_t part(uint64_t whole, const struct myco_septum_options *options)
@@ -211,22 +273,6 @@ static bool over(const struct core_hypha *copy, const struct myco_septum_options
            (options->entries_max && entries > (int64_t)part(options->entries_max, options));
 }
 
-/* What it adds; nothing when its condition will refuse it. */
-static void measure(const struct core_hypha *copy, const struct myco_write *write,
-    const struct myco_table_item *latest, struct core_claim *claim)
-{
-    const struct myco_table *table = myco_hypha_table(copy->hypha);
-    bool put = write->op == MYCO_OP_PUT, edit = write->op == MYCO_OP_EDIT;
-    if (write->if_absent && latest) return;
-    if (write->if_version && (!latest || latest->version != write->if_version)) return;
-    if (put || (edit && !latest))
-        claim->bytes +=
-            (int64_t)myco_table_cost(table, write->key.size, write->value.size, write->expires_ms);
-    if (edit && latest) claim->bytes += (int64_t)write->value.size; /* at most */
-    if (latest && !edit) claim->bytes -= (int64_t)myco_table_item_bytes(latest);
-    claim->entries = (put || edit) - (latest != NULL);
-}
-
 static int refuse(struct myco_core *core, struct core_hypha *copy, int status)
 {
     copy->full = status == MYCO_ENOSPC;
@@ -234,18 +280,53 @@ static int refuse(struct myco_core *core, struct core_hypha *copy, int status)
     return status;
 }
 
-static int make_room(struct myco_core *core, struct core_hypha *copy,
-    const struct myco_septum_options *options, const struct core_claim *claim)
+static bool adds_data(const struct core_growth *growth)
 {
-    if (claim->bytes <= 0 && claim->entries <= 0) return 0;
-    if (options->size_max && claim->bytes > (int64_t)part(options->size_max, options))
-        return refuse(core, copy, MYCO_ETOOBIG);
-    for (unsigned i = 0; over(copy, options, claim->bytes, claim->entries); i++) {
-        if (!evicts(copy, options)) return refuse(core, copy, MYCO_ENOSPC);
-        if (i == VICTIMS_MAX || !evict(core, copy, options)) return MYCO_EFULL;
+    return growth->entries > 0 || growth->content > 0;
+}
+
+static int make_room(struct round *round, const struct core_growth *growth)
+{
+    struct core_hypha *copy = round->copy;
+    const struct myco_septum_options *options = round->options;
+    if (!adds_data(growth)) return 0;
+    if (options->size_max && growth->bytes > (int64_t)part(options->size_max, options))
+        return refuse(round->core, copy, MYCO_ETOOBIG);
+    while (over(copy, options, growth->bytes, growth->entries)) {
+        int rc = evicts(copy, options) ? evict(round) : MYCO_ENOSPC;
+        if (rc) return rc == MYCO_ENOSPC ? refuse(round->core, copy, rc) : rc;
     }
     copy->full = false;
     return 0;
+}
+
+/* Messages are the only writes to a stream that must not replace anything. */
+static bool appends_messages(const struct round *round)
+{
+    return round->writes[0].op == MYCO_OP_PUT && round->writes[0].if_absent;
+}
+
+/* Whether the writes add data, other than what consumers need in order to remove some. */
+static bool needs_memory(
+    const struct round *round, const struct core_growth *growth, enum core_pressure pressure)
+{
+    if (round->options->stream) return appends_messages(round);
+    if (growth->entries > 0) return true;
+    if (round->copy->agenda) return growth->content > BOOKKEEPING_SIZE_MAX;
+    return growth->content > (pressure < CORE_PRESSURE_CRITICAL ? growth->consumer_content : 0);
+}
+
+/* Near the memory limit, a write may add only as much as it evicts. */
+static int make_room_in_memory(
+    struct round *round, const struct core_growth *growth, enum core_pressure pressure)
+{
+    if (!needs_memory(round, growth, pressure)) return 0;
+    int rc = evicts(round->copy, round->options) ? 0 : MYCO_ENOSPC;
+    while (!rc && round->freed < growth->bytes) rc = evict(round);
+    if (!rc || pressure < CORE_PRESSURE_FULL) return 0;
+    if (rc == MYCO_EFULL) return rc;
+    MYCO_METRIC_ADD(round->core->env->metrics, MEMORY_REJECTED, 1);
+    return refuse(round->core, round->copy, MYCO_ENOMEM);
 }
 
 static void drop_idle(struct myco_core *core, struct core_hypha *copy,
@@ -260,38 +341,45 @@ static void drop_idle(struct myco_core *core, struct core_hypha *copy,
     core_use(core, copy->septum)->expirations++;
 }
 
-static bool is_applied(const struct core_hypha *copy, const struct myco_table_item *latest)
+/* What concerns one write alone. */
+static int prepare(struct myco_core *core, struct core_hypha *copy,
+    const struct myco_septum_options *options, const struct myco_write *write)
 {
-    struct myco_table_item item;
-    return latest->version && myco_table_find(myco_hypha_table(copy->hypha), latest->key, &item) &&
-           item.version == latest->version;
-}
-
-int core_limits_claim(struct myco_core *core, struct core_hypha *copy,
-    const struct myco_write *write, struct core_claim *claim)
-{
-    const struct myco_septum_options *options = options_of(core, copy);
-    struct myco_table_item latest;
-    *claim = (struct core_claim){.septum = copy->septum, .hypha = copy->index};
-    if (!options || write->look || write->op == MYCO_OP_NOOP || !write->key.size) return 0;
-    if (wants_hints(copy, options) && !myco_table_hinted(myco_hypha_table(copy->hypha)))
-        keep_hints(copy, options);
+    if (write->look || write->op == MYCO_OP_NOOP || !write->key.size) return 0;
     size_t size;
     bool large = options->value_max && write->op == MYCO_OP_PUT &&
                  (core_stored_size(options, write->value, &size) || size > options->value_max);
     if (large) return refuse(core, copy, MYCO_ETOOBIG);
     bool of_ours = write->op == MYCO_OP_DEL && (write->if_version || write->if_expired);
-    if (options->stream) return 0; /* it drops what is oldest: core/stream/part.c */
-    if (options->idle_ms && !of_ours) drop_idle(core, copy, options, write->key);
-    if (!limited(options)) return 0;
-    bool there = myco_hypha_latest(copy->hypha, write->key, &latest) ||
-                 (write->if_expired && is_applied(copy, &latest));
-    if (!there && write->op == MYCO_OP_DEL) return 0;
-    measure(copy, write, there ? &latest : NULL, claim);
-    int rc = make_room(core, copy, options, claim);
-    if (rc) return rc;
-    copy->claimed_bytes += claim->bytes;
-    copy->claimed_count += claim->entries;
+    if (options->idle_ms && !options->stream && !of_ours)
+        drop_idle(core, copy, options, write->key);
+    core_memory_written(core, write);
+    return 0;
+}
+
+int core_limits_claim(struct myco_core *core, struct core_hypha *copy,
+    const struct myco_write *writes, size_t count, struct core_claim *claim)
+{
+    const struct myco_septum_options *options = options_of(core, copy);
+    *claim = (struct core_claim){.septum = copy->septum, .hypha = copy->index};
+    if (!options) return 0;
+    if (wants_hints(copy, options) && !myco_table_hinted(myco_hypha_table(copy->hypha)))
+        keep_hints(copy, options);
+    int rc = 0;
+    for (size_t i = 0; i < count && !rc; i++) rc = prepare(core, copy, options, &writes[i]);
+    enum core_pressure pressure = core_memory_pressure(copy, NULL);
+    if (rc || (!limited(options) && pressure < CORE_PRESSURE_EVICT)) return rc;
+
+    struct round round = {
+        .core = core, .copy = copy, .options = options, .writes = writes, .count = count};
+    struct core_growth growth;
+    rc = core_growth_of(copy, writes, count, &growth);
+    if (!rc && limited(options)) rc = make_room(&round, &growth);
+    if (!rc && pressure >= CORE_PRESSURE_EVICT) rc = make_room_in_memory(&round, &growth, pressure);
+    myco_map_free(&round.spared);
+    if (rc || !limited(options)) return rc;
+    copy->claimed_bytes += claim->bytes = growth.bytes;
+    copy->claimed_count += claim->entries = growth.entries;
     return 0;
 }
 
@@ -306,46 +394,23 @@ void core_limits_release(struct myco_core *core, const struct core_claim *claim)
 
 /* ── now and then ── */
 
-struct idlers {
-    const struct core_hypha *copy;
-    const struct myco_septum_options *options;
-    struct myco_buf keys;
-    uint32_t count;
-};
-
-static bool collect(const struct myco_table_item *item, void *data)
-{
-    struct idlers *idlers = data;
-    if (!is_idle(idlers->copy, idlers->options, item)) return true;
-    myco_buf_slice(&idlers->keys, item->key);
-    return ++idlers->count < IDLE_DROPS_MAX;
-}
-
-static void sweep_idle(
-    struct myco_core *core, struct core_hypha *copy, const struct myco_septum_options *options)
-{
-    struct idlers idlers = {.copy = copy, .options = options};
-    copy->use_at = myco_table_sample(
-        myco_hypha_table(copy->hypha), copy->use_at, IDLE_LOOKED_AT, collect, &idlers);
-    struct myco_reader in = myco_reader(idlers.keys.data, idlers.keys.size);
-    while (myco_read_left(&in) && !in.bad) drop_idle(core, copy, options, myco_read_slice(&in));
-    myco_buf_free(&idlers.keys);
-}
-
 void core_limits_tick(struct myco_core *core, struct core_hypha *copy)
 {
     const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
     if (!septum) return;
     const struct myco_septum_options *options = &septum->options;
-    if (limited(options) && options->kind == MYCO_SEPTUM_CACHE) core_eviction_ask(core, septum);
+    bool may_evict = limited(options) || core_memory_pressure(copy, NULL) >= CORE_PRESSURE_TRACK;
+    if (may_evict && options->kind == MYCO_SEPTUM_CACHE) core_eviction_ask(core, septum);
     keep_hints(copy, options);
     if (copy->loading_epoch || !myco_hypha_serving(copy->hypha)) {
         copy->used_since_ms = core_expiry_now(copy);
         return;
     }
-    if (options->idle_ms) sweep_idle(core, copy, options);
-    for (unsigned i = 0; evicts(copy, options) && i < VICTIMS_MAX && over(copy, options, 0, 0); i++)
-        if (!evict(core, copy, options)) break;
+    if (!may_evict || !evicts(copy, options)) return;
+    struct round round = {.core = core, .copy = copy, .options = options};
+    int64_t wanted = (int64_t)core_memory_to_evict(copy);
+    while (round.freed < wanted || over(copy, options, 0, 0))
+        if (evict(&round)) break;
 }
 
 /* ── shown ── */
@@ -357,7 +422,9 @@ void core_limits_why(const struct myco_core *core, uint64_t id, uint32_t hypha, 
     struct core_hypha *copy = core_hypha_find((struct myco_core *)core, id, hypha);
     if (!septum) return;
     const struct myco_septum_options *options = &septum->options;
-    if (status == MYCO_ENOSPC && copy && copy->full && limited(options))
+    if (status == MYCO_ENOMEM && copy)
+        core_memory_explain(copy, message, size);
+    else if (status == MYCO_ENOSPC && copy && copy->full && limited(options))
         snprintf(message, size,
             "the septum %s is full in hypha %u: delete, or raise its limits (pulse septum alter)",
             septum->name, hypha);
@@ -372,15 +439,4 @@ void core_limits_why(const struct myco_core *core, uint64_t id, uint32_t hypha, 
     else if (status == MYCO_ETOOBIG && (options->value_max || options->size_max))
         snprintf(message, size, "too large for the septum %s: see its options value_size and size",
             septum->name);
-}
-
-void core_limits_sum(
-    const struct myco_core *core, uint64_t septum, uint64_t *entries, uint64_t *bytes)
-{
-    *entries = *bytes = 0;
-    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
-        if (copy->septum != septum || !myco_hypha_serving(copy->hypha)) continue;
-        *entries += myco_table_count(myco_hypha_table(copy->hypha));
-        *bytes += myco_table_bytes(myco_hypha_table(copy->hypha));
-    }
 }

@@ -28,6 +28,7 @@ static void tick(struct myco_core *core)
     MYCO_METRIC_ADD(core->env->metrics, GETS, reads);
     if (reads) core_stir(core);
     core_hot_reads(core, reads);
+    core_memory_tick(core);
     core_serve_sweep(core);
 }
 
@@ -51,6 +52,7 @@ static void policy_changed(
 static void committed(struct core_hypha *copy, const struct myco_write *write, uint64_t time_ms)
 {
     (void)time_ms;
+    core_memory_written(copy->core, write);
     core_gate_time(copy);
     core_expire_committed(copy, write);
     core_watch_committed(copy, write);
@@ -71,6 +73,7 @@ static void close(struct myco_core *core)
     MYCO_MAP_EACH (struct core_token, token, &core->serve->tokens) core_token_free(token);
     myco_map_free(&core->serve->tokens);
     core_hot_close(core);
+    core_memory_close(core);
     MYCO_MAP_EACH (struct core_use, use, &core->serve->uses) myco_free(use);
     myco_map_free(&core->serve->uses);
 }
@@ -83,6 +86,7 @@ static void free_all(struct myco_core *core)
 const struct core_room core_serve_room = {.open = open,
     .tick = tick,
     .rests = rests,
+    .member = core_memory_member,
     .septum = core_gates_changed,
     .policy = policy_changed,
     .committed = committed,

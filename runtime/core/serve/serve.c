@@ -44,23 +44,6 @@ int core_serve_table(
     return rc;
 }
 
-static int claim_all(struct myco_core *core, struct core_hypha *copy,
-    const struct myco_write *writes, size_t count, struct core_claim *sum)
-{
-    *sum = (struct core_claim){.septum = copy->septum, .hypha = copy->index};
-    for (size_t i = 0; i < count; i++) {
-        struct core_claim claim;
-        int refused = core_limits_claim(core, copy, &writes[i], &claim);
-        if (refused) {
-            core_limits_release(core, sum);
-            return refused;
-        }
-        sum->bytes += claim.bytes;
-        sum->entries += claim.entries;
-    }
-    return 0;
-}
-
 /* What compression saves: of the values that are about to be written. */
 struct saving {
     uint64_t plain, stored;
@@ -100,7 +83,7 @@ static int give(struct myco_core *core, struct core_hypha *copy, const struct my
     if (asked && !group) core_hot_touch(copy, write->key);
     uint64_t number = ++core->serve->next_token; /* before those that make room */
     struct core_claim claim;
-    refused = claim_all(core, copy, write, group ? group : 1, &claim);
+    refused = core_limits_claim(core, copy, write, group ? group : 1, &claim);
     if (refused) return refused;
     struct core_token *kept = myco_memdup(token, sizeof *token);
     kept->claim = claim;

@@ -3,12 +3,13 @@
 #define MYCO_CORE_SERVE_SERVE_H
 
 #include "core/internal.h"
+#include "core/serve/memory.h"
 
 /* What a write under way will add to its hypha, as long as its table does not show it. */
 struct core_claim {
     uint64_t septum;
     uint32_t hypha;
-    int entries; /* -1, 0, 1 */
+    int entries;
     int64_t bytes;
 };
 
@@ -71,6 +72,7 @@ struct core_serve {
     struct core_hot *hot; /* NULL: nothing was used yet */
     struct myco_deferred watch_due;
     uint32_t parked_count;
+    struct core_memory memory;
     uint64_t sweep_turn, swept_keys;
 };
 
@@ -182,18 +184,17 @@ bool core_limits_find(struct myco_core *core, struct core_hypha *copy, struct my
 /* Is the latest write of the key there, and not idle for too long? */
 bool core_limits_latest(const struct myco_core *core, const struct core_hypha *copy,
     struct myco_slice key, struct myco_table_item *item);
-/* Before a write: makes room, and claims it. ETOOBIG, ENOSPC (full), EFULL (room comes soon). */
+/* Before a group of writes: makes room, and claims it. ETOOBIG, ENOSPC (the septum is full), ENOMEM
+ * (a node is near its memory limit), EFULL (room comes soon). */
 int core_limits_claim(struct myco_core *core, struct core_hypha *copy,
-    const struct myco_write *write, struct core_claim *claim);
+    const struct myco_write *writes, size_t count, struct core_claim *claim);
+bool core_limits_evicts(const struct core_hypha *copy); /* It is of a cache that may evict. */
 void core_limits_release(struct myco_core *core, const struct core_claim *claim);
 /* Now and then, for every copy: primaries drop what is idle and what is too much. */
 void core_limits_tick(struct myco_core *core, struct core_hypha *copy);
 /* Puts the reason of ETOOBIG or ENOSPC in the place of `message`, when a limit is it. */
 void core_limits_why(const struct myco_core *core, uint64_t septum, uint32_t hypha, int status,
     char *message, size_t size);
-/* Of the primaries of a septum here. */
-void core_limits_sum(
-    const struct myco_core *core, uint64_t septum, uint64_t *entries, uint64_t *bytes);
 
 /* ── evict.c ── sampled LFU */
 

@@ -1,0 +1,19 @@
+/* What a group of writes will add to a shard, judged before it is logged. */
+#ifndef MYCO_CORE_SERVE_GROWTH_H
+#define MYCO_CORE_SERVE_GROWTH_H
+
+#include "core/internal.h"
+
+/* Each number is negative if the writes remove more than they add. */
+struct core_growth {
+    int entries;
+    int64_t bytes;            /* of memory, as myco_table_bytes() counts it */
+    int64_t content;          /* Bytes of values and elements only, so that a rename adds none. */
+    int64_t consumer_content; /* The part of `content` in Redis streams that get no new entry. */
+};
+
+/* Returns 0 or ENOMEM. A write whose condition will fail counts as nothing. */
+int core_growth_of(const struct core_hypha *copy, const struct myco_write *writes, size_t count,
+    struct core_growth *growth);
+
+#endif

@@ -1,0 +1,236 @@
+/* Measures the node's memory, derives a pressure level, and shares that level by gossip.
+ *
+ * A replica must apply whatever its primary sends, so it cannot protect itself. Instead, a primary
+ * acts on the highest pressure among all nodes that hold the shard (limits.c). Older nodes neither
+ * send nor read the level.
+ *
+ * Usage is what the operating system reports, so it includes buffers, scripts and fragmentation.
+ * Free space in slabs is subtracted, up to a bound: deleting scattered keys returns no pages, but
+ * new keys can use that space. */
+#include "core/serve/memory.h"
+
+#include <stdio.h>
+
+#include "core/hypha/active.h"
+#include "core/member/member.h"
+#include "core/serve/serve.h"
+#include "store/table_slab.h"
+
+/* Percentages of the limit. What lies above FULL is for buffers, replies and recovery. */
+#define TRACK_PERCENT        40
+#define EVICT_PERCENT        70
+#define FULL_PERCENT         75
+#define CRITICAL_PERCENT     85
+#define HYSTERESIS_PERCENT   1 /* A level ends this far below its start. */
+#define REUSABLE_PERCENT_MAX 10
+
+#define MEASURE_MS       100
+#define IDLE_MEASURE_MS  1000
+#define COUNT_MS         1000
+#define TRIM_MS          1000
+#define ALLOWANCE_MIN    (128 * 1024)
+#define ALLOWANCE_SHARE  16 /* of the distance to the level at which caches evict */
+#define ENTRY_OVERHEAD   64 /* An estimate, so that small writes trigger measurements too. */
+#define EXCESS_SHARE     2 /* Evicted memory is freed with a delay, so a visit evicts only a part. */
+#define FULL_PEER_SHARE  32 /* of a cache, for each visit while one of its replicas is full */
+#define EVICT_PEER_SHARE 256
+#define MIB_SHIFT        20
+
+struct core_peer_pressure {
+    enum core_pressure level;
+};
+
+static uint64_t percent_of(uint64_t whole, unsigned percent)
+{
+    return whole / 100 * percent;
+}
+
+static enum core_pressure level_of(const struct core_memory *memory)
+{
+    static const unsigned starts[] = {
+        0, TRACK_PERCENT, EVICT_PERCENT, FULL_PERCENT, CRITICAL_PERCENT};
+    if (!memory->usage.limit) return CORE_PRESSURE_NONE;
+    for (enum core_pressure level = CORE_PRESSURE_CRITICAL; level > CORE_PRESSURE_NONE; level--) {
+        unsigned percent = starts[level] - (level <= memory->pressure ? HYSTERESIS_PERCENT : 0);
+        if (memory->usage.used > percent_of(memory->usage.limit, percent)) return level;
+    }
+    return CORE_PRESSURE_NONE;
+}
+
+static void set_pressure(struct myco_core *core, enum core_pressure level)
+{
+    struct core_memory *memory = &core->serve->memory;
+    enum core_pressure before = memory->pressure;
+    memory->pressure = level;
+    MYCO_METRIC_SET(core->env->metrics, MEMORY_FULL, level >= CORE_PRESSURE_FULL);
+    if (level == before || !core->swim) return;
+    core_gossip_tell(core); /* now, because primaries write on until they hear it */
+    if (level > before) core_activate_all(core);
+}
+
+static void measure(struct myco_core *core)
+{
+    struct core_memory *memory = &core->serve->memory;
+    struct myco_memory_usage usage;
+    memory->measured_ms = myco_now_ms(core->env);
+    memory->allowance = ALLOWANCE_MIN;
+    if (!core->options.measure_memory(core->options.memory_max, &usage)) return;
+    MYCO_METRIC_SET(core->env->metrics, MEMORY_USED, usage.used);
+    MYCO_METRIC_SET(core->env->metrics, MEMORY_LIMIT, usage.limit);
+    uint64_t reusable = myco_domain_reusable_bytes(core->domain);
+    uint64_t reusable_max = percent_of(usage.limit, REUSABLE_PERCENT_MAX);
+    if (reusable > reusable_max) reusable = reusable_max;
+    usage.used -= reusable < usage.used ? reusable : usage.used;
+    memory->usage = usage;
+
+    uint64_t mark = usage.limit ? percent_of(usage.limit, EVICT_PERCENT) : UINT64_MAX;
+    memory->excess = usage.used > mark ? usage.used - mark : 0;
+    if (!memory->excess) memory->allowance += (int64_t)((mark - usage.used) / ALLOWANCE_SHARE);
+    set_pressure(core, level_of(memory));
+}
+
+void core_memory_written(struct myco_core *core, const struct myco_write *write)
+{
+    struct core_memory *memory = &core->serve->memory;
+    memory->writes++;
+    memory->allowance -= (int64_t)(write->key.size + write->value.size + ENTRY_OVERHEAD);
+    if (memory->allowance < 0 && core->options.measure_memory && core->ready) measure(core);
+}
+
+static void count_data(struct myco_core *core)
+{
+    struct core_memory *memory = &core->serve->memory;
+    memory->counted_ms = myco_now_ms(core->env);
+    memory->data_bytes = memory->cache_bytes = 0;
+    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
+        uint64_t bytes = myco_table_bytes(myco_hypha_table(copy->hypha));
+        memory->data_bytes += bytes;
+        if (myco_hypha_serving(copy->hypha) && core_limits_evicts(copy))
+            memory->cache_bytes += bytes;
+    }
+    MYCO_METRIC_SET(core->env->metrics, DATA_BYTES, memory->data_bytes);
+}
+
+/* The C library keeps freed memory. It is asked to return it when memory is short, and once after
+ * each burst of writes, when the garbage of that burst has been freed. */
+static void trim_if_due(struct myco_core *core, uint64_t now_ms)
+{
+    struct core_memory *memory = &core->serve->memory;
+    if (!core->options.memory_max || now_ms - memory->trimmed_ms < TRIM_MS) return;
+    bool quiet = now_ms - memory->written_ms >= TRIM_MS && !myco_domain_retired(core->domain);
+    bool settled = memory->trim_due && quiet;
+    if (!settled && memory->pressure < CORE_PRESSURE_EVICT) return;
+    core->options.trim_memory();
+    memory->trimmed_ms = now_ms;
+    if (settled) memory->trim_due = false;
+}
+
+void core_memory_tick(struct myco_core *core)
+{
+    struct core_memory *memory = &core->serve->memory;
+    uint64_t now_ms = myco_now_ms(core->env);
+    bool active = !myco_list_empty(&core->copies->active);
+    if (memory->writes != memory->writes_seen) {
+        memory->writes_seen = memory->writes;
+        memory->written_ms = now_ms;
+        memory->trim_due = true;
+    }
+    if (active && now_ms - memory->counted_ms >= COUNT_MS) count_data(core);
+    if (!core->options.measure_memory) return;
+    uint64_t interval_ms = active ? MEASURE_MS : IDLE_MEASURE_MS;
+    if (memory->measured_ms && now_ms - memory->measured_ms < interval_ms) return;
+    trim_if_due(core, now_ms);
+    measure(core);
+    /* Idle caches evict too, although nothing else would wake them. */
+    if (memory->excess && memory->cache_bytes && !active) core_activate_all(core);
+}
+
+/* ── Other nodes ── */
+
+void core_memory_member(
+    struct myco_core *core, const struct myco_member *now, const struct myco_member *was)
+{
+    struct myco_map *peers = &core->serve->memory.peers;
+    struct myco_node_meta meta;
+    uint64_t id = now->id;
+    (void)was;
+    myco_free(myco_map_del(peers, id));
+    if (id == core->identity.id || now->state > MYCO_MEMBER_SUSPECT) return;
+    if (!myco_node_meta_read(now, &meta) || !meta.memory_short) return;
+    struct core_peer_pressure peer = {meta.memory_full ? CORE_PRESSURE_FULL : CORE_PRESSURE_EVICT};
+    myco_map_put(peers, id, myco_memdup(&peer, sizeof peer));
+    core_activate_all(core);
+}
+
+struct highest {
+    enum core_pressure level;
+    uint64_t node;
+};
+
+static void raise_by(const struct myco_map *peers, const struct myco_holder *holders,
+    unsigned count, struct highest *highest)
+{
+    for (unsigned i = 0; i < count; i++) {
+        const struct core_peer_pressure *peer = myco_map_get(peers, holders[i].node);
+        if (peer && peer->level > highest->level)
+            *highest = (struct highest){peer->level, holders[i].node};
+    }
+}
+
+static void raise_by_replicas(const struct core_hypha *copy, struct highest *highest)
+{
+    const struct myco_map *peers = &copy->core->serve->memory.peers;
+    if (!peers->count) return;
+    const struct myco_set *set = myco_hypha_set(copy->hypha);
+    raise_by(peers, set->in_sync, set->in_sync_count, highest);
+    raise_by(peers, set->joining, set->joining_count, highest);
+}
+
+enum core_pressure core_memory_pressure(const struct core_hypha *copy, uint64_t *node)
+{
+    struct highest highest = {copy->core->serve->memory.pressure, copy->core->identity.id};
+    raise_by_replicas(copy, &highest);
+    if (node) *node = highest.node;
+    return highest.level;
+}
+
+uint64_t core_memory_to_evict(const struct core_hypha *copy)
+{
+    const struct core_memory *memory = &copy->core->serve->memory;
+    uint64_t bytes = myco_table_bytes(myco_hypha_table(copy->hypha));
+    uint64_t all = memory->cache_bytes > bytes ? memory->cache_bytes : bytes;
+    struct highest replicas = {CORE_PRESSURE_NONE, 0};
+    if (!bytes) return 0;
+    raise_by_replicas(copy, &replicas);
+    /* Each cache gives up the same fraction of its data. Gossip has no amount, only a level. */
+    uint64_t own = (uint64_t)((double)memory->excess / EXCESS_SHARE * (double)bytes / (double)all);
+    uint64_t others = replicas.level == CORE_PRESSURE_FULL    ? bytes / FULL_PEER_SHARE + 1
+                      : replicas.level == CORE_PRESSURE_EVICT ? bytes / EVICT_PEER_SHARE
+                                                              : 0;
+    return own > others ? own : others;
+}
+
+void core_memory_explain(const struct core_hypha *copy, char *message, size_t size)
+{
+    struct myco_core *core = copy->core;
+    const struct myco_memory_usage *usage = &core->serve->memory.usage;
+    uint64_t node;
+    if (core_memory_pressure(copy, &node) < CORE_PRESSURE_FULL) return;
+    if (node == core->identity.id) {
+        snprintf(message, size,
+            "the node is near its memory limit (%llu of %llu MiB): delete data, or raise %s",
+            (unsigned long long)(usage->used >> MIB_SHIFT),
+            (unsigned long long)(usage->limit >> MIB_SHIFT), usage->source);
+        return;
+    }
+    const struct myco_member *member = myco_swim_get(core->swim, node);
+    snprintf(message, size,
+        "the replica on %s is near its memory limit: delete data, or raise --memory there",
+        member ? member->name : "another node");
+}
+
+void core_memory_close(struct myco_core *core)
+{
+    MYCO_MAP_EACH (struct core_peer_pressure, peer, &core->serve->memory.peers) myco_free(peer);
+    myco_map_free(&core->serve->memory.peers);
+}

@@ -1,0 +1,44 @@
+/* The node's memory usage against its limit, and the pressure that follows from it. */
+#ifndef MYCO_CORE_SERVE_MEMORY_H
+#define MYCO_CORE_SERVE_MEMORY_H
+
+#include "core/internal.h"
+
+/* Each level includes the measures of those before it. */
+enum core_pressure {
+    CORE_PRESSURE_NONE,
+    CORE_PRESSURE_TRACK,   /* Caches record how their entries are used. */
+    CORE_PRESSURE_EVICT,   /* Caches evict. */
+    CORE_PRESSURE_FULL,    /* Other writes that add data are rejected. */
+    CORE_PRESSURE_CRITICAL /* So is the bookkeeping of consumers of Redis streams. */
+};
+
+struct core_memory {
+    struct myco_memory_usage usage; /* `used` excludes free space in slabs */
+    enum core_pressure pressure;
+    uint64_t excess;      /* Bytes above the level at which caches evict. */
+    uint64_t data_bytes;  /* Keys and values of all copies here. */
+    uint64_t cache_bytes; /* The part of them in caches of which this node is the primary. */
+    int64_t allowance;    /* Bytes that may be written before the next measurement. */
+    uint64_t measured_ms, counted_ms, written_ms, trimmed_ms;
+    uint64_t writes, writes_seen; /* The second is the first as of the last tick. */
+    bool trim_due;
+    struct myco_map peers; /* node → struct core_peer_pressure, if it is at least EVICT */
+};
+
+/* Counts a write that is about to be logged, or was applied, and measures when enough were. */
+void core_memory_written(struct myco_core *core, const struct myco_write *write);
+void core_memory_tick(struct myco_core *core);
+/* Records what a member reports in gossip. */
+void core_memory_member(
+    struct myco_core *core, const struct myco_member *now, const struct myco_member *was);
+/* The highest pressure among this node and the nodes that hold the other copies of the shard.
+ * `node` may be NULL; it receives the node that has this pressure. */
+enum core_pressure core_memory_pressure(const struct core_hypha *copy, uint64_t *node);
+/* How many bytes a primary of a cache should evict in one maintenance visit. */
+uint64_t core_memory_to_evict(const struct core_hypha *copy);
+/* Writes why the shard rejects writes. Leaves `message` alone if no node of it is full. */
+void core_memory_explain(const struct core_hypha *copy, char *message, size_t size);
+void core_memory_close(struct myco_core *core);
+
+#endif

@@ -1,0 +1,96 @@
+/* Reads memory usage and limits from /proc, the cgroup file system and getrlimit(). */
+#include "env/memory_limit.h"
+
+#include <limits.h>
+#include <malloc.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#define DEFAULT_PERCENT 90
+
+enum { MAPPED, RESIDENT, SHARED, TEXT, LIBRARIES, DATA, STATM_FIELDS };
+
+static bool read_line(const char *path, char *line, int size)
+{
+    FILE *file = fopen(path, "re");
+    if (!file) return false;
+    bool found = fgets(line, size, file) != NULL;
+    fclose(file);
+    return found;
+}
+
+/* The lowest of `limit` and the limits of `group` and its ancestors. Truncates `group`. */
+static uint64_t lowest_limit(uint64_t limit, const char *mount, char *group, const char *name)
+{
+    for (;;) {
+        char path[PATH_MAX], line[32];
+        int size = snprintf(path, sizeof path, "%s%s/%s", mount, group, name);
+        bool found = size < (int)sizeof path && read_line(path, line, sizeof line);
+        uint64_t value = found ? strtoull(line, NULL, 10) : 0; /* "max" gives 0 */
+        if (value && value < limit) limit = value;
+        char *slash = strrchr(group, '/');
+        if (!slash) return limit;
+        *slash = 0;
+    }
+}
+
+uint64_t myco_memory_cgroup_limit(const char *groups, const char *mount)
+{
+    static const char v1[] = ":memory:", v2[] = "0::";
+    uint64_t limit = UINT64_MAX;
+    char line[PATH_MAX / 2], v1_mount[PATH_MAX / 2];
+    FILE *file = fopen(groups, "re");
+    if (!file) return limit;
+    snprintf(v1_mount, sizeof v1_mount, "%s/memory", mount);
+    while (fgets(line, sizeof line, file)) {
+        line[strcspn(line, "\n")] = 0;
+        char *at = strstr(line, v1);
+        if (at)
+            limit = lowest_limit(limit, v1_mount, at + strlen(v1), "memory.limit_in_bytes");
+        else if (strncmp(line, v2, strlen(v2)) == 0)
+            limit = lowest_limit(limit, mount, line + strlen(v2), "memory.max");
+    }
+    fclose(file);
+    return limit;
+}
+
+uint64_t myco_memory_default_limit(void)
+{
+    uint64_t machine = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
+    uint64_t cgroup = myco_memory_cgroup_limit("/proc/self/cgroup", "/sys/fs/cgroup");
+    return (cgroup < machine ? cgroup : machine) / 100 * DEFAULT_PERCENT;
+}
+
+static void keep_fullest(
+    struct myco_memory_usage *usage, uint64_t used, rlim_t limit, const char *source)
+{
+    if (limit == RLIM_INFINITY || limit == 0) return;
+    if ((double)used / (double)limit > (double)usage->used / (double)usage->limit)
+        *usage = (struct myco_memory_usage){used, limit, source};
+}
+
+bool myco_memory_measure(uint64_t limit, struct myco_memory_usage *usage)
+{
+    char line[160], *at = line;
+    uint64_t bytes[STATM_FIELDS], page = (uint64_t)sysconf(_SC_PAGESIZE);
+    struct rlimit system;
+    if (!read_line("/proc/self/statm", line, sizeof line)) return false;
+    for (int i = 0; i < STATM_FIELDS; i++) bytes[i] = strtoull(at, &at, 10) * page;
+    *usage = (struct myco_memory_usage){bytes[RESIDENT] - bytes[SHARED], limit, "--memory"};
+    if (!limit) return true;
+    if (getrlimit(RLIMIT_AS, &system) == 0)
+        keep_fullest(usage, bytes[MAPPED], system.rlim_cur, "ulimit -v");
+    if (getrlimit(RLIMIT_DATA, &system) == 0)
+        keep_fullest(usage, bytes[DATA], system.rlim_cur, "ulimit -d");
+    return true;
+}
+
+void myco_memory_trim(void)
+{
+#ifdef __GLIBC__
+    malloc_trim(0);
+#endif
+}

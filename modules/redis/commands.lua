@@ -1,6 +1,7 @@
 -- Commands that concern the server, or who its clients are. What reads and writes keys, and all that comes often, is in
 -- C. Each gets the server, the client as it is now, and the arguments, and returns the bytes of its reply.
 
+local categories <const> = require "redis.categories"
 local clients <const> = require "redis.clients"
 local cluster <const> = require "redis.cluster"
 local describe <const> = require "redis.describe"
@@ -49,7 +50,8 @@ local function greet(self, client, words)
   end
   local now <const> = self.server:clients(client.id)
   if self.node.access:is_secured() and not (now and now.user) then return reply.error(UNKNOWN_CLIENT) end
-  if name then self.server:name(client.id, "name", name) end
+  local named <const> = name and clients.setname(self, client, name)
+  if named ~= OK then return named end
 end
 
 function M.hello(self, client, version, ...)
@@ -125,13 +127,11 @@ function acl.users(self, client)
   return self.who:may(client, "read") and reply.strings(names) or reply.error "NOPERM that takes hypha:read:clients"
 end
 
-function acl.cat(self)
-  local names, is_there = {}, {}
-  for _, command in ipairs(self.names) do
-    if not is_there[command.family] then names[#names + 1] = command.family end
-    is_there[command.family] = true
-  end
-  return reply.strings(names)
+function acl.cat(self, _, category, more)
+  if more then return reply.error "ERR wrong number of arguments for 'acl|cat' command" end
+  if not category then return reply.strings(categories.NAMES) end
+  local names <const> = categories.members(self.names, category)
+  return names and reply.strings(names) or reply.error(("ERR Unknown category '%s'"):format(category:sub(1, 128)))
 end
 
 function M.acl(self, client, what, ...)

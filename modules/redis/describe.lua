@@ -1,5 +1,6 @@
 -- COMMAND: what commands there are, as clients and redis-cli ask for it.
 
+local categories <const> = require "redis.categories"
 local reply <const> = require "redis.reply"
 
 local M <const> = {}
@@ -7,8 +8,6 @@ local M <const> = {}
 -- As in names.h.
 local READ <const>, WRITE <const>, FAST <const>, GROWS <const>, EARLY <const> = 1, 2, 4, 8, 64
 local WAITS <const>, NO_SCRIPT <const> = 128, 256
-
-local FAMILIES <const> = { generic = "keyspace", server = "dangerous", transactions = "transaction" }
 
 local function flags_of(command)
   local flags = {}
@@ -26,11 +25,9 @@ local function flags_of(command)
 end
 
 local function categories_of(command)
-  local categories = { reply.text("@" .. (FAMILIES[command.family] or command.family)) }
-  if command.flags & READ ~= 0 then categories[#categories + 1] = reply.text "@read" end
-  if command.flags & WRITE ~= 0 then categories[#categories + 1] = reply.text "@write" end
-  categories[#categories + 1] = reply.text(command.flags & FAST ~= 0 and "@fast" or "@slow")
-  return categories
+  local names <const> = categories.of(command)
+  for i, name in ipairs(names) do names[i] = reply.text("@" .. name) end
+  return names
 end
 
 local function info(command, protocol)
@@ -48,6 +45,21 @@ local function docs(command, protocol)
   })
 end
 
+-- COMMAND LIST [FILTERBY MODULE name | ACLCAT category | PATTERN pattern]
+local function list(self, filterby, kind, argument, more)
+  local is_filter <const> = argument and not more and filterby:lower() == "filterby"
+  if filterby and not is_filter then return reply.error "ERR syntax error" end
+  kind, argument = is_filter and kind:lower() or "pattern", argument or "*"
+  if kind == "module" then return reply.array {} end
+  if kind == "aclcat" then return reply.strings(categories.members(self.names, argument) or {}) end
+  if kind ~= "pattern" then return reply.error "ERR syntax error" end
+  local names = {}
+  for _, command in ipairs(self.names) do
+    if self.native.fits(argument:lower(), command.name) then names[#names + 1] = command.name end
+  end
+  return reply.strings(names)
+end
+
 --- Answers COMMAND.
 ---@param self redis.server
 ---@param protocol integer
@@ -59,6 +71,7 @@ function M.answer(self, protocol, what, ...)
   local by_name, given, items = {}, { ... }, {}
   for _, command in ipairs(names) do by_name[command.name] = command end
   if what == "count" then return reply.integer(#names) end
+  if what == "list" then return list(self, ...) end
   if what == "getkeys" then
     if not by_name[(given[1] or ""):lower()] then return reply.error "ERR Invalid command specified" end
     local keys <const> = self.native.keys(...)
@@ -66,15 +79,13 @@ function M.answer(self, protocol, what, ...)
     return keys[1] and reply.strings(keys) or reply.error "ERR The command has no key arguments"
   end
   local chosen = names ---@type (table|false)[]
-  if given[1] and what ~= "list" then
+  if given[1] then
     chosen = {}
     for i, name in ipairs(given) do chosen[i] = by_name[name:lower()] or false end
   end
   for _, command in ipairs(chosen) do
     if what == "docs" then
       if command then items[#items + 1], items[#items + 2] = reply.bytes(command.name), docs(command, protocol) end
-    elseif what == "list" then
-      items[#items + 1] = reply.bytes(command.name)
     elseif what == "info" or not what then
       items[#items + 1] = command and info(command, protocol) or reply.null(protocol)
     else

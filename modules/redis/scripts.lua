@@ -5,6 +5,8 @@ local reply <const> = require "redis.reply"
 local shelves <const> = require "redis.shelves"
 
 local OK <const> = reply.text "OK"
+local NO_SCRIPT <const> = reply.error "NOSCRIPT No matching script."
+local SHA_SIZE <const> = 40
 
 local function load(self, _, source)
   local shelf <const>, failure = shelves.open(self, shelves.SCRIPTS)
@@ -20,6 +22,14 @@ local function exists(self, _, ...)
     if found[i]:find "^%-" then return found[i] end
   end
   return reply.array(found)
+end
+
+local function show(self, _, sha)
+  if #sha ~= SHA_SIZE then return NO_SCRIPT end
+  local shelf <const>, failure = shelves.open(self, shelves.SCRIPTS)
+  if not shelf then return failure end
+  local source <const> = shelves.run(shelf, false, { "get", sha:lower() })
+  return source == reply.null(2) and NO_SCRIPT or source
 end
 
 -- The error, or nothing.
@@ -58,6 +68,7 @@ return {
       flush = { answer = flush, doc = " [ASYNC|SYNC]: forgets all scripts" },
       kill = shelves.KILL,
       load = { min = 1, max = 1, answer = load, doc = " <script>: keeps it for EVALSHA, and returns its SHA1" },
+      show = { min = 1, max = 1, answer = show, doc = " <sha1>: returns the source of a script" },
     }),
     ["function"] = shelves.command("function", functions),
   },

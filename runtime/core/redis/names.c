@@ -110,6 +110,21 @@ static struct redis_keys fixed_keys(const struct redis_name *name, uint32_t coun
     return (struct redis_keys){first, ((uint32_t)last - first) / step + 1, step};
 }
 
+/* Returns the argument that SORT or GEORADIUS stores to, or 0. The options begin at `at`. As in the
+ * commands themselves, the last STORE counts, and the value of an option is not an option. */
+static uint32_t store_target(const struct myco_slice *arguments, uint32_t at, uint32_t count)
+{
+    uint32_t target = 0;
+    for (; at + 1 < count; at++) {
+        struct myco_slice word = arguments[at];
+        if (redis_is_word(word, "store") || redis_is_word(word, "storedist"))
+            target = ++at;
+        else if (redis_is_word(word, "by") || redis_is_word(word, "get"))
+            at++;
+    }
+    return target;
+}
+
 struct redis_keys redis_keys_of(
     enum redis_command command, const struct myco_slice *arguments, uint32_t count)
 {
@@ -122,9 +137,10 @@ struct redis_keys redis_keys_of(
         if (!myco_resp_number(arguments[at], &said) || said < 0 || said >= count - at) return fixed;
         return (struct redis_keys){at + 1, (uint32_t)said, 1, fixed.first};
     }
+    if (fixed.count)
+        return (struct redis_keys){fixed.first, 1, 1, store_target(arguments, at, count)};
     while (at + 1 < count && !redis_is_word(arguments[at], moving->word)) at++;
     if (at + 1 >= count) return fixed;
-    if (fixed.count) return (struct redis_keys){fixed.first, 1, 1, at + 1};
     return (struct redis_keys){at + 1, (count - at - 1) / 2, 1};
 }
 

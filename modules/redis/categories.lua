@@ -1,0 +1,65 @@
+-- The ACL categories of commands, for COMMAND INFO, COMMAND LIST FILTERBY ACLCAT and ACL CAT. They are descriptive:
+-- permissions come from the node's roles.
+
+local M <const> = {}
+
+-- The flags of runtime/core/redis/names.h.
+local READ <const>, WRITE <const>, FAST <const>, WAITS <const> = 1, 2, 4, 128
+
+--- All categories, in the order of Redis.
+M.NAMES = {
+  "keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo", "stream",
+  "pubsub", "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting",
+}
+
+-- The families whose category has another name. The commands of `server` and `cluster` have no common category.
+local OF_FAMILY <const> = {
+  generic = "keyspace", sorted_set = "sortedset", transactions = "transaction", server = false, cluster = false,
+}
+
+-- The commands whose categories do not follow from their family.
+local OF_COMMAND <const> = {
+  acl = { "admin", "dangerous" }, config = { "admin", "dangerous" }, module = { "admin", "dangerous" },
+  info = { "dangerous" }, dbsize = { "keyspace" }, keys = { "keyspace", "dangerous" },
+  flushall = { "keyspace", "dangerous" }, flushdb = { "keyspace", "dangerous" },
+  sort = { "set", "sortedset", "list", "dangerous" }, sort_ro = { "set", "sortedset", "list", "dangerous" },
+  asking = { "connection" }, readonly = { "connection" }, readwrite = { "connection" }, command = { "connection" },
+  wait = { "connection", "blocking" },
+}
+
+--- Returns the categories of a command.
+---@param command table an entry of the server's `names`
+---@return string[]
+function M.of(command)
+  local family = OF_FAMILY[command.family]
+  if family == nil then family = command.family end
+  local found = { table.unpack(OF_COMMAND[command.name] or { family or nil }) }
+  if command.flags & READ ~= 0 then found[#found + 1] = "read" end
+  if command.flags & WRITE ~= 0 then found[#found + 1] = "write" end
+  if command.flags & WAITS ~= 0 then found[#found + 1] = "blocking" end
+  found[#found + 1] = command.flags & FAST ~= 0 and "fast" or "slow"
+  return found
+end
+
+local function contains(list, wanted)
+  for _, item in ipairs(list) do
+    if item == wanted then return true end
+  end
+  return false
+end
+
+--- Returns the names of the commands in a category, or nil if the category does not exist.
+---@param commands table[] the server's `names`
+---@param category string in any case
+---@return string[]?
+function M.members(commands, category)
+  category = category:lower()
+  if not contains(M.NAMES, category) then return nil end
+  local names = {}
+  for _, command in ipairs(commands) do
+    if contains(M.of(command), category) then names[#names + 1] = command.name end
+  end
+  return names
+end
+
+return M

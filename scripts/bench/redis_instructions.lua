@@ -1,0 +1,136 @@
+-- Counts the instructions of a node per Redis command, under callgrind: redis_instructions.lua --check|--record
+--
+-- One client sends a fixed sequence of commands, so the counts do not depend on the speed of the machine. Timers do, so
+-- callgrind does not count inside them. Each count is the lowest of several samples, which drops one-time costs.
+-- A long run continues in timers too, so each workload must stay below INLINE_WORK of runtime/core/redis/run.c.
+
+package.path = "./?.lua;scripts/bench/?.lua;" .. package.path
+
+local helper <const> = require "spec.support.helper"
+local resp <const> = require "spec.support.resp"
+local servers <const> = require "redis_server"
+local workloads <const> = require "redis_workloads"
+
+local RECORDED <const> = "scripts/bench/redis_instructions.txt"
+local TOLERANCE <const> = 1.15 -- for other versions of the compiler and the libraries, and for random hash seeds
+local SAMPLES <const>, PIPELINE <const>, KEYS <const> = 3, 16, 1000
+
+-- Callgrind writes its counters to a new file whenever the node enters the function of LCS, which no workload uses.
+local function callgrind(folder)
+  return {
+    "valgrind", "--tool=callgrind", "--callgrind-out-file=" .. folder .. "/counts", "--dump-before=redis_do_lcs",
+    "--toggle-collect=run_timers", "--collect-atstart=yes", "--dump-line=no",
+  }
+end
+
+local Counter <const> = {}
+Counter.__index = Counter
+
+function Counter:__close() self.server:__close() end
+
+local function start(kind)
+  -- A node under callgrind is too slow for the default lease.
+  return setmetatable({ server = servers.node(kind, { wrapper = callgrind, lease = "10s" }), dumps = 0 }, Counter)
+end
+
+-- Returns the instructions since the previous call.
+function Counter:take()
+  self.server:ask("lcs", "no-key", "no-key")
+  self.dumps = self.dumps + 1
+  local file <close> = assert(io.open(("%s/counts.%d"):format(self.server.folder, self.dumps)))
+  return tonumber((assert(file:read("a"):match "\ntotals: (%d+)", "callgrind wrote no total")))
+end
+
+-- Returns the instructions per command of `run`, which returns its number of commands. `prepare` is not counted.
+function Counter:lowest(run, prepare)
+  local lowest = math.maxinteger
+  self:take()
+  for _ = 1, SAMPLES do
+    if prepare then
+      prepare()
+      self:take()
+    end
+    local commands <const> = run()
+    lowest = math.min(lowest, self:take() // commands)
+  end
+  return lowest
+end
+
+local function random_key() return ("%012d"):format(math.random(KEYS)) end
+
+function Counter:pipelined(workload, batches)
+  local client <const>, template <const> = self.server.client, resp.command(workload.words)
+  math.randomseed(1)
+  return self:lowest(function()
+    for _ = 1, batches do
+      client:send((template:rep(PIPELINE):gsub(workloads.RANDOM, random_key)))
+      for _ = 1, PIPELINE do
+        local reply <const> = client:read()
+        assert(not reply:find "^%-", reply)
+      end
+    end
+    return batches * PIPELINE
+  end)
+end
+
+local function count_cache(found)
+  local counter <close> = start "cache"
+  local server <const> = counter.server
+  for _, workload in ipairs(workloads.COMMANDS) do found(workload.name, counter:pipelined(workload, 25)) end
+  server:ask(table.unpack(workloads.CREATE_LARGE_STRING))
+  for _, workload in ipairs(workloads.LARGE_STRING) do
+    found(workload.name .. ", 1 MB", counter:pipelined(workload, 1))
+  end
+  for _, members in ipairs { 100, 2000 } do
+    workloads.create_sorted_set(server, "large", members)
+    found(("RENAME, %d members"):format(members), counter:lowest(function()
+      server:ask("rename", "large", "renamed")
+      server:ask("rename", "renamed", "large")
+      return 2
+    end))
+  end
+  found("ZREMRANGEBYSCORE, 2800 members", counter:lowest(function()
+    assert(server:ask("zremrangebyscore", "large", 101, 2900) == ":2800")
+    return 1
+  end, function() workloads.create_sorted_set(server, "large", 3000) end))
+end
+
+local function count_durable(found)
+  local counter <close> = start "durable"
+  for _, name in ipairs { "SET", "HSET", "LPUSH", "ZADD", "XADD", "EVAL" } do
+    found(name .. ", durable", counter:pipelined(workloads.named(name), 15))
+  end
+end
+
+local function count_all(found)
+  count_cache(found)
+  count_durable(found)
+end
+
+local function record()
+  local lines = { "# Instructions per command. `scripts/bench/redis --record` writes this file.\n" }
+  count_all(function(name, count)
+    lines[#lines + 1] = ("%-32s %10d\n"):format(name, count)
+    io.write(lines[#lines])
+  end)
+  helper.write(RECORDED, table.concat(lines))
+  return true
+end
+
+local function check()
+  local recorded, is_ok = {}, true
+  for line in io.lines(RECORDED) do
+    local name <const>, count <const> = line:match "^([^#].-) +(%d+)$"
+    if name then recorded[name] = tonumber(count) end
+  end
+  count_all(function(name, count)
+    local limit <const> = math.floor(assert(recorded[name], name .. " has no recorded count") * TOLERANCE)
+    print(("%s - %s: %d instructions per command (recorded: %d, limit: %d)"):format(count <= limit and "ok" or "not ok",
+      name, count, recorded[name], limit))
+    is_ok = is_ok and count <= limit
+  end)
+  return is_ok
+end
+
+io.stdout:setvbuf "line"
+os.exit((arg[1] == "--record" and record or check)())

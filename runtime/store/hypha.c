@@ -12,7 +12,6 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "store/table_look.h"
 
 static size_t or_default(size_t value, size_t otherwise)
 {
@@ -44,6 +43,7 @@ static void stop_serving(struct myco_hypha *hypha)
 static void step_down(struct myco_hypha *hypha)
 {
     stop_serving(hypha); /* who is answered now may write again at once */
+    myco__large_fail(hypha, MYCO_EUNAVAILABLE);
     myco__hypha_answer_lost(hypha);
     myco__fences_forget_pending(hypha);
     myco__pending_free(hypha);
@@ -62,6 +62,7 @@ void myco_hypha_free(struct myco_hypha *hypha)
     myco_image_free(hypha->restoring);
     myco_buf_free(&hypha->restore_part);
     myco__images_void(hypha);
+    myco__hypha_apply_abandon(hypha);
     myco__log_free(&hypha->log);
     myco__fences_free(&hypha->fences);
     myco_table_free(hypha->table);
@@ -70,74 +71,10 @@ void myco_hypha_free(struct myco_hypha *hypha)
 
 /* ── Settling ──────────────────────────────────────────────────────────────────────────────── */
 
-/* The parts of a record that are applied next. */
-struct coming {
-    uint64_t hashes[MYCO_TABLE_FETCH_MAX];
-    size_t count, at;
-};
-
-static void approach(
-    const struct myco_table *table, const struct myco__record *record, struct coming *coming)
-{
-    if (coming->at == coming->count) {
-        coming->at = coming->count = 0;
-        for (uint32_t i = record->applied_parts;
-             i < record->part_count && coming->count < MYCO_TABLE_FETCH_MAX; i++)
-            coming->hashes[coming->count++] = record->parts[i].hash;
-    }
-    myco_table_approach(table, coming->hashes, coming->count, coming->at++);
-}
-
-/* What of a group went into the table before there was no memory stays there. */
-static int apply_one(struct myco_hypha *hypha, struct myco__record *record)
-{
-    struct coming coming;
-    coming.at = coming.count = 0;
-    int rc = record->write.fence.size > 0 ? myco__fence_apply(hypha, record) : 0;
-    if (record->part_count > 1 && hypha->effects.closed != NULL)
-        hypha->effects.closed(hypha->effects.data);
-    for (; record->applied_parts < record->part_count && rc == 0;
-         record->applied_parts += rc == 0) {
-        struct myco__part *part = &record->parts[record->applied_parts];
-        const struct myco_write *write = part->write;
-        approach(hypha->table, record, &coming);
-        myco__images_keep(hypha, write->key);
-        if (write->op == MYCO_OP_PUT) {
-            rc = myco_table_put(
-                hypha->table, write->key, write->value, record->offset, write->expires_ms, NULL);
-        } else if (write->op == MYCO_OP_EDIT) {
-            rc = myco__edit_apply(hypha, record, part);
-        } else {
-            myco_table_del(hypha->table, write->key);
-        }
-    }
-    return rc;
-}
-
-/* No memory for the table: the rest waits for the next tick. */
-void myco__hypha_apply(struct myco_hypha *hypha)
-{
-    struct myco__log *log = &hypha->log;
-    struct myco__record *record;
-    while ((record = myco__log_unapplied(log)) != NULL && record->offset <= log->commit) {
-        if (apply_one(hypha, record) != 0) return;
-        myco__pending_remove(hypha, record);
-        myco__log_applied(log);
-        bool live = hypha->epoch > 0; /* not while it recovers */
-        for (uint32_t i = 0; i < record->part_count && live; i++) {
-            hypha->effects.committed(record->epoch, record->offset, record->parts[i].write,
-                record->time_ms, hypha->effects.data);
-        }
-        myco__hypha_answer_record(hypha, record);
-    }
-    size_t keep_size = hypha->options.pending_size_max;
-    if (myco_hypha_copying(hypha, NULL, 0) > 0) keep_size *= MYCO__KEEP_FACTOR;
-    myco__log_trim(log, myco__hypha_members_need(hypha), hypha->options.tail_size_max, keep_size);
-}
-
 void myco__hypha_settle(struct myco_hypha *hypha)
 {
     if (hypha->role == MYCO__ROLE_PRIMARY) {
+        myco__large_pump(hypha);
         myco__hypha_members_commit(hypha);
         for (size_t i = 0; i < hypha->member_count; i++) {
             myco__member_pump(hypha, hypha->members[i]);
@@ -196,7 +133,7 @@ static void begin_epoch(struct myco_hypha *hypha)
     if (hypha->restoring != NULL) return;
     if (may_lack_records(hypha)) offset += MYCO__SKIP;
     if (offset < hypha->set.floor) offset = hypha->set.floor;
-    if (myco__hypha_append(hypha, &noop, offset, NULL) != 0) return;
+    if (myco__hypha_append(hypha, &noop, NULL, offset, NULL) != 0) return;
     hypha->noop = offset;
     hypha->recovered = false;
 }
@@ -274,6 +211,7 @@ static void take_role(struct myco_hypha *hypha, bool fresh)
         if (!fresh) return;
         hypha->noop = 0;
         stop_serving(hypha);
+        myco__large_fail(hypha, MYCO_EUNAVAILABLE);
         begin_epoch(hypha);
         return;
     }
@@ -430,7 +368,7 @@ void myco_hypha_lock(struct myco_hypha *hypha, bool locked)
 
 bool myco_hypha_locked(const struct myco_hypha *hypha)
 {
-    return hypha->locked;
+    return hypha->locked || hypha->log.large_size > 0;
 }
 
 void myco_hypha_seal(struct myco_hypha *hypha)
@@ -445,7 +383,7 @@ void myco_hypha_unseal(struct myco_hypha *hypha)
 
 bool myco_hypha_caught_up(const struct myco_hypha *hypha)
 {
-    return hypha->caught_up;
+    return hypha->caught_up && !hypha->applying.partial;
 }
 
 bool myco_hypha_sealed(const struct myco_hypha *hypha)
@@ -462,7 +400,8 @@ bool myco_hypha_sealed_clean(const struct myco_hypha *hypha)
 
 bool myco_hypha_serving(const struct myco_hypha *hypha)
 {
-    return hypha->role == MYCO__ROLE_PRIMARY && hypha->serving && hypha->restoring == NULL;
+    return hypha->role == MYCO__ROLE_PRIMARY && hypha->serving && hypha->restoring == NULL &&
+           !hypha->applying.partial;
 }
 
 struct myco_table *myco_hypha_table(const struct myco_hypha *hypha)

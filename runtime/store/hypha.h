@@ -34,6 +34,9 @@
 /* … of one that only members with the feature `redis` take. Each write beyond MYCO_GROUP_MAX counts
  * 17 bytes besides its key and value. */
 #define MYCO_LARGE_GROUP_MAX 65536
+/* Limits of a large write, which takes several records: keys, and bytes of keys and values. */
+#define MYCO_LARGE_WRITE_KEYS_MAX (1u << 21)
+#define MYCO_LARGE_WRITE_SIZE_MAX ((size_t)1 << 30)
 
 /* What an acknowledgement means. */
 enum myco_level {
@@ -67,6 +70,19 @@ enum myco_op {
     MYCO_OP_EDIT,  /* of a container: the value is edits (store/container.h) */
 };
 
+/* The state from which a caller computed its writes. An EDIT whose starting value has been changed
+ * or has expired since then is not logged: the write returns EUNAVAILABLE. */
+struct myco_view {
+    uint64_t offset; /* myco_hypha_offset(), in the same event-loop iteration as the write */
+    uint64_t now_ms; /* the log time by which the caller judged expiry */
+    /* All members have the feature `large_writes`, and no key is written twice. A group may then
+     * have up to MYCO_LARGE_WRITE_KEYS_MAX writes and MYCO_LARGE_WRITE_SIZE_MAX bytes. One that
+     * needs several records takes no fence, and its keys get different versions. Until it is
+     * applied, myco_hypha_locked() is true. It can complete with ETOOBIG, ENOMEM or an error of the
+     * journal, and then did not happen. */
+    bool large;
+};
+
 /* A write as asked of the primary. Borrowed. */
 struct myco_write {
     enum myco_op op;
@@ -85,9 +101,10 @@ struct myco_write {
      * higher one that the hypha saw was somebody's own making, from before, and counts no more. */
     uint64_t fence_limit;
     /* The result of an EDIT, if the caller has already applied it to the key's latest value. NULL
-     * with has_edited means that the container becomes empty. */
+     * with has_edited means that the container becomes empty. Used only with a view. */
     const struct myco_container *edited;
     bool has_edited;
+    const struct myco_view *view; /* optional; that of a group's first write counts for all */
 };
 
 enum myco_propose { MYCO_PROPOSE_SHRINK, MYCO_PROPOSE_EXPAND };
@@ -153,7 +170,7 @@ int myco_hypha_load_record(struct myco_hypha *hypha, uint64_t offset, uint8_t ki
 void myco_hypha_save(struct myco_hypha *hypha, struct myco_buf *out);
 /* The same a bit at a time, as it is now, while writes go on (hypha_image.c). begin appends the
  * beginning, read some `size` bytes more, until it is whole. ECANCELED: the table was replaced;
- * ENOMEM. While a copy is being taken in there is nothing to save: NULL. */
+ * ENOMEM. NULL while a copy is being received, or a large write is partly in the table. */
 struct myco_image;
 struct myco_image *myco_hypha_save_begin(struct myco_hypha *hypha, struct myco_buf *out);
 int myco_image_read(struct myco_image *image, size_t size, struct myco_buf *out, bool *whole);

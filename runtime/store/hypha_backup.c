@@ -3,7 +3,7 @@
  * It follows the newest epoch that it has heard of, from consensus or from that epoch's primary
  * itself, and refuses older ones; so from then on the old primary can't commit anything: it needs
  * every member. It cuts its log only after a HELLO and a START of the primary that it follows, and
- * never below what it applied. Records are appended strictly in order; whatever does not fit (a
+ * never below its commit index. Records are appended strictly in order; whatever does not fit (a
  * gap, no memory, a full journal) ends the session, and asks for the next. */
 #include "store/hypha_internal.h"
 
@@ -38,11 +38,11 @@ static bool send_end(struct myco_hypha *hypha)
     uint16_t count = 0;
     while (count < log->epoch_count && count < MYCO__EPOCHS_SENT_MAX) {
         count++;
-        if (log->epochs[log->epoch_count - count].first <= log->applied) break;
+        if (log->epochs[log->epoch_count - count].first <= log->commit) break;
     }
     struct myco_buf payload = {0};
     head(hypha, MYCO__END, &payload);
-    myco_buf_u64(&payload, log->applied);
+    myco_buf_u64(&payload, log->commit);
     myco_buf_u16(&payload, count);
     for (uint16_t i = 1; i <= count; i++) {
         const struct myco__epoch *epoch = &log->epochs[log->epoch_count - i];
@@ -78,9 +78,19 @@ static bool send_ask(struct myco_hypha *hypha)
     return send_to(hypha, hypha->leader, &payload);
 }
 
+static void note_caught_up(struct myco_hypha *hypha)
+{
+    const struct myco__log *log = &hypha->log;
+    if (hypha->caught_up || hypha->told_epoch == 0) return;
+    /* before it serves, a primary may not know what its predecessors committed */
+    bool served = myco__log_epoch_at(log, log->applied) == hypha->told_epoch;
+    hypha->caught_up = served && log->applied >= hypha->told_commit;
+}
+
 /* What can't be sent now stays owed, until the next event or tick. */
 void myco__backup_settle(struct myco_hypha *hypha)
 {
+    note_caught_up(hypha);
     if (hypha->leader == 0) return;
     if (hypha->end_owed && send_end(hypha)) hypha->end_owed = false;
     if (hypha->end_owed) return;
@@ -148,7 +158,7 @@ static void receive_start(struct myco_hypha *hypha, struct myco_reader *reader)
 {
     const struct myco__log *log = &hypha->log;
     uint64_t epoch = myco_read_u64(reader), offset = myco_read_u64(reader);
-    bool right = myco_read_done(reader) && offset <= log->last && offset >= log->applied;
+    bool right = myco_read_done(reader) && offset <= log->last && offset >= log->commit;
     if (!right || myco__log_epoch_at(log, offset) != epoch) {
         myco__hypha_drop(hypha);
         ask(hypha);
@@ -168,7 +178,9 @@ static int append(struct myco_hypha *hypha, struct myco_slice bytes, uint64_t ep
 {
     struct myco__log *log = &hypha->log;
     bool memory = hypha->options.level == MYCO_LEVEL_MEMORY;
-    if (log->pending_size > 4 * hypha->options.pending_size_max) return MYCO_EFULL;
+    if (log->pending_size - log->large_size > 4 * hypha->options.pending_size_max ||
+        log->large_size / 2 > MYCO_LARGE_WRITE_SIZE_MAX)
+        return MYCO_EFULL;
     struct myco__record *record = NULL;
     int rc = myco__hypha_record_read(bytes, &record);
     if (rc != 0) return rc;
@@ -205,11 +217,10 @@ static void receive_append(struct myco_hypha *hypha, uint64_t epoch, struct myco
         ask(hypha);
         return;
     }
-    if (commit > log->commit) log->commit = commit < log->last ? commit : log->last;
+    myco__log_commit(log, commit);
     myco__hypha_apply(hypha);
-    /* before it serves, a primary may not know what its predecessors committed */
-    bool served = myco__log_epoch_at(log, log->applied) == epoch;
-    hypha->caught_up = hypha->caught_up || (served && log->applied >= commit);
+    hypha->told_epoch = epoch;
+    hypha->told_commit = commit;
     if (count > 0 && hypha->options.level != MYCO_LEVEL_DISK) hypha->ack_owed = true;
 }
 

@@ -8,6 +8,8 @@
  *     The value of a group: u32 n │ n × (u64 expires_ms │ u8 op │ slice key │ slice value); no key
  *     stands twice. Of an edit: store/container.c.
  *
+ *     A group with the flag MORE or FOLLOWS in op is a part of a large write: hypha_large.c.
+ *
  *     `commit` is how far the primary had committed when it made the record: who reads its journal
  *     may apply up to there. A slice is its u32 size, then its bytes.
  *
@@ -16,7 +18,7 @@
  *     u8 kind │ u64 generation of the sender │ u64 epoch │ u64 session │ body
  *
  *   HELLO   p→m  u64 generation of the member meant      "where does your log end?"; a new session
- *   END     m→p  u64 applied │ u16 n │ n × (u64 epoch │ u64 first │ u64 last), newest first
+ *   END     m→p  u64 commit │ u16 n │ n × (u64 epoch │ u64 first │ u64 last), newest first
  *   START   p→m  u64 epoch │ u64 offset                  "cut what is above; records follow"
  *   APPEND  p→m  u64 previous │ u64 commit │ u32 n │ n × slice record
  *   ACK     m→p  u64 received │ u64 durable
@@ -37,6 +39,9 @@
 #define RECORD_FIXED   (5u * 8 + 1 + 4 + 4)
 #define FENCE_FIXED    (4u + 8)
 #define FENCED         0x80 /* in op */
+#define MORE           0x40 /* in op */
+#define FOLLOWS        0x20 /* in op */
+#define OP_AT          (5u * 8)
 #define PART_FIXED     (8u + 1 + 4 + 4)
 #define GROUP_SIZE_MAX (4u + MYCO_GROUP_MAX * PART_FIXED + MYCO_VALUE_SIZE_MAX)
 
@@ -150,6 +155,7 @@ static int group_parse(struct myco__record *record)
         writes[i].value = myco_read_slice(&reader);
         if (reader.bad || !change_is_right(&writes[i])) return MYCO_EPROTO;
         record->parts[i] = part_of(record, &writes[i]);
+        record->has_edits |= writes[i].op == MYCO_OP_EDIT;
     }
     record->part_count = count;
     return myco_read_done(&reader) ? 0 : MYCO_EPROTO;
@@ -158,6 +164,7 @@ static int group_parse(struct myco__record *record)
 static int parts_make(struct myco__record *record)
 {
     if (record->write.op == MYCO_OP_GROUP) return group_parse(record);
+    record->has_edits = record->write.op == MYCO_OP_EDIT;
     record->own = part_of(record, &record->write);
     record->part_count = record->write.op != MYCO_OP_NOOP;
     return 0;
@@ -183,6 +190,11 @@ static int record_parse(struct myco__record *record)
         if (memchr(record->write.fence.data, 0, size) != NULL) return MYCO_EPROTO;
         op &= (uint8_t)~FENCED;
     }
+    record->more = op & MORE;
+    record->follows = op & FOLLOWS;
+    op &= (uint8_t) ~(MORE | FOLLOWS);
+    if (myco__is_large(record) && (op != MYCO_OP_GROUP || record->write.fence.size > 0))
+        return MYCO_EPROTO;
     if (!myco_read_done(&reader) || op > MYCO_OP_EDIT) return MYCO_EPROTO;
     record->write.op = (enum myco_op)op;
     bool keyed = op != MYCO_OP_NOOP && op != MYCO_OP_GROUP;
@@ -226,6 +238,13 @@ struct myco__record *myco__hypha_record_new(const struct myco_write *write, uint
     return NULL;
 }
 
+void myco__hypha_record_link(struct myco__record *record, bool follows, bool more)
+{
+    record->follows = follows;
+    record->more = more;
+    record->bytes[OP_AT] |= (follows ? FOLLOWS : 0) | (more ? MORE : 0);
+}
+
 int myco__hypha_record_read(struct myco_slice bytes, struct myco__record **given)
 {
     if (bytes.size < RECORD_FIXED) return MYCO_EPROTO;
@@ -249,6 +268,7 @@ bool myco__hypha_record_follows(const struct myco__log *log, const struct myco__
     uint64_t epoch = myco__log_last_epoch(log);
     if (record->epoch < epoch) return false;
     if (record->epoch > epoch && record->write.op != MYCO_OP_NOOP) return false;
+    if (record->write.op != MYCO_OP_NOOP && record->follows != myco__log_is_open(log)) return false;
     if (record->offset == log->last + 1) return true;
     return record->epoch > epoch && record->offset > log->last;
 }

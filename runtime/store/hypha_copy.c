@@ -33,6 +33,7 @@ void myco__copy_begin(struct myco_hypha *hypha, struct myco__member *member)
 static bool make_piece(struct myco_hypha *hypha, struct myco__member *member)
 {
     size_t room = MYCO__PIECE_SIZE_MAX;
+    if (member->image == NULL && hypha->applying.partial) return false;
     /* writes, or even the service, wait for one that is in sync: it gets all that it takes */
     if (hypha->effects.copy_room && !member->in_sync)
         room = hypha->effects.copy_room(hypha->effects.data);

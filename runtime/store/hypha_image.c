@@ -59,6 +59,7 @@ struct myco_image *myco__image_new(struct myco_hypha *hypha, bool tail)
     image->typed = myco_table_contained(hypha->table);
     myco__state_write_head(hypha, image->items_left, count, &image->ready);
     write_tail(log, count, &image->tail);
+    if (hypha->applying.partial) image->ready.failed = true; /* the table matches no offset */
     myco_list_append(&hypha->images, &image->link);
     return image;
 }

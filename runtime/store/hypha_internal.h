@@ -5,6 +5,8 @@
  *     hypha_codec.c     records and messages as bytes
  *     hypha_fence.c     the highest epoch seen of each name
  *     hypha_write.c     a write: judged, appended, answered
+ *     hypha_large.c     a write that takes several records
+ *     hypha_apply.c     committed records into the table, in steps
  *     hypha_pending.c   the latest write of each key that is not committed
  *     hypha_edit.c      edits of containers: computed, applied
  *     hypha_members.c   primary: who holds a copy, what they acknowledged, what is proposed
@@ -63,7 +65,9 @@ struct myco__part {
     const struct myco_write *write; /* key and value point into the record's bytes */
     uint64_t hash;                  /* of the key */
     bool indexed;
-    struct myco_container *next; /* of an edit, when the record is edited; NULL: nothing is left */
+    bool prepared;   /* an edit whose result is in `next` */
+    bool superseded; /* its edits continue in the next record, whose part has the result */
+    struct myco_container *next; /* held; NULL: nothing is left */
 };
 
 struct myco__record {
@@ -71,13 +75,21 @@ struct myco__record {
     uint64_t epoch, offset, time_ms, commit;
     uint64_t token;
     bool wanted; /* somebody waits for `token` */
-    bool edited; /* at its primary: its edits are computed, and the next ones go on from there */
+    bool has_edits;
+    bool more, follows; /* of a large write: the next record continues it; it continues the last */
+    bool aborted;       /* of a large write that was interrupted; set when it is applied */
+    struct myco__chunks *chunks; /* set while any part is prepared */
     uint32_t part_count, applied_parts;
     struct myco__part *parts, own; /* `own`, or of a group: allocated, with their writes behind */
     struct myco__answer *answers;  /* refused because of this record: said once it is committed */
     size_t size;
     uint8_t bytes[]; /* as in the journal and in messages */
 };
+
+static inline bool myco__is_large(const struct myco__record *record)
+{
+    return record->more || record->follows;
+}
 
 /* Records of one epoch: all were made by its primary, so that two logs that both have the epoch
  * agree up to where the shorter one's part of it ends. */
@@ -105,11 +117,13 @@ struct myco__mark { /* once `sequence` is durable, the log is, up to `offset` */
  *   ─────────────┼───────────────────────────┼──────────────────┐
  *              base                       applied             last    offsets: each names a record
  *
- * `applied` trails `commit` only while there is no memory for the table. */
+ * `applied` trails `commit` between the steps of hypha_apply.c, and while there is no memory for the
+ * table. Neither rests inside a large write. */
 struct myco__log {
     struct myco__record **ring;
     size_t ring_size, head, count, applied_count;
     size_t applied_size, pending_size; /* bytes of the records in memory */
+    size_t large_size;                 /* the share of large writes in pending_size */
     uint64_t base, applied, commit, last;
     uint64_t time_ms; /* of the last record: time never goes back */
     struct myco__epoch *epochs;
@@ -170,6 +184,16 @@ struct myco__staging {
     bool headed, typed; /* the head was read; items say what they are */
 };
 
+/* Progress in the first unapplied record, or in the records of the first unapplied large write. */
+struct myco__applying {
+    size_t length, prepared, published; /* records; length 0: not started */
+    bool partial;                       /* the table has only a part of a large write */
+    bool is_editing;                    /* `editing` is that of the first unprepared part */
+    bool yielded;                       /* `deferred` resumes the work */
+    struct myco__editing editing;
+    struct myco_deferred deferred;
+};
+
 enum myco__role { MYCO__ROLE_NONE, MYCO__ROLE_BACKUP, MYCO__ROLE_PRIMARY };
 
 struct myco_hypha {
@@ -179,6 +203,7 @@ struct myco_hypha {
     struct myco_table *table; /* stored and loaded atomically */
     struct myco__log log;
     uint64_t kept_ms; /* what the log's time is ahead of myco_hypha_slow_ms(), at least */
+    struct myco__applying applying;
     struct myco__fences fences;
     struct myco_set set;
     uint64_t epoch;   /* the newest heard of: the set's, or a primary's message */
@@ -202,9 +227,11 @@ struct myco_hypha {
     uint64_t session;                        /* the last one begun */
     struct myco__part **index;               /* the latest pending change of a key */
     size_t index_size, index_count;
-    size_t unindexed_count; /* the last records of the log: pending, and not in it yet */
+    size_t unindexed_count;    /* the last records of the log: pending, and not in it yet */
+    struct myco__large *large; /* the large write that is being appended */
 
     /* as backup */
+    uint64_t told_epoch, told_commit;   /* of the last APPEND */
     uint64_t leader, leader_generation; /* of `epoch`; 0: not known */
     uint64_t leader_session;
     bool matched;   /* the cut was made: records may follow */
@@ -225,15 +252,29 @@ struct myco_hypha {
 void myco__hypha_settle(
     struct myco_hypha *hypha); /* performs what is owed: messages, then answers */
 void myco__hypha_settle_later(
-    struct myco_hypha *hypha);                    /* the same, after the present call returned */
-void myco__hypha_apply(struct myco_hypha *hypha); /* up to the commit */
+    struct myco_hypha *hypha); /* the same, after the present call returned */
 void myco__hypha_keep_time(struct myco_hypha *hypha); /* the log's last record is a new one */
 void myco__hypha_follow(
     struct myco_hypha *hypha, uint64_t epoch, uint64_t leader, uint64_t generation);
 void myco__hypha_depose(struct myco_hypha *hypha);
 void myco__hypha_drop(struct myco_hypha *hypha); /* counts a wrong message */
 
+/* ── hypha_apply.c ── */
+void myco__hypha_apply(struct myco_hypha *hypha); /* up to the commit, now or in later steps */
+void myco__hypha_apply_abandon(struct myco_hypha *hypha); /* before the log is freed */
+
+/* ── hypha_large.c ── */
+/* The writes were checked and judged. Returns as myco_hypha_write_group(). */
+int myco__large_begin(
+    struct myco_hypha *hypha, const struct myco_write *writes, size_t count, uint64_t token);
+void myco__large_pump(struct myco_hypha *hypha);
+/* Completes a large write whose last record has not been appended, if there is one. */
+void myco__large_fail(struct myco_hypha *hypha, int status);
+
 /* ── hypha_log.c ── */
+/* Raises the commit index to `offset`, or to the last record before it that ends a write. */
+void myco__log_commit(struct myco__log *log, uint64_t offset);
+bool myco__log_is_open(const struct myco__log *log); /* it ends inside a large write */
 void myco__log_free(struct myco__log *log);
 bool myco__log_reserve(struct myco__log *log); /* for one more record with its mark */
 /* Takes; 0: no journal. */
@@ -278,6 +319,8 @@ bool myco__hypha_group_fits(size_t count, size_t size);            /* size: of k
 void myco__hypha_group_write(const struct myco_write *writes, size_t count, struct myco_buf *out);
 struct myco__record *myco__hypha_record_new(const struct myco_write *write, uint64_t epoch,
     uint64_t offset, uint64_t time_ms, uint64_t commit);
+/* Marks a new group record as a part of a large write. */
+void myco__hypha_record_link(struct myco__record *record, bool follows, bool more);
 /* A copy of checked bytes: EPROTO, ENOMEM. */
 int myco__hypha_record_read(struct myco_slice bytes, struct myco__record **record);
 /* Whether it may stand at the end of the log. The first of an epoch may be further ahead: of a copy
@@ -306,16 +349,28 @@ void myco__pending_remove(struct myco_hypha *hypha, struct myco__record *record)
 void myco__pending_free(struct myco_hypha *hypha);
 
 /* ── hypha_edit.c ── */
-/* Primary, before the record is pending: what its edits make of the latest containers. ENOMEM. */
-int myco__edits_compute(struct myco_hypha *hypha, struct myco__record *record);
-void myco__edits_forget(struct myco_hypha *hypha, struct myco__record *record);
-/* Into the table. ENOMEM. */
-int myco__edit_apply(
-    struct myco_hypha *hypha, struct myco__record *record, struct myco__part *part);
+/* Primary: whether an edit starts from a value that has changed since writes[0].view. */
+bool myco__edits_stale(
+    struct myco_hypha *hypha, const struct myco_write *writes, size_t count, uint64_t time_ms);
+/* Primary, before the record is pending: what its edits make of the latest containers. `writes` are
+ * those from which the record was made. ENOMEM; EUNAVAILABLE if they are stale. */
+int myco__edits_compute(
+    struct myco_hypha *hypha, struct myco__record *record, const struct myco_write *writes);
+/* Marks the part as prepared. Takes the reference. */
+void myco__edit_result(
+    struct myco_hypha *hypha, struct myco__part *part, struct myco_container *next);
+/* Computes the missing results from the table. `previous` is the record that this one continues, or
+ * NULL. EBUSY: the budget is spent, call again. ENOMEM. */
+int myco__edits_prepare(struct myco_hypha *hypha, struct myco__record *record,
+    struct myco__record *previous, size_t *budget);
+void myco__edits_forget(struct myco__record *record);
 
 /* ── hypha_write.c ── */
-int myco__hypha_append(struct myco_hypha *hypha, const struct myco_write *write, uint64_t offset,
-    struct myco__record **record);
+/* `writes`: those of a group, else NULL. */
+int myco__hypha_append(struct myco_hypha *hypha, const struct myco_write *write,
+    const struct myco_write *writes, uint64_t offset, struct myco__record **record);
+/* Takes the record, also on failure. */
+int myco__hypha_append_record(struct myco_hypha *hypha, struct myco__record *record);
 /* Committed. */
 void myco__hypha_answer_record(struct myco_hypha *hypha, struct myco__record *record);
 /* All that is pending: EUNKNOWN, or did not happen. */
@@ -331,6 +386,7 @@ void myco__hypha_members_commit(struct myco_hypha *hypha);
 void myco__hypha_members_acked(
     struct myco_hypha *hypha, struct myco__member *member, uint64_t acked);
 void myco__hypha_members_propose(struct myco_hypha *hypha, uint64_t now_ms);
+uint64_t myco__hypha_members_acked_by_all(const struct myco_hypha *hypha);
 /* Every in-sync one has the whole log. */
 bool myco__hypha_members_have(const struct myco_hypha *hypha);
 bool myco__hypha_members_idle(const struct myco_hypha *hypha);

@@ -17,6 +17,7 @@ void myco__hypha_record_free(struct myco__record *record)
 {
     if (record == NULL) return;
     MYCO_ASSERT(record->answers == NULL);
+    myco__edits_forget(record);
     if (record->parts != &record->own) myco_free(record->parts);
     myco_free(record);
 }
@@ -134,6 +135,7 @@ void myco__log_push(struct myco__log *log, struct myco__record *record, uint64_t
     MYCO_ASSERT(record->offset > log->last);
     log->ring[(log->head + log->count++) & (log->ring_size - 1)] = record;
     log->pending_size += myco__hypha_record_cost(record);
+    if (myco__is_large(record)) log->large_size += myco__hypha_record_cost(record);
     log->last = record->offset;
     if (record->time_ms > log->time_ms) log->time_ms = record->time_ms;
     epochs_note(log, record);
@@ -158,12 +160,35 @@ struct myco__record *myco__log_unapplied(const struct myco__log *log)
     return log->applied_count < log->count ? myco__log_at(log, log->applied_count) : NULL;
 }
 
+bool myco__log_is_open(const struct myco__log *log)
+{
+    return log->large_size > 0 && myco__log_at(log, log->count - 1)->more;
+}
+
+void myco__log_commit(struct myco__log *log, uint64_t offset)
+{
+    if (offset > log->last) offset = log->last;
+    if (offset <= log->commit) return;
+    if (log->large_size > 0) {
+        size_t end = myco__log_after(log, offset);
+        while (end > log->applied_count && myco__log_at(log, end - 1)->more) end--;
+        offset = end > log->applied_count ? myco__log_at(log, end - 1)->offset : log->applied;
+    }
+    if (offset > log->commit) log->commit = offset;
+}
+
+static void uncount_pending(struct myco__log *log, const struct myco__record *record)
+{
+    log->pending_size -= myco__hypha_record_cost(record);
+    if (myco__is_large(record)) log->large_size -= myco__hypha_record_cost(record);
+}
+
 void myco__log_applied(struct myco__log *log)
 {
     struct myco__record *record = myco__log_at(log, log->applied_count);
     log->applied_count++;
     log->applied = record->offset;
-    log->pending_size -= myco__hypha_record_cost(record);
+    uncount_pending(log, record);
     log->applied_size += myco__hypha_record_cost(record);
 }
 
@@ -174,7 +199,7 @@ void myco__log_cut(struct myco__log *log, uint64_t offset)
         struct myco__record *record = myco__log_at(log, log->count - 1);
         if (record->offset <= offset) break;
         log->count--;
-        log->pending_size -= myco__hypha_record_cost(record);
+        uncount_pending(log, record);
         myco__hypha_record_free(record);
     }
     while (log->epoch_count > 0 && log->epochs[log->epoch_count - 1].first > offset) {

@@ -94,7 +94,7 @@ uint64_t myco_hypha_held(const struct myco_hypha *hypha, uint64_t node)
 }
 
 /* What every member that counts has acknowledged. */
-static uint64_t acked_by_all(const struct myco_hypha *hypha)
+uint64_t myco__hypha_members_acked_by_all(const struct myco_hypha *hypha)
 {
     uint64_t acked = held_here(hypha);
     for (size_t i = 0; i < hypha->member_count; i++) {
@@ -108,9 +108,9 @@ static uint64_t acked_by_all(const struct myco_hypha *hypha)
 void myco__hypha_members_commit(struct myco_hypha *hypha)
 {
     struct myco__log *log = &hypha->log;
-    uint64_t acked = acked_by_all(hypha);
+    uint64_t acked = myco__hypha_members_acked_by_all(hypha);
     uint64_t commit = hypha->options.level == MYCO_LEVEL_MEMORY ? log->last : acked;
-    if (commit > log->commit) log->commit = commit;
+    myco__log_commit(log, commit);
     myco__hypha_apply(hypha);
     if (hypha->serving || hypha->noop == 0) return;
     hypha->serving = acked >= hypha->noop && log->applied >= hypha->noop;
@@ -118,7 +118,7 @@ void myco__hypha_members_commit(struct myco_hypha *hypha)
 
 bool myco__hypha_members_have(const struct myco_hypha *hypha)
 {
-    return acked_by_all(hypha) >= hypha->log.last;
+    return myco__hypha_members_acked_by_all(hypha) >= hypha->log.last;
 }
 
 void myco__hypha_members_acked(

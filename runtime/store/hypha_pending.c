@@ -55,6 +55,7 @@ static void index_remove(struct myco_hypha *hypha, struct myco__part *part)
 
 static void index_insert(struct myco_hypha *hypha, struct myco__record *record)
 {
+    if (myco__is_large(record)) return; /* no write is judged until it is applied */
     (void)myco__pending_reserve(hypha, record->part_count); /* there is an index already */
     for (uint32_t i = 0; i < record->part_count; i++) {
         struct myco__part *part = &record->parts[i];
@@ -91,7 +92,6 @@ void myco__pending_remove(struct myco_hypha *hypha, struct myco__record *record)
         hypha->unindexed_count--;
     else
         for (uint32_t i = 0; i < record->part_count; i++) index_remove(hypha, &record->parts[i]);
-    if (record->edited) myco__edits_forget(hypha, record);
 }
 
 void myco__pending_free(struct myco_hypha *hypha)

@@ -43,6 +43,7 @@ static void drop_staging(struct myco_hypha *hypha)
 struct myco_image *myco_hypha_save_begin(struct myco_hypha *hypha, struct myco_buf *out)
 {
     if (hypha->staging != NULL) return NULL; /* what it has so far lies in the journal */
+    if (hypha->applying.partial) return NULL;
     myco_buf_u64(out, 0);
     return myco__image_new(hypha, true);
 }
@@ -125,7 +126,7 @@ static int push_loaded(struct myco_hypha *hypha, struct myco__record *record)
     expect_keys(hypha, record);
     myco__log_push(log, record, 0);
     if (log->time_ms > before_ms) myco__hypha_keep_time(hypha);
-    if (commit > log->commit) log->commit = commit;
+    myco__log_commit(log, commit);
     myco__hypha_apply(hypha);
     return log->applied < log->commit ? MYCO_ENOMEM : 0;
 }
@@ -227,7 +228,8 @@ static int import_record(struct myco_hypha *hypha, struct myco_slice bytes, stru
     struct myco__record *record;
     int rc = myco__hypha_record_read(bytes, &record);
     if (rc != 0) return myco_err(err, rc == MYCO_ENOMEM ? rc : MYCO_ECORRUPT, "exported record");
-    bool known = record->offset <= log->applied;
+    bool known = record->offset <= log->applied ||
+                 (record->more && myco__log_epoch_at(log, record->offset) == record->epoch);
     if (known || !myco__hypha_record_follows(log, record)) {
         myco__hypha_record_free(record);
         if (known) return 0;
@@ -235,9 +237,9 @@ static int import_record(struct myco_hypha *hypha, struct myco_slice bytes, stru
             (unsigned long long)log->applied);
     }
     rc = push_loaded(hypha, record);
-    log->commit = log->last;
+    myco__log_commit(log, log->last);
     myco__hypha_apply(hypha);
-    if (rc != 0 || log->applied < log->last) return myco_err(err, MYCO_ENOMEM, "exported record");
+    if (rc != 0 || log->applied < log->commit) return myco_err(err, MYCO_ENOMEM, "exported record");
     return 0;
 }
 
@@ -357,6 +359,7 @@ static int begin_restore(struct myco_hypha *hypha, uint64_t offset, struct myco_
     int rc = check_restore(hypha, offset, err);
     if (rc != 0) return rc;
     if (!myco__log_reserve(log)) return myco_err(err, MYCO_ENOMEM, "restored hypha");
+    if (myco__log_is_open(log)) myco__log_cut(log, log->applied);
     log->applied = log->commit = log->last = offset;
     if (log->epoch_count > 0) log->epochs[log->epoch_count - 1].last = offset;
     myco__log_trim(log, UINT64_MAX, 0, 0);

@@ -325,6 +325,7 @@ void myco__staging_install(struct myco_hypha *hypha, struct myco__staging *stagi
     struct myco_table *former = hypha->table;
     if (hypha->effects.closed != NULL) hypha->effects.closed(hypha->effects.data);
     myco__images_void(hypha);
+    myco__hypha_apply_abandon(hypha);
     uint64_t time_ms = hypha->log.time_ms;
     __atomic_store_n(&hypha->table, staging->table, __ATOMIC_RELEASE);
     staging->table = NULL;

@@ -148,7 +148,8 @@ static int judge(const struct present *present, const struct myco_write *write, 
     if (write->op == MYCO_OP_DEL && !alive) return MYCO_ENOTFOUND;
     if (write->op != MYCO_OP_EDIT || !alive || myco_edits_anew(write->value)) return 0;
     const struct myco_container *container = present->item.container;
-    return container && container->type == myco_edits_type(write->value) ? 0 : MYCO_EINVAL;
+    enum myco_type type = container != NULL ? container->type : MYCO_TYPE_STRING;
+    return type == myco_edits_type(write->value) ? 0 : MYCO_EINVAL;
 }
 
 static int check_sizes(const struct myco_write *write)
@@ -168,32 +169,16 @@ static int check_sizes(const struct myco_write *write)
     return write->op == MYCO_OP_EDIT && !myco_edits_right(write->value) ? MYCO_EINVAL : 0;
 }
 
-static bool has_edits(const struct myco__record *record)
-{
-    bool edits = record->write.op == MYCO_OP_EDIT;
-    bool group = record->write.op == MYCO_OP_GROUP;
-    for (uint32_t i = 0; group && i < record->part_count && !edits; i++)
-        edits = record->parts[i].write->op == MYCO_OP_EDIT;
-    return edits;
-}
-
-/* Appends a record at `offset`: to the journal first, so that an error leaves no gap. */
-int myco__hypha_append(struct myco_hypha *hypha, const struct myco_write *write, uint64_t offset,
-    struct myco__record **given)
+/* To the journal first, so that an error leaves no gap. */
+int myco__hypha_append_record(struct myco_hypha *hypha, struct myco__record *record)
 {
     struct myco__log *log = &hypha->log;
-    if (!myco__log_reserve(log)) return MYCO_ENOMEM;
-    struct myco__record *record = myco__hypha_record_new(
-        write, hypha->set.epoch, offset, myco_hypha_log_time_ms(hypha), log->commit);
-    if (record == NULL) return MYCO_ENOMEM;
     uint64_t sequence = 0;
-    int rc = myco__pending_reserve(hypha, record->part_count) ? 0 : MYCO_ENOMEM;
-    if (rc == 0 && has_edits(record)) rc = myco__edits_compute(hypha, record);
+    int rc = myco__log_reserve(log) ? 0 : MYCO_ENOMEM;
     if (rc == 0 && hypha->options.level != MYCO_LEVEL_MEMORY)
-        rc = hypha->effects.journal(offset, MYCO__KIND_RECORD,
+        rc = hypha->effects.journal(record->offset, MYCO__KIND_RECORD,
             myco_bytes(record->bytes, record->size), &sequence, hypha->effects.data);
     if (rc != 0) {
-        if (record->edited) myco__edits_forget(hypha, record);
         myco__hypha_record_free(record);
         return rc;
     }
@@ -203,8 +188,25 @@ int myco__hypha_append(struct myco_hypha *hypha, const struct myco_write *write,
     myco__hypha_keep_time(hypha);
     myco__pending_add(hypha);
     if (record->write.fence.size > 0) myco__fence_logged(hypha, record);
-    if (given != NULL) *given = record;
     return 0;
+}
+
+int myco__hypha_append(struct myco_hypha *hypha, const struct myco_write *write,
+    const struct myco_write *writes, uint64_t offset, struct myco__record **given)
+{
+    struct myco__record *record = myco__hypha_record_new(
+        write, hypha->set.epoch, offset, myco_hypha_log_time_ms(hypha), hypha->log.commit);
+    if (record == NULL) return MYCO_ENOMEM;
+    int rc = myco__pending_reserve(hypha, record->part_count) ? 0 : MYCO_ENOMEM;
+    if (rc == 0 && record->has_edits)
+        rc = myco__edits_compute(hypha, record, writes != NULL ? writes : write);
+    if (rc != 0) {
+        myco__hypha_record_free(record);
+        return rc;
+    }
+    rc = myco__hypha_append_record(hypha, record);
+    if (rc == 0 && given != NULL) *given = record;
+    return rc;
 }
 
 /* A refused write has been here all the same: its epoch counts from now on, and the answer waits
@@ -215,7 +217,7 @@ static int refuse_fenced(struct myco_hypha *hypha, const struct myco_write *writ
     struct myco_write seen = {
         .op = MYCO_OP_NOOP, .fence = write->fence, .fence_epoch = write->fence_epoch};
     struct myco__record *record;
-    int rc = myco__hypha_append(hypha, &seen, hypha->log.last + 1, &record);
+    int rc = myco__hypha_append(hypha, &seen, NULL, hypha->log.last + 1, &record);
     if (rc != 0) return rc;
     myco__hypha_settle_later(hypha);
     return answer_later(hypha, record, token, status, version);
@@ -287,7 +289,7 @@ static int write_judged(struct myco_hypha *hypha, struct asked *asked, uint64_t 
         if (status != 0 && raises) return refuse_fenced(hypha, write, token, status, version);
         if (status != 0) return answer_later(hypha, record, token, status, version);
     }
-    int rc = myco__hypha_append(hypha, write, hypha->log.last + 1, &record);
+    int rc = myco__hypha_append(hypha, write, asked->writes, hypha->log.last + 1, &record);
     if (rc != 0) return rc;
     record->token = token;
     record->wanted = true;
@@ -299,7 +301,7 @@ static int may_write(const struct myco_hypha *hypha)
 {
     if (hypha->role != MYCO__ROLE_PRIMARY) return MYCO_ENOTLEADER;
     if (!myco_hypha_serving(hypha) || hypha->sealed) return MYCO_EUNAVAILABLE;
-    if (hypha->locked) return MYCO_EFULL;
+    if (myco_hypha_locked(hypha)) return MYCO_EFULL;
     size_t pending = hypha->log.pending_size + hypha->answers_size;
     return pending >= hypha->options.pending_size_max ? MYCO_EFULL : 0;
 }
@@ -348,11 +350,57 @@ static int check_group(const struct myco_write *writes, size_t count)
     return rc == 0 && !myco__hypha_group_fits(count, size) ? MYCO_ETOOBIG : rc;
 }
 
+static size_t total_size(const struct myco_write *writes, size_t count)
+{
+    size_t size = 0;
+    for (size_t i = 0; i < count; i++) size += writes[i].key.size + writes[i].value.size;
+    return size;
+}
+
+static bool is_large(const struct myco_write *writes, size_t count)
+{
+    if (count == 0 || writes[0].view == NULL || !writes[0].view->large || writes[0].look)
+        return false;
+    if (count == 1) return writes[0].value.size > MYCO_VALUE_SIZE_MAX;
+    return count > MYCO_LARGE_GROUP_MAX ||
+           !myco__hypha_group_fits(count, total_size(writes, count));
+}
+
+/* Edits can have any size here, and are parsed record by record as they are appended. */
+static int check_large(const struct myco_write *writes, size_t count)
+{
+    if (count > MYCO_LARGE_WRITE_KEYS_MAX || total_size(writes, count) > MYCO_LARGE_WRITE_SIZE_MAX)
+        return MYCO_ETOOBIG;
+    for (size_t i = 0; i < count; i++) {
+        struct myco_write write = writes[i];
+        if (write.op == MYCO_OP_NOOP || write.op == MYCO_OP_GROUP || write.fence.size > 0)
+            return MYCO_EINVAL;
+        if (write.op == MYCO_OP_EDIT && write.value.size > 1) write.value.size = 1;
+        int rc = check_sizes(&write);
+        if (rc != 0) return rc;
+    }
+    return 0;
+}
+
+static int write_large(
+    struct myco_hypha *hypha, const struct myco_write *writes, size_t count, uint64_t token)
+{
+    struct asked asked = {.writes = writes, .count = count};
+    struct myco__record *by = NULL;
+    uint64_t version = 0;
+    int rc = check_large(writes, count);
+    if (rc != 0) return rc;
+    int status = judge_asked(hypha, &asked, &by, &version);
+    return status != 0 ? answer_later(hypha, by, token, status, version)
+                       : myco__large_begin(hypha, writes, count, token);
+}
+
 int myco_hypha_write_group(
     struct myco_hypha *hypha, const struct myco_write *writes, size_t count, uint64_t token)
 {
     struct myco_buf body = {0};
     int rc = may_write(hypha);
+    if (rc == 0 && is_large(writes, count)) return write_large(hypha, writes, count, token);
     if (rc == 0) rc = check_group(writes, count);
     if (rc != 0) return rc;
     if (!writes[0].look) myco__hypha_group_write(writes, count, &body);

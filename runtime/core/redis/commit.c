@@ -7,10 +7,23 @@
 #include "core/serve/serve.h"
 #include "core/serve/stored.h"
 
+static bool has_large_writes(const struct redis_run *run)
+{
+    return myco_state_feature(run->core->state, MYCO_FEATURE_LARGE_WRITES);
+}
+
+struct redis_write_limits redis_write_limits(const struct redis_run *run)
+{
+    if (has_large_writes(run))
+        return (struct redis_write_limits){MYCO_LARGE_WRITE_KEYS_MAX, MYCO_LARGE_WRITE_SIZE_MAX};
+    return (struct redis_write_limits){MYCO_LARGE_GROUP_MAX, MYCO_VALUE_SIZE_MAX};
+}
+
 bool redis_writes_fit(const struct redis_run *run)
 {
-    return run->draft.count <= MYCO_LARGE_GROUP_MAX &&
-           (run->draft.count < 2 || run->draft.size <= MYCO_VALUE_SIZE_MAX);
+    struct redis_write_limits limits = redis_write_limits(run);
+    return run->draft.count <= limits.keys &&
+           (run->draft.count < 2 || run->draft.size <= limits.size);
 }
 
 void redis_answer_now(const struct redis_run *run, size_t done, const struct core_token *token)
@@ -43,6 +56,7 @@ static int store_all(struct redis_run *run)
 static bool is_single(const struct redis_run *run, const struct myco_write *writes, uint32_t count)
 {
     struct myco_table_item item;
+    if (writes->op == MYCO_OP_EDIT && writes->value.size > MYCO_VALUE_SIZE_MAX) return false;
     return count == 1 && (writes->op == MYCO_OP_PUT || writes->op == MYCO_OP_NOOP || writes->look ||
                              myco_hypha_latest(run->copy->hypha, writes->key, &item));
 }
@@ -67,9 +81,14 @@ int redis_commit(struct redis_run *run, size_t done, const struct core_token *to
     replies.reply->count = done;
     myco_buf_move(&replies.reply->value, &run->reply);
     myco_buf_move(&replies.reply->told, &run->told);
+    struct myco_view view = {.offset = myco_hypha_offset(run->copy->hypha),
+        .now_ms = run->now_ms,
+        .large = has_large_writes(run)};
+    if (!look) run->draft.writes[0].view = &view;
     rc = is_single(run, writes, count)
              ? core_give_token(run->core, run->copy, writes, &replies)
              : core_give_group(run->core, run->copy, writes, count, &replies);
+    if (!look) run->draft.writes[0].view = NULL;
     if (rc) core_reply_free(replies.reply);
     return rc;
 }

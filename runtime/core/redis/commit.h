@@ -6,6 +6,12 @@
 
 struct core_token;
 
+/* How much one run can write. The limits are lower until all nodes support large writes. */
+struct redis_write_limits {
+    uint32_t keys;
+    size_t size;
+};
+struct redis_write_limits redis_write_limits(const struct redis_run *run);
 /* Returns whether the log can take the run's writes as one atomic change. */
 bool redis_writes_fit(const struct redis_run *run);
 /* Logs the run's writes and takes its reply. Returns 0 if the token will be answered, which happens

@@ -179,11 +179,12 @@ static void explain(struct redis_run *run, int status)
 
 static void explain_size(struct redis_run *run)
 {
+    struct redis_write_limits limits = redis_write_limits(run);
     myco_buf_clear(&run->reply);
     myco_resp_error(&run->reply,
-        "ERR too much at once: a command or transaction writes at most %d keys with 8 MiB, and its "
-        "replies have at most 12 MiB",
-        MYCO_LARGE_GROUP_MAX);
+        "ERR too much at once: a command or transaction writes at most %u keys with %zu MiB, and "
+        "its replies have at most 12 MiB",
+        limits.keys, limits.size >> 20);
 }
 
 /* Where the first command ends; of a transaction: all of it. */

@@ -1,0 +1,63 @@
+-- Commands, transactions and scripts whose writes need more than one log record: above 8 MiB or 65,536 keys.
+
+local helper <const> = require "spec.support.helper"
+local resp <const> = require "spec.support.resp"
+
+local MIB <const> = 1024 * 1024
+
+describe("a large atomic write", function()
+  local folder, node, client
+
+  local function start()
+    local config <const> = 'return { modules = { { "redis", listen = "127.0.0.1:0", databases = "db" } } }'
+    node = helper.start_program(helper.build .. "/bin/mycorrizal", folder, "--script-time", "120s", "--config",
+      helper.write(folder .. "/config.lua", config))
+    local address <const> = helper.wait_until("the module to listen", 20, function()
+      local file <close> = assert(io.open(folder .. "/api-1.log"))
+      return file:read("a"):match "listening on rediss?://(%S+)"
+    end)
+    client = resp.connect(address)
+  end
+
+  local function stop()
+    client:close()
+    assert.equal(0, helper.stop_node(node))
+  end
+
+  before_each(function()
+    folder = helper.new_folder()
+    start()
+  end)
+
+  after_each(function()
+    stop()
+    helper.remove(folder)
+  end)
+
+  it("stores a result above 8 MiB, which survives a restart", function()
+    local padding <const> = ("x"):rep(MIB // 16)
+    for i = 1, 200 do assert.equal(":1", client:ask("sadd", "set" .. i % 2, i .. padding)) end
+    assert.equal(":200", client:ask("sunionstore", "union", "set0", "set1"))
+    stop()
+    start()
+    assert.equal(":200", client:ask("scard", "union"))
+    for _, i in ipairs { 1, 100, 200 } do assert.equal(":1", client:ask("sismember", "union", i .. padding)) end
+  end)
+
+  it("lets a script write and delete 200,000 keys", function()
+    local each <const> = [[
+      for first = 0, 199999, 500 do
+        local words = {}
+        for i = first, first + 499 do
+          words[#words + 1] = "key:" .. i
+          words[#words + 1] = ARGV[2]
+        end
+        redis.call(ARGV[1], unpack(words))
+      end
+      return 1]]
+    assert.equal(":1", client:ask("eval", each, 0, "mset", "value"))
+    assert.equal(":200000", client:ask "dbsize")
+    assert.equal(":1", client:ask("eval", each, 0, "del"))
+    assert.equal(":0", client:ask "dbsize")
+  end)
+end)

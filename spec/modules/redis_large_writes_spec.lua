@@ -10,7 +10,7 @@ describe("a large atomic write", function()
 
   local function start()
     local config <const> = 'return { modules = { { "redis", listen = "127.0.0.1:0", databases = "db" } } }'
-    node = helper.start_program(helper.build .. "/bin/mycorrizal", folder, "--script-time", "120s", "--config",
+    node = helper.start_program(helper.build .. "/bin/mycorrizal", folder, "--script-time", "60s", "--config",
       helper.write(folder .. "/config.lua", config))
     local address <const> = helper.wait_until("the module to listen", 20, function()
       local file <close> = assert(io.open(folder .. "/api-1.log"))

@@ -307,7 +307,7 @@ int core_serve_stream(struct core_hypha *copy, struct myco_slice key, struct myc
     struct myco_reader in = myco_reader(value.data, value.size);
     struct core_token kept = *token;
     struct myco_buf out = {0};
-    if (!part) return MYCO_EINVAL;
+    if (!part) return copy->part ? MYCO_EUNAVAILABLE : MYCO_EINVAL; /* still being counted */
     core_part_lead(part);
     enum core_verb verb = (enum core_verb)myco_read_u8(&in);
     switch (verb) {

@@ -10,7 +10,7 @@
 #include "base/text.h"
 #include "core/hypha/copies.h"
 #include "core/serve/serve.h"
-#include "core/stream/stream.h"
+#include "core/stream/recount.h"
 
 #define DEDUPE_MS     120000
 #define IDS_KNOWN_MIN 4096 /* of the newest messages, whatever their times are */
@@ -87,25 +87,6 @@ uint64_t core_part_begin(const struct core_part *part, enum myco_from from, uint
 
 /* ── counting ── */
 
-struct count {
-    struct core_part *part;
-    uint64_t low, high;
-};
-
-static bool count_one(const struct myco_table_item *item, void *data)
-{
-    struct count *count = data;
-    uint64_t offset = myco_entry_offset(item->key);
-    if (!offset) {
-        if (myco_segment_first(item->key)) core_tier_add(count->part, item->value);
-        core_group_named(count->part, item->key, true);
-        return true;
-    }
-    if (!count->low || offset < count->low) count->low = offset;
-    if (offset > count->high) count->high = offset;
-    return true;
-}
-
 static uint64_t read_head(const struct core_part *part)
 {
     struct myco_table_item item;
@@ -134,45 +115,42 @@ void core_part_know(struct core_part *part, uint64_t offset, const struct myco_e
 
 /* Of messages within the window, and of the newest in any case: nobody knows here how the times in
  * the log relate to what has passed. What is cold has no id that must be known. */
-static void know_newest(struct core_part *part)
+uint64_t core_part_ids_from(const struct core_part *part)
 {
     uint64_t cold = core_tier_cold(part), from = part->hot > cold ? part->hot : cold + 1;
     uint64_t newest = before(part->last + 1, IDS_KNOWN_MIN);
     uint64_t since_ms = before(core_expiry_now(part->copy), dedupe_ms(part->copy));
     uint64_t at = first_since(part, from, part->last + 1, since_ms);
     if (at > newest) at = newest > from ? newest : from;
-    struct myco_entry entry;
-    for (; at <= part->last; at++)
-        if (core_part_find(part, at, NULL, &entry) == CORE_FOUND) core_part_know(part, at, &entry);
+    return at;
 }
 
-static void count_all(struct core_part *part)
+void core_part_set_range(struct core_part *part, uint64_t low, uint64_t high)
 {
-    struct count count = {part, 0, 0};
-    myco_table_each(myco_hypha_table(part->copy->hypha), count_one, &count);
     uint64_t cold = core_tier_cold(part);
-    part->first = cold ? part->segments[0].first : count.low ? count.low : read_head(part);
+    part->first = cold ? part->segments[0].first : low ? low : read_head(part);
     if (part->first < read_head(part)) part->first = read_head(part); /* amid a segment */
-    part->last = count.high > cold ? count.high : cold ? cold : part->first - 1;
-    part->hot = count.low ? count.low : part->last + 1;
-    know_newest(part);
+    part->last = high > cold ? high : cold ? cold : part->first - 1;
+    part->hot = low ? low : part->last + 1;
 }
 
 struct core_part *core_part_of(struct core_hypha *copy)
 {
-    if (copy->part || copy->loading_epoch || !core_is_stream(copy)) return copy->part;
-    struct core_part *part = copy->part = myco_alloc(sizeof *part);
-    part->copy = copy;
-    myco_list_init(&part->groups);
-    myco_list_init(&part->asked);
-    count_all(part);
-    return part;
+    if (!copy->part && !copy->loading_epoch && core_is_stream(copy)) {
+        struct core_part *part = copy->part = myco_alloc(sizeof *part);
+        part->copy = copy;
+        myco_list_init(&part->groups);
+        myco_list_init(&part->asked);
+        core_recount_start(part);
+    }
+    return copy->part && !copy->part->recount ? copy->part : NULL;
 }
 
 void core_part_free(struct core_hypha *copy)
 {
     struct core_part *part = copy->part;
     if (!part) return;
+    core_recount_stop(part);
     core_groups_close(part);
     core_ids_free(&part->ids);
     core_tier_free(part);
@@ -208,7 +186,9 @@ void core_part_committed(struct core_hypha *copy, const struct myco_write *write
     uint64_t offset = myco_entry_offset(write->key);
     struct myco_entry entry;
     if (!part) return;
-    if (offset > part->last && write->op == MYCO_OP_PUT) {
+    if (part->recount) {
+        core_recount_committed(part, write);
+    } else if (offset > part->last && write->op == MYCO_OP_PUT) {
         part->last = offset;
         if (myco_entry_read(write->value, &entry)) core_part_know(part, offset, &entry);
         core_tier_due(part);

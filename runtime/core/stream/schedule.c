@@ -77,7 +77,7 @@ uint64_t core_part_delay_ms(const struct core_hypha *copy)
     const struct core_part *part = copy->part;
     const struct myco_septum_record *septum = myco_state_septum(copy->core->state, copy->septum);
     if (!septum || !septum->options.stream) return UINT64_MAX;
-    if (!part) return 0;
+    if (!part || part->recount) return 0;
     uint64_t delay_ms = part->ids.count ? CLEANUP_MS : UINT64_MAX;
     if (!myco_hypha_serving(copy->hypha)) return delay_ms;
     return sooner(delay_ms, primary_delay_ms(part, &septum->options));

@@ -10,6 +10,7 @@
  *     'p' producer   u64, its mark: the number of its last message here (core/stream/append.c)
  *
  *     part.c       a partition as numbers
+ *     recount.c    rebuilds those numbers from the table, in steps
  *     append.c     messages appended, once where their producer numbered them
  *     drop.c       how they go
  *     ids.c        ids of messages, so that each is kept once
@@ -115,6 +116,7 @@ struct core_part {
     uint64_t first, last; /* kept and committed; first = last + 1: none */
     uint64_t next, epoch; /* what the next message gets, as long as this node leads in `epoch` */
     struct core_ids ids;
+    struct core_recount *recount;   /* While it is set, the other fields are incomplete. */
     struct myco_map names;          /* hash → name, owned: the groups that the table has */
     uint64_t dropping;              /* the first that is kept once what was written is committed */
     struct myco_list groups, asked; /* of the primary */
@@ -172,7 +174,8 @@ struct core_asked {
 
 /* ── core/stream/part.c ── */
 bool core_is_stream(const struct core_hypha *copy);
-/* Counts what the table holds, once; then it is kept. NULL: no stream. */
+/* Counts what the table holds, once; then it is kept. NULL: no stream, or a large table is still
+ * being counted. */
 struct core_part *core_part_of(struct core_hypha *copy);
 /* Of a copy that serves: its pending offsets are those of this epoch. */
 void core_part_lead(struct core_part *part);

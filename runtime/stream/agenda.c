@@ -251,14 +251,15 @@ struct myco_agenda *myco_agenda_new(void)
     return agenda;
 }
 
-void myco_agenda_free(struct myco_agenda *agenda)
+bool myco_agenda_free_some(struct myco_agenda *agenda, uint32_t *cursor, uint32_t count)
 {
-    if (!agenda) return;
-    MYCO_MAP_EACH (struct entry, first, &agenda->entries)
-        for (struct entry *entry = first, *next; entry; entry = next) {
+    for (struct entry *entry; (entry = myco_map_next(&agenda->entries, cursor, NULL));) {
+        for (struct entry *next; entry; entry = next) {
             next = entry->same;
             myco_free(entry);
         }
+        if (--count == 0) return false;
+    }
     MYCO_MAP_EACH (struct queue, queue, &agenda->queues) {
         myco_free(queue->ready.items);
         myco_free(queue);
@@ -267,4 +268,11 @@ void myco_agenda_free(struct myco_agenda *agenda)
     myco_map_free(&agenda->queues);
     myco_free(agenda->due.items);
     myco_free(agenda);
+    return true;
+}
+
+void myco_agenda_free(struct myco_agenda *agenda)
+{
+    uint32_t cursor = 0;
+    if (agenda) myco_agenda_free_some(agenda, &cursor, UINT32_MAX);
 }

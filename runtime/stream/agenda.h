@@ -26,6 +26,9 @@ struct myco_agenda_queue { /* how a queue of jobs is */
 
 struct myco_agenda *myco_agenda_new(void);
 void myco_agenda_free(struct myco_agenda *agenda);
+/* Frees about `count` entries; *cursor starts at 0. Returns true once the whole agenda is freed.
+ * After the first call, no other function may be used on the agenda. */
+bool myco_agenda_free_some(struct myco_agenda *agenda, uint32_t *cursor, uint32_t count);
 /* A record as it was committed; replaces. What is malformed counts as absent. */
 void myco_agenda_put(struct myco_agenda *agenda, struct myco_slice key,
     const struct myco_timed *timed, uint64_t version);

@@ -21,6 +21,7 @@ static void open(struct myco_core *core)
 {
     core->later = myco_alloc(sizeof *core->later);
     myco_list_init(&core->later->firings);
+    myco_list_init(&core->later->retired);
     myco_timer_init(&core->later->timer, core->env, due, core);
 }
 

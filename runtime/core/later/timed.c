@@ -16,7 +16,8 @@
 #define FIRING_MAX 1024 /* published and not confirmed; more wait */
 #define STAMP_BITS 20
 
-#define LOAD_BUCKETS 512 /* Read into the agenda per event-loop iteration. */
+#define LOAD_BUCKETS 512  /* Read into the agenda per event-loop iteration. */
+#define FREE_ENTRIES 2048 /* Freed per event-loop iteration. */
 
 struct core_agenda {
     struct myco_deferred load;
@@ -39,11 +40,49 @@ struct firing {
 
 /* ── an agenda for each hypha that is served here ── */
 
+/* A large agenda that is no longer used, while it is freed in steps. */
+struct retired_agenda {
+    struct myco_list link; /* core->later->retired */
+    struct myco_deferred step;
+    struct myco_env *env;
+    struct myco_agenda *items;
+    uint32_t cursor;
+};
+
+static bool free_some(struct retired_agenda *retired, uint32_t count)
+{
+    if (!myco_agenda_free_some(retired->items, &retired->cursor, count)) return false;
+    myco_defer_cancel(&retired->step);
+    myco_list_remove(&retired->link);
+    myco_free(retired);
+    return true;
+}
+
+static void free_step(void *data)
+{
+    struct retired_agenda *retired = data;
+    if (!free_some(retired, FREE_ENTRIES))
+        myco_defer(retired->env, &retired->step, free_step, retired);
+}
+
+static void retire(struct myco_core *core, struct myco_agenda *items)
+{
+    if (core->later->closed || myco_agenda_count(items) < FREE_ENTRIES) {
+        myco_agenda_free(items);
+        return;
+    }
+    struct retired_agenda *retired = myco_alloc(sizeof *retired);
+    retired->env = core->env;
+    retired->items = items;
+    myco_list_append(&core->later->retired, &retired->link);
+    myco_defer(core->env, &retired->step, free_step, retired);
+}
+
 void core_timed_gone(struct core_hypha *copy)
 {
     if (!copy->agenda) return;
     myco_defer_cancel(&copy->agenda->load);
-    myco_agenda_free(copy->agenda->items);
+    retire(copy->core, copy->agenda->items);
     myco_free(copy->agenda);
     copy->agenda = NULL;
 }
@@ -400,6 +439,9 @@ void core_timed_tick(struct myco_core *core)
 void core_timed_close(struct myco_core *core)
 {
     myco_timer_stop(&core->later->timer);
+    core->later->closed = true;
+    MYCO_LIST_EACH (link, &core->later->retired)
+        free_some(MYCO_CONTAINER(link, struct retired_agenda, link), UINT32_MAX);
     for (struct myco_list *link; (link = myco_list_pop(&core->later->firings));)
         myco_free(MYCO_CONTAINER(link, struct firing, link));
     MYCO_MAP_EACH (struct myco_zone, zone, &core->later->zones) myco_zone_free(zone);

@@ -17,8 +17,10 @@ struct core_later {
     uint64_t due_at_ns;
     struct myco_list firings;
     uint32_t firing_count;
-    struct myco_map zones; /* hash of a name → struct myco_zone */
-    bool asked;            /* its septum is being made */
+    struct myco_map zones;    /* hash of a name → struct myco_zone */
+    bool asked;               /* its septum is being made */
+    struct myco_list retired; /* Agendas that are being freed. */
+    bool closed;
 };
 
 #define CORE_TIMED_SEPTUM "_timed"

@@ -66,8 +66,9 @@ struct core_copies {
     struct myco_list dirty; /* those that wait for the journal */
     struct myco_list active;
     uint32_t inactive_primaries;
-    uint64_t stream_lag;   /* The sum of reported_lag. */
-    uint64_t upload_epoch; /* Of the manifest against which inactive copies were checked. */
+    uint64_t heir_scan_at_ms; /* When inactive primaries may next be checked for a handover. */
+    uint64_t stream_lag;      /* The sum of reported_lag. */
+    uint64_t upload_epoch;    /* Of the manifest against which inactive copies were checked. */
     struct core_maintenance maintenance;
     struct core_moves *moves;
     struct core_saves *saves;

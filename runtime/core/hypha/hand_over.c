@@ -21,6 +21,10 @@
 /* So long at least a primary stays, though the first target is another: that one may just have
  * given it away since it is slow, and gossip is slower than the log. */
 #define STAY_MS 1000
+/* A node with many copies spaces its passes over them. Otherwise a slow node would spend its time
+ * on these passes, and stay slow. Each value is the number of copies per millisecond of pause. */
+#define ACTIVE_PER_MS 256
+#define ALL_PER_MS    16
 
 bool core_given_away(const struct core_hypha *copy)
 {
@@ -90,6 +94,9 @@ static void keep(struct core_hypha *copy)
 static void activate_movable(struct myco_core *core, bool all)
 {
     if (core->copies->inactive_primaries == 0 || core->up.count == 0) return;
+    uint64_t now_ms = myco_now_ms(core->env);
+    if (!core->leaving && now_ms < core->copies->heir_scan_at_ms) return;
+    core->copies->heir_scan_at_ms = now_ms + core->copies->all.count / ALL_PER_MS;
     MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all)
         if (heir(core, copy, must_go(core, copy, all))) core_activate(copy);
 }
@@ -99,11 +106,13 @@ bool core_hyphae_hand_over(struct myco_core *core, bool all)
     if (!core->joined || myco_commands_pending(core->commands) > 64) return all && core->joined;
     struct myco_buf body = {0};
     uint32_t sealed = 0, sealed_max = SEALED_MAX + core->copies->all.count / SEALED_PART;
+    uint32_t visited = 0;
     bool left = false;
     if (core->disk_full) sealed_max = FULL_MAX;
     if (all || core_space_gone(core)) activate_movable(core, all);
     CORE_EACH_ACTIVE (copy, core) {
         uint64_t next = heir(core, copy, must_go(core, copy, all));
+        visited++;
         if (!next || sealed == sealed_max) {
             left |= next != 0;
             keep(copy);
@@ -121,6 +130,7 @@ bool core_hyphae_hand_over(struct myco_core *core, bool all)
     }
     if (body.size) offer(core, &body);
     bool leaving = core->member->leave_stage == LEAVE_HAND_OVER;
-    if (sealed || leaving) myco_timer_start(&core->copies->hand_over, AGAIN_MS, 0);
+    if (sealed || leaving)
+        myco_timer_start(&core->copies->hand_over, AGAIN_MS + visited / ACTIVE_PER_MS, 0);
     return sealed > 0 || left;
 }

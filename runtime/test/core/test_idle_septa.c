@@ -2,6 +2,7 @@
  * periodic work, expiry must keep pace with writes, and replicas must return memory. */
 #include "core/hypha/active.h"
 #include "core/later/timed.h"
+#include "core/stream/stream.h"
 #include "core_kit.h"
 #include "store/table_scan.h"
 
@@ -232,11 +233,12 @@ static void large_queues_are_read_in_steps(void)
     push_jobs(5000);
     is_int(list_jobs(MYCO_JOB_WAITING), 100, "a listing of a large queue fills its page");
     is_int(list_jobs(MYCO_JOB_DEAD), 0, "it filters by state");
-    uint64_t at_once = 0, later = 0;
+    uint64_t at_once = 0, later = 0, retired = 0;
     for (unsigned i = 0; i < CORE_TRIO; i++) {
         struct myco_core *core = trio.nodes[i].core;
         /* A new primary has no agenda either. */
         MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) core_timed_gone(copy);
+        retired += !myco_list_empty(&core->later->retired);
         core_timed_tick(core);
         at_once += core->env->metrics->values[MYCO_METRIC_JOBS_WAITING];
     }
@@ -245,6 +247,97 @@ static void large_queues_are_read_in_steps(void)
         later += trio.nodes[i].core->env->metrics->values[MYCO_METRIC_JOBS_WAITING];
     is_int(at_once, 0, "a large agenda is not rebuilt within one call");
     is_int(later, 5000, "it holds every job afterwards");
+    is_int(retired, 1, "the old agenda is not freed within one call");
+    for (unsigned i = 0; i < CORE_TRIO; i++)
+        ok(myco_list_empty(&trio.nodes[i].core->later->retired), "it is freed afterwards");
+}
+
+static void append(uint64_t stream, unsigned first, unsigned count)
+{
+    for (unsigned i = first; i < first + count; i++) {
+        char id[16];
+        snprintf(id, sizeof id, "m%u", i);
+        struct core_append message = {.subject = myco_str("a"), .id = myco_str(id)};
+        pending++;
+        core_stream_append(trio.nodes[0].core, stream, &message, on_result, NULL);
+        if (pending == 500) await_answers();
+    }
+    await_answers();
+}
+
+static bool is_counted(struct core_hypha *copy, uint64_t first, uint64_t last)
+{
+    const struct core_part *part = core_part_of(copy);
+    char id[16];
+    snprintf(id, sizeof id, "m%u", (unsigned)last);
+    return part && part->first == first && part->hot == first && part->last == last &&
+           core_ids_find(&part->ids, myco_str(id)) == last &&
+           core_ids_find(&part->ids, myco_str("m9000")) == 9000;
+}
+
+static bool all_counted(void *data)
+{
+    struct core_hypha **copies = data;
+    return core_part_of(copies[0]) && core_part_of(copies[1]) && core_part_of(copies[2]);
+}
+
+static void large_partitions_are_recounted_in_steps(void)
+{
+    struct core_hypha *copies[CORE_TRIO];
+    pending++;
+    myco_core_stream(trio.nodes[0].core, "long", "replicas=2", 5000, on_result, NULL);
+    await_answers();
+    uint64_t stream = last_version;
+    append(stream, 1, 12000);
+    myco_sim_run(trio.sim, 500);
+    for (unsigned i = 0; i < CORE_TRIO; i++) {
+        copies[i] = core_hypha_find(trio.nodes[i].core, stream, 0);
+        core_part_free(copies[i]); /* As after a restart. */
+        ok(!core_part_of(copies[i]), "a large partition is not counted within one call");
+    }
+    append(stream, 7, 1);
+    append(stream, 12001, 1);
+    myco_sim_run(trio.sim, 500);
+    for (unsigned i = 0; i < CORE_TRIO; i++)
+        ok(is_counted(copies[i], 1, 12001), "appends wait for the recount, and IDs stay known");
+
+    /* The replicas recount again and again while a trim and appends are committed. */
+    unsigned primary = (unsigned)core_trio_primary(&trio, stream);
+    pending++;
+    core_stream_trim(
+        trio.nodes[0].core, stream, &(struct myco_position){.offset = 3000}, 5000, on_result, NULL);
+    for (unsigned round = 0; round < 20; round++) {
+        for (unsigned i = 0; i < CORE_TRIO; i++) {
+            if (i == primary) continue;
+            core_part_free(copies[i]);
+            core_part_of(copies[i]);
+        }
+        append(stream, 12002 + round, 1);
+    }
+    myco_sim_run_until(trio.sim, all_counted, copies, 5000);
+    myco_sim_run(trio.sim, 500);
+    for (unsigned i = 0; i < CORE_TRIO; i++)
+        ok(is_counted(copies[i], 3000, 12021), "a recount agrees with the primary after a trim");
+}
+
+static uint64_t active_on(struct myco_core *core)
+{
+    uint64_t count = 0;
+    CORE_EACH_ACTIVE (copy, core) count++;
+    return count;
+}
+
+static void handover_scans_are_spaced(void)
+{
+    struct myco_core *core = trio.nodes[0].core;
+    create("wide", "kind=cache hyphae=512 replicas=0");
+    myco_sim_run(trio.sim, 10000);
+    core_hyphae_hand_over(core, true);
+    ok(active_on(core) > 0, "a slow node activates the primaries that it can hand over");
+    uint64_t next_scan_ms = core->copies->heir_scan_at_ms;
+    myco_sim_run(trio.sim, 5);
+    core_hyphae_hand_over(core, true);
+    is_int(core->copies->heir_scan_at_ms, next_scan_ms, "it does not scan all copies on each pass");
 }
 
 int main(void)
@@ -257,6 +350,8 @@ int main(void)
     replicas_return_memory();
     large_tables_are_read_in_steps();
     large_queues_are_read_in_steps();
+    large_partitions_are_recounted_in_steps();
+    handover_scans_are_spaced();
     myco_sim_free(trio.sim);
     return plan_done();
 }

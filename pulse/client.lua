@@ -56,13 +56,22 @@ local function end_all(self, message)
   self.waiting = {}
 end
 
+-- A long list arrives in pages, and the final reply has its last rows.
+local function prepend_rows(rows, reply)
+  local holder, field = reply.result or reply, reply.result and "value" or "document"
+  holder[field] = table.move(holder[field], 1, #holder[field], #rows + 1, rows)
+end
+
 local function receive(self, message)
   local waiting = self.waiting[message.id]
   if message.id == 0 then return end_all(self, message.error) end
   if not waiting then return end
   if message.done or message.error then
     self.waiting[message.id] = nil
+    if waiting.rows and message.done then prepend_rows(waiting.rows, message) end
     waiting.done(message)
+  elseif message.page then
+    waiting.rows = table.move(message.page, 1, #message.page, #(waiting.rows or {}) + 1, waiting.rows or {})
   elseif waiting.on_part then
     waiting.on_part(message)
   end
@@ -126,6 +135,7 @@ end
 local function start(self, message, done, on_part)
   self.last_id = self.last_id + 1
   message.id = self.last_id
+  if message.op == "inspect" or message.op == "command" then message.paged = true end
   self.waiting[message.id] = { done = done, on_part = on_part }
   local sent, why, code = send(self, message)
   if not sent then self.waiting[message.id] = nil end

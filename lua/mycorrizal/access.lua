@@ -7,6 +7,7 @@
 --              that begin with orders. – and * is all, but for names that begin with _: those take the role admin
 
 local core <const> = require "mycorrizal.core"
+local listing <const> = require "mycorrizal.listing"
 local loop <const> = require "mycorrizal.io.loop"
 local msgpack <const> = require "mycorrizal.msgpack"
 local policies <const> = require "mycorrizal.policies"
@@ -119,10 +120,9 @@ end
 
 -- A stream is a septum, too. What is in it takes the rights on streams, whichever way it is asked for.
 local function is_stream(node, name)
-  for _, septum in ipairs(node:inspect "septa" or {}) do
-    for _, option in ipairs(septum.name == name and septum.options or {}) do
-      if option.option == "stream" then return option.value == "yes" end
-    end
+  local septum = listing.septum(node, name)
+  for _, option in ipairs(septum and septum.options or {}) do
+    if option.option == "stream" then return option.value == "yes" end
   end
   return false
 end

@@ -133,7 +133,7 @@ end
 local function names(self)
   local out = {}
   for name in pairs(Mycel) do out[#out + 1] = name end
-  for _, septum in ipairs(Mycel.septa(self) or {}) do out[#out + 1] = septum.name end
+  for _, septum in ipairs(rawget(self, "node"):inspect("septum_names") or {}) do out[#out + 1] = septum.name end
   return out
 end
 

@@ -1,5 +1,6 @@
 -- What a placement policy would change, by this node's view of members and hyphae: for `pulse policy try`.
 
+local listing <const> = require "mycorrizal.listing"
 local policies <const> = require "mycorrizal.policies"
 
 local M <const> = {}
@@ -38,7 +39,7 @@ end
 ---@return (fun(name: string, hypha: integer): integer)|string? size_of or a message
 ---@return string? code
 local function present_holders(context, id_of)
-  local hyphae, message, code = context.node:inspect("hyphae")
+  local hyphae, message, code = listing.inspect(context.node, "hyphae")
   if not hyphae then return nil, message, code end
   local by_septum = {}
   for _, hypha in ipairs(hyphae) do
@@ -105,7 +106,7 @@ function M.try(context, policy)
   local present, size_of, which = present_holders(context, id_of)
   if not present then return nil, size_of, which end
   local changes = {}
-  for i, septum in ipairs(context.node.mycel:septa() or {}) do
+  for i, septum in ipairs(listing.inspect(context.node, "septa") or {}) do
     local world = {
       septum = septum.name, hyphae = septum.hyphae, copies = septum.replicas + 1, members = members,
       current = present[septum.name], spread = spread_of(septum),

@@ -318,13 +318,11 @@ return function(methods)
   ---@return string? message
   ---@return string? code
   function Cytoplasm:streams()
-    local septa, message, code = self.node.mycel:septa()
+    local septa, message, code = self.node:inspect "septum_names"
     if not septa then return nil, message, code end
     local names = {}
     for _, septum in ipairs(septa) do
-      for _, option in ipairs(septum.options) do
-        if option.option == "stream" and option.value == "yes" then names[#names + 1] = septum.name end
-      end
+      if septum.stream then names[#names + 1] = septum.name end
     end
     table.sort(names)
     return names

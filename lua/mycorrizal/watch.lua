@@ -109,7 +109,7 @@ function Watch:version()
 end
 
 local function token_after(septum, version)
-  local septa, message, code = septum.node.mycel:septa()
+  local septa, message, code = septum.node:inspect "septum_names"
   if not septa then return nil, message, code end
   for _, found in ipairs(septa) do
     if found.name == septum.name then return TOKEN:pack(1, found.id, 1, ANY_EPOCH, version) end

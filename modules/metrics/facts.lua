@@ -1,6 +1,7 @@
 -- What is known about a node, gathered for one answer.
 
 local core <const> = require "mycorrizal.core"
+local listing <const> = require "mycorrizal.listing"
 local loop <const> = require "mycorrizal.io.loop"
 local text <const> = require "mycorrizal.text"
 
@@ -25,7 +26,7 @@ local function gather(node)
   found.workflows = node.workflows and node.workflows:list() or {}
   found.spans = node.traces:counts()
   for _, topic in ipairs(TOPICS) do
-    local document, message = node:inspect(topic)
+    local document, message = listing.inspect(node, topic)
     if not document then return nil, message end
     found[topic] = document
   end

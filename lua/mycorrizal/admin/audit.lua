@@ -11,6 +11,7 @@ local chain <const> = require "mycorrizal.admin.chain"
 local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
 local lines <const> = require "mycorrizal.io.lines"
+local listing <const> = require "mycorrizal.listing"
 local loop <const> = require "mycorrizal.io.loop"
 
 local M <const> = {}
@@ -74,13 +75,13 @@ local function policy(node, args)
 end
 
 local function septum(node, args)
-  for _, one in ipairs(node:inspect("septa") or {}) do
-    local words = {}
-    for _, option in ipairs(one.name == args.name and one.options or {}) do
-      if option.value ~= option.default then words[#words + 1] = option.option .. "=" .. option.value end
-    end
-    if one.name == args.name then return table.concat(words, " ") end
+  local one = listing.septum(node, args.name)
+  if not one then return nil end
+  local words = {}
+  for _, option in ipairs(one.options) do
+    if option.value ~= option.default then words[#words + 1] = option.option .. "=" .. option.value end
   end
+  return table.concat(words, " ")
 end
 
 local STATES <const> = {

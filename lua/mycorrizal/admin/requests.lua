@@ -5,6 +5,7 @@
 
 local files <const> = require "mycorrizal.io.files"
 local intake <const> = require "mycorrizal.intake"
+local listing <const> = require "mycorrizal.listing"
 local loop <const> = require "mycorrizal.io.loop"
 local msgpack <const> = require "mycorrizal.msgpack"
 local sessions <const> = require "mycorrizal.admin.session"
@@ -48,10 +49,18 @@ function M.hello(context)
   }
 end
 
+-- Older clients do not ask for pages, and get the whole list in the final reply.
+local function is_paged(request, name) return request.paged and (name == "septa" or name == "hyphae") end
+
+local function send_pages(context, list)
+  return listing.send_pages(list, function(page) context.tell({ page = page }) end)
+end
+
 --- A document of the node, see Node:inspect().
 function M.inspect(context, request)
-  local document, message, code = context.node:inspect(tostring(request.topic))
+  local document, message, code = listing.inspect(context.node, tostring(request.topic))
   if document == nil then return nil, message, code end
+  if is_paged(request, request.topic) then document = send_pages(context, document) end
   return { document = document }
 end
 
@@ -213,6 +222,7 @@ function M.command(context, request)
     emit = function(item) context.tell({ item = item }) end,
   }, args, request.flags or {})
   if not result then return nil, why, code end
+  if is_paged(request, definition.name) then result.value = send_pages(context, result.value) end
   return { result = result }
 end
 

@@ -1,5 +1,6 @@
 -- Commands about the cluster: nodes, hyphae, status, metrics.
 
+local listing <const> = require "mycorrizal.listing"
 local there <const> = require "mycorrizal.command.there"
 
 local JSON <const> = require("mycorrizal.command.flags").json
@@ -10,7 +11,7 @@ end
 
 local function inspect(topic, columns)
   return function(context)
-    local document, message, code = context.node:inspect(topic)
+    local document, message, code = listing.inspect(context.node, topic)
     if not document then return nil, message, code end
     return rows(document, columns)
   end

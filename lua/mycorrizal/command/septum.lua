@@ -1,6 +1,7 @@
 -- Commands about septa: list, show, create and alter.
 
 local flags_of_many <const> = require "mycorrizal.command.flags"
+local listing <const> = require "mycorrizal.listing"
 local text <const> = require "mycorrizal.text"
 local there <const> = require "mycorrizal.command.there"
 
@@ -8,7 +9,7 @@ local JSON <const> = flags_of_many.json
 
 -- Those that the runtime made for itself begin with _, and are shown when asked for.
 local function list(context, _, flags)
-  local all, message, code = context.node.mycel:septa()
+  local all, message, code = listing.inspect(context.node, "septa")
   if not all then return nil, message, code end
   local septa = {}
   for _, septum in ipairs(all) do
@@ -74,19 +75,12 @@ local function use(here)
   return "primaries on this node: " .. table.concat(words, ", ")
 end
 
-local function find(septa, name)
-  for _, septum in ipairs(septa) do
-    if septum.name == name then return septum end
-  end
-end
-
 local function show(context, args)
-  local septa, message, code = context.node.mycel:septa()
-  if not septa then return nil, message, code end
-  local septum = find(septa, args.name)
-  if not septum then return { missing = ("there is no septum %s"):format(args.name) } end
+  local septum, message, code = context.node:inspect("septa/" .. args.name)
+  if code == "ENOTFOUND" then return { missing = ("there is no septum %s"):format(args.name) } end
+  if not septum then return nil, message, code end
   local hyphae
-  hyphae, message, code = context.node:inspect("hyphae")
+  hyphae, message, code = context.node:inspect("hyphae/" .. args.name)
   if not hyphae then return nil, message, code end
   local line, counts = where(hyphae, args.name)
   local rows = {}

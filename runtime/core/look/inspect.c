@@ -201,27 +201,54 @@ static void pack_use(msgpack_packer *pack, struct myco_core *core, uint64_t sept
     myco_pack_key_u64(pack, "refused", use->refused);
 }
 
+static void pack_septum(
+    msgpack_packer *pack, struct myco_core *core, const struct myco_septum_record *septum)
+{
+    msgpack_pack_map(pack, septum->subjects ? 12 : 11);
+    myco_pack_key_str(pack, "name", septum->name);
+    if (septum->subjects) myco_pack_key_str(pack, "subjects", septum->subjects);
+    myco_pack_key_u64(pack, "version", septum->version);
+    myco_pack_str(pack, "options");
+    pack_options(pack, &septum->options);
+    pack_use(pack, core, septum->id);
+    myco_pack_key_u64(pack, "id", septum->id);
+    myco_pack_key_str(
+        pack, "kind", septum->options.kind == MYCO_SEPTUM_DURABLE ? "durable" : "cache");
+    myco_pack_key_u64(pack, "hyphae", septum->options.hyphae);
+    myco_pack_key_u64(pack, "replicas", septum->options.copies - 1);
+    myco_pack_key_u64(pack, "min_in_sync", septum->options.min_in_sync);
+    myco_pack_key_u64(pack, "ttl_ms", septum->options.ttl_ms);
+    myco_pack_key_str(pack, "level", myco_septum_level_name(&septum->options));
+}
+
 static void septa(struct myco_core *core, msgpack_packer *pack)
+{
+    msgpack_pack_array(pack, core->state->septum_count);
+    for (uint32_t i = 0; i < core->state->septum_count; i++)
+        pack_septum(pack, core, core->state->septa[i]);
+}
+
+/* The same list without options and usage, which are most of its cost. */
+static void septum_names(struct myco_core *core, msgpack_packer *pack)
 {
     msgpack_pack_array(pack, core->state->septum_count);
     for (uint32_t i = 0; i < core->state->septum_count; i++) {
         const struct myco_septum_record *septum = core->state->septa[i];
-        msgpack_pack_map(pack, septum->subjects ? 12 : 11);
+        msgpack_pack_map(pack, septum->subjects ? 5 : 4);
         myco_pack_key_str(pack, "name", septum->name);
-        if (septum->subjects) myco_pack_key_str(pack, "subjects", septum->subjects);
-        myco_pack_key_u64(pack, "version", septum->version);
-        myco_pack_str(pack, "options");
-        pack_options(pack, &septum->options);
-        pack_use(pack, core, septum->id);
         myco_pack_key_u64(pack, "id", septum->id);
-        myco_pack_key_str(
-            pack, "kind", septum->options.kind == MYCO_SEPTUM_DURABLE ? "durable" : "cache");
-        myco_pack_key_u64(pack, "hyphae", septum->options.hyphae);
-        myco_pack_key_u64(pack, "replicas", septum->options.copies - 1);
-        myco_pack_key_u64(pack, "min_in_sync", septum->options.min_in_sync);
-        myco_pack_key_u64(pack, "ttl_ms", septum->options.ttl_ms);
-        myco_pack_key_str(pack, "level", myco_septum_level_name(&septum->options));
+        myco_pack_key_u64(pack, "version", septum->version);
+        myco_pack_key_bool(pack, "stream", septum->options.stream);
+        if (septum->subjects) myco_pack_key_str(pack, "subjects", septum->subjects);
     }
+}
+
+static int one_septum(struct myco_core *core, const char *name, msgpack_packer *pack)
+{
+    const struct myco_septum_record *septum = myco_state_septum_named(core->state, name);
+    if (!septum) return MYCO_ENOTFOUND;
+    pack_septum(pack, core, septum);
+    return 0;
 }
 
 static void pack_holders(msgpack_packer *pack, const struct myco_core *core,
@@ -310,6 +337,15 @@ static void hyphae(struct myco_core *core, msgpack_packer *pack)
             pack_hypha(pack, core, core->state->septa[i], h);
 }
 
+static int hyphae_of(struct myco_core *core, const char *name, msgpack_packer *pack)
+{
+    const struct myco_septum_record *septum = myco_state_septum_named(core->state, name);
+    if (!septum) return MYCO_ENOTFOUND;
+    msgpack_pack_array(pack, septum->options.hyphae);
+    for (uint32_t h = 0; h < septum->options.hyphae; h++) pack_hypha(pack, core, septum, h);
+    return 0;
+}
+
 static void policies(struct myco_core *core, msgpack_packer *pack)
 {
     uint32_t count = 0;
@@ -393,10 +429,21 @@ int myco_core_inspect(struct myco_core *core, const char *topic, struct myco_buf
         {"holdings", inspect_holdings}, {"events", inspect_events}, {"features", inspect_features},
         {"locks", inspect_locks}, {"topology", inspect_topology},
         {"discovery", core_pack_discovery}, {"subscriptions", inspect_subscriptions},
-        {"hot", core_hot_pack}, {"access", core_access_pack}};
+        {"hot", core_hot_pack}, {"access", core_access_pack}, {"septum_names", septum_names}};
+    static const struct {
+        const char *prefix;
+        int (*pack)(struct myco_core *core, const char *name, msgpack_packer *pack);
+    } named[] = {{"septa/", one_septum}, {"hyphae/", hyphae_of}};
     msgpack_packer pack;
     myco_pack_init(&pack, out);
     if (strncmp(topic, "key/", 4) == 0) return one_key(core, topic + 4, &pack);
+    for (size_t i = 0; i < sizeof named / sizeof *named; i++) {
+        size_t size = strlen(named[i].prefix);
+        if (strncmp(topic, named[i].prefix, size) != 0) continue;
+        if (!core->swim) return MYCO_EUNAVAILABLE;
+        int rc = named[i].pack(core, topic + size, &pack);
+        return out->failed ? MYCO_ENOMEM : rc;
+    }
     for (size_t i = 0; i < sizeof topics / sizeof *topics; i++) {
         if (strcmp(topics[i].topic, topic) != 0) continue;
         if (!core->swim) return MYCO_EUNAVAILABLE;

@@ -1,0 +1,81 @@
+-- Lists of all septa and all shards, built in steps. With many septa, one inspection of either list would hold the
+-- event loop for longer than a lease. A stepped list is not a snapshot: it omits a septum that is deleted meanwhile.
+
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+local STEP_ROWS <const> = 1000
+local SEPTUM_ROWS <const> = 25 -- a septum has about this many options, each a row
+
+--- Lets the event loop run, if the caller is a task.
+function M.pause()
+  if task.current() and coroutine.isyieldable() then task.yield() end
+end
+
+---@param add fun(list: table[], document: table): integer returns the number of rows that the document had
+local function gather(node, topic, add)
+  local names, message, code = node:inspect "septum_names"
+  if not names then return nil, message, code end
+  local list, rows = {}, 0
+  for _, septum in ipairs(names) do
+    if rows >= STEP_ROWS then
+      rows = 0
+      M.pause()
+    end
+    local document
+    document, message, code = node:inspect(topic .. "/" .. septum.name)
+    if not document and code ~= "ENOTFOUND" then return nil, message, code end
+    rows = rows + (document and add(list, document) or 0)
+  end
+  return list
+end
+
+local ADD <const> = {}
+
+function ADD.septa(list, septum)
+  list[#list + 1] = septum
+  return SEPTUM_ROWS
+end
+
+function ADD.hyphae(list, hyphae)
+  table.move(hyphae, 1, #hyphae, #list + 1, list)
+  return #hyphae
+end
+
+--- Like node:inspect(), but may yield for the topics "septa" and "hyphae".
+---@param node myco.node
+---@param topic string
+---@return table?
+---@return string? message
+---@return string? code
+function M.inspect(node, topic)
+  if ADD[topic] then return gather(node, topic, ADD[topic]) end
+  return node:inspect(topic)
+end
+
+--- One entry of the list of septa, or nil. The name may be any value that a client sent.
+---@param node myco.node
+---@param name any
+---@return table?
+function M.septum(node, name)
+  if type(name) ~= "string" or name:find("\0", 1, true) then return nil end
+  return (node:inspect("septa/" .. name))
+end
+
+--- Passes a long list to `send` in pages, pausing after each. Returns the rows that were not sent.
+---@param list table[]
+---@param send fun(page: table[])
+---@return table[]
+function M.send_pages(list, send)
+  local size <const> = list[1] and list[1].options and STEP_ROWS // SEPTUM_ROWS or STEP_ROWS
+  local at = 1
+  while #list - at >= size do
+    send(table.move(list, at, at + size - 1, 1, {}))
+    at = at + size
+    M.pause()
+  end
+  return table.move(list, at, #list, 1, {})
+end
+
+return M

@@ -6,7 +6,7 @@ package.path = "./?.lua;" .. package.path
 local loop <const> = require "mycorrizal.io.loop"
 local steady <const> = require "spec.support.steady"
 
-local BATCH <const>, ITEMS <const>, SIZE <const> = 20000, 10000, 100
+local BATCH <const>, ITEMS <const>, SIZE <const> = 5000, 10000, 100
 
 local name <const>, seconds <const>, socket <const>, nats <const> = ...
 local load <const> = steady.open(name, socket, nats, ITEMS, SIZE)

@@ -1,6 +1,6 @@
 -- The short form of scripts/bench/steady. Each workload makes a fixed number of writes to a small data set on three
 -- nodes. Together they are larger than the memory allowance, so a node that keeps what was overwritten, consumed or
--- dropped fails. The result depends on the peak of resident bytes, not on speed.
+-- dropped fails. The result depends on byte counts, not on speed.
 
 local cluster_module <const> = require "spec.support.cluster"
 local helper <const> = require "spec.support.helper"
@@ -21,6 +21,14 @@ end
 describe("memory under sustained writes", function()
   local cluster
 
+  local function await_data_below(limit)
+    for _, name in ipairs(NAMES) do
+      helper.wait_until(("node %s to hold less than %d bytes of data"):format(name, limit), 30, function()
+        return tonumber(cluster:pulse(name, "metrics").out:match "\nmycorrizal_data_bytes[^ ]* (%d+)") < limit
+      end)
+    end
+  end
+
   after_each(function() cluster:close() end)
 
   for _, workload in ipairs(WORKLOADS) do
@@ -35,6 +43,7 @@ describe("memory under sustained writes", function()
       end)
       local load <const> = steady.open(workload, cluster.nodes.a.socket, address, ITEMS, SIZE)
       load.run(WRITES)
+      await_data_below(3 * ITEMS * SIZE)
       load.delete()
       for _, name in ipairs(NAMES) do
         local peak <const> = peak_bytes(cluster.nodes[name].process)

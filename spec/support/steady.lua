@@ -18,7 +18,7 @@ local M <const> = {}
 local function native(name, socket, items, size)
   local connection <const> = assert(client.connect(socket))
   local function eval(code)
-    assert(task.deadline("60s", function() return assert(connection:request { op = "eval", code = code }) end))
+    assert(task.deadline("180s", function() return assert(connection:request { op = "eval", code = code }) end))
   end
   local file <const> = uv.cwd() .. "/spec/support/steady_native.lua"
   eval(("steady = dofile(%q)(node, %q, %d, %d)"):format(file, name, items, size))

@@ -10,7 +10,8 @@ local workloads <const> = {}
 
 function workloads.jobs(node, consumed, value)
   local worker <const> = assert(node.jobs:work("steady", { concurrency = 64 }, consumed))
-  return function() return node.jobs:push("steady", value) end, function() worker:stop() end
+  -- A job that was taken during a failover is handed out again only after its timeout.
+  return function() return node.jobs:push("steady", value, { timeout = "10s" }) end, function() worker:stop() end
 end
 
 function workloads.delayed(node, consumed, value)

@@ -10,8 +10,9 @@ describe("a large atomic write", function()
 
   local function start()
     local config <const> = 'return { modules = { { "redis", listen = "127.0.0.1:0", databases = "db" } } }'
-    node = helper.start_program(helper.build .. "/bin/mycorrizal", folder, "--script-time", "60s", "--config",
-      helper.write(folder .. "/config.lua", config))
+    os.remove(folder .. "/api-1.log")
+    node = helper.start_program(helper.build .. "/bin/mycorrizal", folder, "--script-time", "60s",
+      "--lease", "10s", "--config", helper.write(folder .. "/config.lua", config))
     local address <const> = helper.wait_until("the module to listen", 20, function()
       local file <close> = assert(io.open(folder .. "/api-1.log"))
       return file:read("a"):match "listening on rediss?://(%S+)"
@@ -55,9 +56,17 @@ describe("a large atomic write", function()
         redis.call(ARGV[1], unpack(words))
       end
       return 1]]
-    assert.equal(":1", client:ask("eval", each, 0, "mset", "value"))
+    local function run(...) -- A loaded machine can take longer than one read waits.
+      client:send(resp.command { "eval", each, "0", ... })
+      return helper.wait_until("the script's reply", 120, function()
+        local ok <const>, reply <const> = pcall(client.read, client)
+        assert(ok or reply:find "no reply", reply)
+        return ok and reply
+      end)
+    end
+    assert.equal(":1", run("mset", "value"))
     assert.equal(":200000", client:ask "dbsize")
-    assert.equal(":1", client:ask("eval", each, 0, "del"))
+    assert.equal(":1", run "del")
     assert.equal(":0", client:ask "dbsize")
   end)
 end)

@@ -7,7 +7,8 @@
 #include "core/redis/work.h"
 #include "core/serve/serve.h"
 
-#define BYTES_PER_UNIT 64 /* Bytes copied per unit of work. */
+#define BYTES_PER_UNIT 64   /* Bytes copied per unit of work. */
+#define PATCH_COST     2048 /* A patch costs about as much as logging a value of this many bytes. */
 
 size_t redis_string_size(const struct redis_entry *entry)
 {
@@ -103,11 +104,55 @@ bool redis_string_replace(
     return put_copy(call, string, copy, value.size);
 }
 
+/* Whether to log a write of `written` bytes as a patch. `size` is the string's size after it. */
+static bool should_patch(
+    const struct redis_run *run, const struct redis_string *string, size_t written, size_t size)
+{
+    const struct myco_septum_options *options = &run->septum->options;
+    if (string->copy || string->size / PATCH_COST < string->write_count || written >= string->size)
+        return false;
+    /* The septum's value_max is enforced on whole values. */
+    if (options->value_max && size > options->value_max) return false;
+    return options->types && !options->compressed && !core_watch_wants_values(run->copy) &&
+           myco_state_feature(run->core->state, MYCO_FEATURE_LARGE_WRITES);
+}
+
+/* Padding is logged as zeros, because size limits judge an edit by its own size. */
+static bool patch(
+    struct redis_call *call, struct redis_string *string, size_t offset, struct myco_slice bytes)
+{
+    struct myco_buf edits = {0};
+    if (offset > string->size) {
+        size_t padding = offset - string->size;
+        char *padded = redis_make(call->run, padding + bytes.size);
+        if (!padded) return false;
+        memset(padded, 0, padding);
+        memcpy(padded + padding, bytes.data, bytes.size);
+        bytes = myco_bytes(padded, padding + bytes.size);
+        offset = string->size;
+    }
+    size_t copied = bytes.size + (string->entry.container ? PATCH_COST : string->size);
+    if (!redis_work(call->run, copied / BYTES_PER_UNIT)) return false;
+    myco_edits_begin(&edits, MYCO_TYPE_STRING);
+    myco_edit_patch(&edits, offset, bytes);
+    if (edits.failed) {
+        myco_buf_free(&edits);
+        call->run->status = MYCO_ENOMEM;
+        return false;
+    }
+    if (!redis_edit(call, string->key, &edits, &string->entry.container)) return false;
+    string->entry.value = myco_bytes(NULL, 0);
+    string->size = redis_string_size(&string->entry);
+    return true;
+}
+
 bool redis_string_write(
     struct redis_call *call, struct redis_string *string, size_t offset, struct myco_slice bytes)
 {
     size_t end = offset + bytes.size, size = end > string->size ? end : string->size;
     if (!redis_string_fits(call, size)) return false;
+    size_t written = end - (offset < string->size ? offset : string->size);
+    if (should_patch(call->run, string, written, size)) return patch(call, string, offset, bytes);
     if (!string->copy || size > string->size) {
         if (!redis_work(call->run, size / BYTES_PER_UNIT)) return false;
         char *copy = redis_make(call->run, size);

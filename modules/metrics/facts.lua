@@ -28,7 +28,7 @@ local function gather(node)
   for _, topic in ipairs(TOPICS) do
     local document, message = listing.inspect(node, topic)
     if not document then return nil, message end
-    found[topic] = document
+    found[topic] = document --[[@as any]]
   end
   return found
 end

@@ -8,6 +8,7 @@
 local Bucket <const> = require "nats.bucket"
 local Stream <const> = require "nats.stream"
 local fields <const> = require "nats.fields"
+local listing <const> = require "mycorrizal.listing"
 local refusal <const> = require "nats.refusal"
 local text <const> = require "mycorrizal.text"
 
@@ -118,12 +119,10 @@ function Catalog:find(name)
   set(self, name, nil)
   must(self.node.nodosum:sync())
   local own <const> = Catalog.own(name)
-  for _, record in ipairs(must(self.node.mycel:septa())) do
-    if record.name == own and Catalog.name_of(record) == name then
-      if record.hyphae == 1 then return self:open(record) end
-      refusal.raise("bad_request", "%s has %d hyphae or partitions, and sequences need one", own, record.hyphae)
-    end
-  end
+  local record <const> = listing.septum(self.node, own)
+  if not record or Catalog.name_of(record) ~= name then return nil end
+  if record.hyphae == 1 then return self:open(record) end
+  refusal.raise("bad_request", "%s has %d hyphae or partitions, and sequences need one", own, record.hyphae)
 end
 
 --- As it was last seen.
@@ -135,7 +134,7 @@ function Catalog:recall(name) return self.opened[name] or self:find(name) end
 function Catalog:renew()
   if not next(self.opened) then return end
   local versions <const> = {}
-  for _, record in ipairs(must(self.node.mycel:septa())) do versions[record.id] = record.version end
+  for _, record in ipairs(must(self.node:inspect "septum_names")) do versions[record.id] = record.version end
   for name, source in pairs(self.opened) do
     if versions[source.record.id] ~= source.record.version then set(self, name, nil) end
   end

@@ -209,7 +209,8 @@ end
 
 local function orphans_among(self, keys)
   local there <const>, orphans <const> = {}, {}
-  for _, record in ipairs(must(self.jetstream.node.mycel:septa())) do there[("%d/"):format(record.id)] = true end
+  local septa <const> = must(self.jetstream.node:inspect "septum_names")
+  for _, record in ipairs(septa) do there[("%d/"):format(record.id)] = true end
   for key in pairs(keys) do orphans[key] = not there[key:match "^%d+/"] or nil end
   return orphans
 end

@@ -7,6 +7,7 @@ local base64 <const> = require "mycorrizal.base64"
 local consumers <const> = require "nats.consumers"
 local fields <const> = require "nats.fields"
 local json <const> = require "mycorrizal.json"
+local listing <const> = require "mycorrizal.listing"
 local loop <const> = require "mycorrizal.io.loop"
 local refusal <const> = require "nats.refusal"
 local wire <const> = require "nats.wire"
@@ -35,7 +36,7 @@ end
 local function visible(request, subject)
   local node <const>, found <const> = request.jetstream.node, {}
   must(node.nodosum:sync())
-  for _, record in ipairs(must(node.mycel:septa())) do
+  for _, record in ipairs(must(listing.inspect(node, "septa"))) do
     local name <const> = record.hyphae == 1 and Catalog.name_of(record)
     if name and request:may("read", name) and (not subject or wire.meets(Catalog.subjects_of(record), subject)) then
       found[#found + 1] = { name = name, record = record }
@@ -98,8 +99,8 @@ local function check_subjects(request, config)
   for _, subject in ipairs(config.subjects) do
     if not had[subject] then request:need("read", subject, "cytoplasm") end
   end
-  for _, record in ipairs(must(request.jetstream.node.mycel:septa())) do
-    for _, subject in ipairs(record.name ~= config.name and record.subjects and Catalog.subjects_of(record) or {}) do
+  for _, record in ipairs(must(request.jetstream.node:inspect "septum_names")) do
+    for subject in (record.name ~= config.name and record.subjects or ""):gmatch "%S+" do
       if wire.meets(config.subjects, subject) then raise "overlap" end
     end
   end

@@ -27,7 +27,7 @@ function M.septa(node, count)
     names[shard + 1] = ("%s%d-%d"):format(PREFIX, range_of(shard, count))
     is_ours[names[shard + 1]] = true
   end
-  for _, septum in ipairs(node:inspect "septa" or {}) do
+  for _, septum in ipairs(node:inspect "septum_names" or {}) do
     if septum.name:sub(1, #PREFIX) == PREFIX and not is_ours[septum.name] then
       return nil, ("option shards: the septum %s is of another number than %d, which can't change"):format(septum.name,
         count)

@@ -1,6 +1,7 @@
 -- The two septa in which scripts and functions lie, for all databases: runtime/core/redis/shelf.h tells how.
 
 local core <const> = require "mycorrizal.core"
+local listing <const> = require "mycorrizal.listing"
 local reply <const> = require "redis.reply"
 local task <const> = require "mycorrizal.task"
 
@@ -66,7 +67,7 @@ end
 --- doubts all it knew, or looks again by itself.
 ---@param self redis.server
 function M.changed(self)
-  for _, there in ipairs(self.node:inspect "septa" or {}) do
+  for _, there in ipairs(listing.inspect(self.node, "septa") or {}) do
     local septum <const> = may_be_database(self, there) and self.node.mycel:septum(there.name)
     local replied <const> = septum and M.run(septum, false, { "doubt" })
     if replied and replied:find "^%-" then

@@ -18,7 +18,7 @@ extern "C" {
 /* A reply above 12 MiB is not refused: result->value is then "@ID\r\n", with a decimal id. */
 #define MYCO_REDIS_PIECES 32u
 /* With MYCO_REDIS_READS: `commands` is such an id and an offset, as two little-endian 64-bit numbers.
- * result->value is the next piece, and result->count the number of bytes that follow it. */
+ * result->value is the next piece, and result->count is 0 if it is the last. Fetch them in order. */
 #define MYCO_REDIS_FETCH 64u
 
 /* Runs commands (borrowed), one after the other as Redis' clients send them, at the primary of a

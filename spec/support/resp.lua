@@ -86,6 +86,12 @@ function Client:read()
   return task.deadline(10, read, self) or error("no reply", 2)
 end
 
+--- The next line alone, such as the header of a large array.
+---@return string
+function Client:line()
+  return task.deadline(10, line, self) or error("no reply", 2)
+end
+
 --- Sends a command, and returns its reply.
 ---@param ... string|integer
 ---@return string

@@ -1,26 +1,36 @@
-/* The large replies that a primary keeps until they are fetched. */
+/* The large replies that a primary keeps until they are fetched. The end of a large range is kept
+ * as a reference to that version of its container, and encoded piece by piece. */
 #include "core/redis/large_reply.h"
 
 #include <inttypes.h>
 
 #include "core/hypha/copies.h"
+#include "core/redis/range_reply.h"
 #include "core/redis/shelf.h"
 #include "core/serve/serve.h"
+#include "store/table_internal.h"
 
-#define PIECE_SIZE (1024u * 1024)
-#define IDLE_MS    30000
-#define TOTAL_MAX  ((size_t)1 << 30) /* bytes, unless a single reply is larger */
+#define PIECE_SIZE  (1024u * 1024)
+#define ENCODE_SIZE (128u * 1024) /* bytes that one fetch encodes, in a few milliseconds */
+#define IDLE_MS     30000
+#define TOTAL_MAX   ((size_t)1 << 30) /* bytes, unless a single reply is larger */
 
 struct large_reply {
     uint64_t id, septum, used_ms;
+    size_t charged; /* to TOTAL_MAX */
+    uint64_t start; /* the offset of `bytes` in the reply */
     struct myco_buf bytes;
+    struct redis_range rest;     /* follows `bytes` */
+    struct myco_container *held; /* the container of `rest`, or NULL */
+    unsigned version;
 };
 
 void redis_large_reply_drop(struct myco_core *core, uint64_t id)
 {
     struct large_reply *reply = myco_map_del(&core->scripts->large_replies, id);
     if (!reply) return;
-    core->scripts->large_replies_size -= reply->bytes.size;
+    core->scripts->large_replies_size -= reply->charged;
+    myco__container_drop(myco__domain_chunks(core->domain), reply->held);
     myco_buf_free(&reply->bytes);
     myco_free(reply);
 }
@@ -36,10 +46,34 @@ uint64_t redis_large_reply_keep(struct redis_run *run)
     reply->septum = run->copy->septum;
     reply->used_ms = myco_now_ms(run->core->env);
     myco_buf_move(&reply->bytes, &run->reply);
-    room->large_replies_size += reply->bytes.size;
+    if (run->reply_rest) {
+        reply->rest = *run->reply_rest;
+        reply->held =
+            myco__container_hold((struct myco_container *)(uintptr_t)reply->rest.container);
+        reply->version = run->version;
+    }
+    reply->charged = reply->bytes.size;
+    room->large_replies_size += reply->charged;
     myco_map_put(&room->large_replies, reply->id, reply);
     myco_buf_printf(&run->reply, "@%" PRIu64 "\r\n", reply->id);
     return reply->id;
+}
+
+/* Replaces the bytes, all of which the client has received, with those that follow. */
+static bool advance(struct large_reply *reply)
+{
+    struct redis_range rest = reply->rest;
+    struct myco_buf next = {0};
+    redis_range_encode(&rest, reply->version, &next, ENCODE_SIZE);
+    if (next.failed) {
+        myco_buf_free(&next);
+        return false;
+    }
+    reply->rest = rest;
+    reply->start += reply->bytes.size;
+    myco_buf_free(&reply->bytes);
+    reply->bytes = next;
+    return true;
 }
 
 int redis_large_reply_fetch(
@@ -51,16 +85,20 @@ int redis_large_reply_fetch(
     uint64_t offset = myco_read_u64(&in);
     if (!myco_read_done(&in)) return MYCO_EINVAL;
     if (!reply || reply->septum != copy->septum) return MYCO_ENOTFOUND;
-    size_t left = offset < reply->bytes.size ? reply->bytes.size - (size_t)offset : 0;
+    if (offset < reply->start || offset - reply->start > reply->bytes.size) return MYCO_EINVAL;
+    if (offset - reply->start == reply->bytes.size && reply->rest.count && !advance(reply))
+        return MYCO_ENOMEM;
+    offset -= reply->start;
+    size_t left = reply->bytes.size - (size_t)offset;
     struct myco_buf piece = {0}; /* a copy, because the callback may drop the reply */
     if (left)
         myco_buf_bytes(&piece, reply->bytes.data + offset, left < PIECE_SIZE ? left : PIECE_SIZE);
     if (piece.failed) return MYCO_ENOMEM;
     reply->used_ms = myco_now_ms(core->env);
-    if (left == piece.size) redis_large_reply_drop(core, reply->id);
-    token->answered(
-        token, &(struct myco_result){
-                   .message = "", .value = myco_buf_as_slice(&piece), .count = left - piece.size});
+    uint64_t more = left - piece.size + reply->rest.count;
+    if (!more) redis_large_reply_drop(core, reply->id);
+    token->answered(token,
+        &(struct myco_result){.message = "", .value = myco_buf_as_slice(&piece), .count = more});
     myco_buf_free(&piece);
     return 0;
 }

@@ -5,9 +5,12 @@
 
 #include "core/redis/run.h"
 
+/* Bytes; a message between nodes has 16 MiB. A larger reply ends its run and is kept, or refused. */
+#define REDIS_REPLY_MAX (12u * 1024 * 1024)
+
 struct core_token;
 
-/* Takes run->reply and leaves a reference to it there. Returns its id. */
+/* Takes run->reply and run->reply_rest, and leaves a reference to them in run->reply. Returns its id. */
 uint64_t redis_large_reply_keep(struct redis_run *run);
 void redis_large_reply_drop(struct myco_core *core, uint64_t id);
 /* Answers with the requested piece and returns 0, or returns ENOTFOUND or EINVAL. */

@@ -19,8 +19,13 @@ struct redis_range {
     bool reverse; /* the last position comes first */
 };
 
-/* Appends the elements to the reply. The caller has written the array, set or map header. */
+/* Appends the elements to the reply. The caller has written the array, set or map header. A command
+ * that only reads must reply nothing after them: the end of a large range may be left in
+ * run->reply_rest, to be encoded as the client reads it (large_reply.h). */
 void redis_reply_range(const struct redis_call *call, const struct redis_range *range);
+/* Appends elements until `out` has more than `size_max` bytes, and removes them from the range. */
+void redis_range_encode(
+    struct redis_range *range, unsigned version, struct myco_buf *out, size_t size_max);
 
 /* Visits the elements before position `end`, last first, until the callback returns false. Not for
  * streams. */

@@ -34,6 +34,8 @@ struct redis_run {
     struct redis_long_run *long_run; /* NULL: it runs inline */
     bool in_pieces;                  /* its caller can fetch a large reply */
     struct myco_buf reply;
+    struct redis_range
+        *reply_rest;      /* elements that follow a large reply, not encoded yet; or NULL */
     struct myco_buf told; /* what is published once it is committed: tell.h */
     struct redis_draft draft;
     struct redis_keyspace keyspace;

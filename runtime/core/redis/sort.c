@@ -5,8 +5,6 @@
 #include "core/redis/types.h"
 #include "core/redis/work.h"
 
-#define KEY_BLOCK_SIZE (64u * 1024)
-
 struct item {
     struct myco_slice element, by; /* by.data NULL: there is nothing */
     double score;
@@ -20,8 +18,6 @@ struct sorting {
     uint32_t *gets, get_count; /* arguments */
     struct item *items;
     size_t count;
-    char *room; /* for the keys that patterns make */
-    size_t room_size, block_size;
 };
 
 static const char *star_of(struct myco_slice pattern)
@@ -56,34 +52,19 @@ static bool read_options(struct sorting *sorting)
     return true;
 }
 
-/* A key must stay valid until the run ends. Keys share blocks, because there may be millions. */
-static char *make_key(struct sorting *sorting, size_t size)
-{
-    if (!sorting->room || size > sorting->room_size) {
-        if (sorting->block_size < KEY_BLOCK_SIZE)
-            sorting->block_size = 2 * sorting->block_size + 256;
-        sorting->room_size = size + sorting->block_size;
-        sorting->room = redis_make(sorting->call->run, sorting->room_size);
-        if (!sorting->room) return NULL;
-    }
-    sorting->room_size -= size;
-    return sorting->room + sorting->room_size;
-}
-
 /* "#" is the element; "weight:*" the value of the key that has it in place of the star; and
  * "user:*->age" a field of that key's hash. data NULL: there is nothing. */
 static struct myco_slice look_up(
-    struct sorting *sorting, struct myco_slice pattern, struct myco_slice element)
+    struct redis_run *run, struct myco_slice pattern, struct myco_slice element)
 {
     static const struct myco_slice nothing = {NULL, 0};
-    struct redis_run *run = sorting->call->run;
     if (!redis_work_bytes(run, 10, pattern.size + element.size)) return nothing;
     const char *star = star_of(pattern);
     if (!star) return redis_is_word(pattern, "#") ? element : nothing;
     const char *begin = pattern.data, *end = begin + pattern.size;
     const char *arrow = memmem(star, (size_t)(end - star - 1), "->", 2);
     size_t before = (size_t)(star - begin), behind = (size_t)((arrow ? arrow : end) - star - 1);
-    char *key = make_key(sorting, before + element.size + behind);
+    char *key = redis_make(run, before + element.size + behind);
     if (!key) return nothing;
     memcpy(mempcpy(mempcpy(key, begin, before), element.data, element.size), star + 1, behind);
     struct redis_entry entry;
@@ -119,7 +100,7 @@ static bool order(struct sorting *sorting)
     for (size_t i = 0; i < sorting->count && redis_work(run, sorting->by_text ? 1 : 15); i++) {
         struct item *item = &sorting->items[i];
         item->by = item->element;
-        if (sorting->by) item->by = look_up(sorting, *sorting->by, item->element);
+        if (sorting->by) item->by = look_up(run, *sorting->by, item->element);
         if (!sorting->by_text && item->by.size && !redis_read_score(item->by, &item->score, NULL))
             return redis_refuse(
                 sorting->call, "ERR One or more scores can't be converted into double");
@@ -179,7 +160,7 @@ static void give(const struct sorting *sorting, struct myco_buf *edits, struct m
     redis_work_bytes(sorting->call->run, 10, value.size);
 }
 
-static void give_all(struct sorting *sorting, struct myco_buf *edits)
+static void give_all(const struct sorting *sorting, struct myco_buf *edits)
 {
     struct redis_call *call = sorting->call;
     size_t from = sorting->skip > 0 ? (size_t)sorting->skip : 0;
@@ -191,7 +172,7 @@ static void give_all(struct sorting *sorting, struct myco_buf *edits)
             sorting->items[sorting->descending ? sorting->count - i - 1 : i].element;
         if (!sorting->get_count) give(sorting, edits, element);
         for (uint32_t get = 0; get < sorting->get_count && !call->run->status; get++)
-            give(sorting, edits, look_up(sorting, call->arguments[sorting->gets[get]], element));
+            give(sorting, edits, look_up(call->run, call->arguments[sorting->gets[get]], element));
     }
 }
 

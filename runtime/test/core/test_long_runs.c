@@ -1,5 +1,8 @@
 /* Long Redis runs on three simulated nodes. Catches a transaction that takes one event-loop iteration, is
  * interleaved with another write, or leaves a part of itself behind when the primary crashes. */
+#include <stdio.h>
+#include <string.h>
+
 #include "base/resp.h"
 #include "core/hypha/copies.h"
 #include "core_kit.h"
@@ -7,6 +10,7 @@
 
 #define INCR     "*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n"
 #define COMMANDS 50000
+#define MEMBERS  40000
 
 static struct core_trio trio;
 static uint64_t septum;
@@ -53,6 +57,52 @@ static void start_transaction(struct myco_core *core, struct answer *answer)
     myco_buf_free(&commands);
 }
 
+/* Runs a command whose words are separated by spaces, with `members` generated arguments after them.
+ * Returns whether it became a long run. */
+static bool runs_long(struct myco_core *core, const char *words, unsigned members, bool scored)
+{
+    struct myco_buf command = {0};
+    struct answer answer = {0};
+    size_t count = 1 + (size_t)members * (scored ? 2 : 1);
+    char text[16];
+    for (const char *at = words; *at; at++) count += *at == ' ';
+    myco_resp_array(&command, count);
+    for (const char *at = words; *at; at += *at == ' ') {
+        size_t size = strcspn(at, " ");
+        myco_resp_bytes(&command, myco_bytes(at, size));
+        at += size;
+    }
+    for (unsigned i = 0; i < members; i++) {
+        snprintf(text, sizeof text, "%u", i * 7919 % members);
+        if (scored) myco_resp_bytes(&command, myco_str(text));
+        myco_resp_bytes(&command, myco_str(text));
+    }
+    myco_core_redis(core, septum, myco_buf_as_slice(&command), 0, 20000, on_answer, &answer);
+    bool is_long = is_locked(core);
+    if (!myco_sim_run_until(trio.sim, is_answered, &answer, 30000) || answer.status)
+        bail_out("no answer");
+    myco_buf_free(&command);
+    return is_long;
+}
+
+/* None of these writes, so only its own loops can make it a long run. */
+static void test_collections(struct myco_core *core)
+{
+    static const char *const slow[] = {"SORT list LIMIT 0 1", "SORT set ALPHA LIMIT 0 1",
+        "SINTERCARD 3 set set set", "SDIFF set none set", "SUNION set set set",
+        "SUNION set set set set set set set set set", "ZINTERCARD 3 sorted set set",
+        "ZUNION 2 sorted set", "GEOSEARCH sorted FROMMEMBER 0 BYRADIUS 30000 km COUNT 1"};
+    static const char *const quick[] = {
+        "SPOP set", "SPOP set 100", "LPOS list 0", "ZREVRANGE sorted 0 99"};
+    runs_long(core, "RPUSH list", MEMBERS, false);
+    runs_long(core, "SADD set", MEMBERS, false);
+    runs_long(core, "ZADD sorted", MEMBERS, true);
+    for (size_t i = 0; i < sizeof slow / sizeof *slow; i++)
+        ok(runs_long(core, slow[i], 0, false), "%s is a long run", slow[i]);
+    for (size_t i = 0; i < sizeof quick / sizeof *quick; i++)
+        ok(!runs_long(core, quick[i], 0, false), "%s is not", quick[i]);
+}
+
 int main(void)
 {
     struct answer made = {0}, whole = {0}, lost = {0};
@@ -73,6 +123,8 @@ int main(void)
     ok(is_locked(primary), "a large transaction becomes a long run");
     is_int(increment(primary), COMMANDS + 1, "another write waits for all of it");
     ok(whole.calls == 1 && !whole.status, "it is answered once");
+
+    test_collections(primary);
 
     start_transaction(other, &lost);
     ok(myco_sim_run_until(trio.sim, is_locked, primary, 5000), "also through another node");

@@ -70,6 +70,10 @@ struct myco_disk_ops {
         myco_disk_cb cb, void *data);
     /* Bytes that still fit, without waiting. NULL, or UINT64_MAX: unknown. */
     uint64_t (*room)(struct myco_disk *disk);
+    /* Replaces `to` with the closed and synced file `from` in the same directory, atomically and
+     * durably. May be NULL. */
+    void (*rename)(
+        struct myco_disk *disk, const char *from, const char *to, myco_disk_cb cb, void *data);
 };
 
 struct myco_disk {

@@ -218,6 +218,18 @@ int myco__folder_put(
     return result;
 }
 
+int myco__folder_rename(struct myco_folder *folder, const char *from, const char *to)
+{
+    const char *name;
+    int parent = -1;
+    if (!myco__folder_path_ok(from) || !myco__folder_path_ok(to)) return MYCO_EINVAL;
+    int result = open_parent(folder, to, false, &parent, &name);
+    if (result == 0) result = result_of(renameat(folder->fd, from, parent, name));
+    if (result == 0) result = result_of(fsync(parent));
+    if (parent >= 0) close(parent);
+    return result;
+}
+
 static int read_range(int fd, uint64_t offset, uint64_t size_max, struct myco_buf *bytes)
 {
     struct stat stat;

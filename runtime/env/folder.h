@@ -31,6 +31,7 @@ bool myco__folder_path_ok(const char *path);
 int myco__folder_open_file(struct myco_folder *folder, const char *path, int flags, int *fd);
 int myco__folder_put(
     struct myco_folder *folder, const char *path, struct myco_slice bytes, int flags);
+int myco__folder_rename(struct myco_folder *folder, const char *from, const char *to);
 int myco__folder_get(struct myco_folder *folder, const char *path, uint64_t offset,
     uint64_t size_max, struct myco_buf *bytes);
 int myco__folder_remove(struct myco_folder *folder, const char *path);

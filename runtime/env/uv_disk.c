@@ -324,6 +324,7 @@ struct job {
     void (*run)(struct job *job);    /* on a thread of the crew */
     void (*answer)(struct job *job); /* on the loop */
     char *path;                      /* or prefix */
+    char *new_path;                  /* of a rename */
     struct myco_buf bytes;
     uint64_t offset, size_max;
     int flags, status;
@@ -348,6 +349,7 @@ static void on_work_done(struct myco_crew_job *work)
     myco__folder_list_free(&job->list);
     myco_buf_free(&job->bytes);
     myco_free(job->path);
+    myco_free(job->new_path);
     myco_free(job);
     job_ended(disk);
 }
@@ -453,6 +455,20 @@ static void disk_del(struct myco_disk *base, const char *path, myco_disk_cb cb, 
     job_start(job, run_del, answer_status);
 }
 
+static void run_rename(struct job *job)
+{
+    job->status = myco__folder_rename(&job->disk->folder, job->path, job->new_path);
+}
+
+static void disk_rename(
+    struct myco_disk *base, const char *from, const char *to, myco_disk_cb cb, void *data)
+{
+    struct job *job = job_new(base, from, data);
+    job->new_path = myco_strdup(to);
+    job->cb = cb;
+    job_start(job, run_rename, answer_status);
+}
+
 /* ── The disk itself ────────────────────────────────────────────────────────────────────────── */
 
 static const struct myco_disk_ops ops = {
@@ -472,6 +488,7 @@ static const struct myco_disk_ops ops = {
     .list = disk_list,
     .del = disk_del,
     .room = disk_room,
+    .rename = disk_rename,
 };
 
 int myco_uv_disk_open(

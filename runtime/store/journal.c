@@ -317,6 +317,7 @@ int myco_journal_open(const struct myco_journal_options *options,
 {
     struct myco_journal *journal = myco_alloc(sizeof(*journal));
     journal->disk = options->disk;
+    journal->on_snapshot_part = options->on_snapshot_part;
     journal->env = options->env;
     journal->events = *events;
     journal->segment_size = options->segment_size != 0 ? options->segment_size : SEGMENT_SIZE;

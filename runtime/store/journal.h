@@ -12,12 +12,18 @@
 
 struct myco_journal;
 
+/* Receives the next part of a snapshot, before the checksum of the whole is known. */
+typedef int (*myco_snapshot_part_cb)(
+    uint64_t stream, struct myco_slice part, bool first, bool last, void *data);
+
 struct myco_journal_options {
     struct myco_disk *disk;
     struct myco_env *env;
     const char *folder;    /* below the disk's root: "journal" */
     uint64_t segment_size; /* 0: 16 MiB */
     uint64_t size_max; /* of the records in memory that wait for the disk; 0: 64 MiB; more: EFULL */
+    /* If set, replaces on_snapshot for large snapshots, and gets the same `data`. */
+    myco_snapshot_part_cb on_snapshot_part;
 };
 
 struct myco_journal_events {
@@ -61,6 +67,10 @@ void myco_journal_snapshot_add(struct myco_journal_job *job, struct myco_slice b
 /* Without a copy: lends the buffer to whose end the next bytes are written; then they are added. */
 struct myco_buf *myco_journal_snapshot_room(struct myco_journal_job *job);
 void myco_journal_snapshot_added(struct myco_journal_job *job);
+/* Whether the writer should wait for the disk before it adds to `job`, or, if that is NULL, before it
+ * begins a snapshot. A writer that waits keeps only a few MiB in memory. */
+bool myco_journal_snapshot_blocked(
+    const struct myco_journal *journal, const struct myco_journal_job *job);
 void myco_journal_snapshot_end(struct myco_journal_job *job, myco_disk_cb done, void *data);
 void myco_journal_snapshot_drop(struct myco_journal_job *job);
 /* The stream is gone: forgets its snapshot, and pins nothing any more. */

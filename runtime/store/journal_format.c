@@ -147,7 +147,7 @@ void myco__snapshot_seal(struct myco_buf *buf, const struct myco__snapshot *snap
     myco_buf_u64(&head, snapshot->stream);
     myco_buf_u64(&head, snapshot->position);
     myco_buf_u64(&head, snapshot->covers);
-    myco_buf_u64(&head, buf->size - MYCO__SNAPSHOT_HEADER_SIZE);
+    myco_buf_u64(&head, snapshot->bytes.size);
     if (head.failed || buf->failed) {
         buf->failed = true;
     } else {
@@ -165,29 +165,52 @@ void myco__snapshot_write(struct myco_buf *buf, const struct myco__snapshot *sna
     myco__snapshot_seal(buf, snapshot, myco_crc32c(0, snapshot->bytes.data, snapshot->bytes.size));
 }
 
-static uint32_t snapshot_crc(uint32_t version, struct myco_slice file)
+bool myco__snapshot_header_read(
+    const uint8_t *header, uint64_t file_size, struct myco__snapshot *snapshot)
 {
-    const uint8_t *head = (const uint8_t *)file.data + 16;
-    if (version == 1) return myco_crc32c(0, head, file.size - 16);
-    size_t size = MYCO__SNAPSHOT_HEADER_SIZE;
-    uint32_t crc = myco_crc32c(0, (const uint8_t *)file.data + size, file.size - size);
-    return myco_crc32c(crc, head, size - 16);
-}
-
-bool myco__snapshot_read(struct myco_slice bytes, struct myco__snapshot *snapshot)
-{
-    struct myco_reader reader = myco_reader(bytes.data, bytes.size);
+    struct myco_reader reader = myco_reader(header, MYCO__SNAPSHOT_HEADER_SIZE);
     bool magic = read_magic(&reader, SNAP_MAGIC);
     uint32_t version = myco_read_u32(&reader);
-    uint32_t crc = myco_read_u32(&reader);
+    myco_read_u32(&reader); /* the checksum */
     snapshot->stream = myco_read_u64(&reader);
     snapshot->position = myco_read_u64(&reader);
     snapshot->covers = myco_read_u64(&reader);
     uint64_t size = myco_read_u64(&reader);
-    if (reader.bad || !magic || size != myco_read_left(&reader)) return false;
-    if (version == 0 || version > SNAP_VERSION) return false;
-    if (snapshot->covers > MYCO__SEQUENCE_MAX) return false;
-    if (crc != snapshot_crc(version, bytes)) return false;
-    snapshot->bytes = myco_read_bytes(&reader, size);
-    return true;
+    snapshot->bytes = myco_bytes(NULL, size);
+    return magic && size == file_size - MYCO__SNAPSHOT_HEADER_SIZE && version > 0 &&
+           version <= SNAP_VERSION && snapshot->covers <= MYCO__SEQUENCE_MAX;
+}
+
+static uint32_t header_u32(const uint8_t *header, size_t offset)
+{
+    struct myco_reader reader = myco_reader(header + offset, sizeof(uint32_t));
+    return myco_read_u32(&reader);
+}
+
+static uint32_t add_header(uint32_t crc, const uint8_t *header)
+{
+    return myco_crc32c(crc, header + 16, MYCO__SNAPSHOT_HEADER_SIZE - 16);
+}
+
+/* Version 1 sums the header before the bytes, and later versions after them. */
+uint32_t myco__snapshot_crc_begin(const uint8_t *header)
+{
+    return header_u32(header, MAGIC_SIZE) == 1 ? add_header(0, header) : 0;
+}
+
+bool myco__snapshot_crc_matches(const uint8_t *header, uint32_t crc)
+{
+    if (header_u32(header, MAGIC_SIZE) != 1) crc = add_header(crc, header);
+    return crc == header_u32(header, 12);
+}
+
+bool myco__snapshot_read(struct myco_slice bytes, struct myco__snapshot *snapshot)
+{
+    const uint8_t *header = bytes.data;
+    if (bytes.size < MYCO__SNAPSHOT_HEADER_SIZE) return false;
+    if (!myco__snapshot_header_read(header, bytes.size, snapshot)) return false;
+    snapshot->bytes.data = header + MYCO__SNAPSHOT_HEADER_SIZE;
+    uint32_t crc = myco__snapshot_crc_begin(header);
+    return myco__snapshot_crc_matches(
+        header, myco_crc32c(crc, snapshot->bytes.data, snapshot->bytes.size));
 }

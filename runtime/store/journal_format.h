@@ -68,10 +68,16 @@ enum myco__log_read myco__log_record_read(struct myco_slice segment, size_t at, 
  * none. */
 uint64_t myco__watermark_search(struct myco_slice segment, size_t from, uint32_t nonce);
 
-/* Writes the header into the beginning of `buf`: behind it lie the snapshot's bytes, with that crc;
- * `bytes` is not looked at. */
+/* Writes the header into the beginning of `buf`. `crc` is that of the snapshot's bytes; of `bytes`,
+ * only the size is used. */
 void myco__snapshot_seal(struct myco_buf *buf, const struct myco__snapshot *snapshot, uint32_t crc);
 void myco__snapshot_write(struct myco_buf *buf, const struct myco__snapshot *snapshot);
 bool myco__snapshot_read(struct myco_slice bytes, struct myco__snapshot *snapshot);
+/* For reading in parts. `header` has MYCO__SNAPSHOT_HEADER_SIZE bytes. The first function sets only the
+ * size of `bytes`. Continue the CRC from the second over all bytes, and pass it to the third. */
+bool myco__snapshot_header_read(
+    const uint8_t *header, uint64_t file_size, struct myco__snapshot *snapshot);
+uint32_t myco__snapshot_crc_begin(const uint8_t *header);
+bool myco__snapshot_crc_matches(const uint8_t *header, uint32_t crc);
 
 #endif

@@ -40,6 +40,9 @@ struct myco_journal_job {
     size_t summed; /* up to here in the file */
     bool written;  /* nothing more is to come */
     bool started, retry;
+    struct myco__spill *spill; /* NULL while the whole snapshot is in `file` */
+    uint64_t spilled;          /* bytes that went from `file` to the spill */
+    bool cancelled;            /* It only waits until its spill is removed. */
     myco_disk_cb done;
     void *data;
 };
@@ -98,6 +101,8 @@ struct myco_journal {
     bool trimming;
     uint64_t appended_size; /* Bytes of all records since the journal was opened. */
 
+    uint64_t spill_count; /* numbers the temporary files */
+    myco_snapshot_part_cb on_snapshot_part;
     struct myco_map streams; /* by id */
     struct myco_list working;
     unsigned started_count; /* jobs */
@@ -136,6 +141,8 @@ uint64_t myco__segments_old(const struct myco_journal *journal);
 void myco__segments_free(struct myco_journal *journal);
 
 /* journal_stream.c */
+const char *myco__spill_path(
+    const struct myco_journal *journal, uint64_t number, char path[MYCO__JOURNAL_PATH_MAX]);
 const char *myco__snapshot_path(
     const struct myco_journal *journal, uint64_t stream, char path[MYCO__JOURNAL_PATH_MAX]);
 /* Made if need be. */

@@ -18,15 +18,19 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "base/hash.h"
 #include "base/mem.h"
 #include "store/journal_internal.h"
+#include "store/journal_spill.h"
 
 #define HEX_DIGITS 16
+#define PART_SIZE  ((size_t)1024 * 1024) /* A larger snapshot is read in parts of this size. */
 
 struct found {
     struct myco_journal *journal;
     uint64_t *segments, *snapshots; /* sorted, as the listing is */
-    size_t segment_count, snapshot_count;
+    uint64_t *spills;               /* unfinished snapshots of an earlier process */
+    size_t segment_count, snapshot_count, spill_count;
 };
 
 struct walk {
@@ -61,11 +65,14 @@ static void on_list(int status, const struct myco_disk_entry *entries, size_t co
     size_t skip = strlen(found->journal->folder) + 1;
     found->segments = myco_alloc(count * sizeof(uint64_t));
     found->snapshots = myco_alloc(count * sizeof(uint64_t));
+    found->spills = myco_alloc(count * sizeof(uint64_t));
     for (size_t i = 0; i < count; i++) {
         const char *name = entries[i].path + skip;
         uint64_t number;
         if (name_read(name, ".log", &number)) found->segments[found->segment_count++] = number;
         if (name_read(name, ".snap", &number)) found->snapshots[found->snapshot_count++] = number;
+        if (name_read(name, MYCO__SPILL_SUFFIX, &number))
+            found->spills[found->spill_count++] = number;
     }
 }
 
@@ -228,41 +235,108 @@ static int segments_walk(struct walk *walk, const struct found *found)
 
 /* ── Snapshots ───────────────────────────────────────────────────────────────────────────────── */
 
-static int snapshot_give(struct myco_journal *journal, const char *path,
-    const struct myco__snapshot *snapshot, struct myco_err *err)
+static int file_remove(struct myco_journal *journal, const char *path, struct myco_err *err)
 {
-    struct myco__stream *stream = myco__stream_get(journal, snapshot->stream);
-    if (snapshot->covers < stream->last) { /* of before it was dropped */
-        int status = journal->disk->ops->remove(journal->disk, path);
-        return status != 0 ? myco_err(err, status, "remove %s: %s", path, myco_strerror(status))
-                           : 0;
+    int status = journal->disk->ops->remove(journal->disk, path);
+    return status != 0 ? myco_err(err, status, "remove %s: %s", path, myco_strerror(status)) : 0;
+}
+
+/* One snapshot file that is being read. */
+struct loading {
+    struct myco_journal *journal;
+    struct myco_file *file;
+    uint64_t size;
+    struct myco__stream *stream;
+    struct myco__snapshot snapshot;
+    struct myco_buf bytes;
+    int refusal; /* by the owner */
+};
+
+static bool is_stale(const struct loading *loading) /* of before the stream was dropped */
+{
+    return loading->snapshot.covers < loading->stream->last;
+}
+
+static int load_whole(struct loading *loading)
+{
+    const struct myco_journal_events *events = &loading->journal->events;
+    struct myco__snapshot *snapshot = &loading->snapshot;
+    int status = file_read_all(loading->file, &loading->bytes);
+    if (status != 0) return status;
+    bool whole = myco__snapshot_read(myco_buf_as_slice(&loading->bytes), snapshot);
+    if (!whole || snapshot->stream != loading->stream->id) return MYCO_ECORRUPT;
+    if (!is_stale(loading))
+        loading->refusal = events->on_snapshot(
+            snapshot->stream, snapshot->position, snapshot->bytes, events->data);
+    return 0;
+}
+
+static int read_exactly(struct myco_file *file, uint64_t offset, void *bytes, size_t size)
+{
+    size_t got = 0;
+    int status = file->disk->ops->read(file, offset, bytes, size, &got);
+    return status == 0 && got < size ? MYCO_ECORRUPT : status;
+}
+
+/* Reads on after a refusal, because a bad checksum is the better explanation. */
+static int load_in_parts(struct loading *loading)
+{
+    struct myco_journal *journal = loading->journal;
+    uint8_t header[MYCO__SNAPSHOT_HEADER_SIZE];
+    int status = read_exactly(loading->file, 0, header, sizeof(header));
+    if (status != 0) return status;
+    if (!myco__snapshot_header_read(header, loading->size, &loading->snapshot) ||
+        loading->snapshot.stream != loading->stream->id)
+        return MYCO_ECORRUPT;
+    if (!myco_buf_reserve(&loading->bytes, PART_SIZE)) return MYCO_ENOMEM;
+    uint32_t crc = myco__snapshot_crc_begin(header);
+    for (uint64_t at = sizeof(header); at < loading->size; at += PART_SIZE) {
+        bool last = loading->size - at <= PART_SIZE;
+        struct myco_slice part = {loading->bytes.data, last ? loading->size - at : PART_SIZE};
+        status = read_exactly(loading->file, at, loading->bytes.data, part.size);
+        if (status != 0) return status;
+        crc = myco_crc32c(crc, part.data, part.size);
+        if (!is_stale(loading) && loading->refusal == 0)
+            loading->refusal = journal->on_snapshot_part(
+                loading->stream->id, part, at == sizeof(header), last, journal->events.data);
     }
-    stream->last = snapshot->covers;
-    if (journal->sequence < snapshot->covers) journal->sequence = snapshot->covers;
-    int status = journal->events.on_snapshot(
-        snapshot->stream, snapshot->position, snapshot->bytes, journal->events.data);
-    return status != 0 ? myco_err(err, status, "%s: the snapshot is refused", path) : 0;
+    return myco__snapshot_crc_matches(header, crc) ? 0 : MYCO_ECORRUPT;
+}
+
+static int snapshot_give(struct myco_journal *journal, uint64_t id, struct myco_err *err)
+{
+    const struct myco_disk_ops *ops = journal->disk->ops;
+    struct loading loading = {.journal = journal, .stream = myco__stream_get(journal, id)};
+    char path[MYCO__JOURNAL_PATH_MAX];
+    int status =
+        ops->open(journal->disk, myco__snapshot_path(journal, id, path), 0, &loading.file, err);
+    if (status != 0) return status;
+    status = ops->size(loading.file, &loading.size);
+    bool in_parts = loading.size > PART_SIZE && journal->on_snapshot_part != NULL;
+    if (status == 0) status = in_parts ? load_in_parts(&loading) : load_whole(&loading);
+    ops->close(loading.file);
+    myco_buf_free(&loading.bytes);
+    if (status == MYCO_ECORRUPT)
+        return myco_err(err, status, "%s: damaged at offset 0: bad checksum", path);
+    if (status != 0) return myco_err(err, status, "read %s: %s", path, myco_strerror(status));
+    if (loading.refusal != 0)
+        return myco_err(err, loading.refusal, "%s: the snapshot is refused", path);
+    if (is_stale(&loading)) return file_remove(journal, path, err);
+    loading.stream->last = loading.snapshot.covers;
+    if (journal->sequence < loading.snapshot.covers) journal->sequence = loading.snapshot.covers;
+    return 0;
 }
 
 static int snapshots_give(
     struct myco_journal *journal, const struct found *found, struct myco_err *err)
 {
-    struct myco_buf bytes = {0};
     int status = 0;
-    for (size_t i = 0; i < found->snapshot_count && status == 0; i++) {
+    for (size_t i = 0; i < found->snapshot_count && status == 0; i++)
+        status = snapshot_give(journal, found->snapshots[i], err);
+    for (size_t i = 0; i < found->spill_count && status == 0; i++) {
         char path[MYCO__JOURNAL_PATH_MAX];
-        struct myco__snapshot snapshot;
-        myco__snapshot_path(journal, found->snapshots[i], path);
-        status = path_read(journal, path, &bytes, err);
-        if (status != 0) break;
-        bool whole = myco__snapshot_read(myco_buf_as_slice(&bytes), &snapshot);
-        if (!whole || snapshot.stream != found->snapshots[i]) {
-            status = myco_err(err, MYCO_ECORRUPT, "%s: damaged at offset 0: bad checksum", path);
-        } else {
-            status = snapshot_give(journal, path, &snapshot, err);
-        }
+        status = file_remove(journal, myco__spill_path(journal, found->spills[i], path), err);
     }
-    myco_buf_free(&bytes);
     return status;
 }
 
@@ -344,5 +418,6 @@ int myco__journal_recover(struct myco_journal *journal, struct myco_err *err)
     }
     myco_free(found.segments);
     myco_free(found.snapshots);
+    myco_free(found.spills);
     return status;
 }

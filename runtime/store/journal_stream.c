@@ -13,15 +13,26 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "store/journal_internal.h"
+#include "store/journal_spill.h"
 
-#define STARTED_MAX  8   /* jobs at once: each holds a copy of a stream's whole state */
-#define ASKED_MAX    256 /* in one turn */
-#define ASK_AGAIN_NS UINT64_C(1000000000)
+#define STARTED_MAX   8                     /* jobs at once */
+#define SPILL_SIZE    ((size_t)1024 * 1024) /* A larger snapshot is written in parts of this size. */
+#define UNSPILLED_MAX (2 * SPILL_SIZE)      /* waits in memory for the part before it */
+#define ASKED_MAX     256                   /* in one turn */
+#define ASK_AGAIN_NS  UINT64_C(1000000000)
 
 const char *myco__snapshot_path(
     const struct myco_journal *journal, uint64_t stream, char path[MYCO__JOURNAL_PATH_MAX])
 {
     snprintf(path, MYCO__JOURNAL_PATH_MAX, "%s/%016" PRIx64 ".snap", journal->folder, stream);
+    return path;
+}
+
+const char *myco__spill_path(
+    const struct myco_journal *journal, uint64_t number, char path[MYCO__JOURNAL_PATH_MAX])
+{
+    snprintf(
+        path, MYCO__JOURNAL_PATH_MAX, "%s/%016" PRIx64 MYCO__SPILL_SUFFIX, journal->folder, number);
     return path;
 }
 
@@ -65,6 +76,7 @@ static void stream_free(struct myco__stream *stream)
     while ((link = myco_list_pop(&stream->jobs)) != NULL) {
         struct myco_journal_job *job = MYCO_CONTAINER(link, struct myco_journal_job, link);
         myco_buf_free(&job->file);
+        myco__spill_free(job->spill);
         myco_free(job);
     }
     myco_free(stream);
@@ -101,6 +113,7 @@ static void job_end(struct myco_journal_job *job)
     bool gone = job->kind == MYCO__JOB_DROP;
     myco_list_remove(&job->link);
     myco_buf_free(&job->file);
+    myco__spill_free(job->spill);
     myco_free(job);
     if (!myco_list_empty(&stream->jobs)) return;
     myco_list_remove(&stream->working);
@@ -130,6 +143,24 @@ static void on_job_done(int status, void *data)
     myco__journal_schedule(journal);
 }
 
+static void seal(const struct myco_journal_job *job, struct myco_buf *file, uint64_t size)
+{
+    struct myco__snapshot snapshot = {.stream = job->stream->id,
+        .position = job->position,
+        .covers = job->covers,
+        .bytes.size = size - MYCO__SNAPSHOT_HEADER_SIZE};
+    myco__snapshot_seal(file, &snapshot, job->crc);
+}
+
+static void end_spill(struct myco_journal_job *job, const char *path)
+{
+    uint8_t bytes[MYCO__SNAPSHOT_HEADER_SIZE] = {0};
+    struct myco_buf header = {.data = bytes, .size = sizeof(bytes)};
+    if (!job->cancelled) seal(job, &header, job->spilled);
+    int status = job->cancelled ? MYCO_ECLOSED : header.failed ? MYCO_ENOMEM : 0;
+    myco__spill_end(job->spill, status, myco_bytes(bytes, sizeof(bytes)), path, on_job_done);
+}
+
 static void job_start(struct myco_journal_job *job)
 {
     char path[MYCO__JOURNAL_PATH_MAX];
@@ -140,6 +171,8 @@ static void job_start(struct myco_journal_job *job)
     journal->started_count++;
     if (job->kind == MYCO__JOB_DROP) {
         disk->ops->del(disk, path, on_job_done, job);
+    } else if (job->spill != NULL) {
+        end_spill(job, path);
     } else if (job->file.failed) {
         on_job_done(MYCO_ENOMEM, job);
     } else {
@@ -150,6 +183,7 @@ static void job_start(struct myco_journal_job *job)
 static bool job_ready(const struct myco_journal *journal, const struct myco_journal_job *job)
 {
     if (job->started || job->retry) return false;
+    if (job->spill != NULL && myco__spill_busy(job->spill)) return false;
     if (job->kind == MYCO__JOB_SNAPSHOT && !job->written) return false;
     return job->kind != MYCO__JOB_DROP || journal->durable >= job->covers;
 }
@@ -186,6 +220,31 @@ void myco__streams_retry(struct myco_journal *journal)
 
 /* ── What the owner says, and is asked ───────────────────────────────────────────────────────── */
 
+static bool can_spill(const struct myco_journal *journal)
+{
+    return journal->disk->ops->rename != NULL;
+}
+
+/* Hands the buffered bytes to the spill when they make a part, or are the last ones. */
+static void spill_some(void *data)
+{
+    struct myco_journal_job *job = data;
+    if (myco__spill_busy(job->spill)) return;
+    if (job->written) myco__journal_schedule(job->journal);
+    if (job->summed < (job->written ? 1 : SPILL_SIZE) && !job->file.failed) return;
+    job->spilled += job->file.size;
+    job->summed = 0;
+    myco__spill_write(job->spill, &job->file);
+}
+
+static void begin_spill(struct myco_journal_job *job)
+{
+    struct myco_journal *journal = job->journal;
+    char path[MYCO__JOURNAL_PATH_MAX];
+    myco__spill_path(journal, ++journal->spill_count, path);
+    job->spill = myco__spill_new(journal->disk, path, spill_some, job);
+}
+
 struct myco_journal_job *myco_journal_snapshot_begin(
     struct myco_journal *journal, uint64_t id, uint64_t position, size_t size)
 {
@@ -193,6 +252,7 @@ struct myco_journal_job *myco_journal_snapshot_begin(
     struct myco__stream *stream = myco__stream_get(journal, id);
     struct myco_journal_job *job = job_new(journal, stream, MYCO__JOB_SNAPSHOT);
     job->position = position;
+    if (size > SPILL_SIZE && can_spill(journal)) size = SPILL_SIZE;
     myco_buf_reserve(&job->file, sizeof(room) + size);
     myco_buf_bytes(&job->file, room, sizeof(room));
     job->summed = sizeof(room);
@@ -209,6 +269,16 @@ void myco_journal_snapshot_added(struct myco_journal_job *job)
     if (job->file.failed) return; /* its end says so */
     job->crc = myco_crc32c(job->crc, job->file.data + job->summed, job->file.size - job->summed);
     job->summed = job->file.size;
+    if (job->spill == NULL && job->summed >= SPILL_SIZE && can_spill(job->journal))
+        begin_spill(job);
+    if (job->spill != NULL) spill_some(job);
+}
+
+bool myco_journal_snapshot_blocked(
+    const struct myco_journal *journal, const struct myco_journal_job *job)
+{
+    if (job == NULL) return journal->started_count >= STARTED_MAX;
+    return job->spill != NULL && myco__spill_busy(job->spill) && job->summed >= UNSPILLED_MAX;
 }
 
 void myco_journal_snapshot_add(struct myco_journal_job *job, struct myco_slice bytes)
@@ -219,19 +289,24 @@ void myco_journal_snapshot_add(struct myco_journal_job *job, struct myco_slice b
 
 void myco_journal_snapshot_end(struct myco_journal_job *job, myco_disk_cb done, void *data)
 {
-    struct myco__snapshot snapshot = {
-        .stream = job->stream->id, .position = job->position, .covers = job->covers};
-    myco__snapshot_seal(&job->file, &snapshot, job->crc);
+    if (job->spill == NULL) seal(job, &job->file, job->file.size);
     job->written = true;
     job->done = done;
     job->data = data;
+    if (job->spill != NULL) spill_some(job);
     myco__journal_schedule(job->journal);
 }
 
 void myco_journal_snapshot_drop(struct myco_journal_job *job)
 {
     struct myco_journal *journal = job->journal;
-    job_end(job);
+    if (job->spill == NULL) {
+        job_end(job);
+    } else {
+        myco_buf_free(&job->file);
+        job->summed = 0;
+        job->cancelled = job->written = true;
+    }
     myco__journal_schedule(journal);
 }
 

@@ -1,6 +1,6 @@
 /* The memory of a domain's entries: slabs of items of one size.
  *
- *     arena | slab | slab | slab | slab | …     4 slabs; beyond 32 MiB 64 of them, in huge pages:
+ *     arena | slab | slab | slab | slab | …     4 slabs; beyond 64 MiB 64 of them, in huge pages:
  *                                               one is made ready before it is needed
  *     slab  | header 64 | item | item | item …  64 KiB, aligned to that, so that an item finds it
  *
@@ -32,7 +32,7 @@
 
 #define PAGE            4096
 #define HUGE_PAGE       (2u * 1024 * 1024)
-#define HUGE_FROM       (32u * 1024 * 1024)
+#define HUGE_FROM       (64u * 1024 * 1024) /* Huge pages keep up to two unused arenas resident. */
 #define SLAB_SIZE       MYCO__SLAB_SIZE
 #define SLAB_HEADER     64
 #define ARENA_SMALL     4
@@ -152,6 +152,12 @@ static uint8_t *spare_end(struct myco__spare *spare)
     return spare->base;
 }
 
+static void spare_free(struct myco__spare *spare)
+{
+    uint8_t *base = spare_end(spare);
+    if (base != NULL) munmap(base, ARENA_SIZE);
+}
+
 /* ── Arenas ──────────────────────────────────────────────────────────────────────────────────── */
 
 static uint8_t *arena_map(struct myco__slabs *slabs, unsigned count)
@@ -189,6 +195,8 @@ static void arena_free(struct myco__slabs *slabs, struct arena *arena)
     myco_list_remove(&arena->link);
     unmap(slabs, arena->base, (size_t)arena->slab_count * SLAB_SIZE);
     myco_free(arena);
+    if (slabs->mapped_size < HUGE_FROM && MYCO__LOAD(&slabs->spare.ready))
+        spare_free(&slabs->spare);
 }
 
 static struct arena *arena_first(const struct myco__slabs *slabs) /* there is one */
@@ -445,6 +453,5 @@ void myco__slabs_init(struct myco__slabs *slabs)
 void myco__slabs_close(struct myco__slabs *slabs)
 {
     while (!myco_list_empty(&slabs->arenas)) arena_free(slabs, arena_first(slabs));
-    uint8_t *spare = spare_end(&slabs->spare);
-    if (spare != NULL) munmap(spare, ARENA_SIZE);
+    spare_free(&slabs->spare);
 }

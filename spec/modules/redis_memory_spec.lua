@@ -1,35 +1,199 @@
--- Catches: a node that accepts writes beyond its memory limit, stops serving there, or stays full after deletion.
+-- Catches: a node that grows beyond its memory limit, rejects what would free memory, stays full after deletion,
+-- ignores the limit of a replica, or needs more memory to restart than it had.
 
+local cluster_of <const> = require "spec.support.cluster"
 local helper <const> = require "spec.support.helper"
 local resp <const> = require "spec.support.resp"
 
-local VALUE <const> = ("x"):rep(100000)
-local COUNT <const> = 1000 -- more than fits
+local MIB <const> = 1 << 20
+local LIMIT <const> = 64 * MIB
+local VALUE <const> = ("x"):rep(400000)
+local COUNT <const> = 2 * LIMIT // #VALUE -- more than fits
 
-local function start(folder)
-  local config <const> = 'return { modules = { { "redis", listen = "127.0.0.1:0", timeout = "9s" } } }'
-  local path <const> = helper.write(folder .. "/config.lua", config)
-  local node <const> = helper.start_node(folder, "--config", path, "--memory", "64MiB")
-  return node, helper.wait_until("the module to listen", 20, function()
-    local file <close> = assert(io.open(folder .. "/api-1.log"))
-    return file:read("a"):match "listening on redis://(%S+)"
+-- A sanitizer's own memory counts as the node's, and is not returned when the node frees some.
+local it <const> = (helper.build:find "asan" or helper.build:find "tsan") and pending or it
+
+local function spawn(cluster, name, limit)
+  local config <const> = 'return { modules = { { "redis", listen = "127.0.0.1:0", timeout = "20s" } } }'
+  local path <const> = helper.write(("%s/%s.lua"):format(cluster.folder, name), config)
+  helper.write(cluster.nodes[name].log, "")
+  cluster:spawn(name, { args = { "--config", path, "--memory", tostring(limit or LIMIT), "--lease", "2s" } })
+end
+
+local function connect(cluster, name)
+  cluster:wait_ready(name)
+  return resp.connect(helper.wait_until("the module to listen", 20, function()
+    return cluster:log(name):match "listening on redis://(%S+)"
+  end))
+end
+
+local function start(names, limits)
+  local cluster <const> = cluster_of.new(names, { expect = #names })
+  for _, name in ipairs(names) do spawn(cluster, name, limits and limits[name]) end
+  for _, name in ipairs(names) do cluster:wait_ready(name) end
+  return cluster
+end
+
+local function pulse(cluster, ...)
+  local ended <const> = cluster:pulse("a", ...)
+  assert(ended.status == 0, ended.err)
+  return ended.out
+end
+
+-- The most memory that a node has had, without the mapped files that it has now.
+local function peak(cluster, name)
+  local file <close> = assert(io.open(("/proc/%d/status"):format(cluster.nodes[name].process.pid)))
+  local status <const> = file:read "a"
+  return (status:match "VmHWM:%s*(%d+)" - status:match "RssFile:%s*(%d+)") * 1024
+end
+
+local function info(client, field) return tonumber(client:ask("info", "memory"):match(field .. ":(%d+)")) end
+
+-- Writes until one write is rejected. Returns how many were accepted, and the error.
+local function fill(write)
+  for i = 1, COUNT * 2 do
+    local reply <const> = write(i)
+    if reply:find "^%-" then return i - 1, reply end
+  end
+  error "no write was rejected"
+end
+
+local function fill_keys(client) return fill(function(i) return client:ask("set", "key:" .. i, VALUE) end) end
+
+-- Returns database 0's shard once so many copies of it are in sync.
+local function in_sync(cluster, asked, count)
+  return helper.wait_until(count .. " copies in sync", 30, function()
+    for _, hypha in ipairs(cluster:ask(asked, "hyphae") or {}) do
+      if hypha.septum == "redis0" and #hypha.in_sync == count then return hypha end
+    end
   end)
 end
 
+local function create_database(cluster, ...)
+  pulse(cluster, "septum", "create", "redis0", "--hyphae", "1", "--types", "yes", ...)
+end
+
 describe("a node with a memory limit", function()
-  it("rejects writes with OOM, serves reads and deletes, and then accepts writes again", function()
-    local node <const>, address <const> = start(helper.new_folder())
-    finally(function() helper.stop_node(node) end)
-    local client <close> = resp.connect(address)
-    local reply, stored = "", 0
-    for i = 1, COUNT do
-      reply = client:ask("set", "key:" .. i, VALUE)
-      if not reply:find "OK" then break end
-      stored = i
-    end
+  it("rejects writes with OOM, reports that, and returns the memory after deletion", function()
+    local cluster <const> = start { "a" }
+    finally(function() cluster:close() end)
+    local client <close> = connect(cluster, "a")
+    local stored <const>, reply <const> = fill_keys(client)
     assert.matches("OOM .*%-%-memory", reply)
-    assert.matches("100000", client:ask("strlen", "key:1"))
-    for i = 1, stored do assert.matches("1", client:ask("del", "key:" .. i)) end
-    helper.wait_until("a write to succeed", 20, function() return client:ask("set", "again", VALUE):find "OK" end)
+    assert.is_true(stored * #VALUE > LIMIT // 3)
+    assert.equal(LIMIT, info(client, "maxmemory"))
+    assert.matches(tostring(LIMIT), client:ask("config", "get", "maxmemory"))
+    assert.is_true(info(client, "used_memory") > LIMIT // 2)
+    assert.matches("of its memory limit of 64", cluster:pulse("a", "doctor").out)
+    assert.equal(":" .. #VALUE, client:ask("strlen", "key:1"))
+    for i = 1, stored do assert.equal(":1", client:ask("del", "key:" .. i)) end
+    helper.wait_until("the memory to return", 20, function() return info(client, "used_memory") < LIMIT // 4 end)
+    assert.equal("+OK", client:ask("set", "again", VALUE))
+  end)
+
+  it("rejects what grows collections, streams and queues, and accepts what drains them", function()
+    local cluster <const> = start { "a" }
+    finally(function() cluster:close() end)
+    local client <close> = connect(cluster, "a")
+    client:ask("hset", "hash", "a", 1, "b", 2)
+    client:ask("zadd", "scores", 1, "a", 2, "b")
+    client:ask("xadd", "events", "1-1", "n", 1)
+    client:ask("xadd", "events", "1-2", "n", 2)
+    client:ask("xgroup", "create", "events", "workers", 0)
+    pulse(cluster, "stream", "create", "orders")
+    pulse(cluster, "stream", "publish", "orders", "orders.1", "first")
+    pulse(cluster, "-e", 'assert(jobs:push("mails", "first"))')
+    local _, reply <const> = fill(function() return client:ask("rpush", "list", VALUE) end)
+    assert.matches("OOM", reply)
+
+    -- Buffers come and go, so the node is topped up before each write that must fail or pass.
+    local round = 0
+    local function when_full(act, ...)
+      round = round + 1
+      fill(function(i) return client:ask("set", ("filler:%d:%d"):format(round, i), VALUE) end)
+      return act(...)
+    end
+    local function ask(...) return when_full(client.ask, client, ...) end
+    local function rejects(act, ...)
+      for _ = 1, 5 do
+        local result <const> = when_full(act, ...)
+        if (result.err or result):find "memory limit" then return true end
+      end
+      return false
+    end
+    assert.is_true(rejects(client.ask, client, "hset", "hash", "c", VALUE))
+    assert.is_true(rejects(client.ask, client, "xadd", "events", "*", "n", 3))
+    assert.is_true(rejects(cluster.pulse, cluster, "a", "stream", "publish", "orders", "orders.2", "second"))
+    assert.is_true(rejects(cluster.pulse, cluster, "a", "-e", 'assert(jobs:push("mails", "second"))'))
+
+    assert.equal(":1", ask("hdel", "hash", "a"))
+    assert.matches('"a"', ask("zpopmin", "scores"))
+    assert.equal("+OK", ask("rename", "hash", "a much longer name"))
+    assert.equal(":1", ask("expire", "scores", 1000))
+    assert.matches("1%-1", ask("xreadgroup", "group", "workers", "w", "count", 1, "streams", "events", ">"))
+    assert.equal(":1", ask("xack", "events", "workers", "1-1"))
+    assert.equal(":1", ask("xdel", "events", "1-1"))
+    assert.matches("first", when_full(pulse, cluster, "fetch", "orders", "billing"))
+    when_full(pulse, cluster, "-e", [[
+      local worker = jobs:work("mails", function() end)
+      repeat task.sleep("10ms") until #jobs:list("mails") == 0
+      worker:close()]])
+    assert.equal("+OK", ask("ltrim", "list", 0, 0))
+  end)
+
+  it("evicts from a cache without a size, and keeps the keys that are read", function()
+    local cluster <const> = start { "a" }
+    finally(function() cluster:close() end)
+    create_database(cluster, "--kind", "cache")
+    local client <close> = connect(cluster, "a")
+    for i = 1, COUNT do
+      assert.equal("+OK", client:ask("set", "key:" .. i, VALUE))
+      assert.equal(":" .. #VALUE, client:ask("strlen", "key:1"))
+    end
+    assert.is_true(tonumber(client:ask("dbsize"):sub(2)) * #VALUE > LIMIT // 4)
+    assert.is_true(peak(cluster, "a") < LIMIT)
+  end)
+
+  it("evicts from a cache for a replica that has less memory", function()
+    local cluster <const> = start({ "a", "b" }, { a = 16 * LIMIT, b = 16 * LIMIT })
+    finally(function() cluster:close() end)
+    create_database(cluster, "--kind", "cache", "--replicas", "1")
+    local primary <const> = in_sync(cluster, "a", 2).primary
+    local replica <const> = primary == "a" and "b" or "a"
+    cluster:stop(replica, "sigkill")
+    spawn(cluster, replica, LIMIT)
+    cluster:wait_ready(replica)
+    in_sync(cluster, primary, 2)
+    local client <close> = connect(cluster, primary)
+    for i = 1, COUNT do assert.equal("+OK", client:ask("set", "key:" .. i, VALUE)) end
+    assert.is_true(peak(cluster, replica) < LIMIT)
+  end)
+
+  it("protects a smaller replica, fails over, and restarts and catches up under the limit", function()
+    local limits <const> = { a = 2 * LIMIT, b = 2 * LIMIT, c = 2 * LIMIT }
+    local cluster <const> = start({ "a", "b", "c" }, limits)
+    finally(function() cluster:close() end)
+    create_database(cluster, "--replicas", "2")
+    local primary <const> = in_sync(cluster, "a", 3).primary
+    local small <const> = primary == "c" and "b" or "c"
+    limits[small] = LIMIT * 3 // 2
+    cluster:stop(small, "sigkill")
+    spawn(cluster, small, limits[small])
+    local client <close> = connect(cluster, small)
+    in_sync(cluster, primary, 3)
+    local stored <const>, reply <const> = fill_keys(client)
+    assert.matches("OOM .*the replica on " .. small, reply)
+
+    assert.is_true(peak(cluster, primary) < limits[primary])
+    cluster:stop(primary, "sigkill")
+    helper.wait_until("a new primary", 30, function() return client:ask("dbsize") == ":" .. stored end)
+    -- More than the log keeps, so that the old primary needs the whole shard again.
+    for i = 1, stored // 2 do assert.equal("+OK", client:ask("set", "key:" .. i, VALUE)) end
+    spawn(cluster, primary, limits[small])
+    local restarted <close> = connect(cluster, primary)
+    in_sync(cluster, small, 3)
+    assert.equal(":" .. stored, restarted:ask "dbsize")
+    assert.is_true(peak(cluster, primary) < limits[small])
+    assert.is_true(peak(cluster, small) < limits[small])
   end)
 end)

@@ -54,8 +54,7 @@ static void write_extra(struct myco_buf *out, uint8_t what, struct myco_slice by
 void myco_node_meta_write(const struct myco_node_meta *meta, struct myco_buf *out)
 {
     myco_buf_u8(out, (uint8_t)(meta->fresh | meta->leads << 1 | meta->slow << 2 | meta->seeks << 3 |
-                               meta->full << 4 | meta->embedded << 5 | meta->memory_short << 6 |
-                               meta->memory_full << 7));
+                               meta->full << 4 | meta->embedded << 5 | meta->memory_pressure << 6));
     myco_buf_u32(out, meta->expect);
     myco_buf_u64(out, meta->term);
     myco_buf_u64(out, meta->cluster);
@@ -77,8 +76,7 @@ bool myco_node_meta_read(const struct myco_member *member, struct myco_node_meta
         .seeks = flags >> 3 & 1,
         .full = flags >> 4 & 1,
         .embedded = flags >> 5 & 1,
-        .memory_short = flags >> 6 & 1,
-        .memory_full = flags >> 7 & 1,
+        .memory_pressure = flags >> 6,
         .expect = myco_read_u32(&in)};
     meta->term = myco_read_u64(&in);
     meta->cluster = myco_read_u64(&in);

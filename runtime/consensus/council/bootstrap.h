@@ -21,14 +21,13 @@
 
 /* What a node says of itself in gossip (struct myco_member.meta). */
 struct myco_node_meta {
-    bool fresh;    /* in no cluster yet */
-    bool seeks;    /* … and an address that it was told to join may yet answer */
-    bool leads;    /* the consensus leader, of `term` */
-    bool slow;     /* its loop is late: others shall lead */
-    bool full;     /* its disk is: others shall be primary */
-    bool embedded; /* in a program that is more than a node */
-    /* It is near its memory limit. Short: caches that it holds evict. Full: writes to the rest fail. */
-    bool memory_short, memory_full;
+    bool fresh;              /* in no cluster yet */
+    bool seeks;              /* … and an address that it was told to join may yet answer */
+    bool leads;              /* the consensus leader, of `term` */
+    bool slow;               /* its loop is late: others shall lead */
+    bool full;               /* its disk is: others shall be primary */
+    bool embedded;           /* in a program that is more than a node */
+    uint8_t memory_pressure; /* 0 to 3: see core/serve/memory.h */
     uint32_t expect;
     uint64_t term;
     uint64_t cluster;                 /* 0: none yet */

@@ -11,9 +11,11 @@
 #include "core/look/trace.h"
 #include "core/persist/persist.h"
 #include "core/room.h"
+#include "core/serve/memory.h"
 #include "core/serve/reads.h"
 #include "core/serve/serve.h"
 #include "core/stream/stream.h"
+#include "store/hypha_load.h"
 
 /* ── names ── a stream of the journal: septum in the upper half, level, index */
 
@@ -359,6 +361,20 @@ static int load_snapshot(uint64_t stream, uint64_t position, struct myco_slice b
     return rc;
 }
 
+static int load_snapshot_part(
+    uint64_t stream, struct myco_slice part, bool first, bool last, void *data)
+{
+    struct myco_core *core = data;
+    struct core_hypha *copy = myco_map_get(&core->copies->all, stream);
+    struct myco_err err = {0};
+    if (!copy) copy = make(core, stream);
+    int rc = myco_hypha_load_snapshot_part(copy->hypha, part, first, last, &err);
+    if (rc)
+        MYCO_ERROR(core->env->log, "mycel", "a hypha's snapshot can't be loaded",
+            "stream=%llx error=\"%s\"", (unsigned long long)stream, err.message);
+    return rc;
+}
+
 static int load_record(
     uint64_t stream, uint64_t position, uint8_t kind, struct myco_slice bytes, void *data)
 {
@@ -410,10 +426,13 @@ static void on_snapshot_wanted(uint64_t stream, void *data)
 
 int core_hyphae_open(struct myco_core *core, struct myco_err *err)
 {
-    struct myco_journal_options options = {
-        .disk = core->options.disk, .env = core->env, .folder = "journal"};
+    struct myco_journal_options options = {.disk = core->options.disk,
+        .env = core->env,
+        .folder = "journal",
+        .on_snapshot_part = load_snapshot_part};
     struct myco_journal_events events = {
         load_snapshot, load_record, on_durable, on_journal_failed, on_snapshot_wanted, core};
+    core_memory_bound_journal(core, &options);
     return myco_journal_open(&options, &events, &core->journal, err);
 }
 
@@ -433,6 +452,21 @@ void core_hyphae_close(struct myco_core *core)
 
 /* ── events for all ── */
 
+/* A replica that is too far behind receives a whole state, and keeps its old one until that is
+ * complete. If both do not fit into memory, it starts again as an empty replica. */
+static void drop_old_state_if_large(struct myco_core *core, struct core_hypha *copy)
+{
+    struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
+    uint32_t index = copy->index;
+    uint64_t bytes = myco_table_bytes(myco_hypha_table(copy->hypha));
+    if (!septum || !bytes || core_memory_fits(core, bytes)) return;
+    if (!myco_set_joining(&septum->hyphae[index].set, core->identity.id)) return;
+    MYCO_INFO(core->env->log, "mycel", "dropping an outdated replica to make room for a new one",
+        "septum=%s hypha=%u bytes=%llu", septum->name, index, (unsigned long long)bytes);
+    discard(core, copy);
+    core_hypha_sync(core, septum, index);
+}
+
 void core_hyphae_receive(struct myco_core *core, uint64_t from, struct myco_slice payload)
 {
     struct myco_reader in = myco_reader(payload.data, payload.size);
@@ -443,6 +477,7 @@ void core_hyphae_receive(struct myco_core *core, uint64_t from, struct myco_slic
     if (!copy || copy->loading_epoch || copy->frozen || !core->joined) return;
     core_activate(copy);
     myco_hypha_receive(copy->hypha, from, myco_bytes(in.at, myco_read_left(&in)));
+    if (myco_hypha_receiving_state(copy->hypha)) drop_old_state_if_large(core, copy);
     if (!myco_list_empty(&core->look->traces)) core_trace_look(core);
 }
 

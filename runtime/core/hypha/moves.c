@@ -13,6 +13,7 @@
 #include "core/hypha/copies.h"
 #include "core/hypha/moves.h"
 #include "core/internal.h"
+#include "core/serve/memory.h"
 
 #define AT_ONCE   4 /* without a policy that answers */
 #define BYTES_S   (32u * 1024 * 1024)
@@ -251,7 +252,7 @@ size_t core_move_room(void *data)
         if (myco_list_empty(&copy->move)) myco_list_append(&moves->queue, &copy->move);
         return 0;
     }
-    if (moves->purse < PIECE_MIN) return 0;
+    if (moves->purse < PIECE_MIN || core_memory_pauses_copy(copy)) return 0;
     size_t share = moves->purse / moves->active_count;
     size_t room = share > PIECE_MIN ? share : PIECE_MIN;
     moves->purse -= room;

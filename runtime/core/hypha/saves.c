@@ -76,6 +76,11 @@ static size_t write_some(struct core_saves *saves)
     return done;
 }
 
+static bool waits_for_disk(const struct core_saves *saves)
+{
+    return myco_journal_snapshot_blocked(saves->core->journal, saves->job);
+}
+
 static void turn(void *data)
 {
     struct core_saves *saves = data;
@@ -83,7 +88,7 @@ static void turn(void *data)
     uint64_t owed = myco_journal_appended(saves->core->journal) - saves->matched;
     size_t done = 0;
     bool overtime = false;
-    while (!myco_list_empty(&saves->queue) && done < TURN_SIZE_MAX) {
+    while (!myco_list_empty(&saves->queue) && done < TURN_SIZE_MAX && !waits_for_disk(saves)) {
         done += write_some(saves);
         if (!myco_turn_over(saves->core->env, began_ns, done)) continue;
         if (done >= owed) break;
@@ -91,7 +96,7 @@ static void turn(void *data)
     }
     saves->matched += done < owed ? done : owed;
     uint64_t rest_ms = (myco_now_ns(saves->core->env) - began_ns) * REST / 1000000;
-    if (done < owed) myco_timer_start(&saves->timer, 0, TURN_MS);
+    if (done < owed && !waits_for_disk(saves)) myco_timer_start(&saves->timer, 0, TURN_MS);
     if (!overtime && rest_ms > TURN_MS) myco_timer_start(&saves->timer, rest_ms, TURN_MS);
     if (myco_list_empty(&saves->queue)) myco_timer_stop(&saves->timer);
 }

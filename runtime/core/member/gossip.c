@@ -4,7 +4,7 @@
 #include "core/hypha/copies.h"
 #include "core/internal.h"
 #include "core/member/member.h"
-#include "core/serve/serve.h"
+#include "core/serve/memory.h"
 
 bool core_gossip_mesh(uint64_t peer, struct myco_slice bytes, void *data)
 {
@@ -44,8 +44,7 @@ void core_gossip_tell(struct myco_core *core)
         .leads = myco_rlog_is_leader(core->log),
         .slow = core->member->lag.slow,
         .full = core->copies->space.full,
-        .memory_short = core->serve->memory.pressure >= CORE_PRESSURE_EVICT,
-        .memory_full = core->serve->memory.pressure >= CORE_PRESSURE_FULL,
+        .memory_pressure = core_memory_reported(core),
         .embedded = core->options.embedded,
         .expect = core->options.expect,
         .term = myco_rlog_term(core->log),

@@ -46,12 +46,17 @@ static void add_container(const struct core_hypha *copy, const struct myco_write
 static int add_edit(const struct core_hypha *copy, const struct myco_write *write,
     const struct myco_container *before, struct core_growth *growth)
 {
+    const struct myco_container *former = before;
     struct myco_container *after;
+    struct myco_table_item item;
+    struct myco_slice source;
     if (write->has_edited) {
         add_container(copy, write, before, write->edited, growth);
         return 0;
     }
-    int rc = myco_hypha_edit(copy->hypha, before, write->value, &after);
+    if (myco_edits_source(write->value, &source))
+        former = myco_hypha_latest(copy->hypha, source, &item) ? item.container : NULL;
+    int rc = myco_hypha_edit(copy->hypha, former, write->value, &after);
     if (rc) return rc;
     add_container(copy, write, before, after, growth);
     if (after) myco_hypha_let_go(copy->hypha, after);

@@ -24,17 +24,21 @@
 #define HYSTERESIS_PERCENT   1 /* A level ends this far below its start. */
 #define REUSABLE_PERCENT_MAX 10
 
-#define MEASURE_MS       100
-#define IDLE_MEASURE_MS  1000
-#define COUNT_MS         1000
-#define TRIM_MS          1000
-#define ALLOWANCE_MIN    (128 * 1024)
-#define ALLOWANCE_SHARE  16 /* of the distance to the level at which caches evict */
-#define ENTRY_OVERHEAD   64 /* An estimate, so that small writes trigger measurements too. */
-#define EXCESS_SHARE     2 /* Evicted memory is freed with a delay, so a visit evicts only a part. */
-#define FULL_PEER_SHARE  32 /* of a cache, for each visit while one of its replicas is full */
-#define EVICT_PEER_SHARE 256
-#define MIB_SHIFT        20
+#define MEASURE_MS           100
+#define IDLE_MEASURE_MS      1000
+#define COUNT_MS             1000
+#define TRIM_MS              1000
+#define ALLOWANCE_MIN        (128 * 1024)
+#define ALLOWANCE_SHARE      16 /* of the distance to the level at which caches evict */
+#define ENTRY_OVERHEAD       64 /* An estimate, so that small writes trigger measurements too. */
+#define EXCESS_SHARE         2 /* Evicted memory is freed with a delay, so a visit evicts only a part. */
+#define FULL_PEER_SHARE      32 /* of a cache, for each visit while one of its replicas is full */
+#define EVICT_PEER_SHARE     256
+#define SEGMENT_SHARE        16
+#define SEGMENT_SCALES_BELOW (UINT64_C(256) << 20) /* Here the share equals the default. */
+#define BACKLOG_SHARE        32
+#define BACKLOG_SCALES_BELOW (UINT64_C(2) << 30) /* Likewise. */
+#define MIB_SHIFT            20
 
 struct core_peer_pressure {
     enum core_pressure level;
@@ -116,7 +120,8 @@ static void count_data(struct myco_core *core)
 static void trim_if_due(struct myco_core *core, uint64_t now_ms)
 {
     struct core_memory *memory = &core->serve->memory;
-    if (!core->options.memory_max || now_ms - memory->trimmed_ms < TRIM_MS) return;
+    bool urgent = memory->pressure == CORE_PRESSURE_CRITICAL;
+    if (!core->options.memory_max || (!urgent && now_ms - memory->trimmed_ms < TRIM_MS)) return;
     bool quiet = now_ms - memory->written_ms >= TRIM_MS && !myco_domain_retired(core->domain);
     bool settled = memory->trim_due && quiet;
     if (!settled && memory->pressure < CORE_PRESSURE_EVICT) return;
@@ -145,7 +150,26 @@ void core_memory_tick(struct myco_core *core)
     if (memory->excess && memory->cache_bytes && !active) core_activate_all(core);
 }
 
+bool core_memory_fits(const struct myco_core *core, uint64_t bytes)
+{
+    const struct myco_memory_usage *usage = &core->serve->memory.usage;
+    return !usage->limit || usage->used + bytes <= percent_of(usage->limit, EVICT_PERCENT);
+}
+
+void core_memory_bound_journal(const struct myco_core *core, struct myco_journal_options *options)
+{
+    uint64_t limit = core->options.memory_max;
+    if (limit < SEGMENT_SCALES_BELOW) options->segment_size = limit / SEGMENT_SHARE;
+    if (limit < BACKLOG_SCALES_BELOW) options->size_max = limit / BACKLOG_SHARE;
+}
+
 /* ── Other nodes ── */
+
+uint8_t core_memory_reported(const struct myco_core *core)
+{
+    enum core_pressure pressure = core->serve->memory.pressure;
+    return pressure > CORE_PRESSURE_TRACK ? (uint8_t)(pressure - CORE_PRESSURE_TRACK) : 0;
+}
 
 void core_memory_member(
     struct myco_core *core, const struct myco_member *now, const struct myco_member *was)
@@ -156,8 +180,9 @@ void core_memory_member(
     (void)was;
     myco_free(myco_map_del(peers, id));
     if (id == core->identity.id || now->state > MYCO_MEMBER_SUSPECT) return;
-    if (!myco_node_meta_read(now, &meta) || !meta.memory_short) return;
-    struct core_peer_pressure peer = {meta.memory_full ? CORE_PRESSURE_FULL : CORE_PRESSURE_EVICT};
+    if (!myco_node_meta_read(now, &meta) || !meta.memory_pressure) return;
+    struct core_peer_pressure peer = {
+        (enum core_pressure)(CORE_PRESSURE_TRACK + meta.memory_pressure)};
     myco_map_put(peers, id, myco_memdup(&peer, sizeof peer));
     core_activate_all(core);
 }
@@ -194,6 +219,14 @@ enum core_pressure core_memory_pressure(const struct core_hypha *copy, uint64_t 
     return highest.level;
 }
 
+bool core_memory_pauses_copy(const struct core_hypha *copy)
+{
+    const struct myco_set *set = myco_hypha_set(copy->hypha);
+    struct highest joining = {CORE_PRESSURE_NONE, 0};
+    raise_by(&copy->core->serve->memory.peers, set->joining, set->joining_count, &joining);
+    return joining.level == CORE_PRESSURE_CRITICAL;
+}
+
 uint64_t core_memory_to_evict(const struct core_hypha *copy)
 {
     const struct core_memory *memory = &copy->core->serve->memory;
@@ -204,7 +237,7 @@ uint64_t core_memory_to_evict(const struct core_hypha *copy)
     raise_by_replicas(copy, &replicas);
     /* Each cache gives up the same fraction of its data. Gossip has no amount, only a level. */
     uint64_t own = (uint64_t)((double)memory->excess / EXCESS_SHARE * (double)bytes / (double)all);
-    uint64_t others = replicas.level == CORE_PRESSURE_FULL    ? bytes / FULL_PEER_SHARE + 1
+    uint64_t others = replicas.level >= CORE_PRESSURE_FULL    ? bytes / FULL_PEER_SHARE + 1
                       : replicas.level == CORE_PRESSURE_EVICT ? bytes / EVICT_PEER_SHARE
                                                               : 0;
     return own > others ? own : others;

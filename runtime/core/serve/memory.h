@@ -7,10 +7,10 @@
 /* Each level includes the measures of those before it. */
 enum core_pressure {
     CORE_PRESSURE_NONE,
-    CORE_PRESSURE_TRACK,   /* Caches record how their entries are used. */
-    CORE_PRESSURE_EVICT,   /* Caches evict. */
-    CORE_PRESSURE_FULL,    /* Other writes that add data are rejected. */
-    CORE_PRESSURE_CRITICAL /* So is the bookkeeping of consumers of Redis streams. */
+    CORE_PRESSURE_TRACK, /* Caches record how their entries are used. */
+    CORE_PRESSURE_EVICT, /* Caches evict. */
+    CORE_PRESSURE_FULL,  /* Other writes that add data are rejected. */
+    CORE_PRESSURE_CRITICAL /* So is the bookkeeping of Redis streams, and copying to the node pauses. */
 };
 
 struct core_memory {
@@ -29,16 +29,24 @@ struct core_memory {
 /* Counts a write that is about to be logged, or was applied, and measures when enough were. */
 void core_memory_written(struct myco_core *core, const struct myco_write *write);
 void core_memory_tick(struct myco_core *core);
+/* The pressure as gossip carries it: 0 up to TRACK, then 1 for each further level. */
+uint8_t core_memory_reported(const struct myco_core *core);
 /* Records what a member reports in gossip. */
 void core_memory_member(
     struct myco_core *core, const struct myco_member *now, const struct myco_member *was);
 /* The highest pressure among this node and the nodes that hold the other copies of the shard.
  * `node` may be NULL; it receives the node that has this pressure. */
 enum core_pressure core_memory_pressure(const struct core_hypha *copy, uint64_t *node);
+/* Whether the shard is being copied to a node that has no memory left for it. */
+bool core_memory_pauses_copy(const struct core_hypha *copy);
 /* How many bytes a primary of a cache should evict in one maintenance visit. */
 uint64_t core_memory_to_evict(const struct core_hypha *copy);
 /* Writes why the shard rejects writes. Leaves `message` alone if no node of it is full. */
 void core_memory_explain(const struct core_hypha *copy, char *message, size_t size);
+/* Whether this much more data would leave the node below the level at which caches evict. */
+bool core_memory_fits(const struct myco_core *core, uint64_t bytes);
+/* Scales the journal's write backlog, and its segments, which recovery reads whole, to a small limit. */
+void core_memory_bound_journal(const struct myco_core *core, struct myco_journal_options *options);
 void core_memory_close(struct myco_core *core);
 
 #endif

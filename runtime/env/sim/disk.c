@@ -1,4 +1,5 @@
 /* A simulated disk as one host sees it: env/disk.h over sim/op.c and sim/volume.c. */
+#include "base/assert.h"
 #include "base/err.h"
 #include "env/folder.h"
 #include "env/sim/private.h"
@@ -75,6 +76,17 @@ static void op_del(struct myco_disk *base, const char *path, myco_disk_cb cb, vo
     op->cb = cb;
     op->data = data;
     myco__sim_op_start(op, true);
+}
+
+/* Modelled as a put of the file's bytes, which is atomic and durable in the same way. */
+static void op_rename(
+    struct myco_disk *base, const char *from, const char *to, myco_disk_cb cb, void *data)
+{
+    struct sim_volume *volume = disk_of(base)->volume;
+    const struct sim_node *node = myco__sim_node_get(volume, from);
+    MYCO_ASSERT(node != NULL);
+    op_put(base, to, myco_bytes(node->data, node->size), 0, cb, data);
+    myco__sim_node_unlink(volume, from);
 }
 
 /* ── Blocking calls: no virtual time passes ─────────────────────────────────────────────────── */
@@ -216,6 +228,7 @@ static const struct myco_disk_ops disk_ops = {
     .list = op_list,
     .del = op_del,
     .room = op_room,
+    .rename = op_rename,
 };
 
 void myco__sim_disk_init(

@@ -6,6 +6,7 @@ myco_test(container_forms LAYERS store)
 myco_test(journal LAYERS store)
 myco_test(journal_recovery LAYERS store)
 myco_test(journal_disks LAYERS store)
+myco_test(journal_spill LAYERS store)
 
 # Not tests: the scripts of these names in scripts/bench build and run them.
 if(TARGET myco_store)

@@ -1,0 +1,25 @@
+/* A large snapshot on its way to disk. It is written to a temporary file in parts, and renamed when
+ * it is complete, so that only a few parts are in memory at a time. */
+#ifndef MYCO_STORE_JOURNAL_SPILL_H
+#define MYCO_STORE_JOURNAL_SPILL_H
+
+#include "env/disk.h"
+
+#define MYCO__SPILL_SUFFIX ".part" /* Recovery removes such files. */
+
+struct myco__spill;
+
+/* Creates the file at `path`. `idle` is called whenever the spill stops being busy. */
+struct myco__spill *myco__spill_new(
+    struct myco_disk *disk, const char *path, void (*idle)(void *data), void *data);
+/* The three functions that follow must not be called while it is busy. */
+bool myco__spill_busy(const struct myco__spill *spill);
+/* Appends `bytes` to the file, and leaves an empty buffer in their place. The end reports errors. */
+void myco__spill_write(struct myco__spill *spill, struct myco_buf *bytes);
+/* Overwrites the start of the file with `header`, syncs it and renames it to `path`. If `status` is an
+ * error or a step fails, removes the file instead. Then calls `done`. */
+void myco__spill_end(struct myco__spill *spill, int status, struct myco_slice header,
+    const char *path, myco_disk_cb done);
+void myco__spill_free(struct myco__spill *spill); /* NULL is ignored. */
+
+#endif

@@ -1,0 +1,73 @@
+/* Catches: a cgroup limit that is missed in version 1 or 2 or in an ancestor, "max" taken for a
+ * number, and a measurement that ignores memory in use. */
+#include "env/memory_limit.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "tap.h"
+
+#define MIB (UINT64_C(1) << 20)
+
+static void put(const char *path, const char *text)
+{
+    FILE *file = fopen(path, "w");
+    if (!file || fputs(text, file) < 0 || fclose(file) != 0) abort();
+}
+
+static uint64_t limit_of(const char *groups)
+{
+    put("groups", groups);
+    return myco_memory_cgroup_limit("groups", ".");
+}
+
+static void test_cgroups(void)
+{
+    static const char *const directories[] = {"a", "a/b", "memory", "memory/c"};
+    static const char *const files[][2] = {{"a/memory.max", "2000\n"}, {"a/b/memory.max", "max\n"},
+        {"memory/memory.limit_in_bytes", "9223372036854771712\n"},
+        {"memory/c/memory.limit_in_bytes", "3000\n"}};
+    char root[] = "/tmp/myco-test-cgroup-XXXXXX";
+    if (!mkdtemp(root) || chdir(root) != 0) abort();
+    for (int i = 0; i < 4; i++) mkdir(directories[i], 0700);
+    for (int i = 0; i < 4; i++) put(files[i][0], files[i][1]);
+
+    ok(myco_memory_cgroup_limit("absent", ".") == UINT64_MAX, "no cgroups, no limit");
+    ok(limit_of("0::/\n") == UINT64_MAX, "the root has no limit");
+    ok(limit_of("0::/a\n") == 2000, "version 2");
+    ok(limit_of("0::/a/b\n") == 2000, "max leaves the limit of an ancestor");
+    ok(limit_of("5:cpu:/a\n4:memory:/c\n0::/\n") == 3000, "version 1");
+    put("a/b/memory.max", "1000\n");
+    ok(limit_of("0::/a/b\n") == 1000, "the lowest limit counts");
+    put("memory.max", "500\n");
+    ok(limit_of("0::/not/mounted/here\n") == 500, "a container sees its group as the root");
+
+    unlink("memory.max");
+    unlink("groups");
+    for (int i = 0; i < 4; i++) unlink(files[i][0]);
+    for (int i = 3; i >= 0; i--) rmdir(directories[i]);
+    rmdir(root);
+}
+
+static void test_measure(void)
+{
+    struct myco_memory_usage before = {0}, after = {0};
+    myco_memory_measure(0, &before);
+    char *memory = mmap(NULL, 32 * MIB, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    if (memory == MAP_FAILED) abort();
+    memset(memory, 1, 32 * MIB);
+    ok(myco_memory_measure(0, &after), "memory can be measured");
+    ok(after.used >= before.used + 16 * MIB, "touched pages count");
+    munmap(memory, 32 * MIB);
+}
+
+int main(void)
+{
+    test_cgroups();
+    test_measure();
+    return plan_done();
+}

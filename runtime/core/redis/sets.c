@@ -134,6 +134,7 @@ void redis_do_spop(struct redis_call *call)
         myco_resp_null(call->out, call->run->version);
         return;
     }
+    if (!redis_work_expect(call->run, taken * 5 * REDIS_SEARCH_WORK)) return;
     if (counts) myco_resp_set(call->out, taken, call->run->version);
     myco_edits_begin(&edits, MYCO_TYPE_SET);
     redis_pick(call->run, set, taken, pop_member, &(struct popping){call, &edits});

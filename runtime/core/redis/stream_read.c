@@ -111,9 +111,12 @@ static bool tell_behind(struct stream *stream, const struct reading *reading, st
     return true;
 }
 
+/* As in Valkey, there is none if the entry that was added last has been deleted. */
 static bool reply_last_entry(const struct stream *stream)
 {
     if (!stream->length) return false;
+    if (stream_id_compare(stream_id_at(stream, stream->length - 1), stream->last) != 0)
+        return false;
     reply_key(stream);
     stream_reply_entries(stream, (struct stream_span){stream->length - 1, stream->length});
     return true;

@@ -24,8 +24,7 @@
 #include "core/serve/stored.h"
 #include "mycorrizal_redis.h"
 
-#define REPLY_MAX    (12u * 1024 * 1024) /* bytes: a message between nodes has 16 MiB */
-#define ENOUGH_SIZE  (1024u * 1024)      /* bytes of replies or of writes: the rest comes next */
+#define ENOUGH_SIZE  (1024u * 1024) /* bytes of replies or of writes: the rest comes next */
 #define ENOUGH_WORDS 2048 /* arguments, likewise: each may be an element, and a turn is short */
 #define ENOUGH_KEYS  512  /* that are written, likewise */
 #define ENOUGH_MADE  (16u * 1024 * 1024) /* bytes of values on their way, likewise */
@@ -106,8 +105,8 @@ void redis_undo(struct redis_run *run)
 /* Can all of it be one record, and one answer? */
 static bool fits(const struct redis_run *run, bool alone)
 {
-    return redis_writes_fit(run) && run->told.size <= REPLY_MAX &&
-           (run->reply.size <= REPLY_MAX || (run->in_pieces && alone));
+    return redis_writes_fit(run) && run->told.size <= REDIS_REPLY_MAX &&
+           (run->reply.size <= REDIS_REPLY_MAX || (run->in_pieces && alone));
 }
 
 static bool is_enough(const struct redis_run *run)
@@ -254,7 +253,8 @@ static int commit(struct redis_run *run, struct myco_slice commands, unsigned fl
     if (run->refused) run->draft.count = 0;
     if (run->reply.failed) return MYCO_ENOMEM;
     struct myco_core *core = run->core;
-    uint64_t kept = run->in_pieces && run->reply.size > REPLY_MAX ? redis_large_reply_keep(run) : 0;
+    uint64_t kept =
+        run->in_pieces && run->reply.size > REDIS_REPLY_MAX ? redis_large_reply_keep(run) : 0;
     int rc = redis_commit(run, atomic ? commands.size : taken.done, token);
     if (rc && kept) redis_large_reply_drop(core, kept);
     return rc;

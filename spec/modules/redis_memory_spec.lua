@@ -152,6 +152,12 @@ describe("a node with a memory limit", function()
     end
     assert.is_true(tonumber(client:ask("dbsize"):sub(2)) * #VALUE > LIMIT // 4)
     assert.is_true(peak(cluster, "a") < LIMIT)
+
+    -- The cache also gives way to durable data.
+    assert.equal("+OK", client:ask("select", 1))
+    for i = 1, LIMIT // 4 // #VALUE do
+      helper.wait_until("the cache to shrink", 20, function() return client:ask("set", "key:" .. i, VALUE) == "+OK" end)
+    end
   end)
 
   it("evicts from a cache for a replica that has less memory", function()

@@ -411,6 +411,7 @@ void core_limits_tick(struct myco_core *core, struct core_hypha *copy)
     int64_t wanted = (int64_t)core_memory_to_evict(copy);
     while (round.freed < wanted || over(copy, options, 0, 0))
         if (evict(&round)) break;
+    core_memory_evicted(core, (uint64_t)round.freed);
 }
 
 /* ── shown ── */

@@ -31,7 +31,6 @@
 #define ALLOWANCE_MIN        (128 * 1024)
 #define ALLOWANCE_SHARE      16 /* of the distance to the level at which caches evict */
 #define ENTRY_OVERHEAD       64 /* An estimate, so that small writes trigger measurements too. */
-#define EXCESS_SHARE         2 /* Evicted memory is freed with a delay, so a visit evicts only a part. */
 #define FULL_PEER_SHARE      32 /* of a cache, for each visit while one of its replicas is full */
 #define EVICT_PEER_SHARE     256
 #define SEGMENT_SHARE        16
@@ -72,7 +71,7 @@ static void set_pressure(struct myco_core *core, enum core_pressure level)
     if (level > before) core_activate_all(core);
 }
 
-static void measure(struct myco_core *core)
+static void measure(struct myco_core *core, bool trimmed)
 {
     struct core_memory *memory = &core->serve->memory;
     struct myco_memory_usage usage;
@@ -88,8 +87,10 @@ static void measure(struct myco_core *core)
     memory->usage = usage;
 
     uint64_t mark = usage.limit ? percent_of(usage.limit, EVICT_PERCENT) : UINT64_MAX;
-    memory->excess = usage.used > mark ? usage.used - mark : 0;
-    if (!memory->excess) memory->allowance += (int64_t)((mark - usage.used) / ALLOWANCE_SHARE);
+    uint64_t excess = usage.used > mark ? usage.used - mark : 0;
+    if (trimmed) memory->excess = memory->debt = excess;
+    if (memory->debt > excess) memory->debt = excess;
+    if (!excess) memory->allowance += (int64_t)((mark - usage.used) / ALLOWANCE_SHARE);
     set_pressure(core, level_of(memory));
 }
 
@@ -98,7 +99,7 @@ void core_memory_written(struct myco_core *core, const struct myco_write *write)
     struct core_memory *memory = &core->serve->memory;
     memory->writes++;
     memory->allowance -= (int64_t)(write->key.size + write->value.size + ENTRY_OVERHEAD);
-    if (memory->allowance < 0 && core->options.measure_memory && core->ready) measure(core);
+    if (memory->allowance < 0 && core->options.measure_memory && core->ready) measure(core, false);
 }
 
 static void count_data(struct myco_core *core)
@@ -117,17 +118,19 @@ static void count_data(struct myco_core *core)
 
 /* The C library keeps freed memory. It is asked to return it when memory is short, and once after
  * each burst of writes, when the garbage of that burst has been freed. */
-static void trim_if_due(struct myco_core *core, uint64_t now_ms)
+static bool trim_if_due(struct myco_core *core, uint64_t now_ms)
 {
     struct core_memory *memory = &core->serve->memory;
     bool urgent = memory->pressure == CORE_PRESSURE_CRITICAL;
-    if (!core->options.memory_max || (!urgent && now_ms - memory->trimmed_ms < TRIM_MS)) return;
+    if (!core->options.memory_max || (!urgent && now_ms - memory->trimmed_ms < TRIM_MS))
+        return false;
     bool quiet = now_ms - memory->written_ms >= TRIM_MS && !myco_domain_retired(core->domain);
     bool settled = memory->trim_due && quiet;
-    if (!settled && memory->pressure < CORE_PRESSURE_EVICT) return;
+    if (!settled && memory->pressure < CORE_PRESSURE_EVICT) return false;
     core->options.trim_memory();
     memory->trimmed_ms = now_ms;
     if (settled) memory->trim_due = false;
+    return true;
 }
 
 void core_memory_tick(struct myco_core *core)
@@ -144,10 +147,9 @@ void core_memory_tick(struct myco_core *core)
     if (!core->options.measure_memory) return;
     uint64_t interval_ms = active ? MEASURE_MS : IDLE_MEASURE_MS;
     if (memory->measured_ms && now_ms - memory->measured_ms < interval_ms) return;
-    trim_if_due(core, now_ms);
-    measure(core);
+    measure(core, trim_if_due(core, now_ms));
     /* Idle caches evict too, although nothing else would wake them. */
-    if (memory->excess && memory->cache_bytes && !active) core_activate_all(core);
+    if (memory->debt && memory->cache_bytes && !active) core_activate_all(core);
 }
 
 bool core_memory_fits(const struct myco_core *core, uint64_t bytes)
@@ -236,11 +238,18 @@ uint64_t core_memory_to_evict(const struct core_hypha *copy)
     if (!bytes) return 0;
     raise_by_replicas(copy, &replicas);
     /* Each cache gives up the same fraction of its data. Gossip has no amount, only a level. */
-    uint64_t own = (uint64_t)((double)memory->excess / EXCESS_SHARE * (double)bytes / (double)all);
+    uint64_t own = (uint64_t)((double)memory->excess * (double)bytes / (double)all);
+    if (own > memory->debt) own = memory->debt;
     uint64_t others = replicas.level >= CORE_PRESSURE_FULL    ? bytes / FULL_PEER_SHARE + 1
                       : replicas.level == CORE_PRESSURE_EVICT ? bytes / EVICT_PEER_SHARE
                                                               : 0;
     return own > others ? own : others;
+}
+
+void core_memory_evicted(struct myco_core *core, uint64_t bytes)
+{
+    struct core_memory *memory = &core->serve->memory;
+    memory->debt -= bytes < memory->debt ? bytes : memory->debt;
 }
 
 void core_memory_explain(const struct core_hypha *copy, char *message, size_t size)

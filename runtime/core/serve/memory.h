@@ -16,7 +16,9 @@ enum core_pressure {
 struct core_memory {
     struct myco_memory_usage usage; /* `used` excludes free space in slabs */
     enum core_pressure pressure;
-    uint64_t excess;      /* Bytes above the level at which caches evict. */
+    /* Bytes above the level at which caches evict, as of the last trim, and how many of them remain
+     * to be evicted. Between trims, usage does not show all that was freed. */
+    uint64_t excess, debt;
     uint64_t data_bytes;  /* Keys and values of all copies here. */
     uint64_t cache_bytes; /* The part of them in caches of which this node is the primary. */
     int64_t allowance;    /* Bytes that may be written before the next measurement. */
@@ -41,6 +43,7 @@ enum core_pressure core_memory_pressure(const struct core_hypha *copy, uint64_t 
 bool core_memory_pauses_copy(const struct core_hypha *copy);
 /* How many bytes a primary of a cache should evict in one maintenance visit. */
 uint64_t core_memory_to_evict(const struct core_hypha *copy);
+void core_memory_evicted(struct myco_core *core, uint64_t bytes); /* in such a visit */
 /* Writes why the shard rejects writes. Leaves `message` alone if no node of it is full. */
 void core_memory_explain(const struct core_hypha *copy, char *message, size_t size);
 /* Whether this much more data would leave the node below the level at which caches evict. */

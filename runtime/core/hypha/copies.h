@@ -40,7 +40,6 @@ struct core_hypha {
     int64_t claimed_bytes;              /* by writes under way */
     int64_t claimed_count;
     uint64_t used_since_ms; /* before that, nobody here knows what was used */
-    uint64_t use_at;        /* bucket: idle entries are looked for from there */
     uint32_t dice;
     uint64_t shrunk;  /* the version of the set from which dead members were proposed to leave */
     uint64_t offered; /* the version of the set with which another was proposed as primary; 0: that

@@ -23,7 +23,8 @@ static void ask_now(struct redis_connection *connection, struct myco_septum *sep
         redis_tracking_note(
             connection, connection->asked_database, commands, flags & MYCO_REDIS_ATOMIC);
     if (!redis_rights_of(connection)->tells) flags |= MYCO_REDIS_MUTE;
-    flags |= MYCO_REDIS_PIECES;
+    flags |= MYCO_REDIS_PIECES |
+             MYCO_REDIS_DATABASE(server->options.is_cluster ? 0 : connection->asked_database);
     if (connection->version == 3) flags |= MYCO_REDIS_VERSION_3;
     if (is_for_bundle && redis_bundle_add(connection, septum, flags)) return;
     int rc = server->calls->run(

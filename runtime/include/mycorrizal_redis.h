@@ -20,6 +20,8 @@ extern "C" {
 /* With MYCO_REDIS_READS: `commands` is such an id and an offset, as two little-endian 64-bit numbers.
  * result->value is the next piece, and result->count is 0 if it is the last. Fetch them in order. */
 #define MYCO_REDIS_FETCH 64u
+/* The number (0 to 254) by which the client knows this database, for the DB option of COPY. */
+#define MYCO_REDIS_DATABASE(number) (((number) + 1u) << 8)
 
 /* Runs commands (borrowed), one after the other as Redis' clients send them, at the primary of a
  * septum with hyphae=1. result->value: their replies, likewise; result->count: how many bytes of

@@ -85,7 +85,7 @@ describe("edits of collections", function()
       compare_batch(ours, theirs)
       compare_values(ours, theirs)
     end
-    cluster:kill(primary)
+    cluster:stop(primary, "sigkill")
     helper.wait_until("a new primary", 30, function() return ours:ask("del", "absent") == ":0" end)
     compare_values(ours, theirs)
   end)

@@ -117,6 +117,13 @@ describe("the redis module's types", function()
     }, 2)
   end)
 
+  it("leave out the scores with ZSCAN NOSCORES", function() -- the Redis beside these specs may be too old for it
+    local client <close> = resp.connect(address)
+    client:ask("del", "board")
+    client:ask("zadd", "board", 1, "a", 2, "b")
+    assert.equal('*["0" *["a" "b"]]', client:ask("zscan", "board", 0, "noscores"))
+  end)
+
   it("read the last entry with XREAD +", function() -- the Redis beside these specs may be too old for it
     local client <close> = resp.connect(address)
     assert.equal("*-1", client:ask("xread", "streams", "latest", "+"))

@@ -81,20 +81,31 @@ void redis_do_renamenx(struct redis_call *call)
     rename_key(call, true);
 }
 
-/* copy FROM TO [REPLACE]: within the database */
+/* Returns false after an error reply. */
+static bool read_copy_options(const struct redis_call *call, bool *replaces)
+{
+    int64_t database;
+    for (uint32_t i = 3; i < call->count; i++) {
+        if (redis_is_word(call->arguments[i], "replace")) {
+            *replaces = true;
+            continue;
+        }
+        if (i + 1 == call->count || !redis_is_word(call->arguments[i], "db"))
+            return redis_refuse(call, REDIS_SYNTAX);
+        if (!redis_integer(call, ++i, &database)) return false;
+        if (database < 0 || database != call->run->database)
+            return redis_refuse(call, "ERR COPY works only within the selected database");
+    }
+    return true;
+}
+
+/* copy FROM TO [DB number] [REPLACE] */
 void redis_do_copy(struct redis_call *call)
 {
     struct redis_entry entry, other;
     struct myco_slice from = call->arguments[1], to = call->arguments[2];
-    bool replaces = call->count == 4 && redis_is_word(call->arguments[3], "replace");
-    if (call->count > 3 && redis_is_word(call->arguments[3], "db")) {
-        myco_resp_error(call->out, "ERR a key is copied within its database only");
-        return;
-    }
-    if (call->count > 3 && !replaces) {
-        myco_resp_error(call->out, REDIS_SYNTAX);
-        return;
-    }
+    bool replaces = false;
+    if (!read_copy_options(call, &replaces)) return;
     if (from.size == to.size && memcmp(from.data, to.data, to.size) == 0) {
         myco_resp_error(call->out, "ERR source and destination objects are the same");
         return;
@@ -136,6 +147,7 @@ static const char *encoding_of(const struct redis_entry *entry)
     if (!container && myco_resp_number(entry->value, &number)) return "int";
     if (!container) return entry->value.size <= SMALL_STRING ? "embstr" : "raw";
     enum myco_type type = container->type;
+    if (type == MYCO_TYPE_STRING) return "raw";
     if (type == MYCO_TYPE_STREAM) return "stream";
     if (type == MYCO_TYPE_LIST)
         return myco_container_size(container) <= SMALL_LIST ? "listpack" : "quicklist";

@@ -158,15 +158,6 @@ bool redis_put(
     return fits;
 }
 
-bool redis_string(
-    struct redis_call *call, struct myco_slice key, struct redis_entry *entry, bool *there)
-{
-    *there = redis_look(call->run, key, entry);
-    if (!*there || !entry->container) return true;
-    myco_resp_error(call->out, REDIS_WRONGTYPE);
-    return false;
-}
-
 void redis_del(struct redis_run *run, struct myco_slice key)
 {
     struct myco_write write = {.op = MYCO_OP_DEL, .key = key};

@@ -32,9 +32,6 @@ struct redis_entry {
 
 /* false: absent. */
 bool redis_look(struct redis_run *run, struct myco_slice key, struct redis_entry *entry);
-/* The same for commands of strings. false: the key has another type, and the reply says so. */
-bool redis_string(
-    struct redis_call *call, struct myco_slice key, struct redis_entry *entry, bool *there);
 /* Has `key` hold what an entry has, of whatever type. from: the key of that entry. */
 bool redis_put_entry(struct redis_call *call, struct myco_slice key, struct myco_slice from,
     const struct redis_entry *entry, uint64_t expires_ms);

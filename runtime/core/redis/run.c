@@ -220,6 +220,7 @@ void redis_run_begin(struct redis_run *run, struct myco_core *core, struct core_
         .septum = septum,
         .version = flags & MYCO_REDIS_VERSION_3 ? 3 : 2,
         .now_ms = core_expiry_now(copy),
+        .database = (int)(flags / MYCO_REDIS_DATABASE(0) & UINT8_MAX) - 1,
         .writes = !(flags & MYCO_REDIS_READS),
         .atomic = flags & MYCO_REDIS_ATOMIC,
         .work_max = INLINE_WORK,

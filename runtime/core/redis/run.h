@@ -20,6 +20,7 @@ struct redis_run {
     struct core_hypha *copy;
     const struct myco_septum_record *septum;
     unsigned version; /* of the protocol: 2 or 3 */
+    int database;     /* its number for the client; -1: unknown */
     uint64_t now_ms;  /* the log's time */
     bool writes;  /* it looks at the latest writes, committed or not; else at what is committed */
     bool refused; /* a transaction: what it watched has changed */

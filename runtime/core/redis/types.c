@@ -9,9 +9,9 @@
 
 #include "base/hash.h"
 #include "base/locale.h"
-#include "base/map.h"
 #include "core/internal.h"
 #include "core/redis/glob.h"
+#include "core/redis/pick.h"
 #include "core/redis/work.h"
 
 const char *redis_type_name(const struct redis_entry *entry)
@@ -217,7 +217,6 @@ bool redis_read_score(struct myco_slice given, double *score, bool *open)
 /* ── by chance ── */
 
 #define REDIS_RANDOM_MAX (1024 * 1024) /* elements */
-#define DRAWN_SHARE      16
 
 uint64_t redis_dice(struct redis_run *run, uint64_t all)
 {
@@ -234,6 +233,19 @@ static void reply_element(const struct redis_call *call, const struct myco_conta
         redis_reply_score(call, myco_score_of(element->value));
     else
         myco_resp_bytes(call->out, element->value);
+}
+
+struct picking {
+    const struct redis_call *call;
+    const struct myco_container *container;
+    bool valued, pairs;
+};
+
+static bool reply_picked(const struct myco__element *element, void *data)
+{
+    const struct picking *picking = data;
+    reply_element(picking->call, picking->container, element, picking->valued, picking->pairs);
+    return redis_work(picking->call->run, 3 + (element->key.size + element->value.size) / 32);
 }
 
 /* KEY [count [word]]: without a count one; below 0 one may come several times. */
@@ -268,22 +280,12 @@ void redis_random(struct redis_call *call, enum myco_type type, const char *word
         return;
     }
     if (counts) myco_resp_array(call->out, valued && !pairs ? wanted * 2 : wanted);
-    /* A few distinct elements are drawn directly. Many are chosen in one pass over all. */
-    struct myco_map drawn = {0};
-    bool passes = !repeats && wanted > all / DRAWN_SHARE;
-    for (uint64_t place = 0, left = wanted; left && redis_work(call->run, 10); place++) {
-        if (passes && redis_dice(call->run, all - place) >= left) continue;
-        uint64_t at = passes ? place : redis_dice(call->run, all);
-        if (!passes && !repeats && wanted > 1) {
-            if (myco_map_get(&drawn, at + 1)) continue;
-            myco_map_put(&drawn, at + 1, &drawn);
-        }
-        myco_container_at(container, at, &element);
-        reply_element(call, container, &element, valued, pairs);
-        redis_work(call->run, 20 + (element.key.size + element.value.size) / 32);
-        left--;
+    struct picking picking = {call, container, valued, pairs};
+    if (!repeats && wanted) redis_pick(call->run, container, wanted, reply_picked, &picking);
+    for (uint64_t left = repeats ? wanted : 0; left && redis_work(call->run, 20); left--) {
+        myco_container_at(container, redis_dice(call->run, all), &element);
+        reply_picked(&element, &picking);
     }
-    myco_map_free(&drawn);
 }
 
 /* ── scans ── */

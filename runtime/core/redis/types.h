@@ -33,12 +33,6 @@ static inline uint64_t redis_count(const struct myco_container *container)
     return container ? container->count : 0;
 }
 
-/* Strings that are changed in place. *value becomes a copy of itself that may be written to, with
- * zeros behind it up to `size`. NULL: the reply says why. */
-uint8_t *redis_widen(struct redis_call *call, struct myco_slice *value, size_t size);
-/* Argument 1 has that value now, and keeps its time to live. */
-bool redis_put_again(struct redis_call *call, const struct redis_entry *entry, bool there);
-
 /* The head of an array or a map, in front of what was replied since out->size was `at`. */
 void redis_reply_before(struct myco_buf *out, size_t at, bool map, size_t count, unsigned version);
 bool redis_refuse(const struct redis_call *call, const char *error); /* replies it; false */

@@ -16,11 +16,8 @@ local SECTIONS <const> = {
 -- The options of the septum of a database; none while nobody used that.
 local function options_of(self, database)
   local options = {}
-  for _, septum in ipairs(self.node:inspect "septa" or {}) do
-    if septum.name == self.septa[database + 1] then
-      for _, option in ipairs(septum.options or {}) do options[option.option] = option.value end
-    end
-  end
+  local septum <const> = self.node:inspect("septa/" .. self.septa[database + 1])
+  for _, option in ipairs(septum and septum.options or {}) do options[option.option] = option.value end
   return options
 end
 

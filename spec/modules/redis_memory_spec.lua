@@ -153,11 +153,25 @@ describe("a node with a memory limit", function()
     assert.is_true(tonumber(client:ask("dbsize"):sub(2)) * #VALUE > LIMIT // 4)
     assert.is_true(peak(cluster, "a") < LIMIT)
 
+    assert.matches("maxmemory_policy:allkeys%-lfu", client:ask("info", "memory"))
+
     -- The cache also gives way to durable data.
     assert.equal("+OK", client:ask("select", 1))
     for i = 1, LIMIT // 4 // #VALUE do
       helper.wait_until("the cache to shrink", 20, function() return client:ask("set", "key:" .. i, VALUE) == "+OK" end)
     end
+  end)
+
+  it("stops counting the data of a deleted septum", function()
+    local cluster <const> = start { "a" }
+    finally(function() cluster:close() end)
+    local client <close> = connect(cluster, "a")
+    pulse(cluster, "septum", "create", "pages")
+    pulse(cluster, "-e", 'assert(assert(mycel:septum("pages")):put("key", ("x"):rep(1000000)))')
+    helper.wait_until("the data to count", 20, function() return info(client, "used_memory_dataset") > 1000000 end)
+    pulse(cluster, "-e", 'task.sleep("3s")') -- until its shards are inactive
+    pulse(cluster, "septum", "delete", "pages", "--yes")
+    helper.wait_until("the data to go", 20, function() return info(client, "used_memory_dataset") < 1000000 end)
   end)
 
   it("evicts from a cache for a replica that has less memory", function()

@@ -106,6 +106,7 @@ static void count_data(struct myco_core *core)
 {
     struct core_memory *memory = &core->serve->memory;
     memory->counted_ms = myco_now_ms(core->env);
+    memory->counted_copies = core->copies->all.count;
     memory->data_bytes = memory->cache_bytes = 0;
     MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
         uint64_t bytes = myco_table_bytes(myco_hypha_table(copy->hypha));
@@ -143,7 +144,9 @@ void core_memory_tick(struct myco_core *core)
         memory->written_ms = now_ms;
         memory->trim_due = true;
     }
-    if (active && now_ms - memory->counted_ms >= COUNT_MS) count_data(core);
+    bool copies_changed = memory->counted_copies != core->copies->all.count;
+    if (copies_changed) memory->trim_due = true;
+    if ((active || copies_changed) && now_ms - memory->counted_ms >= COUNT_MS) count_data(core);
     if (!core->options.measure_memory) return;
     uint64_t interval_ms = active ? MEASURE_MS : IDLE_MEASURE_MS;
     if (memory->measured_ms && now_ms - memory->measured_ms < interval_ms) return;

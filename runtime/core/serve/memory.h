@@ -24,6 +24,7 @@ struct core_memory {
     int64_t allowance;    /* Bytes that may be written before the next measurement. */
     uint64_t measured_ms, counted_ms, written_ms, trimmed_ms;
     uint64_t writes, writes_seen; /* The second is the first as of the last tick. */
+    uint32_t counted_copies;
     bool trim_due;
     struct myco_map peers; /* node → struct core_peer_pressure, if it is at least EVICT */
 };

@@ -91,6 +91,20 @@ describe("a node with a memory limit", function()
     assert.equal("+OK", client:ask("set", "again", VALUE))
   end)
 
+  it("counts each copy of a collection in full, although copies share memory until a restart", function()
+    local cluster <const> = start { "a" }
+    finally(function() cluster:close() end)
+    local client <close> = connect(cluster, "a")
+    for i = 1, 10 do client:ask("hset", "hash", i, VALUE) end
+    local copies, reply = 0, nil
+    repeat
+      copies, reply = copies + 1, client:ask("copy", "hash", "copy:" .. copies)
+    until reply ~= ":1" or copies > 40
+    assert.matches("^%-OOM", reply)
+    assert.is_true(copies > 3 and copies * 10 * #VALUE < LIMIT)
+    assert.equal("+OK", client:ask("rename", "hash", "renamed"))
+  end)
+
   it("rejects what grows collections, streams and queues, and accepts what drains them", function()
     local cluster <const> = start { "a" }
     finally(function() cluster:close() end)

@@ -15,9 +15,12 @@
 
 #define INSTRUCTIONS 100
 #define FREE_CALLS   5 /* A job's first calls skip the clock, which would dominate a short script. */
-#define CHECK_SIZE   (256u * 1024)
-#define SLICE_NS     2000000 /* between yields of a long run */
-#define SHORT_NS     500000  /* so much of a job counts as the clock on the wall has it */
+/* Counted for each allocation. Lua 5.1 hashes only a sample of a long string, so creating one may have
+ * compared it with every similar string. */
+#define ALLOCATION_COST (CHECK_SIZE / 64)
+#define CHECK_SIZE      (256u * 1024)
+#define SLICE_NS        2000000 /* between yields of a long run */
+#define SHORT_NS        500000  /* so much of a job counts as the clock on the wall has it */
 
 static uint64_t now_ns(void)
 {
@@ -68,7 +71,7 @@ void *engine_allocate(void *data, void *memory, size_t before, size_t size)
         return NULL;
     }
     if (size > before) {
-        engine->unchecked += size - before;
+        engine->unchecked += size - before + ALLOCATION_COST;
         if (engine->unchecked > CHECK_SIZE) look_at_clock(engine);
         if (!engine->ended && size - before > engine->size_max - engine->size)
             engine->ended = REDIS_TOO_LARGE;

@@ -8,6 +8,7 @@
 #include "core/redis/redis.h"
 #include "core/redis/shelf.h"
 #include "core/redis/work.h"
+#include "core/serve/memory.h"
 #include "core/serve/serve.h"
 #include "env/coroutine.h"
 
@@ -23,6 +24,7 @@ struct redis_long_run {
     unsigned flags;
     uint64_t token; /* in core->serve->tokens, where a caller that gives up clears `answered` */
     uint64_t epoch, started_ms, reported_ms;
+    uint64_t memory_baseline;
     struct myco_timer step;
     struct myco_coroutine *coroutine; /* NULL unless the run is paused or executing */
     struct redis_run run;
@@ -121,6 +123,9 @@ static void step(void *data)
         return;
     }
     self->run.septum = septum;
+    if (self->run.writes && core_memory_overdrawn(core, &self->memory_baseline) &&
+        !self->run.status)
+        self->run.status = MYCO_ENOMEM;
     if (myco_coroutine_resume(self->coroutine)) {
         myco_timer_start(&self->step, 0, 0);
         return;

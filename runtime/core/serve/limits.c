@@ -357,6 +357,15 @@ static int prepare(struct myco_core *core, struct core_hypha *copy,
     return 0;
 }
 
+static bool refers_to_other_keys(const struct myco_write *writes, size_t count)
+{
+    struct myco_slice source;
+    for (size_t i = 0; i < count; i++)
+        if (writes[i].op == MYCO_OP_EDIT && myco_edits_source(writes[i].value, &source))
+            return true;
+    return false;
+}
+
 int core_limits_claim(struct myco_core *core, struct core_hypha *copy,
     const struct myco_write *writes, size_t count, struct core_claim *claim)
 {
@@ -368,12 +377,16 @@ int core_limits_claim(struct myco_core *core, struct core_hypha *copy,
     int rc = 0;
     for (size_t i = 0; i < count && !rc; i++) rc = prepare(core, copy, options, &writes[i]);
     enum core_pressure pressure = core_memory_pressure(copy, NULL);
-    if (rc || (!limited(options) && pressure < CORE_PRESSURE_EVICT)) return rc;
+    bool copies = refers_to_other_keys(writes, count);
+    if (rc || (!limited(options) && pressure < CORE_PRESSURE_EVICT && !copies)) return rc;
 
     struct round round = {
         .core = core, .copy = copy, .options = options, .writes = writes, .count = count};
     struct core_growth growth;
     rc = core_growth_of(copy, writes, count, &growth);
+    if (!rc && copies && growth.bytes > 0 && pressure < CORE_PRESSURE_FULL &&
+        core_memory_copying(core, (uint64_t)growth.bytes) == CORE_PRESSURE_FULL)
+        pressure = CORE_PRESSURE_FULL;
     if (!rc && limited(options)) rc = make_room(&round, &growth);
     if (!rc && pressure >= CORE_PRESSURE_EVICT) rc = make_room_in_memory(&round, &growth, pressure);
     myco_map_free(&round.spared);

@@ -21,7 +21,8 @@
 #define EVICT_PERCENT        70
 #define FULL_PERCENT         75
 #define CRITICAL_PERCENT     85
-#define HYSTERESIS_PERCENT   1 /* A level ends this far below its start. */
+#define OVERDRAFT_PERCENT    10 /* that one command may always use */
+#define HYSTERESIS_PERCENT   1  /* A level ends this far below its start. */
 #define REUSABLE_PERCENT_MAX 10
 
 #define MEASURE_MS           100
@@ -71,6 +72,22 @@ static void set_pressure(struct myco_core *core, enum core_pressure level)
     if (level > before) core_activate_all(core);
 }
 
+static void count_data(struct myco_core *core)
+{
+    struct core_memory *memory = &core->serve->memory;
+    memory->counted_ms = myco_now_ms(core->env);
+    memory->counted_copies = core->copies->all.count;
+    memory->copied = false;
+    memory->data_bytes = memory->cache_bytes = 0;
+    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
+        uint64_t bytes = myco_table_bytes(myco_hypha_table(copy->hypha));
+        memory->data_bytes += bytes;
+        if (myco_hypha_serving(copy->hypha) && core_limits_evicts(copy))
+            memory->cache_bytes += bytes;
+    }
+    MYCO_METRIC_SET(core->env->metrics, DATA_BYTES, memory->data_bytes);
+}
+
 static void measure(struct myco_core *core, bool trimmed)
 {
     struct core_memory *memory = &core->serve->memory;
@@ -84,6 +101,9 @@ static void measure(struct myco_core *core, bool trimmed)
     uint64_t reusable_max = percent_of(usage.limit, REUSABLE_PERCENT_MAX);
     if (reusable > reusable_max) reusable = reusable_max;
     usage.used -= reusable < usage.used ? reusable : usage.used;
+    /* Copies of a collection share memory only until the next restart, so they count in full. */
+    if (memory->copied || usage.used < memory->data_bytes) count_data(core);
+    if (usage.used < memory->data_bytes) usage.used = memory->data_bytes;
     memory->usage = usage;
 
     uint64_t mark = usage.limit ? percent_of(usage.limit, EVICT_PERCENT) : UINT64_MAX;
@@ -94,27 +114,35 @@ static void measure(struct myco_core *core, bool trimmed)
     set_pressure(core, level_of(memory));
 }
 
+enum core_pressure core_memory_copying(struct myco_core *core, uint64_t bytes)
+{
+    struct core_memory *memory = &core->serve->memory;
+    if (!core->options.measure_memory) return CORE_PRESSURE_NONE;
+    if (memory->allowance < (int64_t)bytes) measure(core, false);
+    memory->allowance -= (int64_t)bytes;
+    memory->copied = true;
+    uint64_t limit = memory->usage.limit;
+    bool fits = !limit || memory->usage.used + bytes <= percent_of(limit, FULL_PERCENT);
+    return fits ? CORE_PRESSURE_NONE : CORE_PRESSURE_FULL;
+}
+
+bool core_memory_overdrawn(struct myco_core *core, uint64_t *baseline)
+{
+    struct myco_memory_usage usage;
+    if (!core->options.measure_memory ||
+        !core->options.measure_memory(core->options.memory_max, &usage) || !usage.limit)
+        return false;
+    if (!*baseline) *baseline = usage.used;
+    return usage.used > usage.limit &&
+           usage.used > *baseline + percent_of(usage.limit, OVERDRAFT_PERCENT);
+}
+
 void core_memory_written(struct myco_core *core, const struct myco_write *write)
 {
     struct core_memory *memory = &core->serve->memory;
     memory->writes++;
     memory->allowance -= (int64_t)(write->key.size + write->value.size + ENTRY_OVERHEAD);
     if (memory->allowance < 0 && core->options.measure_memory && core->ready) measure(core, false);
-}
-
-static void count_data(struct myco_core *core)
-{
-    struct core_memory *memory = &core->serve->memory;
-    memory->counted_ms = myco_now_ms(core->env);
-    memory->counted_copies = core->copies->all.count;
-    memory->data_bytes = memory->cache_bytes = 0;
-    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
-        uint64_t bytes = myco_table_bytes(myco_hypha_table(copy->hypha));
-        memory->data_bytes += bytes;
-        if (myco_hypha_serving(copy->hypha) && core_limits_evicts(copy))
-            memory->cache_bytes += bytes;
-    }
-    MYCO_METRIC_SET(core->env->metrics, DATA_BYTES, memory->data_bytes);
 }
 
 /* The C library keeps freed memory. It is asked to return it when memory is short, and once after

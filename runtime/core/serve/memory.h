@@ -26,11 +26,16 @@ struct core_memory {
     uint64_t writes, writes_seen; /* The second is the first as of the last tick. */
     uint32_t counted_copies;
     bool trim_due;
+    bool copied;           /* A collection was copied since the data was last counted. */
     struct myco_map peers; /* node → struct core_peer_pressure, if it is at least EVICT */
 };
 
 /* Counts a write that is about to be logged, or was applied, and measures when enough were. */
 void core_memory_written(struct myco_core *core, const struct myco_write *write);
+/* Counts copies of collections that are about to be logged. Returns FULL if they would not fit. */
+enum core_pressure core_memory_copying(struct myco_core *core, uint64_t bytes);
+/* Whether a long command has taken the node beyond its limit. *baseline is 0 at the first call. */
+bool core_memory_overdrawn(struct myco_core *core, uint64_t *baseline);
 void core_memory_tick(struct myco_core *core);
 /* The pressure as gossip carries it: 0 up to TRACK, then 1 for each further level. */
 uint8_t core_memory_reported(const struct myco_core *core);

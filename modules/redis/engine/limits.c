@@ -17,7 +17,7 @@
 #define FREE_CALLS   5 /* A job's first calls skip the clock, which would dominate a short script. */
 /* Counted for each allocation. Lua 5.1 hashes only a sample of a long string, so creating one may have
  * compared it with every similar string. */
-#define ALLOCATION_COST (CHECK_SIZE / 64)
+#define ALLOCATION_COST (CHECK_SIZE / 8)
 #define CHECK_SIZE      (256u * 1024)
 #define SLICE_NS        2000000 /* between yields of a long run */
 #define SHORT_NS        500000  /* so much of a job counts as the clock on the wall has it */

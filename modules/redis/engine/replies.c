@@ -80,7 +80,7 @@ static void push_many(lua_State *L, struct myco_reader *in, char sign, int count
         else
             engine_push_reply(L, in);
         lua_rawset(L, -3);
-        if (i % 64 == 0) engine_check(L); /* a string that Lua already has allocates nothing */
+        if (i % 8 == 0) engine_check(L); /* a string that Lua already has allocates nothing */
     }
     if (sign != '*') wrap(L, sign == '~' ? "set" : "map");
 }

@@ -12,6 +12,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "store/hypha_time.h"
 
 static size_t or_default(size_t value, size_t otherwise)
 {
@@ -424,8 +425,22 @@ uint64_t myco_hypha_committed(const struct myco_hypha *hypha)
     return hypha->log.applied;
 }
 
+uint64_t myco_hypha_freeze_time(struct myco_hypha *hypha)
+{
+    hypha->frozen_ms = myco_hypha_log_time_ms(hypha);
+    hypha->freezes++;
+    return hypha->frozen_ms;
+}
+
+void myco_hypha_thaw_time(struct myco_hypha *hypha)
+{
+    MYCO_ASSERT(hypha->freezes > 0);
+    hypha->freezes--;
+}
+
 uint64_t myco_hypha_log_time_ms(const struct myco_hypha *hypha)
 {
+    if (hypha->freezes > 0 && hypha->frozen_ms >= hypha->log.time_ms) return hypha->frozen_ms;
     uint64_t wall_ms = hypha->env->ops->wall_ms(hypha->env);
     uint64_t kept_ms = hypha->kept_ms + myco_hypha_slow_ms(myco_now_ms(hypha->env));
     return wall_ms > kept_ms ? wall_ms : kept_ms;

@@ -117,6 +117,28 @@ describe("the redis module's types", function()
     }, 2)
   end)
 
+  it("let no key expire in the middle of a script", function()
+    local client <close> = resp.connect(address)
+    local script <const> = [[
+      redis.call("del", "n", "h")
+      redis.call("set", "n", 5, "px", 1)
+      redis.call("hset", "h", "a", 1)
+      redis.call("pexpire", "h", 1)
+      local stop = os.clock() + ARGV[1]
+      while os.clock() < stop do end
+      return { redis.call("incr", "n"), redis.call("hset", "h", "b", 2), redis.call("persist", "h") }]]
+    for _, seconds in ipairs { "0.003", "0.05" } do
+      assert.equal("*[:6 :1 :1]", client:ask("eval", script, 0, seconds))
+      assert.equal(":2", client:ask("hlen", "h"))
+    end
+    client:ask("set", "n", 5, "px", 500)
+    assert.equal(":6", client:ask("eval", [[
+      redis.call("set", "n", 5, "keepttl")
+      local stop = os.clock() + 0.6
+      while os.clock() < stop do end
+      return redis.call("incr", "n")]], 0))
+  end)
+
   it("leave out the scores with ZSCAN NOSCORES", function() -- the Redis beside these specs may be too old for it
     local client <close> = resp.connect(address)
     client:ask("del", "board")

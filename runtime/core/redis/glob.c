@@ -33,7 +33,8 @@ static bool fits_one(struct myco_slice pattern, size_t *at, unsigned char c)
     return letter == c;
 }
 
-bool redis_glob_fits(struct myco_slice pattern, struct myco_slice text)
+bool redis_glob_metered(
+    struct myco_slice pattern, struct myco_slice text, redis_glob_meter meter, void *data)
 {
     const unsigned char *letters = pattern.data, *characters = text.data;
     size_t at = 0, i = 0, star = SIZE_MAX, star_i = 0;
@@ -50,9 +51,15 @@ bool redis_glob_fits(struct myco_slice pattern, struct myco_slice text)
             continue;
         }
         if (star == SIZE_MAX) return false;
+        if (meter && !meter(1 + next - star, data)) return false;
         at = star;
         i = ++star_i;
     }
     while (at < pattern.size && letters[at] == '*') at++;
     return at == pattern.size;
+}
+
+bool redis_glob_fits(struct myco_slice pattern, struct myco_slice text)
+{
+    return redis_glob_metered(pattern, text, NULL, NULL);
 }

@@ -4,7 +4,6 @@
 #include <stdio.h>
 
 #include "core/hypha/copies.h"
-#include "core/redis/glob.h"
 #include "core/redis/types.h"
 #include "core/redis/work.h"
 
@@ -51,7 +50,7 @@ struct found {
 static void consider(struct found *found, struct myco_slice key)
 {
     struct redis_entry entry;
-    if (found->pattern && !redis_glob_fits(*found->pattern, key)) return;
+    if (found->pattern && !redis_glob_matches(found->run, *found->pattern, key)) return;
     if (!redis_look(found->run, key, &entry)) return;
     myco_buf_slice(&found->keys, key);
     found->count++;

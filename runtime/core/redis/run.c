@@ -23,6 +23,7 @@
 #include "core/serve/serve.h"
 #include "core/serve/stored.h"
 #include "mycorrizal_redis.h"
+#include "store/hypha_time.h"
 
 #define ENOUGH_SIZE  (1024u * 1024) /* bytes of replies or of writes: the rest comes next */
 #define ENOUGH_WORDS 2048 /* arguments, likewise: each may be an element, and a turn is short */
@@ -34,6 +35,7 @@
 
 void redis_run_free(struct redis_run *run)
 {
+    myco_hypha_thaw_time(run->copy->hypha);
     redis_run_release(run);
     myco_buf_free(&run->reply);
     myco_buf_free(&run->told);
@@ -219,7 +221,7 @@ void redis_run_begin(struct redis_run *run, struct myco_core *core, struct core_
         .copy = copy,
         .septum = septum,
         .version = flags & MYCO_REDIS_VERSION_3 ? 3 : 2,
-        .now_ms = core_expiry_now(copy),
+        .now_ms = myco_hypha_freeze_time(copy->hypha),
         .database = (int)(flags / MYCO_REDIS_DATABASE(0) & UINT8_MAX) - 1,
         .writes = !(flags & MYCO_REDIS_READS),
         .atomic = flags & MYCO_REDIS_ATOMIC,

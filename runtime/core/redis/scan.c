@@ -5,7 +5,6 @@
  * bits. What is there from the first call to the last is told at least once. */
 #include "core/hypha/copies.h"
 #include "core/internal.h"
-#include "core/redis/glob.h"
 #include "core/redis/types.h"
 #include "core/redis/work.h"
 
@@ -30,7 +29,7 @@ static bool visit(const struct myco_table_item *item, void *data)
     if (item->expires_ms && item->expires_ms <= walk->run->now_ms) return true;
     struct redis_entry entry = {.container = item->container};
     if (walk->type.data && !redis_is_word(walk->type, redis_type_name(&entry))) return true;
-    if (walk->pattern.data && !redis_glob_fits(walk->pattern, item->key)) return true;
+    if (walk->pattern.data && !redis_glob_matches(walk->run, walk->pattern, item->key)) return true;
     myco_buf_slice(&walk->keys, item->key);
     walk->found++;
     return true;

@@ -10,7 +10,6 @@
 #include "base/hash.h"
 #include "base/locale.h"
 #include "core/internal.h"
-#include "core/redis/glob.h"
 #include "core/redis/pick.h"
 #include "core/redis/work.h"
 
@@ -311,7 +310,9 @@ static bool scan_one(const struct myco__element *element, void *data)
     scanning->next = mark;
     if (is_enough || !redis_work(scanning->run, 20 + element->value.size / 32)) return false;
     scanning->seen++;
-    if (scanning->pattern.data && !redis_glob_fits(scanning->pattern, element->key)) return true;
+    if (scanning->pattern.data &&
+        !redis_glob_matches(scanning->run, scanning->pattern, element->key))
+        return true;
     reply_element(&scanning->call, scanning->container, element, scanning->valued, false);
     scanning->found += scanning->valued ? 2 : 1;
     return true;

@@ -1,6 +1,8 @@
 /* Sorting and copying that charge their work to a run, and stop when it cannot continue. */
 #include "core/redis/work.h"
 
+#include "core/redis/glob.h"
+
 #include <string.h>
 
 #include "base/mem.h"
@@ -74,4 +76,15 @@ bool redis_sort(struct redis_run *run, void *items, size_t count, size_t size, r
     bool sorted = merge_sort(&sorter, items, count);
     if (sorter.scratch != small) myco_free(sorter.scratch);
     return sorted;
+}
+
+static bool charge_steps(size_t steps, void *run)
+{
+    return redis_work(run, 1 + steps / 4);
+}
+
+bool redis_glob_matches(struct redis_run *run, struct myco_slice pattern, struct myco_slice text)
+{
+    return charge_steps(pattern.size + text.size, run) &&
+           redis_glob_metered(pattern, text, charge_steps, run);
 }

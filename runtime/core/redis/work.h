@@ -52,4 +52,7 @@ bool redis_sort(struct redis_run *run, void *items, size_t count, size_t size, r
 /* redis_compare() for use in a redis_order: it charges for long strings, and never yields. */
 int redis_work_compare(struct redis_run *run, struct myco_slice a, struct myco_slice b);
 
+/* redis_glob_fits(), charged to the run. Returns false if the run cannot continue. */
+bool redis_glob_matches(struct redis_run *run, struct myco_slice pattern, struct myco_slice text);
+
 #endif

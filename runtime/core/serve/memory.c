@@ -28,6 +28,7 @@
 #define MEASURE_MS           100
 #define IDLE_MEASURE_MS      1000
 #define COUNT_MS             1000
+#define TRIM_FOR_MS          5000 /* after the last write: snapshots and logs free their buffers later */
 #define TRIM_MS              1000
 #define ALLOWANCE_MIN        (128 * 1024)
 #define ALLOWANCE_SHARE      16 /* of the distance to the level at which caches evict */
@@ -145,8 +146,8 @@ void core_memory_written(struct myco_core *core, const struct myco_write *write)
     if (memory->allowance < 0 && core->options.measure_memory && core->ready) measure(core, false);
 }
 
-/* The C library keeps freed memory. It is asked to return it when memory is short, and once after
- * each burst of writes, when the garbage of that burst has been freed. */
+/* The C library keeps freed memory. It is asked to return it when memory is short, and for a while
+ * after each burst of writes, when the garbage of that burst has been freed. */
 static bool trim_if_due(struct myco_core *core, uint64_t now_ms)
 {
     struct core_memory *memory = &core->serve->memory;
@@ -158,7 +159,7 @@ static bool trim_if_due(struct myco_core *core, uint64_t now_ms)
     if (!settled && memory->pressure < CORE_PRESSURE_EVICT) return false;
     core->options.trim_memory();
     memory->trimmed_ms = now_ms;
-    if (settled) memory->trim_due = false;
+    if (settled && now_ms - memory->written_ms >= TRIM_FOR_MS) memory->trim_due = false;
     return true;
 }
 

@@ -99,6 +99,11 @@ static void test_collections(struct myco_core *core)
     runs_long(core, "ZADD sorted", MEMBERS, true);
     for (size_t i = 0; i < sizeof slow / sizeof *slow; i++)
         ok(runs_long(core, slow[i], 0, false), "%s is a long run", slow[i]);
+    char command[2 * 3000 + 32];
+    snprintf(command, sizeof command, "SADD one %0*d", 6000, 0);
+    runs_long(core, command, 0, false);
+    snprintf(command, sizeof command, "SSCAN one 0 MATCH *%0*d", 3000, 1);
+    ok(runs_long(core, command, 0, false), "a pattern that backtracks is a long run");
     for (size_t i = 0; i < sizeof quick / sizeof *quick; i++)
         ok(!runs_long(core, quick[i], 0, false), "%s is not", quick[i]);
 }

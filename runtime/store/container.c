@@ -46,7 +46,7 @@ uint64_t myco_container_bytes(const struct myco_container *container)
 static bool seek(const struct myco_container *container, enum myco__order order, uint64_t rank,
     struct myco_slice key, struct myco__element *element, uint64_t *place)
 {
-    struct myco__cursor room, *cursor = place != NULL ? &room : NULL;
+    struct myco__cursor room = {.index = 0}, *cursor = place != NULL ? &room : NULL;
     if (container->flat) {
         bool found = myco__run_seek(myco__flat_run(container), order, rank, key, cursor, element);
         if (place != NULL) *place = room.index;

@@ -96,7 +96,8 @@ describe("a node with a memory limit", function()
     finally(function() cluster:close() end)
     local client <close> = connect(cluster, "a")
     for i = 1, 10 do client:ask("hset", "hash", i, VALUE) end
-    local copies, reply = 0, nil
+    local copies = 0
+    local reply
     repeat
       copies, reply = copies + 1, client:ask("copy", "hash", "copy:" .. copies)
     until reply ~= ":1" or copies > 40

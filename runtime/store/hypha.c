@@ -438,9 +438,24 @@ void myco_hypha_thaw_time(struct myco_hypha *hypha)
     hypha->freezes--;
 }
 
+void myco_hypha_freeze_until_applied(struct myco_hypha *hypha)
+{
+    hypha->frozen_epoch = hypha->set.epoch;
+    /* A large write is applied as a whole, so any of its records will do. */
+    hypha->frozen_offset = hypha->log.last + (hypha->large != NULL);
+}
+
+static bool is_frozen(const struct myco_hypha *hypha)
+{
+    if (hypha->freezes > 0) return true;
+    return hypha->log.applied < hypha->frozen_offset && hypha->frozen_epoch == hypha->set.epoch &&
+           hypha->role == MYCO__ROLE_PRIMARY &&
+           (hypha->log.applied < hypha->log.last || hypha->large != NULL);
+}
+
 uint64_t myco_hypha_log_time_ms(const struct myco_hypha *hypha)
 {
-    if (hypha->freezes > 0 && hypha->frozen_ms >= hypha->log.time_ms) return hypha->frozen_ms;
+    if (is_frozen(hypha) && hypha->frozen_ms >= hypha->log.time_ms) return hypha->frozen_ms;
     uint64_t wall_ms = hypha->env->ops->wall_ms(hypha->env);
     uint64_t kept_ms = hypha->kept_ms + myco_hypha_slow_ms(myco_now_ms(hypha->env));
     return wall_ms > kept_ms ? wall_ms : kept_ms;

@@ -204,6 +204,7 @@ struct myco_hypha {
     struct myco__log log;
     uint64_t frozen_ms; /* the log's time while freezes > 0 */
     unsigned freezes;
+    uint64_t frozen_epoch, frozen_offset; /* and until this record is applied, in that epoch */
     uint64_t kept_ms; /* what the log's time is ahead of myco_hypha_slow_ms(), at least */
     struct myco__applying applying;
     struct myco__fences fences;

@@ -54,6 +54,23 @@ describe("long Redis commands", function()
     assert.same({ primary, epoch }, { placement().primary, placement().epoch })
   end)
 
+  it("do not show a key as expired that they renew", function()
+    local runner <close> = resp.connect(addresses[other])
+    local reader <close> = resp.connect(addresses[primary])
+    local script <const> = [[
+      local stop = os.clock() + 0.4
+      while os.clock() < stop do end
+      return redis.call("persist", "renewed")]]
+    runner:ask("set", "renewed", 5, "px", 300)
+    runner:send(resp.command { "eval", script, "0" })
+    local absent = false
+    repeat
+      absent = reader:ask("exists", "renewed") == ":0"
+    until absent or reader:ask("ttl", "renewed") == ":-1"
+    -- On a slow machine the key may expire before the script begins.
+    assert.equal(absent and ":0" or ":1", runner:read())
+  end)
+
   it("return replies above 12 MiB through any node, in order", function()
     local value <const> = ("x"):rep(1000000)
     local wanted <const> = "*[" .. ('"' .. value .. '"'):rep(14, " ") .. "]"

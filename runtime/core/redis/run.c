@@ -35,6 +35,7 @@
 
 void redis_run_free(struct redis_run *run)
 {
+    if (run->long_run) myco_hypha_freeze_until_applied(run->copy->hypha);
     myco_hypha_thaw_time(run->copy->hypha);
     redis_run_release(run);
     myco_buf_free(&run->reply);

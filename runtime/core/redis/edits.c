@@ -117,9 +117,21 @@ static bool draft_edits(struct redis_run *run, struct myco_write write, struct r
     return true;
 }
 
+/* The log can split edits between records, but each single edit must fit into one. */
+static bool has_oversized_edit(struct myco_slice edits)
+{
+    for (size_t at = 1, end; edits.size > MYCO_VALUE_SIZE_MAX && at < edits.size; at = end) {
+        end = myco_edits_split(edits, at, COPY_STEP);
+        if (end - at >= MYCO_VALUE_SIZE_MAX) return true;
+    }
+    return false;
+}
+
 static bool may_edit(const struct redis_call *call, struct myco_slice key, struct myco_buf *edits)
 {
     bool right = key.size && key.size <= MYCO_KEY_SIZE_MAX && !edits->failed;
+    if (right && has_oversized_edit(myco_buf_as_slice(edits)))
+        return redis_refuse(call, "ERR an element of a collection must be smaller than 8 MiB");
     if (!call->run->septum->options.types)
         myco_resp_error(call->out,
             "ERR the septum of this database has ordinary values only: it takes "
@@ -136,7 +148,10 @@ static bool edit_replaced(struct redis_run *run, struct myco_write write, struct
     struct myco_slice edits, struct myco_container *result)
 {
     struct myco_buf head = redis_edits_anew(myco_edits_type(edits));
-    if (string.size) myco_edit_patch(&head, 0, string);
+    for (size_t at = 0; at < string.size; at += COPY_STEP) {
+        size_t size = string.size - at < COPY_STEP ? string.size - at : COPY_STEP;
+        myco_edit_patch(&head, at, myco_bytes((const char *)string.data + at, size));
+    }
     if (head.failed) run->status = MYCO_ENOMEM;
     bool done =
         draft_edits(run, write, NULL, myco_buf_as_slice(&head), without_type(edits), result);

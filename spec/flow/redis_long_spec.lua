@@ -63,7 +63,7 @@ describe("long Redis commands", function()
       return redis.call("persist", "renewed")]]
     runner:ask("set", "renewed", 5, "px", 300)
     runner:send(resp.command { "eval", script, "0" })
-    local absent = false
+    local absent
     repeat
       absent = reader:ask("exists", "renewed") == ":0"
     until absent or reader:ask("ttl", "renewed") == ":-1"

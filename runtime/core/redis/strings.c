@@ -285,7 +285,7 @@ void redis_do_setrange(struct redis_call *call)
 
 /* ── counters ── */
 
-/* A paged string is too long to be a number. Its entry.value is empty, which is no number either. */
+/* A paged string is too long to be a number, and its empty entry.value fails to parse. */
 static void add(struct redis_call *call, int64_t more)
 {
     struct redis_string string;

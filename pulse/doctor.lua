@@ -10,8 +10,25 @@ local text <const> = require "mycorrizal.text"
 local M <const> = {}
 
 local ASK_LIMIT <const> = "5s"
+local CONFIRM_AFTER <const> = "500ms"
 local TELL_AFTER_MS <const> = 1000
 local INDENT <const> = 9 -- of what is said of a finding, below its level
+
+local function ask(client, request)
+  return task.deadline(ASK_LIMIT, function() return client:request(request) end)
+end
+
+-- A primary that moves as planned is unavailable for milliseconds, so an unavailable shard is checked twice.
+local function health_of(client)
+  local request <const> = { op = "inspect", topic = "health" }
+  local reply, message, code = ask(client, request)
+  if reply and reply.document.unavailable[1] then
+    task.sleep(CONFIRM_AFTER)
+    reply, message, code = ask(client, request)
+  end
+  if reply or code == "ENOTFOUND" then return reply and reply.document end -- older nodes lack the topic
+  return nil, message
+end
 
 -- Its clock as it was in the middle of the request, by this machine's; in doubt by half of what that took.
 local function examine(to, member)
@@ -23,10 +40,12 @@ local function examine(to, member)
   end
   local began_ms = loop.wall_ms()
   local said
-  said, message = task.deadline(ASK_LIMIT, function() return client:request { op = "checkup" } end)
+  said, message = ask(client, { op = "checkup" })
   local took_ms = loop.wall_ms() - began_ms
   node.said, node.failed = said, message
-  if said then node.offset_ms, node.doubt_ms = said.time_ms - began_ms - took_ms / 2, took_ms / 2 end
+  if not said then return node end
+  node.offset_ms, node.doubt_ms = said.time_ms - began_ms - took_ms / 2, took_ms / 2
+  node.health, node.health_failed = health_of(client)
   return node
 end
 
@@ -37,8 +56,11 @@ local function median(nodes)
   return offsets[(#offsets + 1) // 2] or 0
 end
 
-local function inspect(client, topic)
-  local reply = client:request { op = "inspect", topic = topic }
+-- A document that cannot be read is added to `unread`, so that doctor does not report health without it.
+local function inspect(client, topic, unread)
+  local reply, message, code = client:request { op = "inspect", topic = topic }
+  -- A role may be allowed to run doctor without the permission to read the source of policies.
+  if not reply and not (topic == "policies" and code == "EDENIED") then unread[topic] = message end
   return reply and reply.document
 end
 
@@ -82,14 +104,16 @@ local function gather(context)
   local stop = tell_waiting(context, reply.document, running)
   for i, member in ipairs(reply.document) do nodes[i] = running[i] and running[i]:join() or { member = member } end
   stop()
-  local septa = inspect(client, "septa") or {}
+  local unread = {}
+  local septa = inspect(client, "septa", unread) or {}
   local workflows, daemons = workflows_of(to), ask_fleet(client, septa, "daemon list")
   local now_ms, offset_ms = loop.wall_ms(), median(nodes)
   for _, node in ipairs(nodes) do node.clock_ms = node.offset_ms and now_ms + node.offset_ms end
   return {
-    nodes = nodes, clock_ms = now_ms + offset_ms, voters = inspect(client, "voters"),
-    hyphae = inspect(client, "hyphae") or {}, septa = septa, workflows = workflows, daemons = daemons,
-    rollouts = ask_fleet(client, septa, "workflow rollouts"),
+    nodes = nodes, clock_ms = now_ms + offset_ms, voters = inspect(client, "voters", unread),
+    hyphae = inspect(client, "hyphae", unread) or {}, septa = septa, workflows = workflows, daemons = daemons,
+    rollouts = ask_fleet(client, septa, "workflow rollouts"), policies = inspect(client, "policies", unread) or {},
+    unread = unread,
   }
 end
 

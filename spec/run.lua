@@ -13,7 +13,7 @@ for _, name in ipairs(LASTING) do require(name) end
 
 local FOLDERS <const> = {
   "spec/unit", "spec/bridge", "spec/modules", "spec/connectors", "spec/control", "spec/pulse", "spec/flow",
-  "spec/released", "spec/docs",
+  "spec/doctor", "spec/released", "spec/docs",
 }
 
 local function has_specs(folder)

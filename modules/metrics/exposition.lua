@@ -81,7 +81,7 @@ end
 
 local function new_tally()
   local function roles() return { primary = 0, backup = 0 } end
-  return { keys = roles(), hyphae = roles(), short = 0, without = 0, behind = 0 }
+  return { keys = roles(), hyphae = roles(), short = 0, without = 0, unavailable = 0, behind = 0 }
 end
 
 local function add_hypha(tally, hypha, copies, durable)
@@ -103,6 +103,10 @@ local function tally_septa(facts)
   for _, hypha in ipairs(facts.hyphae) do
     local tally = by_name[hypha.septum]
     if tally then add_hypha(tally, hypha, tally.septum.replicas + 1, tally.septum.kind == "durable") end
+  end
+  for _, obstacle in ipairs(facts.health.unavailable) do
+    local tally = by_name[obstacle.septum]
+    if tally then tally.unavailable = tally.unavailable + obstacle.shards end
   end
   return tallies
 end
@@ -135,6 +139,8 @@ local function write_septa(out, facts)
     by_role(tallies, "hyphae"))
   write_family(out, "mycorrizal_septum_hyphae_without_primary", "gauge",
     "Hyphae that nobody serves, in the whole cluster.", by_septum(tallies, "without"))
+  write_family(out, "mycorrizal_septum_hyphae_unavailable", "gauge",
+    "Hyphae (shards) that this node cannot read or write now.", by_septum(tallies, "unavailable"))
   write_family(out, "mycorrizal_septum_hyphae_under_replicated", "gauge",
     "Hyphae with fewer copies in sync than the septum wants, in the whole cluster.", by_septum(tallies, "short"))
   write_family(out, "mycorrizal_septum_unpersisted_records", "gauge",

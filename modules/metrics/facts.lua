@@ -7,7 +7,7 @@ local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
 
-local TOPICS <const> = { "metrics", "status", "leaders", "septa", "hyphae" }
+local TOPICS <const> = { "metrics", "status", "leaders", "septa", "hyphae", "health" }
 
 ---@class metrics.facts
 ---@field metrics table[]
@@ -15,6 +15,7 @@ local TOPICS <const> = { "metrics", "status", "leaders", "septa", "hyphae" }
 ---@field leaders table[]
 ---@field septa table[]
 ---@field hyphae table[]
+---@field health table
 ---@field resident_bytes integer
 ---@field lua_bytes integer
 ---@field workflows table[]? as node.workflows:list() gives them

@@ -72,6 +72,8 @@
         "1: near the memory limit, writes that add data are rejected")                             \
     X(MEMORY_REJECTED, "mycorrizal_memory_rejected_total", COUNTER,                                \
         "writes rejected because this node or a replica was near its memory limit")                \
+    X(OPERATIONS_FAILED, "mycorrizal_operations_failed_total", COUNTER,                            \
+        "operations that timed out, or failed for lack of a primary, memory or space")             \
     X(GETS, "mycorrizal_gets_total", COUNTER, "gets served as primary")                            \
     X(GETS_ASKED, "mycorrizal_gets_asked_total", COUNTER,                                          \
         "gets that the caller's own thread asked of another node, past the loop")                  \

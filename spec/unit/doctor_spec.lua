@@ -34,14 +34,14 @@ end
 
 local CASES <const> = {
   ["it is dead"] = function(facts) facts.nodes[2].member.state, facts.nodes[2].said = "dead", nil end,
-  ["its clock is 3s ahead of the others'"] = function(facts) facts.nodes[2].clock_ms = NOW_MS + 3000 end,
-  ["its loop is late, by 90 ms at p99; others lead instead"] = function(facts)
+  ["its clock is 3s ahead of the other nodes"] = function(facts) facts.nodes[2].clock_ms = NOW_MS + 3000 end,
+  ["its event loop lags by 90 ms (p99), so other nodes lead instead"] = function(facts)
     facts.nodes[2].said.status = { slow = true, lag_p99_ms = 90, version = "0.1.0" }
   end,
-  ["it lost its lease 3 times since it started"] = function(facts)
+  ["it has lost its lease 3 times since it started"] = function(facts)
     facts.nodes[2].said.metrics.mycorrizal_lease_lost_total = 3
   end,
-  ["its disk has 50.0MB left of 100GB"] = function(facts) facts.nodes[2].said.disk_free = 50 << 20 end,
+  ["its disk has 50.0MB free of 100GB"] = function(facts) facts.nodes[2].said.disk_free = 50 << 20 end,
   ["it uses 700MB of its memory limit of 1.0GB"] = function(facts)
     local metrics = facts.nodes[2].said.metrics
     metrics.mycorrizal_memory_used_bytes, metrics.mycorrizal_memory_limit_bytes = 700 << 20, 1 << 30
@@ -51,38 +51,45 @@ local CASES <const> = {
     metrics.mycorrizal_memory_used_bytes, metrics.mycorrizal_memory_limit_bytes = 800 << 20, 1 << 30
     metrics.mycorrizal_memory_full = 1
   end,
-  ["it may open only 1024 files and connections"] = function(facts) facts.nodes[2].said.files_max = 1024 end,
-  ["its certificate ends in 7 days"] = function(facts)
+  ["it can open only 1024 files and connections"] = function(facts) facts.nodes[2].said.files_max = 1024 end,
+  ["its certificate expires in 7 days"] = function(facts)
     facts.nodes[2].said.metrics.mycorrizal_certificate_expires_seconds = NOW_MS // 1000 + 7 * 86400 + 60
   end,
-  ["its list of revoked certificates (crl.pem) is old: what was revoked since gets in"] = function(facts)
+  ["its certificate revocation list (crl.pem) has expired, so newer revocations have no effect"] = function(facts)
     facts.nodes[2].said.metrics.mycorrizal_crl_expires_seconds = NOW_MS // 1000 - 60
   end,
-  ["its list of revoked certificates (crl.pem) ends in 2 days"] = function(facts)
+  ["its certificate revocation list (crl.pem) expires in 2 days"] = function(facts)
     facts.nodes[2].said.metrics.mycorrizal_crl_expires_seconds = NOW_MS // 1000 + 2 * 86400 + 60
   end,
   ["it listens on 0.0.0.0 without TLS"] = function(facts) facts.nodes[2].said.listen = "0.0.0.0:7946" end,
-  ["the object store lacks what it wrote for 5m"] = function(facts)
+  ["its uploads to the object store are 5m behind"] = function(facts)
     facts.nodes[2].said.metrics.mycorrizal_store_behind_ms = 300000
   end,
-  ["it does not answer pulse: nobody listens there"] = function(facts)
+  ["it does not respond to pulse: nobody listens there"] = function(facts)
     facts.nodes[2].said, facts.nodes[2].failed = nil, "nobody listens there"
   end,
 }
 
 local CLUSTER_CASES <const> = {
+  ["carts: 1 of 1 hyphae are not served on b: it has no connection to their primary, a"] = function(facts)
+    local obstacle = { septum = "carts", reason = "primary_unreachable", primary = "a", shards = 1 }
+    facts.nodes[2].health = { unavailable = { obstacle }, failures = { { septum = "carts" } } }
+  end,
+  ["doctor could not check the hyphae: timed out"] = function(facts) facts.unread = { hyphae = "timed out" } end,
   ["the workflow orders does not run: no such table"] = function(facts)
     facts.workflows = { { name = "orders", state = "failed", message = "no such table", node = "" } }
   end,
-  ["this daemon is away"] = function(facts)
+  ["this daemon is offline"] = function(facts)
     local running = { name = "orders", state = "failed" }
     facts.daemons = { { name = "berlin", state = "away", workflows = { running } }, { state = "revoked" } }
   end,
-  ["versions differ: 0.1.0, 0.2.0"] = function(facts) facts.nodes[3].said.status.version = "0.2.0" end,
-  ["the consensus group has no leader: nothing can be decided"] = function(facts) facts.voters.leader = nil end,
-  ["there are 2 voters: the loss of one stops all decisions"] = function(facts) facts.voters.servers[3] = nil end,
-  ["carts: 1 of 1 hyphae are not served"] = function(facts) facts.hyphae[1].primary = nil end,
-  ["carts: 1 of 1 hyphae lack copies"] = function(facts) facts.hyphae[1].in_sync[2] = nil end,
+  ["the nodes run different versions: 0.1.0, 0.2.0"] = function(facts) facts.nodes[3].said.status.version = "0.2.0" end,
+  ["the consensus group has no leader, so the cluster cannot serve requests"] = function(facts)
+    facts.voters.leader = nil
+  end,
+  ["there are 2 voters: the loss of one stops the cluster"] = function(facts) facts.voters.servers[3] = nil end,
+  ["carts: 1 of 1 hyphae are not served: they have no primary"] = function(facts) facts.hyphae[1].primary = nil end,
+  ["carts: 1 of 1 hyphae have too few in-sync replicas"] = function(facts) facts.hyphae[1].in_sync[2] = nil end,
 }
 
 describe("pulse doctor", function()
@@ -129,7 +136,9 @@ describe("pulse doctor", function()
     facts.voters.leader, facts.nodes[2], facts.nodes[3] = nil, nil, nil
     facts.voters.servers[2].addr = "127.0.0.1:7002"
     local found = diagnosis.findings(facts)
-    assert.equal("the consensus group has no leader: nothing can be decided; away are 2 of 3 voters", found[1].finding)
+    assert.equal(
+      "the consensus group has no leader, so the cluster cannot serve requests; 2 of 3 voters are unreachable",
+      found[1].finding)
     assert.equal("start b (127.0.0.1:7002), c", found[1].advice)
   end)
 

@@ -109,6 +109,7 @@ local FLAGS <const> = {
   idle = { "TIME", "what nobody reads or writes for so long expires; default: never", duration = true },
   size = { "BYTES", "of all entries together: 64MiB, 2GiB; default: no limit" },
   entries = { "N", "of all together; default: no limit", integer = true },
+  ["min-in-sync"] = { "N", "in-sync copies that a write needs, with the primary; default: 1", integer = true },
   ["value-size"] = { "BYTES", "of one value; default: what the nodes allow" },
   spread = { "LABEL", "copies differ in that label of their nodes while they can: region, zone, rack or host" },
   eviction = { "lfu|lru|none", "what a full cache does (none: it refuses); default: lfu" },

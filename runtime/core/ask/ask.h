@@ -2,6 +2,7 @@
 #ifndef MYCO_CORE_ASK_ASK_H
 #define MYCO_CORE_ASK_ASK_H
 
+#include "core/ask/failures.h"
 #include "core/internal.h"
 
 struct core_ask {
@@ -16,6 +17,7 @@ struct core_ask {
     struct myco_list behinds;    /* behind.c */
     struct myco_list searches;   /* septa.c: septa that are being created or looked for */
     struct myco_map differences; /* septa.c: which were told */
+    struct core_failures failures;
 };
 
 /* ── septa.c ── */

@@ -63,6 +63,7 @@ static bool tells_version(const struct core_op *op)
 
 void core_op_finish(struct core_op *op, const struct myco_result *result)
 {
+    core_failures_note(op, result);
     if (tells_version(op)) core_near_told(op->core, op->septum, op->hypha, result);
     if (op->near_seen) core_near_answered(op, result);
     if (!myco_list_empty(&op->core->ask->near) && core_op_writes(op)) tell_near(op);

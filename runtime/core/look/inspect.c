@@ -429,7 +429,8 @@ int myco_core_inspect(struct myco_core *core, const char *topic, struct myco_buf
         {"holdings", inspect_holdings}, {"events", inspect_events}, {"features", inspect_features},
         {"locks", inspect_locks}, {"topology", inspect_topology},
         {"discovery", core_pack_discovery}, {"subscriptions", inspect_subscriptions},
-        {"hot", core_hot_pack}, {"access", core_access_pack}, {"septum_names", septum_names}};
+        {"hot", core_hot_pack}, {"access", core_access_pack}, {"septum_names", septum_names},
+        {"health", inspect_health}};
     static const struct {
         const char *prefix;
         int (*pack)(struct myco_core *core, const char *name, msgpack_packer *pack);

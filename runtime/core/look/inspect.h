@@ -9,6 +9,8 @@
 void inspect_voters(struct myco_core *core, msgpack_packer *pack);
 void inspect_holdings(struct myco_core *core, msgpack_packer *pack);
 void inspect_events(struct myco_core *core, msgpack_packer *pack);
+/* look/inspect_health.c */
+void inspect_health(struct myco_core *core, msgpack_packer *pack);
 /* look/inspect_locks.c */
 void inspect_locks(struct myco_core *core, msgpack_packer *pack);
 /* look/inspect_topology.c */

@@ -7,6 +7,7 @@
  * or, when nothing came to be written, what it looked at. What does not fit into one record is left
  * for the next run, which the one who asked sends. */
 #include "core/redis/run.h"
+#include "core/ask/failures.h"
 
 #include <stdio.h>
 
@@ -170,6 +171,7 @@ static void explain(struct redis_run *run, int status)
     char why[160];
     snprintf(why, sizeof why, "%s", myco_strerror(status));
     core_limits_why(run->core, run->copy->septum, run->copy->index, status, why, sizeof why);
+    core_failures_add(run->core, run->copy->septum, run->copy->index, true, status, why);
     myco_buf_clear(&run->reply);
     if (status == MYCO_ENOSPC || status == MYCO_ENOMEM)
         myco_resp_error(&run->reply, "OOM command not allowed: %s", why);

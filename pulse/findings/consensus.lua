@@ -1,0 +1,45 @@
+-- Rules of `pulse doctor` for the consensus group.
+
+---@type pulse.rules
+local M <const> = { node = {}, cluster = {} }
+
+-- Returns the names and addresses of the voters that are not alive, and the number of all voters.
+local function missing_voters(facts)
+  local names, voters = {}, 0
+  for _, server in ipairs(facts.voters.servers) do
+    if server.role == "voter" then
+      voters = voters + 1
+      if not facts.alive[server.id] then
+        local name = server.name == "?" and server.id or server.name
+        names[#names + 1] = server.addr and ("%s (%s)"):format(name, server.addr) or name
+      end
+    end
+  end
+  return names, voters
+end
+
+function M.cluster.no_leader(report, facts)
+  if not facts.voters or facts.voters.leader then return end
+  local names, voters = missing_voters(facts)
+  local finding <const> = "the consensus group has no leader, so the cluster cannot serve requests"
+  if not names[1] then
+    return report("problem", finding, "check that the voters can reach each other: pulse voters")
+  end
+  report("problem", ("%s; %d of %d voters are unreachable"):format(finding, #names, voters),
+    "start " .. table.concat(names, ", "))
+end
+
+function M.cluster.quorum_at_risk(report, facts)
+  if not facts.voters or not facts.voters.leader then return end
+  local names, voters = missing_voters(facts)
+  local present = voters - #names
+  if present < voters and present * 2 <= voters + 1 then
+    report("problem", ("%d of %d voters are alive: one more loss stops the cluster"):format(present, voters),
+      "start " .. table.concat(names, ", "))
+  elseif voters == 2 or voters == 1 and #facts.nodes > 2 then
+    report("warning", ("there are %d voters: the loss of one stops the cluster"):format(voters),
+      "run at least three nodes")
+  end
+end
+
+return M

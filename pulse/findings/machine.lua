@@ -1,0 +1,67 @@
+-- Rules of `pulse doctor` for a node's machine: clock, CPU, disk space, memory and open files.
+
+local text <const> = require "mycorrizal.text"
+
+---@type pulse.rules
+local M <const> = { node = {}, cluster = {} }
+
+local SKEW_MAX_MS <const> = 500
+local MEMORY_SHARE_MAX <const> = 0.65
+local DISK_FREE_MIN <const>, DISK_SHARE_MIN <const> = 1 << 30, 0.1
+local FILES_SHARE_MAX <const> = 0.8
+local FILES_MIN <const> = 4096
+
+local function bytes(count) return text.show_count(count, 1024) .. "B" end
+
+function M.node.clock_skew(report, node, facts)
+  local skew_ms = node.clock_ms and node.clock_ms - facts.clock_ms
+  if not skew_ms or math.abs(skew_ms) - node.doubt_ms < SKEW_MAX_MS then return end
+  report("warning", ("its clock is %s %s the other nodes"):format(
+    text.show_duration(math.abs(skew_ms)), skew_ms > 0 and "ahead of" or "behind"),
+    "synchronize the clocks, for example with chrony: TTLs, cron and object store signatures depend on them")
+end
+
+function M.node.event_loop_lag(report, node)
+  if not node.said or not node.said.status.slow then return end
+  report("problem", ("its event loop lags by %d ms (p99), so other nodes lead instead"):format(
+    node.said.status.lag_p99_ms), "give the node more CPU, or shorten the host's callbacks; pulse top shows the lag")
+end
+
+function M.node.lease_lost(report, node)
+  local lost = node.said and node.said.metrics.mycorrizal_lease_lost_total or 0
+  if lost == 0 then return end
+  report("warning", ("it has lost its lease %s since it started"):format(lost == 1 and "once" or lost .. " times"),
+    "find the times with pulse events --all --kind lease,node, and check the machine's load and network at those times")
+end
+
+function M.node.disk_space(report, node)
+  local free, total = node.said and node.said.disk_free, node.said and node.said.disk_total
+  if not free or free >= DISK_FREE_MIN or free >= total * DISK_SHARE_MIN then return end
+  report(free < DISK_FREE_MIN // 10 and "problem" or "warning",
+    ("its disk has %s free of %s"):format(bytes(free), bytes(total)),
+    "free some disk space: a node with a full disk rejects writes")
+end
+
+function M.node.memory_limit(report, node)
+  local metrics = node.said and node.said.metrics or {}
+  local used, limit = metrics.mycorrizal_memory_used_bytes, metrics.mycorrizal_memory_limit_bytes
+  if not limit or limit == 0 then return end
+  local is_full = metrics.mycorrizal_memory_full == 1
+  if not is_full and used < limit * MEMORY_SHARE_MAX then return end
+  local usage = ("it uses %s of its memory limit of %s"):format(bytes(used), bytes(limit))
+  report(is_full and "problem" or "warning", is_full and usage .. ", and rejects writes" or usage,
+    "delete data, add nodes or raise --memory: caches evict from 70 %, and other writes fail from 75 %")
+end
+
+function M.node.open_files(report, node)
+  local open, most = node.said and node.said.files_open, node.said and node.said.files_max
+  if not most then return end
+  local advice <const> = "raise the limit to 65536 (ulimit -n, or LimitNOFILE= for systemd), and restart the node"
+  if open > most * FILES_SHARE_MAX then
+    report("problem", ("it uses %d of %d file descriptors"):format(open, most), advice)
+  elseif most < FILES_MIN then
+    report("warning", ("it can open only %d files and connections"):format(most), advice)
+  end
+end
+
+return M

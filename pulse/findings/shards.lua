@@ -1,0 +1,151 @@
+-- Rules of `pulse doctor` for shards (hyphae): availability, replication and failed operations.
+
+---@type pulse.rules
+local M <const> = { node = {}, cluster = {} }
+
+local NAMES_MAX <const> = 4
+
+-- For each reason in the topic `health`: the end of the finding, and the advice. $ names are replaced.
+local OBSTACLES <const> = {
+  no_primary = {
+    "are not served: they have no primary",
+    "start the nodes that hold them (pulse hyphae); if those nodes are lost: pulse hypha accept-loss $septum",
+  },
+  primary_down = {
+    "are not served: their primary, $primary, is down",
+    "start $primary; if it is lost: pulse remove $primary, then pulse hypha accept-loss $septum",
+  },
+  primary_unreachable = {
+    "are not served on $node: it has no connection to their primary, $primary",
+    "check the network, the firewall and the certificates between $node and $primary",
+  },
+  loading = {
+    "are not served until they are loaded from the object store",
+    "wait; if this lasts, check the store: pulse events --all --kind store",
+  },
+  not_serving = {
+    "are not served: their primary, $primary, has no lease or waits for its replicas",
+    "check that $primary reaches the leader and the replicas: pulse voters, pulse hyphae",
+  },
+  too_few_in_sync = {
+    "reject writes: they have fewer in-sync replicas than min_in_sync",
+    "start the missing nodes or add nodes; to accept the risk: pulse septum alter $septum min_in_sync=1",
+  },
+}
+
+-- Returns the septa's names, or their number if there are many.
+local function list_names(names)
+  table.sort(names)
+  return #names > NAMES_MAX and ("%d septa"):format(#names) or table.concat(names, ", ")
+end
+
+local function shard_counts(facts)
+  local counts = {}
+  for _, hypha in ipairs(facts.hyphae) do counts[hypha.septum] = (counts[hypha.septum] or 0) + 1 end
+  return counts
+end
+
+-- The obstacles that the cluster's state shows, for nodes that are too old to have the topic `health`.
+local function obstacles_in_state(facts)
+  local list, by_septum = {}, {}
+  for _, hypha in ipairs(facts.hyphae) do
+    if not hypha.primary or #hypha.in_sync == 0 then
+      local obstacle = by_septum[hypha.septum] or { septum = hypha.septum, reason = "no_primary", shards = 0 }
+      if obstacle.shards == 0 then list[#list + 1], by_septum[hypha.septum] = obstacle, obstacle end
+      obstacle.shards = obstacle.shards + 1
+    end
+  end
+  return list
+end
+
+-- Most obstacles are seen by every node and in many septa. They are grouped by cause, and each septum counts once.
+local function group_obstacles(facts)
+  local groups, has_health = {}, false
+  local function add(obstacle, node_name)
+    local reason, primary = obstacle.reason, obstacle.primary or ""
+    if reason == "primary_unreachable" and not facts.living[primary] then reason = "primary_down" end
+    local finding = OBSTACLES[reason][1]
+    local key = table.concat({
+      reason, finding:find "$primary" and primary or "", finding:find "$node" and node_name or "",
+    }, "\n")
+    local group = groups[key] or { reason = reason, primary = primary, node = node_name, shards = {} }
+    group.shards[obstacle.septum] = math.max(group.shards[obstacle.septum] or 0, obstacle.shards)
+    groups[key] = group
+  end
+  for _, node in ipairs(facts.nodes) do
+    has_health = has_health or node.health ~= nil
+    for _, obstacle in ipairs(node.health and node.health.unavailable or {}) do
+      if OBSTACLES[obstacle.reason] then add(obstacle, node.member.name) end
+    end
+  end
+  for _, obstacle in ipairs(has_health and {} or obstacles_in_state(facts)) do add(obstacle, "") end
+  return groups
+end
+
+-- "carts, users: 3 of 32 hyphae", and the only septum's name or a placeholder for the advice.
+local function summarize(shards, totals)
+  local names, count, total = {}, 0, 0
+  for name, some in pairs(shards) do
+    names[#names + 1], count, total = name, count + some, total + (totals[name] or some)
+  end
+  return ("%s: %d of %d hyphae"):format(list_names(names), count, total), #names == 1 and names[1] or "SEPTUM"
+end
+
+function M.cluster.shards_unavailable(report, facts)
+  local totals = shard_counts(facts)
+  for _, group in pairs(group_obstacles(facts)) do
+    local subject, septum = summarize(group.shards, totals)
+    local names <const> = { septum = septum, primary = group.primary, node = group.node }
+    local finding, advice = table.unpack(OBSTACLES[group.reason])
+    report("problem", subject .. " " .. finding:gsub("%$(%a+)", names), (advice:gsub("%$(%a+)", names)))
+  end
+end
+
+function M.cluster.under_replicated(report, facts)
+  local copies, shards = {}, {}
+  for _, septum in ipairs(facts.septa) do copies[septum.name] = septum.replicas + 1 end
+  for _, hypha in ipairs(facts.hyphae) do
+    if hypha.primary and #hypha.in_sync > 0 and #hypha.in_sync < (copies[hypha.septum] or 1) then
+      shards[hypha.septum] = (shards[hypha.septum] or 0) + 1
+    end
+  end
+  if not next(shards) then return end
+  report("warning", summarize(shards, shard_counts(facts)) .. " have too few in-sync replicas",
+    "wait until they are replicated; if the cluster has too few nodes, start or add some")
+end
+
+local FAILURE_ADVICE <const> = {
+  ENOMEM = "delete data, add nodes or raise --memory",
+  ENOSPC = "delete data, raise the septum's limits (pulse septum alter), or free disk space",
+}
+
+-- This rule needs no knowledge of the cause, so doctor reports faults that no other rule recognizes.
+function M.node.operations_failing(report, node)
+  if not node.health then return end
+  local reported = {}
+  for _, obstacle in ipairs(node.health.unavailable) do reported[obstacle.septum] = true end
+  for i = #node.health.failures, 1, -1 do
+    local failure = node.health.failures[i]
+    if not reported[failure.septum] then
+      reported[failure.septum] = true
+      report("problem", ("a %s %s failed %d s ago: %s"):format(
+        failure.write and "write to" or "read from", failure.septum, failure.age_ms // 1000, failure.message),
+        FAILURE_ADVICE[failure.code] or "resolve the other findings first, then look at pulse events --all")
+    end
+  end
+end
+
+function M.node.check_incomplete(report, node)
+  if not node.health_failed then return end
+  report("warning", "doctor could not check its shards: " .. node.health_failed,
+    "resolve that error, and run doctor again")
+end
+
+function M.cluster.check_incomplete(report, facts)
+  for topic, message in pairs(facts.unread or {}) do
+    report("warning", ("doctor could not check the %s: %s"):format(topic, message),
+      "resolve that error, and run doctor again")
+  end
+end
+
+return M

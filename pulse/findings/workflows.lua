@@ -1,0 +1,41 @@
+-- Rules of `pulse doctor` for workflows, rollouts and daemons.
+
+---@type pulse.rules
+local M <const> = { node = {}, cluster = {} }
+
+function M.cluster.rollout_rolled_back(report, facts)
+  for _, rollout in ipairs(facts.rollouts or {}) do
+    if rollout.state == "back" then
+      report("problem", ("%s was rolled back from version %d to %d: %s"):format(
+        rollout.name, rollout.version, rollout.before, rollout.reason),
+        "publish a corrected version, or retry this one: pulse workflow rollout " .. rollout.name)
+    end
+  end
+end
+
+local function report_failed(report, item, node, daemon)
+  if item.state ~= "failed" and item.state ~= "wrong" then return end
+  report("problem", ("the workflow %s does not run: %s"):format(item.name, item.message or item.state),
+    "see pulse workflow log " .. item.name, { node = node, workflow = item.name, daemon = daemon })
+end
+
+function M.cluster.workflow_failed(report, facts)
+  for _, item in ipairs(facts.workflows or {}) do report_failed(report, item, item.node ~= "" and item.node or nil) end
+  for _, daemon in ipairs(facts.daemons or {}) do
+    if daemon.state == "connected" then
+      for _, item in ipairs(daemon.workflows) do report_failed(report, item, daemon.name, daemon.name) end
+    end
+  end
+end
+
+function M.cluster.daemon_offline(report, facts)
+  for _, daemon in ipairs(facts.daemons or {}) do
+    if daemon.state == "away" then
+      report("warning", "this daemon is offline",
+        "check its machine and its network; if it will not return: pulse daemon revoke " .. daemon.name,
+        { node = daemon.name, daemon = daemon.name })
+    end
+  end
+end
+
+return M

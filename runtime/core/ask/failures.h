@@ -1,0 +1,36 @@
+/* Recent operations of this node that failed because of the cluster and not because of their
+ * arguments. `pulse doctor` reports them, so it notices faults for which it has no specific rule. */
+#ifndef MYCO_CORE_ASK_FAILURES_H
+#define MYCO_CORE_ASK_FAILURES_H
+
+#include "core/internal.h"
+
+#define CORE_FAILURES_MAX 16
+
+struct core_op;
+
+/* The last failed read, or the last failed write, of one shard. */
+struct core_failure {
+    uint64_t septum, epoch, time_ms;
+    uint32_t shard;
+    int status;
+    bool is_write;
+    char message[160];
+};
+
+struct core_failures {
+    struct core_failure entries[CORE_FAILURES_MAX]; /* oldest first */
+    uint32_t count;
+};
+
+/* Records a failure, unless the status is one that the caller's arguments cause. */
+void core_failures_add(struct myco_core *core, uint64_t septum, uint32_t shard, bool is_write,
+    int status, const char *message);
+
+/* Records an operation's result. A success removes the failure of the same kind on its shard. */
+void core_failures_note(const struct core_op *op, const struct myco_result *result);
+
+/* Removes failures that are old, or whose shard has a new primary, and lends the rest. */
+const struct core_failures *core_failures_current(struct myco_core *core);
+
+#endif

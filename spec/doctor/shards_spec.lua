@@ -1,0 +1,73 @@
+-- Rows of doctor's fault matrix: dead nodes, lost quorum, and shards that cannot be read or written.
+
+local matrix = require "spec.support.fault_matrix"
+
+local pulse = matrix.pulse
+
+local function septum(...)
+  local options = { ... }
+  return function(cluster)
+    pulse(cluster, "a", "septum", "create", "carts", table.unpack(options))
+    matrix.fill(cluster, "a", "carts", 100)
+  end
+end
+
+local function has_all_keys(cluster) assert.equal("100\n", pulse(cluster, "a", "count", "carts")) end
+
+local function kill(...)
+  local names = { ... }
+  return function(cluster)
+    for _, name in ipairs(names) do cluster:stop(name, "sigkill") end
+  end
+end
+
+local function start_as_advised(...)
+  local names = { ... }
+  return function(cluster, finding)
+    assert.matches("^start ", finding.advice)
+    cluster:start(names)
+  end
+end
+
+local UNAVAILABLE = { name = "mycorrizal_septum_hyphae_unavailable", labels = { septum = "carts" } }
+
+local FAULTS = {
+  {
+    name = "a dead node", prepare = septum(), inject = kill "c", code = "node_dead",
+    metric = { name = "mycorrizal_members_alive", shows = function(alive) return alive < 3 end },
+    repair = start_as_advised "c", verify = has_all_keys,
+  },
+  {
+    name = "a lost quorum", prepare = septum(), inject = kill("b", "c"), code = "no_leader", finding = "2 of 3 voters",
+    metric = { name = "mycorrizal_leader_known", shows = function(known) return known == 0 end },
+    repair = start_as_advised("b", "c"), verify = has_all_keys,
+  },
+  {
+    name = "a dead node with the only copy of some shards", prepare = septum("--replicas", "0"), inject = kill "c",
+    code = "shards_unavailable", finding = "^carts: %d+ of %d+ hyphae are not served", metric = UNAVAILABLE,
+    repair = start_as_advised "c", verify = has_all_keys,
+  },
+  {
+    name = "too few in-sync replicas for writes", prepare = septum("--replicas", "2", "--min-in-sync", "3"),
+    inject = kill "c", code = "shards_unavailable", finding = "reject writes", metric = UNAVAILABLE,
+    repair = start_as_advised "c", verify = function(cluster) pulse(cluster, "a", "put", "carts", "k1", "w") end,
+  },
+  {
+    name = "a septum at its size limit", nodes = { "a" },
+    prepare = septum("--hyphae", "1", "--replicas", "0", "--entries", "100"),
+    inject = function(cluster) assert.not_equal(0, cluster:pulse("a", "put", "carts", "k101", "v").status) end,
+    code = "operations_failing", finding = "^a write to carts failed .*full",
+    metric = { name = "mycorrizal_operations_failed_total" },
+    repair = function(cluster, finding)
+      assert.matches("pulse septum alter", finding.advice)
+      pulse(cluster, "a", "septum", "alter", "carts", "entries=200")
+    end,
+    verify = function(cluster) pulse(cluster, "a", "put", "carts", "k101", "v") end,
+  },
+}
+
+describe("pulse doctor, on faults of shards", function()
+  for _, fault in ipairs(FAULTS) do
+    it("diagnoses " .. fault.name, function() matrix.run(fault) end)
+  end
+end)

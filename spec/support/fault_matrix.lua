@@ -1,0 +1,173 @@
+-- The fault matrix of `pulse doctor`. Each row starts a healthy cluster and injects one fault. It checks that doctor
+-- names the cause within 30 s, that a metric shows the fault, and that following doctor's advice resolves it.
+
+local cluster_module <const> = require "spec.support.cluster"
+local helper <const> = require "spec.support.helper"
+local http <const> = require "mycorrizal.io.http"
+local json <const> = require "mycorrizal.json"
+local prometheus <const> = require "spec.support.prometheus"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+local DETECT_S <const>, RECOVER_S <const> = 30, 60
+local POLL <const> = "250ms"
+
+-- These findings describe the machine that runs the specs. They count only in the rows that are about them.
+local AMBIENT <const> = { open_files = true, disk_space = true, lease_lost = true, event_loop_lag = true }
+
+---@class spec.fault
+---@field name string
+---@field nodes string[]? the cluster's nodes (default: a, b, c)
+---@field observer string? the node on which doctor runs (default: the first)
+---@field options table? for spec.support.cluster
+---@field start fun(cluster: spec.cluster)? replaces the start of all nodes, for example to give them their own options
+---@field prepare fun(cluster: spec.cluster)? creates data; afterwards doctor must report nothing
+---@field inject fun(cluster: spec.cluster)
+---@field code string the code of the expected finding
+---@field finding string? a Lua pattern for its text
+---@field metric spec.fault_metric
+---@field repair fun(cluster: spec.cluster, finding: pulse.finding) follows the finding's advice
+---@field verify fun(cluster: spec.cluster)? checks the data after doctor reports nothing again
+---@field cleanup fun(cluster: spec.cluster)? runs before the cluster is closed, also after a failure
+
+--- `shows` must be false before the fault and true during it. The default is "greater than 0".
+---@class spec.fault_metric
+---@field name string
+---@field labels table<string, string>?
+---@field node string? whose metrics are read (default: the observer)
+---@field shows (fun(value: number): boolean)?
+
+-- A script and not a configuration file, because a row may need --config for itself.
+local METRICS_SCRIPT <const> = [[
+local options = { listen = %q, refresh = "0s", connections = 16, patience = "10s" }
+local metrics = assert(require("mycorrizal.module").load "metrics")
+return { start = function(node) return metrics.start(node, options) end }
+]]
+
+--- Adds the metrics module to each node that the cluster starts.
+local function enable_metrics(cluster)
+  local ports, spawn = cluster_module.free_ports(#cluster.names), cluster.spawn
+  for i, name in ipairs(cluster.names) do cluster.nodes[name].metrics = "127.0.0.1:" .. ports[i] end
+  cluster.spawn = function(_, name, options)
+    local given = {}
+    for key, value in pairs(options or {}) do given[key] = value end
+    given.args = { table.unpack(given.args or cluster.options.args or {}) }
+    given.args[#given.args + 1] = "--script"
+    given.args[#given.args + 1] = helper.write(
+      ("%s/metrics_%s.lua"):format(cluster.folder, name), METRICS_SCRIPT:format(cluster.nodes[name].metrics))
+    return spawn(cluster, name, given)
+  end
+end
+
+local function scrape(cluster, name)
+  local response, message = http.request("GET", ("http://%s/metrics"):format(cluster.nodes[name].metrics))
+  if not response or response.status ~= 200 then return nil, response and response.body or message end
+  return prometheus.parse(response.body)
+end
+
+---@param metric spec.fault_metric
+local function metric_shows_fault(cluster, metric, observer)
+  local samples, message = scrape(cluster, metric.node or observer)
+  if not samples then return false, message end
+  local value = prometheus.value(samples, metric.name, metric.labels)
+  if not value then return false, "no such sample" end
+  if metric.shows then return metric.shows(value), value end
+  return value > 0, value
+end
+
+-- Polls until `check` returns a true value. Its second result explains a timeout.
+local function wait_for(what, seconds, check)
+  local detail
+  local found = task.deadline(seconds, function()
+    while true do
+      local result
+      result, detail = check()
+      if result then return result end
+      task.sleep(POLL)
+    end
+  end)
+  return found or error(("waited %d s for %s; last seen: %s"):format(seconds, what, detail), 0)
+end
+
+--- Returns doctor's findings, or nil and its error output.
+---@param cluster spec.cluster
+---@param name string
+---@return pulse.finding[]?
+---@return string
+function M.findings(cluster, name)
+  local ran = cluster:pulse(name, "doctor", "--json")
+  return ran.status <= 1 and json.decode(ran.out) or nil, ran.out .. ran.err
+end
+
+--- Runs pulse, and raises unless it succeeds.
+---@param cluster spec.cluster
+---@param name string
+---@param ... string
+---@return string output
+function M.pulse(cluster, name, ...)
+  local ran = cluster:pulse(name, ...)
+  if ran.status ~= 0 then error(("pulse %s: %s"):format(table.concat({ ... }, " "), ran.err), 2) end
+  return ran.out
+end
+
+--- Writes the keys k1 to kCOUNT, each with the value "v".
+---@param cluster spec.cluster
+---@param name string
+---@param septum string
+---@param count integer
+function M.fill(cluster, name, septum, count)
+  local lines = {}
+  for i = 1, count do lines[i] = ('{"key":"k%d","value":"v"}\n'):format(i) end
+  local ran = helper.pulse(cluster.nodes[name], { "load", septum, "-" }, table.concat(lines))
+  if ran.status ~= 0 then error(ran.err, 2) end
+end
+
+local function wait_healthy(cluster, observer, code, what)
+  wait_for(what, RECOVER_S, function()
+    local findings, output = M.findings(cluster, observer)
+    for _, finding in ipairs(findings or {}) do
+      if finding.code == code or not AMBIENT[finding.code] then return false, output end
+    end
+    return findings ~= nil, output
+  end)
+end
+
+local function wait_finding(cluster, observer, fault)
+  return wait_for("doctor to report " .. fault.code, DETECT_S, function()
+    local findings, output = M.findings(cluster, observer)
+    for _, finding in ipairs(findings or {}) do
+      if finding.code == fault.code and finding.finding:find(fault.finding or "") then return finding end
+    end
+    return nil, output
+  end)
+end
+
+--- Runs one row of the matrix. Raises if any step fails.
+---@param fault spec.fault
+function M.run(fault)
+  local names = fault.nodes or { "a", "b", "c" }
+  local observer = fault.observer or names[1]
+  local cluster = cluster_module.new(names, fault.options or { expect = math.min(#names, 3) })
+  local _ <close> = setmetatable({}, { __close = function() cluster:close() end })
+  local _ <close> = fault.cleanup and setmetatable({}, { __close = function() fault.cleanup(cluster) end })
+  enable_metrics(cluster)
+  if fault.start then fault.start(cluster) else cluster:start(names) end
+  if fault.prepare then fault.prepare(cluster) end
+  wait_healthy(cluster, observer, fault.code, "a healthy cluster before the fault")
+  wait_for("the metrics endpoint", DETECT_S, function() return scrape(cluster, fault.metric.node or observer) end)
+  local shows, value = metric_shows_fault(cluster, fault.metric, observer)
+  assert(not shows, ("%s is %s before the fault"):format(fault.metric.name, value))
+
+  fault.inject(cluster)
+  local finding = wait_finding(cluster, observer, fault)
+  wait_for(fault.metric.name .. " to show the fault", DETECT_S, function()
+    return metric_shows_fault(cluster, fault.metric, observer)
+  end)
+
+  fault.repair(cluster, finding)
+  wait_healthy(cluster, observer, fault.code, "a healthy cluster after the repair")
+  if fault.verify then fault.verify(cluster) end
+end
+
+return M

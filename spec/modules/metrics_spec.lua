@@ -336,7 +336,7 @@ describe("an exposition", function()
     local all = {
       metrics = {}, leaders = {}, septa = {}, hyphae = {}, resident_bytes = 1, lua_bytes = 1,
       status = { name = "n", cluster = "c", id = "1", version = "0", ready = true, uptime_ms = 1500 },
-      server = { connections = 1, refused = 0, answered = {} },
+      server = { connections = 1, refused = 0, answered = {} }, health = { unavailable = {} },
     }
     for name, value in pairs(changes) do all[name] = value end
     return all
@@ -367,10 +367,12 @@ describe("an exposition", function()
         hypha { primary = "b", primary_here = false, in_sync = { "b" } },
         hypha { primary_here = false },
       },
+      health = { unavailable = { { septum = "s", shards = 1 }, { septum = "s", shards = 2 } } },
     }))
     local function of(name, role) return value_of(families, "mycorrizal_septum_" .. name, { role = role }) end
     assert.same({ 3, 5 }, { of("keys", "primary"), of("keys", "backup") })
     assert.same({ 1, 1 }, { of("hyphae", "primary"), of("hyphae", "backup") })
     assert.same({ 1, 1, 6 }, { of("hyphae_without_primary"), of("hyphae_under_replicated"), of("unpersisted_records") })
+    assert.equal(3, of "hyphae_unavailable")
   end)
 end)

@@ -1,50 +1,49 @@
--- Runs every code block of every page (README.md, docs/*.md, */README.md) as somebody who reads it from its top would,
--- in one folder, one shell and one conversation with pulse for each page. Would catch: a command, function, flag or
--- output that a page shows and that is not so. `scripts/spec docs/data.md` runs this one page.
+-- Runs every code block of every page (README.md, all of docs/, */README.md) in order, as a reader would. Each page
+-- gets its own directory, shell and pulse session. This catches commands, functions, flags and output that a page shows
+-- incorrectly. `scripts/spec docs/data.md` runs one page.
 --
---   ```sh       typed into the shell; no command in it may fail
---   ```console  lines after `$ ` are typed; what follows is what they write, but for blanks, times, ids, epochs
---               and durations. `…` in a line stands for anything, alone in a line for any lines. If nothing follows,
---               the output does not count, but the command may not fail. Lines after `NAME> ` are typed into it
---   ```lua      typed into pulse, on the node that $PULSE_CONNECT names; a result of nil and a message fails. `--> 42`
---               at the end of a line: that is its first result
---   ```c        a program is compiled and run. A snippet is compiled within the page's `around`: what stands above a
---               line `…` in the snippet takes the first place there, what stands below it the second.
---   ```text     is shown, not run: pictures, excerpts
+--   ```sh       Runs in the shell. No command may fail.
+--   ```console  Lines that start with `$ ` run in the shell, and the lines below them are the expected output.
+--               Whitespace, times, IDs, epochs and durations may differ. `…` matches any text, or any number of lines
+--               if it is alone on its line. Without expected output, the command only has to succeed. Lines that start
+--               with `NAME> ` are the command's input.
+--   ```lua      Runs in pulse, on the node that $PULSE_CONNECT names. A result of nil and a message is a failure.
+--               `--> 42` at the end of a line is the expected first result.
+--   ```c        A program is compiled and run. A snippet is compiled inside the page's `around` block: the code above
+--               its `…` line replaces the first placeholder, and the code below it replaces the second.
+--   ```text     Is not run. Use it for diagrams and excerpts.
 --
--- What is in a page's source only, as a comment in the line before a block:
+-- All C and C++ is compiled with -Wall -Wextra -Werror, including files that a page compiles with its own command.
 --
---   <!-- file: web.c -->          a file of this name is made of the block, in any language; what follows uses it
---   <!-- around -->               the C around the page's snippets, with two lines `…`
---   <!-- differs: n[123] -->      a Lua pattern: what matches it in an output may be another each time
---   <!-- elsewhere: reason -->    can't run here; there are at most ten in all pages
---   <!-- as: docs/install.md -->  each line is one of that page, and is run there
+-- A comment on the line before a block changes how the block is handled:
 --
--- and before a page's title:
+--   <!-- file: web.c -->          Writes the block, in any language, to this file. A later block must use the file.
+--   <!-- around -->               The C code around the page's snippets, with two `…` placeholder lines.
+--   <!-- differs: n[123] -->      A Lua pattern for output that may differ between runs.
+--   <!-- elsewhere: reason -->    The block cannot run here. All pages together may have ten of these.
+--   <!-- as: docs/install.md -->  Each line also occurs in that page, and is run there.
 --
---   <!-- after: first-steps.md#three-nodes -->   the blocks of that section come first
---   <!-- elsewhere: reason -->                   nothing of this page can run here; counts as one
+-- A comment before the title applies to the page:
 --
--- A page says once, at its top, where its snippets run. Blocks see the library installed, and the folders scripts/,
--- lua/, modules/ and runtime/. Addresses are as printed: the shell has a network of its own, without a way out.
+--   <!-- after: first-steps.md#three-nodes -->   Runs that section's blocks first. The path is relative to the page.
+--   <!-- elsewhere: reason -->                   No block of the page can run here. This counts as one of the ten.
+--
+-- A page states once, at its top, where its examples run. Blocks see the installed library and the directories
+-- scripts/, lua/, modules/ and runtime/. The shell has an isolated network, so addresses and ports work as printed.
 
 local helper = require "spec.support.helper"
 local pages = require "spec.support.page"
 local readers = require "spec.support.reader"
-local uv = require "luv"
 
 local ELSEWHERE_MAX <const> = 10
 local FRONT <const> = { "README.md", "runtime/README.md", "lua/README.md", "modules/README.md" }
 
--- Those that scripts/spec was asked for, else all: README.md, and those in the folders of the house.
+-- The pages named on the command line of scripts/spec, or all pages.
 local function chosen_pages()
   local paths = {}
   for path in (os.getenv("SPEC_PAGES") or ""):gmatch("%S+") do paths[#paths + 1] = path end
   if #paths > 0 then return paths end
-  for name in function(entries) return uv.fs_scandir_next(entries) end, assert(uv.fs_scandir("docs")) do
-    if name:match("%.md$") then paths[#paths + 1] = "docs/" .. name end
-  end
-  table.sort(paths)
+  paths = pages.find("docs")
   return table.move(paths, 1, #paths, #FRONT + 1, { table.unpack(FRONT) })
 end
 
@@ -52,7 +51,7 @@ end
 local function blocks_before(page)
   local name, heading = (page.marks.after or ""):match("^(.*)#(.*)$")
   if not name then return {} end
-  local blocks, found = pages.read("docs/" .. name), {}
+  local blocks, found = pages.read(page.path:gsub("[^/]*$", "", 1) .. name), {}
   for _, block in ipairs(blocks.blocks) do
     if block.heading == heading then found[#found + 1] = block end
   end
@@ -106,7 +105,7 @@ for _, path in ipairs(chosen_pages()) do
     randomize(false) -- a page is read from its top
 
     setup(function()
-      if why_not then return end
+      if why_not or #page.blocks == 0 then return end
       reader = readers.new(prefix)
       for _, block in ipairs(blocks_before(page)) do
         local message, line = reader:run(block, page)

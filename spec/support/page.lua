@@ -1,6 +1,8 @@
 -- A page in Markdown as what runs it sees it: its code blocks with their lines and marks, and whether an output is what
 -- a block promised.
 
+local uv <const> = require "luv"
+
 local M <const> = {}
 
 ---@class spec.block
@@ -53,6 +55,24 @@ function M.read(path)
     at = at + 1
   end
   return page
+end
+
+--- Returns the sorted paths of all Markdown pages in a directory and its subdirectories.
+---@param directory string
+---@return string[]
+function M.find(directory)
+  local paths = {}
+  for name in uv.fs_scandir_next, assert(uv.fs_scandir(directory)) do
+    local path = directory .. "/" .. name
+    if assert(uv.fs_stat(path)).type == "directory" then
+      local nested = M.find(path)
+      table.move(nested, 1, #nested, #paths + 1, paths)
+    elseif name:match("%.md$") then
+      paths[#paths + 1] = path
+    end
+  end
+  table.sort(paths)
+  return paths
 end
 
 -- ── What was printed, compared with what the page shows ──

@@ -22,6 +22,13 @@ local REDIS <const> = [[
   )
 ]]
 
+-- Pages show plain compiler commands. These wrappers make every warning in an example an error.
+local STRICT_COMPILERS <const> = [[
+  for compiler in cc gcc clang c++ g++ clang++; do
+    eval "$compiler() { command $compiler -Wall -Wextra -Werror \"\$@\"; }"
+  done
+]]
+
 ---@class spec.reader
 ---@field folder string
 ---@field shell myco.process
@@ -69,10 +76,11 @@ function M.new(prefix)
     ip link set lo up
     cd '%s'
     export HOME=$PWD PATH='%s/bin':$PATH LD_LIBRARY_PATH='%s/lib' PKG_CONFIG_PATH='%s/lib/pkgconfig' \
-      CMAKE_PREFIX_PATH='%s' LUA_CPATH='%s/lib/lua/5.4/?.so;;' CFLAGS='-Wall -Werror' NO_COLOR=1
+      CMAKE_PREFIX_PATH='%s' LUA_CPATH='%s/lib/lua/5.4/?.so;;' CFLAGS='-Wall -Wextra -Werror' NO_COLOR=1
     unset PULSE_CONNECT PULSE_TOKEN MYCORRIZAL_LUA
   ]]):format(self.folder, prefix, prefix, prefix, prefix, prefix))
   self.shell:write(REDIS:format(uv.cwd()))
+  self.shell:write(STRICT_COMPILERS)
   return self
 end
 
@@ -199,7 +207,7 @@ end
 local function compile(self, source, flags)
   local path = self.folder .. "/.typed/program"
   helper.write(path .. ".c", source)
-  local command = "cc -Wall -Werror %s %s.c $(pkg-config --cflags --libs mycorrizal) -o %s"
+  local command = "cc %s %s.c $(pkg-config --cflags --libs mycorrizal) -o %s"
   local status, _, complaint = self:type(command:format(flags, path, path))
   if status ~= 0 then return complaint end
   if flags ~= "" then return nil end

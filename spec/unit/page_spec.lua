@@ -2,6 +2,7 @@
 
 local helper <const> = require "spec.support.helper"
 local pages <const> = require "spec.support.page"
+local uv <const> = require "luv"
 
 describe("an output", function()
   local shown <const> = [[
@@ -75,5 +76,15 @@ return 7
       { line = 13, command = "one \\\n  two", shown = "shown\n" },
       { line = 16, command = "pulse", input = "first()\nsecond()\n", shown = "answered\n" },
     }, pages.commands(console))
+  end)
+end)
+
+describe("finding pages", function()
+  it("includes subdirectories and skips other files", function()
+    local folder = helper.new_folder()
+    finally(function() helper.remove(folder) end)
+    assert(uv.fs_mkdir(folder .. "/guides", 448)) -- 0700
+    for _, name in ipairs { "z.md", "guides/a.md", "guides/picture.png" } do helper.write(folder .. "/" .. name, "") end
+    assert.same({ folder .. "/guides/a.md", folder .. "/z.md" }, pages.find(folder))
   end)
 end)

@@ -351,9 +351,9 @@ describe("mysql", function()
   end)
 
   it("has its types on the page as they are here", function()
-    local rows = { "| Type in MySQL | Is in a record |\n|---|---|" }
+    local rows = { "| MySQL type | Value in a record |\n|---|---|" }
     for i, kind in ipairs(kinds) do rows[i + 1] = ("| %s | %s |"):format(kind.types, kind.says) end
-    local page <close> = assert(io.open "docs/connectors.md")
+    local page <close> = assert(io.open "docs/connectors/mysql.md")
     local wanted = table.concat(rows, "\n")
     assert.is_truthy(page:read("a"):find(wanted, 1, true), "it has to have:\n" .. wanted)
   end)

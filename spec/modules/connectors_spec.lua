@@ -1,14 +1,35 @@
--- Catches: a connector that changed, and whose words on the page did not; an address or a password that a workflow of
+-- Catches: a connector that the manual does not cover; an address or a password that a workflow of
 -- somebody else could say in place of the machine's owner.
 
 local module <const> = require "mycorrizal.module"
-local page <const> = require "spec.support.connectors_page"
 
-describe("the page about connectors", function()
-  it("has a section for each, with the declaration's options: else run spec/support/connectors_page.lua", function()
-    local found, wanted = page.both()
-    assert.equal(wanted, found)
-  end)
+local function read(path)
+  local file <close> = assert(io.open(path))
+  return file:read "a"
+end
+
+describe("the manual", function()
+  local overview <const> = read "docs/connectors.md"
+  local guarantees <const> = {
+    source = assert(overview:match "\n### Sources\n(.-)\n#"),
+    destination = assert(overview:match "\n### Destinations\n(.-)\n#"),
+  }
+
+  for _, name in ipairs(module.in_group "connectors") do
+    it(("has a page and a delivery guarantee for the connector %s"):format(name), function()
+      local connector = assert(module.declaration("connectors", name))
+      local page = read(("docs/connectors/%s.md"):format(name))
+      for role, rows in pairs(guarantees) do
+        local side = connector.kind == role and connector or connector.kind == "both" and connector[role] or nil
+        local is_listed = rows:find("\n|[^|]*%(connectors/" .. name:gsub("%-", "%%-") .. "%.md%)") ~= nil
+        assert.equal(side ~= nil, is_listed, ("the overview's table for the role %s"):format(role))
+        for option, declared in pairs(side and side.options or {}) do
+          local is_named = page:find(("`%s`"):format(option), 1, true)
+          assert(is_named or not declared.required, "the page does not name the required option " .. option)
+        end
+      end
+    end)
+  end
 end)
 
 describe("connectors", function()

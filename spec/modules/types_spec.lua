@@ -1,5 +1,5 @@
 -- Values of every type of PostgreSQL go into another one as they were: those that are copied, and those that come as
--- changes. What they are in a record is as docs/connectors.md says it.
+-- changes. What they are in a record is as docs/connectors/postgres.md says it.
 
 package.path = package.path:find("./modules/?.lua", 1, true) and package.path
   or "./modules/?.lua;./modules/?/init.lua;" .. package.path
@@ -84,7 +84,7 @@ describe("types", function()
       held, column.name))), {}
     for i, row in ipairs(rows) do found[i] = ("%d|%s"):format(row[1], row[2]) end
     assert.equal(2 * #column.values, #rows, column.type)
-    if column.kind.says:find("^a ") and not column.kind.says:find("^a number") then return end -- written as in records
+    if column.kind.is_reformatted then return end -- written as in records
     assert.equal(source:ask(SHOWN:format(shown, column.name)), table.concat(found, "\n"), column.type)
   end
 
@@ -127,9 +127,9 @@ describe("types", function()
   end)
 
   it("are on the page as they are here", function()
-    local rows = { "| Type in PostgreSQL | Is in a record | Is in SQLite |\n|---|---|---|" }
+    local rows = { "| PostgreSQL type | Value in a record | Value in SQLite |\n|---|---|---|" }
     for i, kind in ipairs(kinds) do rows[i + 1] = ("| %s | %s | %s |"):format(kind.types, kind.says, kind.sqlite) end
-    local page <close> = assert(io.open("docs/connectors.md"))
+    local page <close> = assert(io.open("docs/connectors/postgres.md"))
     local wanted = table.concat(rows, "\n")
     assert.is_truthy(page:read("a"):find(wanted, 1, true), "it has to have:\n" .. wanted)
   end)

@@ -1,5 +1,5 @@
 -- The types of MySQL and MariaDB by what they are in a record, and for each of them values that are easily lost on
--- their way. docs/connectors.md has them, too: spec/connectors/mysql_spec.lua compares.
+-- their way. spec/connectors/mysql_spec.lua compares them with docs/connectors/mysql.md.
 
 ---@class spec.mysql.types what is the same in a record
 ---@field types string on the page,
@@ -10,8 +10,8 @@
 ---@type spec.mysql.types[]
 return {
   {
-    types = "`tinyint` … `bigint`, `unsigned`, too, `decimal` `float` `double` `bit` `year`",
-    says = "a number with its digits; of a `boolean`, which is a `tinyint` there, 1 or 0",
+    types = "`tinyint` to `bigint` (also `unsigned`), `decimal`, `float`, `double`, `bit`, `year`",
+    says = "A number with all its digits. A `boolean` is a `tinyint` in MySQL, so it becomes 1 or 0.",
     looks = { "^%-?%d" },
     { "tinyint", { "-128", "127" } },
     { "boolean", { "true", "false" } },
@@ -29,9 +29,9 @@ return {
     { "year", { "1901", "2155", "0" } },
   },
   {
-    types = "`date` `time` `datetime` `timestamp`",
-    says = "a time; of a `timestamp` in UTC, `2026-12-24T18:30:00Z`; what no calendar or clock has, as `0000-00-00` "
-      .. "and `-12:30:00`, is text",
+    types = "`date`, `time`, `datetime`, `timestamp`",
+    says = "A time. A `timestamp` is in UTC, such as `2026-12-24T18:30:00Z`. Values that are not a valid date or "
+      .. "time of day, such as `0000-00-00` and `-12:30:00`, are strings.",
     looks = { "^\"%-?%d" },
     { "date", { "'2026-12-24'", "'1000-01-01'", "'9999-12-31'", "'0000-00-00'", "'2026-00-00'" } },
     { "time", { "'00:00:00'", "'23:59:59'", "'-838:59:59'", "'100:00:01'" } },
@@ -41,8 +41,8 @@ return {
     { "timestamp(6) null default null", { "'2026-12-24 18:30:00.000001'", "'1970-01-01 00:00:01'" } },
   },
   {
-    types = "`binary` `varbinary` `blob` and their like, `geometry`",
-    says = "bytes, in JSON as base64",
+    types = "`binary`, `varbinary`, the `blob` types, `geometry`",
+    says = "Bytes (base64 in JSON output).",
     looks = { "^\"[%w+/=]*\"" },
     { "binary(4)", { "x'00ff00ff'" } },
     { "varbinary(10)", { "x''", "x'2700ff5c'" } },
@@ -51,13 +51,13 @@ return {
   },
   {
     types = "`json`",
-    says = "what the JSON says; MySQL itself keeps the numbers in it as `double`, MariaDB as they were written",
+    says = "The JSON value. MySQL stores its numbers as `double`, and MariaDB stores them as written.",
     looks = { "^[%[{tf%d\"n-]" },
     { "json", { [['{"a": [1, null, "x\\"y"]}']], "'[]'", "'\"text\"'", "'12.5'", "'true'" } },
   },
   {
-    types = "all others: `char` `varchar` `text` and their like, `enum` `set`, `inet6`, …",
-    says = "text",
+    types = "all others, such as `char`, `varchar`, the `text` types, `enum`, `set` and `inet6`",
+    says = "A string.",
     looks = { "^\"" },
     { "char(5)", { "'a''b'", "''" } },
     { "varchar(20)", { "'007'", "' \\\\ \"🍄'", "'null'" } },

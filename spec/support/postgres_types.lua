@@ -1,19 +1,20 @@
 -- The types of PostgreSQL by what they are in a record, and for each of them values that are easily lost on their way.
--- docs/connectors.md has them, too: spec/modules/types_spec.lua compares.
+-- spec/modules/types_spec.lua compares them with docs/connectors/postgres.md.
 
 ---@class spec.types what is the same in a record
 ---@field types string on the page,
 ---@field says string what they are in a record,
 ---@field sqlite string and in SQLite
+---@field is_reformatted boolean? whether records use a different text format than the server
 ---@field looks string[] patterns, of which one fits each value as JSON
 ---@field [integer] { [1]: string, [2]: string[] } a type, and values as SQL has them
 
 ---@type spec.types[]
 return {
   {
-    types = "`smallint` `integer` `bigint` `numeric` `real` `double precision`",
-    says = "a number with its digits; `NaN` and `Infinity` are texts",
-    sqlite = "a number where it keeps all digits, else refused; TEXT keeps them all",
+    types = "`smallint`, `integer`, `bigint`, `numeric`, `real`, `double precision`",
+    says = "A number with all its digits. `NaN` and `Infinity` are strings.",
+    sqlite = "A number. It is rejected if digits would be lost. A TEXT column preserves all digits.",
     looks = { "^%-?%d", "^\"[NI-]" },
     { "smallint", { "-32768", "32767" } },
     { "integer", { "-2147483648", "2147483647" } },
@@ -34,15 +35,16 @@ return {
   },
   {
     types = "`boolean`",
-    says = "`true` or `false`",
-    sqlite = "1 or 0; in TEXT the words",
+    says = "`true` or `false`.",
+    sqlite = "1 or 0. A TEXT column stores `true` or `false`.",
     looks = { "^[tf]" },
     { "boolean", { "true", "false" } },
   },
   {
-    types = "`date` `time` `timestamp`, with a zone, too",
-    says = "a time, `2026-12-24T18:30:00Z`; `infinity` and what is before Christ as the server writes it",
-    sqlite = "the same text",
+    types = "`date`, `time`, `timestamp`, with or without a time zone",
+    says = "A time, such as `2026-12-24T18:30:00Z`. `infinity` and BC dates use PostgreSQL's text format.",
+    is_reformatted = true,
+    sqlite = "The same string.",
     looks = { "^\"%d", "^\"%-?inf" },
     { "date", { "'2026-12-24'", "'infinity'", "'-infinity'", "'0044-03-15 BC'", "'5874897-12-31'", "'0001-01-01'" } },
     { "time", { "'00:00'", "'24:00:00'", "'23:59:59.999999'" } },
@@ -62,15 +64,15 @@ return {
   },
   {
     types = "`bytea`",
-    says = "bytes, in JSON as base64",
-    sqlite = "bytes",
+    says = "Bytes (base64 in JSON output).",
+    sqlite = "A blob.",
     looks = { "^\"" },
     { "bytea", { "''", "'\\x00ff5c'", "'\\x5c7830'" } },
   },
   {
-    types = "`json` `jsonb`",
-    says = "what the JSON says; line ends between its values become blanks",
-    sqlite = "its text; of a string what it says",
+    types = "`json`, `jsonb`",
+    says = "The JSON value. Line breaks between tokens become spaces.",
+    sqlite = "The JSON text. A JSON string is stored without its quotes.",
     looks = { "" },
     {
       "json", {
@@ -84,9 +86,10 @@ return {
     },
   },
   {
-    types = "arrays; those of `json`, and those that do not begin at 1, are text",
-    says = "a list",
-    sqlite = "its JSON",
+    types = "arrays",
+    says = "A list. Arrays of `json`, and arrays whose lower bound is not 1, are strings.",
+    is_reformatted = true,
+    sqlite = "The list as JSON text.",
     looks = { "^%[", "^\"%[" },
     { "integer[]", { "'{1,NULL,3}'", "'{}'", "'{{1,2},{3,4}}'", "'[0:1]={1,2}'" } },
     {
@@ -108,9 +111,9 @@ return {
     { "place[]", { "array[row('a,b', 1.10, array[1])::place, null]" } },
   },
   {
-    types = "all others: text, `interval` `uuid` `money` `inet` `bit` `xml`, ranges, enums, composite types, …",
-    says = "text as the server writes it",
-    sqlite = "the same text",
+    types = "all others: text, `interval`, `uuid`, `money`, `inet`, `bit`, `xml`, ranges, enums, composite types",
+    says = "A string in PostgreSQL's text format.",
+    sqlite = "The same string.",
     looks = { "^\"" },
     { "money", { "-12.34", "92233720368547758.07" } },
     {

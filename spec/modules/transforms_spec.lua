@@ -78,13 +78,24 @@ describe("the page about them", function()
   local page = file:read "a"
   file:close()
 
-  it("has the declarations' words: else run spec/support/transforms_page.lua", function()
+  it("has the declared examples; to update them, run spec/support/transforms_page.lua", function()
     assert.equal(section.text(), page:sub(section.place(page)))
+  end)
+
+  it("describes every transform and names its options", function()
+    local prose = page:sub(1, (section.place(page)))
+    for _, name in ipairs(module.in_group "transforms") do
+      local text = prose:match(("\n| `%s` |[^\n]*"):format(name)) or prose:match(("\n[The ]*`%s` .-\n#"):format(name))
+      assert(text, "the page does not describe " .. name)
+      for option in pairs(assert(module.declaration("transforms", name)).options) do
+        assert(text:find(("`%s`"):format(option), 1, true), ("the page omits the option %s of %s"):format(option, name))
+      end
+    end
   end)
 
   local given = assert(page:match("These are the values for the record `(.-)`:"))
   local count = 0
-  for row in page:gsub("^.-\n| Expression | Value | |", ""):match("^.-\n\n"):gmatch("\n| (`[^\n]+) |") do
+  for row in page:gsub("^.-\n| Expression | Value | Notes |", ""):match("^.-\n\n"):gmatch("\n| (`[^\n]+) |") do
     local expression, value = row:match("^`` (.-) `` | `(.-)` |")
     if not expression then expression, value = row:match("^`(.-)` | `(.-)` |") end
     count = count + 1

@@ -1,11 +1,11 @@
--- What docs/transforms.md says of the steps, made of their declarations. Run by itself it writes that into the page:
+-- Builds the examples table of docs/transforms.md from the transforms' declarations. Run it to update the page:
 --
 --     build/debug/bin/mycorrizal lua spec/support/transforms_page.lua
 
 local module = require "mycorrizal.module"
 local record = require "mycorrizal.record"
 
-local M = { page = "docs/transforms.md", heading = "## The steps\n" }
+local M = { page = "docs/transforms.md", heading = "## Examples\n" }
 
 local function sorted(map)
   local keys = {}
@@ -41,41 +41,18 @@ local function code(text)
   return table.concat(lines, "<br>")
 end
 
-local function option_text(name, option)
-  local text = ("`%s`: %s"):format(name, option.doc)
-  if option.choices and option.default then text = ("%s (`%s`)"):format(text, option.default)
-  elseif type(option.default) == "number" or (option.default or "") ~= "" and type(option.default) == "string" then
-    text = ("%s (`%s`)"):format(text, option.default)
-  end
-  return option.required and ("**%s**"):format(text) or text
-end
-
---- The options of a declaration, as a cell of a table.
----@param transform table
----@return string
-function M.options(transform)
-  local needed, others = {}, {}
-  for _, name in ipairs(sorted(transform.options)) do
-    local option = transform.options[name]
-    table.insert(option.required and needed or others, option_text(name, option))
-  end
-  return table.concat(table.move(others, 1, #others, #needed + 1, needed), "<br>"):gsub("|", "\\|")
-end
-
 --- The section's text, without its heading.
 ---@return string
 function M.text()
-  local steps = { "| Step | Does | Options; those in bold must be there |", "|---|---|---|" }
-  local examples = { "| Written | Before | After |", "|---|---|---|" }
+  local examples = { "| Step | Input | Output |", "|---|---|---|" }
   for _, name in ipairs(module.in_group "transforms") do
     local transform = assert(module.declaration("transforms", name))
-    steps[#steps + 1] = ("| `%s` | %s | %s |"):format(name, transform.doc, M.options(transform))
     local example = transform.examples[1]
     local with = next(example.with or {}) and ", " .. lua_text(example.with):sub(3, -3) or ""
     examples[#examples + 1] = ("| `{ \"%s\"%s }` | %s | %s |"):format(
       name, with:gsub("|", "\\|"), code(json(example.given)), code(json(example.expect)))
   end
-  return ("\n%s\n\n%s\n\n"):format(table.concat(steps, "\n"), table.concat(examples, "\n"))
+  return ("\n%s\n"):format(table.concat(examples, "\n"))
 end
 
 --- Where the section lies in the page.

@@ -10,7 +10,8 @@ local value <const> = require "mycorrizal.value"
 
 local M <const> = {}
 
-local check_loss <const> = known("accept_loss", { "septum", "hyphae", "look", "away" }, { "reason", "timeout" })
+local check_loss <const> = known("accept_loss", { "septum", "hyphae", "look", "away", "without_store" },
+  { "reason", "timeout" })
 local check_delete <const> = known("delete_septum", {}, { "timeout" })
 local check_get <const> = known("get", { "fence", "version_min" }, { "timeout" })
 local check_del <const> = known("del", { "if_version", "fence" }, { "timeout" })
@@ -105,20 +106,24 @@ function Mycel.septa(self)
 end
 
 local LOSS_AWAY <const>, LOSS_LOOK <const> = 1, 2 -- MYCO_LOSS_AWAY, MYCO_LOSS_LOOK
+local LOSS_WITHOUT_STORE <const> = 4 -- MYCO_LOSS_WITHOUT_STORE
 
 --- Goes on without data that is lost: of hyphae whose last in-sync members never come back, the copy that goes furthest
 --- among those that live becomes the primary, or an empty one. Options: septum, hyphae (a list of numbers; nil: all of
 --- the septum that are lost), look (true: only looks), away (true: also where the members are merely away, and may come
 --- back with what they had), reason (kept in the log and the events), timeout.
 --- Returns for each hypha {septum, hypha, epoch, in_sync = {{node, state}}, copies = {{node, epoch, offset, keys}},
---- goes_on, empty, persisted, certain, accepted}. EBUSY: an in-sync member lives, or may come back.
----@param options { septum: string, hyphae: integer[]?, look: boolean?, away: boolean?, reason: string?, timeout: any }
+--- goes_on, empty, from_store, store_error, persisted, certain, accepted}. EBUSY: an in-sync member lives, or may come
+--- back. A hypha is loaded from the object store if its backup is newer than every copy, unless without_store is true.
+---@param options { septum: string, hyphae: integer[]?, look: boolean?, away: boolean?, without_store: boolean?,
+---  reason: string?, timeout: any }
 ---@return table[]?
 ---@return string? message
 ---@return string? code
 function Mycel.accept_loss(self, options)
   check_loss(options)
   local flags = (options.away and LOSS_AWAY or 0) | (options.look and LOSS_LOOK or 0)
+    | (options.without_store and LOSS_WITHOUT_STORE or 0)
   return task.await(core.accept_loss, rawget(self, "node").handle, options.septum, options.hyphae, flags,
     options.reason, text.optional_ms(options, "timeout"))
 end

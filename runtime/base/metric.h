@@ -135,6 +135,16 @@
         "subscriptions ended because they were too slow")                                          \
     X(STORE_PUTS, "mycorrizal_store_puts_total", COUNTER, "objects written to the object store")   \
     X(STORE_ERRORS, "mycorrizal_store_errors_total", COUNTER, "requests the object store failed")  \
+    X(STORE_UNREACHABLE, "mycorrizal_store_unreachable", GAUGE,                                    \
+        "1 while this node's requests to the object store fail")                                   \
+    X(STORE_MISMATCH, "mycorrizal_store_mismatch", GAUGE,                                          \
+        "1 while this node cannot prove that it has the cluster's store and key")                  \
+    X(STORE_TAKEN_OVER, "mycorrizal_store_taken_over", GAUGE,                                      \
+        "1 while the object store belongs to another cluster")                                     \
+    X(STORE_REJECTED, "mycorrizal_store_rejected_nodes", GAUGE,                                    \
+        "nodes that this node recently rejected for a wrong store or key")                         \
+    X(STORE_LOADS_FAILING, "mycorrizal_store_loads_failing", GAUGE,                                \
+        "shards that this node fails to load from the object store")                               \
     X(STORE_HELD, "mycorrizal_store_held", GAUGE,                                                  \
         "acknowledgements that wait for the object store here")                                    \
     X(STORE_BEHIND_BYTES, "mycorrizal_store_behind_bytes", GAUGE,                                  \

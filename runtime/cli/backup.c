@@ -21,14 +21,15 @@
 #include "base/text.h"
 #include "cli/backup_segments.h"
 #include "cli/run.h"
+#include "consensus/state/state.h"
 
 #define LIVE_MS  30000 /* a store that was written to so lately has a cluster */
 #define LIST_MAX 50
 #define SEGMENTS "t/" /* old messages of streams */
 
 struct backup {
-    char *url, *key, *to, *to_key, *at;
-    bool json, force, all;
+    char *url, *key, *to, *to_key, *at, *septum;
+    bool json, force, all, to_plain;
     struct backup_store store;
     struct backup_manifest *list;
     size_t count;
@@ -83,6 +84,14 @@ static int load(struct backup *backup, struct myco_err *err)
     return rc ? rc : backup_manifests(&backup->store, &backup->list, &backup->count, err);
 }
 
+/* Old manifests are thinned out while they are read, and a damaged one stays until it expires. */
+static bool is_skipped(int status, const struct myco_err *err)
+{
+    if (status != MYCO_ENOTFOUND && status != MYCO_ECORRUPT) return false;
+    fprintf(stderr, "skipped a manifest that is missing or damaged: %s\n", err->message);
+    return true;
+}
+
 /* The newest manifest of that time; from the end, since time rises along the chain. */
 static int choose(struct backup *backup, struct myco_manifest *manifest, struct myco_err *err)
 {
@@ -91,6 +100,10 @@ static int choose(struct backup *backup, struct myco_manifest *manifest, struct 
     int rc = parse_time(backup, &at_ms, err);
     for (size_t i = backup->count; rc == 0 && i-- > 0;) {
         rc = backup_read_manifest(&backup->store, backup->list[i].key, manifest, err);
+        if (backup->at && is_skipped(rc, err)) { /* Otherwise only the newest one will do. */
+            rc = 0;
+            continue;
+        }
         if (rc) return rc;
         if (!manifest->seal && manifest->written_ms <= at_ms) return 0;
         if (!manifest->seal) oldest_ms = manifest->written_ms;
@@ -136,6 +149,7 @@ static int list(struct backup *backup, struct myco_err *err)
         struct myco_manifest manifest = {0};
         rc = backup_read_manifest(&backup->store, backup->list[i].key, &manifest, err);
         if (rc == 0 && !manifest.seal) print_one(backup, &manifest);
+        if (is_skipped(rc, err)) rc = 0;
         myco_manifest_free(&manifest);
     }
     return rc;
@@ -203,25 +217,68 @@ static int check_segment(
     return 0;
 }
 
-static int verify(struct backup *backup, struct myco_err *err)
+/* Removes all other septa from the manifest. */
+static int select_septum(const char *name, struct myco_manifest *manifest, struct myco_err *err)
 {
-    struct myco_manifest manifest = {0};
-    char text[32];
-    int rc = load(backup, err);
-    if (rc == 0) rc = choose(backup, &manifest, err);
-    if (rc) return rc;
-    for (uint32_t i = 0; i < manifest.object_count; i++) check_object(backup, &manifest, i);
-    backup_segments(&backup->store, &manifest, check_segment, backup);
-    time_text(manifest.written_ms, text);
+    struct myco_state *state =
+        myco_state_from_definitions(myco_buf_as_slice(&manifest->definitions));
+    const struct myco_septum_record *septum = myco_state_septum_named(state, name);
+    uint64_t id = septum ? septum->id : 0;
+    uint32_t kept = 0;
+    myco_state_free(state);
+    if (!id)
+        return myco_err(err, MYCO_ENOTFOUND,
+            "the backup of that time has no septum %.64s: choose another time with --at", name);
+    for (uint32_t i = 0; i < manifest->hypha_count; i++) {
+        if (manifest->hyphae[i].septum == id)
+            manifest->hyphae[kept++] = manifest->hyphae[i];
+        else
+            myco_free(manifest->hyphae[i].sections);
+    }
+    manifest->hypha_count = kept;
+    return 0;
+}
+
+static void check_objects(struct backup *backup, const struct myco_manifest *manifest)
+{
+    bool *used = myco_alloc(manifest->object_count + 1);
+    for (uint32_t h = 0; h < manifest->hypha_count; h++)
+        for (uint32_t s = 0; s < manifest->hyphae[h].section_count; s++)
+            used[manifest->hyphae[h].sections[s].object] = true;
+    for (uint32_t i = 0; i < manifest->object_count; i++)
+        if (used[i]) check_object(backup, manifest, i);
+    myco_free(used);
+}
+
+static void print_verdict(const struct backup *backup, const struct myco_manifest *manifest)
+{
+    char text[32], key[64];
+    time_text(manifest->written_ms, text);
+    myco_manifest_key(key, manifest->epoch, manifest->sequence);
     printf(backup->json ? "{\"time\":\"%s\",\"objects\":%llu,\"sections\":%llu,\"segments\":%llu,"
-                          "\"bytes\":%llu,\"damaged\":%llu}\n"
+                          "\"bytes\":%llu,\"damaged\":%llu"
                         : "%s: %llu objects, %llu sections, %llu segments, %llu bytes read: %llu "
                           "damaged\n",
         text, (unsigned long long)backup->objects, (unsigned long long)backup->sections,
         (unsigned long long)backup->segments, (unsigned long long)backup->bytes,
         (unsigned long long)backup->damaged);
+    if (backup->json) printf(",\"manifest\":\"%s\"}\n", key);
+}
+
+static int verify(struct backup *backup, struct myco_err *err)
+{
+    struct myco_manifest manifest = {0};
+    int rc = load(backup, err);
+    if (rc == 0) rc = choose(backup, &manifest, err);
+    if (rc == 0 && backup->septum) rc = select_septum(backup->septum, &manifest, err);
+    if (rc == 0) {
+        check_objects(backup, &manifest);
+        backup_segments(&backup->store, &manifest, check_segment, backup);
+        print_verdict(backup, &manifest);
+        if (backup->damaged) rc = myco_err(err, MYCO_ECORRUPT, "the backup is damaged");
+    }
     myco_manifest_free(&manifest);
-    return backup->damaged ? myco_err(err, MYCO_ECORRUPT, "the backup is damaged") : 0;
+    return rc;
 }
 
 /* ── restore ── */
@@ -232,6 +289,7 @@ static int check_target(struct backup *backup, struct backup_store *target, stru
     size_t count = 0;
     int rc = backup_manifests(target, &list, &count, err);
     uint64_t newest_ms = 0;
+    if (rc == 0) rc = backup_last_heartbeat(target, &newest_ms, err);
     for (size_t i = 0; i < count; i++)
         if (list[i].modified_ms > newest_ms) newest_ms = list[i].modified_ms;
     if (rc == 0 && backup->to && count > 0)
@@ -297,8 +355,7 @@ static int restore_into(struct backup *backup, struct backup_store *target,
     struct copying copying = {target, err};
     struct myco_manifest newest = {0};
     uint64_t incarnation = 0;
-    int rc = backup_take_over(
-        target, chain, &backup->store, manifest->incarnation, &incarnation, &newest, err);
+    int rc = backup_take_over(target, chain, manifest->incarnation, &incarnation, &newest, err);
     if (rc == 0) myco_chain_keep(chain, SEGMENTS);
     if (rc == 0 && target != &backup->store)
         rc = backup_segments(&backup->store, manifest, copy_segment, &copying);
@@ -319,9 +376,14 @@ static int restore(struct backup *backup, struct myco_err *err)
     struct myco_manifest manifest = {0};
     struct backup_store other = {0};
     char text[32];
+    const char *to_key = backup->to_key || backup->to_plain ? backup->to_key : backup->key;
+    if ((backup->to_key || backup->to_plain) && !backup->to)
+        return myco_err(err, MYCO_EINVAL, "--to-key and --to-plain apply to a copy: add --to URL");
+    if (backup->to_key && backup->to_plain)
+        return myco_err(err, MYCO_EINVAL, "specify either --to-key or --to-plain, not both");
     int rc = load(backup, err);
     if (rc == 0) rc = choose(backup, &manifest, err);
-    if (rc == 0 && backup->to) rc = backup_store_open(&other, backup->to, backup->to_key, err);
+    if (rc == 0 && backup->to) rc = backup_store_open(&other, backup->to, to_key, err);
     struct backup_store *target = backup->to ? &other : &backup->store;
     if (rc == 0) rc = check_target(backup, target, err);
     time_text(manifest.written_ms, text);
@@ -332,8 +394,9 @@ static int restore(struct backup *backup, struct myco_err *err)
             text, manifest.hypha_count, manifest.object_count,
             (unsigned long long)data_size(&manifest));
     if (rc == 0 && !backup->json)
-        printf("start all nodes with empty data folders and --store %s\n",
-            backup->to ? backup->to : backup->url);
+        printf("start all nodes with empty data folders and --store %s%s%s\n",
+            backup->to ? backup->to : backup->url, to_key ? " --store-key " : "",
+            to_key ? to_key : "");
     myco_manifest_free(&manifest);
     backup_store_close(&other);
     return rc;
@@ -356,13 +419,17 @@ static const struct myco_option list_table[] = {STORE,
 static const struct myco_option verify_table[] = {STORE,
     {"at", MYCO_OPTION_TEXT, FIELD(at), .hint = "TIME",
         .doc = "2026-11-22T07:30:00Z, or how long ago: 90m", .shown = "the newest manifest"},
+    {"septum", MYCO_OPTION_TEXT, FIELD(septum), .hint = "NAME", .doc = "Check only this septum."},
     {"json", MYCO_OPTION_BOOL, FIELD(json), .doc = "the verdict as one line of JSON"}, {0}};
 static const struct myco_option restore_table[] = {STORE,
     {"at", MYCO_OPTION_TEXT, FIELD(at), .hint = "TIME", .needed = true,
         .doc = "2026-11-22T07:30:00Z, or how long ago: 90m; the newest manifest of that time or "
                "before it"},
-    {"to", MYCO_OPTION_TEXT, FIELD(to), .hint = "URL", .doc = "another store, which is empty"},
-    {"to_key", MYCO_OPTION_TEXT, FIELD(to_key), .hint = "FILE", .doc = "seals what goes there"},
+    {"to", MYCO_OPTION_TEXT, FIELD(to), .hint = "URL",
+        .doc = "Copy the backup to this empty store. A cluster with any name can start from it."},
+    {"to_key", MYCO_OPTION_TEXT, FIELD(to_key), .hint = "FILE",
+        .doc = "Keys that encrypt the copy.", .shown = "those of --store-key"},
+    {"to_plain", MYCO_OPTION_BOOL, FIELD(to_plain), .doc = "Write the copy without encryption."},
     {"force", MYCO_OPTION_BOOL, FIELD(force),
         .doc = "also when a cluster seems to write to the store: it is fenced"},
     {"json", MYCO_OPTION_BOOL, FIELD(json), .doc = "the outcome as one line of JSON"}, {0}};

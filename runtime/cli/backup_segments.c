@@ -96,27 +96,12 @@ static void look_through(struct looking *looking, const struct myco_manifest *ma
 
 /* ── all of them ── */
 
-/* What a cluster that is born from this manifest knows. */
-static struct myco_state *state_of(const struct myco_manifest *manifest)
-{
-    struct myco_state *state = myco_state_new(&(struct myco_state_events){0});
-    struct myco_buf command = {0}, body = {0};
-    struct myco_command_result result;
-    myco_command_begin(&command, MYCO_COMMAND_INIT, 0, 0, 0);
-    myco_command_init(&body, manifest->cluster, "", 0, manifest->incarnation, manifest->epoch,
-        manifest->sequence, myco_buf_as_slice(&manifest->definitions));
-    myco_buf_bytes(&command, body.data, body.size);
-    myco_state_apply(state, myco_buf_as_slice(&command), &result);
-    myco_buf_free(&command);
-    myco_buf_free(&body);
-    return state;
-}
-
 int backup_segments(struct backup_store *store, const struct myco_manifest *manifest,
     backup_segment_cb cb, void *data)
 {
     struct looking looking = {store, cb, data, 0};
-    struct myco_state *state = state_of(manifest);
+    struct myco_state *state =
+        myco_state_from_definitions(myco_buf_as_slice(&manifest->definitions));
     for (uint32_t i = 0; i < manifest->hypha_count && !looking.ended; i++) {
         const struct myco_manifest_hypha *hypha = &manifest->hyphae[i];
         const struct myco_septum_record *septum = myco_state_septum(state, hypha->septum);

@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "node/store_keys.h"
+#include "object/marker.h"
 
 struct answer {
     bool done;
@@ -17,6 +18,7 @@ struct answer {
     struct backup_manifest *list;
     size_t count;
     struct myco_manifest *manifest;
+    struct myco_markers markers;
 };
 
 static void wait_for(struct backup_store *store, struct answer *answer)
@@ -60,6 +62,14 @@ static void on_list(
         entry->modified_ms = infos[i].modified_ms;
         answer->count++;
     }
+    note(answer, status, message);
+}
+
+static void on_markers(
+    int status, const char *message, const struct myco_object_info *infos, size_t count, void *data)
+{
+    struct answer *answer = data;
+    answer->markers = myco_markers_summarize(infos, count, 0);
     note(answer, status, message);
 }
 
@@ -181,6 +191,16 @@ int backup_manifests(
     return answer.status;
 }
 
+int backup_last_heartbeat(struct backup_store *store, uint64_t *ms, struct myco_err *err)
+{
+    struct answer answer = {.err = err};
+    struct myco_object *object = store->backing.object;
+    object->ops->list(object, MYCO_MARKER_PREFIX, on_markers, &answer);
+    wait_for(store, &answer);
+    *ms = answer.markers.foreign.modified_ms;
+    return answer.status;
+}
+
 int backup_read_manifest(struct backup_store *store, const char *key,
     struct myco_manifest *manifest, struct myco_err *err)
 {
@@ -194,13 +214,12 @@ int backup_read_manifest(struct backup_store *store, const char *key,
     return rc;
 }
 
-int backup_take_over(struct backup_store *store, struct myco_chain *chain,
-    struct backup_store *source, uint64_t of, uint64_t *incarnation, struct myco_manifest *newest,
-    struct myco_err *err)
+int backup_take_over(struct backup_store *store, struct myco_chain *chain, uint64_t of,
+    uint64_t *incarnation, struct myco_manifest *newest, struct myco_err *err)
 {
     uint64_t cluster;
     memset(newest, 0, sizeof *newest);
-    int rc = owner_of(source, &cluster, err);
+    int rc = owner_of(store, &cluster, err);
     if (rc == 0) rc = claim_above(store, chain, cluster, of, incarnation, err);
     if (rc) return rc;
     struct answer taken = {.err = err, .manifest = newest};

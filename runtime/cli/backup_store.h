@@ -37,13 +37,15 @@ int backup_put(struct backup_store *store, const char *key, struct myco_slice by
 /* All below m/ but claims, oldest first; *list is given. Seals are among them. */
 int backup_manifests(
     struct backup_store *store, struct backup_manifest **list, size_t *count, struct myco_err *err);
+/* When a cluster last wrote its heartbeat, by the store's clock. 0 if none did. */
+int backup_last_heartbeat(struct backup_store *store, uint64_t *ms, struct myco_err *err);
 int backup_read_manifest(struct backup_store *store, const char *key,
     struct myco_manifest *manifest, struct myco_err *err);
-/* Claims an incarnation above `of` for the cluster whose store `source` is, and takes the chain of
- * manifests over with its first epoch. The newest manifest is given; epoch 0: there was none. */
-int backup_take_over(struct backup_store *store, struct myco_chain *chain,
-    struct backup_store *source, uint64_t of, uint64_t *incarnation, struct myco_manifest *newest,
-    struct myco_err *err);
+/* Claims an incarnation above `of` and takes the chain of manifests over with its first epoch. The store
+ * keeps its cluster name. An empty store gets none, so a cluster with any name can start from it.
+ * The caller frees the newest manifest, whose epoch is 0 if there was none. */
+int backup_take_over(struct backup_store *store, struct myco_chain *chain, uint64_t of,
+    uint64_t *incarnation, struct myco_manifest *newest, struct myco_err *err);
 int backup_write(struct backup_store *store, struct myco_chain *chain,
     struct myco_manifest *manifest, struct myco_err *err);
 

@@ -43,6 +43,7 @@ struct myco_core_options {
     struct myco_env *env;
     struct myco_disk *disk;         /* the data folder */
     struct myco_object *store;      /* NULL: none; taken: the core closes it */
+    uint64_t store_config;          /* A hash of the store's URL and keys, or 0. */
     struct myco_policy_port policy; /* ask NULL: the built-in rules */
     const char *name, *cluster, *labels;
     bool embedded;     /* in a program that is more than a node, and may come and go */

@@ -90,6 +90,7 @@ static void on_message(uint64_t peer, uint8_t type, struct myco_slice payload, v
     case MYCO_MESSAGE_FAREWELL: core_farewell_receive(core, peer, payload); return;
     case MYCO_MESSAGE_COPIES: core_loss_receive(core, peer, payload); return;
     case MYCO_MESSAGE_TRACE: core_trace_receive(core, peer, payload); return;
+    case MYCO_MESSAGE_STORE: core_store_receive(core, peer, payload); return;
     case MYCO_MESSAGE_PERSIST: core_persist_receive(core, peer, payload); return;
     default: MYCO_METRIC_ADD(core->env->metrics, FRAMES_REFUSED, 1);
     }

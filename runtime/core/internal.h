@@ -60,6 +60,7 @@ struct myco_core {
     struct core_look *look;
     struct core_later *later;
     struct core_persist *persist;
+    struct core_store *store_check;
     struct core_scripts *scripts;
     struct core_nap *nap;
 

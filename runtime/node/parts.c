@@ -72,6 +72,7 @@ static int open_store(struct myco *node, struct myco_err *err)
     if (rc == 0)
         rc = node_store_open(&node->backing, node->loop, myco_uv_env(node->env), node->store, err);
     if (rc == 0 && sealed) node->backing.object = myco_object_sealed(node->backing.object, &keys);
+    if (rc == 0) node->backing.config = node_store_config(node->store, sealed ? &keys : NULL);
     if (sealed) myco_seal_wipe(&keys, sizeof keys);
     return rc;
 }
@@ -184,6 +185,7 @@ static int load_core(struct myco *node, const struct myco_keys *keys, struct myc
     struct myco_core_options options = {.env = myco_uv_env(node->env),
         .disk = node->disk,
         .store = node->backing.object,
+        .store_config = node->backing.config,
         .name = node->name,
         .cluster = node->cluster,
         .labels = node->labels,

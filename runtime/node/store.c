@@ -3,13 +3,17 @@
 #include "node/store.h"
 
 #include <dlfcn.h>
+#include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
 #include "base/err.h"
+#include "base/hash.h"
 #include "base/text.h"
 #include "env/uv_disk.h"
+#include "object/sealed.h"
 #include "sandbox/lua_path.h"
 
 #define NAME_MAX_SIZE 31
@@ -82,6 +86,17 @@ int node_store_there(const char *url, struct myco_err *err)
     struct stat found;
     if (folder == NULL || (stat(folder, &found) == 0 && S_ISDIR(found.st_mode))) return 0;
     return myco_err(err, MYCO_ENOTFOUND, "store %.200s: there is no such folder", url);
+}
+
+uint64_t node_store_config(const char *url, const struct myco_store_keys *keys)
+{
+    /* A relative path names another directory when the working directory changes. */
+    char path[PATH_MAX];
+    if (folder_of(url) && realpath(folder_of(url), path)) url = path;
+    uint64_t hash = myco_hash(url, strlen(url));
+    for (unsigned i = 0; keys && i < keys->count; i++)
+        hash = myco_hash_mix(hash, myco_seal_fingerprint(&keys->keys[i]));
+    return myco_hash_mix(hash, keys && keys->plain) | 1;
 }
 
 int node_store_open(struct node_store *store, uv_loop_t *loop, struct myco_env *env,

@@ -18,8 +18,12 @@ struct node_store {
     struct myco_object *object; /* given: whoever takes it sets it to NULL, and closes it first */
     struct myco_disk *disk;     /* below file: */
     const struct myco_store_module *module;
-    void *handle; /* the module's */
+    void *handle;    /* the module's */
+    uint64_t config; /* See node_store_config(). */
 };
+struct myco_store_keys;
+/* A nonzero hash that changes with the URL and the keys. `keys` is NULL without encryption. */
+uint64_t node_store_config(const char *url, const struct myco_store_keys *keys);
 int node_store_open(struct node_store *store, uv_loop_t *loop, struct myco_env *env,
     const char *url, struct myco_err *err);
 /* Closes what it has; `closed` runs at once or later. Also for one that was never opened. */

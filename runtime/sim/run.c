@@ -115,6 +115,7 @@ static int open_core(struct sim_node *node, struct myco_err *err)
     struct myco_core_options options = {.env = env,
         .disk = disk,
         .store = node->store,
+        .store_config = node->store != NULL,
         .name = name,
         .cluster = "sim",
         .labels = labels,

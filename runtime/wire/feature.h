@@ -53,6 +53,8 @@
     X(QUESTIONS, 59, 1, "questions",                                                               \
         "consumers number their questions: what an answer had that was lost is given again at "    \
         "once")                                                                                    \
+    X(STORE_IDENTITY, 41, 1, "store_identity",                                                     \
+        "nodes prove their object store; shards are loaded from it")                               \
     X(TIMED, 42, 1, "timed", "delayed messages, schedules, jobs; messages with an id")             \
     X(COMPRESSION, 43, 1, "compression", "septa that keep their values compressed")                \
     X(ROLLING, 27, 1, "rolling",                                                                   \

@@ -32,6 +32,7 @@
     X(GOSSIP, 48, CONTROL, PUSH_PULL, "gossip: what else goes by UDP; whole lists of members")     \
     X(COPIES, 26, DATA, ACCEPT_LOSS, "host: which copies lie on a node, and how far they go")      \
     X(PERSIST, 40, CONTROL, NONE, "object: what primaries uploaded, what the manifest holds")      \
+    X(STORE, 122, CONTROL, STORE_IDENTITY, "object: proofs that two nodes share one store")        \
     X(RELAY, 56, CONTROL, RELAY, "route: a message of others, in the lane it came in")             \
     X(PUBLISH_ONCE, 74, DATA, TIMED, "stream: one message with an id")                             \
     X(HEARD, 75, DATA, TIMED, "stream: a message with an id was handed over")                      \

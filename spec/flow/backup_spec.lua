@@ -77,7 +77,7 @@ describe("a backup", function()
     local copy = "file:" .. folder .. "/copy"
     restored = helper.run { "restore", "--store", store, "--store-key", key, "--at", time, "--to", copy }
     assert.equal(0, restored.status, restored.err)
-    node = helper.start_node(folder, "--store", copy)
+    node = helper.start_node(folder, "--store", copy, "--store-key", key)
     assert.equal("first", pulse(node, "get", "carts", "k"):match("%w+"))
     kill(node)
     node = start()

@@ -39,7 +39,7 @@ describe("a backup, by way of pulse,", function()
   -- What the first node of another cluster finds there.
   local function get_from(url, name)
     local below = helper.new_folder()
-    local other = helper.start_node(below, "--store", url)
+    local other = helper.start_node(below, "--store", url, "--store-key", key)
     local ran = helper.pulse(other, { "get", "carts", name })
     helper.stop_node(other)
     helper.remove(below)

@@ -81,6 +81,7 @@ function M.checkup(context)
   reply.disk_free, reply.disk_total = files.space(context.node.data)
   reply.files_open, reply.files_max = files.open_files()
   reply.listen = context.node.listen
+  reply.store = context.node:inspect("store")
   reply.access_unsaid = context.node.access:is_unsaid()
   return reply
 end

@@ -16,6 +16,7 @@ local COMMANDS <const> = {
   ["keys list"] = "hypha:read =keys",
   ["backup list"] = "hypha:read =backup", ["backup verify"] = "hypha:manage =backup",
   ["restore"] = "admin:manage =store",
+  ["backup claim"] = "admin:manage =store", ["backup release"] = "admin:manage =store",
 
   ["leaders"] = "nodosum:read", ["locks"] = "nodosum:read",
 
@@ -104,7 +105,7 @@ local TOPICS <const> = {
 }
 for _, topic in ipairs {
   "members", "leaders", "septa", "hyphae", "status", "metrics", "voters", "holdings", "events", "features", "locks",
-  "topology", "discovery", "elections",
+  "topology", "discovery", "elections", "store",
 } do
   TOPICS[topic] = "hypha:read =" .. topic
 end

@@ -1,12 +1,17 @@
 -- pulse backup and pulse restore: `mycorrizal backup` and `mycorrizal restore`, run by the node as a program beside it.
 -- There the URL of its store, the key and the credentials are at hand, and what takes hours stays out of its loop.
 
+local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
 local process <const> = require "mycorrizal.io.process"
+local task <const> = require "mycorrizal.task"
 
 local PROGRAM <const> = "/proc/self/exe" -- of the version that runs, also after an upgrade
 local AT_ONCE_MAX <const> = 4
 local DAMAGED <const> = 1
+local RESTORE_REPLACE <const> = 1 -- MYCO_RESTORE_REPLACE
+local POLL <const> = "100ms"
+local RESUME_LIMIT <const> = "45s"
 
 local running = 0
 
@@ -88,7 +93,7 @@ local function look(word)
     local store, message, code = choose(context, flags)
     if not store then return nil, message, code end
     local status, out, complaints = run_beside(
-      command_line({ "backup", word }, store, flags, { "at", "all", "json" }))
+      command_line({ "backup", word }, store, flags, { "at", "all", "septum", "json" }))
     if not status then return nil, out, complaints end
     if status ~= 0 and (word == "list" or out == "") then return nil, table.concat(complaints, "\n"), "EIO" end
     for _, complaint in ipairs(complaints) do context.emit({ note = complaint }) end
@@ -105,17 +110,77 @@ local function is_safe(context, store, flags)
     .. "start them all with empty data folders"):format(context.node.name), "EBUSY"
 end
 
+local function wait_loaded(node, name)
+  while true do
+    local hyphae, message, code = node:inspect("hyphae/" .. name)
+    if not hyphae then return nil, message, code end
+    local loading = false
+    for _, hypha in ipairs(hyphae) do loading = loading or hypha.loading end
+    if not loading then return true end
+    task.sleep(POLL)
+  end
+end
+
+-- The backup of the septum is read once in full, so that a damaged backup never replaces live data.
+local function restore_septum(context, store, flags)
+  if not store.own or flags.to or flags["to-key"] or flags["to-plain"] then
+    return nil, "restore: --septum reads the cluster's own store, and cannot be combined with --store or --to", "EINVAL"
+  end
+  local status, out, complaints = run_beside(
+    command_line({ "backup", "verify", "--json" }, store, flags, { "at", "septum" }))
+  if not status then return nil, out, complaints end
+  if status ~= 0 then return nil, "nothing was restored: " .. table.concat(complaints, "\n"), "EIO" end
+  local backup, name = assert(json.decode(out)), flags.as or flags.septum
+  local ok, message, code = task.await(core.restore_septum, context.node.handle, backup.manifest, flags.septum, name,
+    flags.force and RESTORE_REPLACE or 0, nil)
+  if ok then ok, message, code = wait_loaded(context.node, name) end
+  if not ok then return nil, message, code end
+  return {
+    value = { restored = backup.time, septum = name },
+    text = ("restored septum %s from the backup of %s\n"):format(name, backup.time),
+  }
+end
+
 local function restore(context, _, flags)
   if not flags.at then return nil, "restore: say --at TIME (pulse backup list shows what there is)", "EINVAL" end
   local store, message, code = choose(context, flags)
   if not store then return nil, message, code end
+  if flags.septum then return restore_septum(context, store, flags) end
+  if flags.as then return nil, "restore: --as needs --septum NAME", "EINVAL" end
   local safe, why, busy = is_safe(context, store, flags)
   if not safe then return nil, why, busy end
   local status, out, complaints = run_beside(
-    command_line({ "restore" }, store, flags, { "at", "to", "to-key", "force" }))
+    command_line({ "restore" }, store, flags, { "at", "to", "to-key", "to-plain", "force" }))
   if not status then return nil, out, complaints end
   if status ~= 0 then return nil, table.concat(complaints, "\n"), "EIO" end
   return { value = { restored = out:match("^restored the state of (%S+):") }, text = out }
+end
+
+local function claim(context)
+  local node = context.node
+  local ok, message, code = task.await(core.store_claim, node.handle, nil)
+  if not ok then return nil, message, code end
+  local resumed = task.deadline(RESUME_LIMIT, function()
+    repeat
+      task.sleep(POLL)
+      local store = assert(node:inspect("store"))
+    until store.state == "ok" and store.uploaded
+    return true
+  end)
+  return {
+    value = { claimed = true },
+    text = "this node's object store is now the cluster's store\n"
+      .. (resumed and "" or "the uploads have not finished yet: see pulse doctor\n"),
+  }
+end
+
+local function release(context)
+  local ok, message, code = task.await(core.store_release, context.node.handle, nil)
+  if not ok then return nil, message, code end
+  return {
+    value = { released = true },
+    text = "nodes may now join with any object store: restart them, then run pulse backup claim\n",
+  }
 end
 
 local function with_store(flags)
@@ -141,18 +206,35 @@ return {
     flags = with_store {
       json = { false, "as JSON" },
       at = { "TIME", "2026-11-22T07:30:00Z, or how long ago: 90m; default: the newest manifest" },
+      septum = { "NAME", "Check only this septum." },
     },
   },
   {
-    name = "restore", summary = "Makes a point in time what the next cluster starts from.",
+    name = "backup claim", summary = "Makes this node's object store the cluster's store.",
+    doc = "Takes the store back after another cluster has taken it over, or finishes a move to another store. Any "
+      .. "other cluster that writes to the store is fenced, and all data is uploaded again.",
+    args = {}, flags = { json = { false, "as JSON" } }, run = claim,
+  },
+  {
+    name = "backup release", summary = "Lets nodes join with another object store, or with none.",
+    doc = "Run it before you restart the nodes with another --store, and run pulse backup claim afterwards.",
+    args = {}, flags = { json = { false, "as JSON" } }, run = release,
+  },
+  {
+    name = "restore", summary = "Restores a point in time for the next cluster, or one septum into this one.",
     doc = PLACES .. " Start all nodes with empty data folders afterwards. Onto the store of the cluster that is asked "
-      .. "it takes --force: that cluster is fenced, and what it stored since is lost.",
+      .. "it takes --force: that cluster is fenced, and what it stored since is lost. With --septum, only that "
+      .. "septum is restored, into the running cluster.",
     args = {}, limit = 0, run = restore,
     flags = with_store {
       json = { false, "as JSON" },
       at = { "TIME", "2026-11-22T07:30:00Z, or how long ago: 90m; the newest manifest of that time or before it" },
-      to = { "URL", "another store, which is empty" }, ["to-key"] = { "FILE", "seals what goes there" },
-      force = { false, "also when a cluster writes to the store: it is fenced" },
+      to = { "URL", "Copy the backup to this empty store. A cluster with any name can start from it." },
+      ["to-key"] = { "FILE", "Keys that encrypt the copy. (default: the keys of the source)" },
+      ["to-plain"] = { false, "Write the copy without encryption." },
+      septum = { "NAME", "Restore only this septum, into the running cluster." },
+      as = { "NAME", "With --septum: the name of the restored septum. (default: its own name)" },
+      force = { false, "Fence a cluster that writes to the store. With --septum: replace the existing septum." },
     },
   },
 }

@@ -8,10 +8,15 @@ local function words(list, form)
   return #out > 0 and table.concat(out, " ") or "-"
 end
 
+local function goes_on(hypha)
+  if hypha.goes_on == "" then return "-" end
+  return hypha.goes_on .. (hypha.from_store and ", from the store" or hypha.empty and ", empty" or "")
+end
+
 local function row(hypha)
   return {
     hypha = hypha.hypha, persisted = hypha.persisted, accepted = hypha.accepted,
-    goes_on = hypha.goes_on == "" and "-" or hypha.empty and hypha.goes_on .. ", empty" or hypha.goes_on,
+    goes_on = goes_on(hypha),
     in_sync = words(hypha.in_sync, function(member) return member.node .. ":" .. member.state end),
     copies = words(hypha.copies, function(copy)
       return ("%s:%d/%d (%d keys)"):format(copy.node, copy.epoch & 0xffffffffffff, copy.offset, copy.keys)
@@ -35,7 +40,9 @@ local function report(hyphae, head)
 end
 
 local function accept_loss(context, args, flags)
-  local options = { septum = args.septum, away = flags.yes, reason = flags.reason, look = true }
+  local options = {
+    septum = args.septum, away = flags.yes, without_store = flags["without-store"], reason = flags.reason, look = true,
+  }
   if (args.hypha == nil) == not flags["all-lost"] then
     return nil, "hypha accept-loss: name the hyphae, or say --all-lost", "EINVAL"
   end
@@ -48,12 +55,15 @@ local function accept_loss(context, args, flags)
   seen, message, code = context.node.mycel:accept_loss(options)
   if not seen then return nil, message, code end
   if #seen == 0 then return report(seen, "no hypha of " .. args.septum .. " is lost") end
-  if flags["dry-run"] then return report(seen, "nothing was changed; what is in no copy below would be lost") end
+  if flags["dry-run"] then
+    local unread = seen[1].store_error ~= "" and "; the backup cannot be read: " .. seen[1].store_error or ""
+    return report(seen, "nothing was changed; writes that are missing from GOES_ON would be lost" .. unread)
+  end
   options.look = false
   local done
   done, message, code = context.node.mycel:accept_loss(options)
   if not done then return nil, message, code end
-  return report(done, "what was in none of the copies is lost")
+  return report(done, "writes that are missing from GOES_ON are lost")
 end
 
 ---@type myco.command[]
@@ -62,7 +72,8 @@ return {
     name = "hypha accept-loss",
     summary = "Goes on without data whose last copies are lost for ever.",
     doc = "Of hyphae whose in-sync members never come back, the copy that goes furthest (EPOCH/OFFSET) becomes the "
-      .. "primary; without one the hypha begins empty. Look with --dry-run first. Refused while an in-sync member "
+      .. "primary. If the backup in the object store goes further, the hypha is loaded from it. With neither, the "
+      .. "hypha begins empty. Look with --dry-run first. Refused while an in-sync member "
       .. "lives; where they are away, but were neither removed nor replaced, --yes says that they will not come back.",
     args = { { "septum" }, { "hypha", optional = true, rest = true } }, run = accept_loss,
     flags = {
@@ -70,6 +81,7 @@ return {
       ["all-lost"] = { false, "all hyphae of the septum whose last in-sync members are gone, at most 512 at a time" },
       ["dry-run"] = { false, "only tells what is known, and what would go on" },
       yes = { false, "also where they are merely away: what they have is lost" },
+      ["without-store"] = { false, "Ignore the backup. Also gives up on hyphae that cannot be loaded from it." },
       reason = { "TEXT", "goes into the log and the events" },
     },
   },

@@ -296,6 +296,37 @@ static int nodosum_accept_loss(lua_State *L)
         call);
 }
 
+/* store_claim(node, timeout_ms, callback) */
+static int nodosum_store_claim(lua_State *L)
+{
+    struct myco *node = myco__check_node(L, 1);
+    unsigned timeout_ms = myco__optional_ms(L, 2);
+    struct myco__call *call = myco__call_new(L, 3);
+    return myco__started(L, myco_store_claim_async(node, timeout_ms, on_done, call), call);
+}
+
+/* store_release(node, timeout_ms, callback) */
+static int nodosum_store_release(lua_State *L)
+{
+    struct myco *node = myco__check_node(L, 1);
+    unsigned timeout_ms = myco__optional_ms(L, 2);
+    struct myco__call *call = myco__call_new(L, 3);
+    return myco__started(L, myco_store_release_async(node, timeout_ms, on_done, call), call);
+}
+
+/* restore_septum(node, manifest, septum, name or nil, flags, timeout_ms, callback) */
+static int nodosum_restore_septum(lua_State *L)
+{
+    struct myco *node = myco__check_node(L, 1);
+    const char *manifest = myco__check_text(L, 2), *septum = myco__check_text(L, 3);
+    const char *name = myco__opt_text(L, 4, NULL);
+    unsigned flags = (unsigned)luaL_checkinteger(L, 5), timeout_ms = myco__optional_ms(L, 6);
+    struct myco__call *call = myco__call_new(L, 7);
+    return myco__started(L,
+        myco_restore_septum_async(node, manifest, septum, name, flags, timeout_ms, on_done, call),
+        call);
+}
+
 /* trace(node, septum or nil, key or subject, flags, timeout_ms, callback): the report. */
 static int nodosum_trace(lua_State *L)
 {
@@ -313,4 +344,5 @@ const luaL_Reg myco__bind_nodosum[] = {{"campaign", nodosum_campaign}, {"observe
     {"hand_over", nodosum_hand_over}, {"lock", nodosum_lock}, {"barrier", nodosum_barrier},
     {"policy_apply", nodosum_policy_apply}, {"policy_rollback", nodosum_policy_rollback},
     {"sync", nodosum_sync}, {"remove", nodosum_remove}, {"accept_loss", nodosum_accept_loss},
-    {"trace", nodosum_trace}, {NULL, NULL}};
+    {"store_claim", nodosum_store_claim}, {"store_release", nodosum_store_release},
+    {"restore_septum", nodosum_restore_septum}, {"trace", nodosum_trace}, {NULL, NULL}};

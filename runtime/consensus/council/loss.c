@@ -26,7 +26,7 @@ static int admits_loss(
     if (!myco_loss_head(in, &id, reason)) return myco_err(err, MYCO_EINVAL, "malformed");
     const struct myco_septum_record *septum = myco_state_septum(council->options.state, id);
     while (septum && myco_loss_next(in, &loss)) {
-        if (loss.index >= septum->options.hyphae) continue;
+        if (loss.index >= septum->options.hyphae || loss.abandons_load) continue;
         const struct myco_set *set = &septum->hyphae[loss.index].set;
         if (set->epoch != loss.epoch || set->version != loss.version) continue; /* is refused */
         const char *name = somebody(council, set);

@@ -400,6 +400,8 @@ int myco_state_apply(
     case MYCO_COMMAND_SEPTUM_MAKE: return myco__apply_septum_make(&apply);
     case MYCO_COMMAND_SEPTUM_ALTER: return myco__apply_septum_alter(&apply);
     case MYCO_COMMAND_SEPTUM_DELETE: return myco__apply_septum_delete(&apply);
+    case MYCO_COMMAND_SEPTUM_RESTORE: return myco__apply_septum_restore(&apply);
+    case MYCO_COMMAND_STORE: return myco__apply_store(&apply);
     case MYCO_COMMAND_SUBJECTS: return myco__apply_subjects(&apply);
     case MYCO_COMMAND_PLACE: myco__sets_place(state, &apply.in); return 0;
     case MYCO_COMMAND_PLACED: return myco__apply_placed(&apply);

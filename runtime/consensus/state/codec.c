@@ -35,6 +35,7 @@ static const struct section sections[] = {
     {MYCO_FEATURE_STREAMS, myco__streams_save, myco__streams_load},
     {MYCO_FEATURE_ACCESS, myco__access_save, myco__access_load},
     {MYCO_FEATURE_POLICY_HISTORY, myco__policies_save, myco__policies_load},
+    {MYCO_FEATURE_STORE_IDENTITY, myco__backup_save, myco__backup_load},
 };
 
 static void save_sections(const struct myco_state *state, struct myco_buf *out)

@@ -50,6 +50,12 @@ int myco__apply_loss(struct myco__apply *apply);
 void myco__loss_save(const struct myco_state *state, struct myco_buf *out);
 void myco__loss_load(struct myco_state *state, struct myco_reader *in);
 
+/* state/backup.c */
+int myco__apply_store(struct myco__apply *apply);
+int myco__apply_septum_restore(struct myco__apply *apply);
+void myco__backup_save(const struct myco_state *state, struct myco_buf *out);
+void myco__backup_load(struct myco_state *state, struct myco_reader *in);
+
 /* state/sets.c */
 bool myco__sets_join_targets(const struct myco_state *state, struct myco_hypha_record *hypha);
 int myco__apply_placed(struct myco__apply *apply);

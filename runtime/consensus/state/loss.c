@@ -10,6 +10,10 @@
 /* ── ACCEPT_LOSS ── u64 septum, str reason, then for each hypha: u32 index, u64 epoch, version,
  * node, generation, floor */
 
+/* Flags in the index, set only while the feature store_identity is active. */
+#define FROM_STORE    (UINT32_C(1) << 31)
+#define ABANDONS_LOAD (UINT32_C(1) << 30)
+
 void myco_command_loss(struct myco_buf *out, uint64_t septum, const char *reason)
 {
     myco_buf_u64(out, septum);
@@ -18,7 +22,8 @@ void myco_command_loss(struct myco_buf *out, uint64_t septum, const char *reason
 
 void myco_command_loss_of(struct myco_buf *out, const struct myco_loss *loss)
 {
-    myco_buf_u32(out, loss->index);
+    myco_buf_u32(out, loss->index | (loss->from_store ? FROM_STORE : 0) |
+                          (loss->abandons_load ? ABANDONS_LOAD : 0));
     myco_buf_u64(out, loss->epoch);
     myco_buf_u64(out, loss->version);
     myco_buf_u64(out, loss->node);
@@ -36,7 +41,10 @@ bool myco_loss_head(struct myco_reader *in, uint64_t *septum, char *reason)
 bool myco_loss_next(struct myco_reader *in, struct myco_loss *loss)
 {
     if (in->bad || !myco_read_left(in)) return false;
-    loss->index = myco_read_u32(in);
+    uint32_t index = myco_read_u32(in);
+    loss->index = index & ~(FROM_STORE | ABANDONS_LOAD);
+    loss->from_store = index & FROM_STORE;
+    loss->abandons_load = index & ABANDONS_LOAD;
     loss->epoch = myco_read_u64(in);
     loss->version = myco_read_u64(in);
     loss->node = myco_read_u64(in);
@@ -53,8 +61,9 @@ static bool holds(const struct myco_state *state, const struct myco_septum_recor
     const struct myco_set *set = &septum->hyphae[loss->index].set;
     const struct myco_member_record *member = myco_state_member(state, loss->node);
     return set->epoch == loss->epoch && set->version == loss->version &&
-           !septum->hyphae[loss->index].from_store && loss->floor >= set->floor && member &&
-           !member->left && member->generation == loss->generation;
+           septum->hyphae[loss->index].from_store == loss->abandons_load &&
+           loss->floor >= set->floor && member && !member->left &&
+           member->generation == loss->generation;
 }
 
 static void restart(
@@ -66,6 +75,7 @@ static void restart(
     set->in_sync_count = 1;
     set->primary = loss->node;
     set->floor = loss->floor;
+    hypha->from_store = loss->from_store;
     set->epoch = myco__state_next_epoch(state);
     set->version++;
     myco__sets_join_targets(state, hypha);

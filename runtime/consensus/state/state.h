@@ -15,6 +15,7 @@
 
 #include "base/addr.h"
 #include "base/map.h"
+#include "consensus/state/backup.h"
 #include "consensus/state/locks.h"
 #include "consensus/state/policy.h"
 #include "consensus/state/septum.h"
@@ -61,6 +62,8 @@
     X(FEATURES, 16, FEATURES) /* features are active from now on; and what each member has */      \
     X(SEPTUM_MAKE, 40, SEPTUM_OPTIONS)     /* creates a septum, all options with it */             \
     X(SEPTUM_ALTER, 41, SEPTUM_OPTIONS)    /* other options, a compare-and-set */                  \
+    X(STORE, 112, STORE_IDENTITY)          /* binds, claims or releases the object store */        \
+    X(SEPTUM_RESTORE, 113, STORE_IDENTITY) /* creates a septum from a backup */                    \
     X(SEPTUM_DELETE, 42, DELETION)         /* it is gone, with all that was in it; its id stays */ \
     X(RING, 28, KEYRING)                   /* the ring of gossip's keys, a compare-and-set */      \
     X(CAMPAIGN_WITH, 29, CAMPAIGN_OPTIONS) /* stands, with a priority and labels */                \
@@ -132,6 +135,7 @@ struct myco_septum_record {
     uint64_t version; /* of the options: how often they were changed */
     struct myco_septum_options options;
     struct myco_hypha_record *hyphae;
+    struct myco_septum_source source;
     char *subjects; /* owned; of a stream: "orders.> invoices.*" are kept in it; NULL: none */
 };
 
@@ -222,6 +226,7 @@ struct myco_state {
     struct myco_septum_record **septa; /* sorted by id */
     uint32_t septum_count;
     struct myco_policy_record policies[MYCO_POLICY_KIND_COUNT];
+    struct myco_store_record store;
     struct myco_ring_record ring;
     struct myco_access access;
     struct myco_state_events events;
@@ -403,6 +408,8 @@ void myco_command_set(struct myco_buf *out, enum myco_set_change change, uint64_
 struct myco_loss {
     uint32_t index;
     uint64_t epoch, version, node, generation, floor;
+    bool from_store;    /* `node` loads the shard from the newest backup first. */
+    bool abandons_load; /* The shard is waiting for a load that cannot succeed. */
 };
 void myco_command_loss(struct myco_buf *out, uint64_t septum, const char *reason);
 void myco_command_loss_of(struct myco_buf *out, const struct myco_loss *loss); /* repeat */

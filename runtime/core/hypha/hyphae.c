@@ -287,6 +287,8 @@ static bool is_void(
 {
     if (!record->from_store) return copy->loading_epoch != 0;
     if (record->set.primary != self) return true;
+    /* After an accepted loss, the copy here may be older than the backup. */
+    if (record->set.floor && !copy->loading_epoch) return copy->loaded_epoch != record->set.epoch;
     return copy->loading_epoch && copy->loading_epoch != record->set.epoch;
 }
 

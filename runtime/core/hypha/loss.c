@@ -6,6 +6,7 @@
  *            keys
  *
  * Where the log of a copy ends, (epoch, offset), says how far it goes: the longest one lost least.
+ * The newest backup in the object store competes like a copy, and is loaded if it goes furthest.
  * Whether all in-sync members are gone is judged once more by the consensus leader, which knows of
  * leases (consensus/council/loss.c); and that nothing changed meanwhile, by the log. */
 #include <stdio.h>
@@ -17,9 +18,11 @@
 #include "core/hypha/copies.h"
 #include "core/look/inspect.h"
 #include "core/persist/persist.h"
+#include "core/persist/source.h"
 
-#define ASK_MS  100  /* between looks at who is still there to answer */
-#define WAIT_MS 2000 /* for answers */
+#define ASK_MS   100   /* between looks at who is still there to answer */
+#define WAIT_MS  2000  /* for answers */
+#define STORE_MS 10000 /* The longest wait for the newest manifest. */
 
 enum { ASK, ANSWER };
 
@@ -32,7 +35,7 @@ struct lost {
     struct myco_loss loss; /* node: who goes on */
     struct copy *copies;   /* the best first */
     uint32_t copy_count;
-    uint64_t persisted;
+    uint64_t persisted, persisted_epoch; /* Where the backup of the shard ends. */
     bool empty, certain, alive;
 };
 
@@ -46,6 +49,9 @@ struct core_loss {
     uint32_t lost_count;
     unsigned flags, timeout_ms;
     char reason[MYCO_LOSS_REASON_MAX + 1];
+    bool reads_store;
+    uint64_t store_deadline_ms;
+    char store_error[160]; /* Why the backup could not be read, or empty. */
     struct myco_buf report;
     myco_result_cb cb;
     void *data;
@@ -98,14 +104,15 @@ static const char *state_of(struct myco_core *core, uint64_t node, bool *alive, 
     return record->left ? "left" : "dead";
 }
 
-static bool is_lost(struct myco_core *core, const struct myco_hypha_record *hypha)
+static bool is_lost(struct myco_core *core, const struct myco_hypha_record *hypha, unsigned flags)
 {
     bool alive, certain;
+    if (hypha->from_store) return flags & MYCO_LOSS_WITHOUT_STORE;
     for (uint8_t i = 0; i < hypha->set.in_sync_count; i++) {
         state_of(core, hypha->set.in_sync[i].node, &alive, &certain);
         if (alive) return false;
     }
-    return hypha->set.in_sync_count > 0 && !hypha->from_store;
+    return hypha->set.in_sync_count > 0;
 }
 
 /* ── asking ── */
@@ -189,7 +196,7 @@ void core_loss_receive(struct myco_core *core, uint64_t from, struct myco_slice 
         if (loss->request != request || !myco_map_get(&loss->awaited, from)) continue;
         read_copies(loss, from, &in);
         myco_map_del(&loss->awaited, from);
-        if (loss->awaited.count == 0) judge(loss);
+        if (loss->awaited.count == 0 && !loss->reads_store) judge(loss);
         return;
     }
 }
@@ -219,6 +226,69 @@ static void ask(struct core_loss *loss)
     }
 }
 
+/* ── the backup ── */
+
+/* The request may have ended by the time the store replies. */
+struct backup_read {
+    struct myco_core *core;
+    uint64_t request;
+};
+
+static void take_backup(struct core_loss *loss, const struct myco_manifest *manifest)
+{
+    for (uint32_t i = 0; i < loss->lost_count; i++) {
+        struct lost *lost = &loss->lost[i];
+        const struct myco_manifest_hypha *shard =
+            persist_manifest_shard(manifest, loss->septum, lost->loss.index);
+        if (!shard) continue;
+        lost->persisted = shard->sections[shard->section_count - 1].to;
+        lost->persisted_epoch = shard->sections[shard->section_count - 1].epoch;
+    }
+}
+
+static void on_backup(int status, const char *message, struct myco_manifest *manifest, void *data)
+{
+    struct backup_read read = *(struct backup_read *)data;
+    myco_free(data);
+    if (status == MYCO_ECANCELED) return;
+    MYCO_LIST_EACH (item, &read.core->copies->losses) {
+        struct core_loss *loss = MYCO_CONTAINER(item, struct core_loss, link);
+        if (loss->request != read.request) continue;
+        loss->reads_store = false;
+        if (status)
+            myco_text_copy(loss->store_error, sizeof loss->store_error, message);
+        else if (!manifest || !persist_manifest_is_ours(read.core, manifest))
+            strcpy(loss->store_error, "it holds no current manifest of this cluster");
+        else
+            take_backup(loss, manifest);
+    }
+}
+
+static void read_backup(struct core_loss *loss, const struct myco_septum_record *septum)
+{
+    struct myco_core *core = loss->core;
+    bool has_store = core_persist_store(core) || core->state->store.bound;
+    if (!has_store || !loss->lost_count || septum->options.kind != MYCO_SEPTUM_DURABLE ||
+        loss->flags & MYCO_LOSS_WITHOUT_STORE)
+        return;
+    if (!core_store_usable(core)) {
+        if (!core_store_problem(core, loss->store_error, sizeof loss->store_error))
+            strcpy(loss->store_error, "this node is still checking its store");
+        return;
+    }
+    struct backup_read *read = myco_alloc(sizeof *read);
+    *read = (struct backup_read){core, loss->request};
+    loss->reads_store = true;
+    loss->store_deadline_ms = myco_now_ms(core->env) + STORE_MS;
+    persist_source_read(core, 0, 0, on_backup, read);
+}
+
+static bool backup_goes_further(const struct lost *lost)
+{
+    struct copy backup = {.node = UINT64_MAX, lost->persisted_epoch, lost->persisted};
+    return lost->persisted_epoch && (lost->empty || compare(&backup, &lost->copies[0]) < 0);
+}
+
 static void look_again(void *data)
 {
     struct core_loss *loss = data;
@@ -226,6 +296,8 @@ static void look_again(void *data)
     uint32_t cursor = 0;
     uint64_t peer;
     bool waits = false;
+    if (loss->reads_store && myco_now_ms(core->env) < loss->store_deadline_ms) return;
+    if (loss->reads_store) strcpy(loss->store_error, "it does not reply");
     while (myco_map_next(&loss->awaited, &cursor, &peer)) waits |= core_is_up(core, peer);
     if (!waits || myco_now_ms(core->env) >= loss->deadline_ms) judge(loss);
 }
@@ -241,7 +313,7 @@ static bool may_go_on(struct myco_core *core, uint64_t node)
 static uint64_t who_goes_on(
     struct myco_core *core, const struct myco_hypha_record *hypha, const struct lost *lost)
 {
-    for (uint32_t i = 0; i < lost->copy_count; i++)
+    for (uint32_t i = 0; i < lost->copy_count && !lost->loss.from_store; i++)
         if (may_go_on(core, lost->copies[i].node)) return lost->copies[i].node;
     for (uint8_t i = 0; i < hypha->target_count; i++)
         if (may_go_on(core, hypha->targets[i])) return hypha->targets[i];
@@ -270,14 +342,27 @@ static void judge_one(
         lost->alive |= alive;
         lost->certain &= certain;
     }
-    lost->persisted = core_persist_offset(core, septum->id, lost->loss.index);
+    uint64_t told = core_persist_offset(core, septum->id, lost->loss.index);
+    if (!lost->persisted_epoch) lost->persisted = told;
     lost->loss.epoch = hypha->set.epoch;
     lost->loss.version = hypha->set.version;
     lost->loss.node = who_goes_on(core, hypha, lost);
     lost->loss.floor = floor_above(hypha, lost);
+    lost->empty = lost->copy_count == 0 || lost->copies[0].node != lost->loss.node;
+    if (backup_goes_further(lost)) {
+        lost->loss.from_store = true;
+        lost->loss.node = who_goes_on(core, hypha, lost);
+        lost->empty = false;
+    }
+    if (hypha->from_store && loss->flags & MYCO_LOSS_WITHOUT_STORE) {
+        /* Nothing has been served, but versions must still exceed those of earlier incarnations. */
+        uint64_t restored = (core->state->incarnation & 0xfffff) << 40;
+        if (restored > lost->loss.floor) lost->loss.floor = restored;
+        lost->loss.abandons_load = lost->certain = lost->empty = true;
+        lost->alive = false;
+    }
     const struct myco_member_record *next = myco_state_member(core->state, lost->loss.node);
     lost->loss.generation = next ? next->generation : 0;
-    lost->empty = lost->copy_count == 0 || lost->copies[0].node != lost->loss.node;
 }
 
 static const char *name_of(const struct myco_core *core, uint64_t node)
@@ -291,7 +376,7 @@ static void pack_lost(msgpack_packer *pack, const struct core_loss *loss,
 {
     struct myco_core *core = loss->core;
     const struct myco_set *set = &septum->hyphae[lost->loss.index].set;
-    msgpack_pack_map(pack, 10);
+    msgpack_pack_map(pack, 12);
     myco_pack_key_str(pack, "septum", septum->name);
     myco_pack_key_u64(pack, "hypha", lost->loss.index);
     myco_pack_key_u64(pack, "epoch", lost->loss.epoch);
@@ -314,6 +399,8 @@ static void pack_lost(msgpack_packer *pack, const struct core_loss *loss,
     }
     myco_pack_key_str(pack, "goes_on", lost->loss.node ? name_of(core, lost->loss.node) : "");
     myco_pack_key_bool(pack, "empty", lost->empty);
+    myco_pack_key_bool(pack, "from_store", lost->loss.from_store);
+    myco_pack_key_str(pack, "store_error", loss->store_error);
     myco_pack_key_u64(pack, "persisted", lost->persisted);
     myco_pack_key_bool(pack, "certain", lost->certain);
     myco_pack_key_bool(pack, "accepted", accepted);
@@ -355,8 +442,21 @@ static int objection(const struct core_loss *loss, const struct myco_septum_reco
             snprintf(message, size, "no node to go on with hypha %u of %s", index, septum->name);
             return MYCO_EUNAVAILABLE;
         }
+        if ((lost->loss.from_store || lost->loss.abandons_load) &&
+            !myco_state_feature(loss->core->state, MYCO_FEATURE_STORE_IDENTITY)) {
+            snprintf(message, size,
+                "cannot load hypha %u of %s from the object store while a member runs an older "
+                "version: upgrade or remove that member",
+                index, septum->name);
+            return MYCO_EVERSION;
+        }
     }
-    return 0;
+    if (!loss->store_error[0]) return 0;
+    snprintf(message, size,
+        "cannot read the backup of %s from the object store (%.90s): retry when the store works, "
+        "or give up the backup with --without-store",
+        septum->name, loss->store_error);
+    return MYCO_EUNAVAILABLE;
 }
 
 static void on_logged(const struct myco_result *result, void *data)
@@ -408,7 +508,7 @@ static void choose(struct core_loss *loss, const struct myco_septum_record *sept
     loss->lost = myco_alloc((most ? most : 1) * sizeof *loss->lost);
     for (size_t i = 0; i < most && loss->lost_count < MYCO_LOSSES_MAX; i++) {
         uint32_t index = hyphae ? hyphae[i] : (uint32_t)i;
-        if (!hyphae && !is_lost(loss->core, &septum->hyphae[index])) continue;
+        if (!hyphae && !is_lost(loss->core, &septum->hyphae[index], loss->flags)) continue;
         loss->lost[loss->lost_count++] = (struct lost){.loss = {.index = index}};
     }
 }
@@ -450,6 +550,7 @@ void myco_core_accept_loss(struct myco_core *core, const char *name, const uint3
     myco_list_append(&core->copies->losses, &loss->link);
     myco_timer_init(&loss->timer, core->env, look_again, loss);
     choose(loss, septum, hyphae, count);
+    read_backup(loss, septum);
     ask(loss);
     myco_timer_start(&loss->timer, loss->awaited.count ? ASK_MS : 0, ASK_MS);
 }

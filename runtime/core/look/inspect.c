@@ -430,7 +430,7 @@ int myco_core_inspect(struct myco_core *core, const char *topic, struct myco_buf
         {"locks", inspect_locks}, {"topology", inspect_topology},
         {"discovery", core_pack_discovery}, {"subscriptions", inspect_subscriptions},
         {"hot", core_hot_pack}, {"access", core_access_pack}, {"septum_names", septum_names},
-        {"health", inspect_health}};
+        {"health", inspect_health}, {"store", core_store_pack}};
     static const struct {
         const char *prefix;
         int (*pack)(struct myco_core *core, const char *name, msgpack_packer *pack);

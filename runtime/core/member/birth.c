@@ -38,6 +38,7 @@ static void propose_birth(
     struct myco_buf body = {0};
     uint64_t cluster = 0;
     while (!cluster) cluster = myco_random_u64(core->env);
+    core_store_founds(core, cluster);
     struct myco_slice definitions =
         manifest ? myco_buf_as_slice(&manifest->definitions) : myco_bytes(NULL, 0);
     myco_command_init(&body, cluster, core->cluster, core->options.lease_ms, incarnation,
@@ -140,6 +141,7 @@ void core_birth(struct myco_core *core)
     if (!core->member->born_asked && core->member->born_at_ms &&
         now - core->member->born_at_ms < 1000)
         return;
+    if (!core_store_vacant(core)) return;
     core->member->born_asked = true;
     core->member->born_at_ms = now;
     if (!core->options.store) {

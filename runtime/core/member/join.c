@@ -5,6 +5,7 @@
 #include "core/hypha/copies.h"
 #include "core/internal.h"
 #include "core/member/member.h"
+#include "core/persist/store_check.h"
 
 #define DOUBT_MS 3000
 
@@ -55,7 +56,7 @@ static void join(void *data)
         return;
     if (myco_rlog_is_leader(core->log) && !myco_rlog_is_established(core->log)) return;
     if (!core->member->home.id) return; /* first the birth */
-    ask_to_join(core, joined);
+    if (core_store_admits(core)) ask_to_join(core, joined);
 }
 
 void core_join_open(struct myco_core *core)

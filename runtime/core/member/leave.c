@@ -197,7 +197,7 @@ void myco_core_leave(
     core->member->leave_deadline_ms = myco_now_ms(core->env) + deadline_ms;
     core->member->leave_stage = LEAVE_FLUSH;
     core_stir(core);
-    core_persist_flush(core, depart, core);
+    core_store_flush(core, depart, core);
 }
 
 void core_leave_tick(struct myco_core *core)

@@ -9,6 +9,7 @@
 
 #include "core/internal.h"
 #include "core/member/member.h"
+#include "core/persist/store_check.h"
 
 #define TELL_MS 5000 /* between two lines of the log that say what is waited for */
 
@@ -77,7 +78,7 @@ static void look(struct myco_core *core, char *why, size_t size)
     *why = 0;
     if (core_voters_missing(core, why, size)) return;
     if (!core->joined || !core->state->cluster) {
-        snprintf(why, size, "no cluster took it in yet");
+        if (!core_store_problem(core, why, size)) snprintf(why, size, "no cluster took it in yet");
     } else if ((members = count_members(core)) < core->options.expect) {
         snprintf(why, size, "%u of %u members are there", members, core->options.expect);
     } else if (!was_placed(core)) {

@@ -25,7 +25,7 @@ struct persist_held {
 
 /* ── is the store there? ── */
 
-static bool away(struct core_persist *persist, char *why, size_t size)
+bool persist_uploads_blocked(struct core_persist *persist, char *why, size_t size)
 {
     uint64_t now = myco_now_ms(persist->core->env);
     if (!persist->store) {
@@ -37,6 +37,7 @@ static bool away(struct core_persist *persist, char *why, size_t size)
             (unsigned long long)(now - persist->failing_since_ms) / 1000, persist->failure);
         return true;
     }
+    if (core_store_problem(persist->core, why, size)) return true;
     if (persist->vouched && now - persist->vouched_since_ms >= PERSIST_AWAY_MS) {
         snprintf(why, size,
             "the leader of mycel has not named an upload in the manifest for %llu s",
@@ -50,7 +51,7 @@ int core_object_ready(
     struct myco_core *core, const struct myco_septum_record *septum, char *why, size_t size)
 {
     if (!septum->options.object) return 0;
-    if (away(core->persist, why, size)) return MYCO_EUNAVAILABLE;
+    if (persist_uploads_blocked(core->persist, why, size)) return MYCO_EUNAVAILABLE;
     if (core->persist->held_count < HELD_MAX) return 0;
     snprintf(why, size, "%d writes wait for the object store", HELD_MAX);
     return MYCO_EFULL;
@@ -117,7 +118,7 @@ void persist_held_check(struct core_persist *persist)
             release(persist, held, MYCO_EUNKNOWN,
                 "another node became primary before it was in the object store");
         } else if (now - held->since_ms >= HELD_MS) {
-            if (!away(persist, reason, sizeof reason))
+            if (!persist_uploads_blocked(persist, reason, sizeof reason))
                 snprintf(reason, sizeof reason, "the object store is slow");
             snprintf(why, sizeof why, "on disk, but not in the object store yet: %s", reason);
             release(persist, held, MYCO_EUNKNOWN, why);

@@ -269,7 +269,9 @@ static void taken_over(int status, const char *message, struct myco_manifest *ma
         return;
     }
     myco_manifest_free(&persist->manifest);
-    if (manifest) {
+    if (manifest && core_store_discards(core, manifest)) {
+        myco_chain_keep(persist->chain, "t/"); /* Our streams may still name these segments. */
+    } else if (manifest) {
         persist->manifest = *manifest;
         memset(manifest, 0, sizeof *manifest);
     }
@@ -293,6 +295,7 @@ static void written(int status, const char *message, void *data)
             myco_free(persist->manifest.dropped[i]);
         persist->manifest.dropped_count = 0;
         persist_succeeded(persist);
+        core_store_wrote(core, true);
         persist_leader_tell(persist, 0);
         if (myco_now_ms(core->env) >= persist->prune_at_ms) {
             persist->prune_at_ms = myco_now_ms(core->env) + PRUNE_MS;
@@ -369,6 +372,7 @@ void persist_leader_tick(struct core_persist *persist)
         persist->chain = myco_chain_new(persist->store);
     }
     if (persist->fenced || persist->taking_over || persist->writing) return;
+    if (!core_store_usable(core)) return;
     if (!persist->took_over) {
         if (persist->take_over_at_ms && now - persist->take_over_at_ms < AGAIN_MS) return;
         persist->taking_over = true;

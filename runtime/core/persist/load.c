@@ -1,15 +1,25 @@
 /* Loading: a hypha that has no copy any more comes back from the object store, before anybody of it
  * is served. Sections are asked for one after the other; each is checked and taken in a little in
  * each turn of the loop, and so goes the whole into the journal: others are served meanwhile. */
+#include <stdio.h>
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/text.h"
+#include "consensus/state/policy_docs.h"
 #include "core/hypha/copies.h"
 #include "core/persist/persist.h"
+#include "core/persist/source.h"
 #include "env/turn.h"
 
 #define AT_ONCE  4
 #define AGAIN_MS 500
+
+/* A section of the shard, and the key of the object that holds it. */
+struct part {
+    struct myco_section section;
+    char *key;
+};
 
 struct persist_load {
     struct myco_list link;
@@ -21,6 +31,13 @@ struct persist_load {
     bool works;    /* the second */
     bool restored; /* the third */
     uint64_t again_ms;
+    /* The manifest to load from. After an accepted loss it is the newest one (epoch 0), which must
+     * be read after the load began. */
+    struct myco_septum_source source;
+    bool awaits_manifest, has_parts;
+    struct part *parts;
+    uint32_t part_count;
+    char failure[160]; /* Why the last attempt failed, or empty. */
     /* a section that came */
     struct myco_buf bytes;
     size_t summed, taken;
@@ -35,12 +52,27 @@ static struct core_hypha *copy_of(struct persist_load *load)
     return copy && copy->loading_epoch == load->epoch ? copy : NULL;
 }
 
+static void forget_parts(struct persist_load *load)
+{
+    for (uint32_t i = 0; i < load->part_count; i++) myco_free(load->parts[i].key);
+    myco_free(load->parts);
+    load->parts = NULL;
+    load->part_count = load->section = 0;
+    load->has_parts = false;
+}
+
+static void free_load(struct persist_load *load)
+{
+    myco_list_remove(&load->link);
+    forget_parts(load);
+    myco_buf_free(&load->bytes);
+    myco_free(load);
+}
+
 static void end(struct persist_load *load)
 {
     struct core_persist *persist = load->persist;
-    myco_list_remove(&load->link);
-    myco_buf_free(&load->bytes);
-    myco_free(load);
+    free_load(load);
     step_all(persist);
 }
 
@@ -48,10 +80,12 @@ static void fail(struct persist_load *load, const char *what, const char *messag
 {
     struct myco_core *core = load->persist->core;
     MYCO_METRIC_ADD(core->env->metrics, STORE_ERRORS, 1);
-    MYCO_ERROR(core->env->log, "mycel",
-        "a hypha can't be loaded from the object store, it is tried again",
-        "septum=%llu hypha=%u what=%s error=\"%s\"", (unsigned long long)load->septum, load->hypha,
-        what, message);
+    if (strncmp(load->failure, message, sizeof load->failure - 1) != 0)
+        MYCO_ERROR(core->env->log, "mycel",
+            "a hypha can't be loaded from the object store, it is tried again",
+            "septum=%llu hypha=%u what=%s error=\"%s\"", (unsigned long long)load->septum,
+            load->hypha, what, message);
+    myco_text_copy(load->failure, sizeof load->failure, message);
     load->again_ms = myco_now_ms(core->env) + AGAIN_MS;
     load->busy = load->works = false;
     myco_buf_free(&load->bytes);
@@ -95,21 +129,15 @@ void core_persist_durable(struct core_persist *persist)
     }
 }
 
-static const struct myco_manifest_hypha *source_of(struct persist_load *load)
-{
-    const struct myco_manifest *source = &load->persist->source;
-    for (uint32_t i = 0; i < source->hypha_count; i++)
-        if (source->hyphae[i].septum == load->septum && source->hyphae[i].hypha == load->hypha)
-            return &source->hyphae[i];
-    return NULL;
-}
-
 /* Offsets of this incarnation start far above any that a lost one can have used, also those that no
  * manifest knows: versions never repeat. */
-static uint64_t restored_offset(uint64_t incarnation, const struct myco_manifest_hypha *hypha)
+static uint64_t restored_offset(const struct persist_load *load)
 {
-    uint64_t to = hypha && hypha->section_count ? hypha->sections[hypha->section_count - 1].to : 0;
-    uint64_t after = (to | UINT32_MAX) + 1, floor = (incarnation & 0xfffff) << 40;
+    const struct myco_state *state = load->persist->core->state;
+    uint64_t to = load->part_count ? load->parts[load->part_count - 1].section.to : 0;
+    uint64_t after = (to | UINT32_MAX) + 1;
+    uint64_t floor = myco_state_septum(state, load->septum)->hyphae[load->hypha].set.floor;
+    if (!floor) floor = (state->incarnation & 0xfffff) << 40;
     return after > floor ? after : floor;
 }
 
@@ -120,7 +148,7 @@ static void step(struct persist_load *load);
 static void restore_some(struct persist_load *load, struct core_hypha *copy)
 {
     struct myco_err err = {0};
-    uint64_t offset = restored_offset(copy->core->state->incarnation, source_of(load));
+    uint64_t offset = restored_offset(load);
     bool whole;
     if (myco_hypha_restore_some(copy->hypha, offset, MYCO_TURN_SIZE, &whole, &err)) {
         fail(load, "restore", err.message);
@@ -133,7 +161,7 @@ static void restore_some(struct persist_load *load, struct core_hypha *copy)
 /* The checksum first: what is damaged leaves the hypha as it was. */
 static void take_some(struct persist_load *load, struct core_hypha *copy)
 {
-    const struct myco_section *section = &source_of(load)->sections[load->section];
+    const struct myco_section *section = &load->parts[load->section].section;
     struct myco_slice bytes = myco_buf_as_slice(&load->bytes);
     struct myco_err err = {0};
     if (load->summed < bytes.size) {
@@ -148,6 +176,7 @@ static void take_some(struct persist_load *load, struct core_hypha *copy)
     } else if (load->taken == bytes.size) {
         myco_buf_free(&load->bytes);
         load->section++;
+        load->failure[0] = '\0';
         load->works = false;
         step(load);
     }
@@ -198,7 +227,11 @@ static void got_section(int status, const char *message, struct myco_buf *bytes,
     if (!copy_of(load)) {
         end(load);
     } else if (status || !bytes->size) {
-        fail(load, "section", status ? message : "the object ends before it");
+        char failure[sizeof load->failure];
+        snprintf(failure, sizeof failure, "%.60s: %.90s", load->parts[load->section].key,
+            status ? message : "the object is too short");
+        fail(load, "section", failure);
+        if (status == MYCO_ENOTFOUND && !load->source.epoch) forget_parts(load);
     } else {
         myco_buf_move(&load->bytes, bytes);
         load->summed = load->taken = load->crc = 0;
@@ -213,58 +246,97 @@ static void step(struct persist_load *load)
         end(load);
         return;
     }
-    const struct myco_manifest_hypha *hypha = source_of(load);
     load->busy = true;
-    if (!hypha || load->section >= hypha->section_count) {
+    if (load->section >= load->part_count) {
         begin_work(load);
         return;
     }
-    const struct myco_section *section = &hypha->sections[load->section];
-    persist->store->ops->get(persist->store, persist->source.objects[section->object].key,
-        section->at, section->size, got_section, load);
+    const struct part *part = &load->parts[load->section];
+    persist->store->ops->get(
+        persist->store, part->key, part->section.at, part->section.size, got_section, load);
 }
 
-static void got_manifest(int status, const char *message, struct myco_buf *bytes, void *data)
+static void take_parts(struct persist_load *load, const struct myco_manifest *manifest)
 {
-    struct core_persist *persist = data;
-    struct myco_core *core = persist->core;
-    struct myco_err err = {0};
-    if (status == MYCO_ECANCELED) return;
-    persist->manifest_asked = false;
-    if (!status && myco_manifest_decode(&persist->source, myco_buf_as_slice(bytes), &err) == 0) {
-        persist->source_read = true;
-        step_all(persist);
+    const struct myco_manifest_hypha *shard =
+        manifest ? persist_manifest_shard(manifest, load->source.septum, load->hypha) : NULL;
+    if (!load->source.epoch &&
+        !(shard && persist_manifest_is_ours(load->persist->core, manifest))) {
+        fail(load, "manifest", "the newest manifest lacks the shard, or is another cluster's");
         return;
     }
-    MYCO_ERROR(core->env->log, "mycel", "the manifest to restore from can't be read",
-        "error=\"%s\"", status ? message : err.message);
+    load->has_parts = true;
+    load->part_count = shard ? shard->section_count : 0;
+    load->parts = myco_alloc((load->part_count + 1) * sizeof *load->parts);
+    for (uint32_t i = 0; i < load->part_count; i++) {
+        const struct myco_section *section = &shard->sections[i];
+        load->parts[i] =
+            (struct part){*section, myco_strdup(manifest->objects[section->object].key)};
+    }
+}
+
+static void got_manifest(
+    int status, const char *message, struct myco_manifest *manifest, void *data)
+{
+    struct core_persist *persist = data;
+    if (status == MYCO_ECANCELED) return;
+    persist->manifest_asked = false;
+    MYCO_LIST_EACH (item, &persist->loads) {
+        struct persist_load *load = MYCO_CONTAINER(item, struct persist_load, link);
+        if (!load->awaits_manifest) continue;
+        load->awaits_manifest = false;
+        if (status)
+            fail(load, "manifest", message);
+        else
+            take_parts(load, manifest);
+    }
+    step_all(persist);
+}
+
+/* Reads one manifest at a time, for all loads that need it. */
+static void read_manifest(struct core_persist *persist, uint64_t now)
+{
+    const struct myco_septum_source *source = NULL;
+    if (persist->manifest_asked) return;
+    MYCO_LIST_EACH (item, &persist->loads) {
+        struct persist_load *load = MYCO_CONTAINER(item, struct persist_load, link);
+        if (load->has_parts || now < load->again_ms) continue;
+        /* A copy of the store would have an outdated newest manifest. */
+        if (!load->source.epoch && !core_store_usable(persist->core)) continue;
+        if (!source) source = &load->source;
+        load->awaits_manifest =
+            load->source.epoch == source->epoch && load->source.sequence == source->sequence;
+    }
+    if (!source) return;
+    persist->manifest_asked = true;
+    persist_source_read(persist->core, source->epoch, source->sequence, got_manifest, persist);
 }
 
 static void step_all(struct core_persist *persist)
 {
-    struct myco_core *core = persist->core;
-    if (!persist->source_read) {
-        if (persist->manifest_asked || myco_list_empty(&persist->loads)) return;
-        char key[64];
-        myco_manifest_key(
-            key, core->state->restored_from_epoch, core->state->restored_from_sequence);
-        persist->manifest_asked = true;
-        persist->store->ops->get(persist->store, key, 0, 0, got_manifest, persist);
-        return;
-    }
-    uint64_t now = myco_now_ms(core->env);
+    uint64_t now = myco_now_ms(persist->core->env);
+    read_manifest(persist, now);
     uint32_t busy = 0;
     MYCO_LIST_EACH (item, &persist->loads)
         busy += MYCO_CONTAINER(item, struct persist_load, link)->busy;
     for (struct myco_list *item = persist->loads.next; item != &persist->loads && busy < AT_ONCE;
          item = item->next) {
         struct persist_load *load = MYCO_CONTAINER(item, struct persist_load, link);
-        if (load->busy || now < load->again_ms) continue;
-        busy++;
         bool there = copy_of(load) != NULL;
+        if (load->busy || (there && (!load->has_parts || now < load->again_ms))) continue;
+        busy++;
         step(load);
         if (!there) return; /* it ended, and the others were looked at */
     }
+}
+
+static struct myco_septum_source source_of(
+    const struct myco_state *state, const struct myco_septum_record *septum, uint32_t hypha)
+{
+    if (septum->hyphae[hypha].set.floor) return (struct myco_septum_source){.septum = septum->id};
+    if (septum->source.septum) return septum->source;
+    return (struct myco_septum_source){
+        septum->id, state->restored_from_epoch, state->restored_from_sequence};
 }
 
 void core_persist_load(struct myco_core *core, struct core_hypha *copy)
@@ -289,25 +361,56 @@ void core_persist_load(struct myco_core *core, struct core_hypha *copy)
         .stream = copy->stream,
         .epoch = epoch,
         .septum = copy->septum,
-        .hypha = copy->index};
+        .hypha = copy->index,
+        .source = source_of(core->state, septum, copy->index)};
     myco_list_append(&persist->loads, &load->link);
     step_all(persist);
+}
+
+static uint32_t count_failing(struct core_persist *persist)
+{
+    uint32_t count = 0;
+    MYCO_LIST_EACH (item, &persist->loads) {
+        struct persist_load *load = MYCO_CONTAINER(item, struct persist_load, link);
+        count += load->failure[0] && copy_of(load);
+    }
+    return count;
+}
+
+void persist_pack_failing_loads(struct core_persist *persist, msgpack_packer *pack)
+{
+    msgpack_pack_array(pack, count_failing(persist));
+    MYCO_LIST_EACH (item, &persist->loads) {
+        struct persist_load *load = MYCO_CONTAINER(item, struct persist_load, link);
+        if (!load->failure[0] || !copy_of(load)) continue;
+        msgpack_pack_map(pack, 3);
+        myco_pack_key_str(
+            pack, "septum", myco_state_septum(persist->core->state, load->septum)->name);
+        myco_pack_key_u64(pack, "hypha", load->hypha);
+        myco_pack_key_str(pack, "error", load->failure);
+    }
+}
+
+const char *persist_loading_septum(const struct myco_core *core)
+{
+    for (uint32_t s = 0; s < core->state->septum_count; s++) {
+        const struct myco_septum_record *septum = core->state->septa[s];
+        for (uint32_t h = 0; h < septum->options.hyphae; h++)
+            if (septum->hyphae[h].from_store) return septum->name;
+    }
+    return NULL;
 }
 
 void persist_loads_tick(struct core_persist *persist)
 {
     core_persist_durable(persist);
     step_all(persist);
+    MYCO_METRIC_SET(persist->core->env->metrics, STORE_LOADS_FAILING, count_failing(persist));
 }
 
 void persist_loads_close(struct core_persist *persist)
 {
-    struct myco_list *item;
     myco_defer_cancel(&persist->loading);
-    while ((item = myco_list_pop(&persist->loads))) {
-        struct persist_load *load = MYCO_CONTAINER(item, struct persist_load, link);
-        myco_buf_free(&load->bytes);
-        myco_free(load);
-    }
-    myco_manifest_free(&persist->source);
+    while (!myco_list_empty(&persist->loads))
+        free_load(MYCO_CONTAINER(persist->loads.next, struct persist_load, link));
 }

@@ -106,7 +106,7 @@ static void send_vouch(struct core_persist *persist)
     uint64_t leader = leader_of(persist);
     struct myco_buf out = {0};
     persist->vouch_at_ms = myco_now_ms(persist->core->env);
-    if (!leader) return;
+    if (!leader || !core_store_usable(persist->core)) return;
     myco_buf_u8(&out, PERSIST_VOUCH);
     persist_vouch_write(&out, &persist->vouch);
     persist_send(persist, leader, &out);
@@ -130,6 +130,7 @@ static void uploaded(int status, const char *message, void *data)
     }
     MYCO_METRIC_ADD(core->env->metrics, STORE_PUTS, 1);
     persist_succeeded(persist);
+    core_store_wrote(core, false);
     persist->vouched = true;
     persist->vouched_since_ms = myco_now_ms(core->env);
     send_vouch(persist);
@@ -226,7 +227,8 @@ static void settle(struct core_persist *persist)
 static void upload_due(struct core_persist *persist)
 {
     if (persist->uploading || persist->vouch.count || !persist->known_epoch ||
-        myco_now_ms(persist->core->env) < persist->backoff_until_ms)
+        myco_now_ms(persist->core->env) < persist->backoff_until_ms ||
+        !core_store_usable(persist->core))
         return;
     if (!persist_gather_some(persist)) {
         persist_soon(persist);

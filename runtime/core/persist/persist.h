@@ -18,6 +18,7 @@
 
 #include "base/cron.h"
 #include "core/internal.h"
+#include "core/persist/store_check.h"
 #include "object/chain.h"
 
 /* ── persist.c ── */
@@ -152,8 +153,6 @@ struct core_persist {
     bool looking_for_orphans;
     bool looking_for_segments; /* of the deleted stream `looked_deleted` */
     uint64_t looked_deleted;
-    struct myco_manifest source; /* of the restore; epoch 0: not read yet */
-    bool source_read;
     /* flush */
     void (*flushed)(void *data);
     void *flushed_data;
@@ -196,6 +195,8 @@ void persist_measure(struct core_persist *persist); /* how far the store is behi
 /* persist/held.c */
 void persist_held_check(struct core_persist *persist); /* tells those whose time has come */
 void persist_held_close(struct core_persist *persist);
+/* Returns true, and the reason, if new data does not reach the backup. */
+bool persist_uploads_blocked(struct core_persist *persist, char *why, size_t size);
 
 /* persist/leader.c */
 void persist_leader_tick(struct core_persist *persist);
@@ -212,5 +213,9 @@ void persist_orphans_collect(struct core_persist *persist); /* as leader, after 
 /* persist/load.c */
 void persist_loads_tick(struct core_persist *persist);
 void persist_loads_close(struct core_persist *persist);
+/* The name of a septum with a shard that waits to be loaded on any node, or NULL. */
+const char *persist_loading_septum(const struct myco_core *core);
+/* Packs [{septum, hypha, error}] for the loads on this node whose last attempt failed. */
+void persist_pack_failing_loads(struct core_persist *persist, struct msgpack_packer *pack);
 
 #endif

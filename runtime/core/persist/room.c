@@ -7,6 +7,7 @@
 /* A new leader's manifest may hold less than the previous leader reported. */
 static void tick(struct myco_core *core)
 {
+    core_store_tick(core);
     uint64_t epoch = core->persist ? core->persist->known_epoch : 0;
     if (epoch == core->copies->upload_epoch) return;
     core->copies->upload_epoch = epoch;
@@ -38,10 +39,29 @@ static void policy_changed(
         core_persist_defined(core);
 }
 
-const struct core_room core_persist_room = {.open = core_persist_open,
+static void election_changed(struct myco_core *core, const struct myco_election_record *election)
+{
+    if (strcmp(election->name, "mycel") == 0) core_store_tick(core);
+}
+
+static void open_room(struct myco_core *core)
+{
+    core_persist_open(core);
+    core_store_open(core);
+}
+
+static void stop_room(struct myco_core *core)
+{
+    core_store_stop(core);
+    core_persist_close(core);
+}
+
+const struct core_room core_persist_room = {.open = open_room,
+    .election = election_changed,
     .tick = tick,
     .rests = rests,
     .septum = septum_changed,
     .policy = policy_changed,
     .guards = core_persist_defined,
-    .stop = core_persist_close};
+    .stop = stop_room,
+    .free = core_store_free};

@@ -246,7 +246,7 @@ void core_tier_run(struct core_part *part, const struct myco_septum_options *opt
         return;
     }
     bool full = options->memory_max && hot_bytes(part) > share(options);
-    if (!full || part->cooling || !core_persist_store(core) ||
+    if (!full || part->cooling || !core_store_usable(core) ||
         myco_now_ms(core->env) < part->cool_at_ms)
         return;
     cool(part, options);

@@ -1,0 +1,126 @@
+/* Applies the commands that bind a cluster to its object store and that restore one septum. */
+#include "consensus/state/internal.h"
+
+/* STORE: u8 action, u64 incarnation. */
+void myco_command_store(struct myco_buf *out, enum myco_store_action action, uint64_t incarnation)
+{
+    myco_buf_u8(out, (uint8_t)action);
+    myco_buf_u64(out, incarnation);
+}
+
+/* The cluster moves to the incarnation that it has claimed in the store. The manifest writer keeps
+ * its role in a new epoch, which outranks every chain of manifests in that store. */
+static int claim(struct myco__apply *apply, uint64_t incarnation)
+{
+    struct myco_state *state = apply->state;
+    if (incarnation <= state->incarnation)
+        return myco__refuse(apply, MYCO_ECONFLICT, "another claim of the store came first");
+    state->incarnation = incarnation;
+    state->store = (struct myco_store_record){.bound = incarnation, .claimed = incarnation};
+    const struct myco_election_record *found = myco_state_election(state, "mycel");
+    if (!found || !found->holder) return 0;
+    struct myco_election_record *election = myco__state_election_make(state, "mycel");
+    election->epoch = myco__state_next_epoch(state);
+    state->election_changes++;
+    if (state->events.on_election) state->events.on_election(election, state->events.data);
+    return 0;
+}
+
+int myco__apply_store(struct myco__apply *apply)
+{
+    struct myco_store_record *store = &apply->state->store;
+    uint8_t action = myco_read_u8(&apply->in);
+    uint64_t incarnation = myco_read_u64(&apply->in);
+    if (!myco_read_done(&apply->in) || action > MYCO_STORE_RELEASE)
+        return myco__refuse(apply, MYCO_EINVAL, "malformed");
+    if (action == MYCO_STORE_CLAIM) return claim(apply, incarnation);
+    if (action == MYCO_STORE_RELEASE) {
+        store->bound = 0;
+        store->released = true;
+    } else if (!store->bound && !store->released) {
+        store->bound = incarnation;
+    }
+    return 0;
+}
+
+static void write_source(struct myco_buf *out, const struct myco_septum_source *source)
+{
+    myco_buf_u64(out, source->septum);
+    myco_buf_u64(out, source->epoch);
+    myco_buf_u64(out, source->sequence);
+}
+
+static void read_source(struct myco_reader *in, struct myco_septum_source *source)
+{
+    source->septum = myco_read_u64(in);
+    source->epoch = myco_read_u64(in);
+    source->sequence = myco_read_u64(in);
+}
+
+/* SEPTUM_RESTORE: as SEPTUM_MAKE, then the source and u64 replaces. */
+void myco_command_septum_restore(struct myco_buf *out, const char *name,
+    const struct myco_septum_options *options, const struct myco_septum_source *source,
+    uint64_t replaces)
+{
+    myco_command_septum_make(out, name, options);
+    write_source(out, source);
+    myco_buf_u64(out, replaces);
+}
+
+int myco__apply_septum_restore(struct myco__apply *apply)
+{
+    struct myco_state *state = apply->state;
+    char name[MYCO_STATE_NAME_MAX + 1];
+    struct myco_septum_options options;
+    struct myco_septum_source source;
+    myco_read_str(&apply->in, name, sizeof name);
+    myco__state_read_options(&apply->in, &options);
+    myco__septum_extras_read(&apply->in, &options);
+    read_source(&apply->in, &source);
+    uint64_t replaces = myco_read_u64(&apply->in);
+    if (!myco_read_done(&apply->in) || !myco__state_name_ok(name))
+        return myco__refuse(apply, MYCO_EINVAL,
+            "the name of a septum is 1 to 63 printable characters without spaces or '/'");
+    struct myco_septum_record *old = myco_state_septum_named(state, name);
+    if ((old ? old->id : 0) != replaces)
+        return myco__refuse(
+            apply, MYCO_ECONFLICT, "a septum with this name was created or deleted meanwhile");
+    if (!old && state->septum_count >= MYCO_SEPTA_MAX)
+        return myco__refuse(apply, MYCO_ETOOBIG, "too many septa");
+    if (old) myco__state_septum_remove(state, old);
+    struct myco_septum_record *septum = myco__state_septum_add(state, name, &options);
+    septum->source = source;
+    for (uint32_t h = 0; h < options.hyphae; h++) septum->hyphae[h].from_store = true;
+    apply->result->value = septum->id;
+    if (state->events.on_septum) state->events.on_septum(septum, state->events.data);
+    return 0;
+}
+
+/* Snapshots: u64 bound, u64 claimed, u8 released, then the source of each septum in order. */
+void myco__backup_save(const struct myco_state *state, struct myco_buf *out)
+{
+    myco_buf_u64(out, state->store.bound);
+    myco_buf_u64(out, state->store.claimed);
+    myco_buf_u8(out, state->store.released);
+    for (uint32_t i = 0; i < state->septum_count; i++) write_source(out, &state->septa[i]->source);
+}
+
+void myco__backup_load(struct myco_state *state, struct myco_reader *in)
+{
+    state->store.bound = myco_read_u64(in);
+    state->store.claimed = myco_read_u64(in);
+    state->store.released = myco_read_u8(in);
+    for (uint32_t i = 0; i < state->septum_count; i++) read_source(in, &state->septa[i]->source);
+}
+
+struct myco_state *myco_state_from_definitions(struct myco_slice definitions)
+{
+    struct myco_state *state = myco_state_new(&(struct myco_state_events){0});
+    struct myco_buf command = {0};
+    struct myco_command_result result;
+    myco_command_begin(&command, MYCO_COMMAND_INIT, 0, 0, 0);
+    myco_command_init(&command, 1, "", 0, 1, 0, 0, definitions);
+    myco_state_apply(state, myco_buf_as_slice(&command), &result);
+    myco_buf_free(&command);
+    return state;
+}

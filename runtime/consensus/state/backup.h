@@ -1,0 +1,36 @@
+/* The part of the replicated state that concerns backups (feature store_identity). */
+#ifndef MYCO_CONSENSUS_STATE_BACKUP_H
+#define MYCO_CONSENSUS_STATE_BACKUP_H
+
+#include "base/buf.h"
+#include "consensus/state/septum.h"
+
+/* Which object store belongs to the cluster. See core/persist/store_check.h. */
+struct myco_store_record {
+    /* The cluster's store holds a marker of this incarnation or a later one. 0: no store is bound. */
+    uint64_t bound;
+    /* The incarnation of the last `pulse backup claim`, or 0. Older manifests are not continued. */
+    uint64_t claimed;
+    bool released; /* An operator has unbound the store, and only a claim binds one again. */
+};
+
+enum myco_store_action { MYCO_STORE_BIND, MYCO_STORE_CLAIM, MYCO_STORE_RELEASE };
+void myco_command_store(struct myco_buf *out, enum myco_store_action action, uint64_t incarnation);
+
+/* The backup from which a single septum is restored. */
+struct myco_septum_source {
+    uint64_t septum;          /* Its id in the manifest. 0: the septum has no such source. */
+    uint64_t epoch, sequence; /* Of the manifest. */
+};
+
+/* Creates a septum whose shards are loaded from `source`. `replaces` is the id of the septum that
+ * has this name now and is deleted, or 0. */
+void myco_command_septum_restore(struct myco_buf *out, const char *name,
+    const struct myco_septum_options *options, const struct myco_septum_source *source,
+    uint64_t replaces);
+
+struct myco_state;
+/* Returns a new state with the septa and policies of a manifest's definitions. The caller frees it. */
+struct myco_state *myco_state_from_definitions(struct myco_slice definitions);
+
+#endif

@@ -1,0 +1,18 @@
+/* Reads the manifests from which shards are loaded. */
+#ifndef MYCO_CORE_PERSIST_SOURCE_H
+#define MYCO_CORE_PERSIST_SOURCE_H
+
+#include "core/internal.h"
+#include "object/chain.h"
+
+/* Reads the manifest at this position, or the newest one if `epoch` is 0. The callback gets NULL if
+ * the store has no manifest, and ECANCELED when the node closes. The node must have a store. */
+void persist_source_read(
+    struct myco_core *core, uint64_t epoch, uint64_t sequence, myco_chain_cb cb, void *data);
+/* Whether this cluster wrote the manifest, or was formed from it. */
+bool persist_manifest_is_ours(const struct myco_core *core, const struct myco_manifest *manifest);
+/* Returns NULL if the manifest has no data of this shard. */
+const struct myco_manifest_hypha *persist_manifest_shard(
+    const struct myco_manifest *manifest, uint64_t septum, uint32_t hypha);
+
+#endif

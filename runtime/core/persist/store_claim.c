@@ -1,0 +1,115 @@
+/* An operator's commands that change which store belongs to the cluster.
+ *
+ * A claim reserves a new incarnation in this node's store, writes the marker, and logs both. The
+ * manifest writer then fences whoever wrote there before, and all data is uploaded again. If a claim
+ * fails half way, it can simply be repeated. */
+#include "base/err.h"
+#include "core/persist/persist.h"
+#include "core/persist/store_internal.h"
+
+struct store_claim {
+    struct core_store *store;
+    uint64_t incarnation;
+    unsigned timeout_ms;
+    myco_result_cb cb;
+    void *data;
+};
+
+static void reply(myco_result_cb cb, void *data, int status, const char *message)
+{
+    cb(&(struct myco_result){.status = status, .message = message}, data);
+}
+
+static void finish(struct store_claim *claim, int status, const char *message)
+{
+    struct myco_err err = {0};
+    if (status) myco_err(&err, status, "cannot claim the object store: %.200s", message);
+    claim->store->claiming = false;
+    reply(claim->cb, claim->data, status, err.message);
+    myco_free(claim);
+}
+
+static void on_logged(const struct myco_result *result, void *data)
+{
+    struct store_claim *claim = data;
+    if (result->status == 0) store_confirm(claim->store);
+    finish(claim, result->status, result->message);
+}
+
+static void on_marker(int status, const char *message, void *data)
+{
+    struct store_claim *claim = data;
+    struct myco_buf body = {0};
+    if (status) {
+        finish(claim, status, message);
+        return;
+    }
+    myco_command_store(&body, MYCO_STORE_CLAIM, claim->incarnation);
+    myco_core_submit(
+        claim->store->core, MYCO_COMMAND_STORE, &body, claim->timeout_ms, on_logged, claim);
+}
+
+static void on_claimed(int status, const char *message, struct myco_manifest *manifest, void *data)
+{
+    struct store_claim *claim = data;
+    struct myco_core *core = claim->store->core;
+    struct myco_buf bytes = {0};
+    char key[64];
+    if (status == MYCO_EWRONGCLUSTER) message = "it belongs to a cluster with another name";
+    if (status) {
+        finish(claim, status, message);
+    } else if (manifest->incarnation <= core->state->incarnation) {
+        /* An empty store starts counting at 1. */
+        myco_chain_claim(claim->store->chain, core->identity.cluster, on_claimed, claim);
+    } else {
+        claim->incarnation = manifest->incarnation;
+        myco_marker_key(key, claim->incarnation, core->state->cluster);
+        myco_marker_encode(false, &bytes);
+        myco_object_put_buf(core_persist_store(core), key, &bytes, 0, on_marker, claim);
+    }
+}
+
+static int check_claim(struct myco_core *core, struct myco_err *err)
+{
+    /* A claim starts an empty manifest, which would drop the backup of a shard that is loading. */
+    const char *loading = persist_loading_septum(core);
+    if (!core_persist_store(core))
+        return myco_err(err, MYCO_EINVAL, "this node has no object store: start it with --store");
+    if (!core->joined)
+        return myco_err(err, MYCO_EUNAVAILABLE, "this node has not joined a cluster yet");
+    if (!myco_state_feature(core->state, MYCO_FEATURE_STORE_IDENTITY))
+        return myco_err(err, MYCO_EVERSION, "a member runs an older version: see pulse features");
+    if (core->store_check->claiming)
+        return myco_err(err, MYCO_EBUSY, "another claim is in progress");
+    if (loading)
+        return myco_err(err, MYCO_EBUSY,
+            "septum %s is still being loaded from it: wait, or see pulse doctor", loading);
+    return 0;
+}
+
+void core_store_claim(struct myco_core *core, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    struct myco_err err = {0};
+    if (check_claim(core, &err)) {
+        myco_err_wrap(&err, "cannot claim the object store");
+        reply(cb, data, err.code, err.message);
+        return;
+    }
+    struct store_claim *claim = myco_alloc(sizeof *claim);
+    core->store_check->claiming = true;
+    *claim = (struct store_claim){
+        .store = core->store_check, .timeout_ms = timeout_ms, .cb = cb, .data = data};
+    myco_chain_claim(claim->store->chain, core->identity.cluster, on_claimed, claim);
+}
+
+void core_store_release(struct myco_core *core, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    struct myco_buf body = {0};
+    myco_command_store(&body, MYCO_STORE_RELEASE, 0);
+    myco_core_submit(core, MYCO_COMMAND_STORE, &body, timeout_ms, cb, data);
+}
+
+bool core_store_discards(const struct myco_core *core, const struct myco_manifest *manifest)
+{
+    return manifest->epoch < MYCO_EPOCH(core->state->store.claimed, 0);
+}

@@ -1,0 +1,67 @@
+/* An operator's calls that concern the object store: claiming it, releasing it, and restoring one
+ * septum from it. */
+#include <string.h>
+
+#include "base/mem.h"
+#include "core/persist/store_check.h"
+#include "node/call.h"
+
+struct request {
+    struct node_ask ask;
+    unsigned timeout_ms, flags;
+    char manifest[64], septum[MYCO_STATE_NAME_MAX + 1], name[MYCO_STATE_NAME_MAX + 1];
+};
+
+static struct request *new_request(void (*begin)(struct myco *, struct node_ask *),
+    unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    struct request *request = myco_alloc(sizeof *request);
+    *request = (struct request){{.begin = begin, .cb = cb, .data = data}, .timeout_ms = timeout_ms};
+    return request;
+}
+
+static void begin_claim(struct myco *node, struct node_ask *ask)
+{
+    const struct request *request = MYCO_CONTAINER(ask, struct request, ask);
+    core_store_claim(node->core, request->timeout_ms, ask->cb, ask->data);
+}
+
+int myco_store_claim_async(struct myco *node, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    return node_ask(node, &new_request(begin_claim, timeout_ms, cb, data)->ask);
+}
+
+static void begin_release(struct myco *node, struct node_ask *ask)
+{
+    const struct request *request = MYCO_CONTAINER(ask, struct request, ask);
+    core_store_release(node->core, request->timeout_ms, ask->cb, ask->data);
+}
+
+int myco_store_release_async(struct myco *node, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    return node_ask(node, &new_request(begin_release, timeout_ms, cb, data)->ask);
+}
+
+static void begin_restore(struct myco *node, struct node_ask *ask)
+{
+    const struct request *request = MYCO_CONTAINER(ask, struct request, ask);
+    core_restore_septum(node->core, request->manifest, request->septum, request->name,
+        request->flags & MYCO_RESTORE_REPLACE, request->timeout_ms, ask->cb, ask->data);
+}
+
+int myco_restore_septum_async(struct myco *node, const char *manifest, const char *septum,
+    const char *name, unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    if (!name) name = septum;
+    if (strlen(manifest) >= 64 || strlen(septum) > MYCO_STATE_NAME_MAX ||
+        strlen(name) > MYCO_STATE_NAME_MAX)
+        return node_refuse(MYCO_ETOOBIG,
+            "cannot restore a septum: a name or the manifest's key is longer than %d bytes",
+            MYCO_STATE_NAME_MAX);
+    struct request *request = new_request(begin_restore, timeout_ms, cb, data);
+    request->flags = flags;
+    strcpy(request->manifest, manifest);
+    strcpy(request->septum, septum);
+    strcpy(request->name, name);
+    return node_ask(node, &request->ask);
+}

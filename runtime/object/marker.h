@@ -1,0 +1,34 @@
+/* The marker: an object through which a running cluster identifies its store and shows that it is
+ * alive. Its key, `cluster/live-<incarnation>-<cluster id>`, names the writer, so one listing of
+ * MYCO_MARKER_PREFIX shows whose store this is. Reading the marker proves that the reader has the
+ * cluster's encryption key. The functions here only parse and format; they perform no I/O. */
+#ifndef MYCO_OBJECT_MARKER_H
+#define MYCO_OBJECT_MARKER_H
+
+#include "object/object.h"
+
+#define MYCO_MARKER_PREFIX "cluster/"
+
+struct myco_marker {
+    uint64_t incarnation; /* 0 if there is no such marker. */
+    uint64_t cluster, modified_ms;
+};
+
+/* A summary of a listing of MYCO_MARKER_PREFIX. */
+struct myco_markers {
+    struct myco_marker own;     /* The newest marker of the given cluster. */
+    struct myco_marker foreign; /* The newest marker of any other cluster. */
+    uint64_t claimed;           /* The highest claimed incarnation. */
+};
+
+void myco_marker_key(char key[64], uint64_t incarnation, uint64_t cluster);
+struct myco_markers myco_markers_summarize(
+    const struct myco_object_info *infos, size_t count, uint64_t cluster);
+
+/* `stopped` means that the cluster's last node has shut down gracefully. */
+void myco_marker_encode(bool stopped, struct myco_buf *out);
+/* Takes the outcome of a GET. Returns its status, or EDENIED if the object is encrypted with a key
+ * that the reader lacks, or ECORRUPT. `stopped` may be NULL. */
+int myco_marker_decode(int status, const struct myco_buf *bytes, bool *stopped);
+
+#endif

@@ -21,9 +21,7 @@ void door_tls_free(struct door_tls *tls)
 {
     if (!tls) return;
     SSL_CTX_free(tls->context);
-    myco_free(tls->certificate.file);
-    myco_free(tls->certificate.key);
-    myco_free(tls->certificate.clients);
+    http_certificate_free(&tls->certificate);
     myco_free(tls);
 }
 
@@ -42,7 +40,10 @@ struct door_tls *door_tls_new(
     bool right = tls->context && SSL_CTX_set_min_proto_version(tls->context, TLS1_2_VERSION) == 1;
     int rc = right ? http_certificate_load(&tls->certificate, tls->context, err)
                    : myco_err(err, MYCO_ENOMEM, "no memory for TLS");
-    if (rc == 0) return tls;
+    if (rc == 0) {
+        http_certificate_register(&tls->certificate);
+        return tls;
+    }
     door_tls_free(tls);
     return NULL;
 }

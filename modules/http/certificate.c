@@ -3,9 +3,11 @@
 
 #include <errno.h>
 #include <openssl/err.h>
+#include <openssl/rand.h>
 #include <sys/stat.h>
 
 #include "base/err.h"
+#include "base/mem.h"
 
 #define LOOK_S 60
 
@@ -36,11 +38,19 @@ static int load(const struct http_certificate *certificate, SSL_CTX *tls, struct
         return refuse(certificate->key, err);
     if (!certificate->clients) return 0;
     STACK_OF(X509_NAME) *names = SSL_load_client_CA_file(certificate->clients);
-    if (!names || SSL_CTX_load_verify_file(tls, certificate->clients) != 1) {
+    X509_STORE *trusted = X509_STORE_new(); /* a new one, so that a removed CA is forgotten */
+    if (!names || !trusted || X509_STORE_load_file(trusted, certificate->clients) != 1) {
+        X509_STORE_free(trusted);
         sk_X509_NAME_pop_free(names, X509_NAME_free);
         return refuse(certificate->clients, err);
     }
+    SSL_CTX_set_cert_store(tls, trusted);
     SSL_CTX_set_client_CA_list(tls, names);
+    /* A resumed session skips verification, so sessions from before this load must not match. */
+    unsigned char session_context[16];
+    if (RAND_bytes(session_context, sizeof session_context) != 1 ||
+        SSL_CTX_set_session_id_context(tls, session_context, sizeof session_context) != 1)
+        return refuse(certificate->clients, err);
     SSL_CTX_set_verify(tls, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
     return 0;
 }
@@ -50,12 +60,33 @@ static time_t newer(const struct http_certificate *certificate, struct myco_err 
 {
     time_t file = changed_at(certificate->file, err);
     time_t key = file ? changed_at(certificate->key, err) : 0;
-    return !key ? 0 : file > key ? file : key;
+    time_t clients = key && certificate->clients ? changed_at(certificate->clients, err) : key;
+    time_t pair = file > key ? file : key;
+    return !clients ? 0 : pair > clients ? pair : clients;
+}
+
+static struct myco_secure_files files_of(const struct http_certificate *certificate)
+{
+    return (struct myco_secure_files){certificate->clients, certificate->file, certificate->key};
+}
+
+void http_certificate_register(struct http_certificate *certificate)
+{
+    myco_tls_listener_add(&certificate->listener, files_of(certificate));
+}
+
+void http_certificate_free(struct http_certificate *certificate)
+{
+    myco_tls_listener_remove(&certificate->listener);
+    myco_free(certificate->file);
+    myco_free(certificate->key);
+    myco_free(certificate->clients);
 }
 
 int http_certificate_load(struct http_certificate *certificate, SSL_CTX *tls, struct myco_err *err)
 {
     certificate->looked = time(NULL);
+    certificate->generation = myco_tls_listeners_generation();
     certificate->changed = newer(certificate, err);
     if (!certificate->changed) return err->code;
     return load(certificate, tls, err);
@@ -65,15 +96,16 @@ int http_certificate_load(struct http_certificate *certificate, SSL_CTX *tls, st
 int http_certificate_renew(struct http_certificate *certificate, SSL_CTX *tls, struct myco_err *err)
 {
     time_t now = time(NULL);
-    if (now - certificate->looked < LOOK_S) return 0;
+    unsigned generation = myco_tls_listeners_generation();
+    bool reloads = generation != certificate->generation;
+    if (!reloads && now - certificate->looked < LOOK_S) return 0;
     certificate->looked = now;
+    certificate->generation = generation;
     time_t changed = newer(certificate, err);
     if (!changed) return err->code;
-    if (changed == certificate->changed) return 0;
-    SSL_CTX *trial = SSL_CTX_new(TLS_server_method());
-    int rc =
-        trial ? load(certificate, trial, err) : myco_err(err, MYCO_ENOMEM, "no memory for TLS");
-    SSL_CTX_free(trial);
+    if (!reloads && changed == certificate->changed) return 0;
+    struct myco_secure_files files = files_of(certificate);
+    int rc = myco_secure_check(&files, err);
     if (rc) return rc;
     certificate->changed = changed;
     return load(certificate, tls, err);

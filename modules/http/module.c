@@ -11,6 +11,7 @@
 #include "base/mem.h"
 #include "http/answer.h"
 #include "http/frames.h"
+#include "http/listeners.h"
 #include "http/server.h"
 
 #define DESK        "mycorrizal.http.desk"
@@ -427,6 +428,7 @@ int luaopen_http(lua_State *L)
         {NULL, NULL}};
     static const luaL_Reg functions[] = {
         {"open", open_desk}, {"hmac", hmac}, {"same", same}, {NULL, NULL}};
+    http_listeners_share(L);
     add_class(L, DESK, desk);
     add_class(L, EXCHANGE, exchange);
     luaL_newlib(L, functions);

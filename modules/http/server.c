@@ -36,9 +36,7 @@ void http_server_drop(struct http_server *server)
     pthread_mutex_destroy(&server->lock);
     pthread_cond_destroy(&server->deaf);
     myco_free(server->options);
-    myco_free(server->certificate.file);
-    myco_free(server->certificate.key);
-    myco_free(server->certificate.clients);
+    http_certificate_free(&server->certificate);
     myco_free(server);
 }
 

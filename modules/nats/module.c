@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "door/files.h"
+#include "http/listeners.h"
 #include "nats/nats.h"
 #include "stream/subjects.h"
 
@@ -497,6 +498,7 @@ int luaopen_nats(lua_State *L)
         {"__gc", forget_server}, {NULL, NULL}};
     static const luaL_Reg functions[] = {
         {"open", open_server}, {"is_subject", is_subject}, {"overlap", overlap}, {NULL, NULL}};
+    http_listeners_share(L);
     luaL_newmetatable(L, SERVER);
     luaL_setfuncs(L, methods, 0);
     lua_pushvalue(L, -1);

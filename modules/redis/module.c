@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "core/redis/glob.h"
+#include "http/listeners.h"
 #include "redis/server.h"
 
 #define SERVER        "mycorrizal.redis.server"
@@ -640,6 +641,7 @@ int luaopen_redis(lua_State *L)
         {"close", close_server}, {"__gc", forget_server}, {NULL, NULL}};
     static const luaL_Reg functions[] = {{"open", open_server}, {"names", push_names},
         {"keys", push_keys}, {"slot", push_slot}, {"fits", fits}, {NULL, NULL}};
+    http_listeners_share(L);
     luaL_newmetatable(L, SERVER);
     luaL_setfuncs(L, methods, 0);
     lua_pushvalue(L, -1);

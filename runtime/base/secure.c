@@ -12,6 +12,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/tls_listeners.h"
 
 #define PART 16384
 
@@ -86,6 +87,7 @@ static bool is_given(const char *path)
 static int load_own(SSL_CTX *context, const struct myco_secure_files *files, struct myco_err *err)
 {
     const char *key = is_given(files->key) ? files->key : files->certificate;
+    SSL_CTX_set_default_passwd_cb_userdata(context, (void *)(uintptr_t) ""); /* never prompt */
     if (SSL_CTX_use_certificate_chain_file(context, files->certificate) != 1)
         return refuse_file(files->certificate, err);
     if (SSL_CTX_use_PrivateKey_file(context, key, SSL_FILETYPE_PEM) != 1 ||
@@ -166,6 +168,80 @@ int myco_secure_accept(
     SSL_CTX *context = NULL;
     int rc = new_context(&context, true, files, err);
     if (!rc) rc = new_secure(context, out, err);
+    if (!rc) SSL_set_accept_state((*out)->ssl);
+    return rc;
+}
+
+/* ── Servers that outlive their files ── */
+
+static int new_valid_context(
+    SSL_CTX **context, const struct myco_secure_files *files, struct myco_err *err)
+{
+    int rc = new_context(context, true, files, err);
+    if (rc) return rc;
+    const X509 *certificate = SSL_CTX_get0_certificate(*context);
+    int when =
+        X509_cmp_timeframe(NULL, X509_get0_notBefore(certificate), X509_get0_notAfter(certificate));
+    if (when == 0) return 0;
+    SSL_CTX_free(*context);
+    *context = NULL;
+    return myco_err(err, MYCO_EINVAL, "%s: %s", files->certificate,
+        describe(when > 0 ? X509_V_ERR_CERT_HAS_EXPIRED : X509_V_ERR_CERT_NOT_YET_VALID));
+}
+
+int myco_secure_check(const struct myco_secure_files *files, struct myco_err *err)
+{
+    SSL_CTX *context = NULL;
+    int rc = new_valid_context(&context, files, err);
+    SSL_CTX_free(context);
+    return rc;
+}
+
+struct myco_secure_server {
+    SSL_CTX *context;
+    char *ca, *certificate, *key;
+    struct myco_tls_listener listener;
+};
+
+int myco_secure_server_new(
+    const struct myco_secure_files *files, struct myco_secure_server **out, struct myco_err *err)
+{
+    SSL_CTX *context = NULL;
+    if (!is_given(files->certificate)) return myco_err(err, MYCO_EINVAL, "a certificate is needed");
+    int rc = new_context(&context, true, files, err);
+    if (rc) return rc;
+    struct myco_secure_server *server = *out = myco_alloc(sizeof *server);
+    server->context = context;
+    server->ca = myco_strdup(files->ca ? files->ca : "");
+    server->certificate = myco_strdup(files->certificate);
+    server->key = myco_strdup(files->key ? files->key : "");
+    myco_tls_listener_add(&server->listener,
+        (struct myco_secure_files){server->ca, server->certificate, server->key});
+    return 0;
+}
+
+void myco_secure_server_free(struct myco_secure_server *server)
+{
+    if (!server) return;
+    myco_tls_listener_remove(&server->listener);
+    SSL_CTX_free(server->context);
+    myco_free(server->ca);
+    myco_free(server->certificate);
+    myco_free(server->key);
+    myco_free(server);
+}
+
+int myco_secure_server_accept(
+    struct myco_secure_server *server, struct myco_secure **out, struct myco_err *err)
+{
+    SSL_CTX *newer = NULL;
+    struct myco_err unusable = {0}; /* a reload reports it; the files may be half written now */
+    if (new_valid_context(&newer, &server->listener.files, &unusable) == 0) {
+        SSL_CTX_free(server->context);
+        server->context = newer;
+    }
+    SSL_CTX_up_ref(server->context); /* new_secure() takes a reference */
+    int rc = new_secure(server->context, out, err);
     if (!rc) SSL_set_accept_state((*out)->ssl);
     return rc;
 }

@@ -22,6 +22,18 @@ int myco_secure_connect(const char *host, const struct myco_secure_files *files,
 /* As a server, likewise. With a CA only those get in who show a certificate that it signed. */
 int myco_secure_accept(
     const struct myco_secure_files *files, struct myco_secure **secure, struct myco_err *err);
+/* Whether a server can switch to these files. Fails as above, or with EINVAL if the certificate has
+ * expired or is not valid yet. */
+int myco_secure_check(const struct myco_secure_files *files, struct myco_err *err);
+
+/* A server that uses the newest files that passed myco_secure_check(). *server is given. */
+struct myco_secure_server;
+int myco_secure_server_new(const struct myco_secure_files *files,
+    struct myco_secure_server **server, struct myco_err *err);
+void myco_secure_server_free(struct myco_secure_server *server); /* NULL is fine */
+int myco_secure_server_accept(
+    struct myco_secure_server *server, struct myco_secure **secure, struct myco_err *err);
+
 void myco_secure_free(struct myco_secure *secure); /* NULL is fine */
 
 struct myco_secure_state {

@@ -109,6 +109,32 @@ function M.accept(connection, files)
   return greet(connection, core.tls_open(nil, files.ca, files.certificate, files.key))
 end
 
+--- The certificate of a listener. It follows its files, and stays the same while they are unusable.
+---@class myco.io.secured.server
+---@field private handle userdata
+local Server <const> = {}
+Server.__index = Server
+
+--- Like M.accept(). Takes the connection.
+---@param connection myco.io.stream
+---@return myco.io.secured?
+---@return string? message
+---@return string? code
+function Server:accept(connection) return greet(connection, core.tls_accept(self.handle)) end
+
+function Server:close() core.tls_server_close(self.handle) end
+
+--- Loads the certificate of a listener. Until it is closed, a reload checks these files.
+---@param files myco.io.secured.files
+---@return myco.io.secured.server?
+---@return string? message
+---@return string? code
+function M.server(files)
+  local handle, message, code = core.tls_server(files.ca, files.certificate, files.key)
+  if not handle then return nil, message, code end
+  return setmetatable({ handle = handle }, Server)
+end
+
 --- Whether these files can be used: by a client of `host`, or by a server.
 ---@param files myco.io.secured.files
 ---@param host string?

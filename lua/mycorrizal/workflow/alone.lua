@@ -9,6 +9,7 @@ local loop <const> = require "mycorrizal.io.loop"
 local myco <const> = require "mycorrizal"
 local plans <const> = require "mycorrizal.workflow.plan"
 local progress <const> = require "mycorrizal.workflow.progress"
+local reload <const> = require "mycorrizal.workflow.reload"
 local runs <const> = require "mycorrizal.workflow.run"
 local stores <const> = require "mycorrizal.workflow.store"
 local task <const> = require "mycorrizal.task"
@@ -148,6 +149,7 @@ end
 ---@param options table as given
 ---@return integer status
 function M.run(file, options)
+  local _ <close> = setmetatable({}, { __close = reload.watch({ file, options.config }, complain) })
   local plan = plans.open(file, options.connections)
   if not plan then return WRONG end
   local folder = options.data or ("%s/%s.myco"):format(plan.definition.folder, plan.definition.name)

@@ -38,7 +38,7 @@ M.options = {
 ---@field address string as bound
 ---@field private options table
 ---@field private context table
----@field private files myco.io.secured.files? for TLS
+---@field private tls myco.io.secured.server?
 ---@field private attend fun(caller: myco.workflow.caller)
 ---@field private listener myco.listener
 ---@field private open table<myco.workflow.caller, true>
@@ -76,8 +76,8 @@ local function serve(self, caller)
     caller.connection:close()
     self.open[caller], self.count = nil, self.count - 1
   end })
-  if self.files then
-    local connection, message = task.deadline(GREETING, secured.accept, caller.connection, self.files)
+  if self.tls then
+    local connection, message = task.deadline(GREETING, self.tls.accept, self.tls, caller.connection)
     if not connection then return say(self, message, "%s: %s", caller.from, message) end
     caller.connection = connection
   end
@@ -116,7 +116,7 @@ local function place(context, path)
 end
 
 -- For TLS; false: without.
-local function find_files(options, context)
+local function open_tls(options, context)
   if not options.certificate then
     if not options.key and not options.clients then return false end
     return nil, "key and clients belong to a certificate, which is missing", "EINVAL"
@@ -125,9 +125,7 @@ local function find_files(options, context)
     certificate = place(context, options.certificate), key = place(context, options.key),
     ca = place(context, options.clients),
   }
-  local ok, message, code = secured.check(files)
-  if not ok then return nil, message, code end
-  return files
+  return secured.server(files)
 end
 
 --- Listens; attend(caller) runs in a task of its own for each who connects, and the connection is closed behind it.
@@ -138,14 +136,17 @@ end
 ---@return string? message
 ---@return string? code
 function M.listen(options, context, attend)
-  local files, message, code = find_files(options, context)
-  if files == nil then return nil, message, code end
+  local tls, message, code = open_tls(options, context)
+  if tls == nil then return nil, message, code end
   local self = setmetatable({
-    options = options, context = context, attend = attend, files = files or nil, open = {}, count = 0, said = {},
+    options = options, context = context, attend = attend, tls = tls or nil, open = {}, count = 0, said = {},
   }, Callers)
   self.listener, message, code = stream.listen(options.listen, function(connection) welcome(self, connection) end,
     { unread_max = UNREAD_MAX, alive = ALIVE, room = rooms.new(ALL_MAX) })
-  if not self.listener then return nil, message, code end
+  if not self.listener then
+    if tls then tls:close() end
+    return nil, message, code
+  end
   self.address = self.listener.address
   if options.idle > 0 then self.looking = task.start(look_for_quiet_ones, self) end
   return self
@@ -163,6 +164,7 @@ function Callers:close()
   task.deadline(FAREWELL, function()
     for _, each in ipairs(tasks) do each:join() end
   end)
+  if self.tls then self.tls:close() end
 end
 Callers.__close = Callers.close
 

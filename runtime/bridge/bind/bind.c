@@ -11,6 +11,7 @@
 #include "base/mem.h"
 #include "base/option.h"
 #include "base/text.h"
+#include "base/tls_listeners.h"
 
 #define NAMES_MAX 255
 
@@ -298,6 +299,8 @@ int myco__open_core(lua_State *L)
     luaL_setfuncs(L, myco__bind_follow, 0);
     luaL_setfuncs(L, myco__bind_discovery, 0);
     luaL_setfuncs(L, myco__bind_tls, 0);
+    lua_pushlightuserdata(L, myco_tls_listeners_shared());
+    lua_setfield(L, LUA_REGISTRYINDEX, MYCO_TLS_LISTENERS_KEY);
     luaL_setfuncs(L, myco__bind_runner, 0);
     luaL_setfuncs(L, myco__bind_library, 0);
     luaL_setfuncs(L, myco__bind_nats, 0);

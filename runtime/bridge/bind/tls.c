@@ -1,8 +1,9 @@
 /* TLS for connections that Lua has (base/secure.h). */
-#include "base/secure.h"
+#include "base/tls_listeners.h"
 #include "bridge/bind/bind.h"
 
-#define TLS "myco.tls"
+#define TLS_SERVER "mycorrizal.tls_server"
+#define TLS        "myco.tls"
 
 static int tls_gc(lua_State *L)
 {
@@ -18,23 +19,74 @@ static const char *file_at(lua_State *L, int index)
     return lua_isnoneornil(L, index) ? "" : myco__check_text(L, index);
 }
 
-/* tls_open(host or nil, ca, certificate, key): as a client of a host, or as a server */
-static int tls_open(lua_State *L)
+static struct myco_secure **push_tls(lua_State *L)
 {
-    lua_settop(L, 4);
-    const char *host = lua_isnil(L, 1) ? NULL : myco__check_text(L, 1);
-    struct myco_secure_files files = {file_at(L, 2), file_at(L, 3), file_at(L, 4)};
     struct myco_secure **tls = lua_newuserdatauv(L, sizeof(struct myco_secure *), 0);
-    struct myco_err err = {0};
     *tls = NULL;
     if (luaL_newmetatable(L, TLS)) {
         lua_pushcfunction(L, tls_gc);
         lua_setfield(L, -2, "__gc");
     }
     lua_setmetatable(L, -2);
+    return tls;
+}
+
+/* tls_open(host or nil, ca, certificate, key): as a client of a host, or as a server */
+static int tls_open(lua_State *L)
+{
+    lua_settop(L, 4);
+    const char *host = lua_isnil(L, 1) ? NULL : myco__check_text(L, 1);
+    struct myco_secure_files files = {file_at(L, 2), file_at(L, 3), file_at(L, 4)};
+    struct myco_secure **tls = push_tls(L);
+    struct myco_err err = {0};
     int rc =
         host ? myco_secure_connect(host, &files, tls, &err) : myco_secure_accept(&files, tls, &err);
     return rc == 0 ? 1 : myco__push_err(L, &err);
+}
+
+/* tls_server_close(server) */
+static int tls_server_close(lua_State *L)
+{
+    struct myco_secure_server **server = luaL_checkudata(L, 1, TLS_SERVER);
+    myco_secure_server_free(*server);
+    *server = NULL;
+    return 0;
+}
+
+/* tls_server(ca, certificate, key): the certificate of a listener, which reloads check */
+static int tls_server(lua_State *L)
+{
+    lua_settop(L, 3);
+    struct myco_secure_files files = {file_at(L, 1), file_at(L, 2), file_at(L, 3)};
+    struct myco_secure_server **server =
+        lua_newuserdatauv(L, sizeof(struct myco_secure_server *), 0);
+    struct myco_err err = {0};
+    *server = NULL;
+    if (luaL_newmetatable(L, TLS_SERVER)) {
+        lua_pushcfunction(L, tls_server_close);
+        lua_setfield(L, -2, "__gc");
+    }
+    lua_setmetatable(L, -2);
+    return myco_secure_server_new(&files, server, &err) == 0 ? 1 : myco__push_err(L, &err);
+}
+
+/* tls_accept(server): as tls_open() for a server */
+static int tls_accept(lua_State *L)
+{
+    struct myco_secure_server **server = luaL_checkudata(L, 1, TLS_SERVER);
+    struct myco_err err = {0};
+    luaL_argcheck(L, *server != NULL, 1, "it is closed");
+    return myco_secure_server_accept(*server, push_tls(L), &err) == 0 ? 1 : myco__push_err(L, &err);
+}
+
+/* tls_reload(): true once all listeners of the process will use their files; or nil, message, code */
+static int tls_reload(lua_State *L)
+{
+    struct myco_err err = {0};
+    if (myco_tls_listeners_check(&err)) return myco__push_err(L, &err);
+    myco_tls_listeners_reload();
+    lua_pushboolean(L, true);
+    return 1;
 }
 
 /* tls_step(tls, received, text): to send, what was said, whether it is ready, whether it ended; or nil, message, code,
@@ -66,4 +118,6 @@ static int tls_step(lua_State *L)
     return count;
 }
 
-const luaL_Reg myco__bind_tls[] = {{"tls_open", tls_open}, {"tls_step", tls_step}, {NULL, NULL}};
+const luaL_Reg myco__bind_tls[] = {{"tls_open", tls_open}, {"tls_step", tls_step},
+    {"tls_server", tls_server}, {"tls_server_close", tls_server_close}, {"tls_accept", tls_accept},
+    {"tls_reload", tls_reload}, {NULL, NULL}};

@@ -1,0 +1,17 @@
+/* For the luaopen function of a module that has TLS listeners. */
+#ifndef MYCO_HTTP_LISTENERS_H
+#define MYCO_HTTP_LISTENERS_H
+
+#include <lua.h>
+
+#include "base/tls_listeners.h"
+
+/* Makes the host's reloads cover the listeners of this module. */
+static inline void http_listeners_share(lua_State *L)
+{
+    lua_getfield(L, LUA_REGISTRYINDEX, MYCO_TLS_LISTENERS_KEY);
+    myco_tls_listeners_share(lua_touserdata(L, -1));
+    lua_pop(L, 1);
+}
+
+#endif

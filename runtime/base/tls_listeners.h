@@ -1,0 +1,30 @@
+/* The TLS listeners of this process other than the peer port: HTTP, Redis, NATS, syslog and so on.
+ * A reload first checks the files of all listeners, and only then tells them to load the files.
+ * Any thread may call these functions. */
+#ifndef MYCO_BASE_TLS_LISTENERS_H
+#define MYCO_BASE_TLS_LISTENERS_H
+
+#include "base/list.h"
+#include "base/secure.h"
+
+/* A C module is linked with its own copy of this code. The host stores its list in the Lua registry
+ * under this name, and the module passes it to myco_tls_listeners_share() when it is loaded. */
+#define MYCO_TLS_LISTENERS_KEY "mycorrizal.tls_listeners"
+void *myco_tls_listeners_shared(void);
+void myco_tls_listeners_share(void *shared); /* NULL: there is no host, and nothing changes */
+
+/* Zero-initialised. The file names are borrowed until the listener is removed. */
+struct myco_tls_listener {
+    struct myco_list link;
+    struct myco_secure_files files;
+};
+void myco_tls_listener_add(struct myco_tls_listener *listener, struct myco_secure_files files);
+void myco_tls_listener_remove(struct myco_tls_listener *listener); /* also if it was never added */
+
+/* Fails as myco_secure_check() does for the first listener whose files cannot be used. */
+int myco_tls_listeners_check(struct myco_err *err);
+/* Increments the generation. Each listener loads its files before it accepts another connection. */
+void myco_tls_listeners_reload(void);
+unsigned myco_tls_listeners_generation(void);
+
+#endif

@@ -18,6 +18,10 @@
 #define DEPTH_MAX  16
 #define SECRET_MAX (64 << 10)
 
+/* A running node reads its configuration again at SIGHUP, and must survive any mistake in it. */
+#define INSTRUCTIONS_MAX 50000000
+#define MEMORY_MAX       (64 << 20)
+
 struct reading {
     const char *file;
     myco_config_set_cb set;
@@ -322,18 +326,50 @@ static int work_read(lua_State *L)
     return 0;
 }
 
+static void stop_endless_program(lua_State *L, lua_Debug *position)
+{
+    lua_getinfo(L, "Sl", position);
+    luaL_error(L, "%s:%d: the configuration runs for more than %d instructions: check its loops",
+        position->short_src, position->currentline, INSTRUCTIONS_MAX);
+}
+
+struct memory_limit {
+    lua_Alloc allocate;
+    void *data;
+    int64_t used; /* since the limit was set */
+};
+
+static void *allocate_limited(void *data, void *block, size_t old_size, size_t size)
+{
+    struct memory_limit *limit = data;
+    if (size > MEMORY_MAX) return NULL;
+    int64_t used = limit->used + (int64_t)size - (block ? (int64_t)old_size : 0);
+    if (used > MEMORY_MAX) return NULL;
+    void *moved = limit->allocate(limit->data, block, old_size, size);
+    if (moved || size == 0) limit->used = used;
+    return moved;
+}
+
 int myco_bridge_config(const char *file, myco_config_set_cb set, void *data,
     struct myco_buf *declarations, struct myco_err *err)
 {
     struct reading reading = {file, set, data, declarations, err, 0};
     lua_State *L = luaL_newstate();
     if (!L) return myco_err(err, MYCO_ENOMEM, "no memory for Lua");
+    struct memory_limit limit = {0};
+    limit.allocate = lua_getallocf(L, &limit.data);
+    lua_setallocf(L, allocate_limited, &limit);
+    lua_sethook(L, stop_endless_program, LUA_MASKCOUNT, INSTRUCTIONS_MAX);
     lua_pushcfunction(L, work_read);
     lua_pushlightuserdata(L, &reading);
     locale_t hosts = myco_locale_plain();
     int status = lua_pcall(L, 1, 0, 0);
     uselocale(hosts);
-    if (status != LUA_OK) {
+    if (status == LUA_ERRMEM) {
+        reading.status = myco_err(err, MYCO_EINVAL,
+            "%s: the configuration needs more than %d MiB of memory: check its loops", file,
+            MEMORY_MAX >> 20);
+    } else if (status != LUA_OK) {
         const char *why = lua_type(L, -1) == LUA_TSTRING
                               ? lua_tostring(L, -1)
                               : "it raised something that is not a message";

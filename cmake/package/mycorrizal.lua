@@ -2,7 +2,8 @@
 -- environment.
 --
 --     mycorrizal check --config /etc/mycorrizal/mycorrizal.lua     says what is wrong with it
---     systemctl restart mycorrizal                                 makes it take effect
+--     systemctl reload mycorrizal                                  applies log, labels, tls_mode and certificates
+--     systemctl restart mycorrizal                                 applies all other options
 --
 -- A line that begins with "--" shows an option and its default; `mycorrizal run --help` has the same list.
 
@@ -26,6 +27,7 @@ return {
   -- ── Who gets in ── `mycorrizal init` makes a CA and keys, `mycorrizal token` lets one more node in
 
   -- tls = "…",              -- folder with ca.pem, node.pem, node.key; default: /var/lib/mycorrizal/NAME.tls, if there
+  -- tls_mode = "require",   -- "accept", then "prefer", while TLS is being enabled in a running cluster
   -- token = env "TOKEN",    -- to get a certificate from a node of `join`, when there is none
   -- key = "…",              -- file of keys that seal gossip; default: gossip.key beside the certificates
   -- insecure_network = false, -- true: listen without TLS where other machines can come, and let in whoever does

@@ -16,6 +16,7 @@ local M <const> = {}
 ---@field store string? object store, "file:DIR"
 ---@field labels table<string,string>|string?
 ---@field tls string? folder with ca.pem, node.pem, node.key
+---@field tls_mode "require"|"prefer"|"accept"? the last two also admit peers without TLS; default "require"
 ---@field insecure_network boolean? listen without TLS where other machines can come
 ---@field key string? file of keys that seal gossip, as `mycorrizal keygen` prints them
 ---@field store_key string? file of keys that seal objects in the store, or "env:NAME"
@@ -94,7 +95,7 @@ end
 
 local PLAIN <const> = {
   "name", "cluster", "listen", "advertise", "admin", "data", "store", "tls", "key", "store_key", "lua_path", "config",
-  "expect", "events_max", "log", "log_level",
+  "expect", "events_max", "log", "log_level", "tls_mode",
 }
 
 local KNOWN <const> = {

@@ -6,17 +6,20 @@
 #include <openssl/pem.h>
 #include <openssl/rand.h>
 #include <openssl/x509v3.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/text.h"
 
+#define DAY_S   UINT64_C(86400)
 #define EARLY_S (15 * 60) /* clocks of other machines may be behind */
 
 struct myco_ca {
-    X509 *certificate;
-    EVP_PKEY *key; /* NULL: it only checks */
+    STACK_OF(X509) * trusted;
+    X509 *certificate; /* one of `trusted` */
+    EVP_PKEY *key;     /* NULL: it only checks */
     uint8_t hash[MYCO_CA_HASH_SIZE];
 };
 
@@ -96,7 +99,7 @@ static bool add_name(X509 *certificate, const char *name)
     return ok;
 }
 
-static bool begin(X509 *certificate, const char *name, uint64_t now_s, unsigned days)
+static bool begin(X509 *certificate, const char *name, uint64_t now_s, uint64_t lifetime_s)
 {
     uint8_t serial[MYCO_CA_SERIAL_SIZE];
     if (RAND_bytes(serial, sizeof serial) != 1) return false;
@@ -108,7 +111,8 @@ static bool begin(X509 *certificate, const char *name, uint64_t now_s, unsigned 
     bool ok = number && BN_to_ASN1_INTEGER(number, X509_get_serialNumber(certificate)) &&
               X509_set_version(certificate, X509_VERSION_3) == 1 &&
               X509_time_adj_ex(X509_getm_notBefore(certificate), 0, -EARLY_S, &from) &&
-              X509_time_adj_ex(X509_getm_notAfter(certificate), (int)days, 0, &from) &&
+              X509_time_adj_ex(X509_getm_notAfter(certificate), (int)(lifetime_s / DAY_S),
+                  (long)(lifetime_s % DAY_S), &from) &&
               X509_NAME_add_entry_by_txt(
                   subject, "CN", MBSTRING_UTF8, (const uint8_t *)name, -1, -1, 0) == 1;
     BN_free(number);
@@ -129,34 +133,60 @@ int myco_ca_new(
     EVP_PKEY *key = read_key(key_text);
     if (!key) return fail(err, MYCO_ECORRUPT, "no private key");
     X509 *ca = X509_new();
-    bool ok = ca && begin(ca, "mycorrizal cluster CA", now_s, MYCO_CA_DAYS) &&
-              X509_set_issuer_name(ca, X509_get_subject_name(ca)) == 1 &&
-              X509_set_pubkey(ca, key) == 1 &&
-              add(ca, ca, NID_basic_constraints, "critical,CA:TRUE,pathlen:0") &&
-              add(ca, ca, NID_key_usage, "critical,keyCertSign,cRLSign,digitalSignature") &&
-              add(ca, ca, NID_subject_key_identifier, "hash") && X509_sign(ca, key, EVP_sha256());
+    /* Issuers are looked up by name, so the old and the new CA of a rotation need different names. */
+    uint32_t suffix = 0;
+    char name[48];
+    bool ok = RAND_bytes((uint8_t *)&suffix, sizeof suffix) == 1;
+    snprintf(name, sizeof name, "mycorrizal cluster CA %08x", suffix);
+    ok = ok && ca && begin(ca, name, now_s, MYCO_CA_DAYS * DAY_S) &&
+         X509_set_issuer_name(ca, X509_get_subject_name(ca)) == 1 &&
+         X509_set_pubkey(ca, key) == 1 &&
+         add(ca, ca, NID_basic_constraints, "critical,CA:TRUE,pathlen:0") &&
+         add(ca, ca, NID_key_usage, "critical,keyCertSign,cRLSign,digitalSignature") &&
+         add(ca, ca, NID_subject_key_identifier, "hash") && X509_sign(ca, key, EVP_sha256());
     EVP_PKEY_free(key);
     return give(ca, ok, out, err);
+}
+
+static X509 *read_certificate(struct myco_slice text)
+{
+    BIO *bio = reading(text);
+    X509 *certificate = bio ? PEM_read_bio_X509(bio, NULL, NULL, NULL) : NULL;
+    BIO_free(bio);
+    return certificate;
+}
+
+static STACK_OF(X509) * read_certificates(struct myco_slice text)
+{
+    STACK_OF(X509) *all = sk_X509_new_null();
+    BIO *bio = reading(text);
+    for (X509 *one; all && bio && (one = PEM_read_bio_X509(bio, NULL, NULL, NULL));)
+        if (sk_X509_push(all, one) <= 0) X509_free(one);
+    BIO_free(bio);
+    if (sk_X509_num(all) > 0) ERR_clear_error(); /* the end of the text is reported as an error */
+    return all;
 }
 
 int myco_ca_open(struct myco_slice certificate, struct myco_slice key, struct myco_ca **opened,
     struct myco_err *err)
 {
     struct myco_ca *ca = myco_alloc(sizeof *ca);
-    BIO *bio = reading(certificate);
     unsigned size = sizeof ca->hash;
     *opened = NULL;
-    *ca = (struct myco_ca){.certificate = bio ? PEM_read_bio_X509(bio, NULL, NULL, NULL) : NULL};
-    BIO_free(bio);
-    bool ok = ca->certificate && X509_digest(ca->certificate, EVP_sha256(), ca->hash, &size) == 1;
-    if (ok && key.size) {
-        ca->key = read_key(key);
-        ok = ca->key && X509_check_private_key(ca->certificate, ca->key) == 1;
+    *ca = (struct myco_ca){.trusted = read_certificates(certificate)};
+    if (key.size) ca->key = read_key(key);
+    for (int i = 0; i < sk_X509_num(ca->trusted) && !ca->certificate; i++) {
+        X509 *one = sk_X509_value(ca->trusted, i);
+        if (!key.size || (ca->key && X509_check_private_key(one, ca->key) == 1))
+            ca->certificate = one;
     }
-    if (!ok) {
+    if (!ca->certificate || X509_digest(ca->certificate, EVP_sha256(), ca->hash, &size) != 1) {
+        bool has_certificate = sk_X509_num(ca->trusted) > 0;
         myco_ca_close(ca);
-        return fail(err, MYCO_ECORRUPT, "no CA");
+        return fail(err, MYCO_ECORRUPT,
+            has_certificate ? "the CA key does not match a CA certificate" : "no CA");
     }
+    ERR_clear_error();
     *opened = ca;
     return 0;
 }
@@ -164,9 +194,59 @@ int myco_ca_open(struct myco_slice certificate, struct myco_slice key, struct my
 void myco_ca_close(struct myco_ca *ca)
 {
     if (!ca) return;
-    X509_free(ca->certificate);
+    sk_X509_pop_free(ca->trusted, X509_free);
     EVP_PKEY_free(ca->key);
     myco_free(ca);
+}
+
+unsigned myco_ca_count(const struct myco_ca *ca)
+{
+    return (unsigned)sk_X509_num(ca->trusted);
+}
+
+int myco_ca_write(const struct myco_ca *ca, struct myco_buf *out, struct myco_err *err)
+{
+    BIO *bio = BIO_new(BIO_s_mem());
+    return written(bio, bio && PEM_write_bio_X509(bio, ca->certificate) == 1, out, err);
+}
+
+static bool is_issued_by(const X509 *issuer, struct myco_slice text)
+{
+    X509 *certificate = read_certificate(text);
+    bool issued = certificate && X509_verify(certificate, X509_get0_pubkey(issuer)) == 1;
+    X509_free(certificate);
+    ERR_clear_error();
+    return issued;
+}
+
+bool myco_ca_issued(const struct myco_ca *ca, struct myco_slice certificate)
+{
+    return is_issued_by(ca->certificate, certificate);
+}
+
+bool myco_ca_trusts(const struct myco_ca *ca, struct myco_slice certificate)
+{
+    for (int i = 0; i < sk_X509_num(ca->trusted); i++)
+        if (is_issued_by(sk_X509_value(ca->trusted, i), certificate)) return true;
+    return false;
+}
+
+int myco_ca_node_name(struct myco_slice text, char name[MYCO_CA_NAME_MAX + 1], struct myco_err *err)
+{
+    X509 *certificate = read_certificate(text);
+    GENERAL_NAMES *names =
+        certificate ? X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL) : NULL;
+    int type = 0;
+    const ASN1_STRING *value = sk_GENERAL_NAME_num(names) == 1
+                                   ? GENERAL_NAME_get0_value(sk_GENERAL_NAME_value(names, 0), &type)
+                                   : NULL;
+    bool found = value && type == GEN_DNS && ASN1_STRING_length(value) <= MYCO_CA_NAME_MAX;
+    if (found)
+        snprintf(name, MYCO_CA_NAME_MAX + 1, "%.*s", ASN1_STRING_length(value),
+            (const char *)ASN1_STRING_get0_data(value));
+    GENERAL_NAMES_free(names);
+    X509_free(certificate);
+    return found ? 0 : fail(err, MYCO_ECORRUPT, "not a certificate with exactly one node name");
 }
 
 void myco_ca_hash(const struct myco_ca *ca, uint8_t hash[MYCO_CA_HASH_SIZE])
@@ -198,9 +278,15 @@ static int check_name(const char *name, struct myco_err *err)
         "a certificate's name has 1 to %d letters of ASCII, no spaces", MYCO_CA_NAME_MAX);
 }
 
-/* Of the request only its key is used: what it asks to be called does not matter. */
-int myco_ca_sign(const struct myco_ca *ca, struct myco_slice request_text, const char *name,
+int myco_ca_sign(const struct myco_ca *ca, struct myco_slice request, const char *name,
     uint64_t now_s, struct myco_buf *out, struct myco_err *err)
+{
+    return myco_ca_sign_for(ca, request, name, now_s, MYCO_CA_NODE_DAYS * DAY_S, out, err);
+}
+
+/* Of the request only its key is used: what it asks to be called does not matter. */
+int myco_ca_sign_for(const struct myco_ca *ca, struct myco_slice request_text, const char *name,
+    uint64_t now_s, uint64_t lifetime_s, struct myco_buf *out, struct myco_err *err)
 {
     if (!ca->key) return myco_err(err, MYCO_EDENIED, "the CA's key is not here");
     int rc = check_name(name, err);
@@ -215,7 +301,7 @@ int myco_ca_sign(const struct myco_ca *ca, struct myco_slice request_text, const
         return fail(err, MYCO_EPROTO, "no request for a certificate");
     }
     X509 *node = X509_new();
-    bool ok = node && begin(node, name, now_s, MYCO_CA_NODE_DAYS) &&
+    bool ok = node && begin(node, name, now_s, lifetime_s) &&
               X509_set_issuer_name(node, X509_get_subject_name(ca->certificate)) == 1 &&
               X509_set_pubkey(node, key) == 1 &&
               add(node, ca->certificate, NID_basic_constraints, "critical,CA:FALSE") &&
@@ -356,17 +442,24 @@ int myco_ticket_read(struct myco_slice text, struct myco_ticket *ticket, struct 
         "that is no token: one line beginning with %s, as `mycorrizal token` prints it", PREFIX);
 }
 
-static bool is_signed(
-    const struct myco_ca *ca, const uint8_t *bytes, size_t size, size_t signed_size)
+static bool is_signed_by(const X509 *issuer, const uint8_t *bytes, size_t size, size_t signed_size)
 {
     EVP_MD_CTX *context = EVP_MD_CTX_new();
-    EVP_PKEY *key = X509_get0_pubkey(ca->certificate);
+    EVP_PKEY *key = X509_get0_pubkey(issuer);
     bool ok =
         context && key && EVP_DigestVerifyInit(context, NULL, EVP_sha256(), NULL, key) == 1 &&
         EVP_DigestVerify(context, bytes + signed_size, size - signed_size, bytes, signed_size) == 1;
     EVP_MD_CTX_free(context);
     ERR_clear_error();
     return ok;
+}
+
+static bool is_signed(
+    const struct myco_ca *ca, const uint8_t *bytes, size_t size, size_t signed_size)
+{
+    for (int i = 0; i < sk_X509_num(ca->trusted); i++)
+        if (is_signed_by(sk_X509_value(ca->trusted, i), bytes, size, signed_size)) return true;
+    return false;
 }
 
 int myco_ticket_check(const struct myco_ca *ca, struct myco_slice text, enum myco_ticket_kind kind,

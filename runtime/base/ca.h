@@ -16,6 +16,7 @@
 #define MYCO_CA_DAYS        3650 /* of the CA itself */
 #define MYCO_CA_NODE_DAYS   825  /* of what it signs */
 #define MYCO_CA_LIST_DAYS   30   /* of a list of revoked certificates */
+#define MYCO_CA_USER_DAYS   365  /* of a user's token */
 #define MYCO_TICKET_MAX     320  /* as text, with its terminator */
 #define MYCO_CA_REQUEST_MAX 768  /* a request to sign, as PEM */
 
@@ -45,11 +46,23 @@ int myco_ca_new(
     struct myco_slice key, uint64_t now_s, struct myco_buf *certificate, struct myco_err *err);
 
 /* Gives a CA to sign with; without a key (size 0) it only checks. Both texts are borrowed.
+ * During a CA rotation `certificate` holds several certificates: the one that matches the key signs,
+ * and tickets of all of them are accepted.
  * ECORRUPT: they are none, or do not belong together. */
 int myco_ca_open(struct myco_slice certificate, struct myco_slice key, struct myco_ca **ca,
     struct myco_err *err);
 void myco_ca_close(struct myco_ca *ca); /* NULL: nothing */
 void myco_ca_hash(const struct myco_ca *ca, uint8_t hash[MYCO_CA_HASH_SIZE]);
+unsigned myco_ca_count(const struct myco_ca *ca); /* of trusted certificates */
+/* Appends the certificate that signs, as PEM. ENOMEM. */
+int myco_ca_write(const struct myco_ca *ca, struct myco_buf *certificate, struct myco_err *err);
+/* Whether the certificate (PEM) was signed by the key that signs for this CA. */
+bool myco_ca_issued(const struct myco_ca *ca, struct myco_slice certificate);
+/* Whether any of the trusted certificates signed it. */
+bool myco_ca_trusts(const struct myco_ca *ca, struct myco_slice certificate);
+/* The node name in a certificate (PEM). ECORRUPT: it does not have exactly one. */
+int myco_ca_node_name(
+    struct myco_slice certificate, char name[MYCO_CA_NAME_MAX + 1], struct myco_err *err);
 
 /* Asks for a certificate of this key. Who it is for says the one who signs. */
 int myco_ca_request(struct myco_slice key, struct myco_buf *request, struct myco_err *err);
@@ -57,6 +70,9 @@ int myco_ca_request(struct myco_slice key, struct myco_buf *request, struct myco
  * none, or not signed by its own key; EDENIED: this CA only checks. */
 int myco_ca_sign(const struct myco_ca *ca, struct myco_slice request, const char *name,
     uint64_t now_s, struct myco_buf *certificate, struct myco_err *err);
+/* The same with a lifetime other than MYCO_CA_NODE_DAYS. */
+int myco_ca_sign_for(const struct myco_ca *ca, struct myco_slice request, const char *name,
+    uint64_t now_s, uint64_t lifetime_s, struct myco_buf *certificate, struct myco_err *err);
 
 /* The same list of revoked certificates (PEM), good for another MYCO_CA_LIST_DAYS. EDENIED: this CA
  * only checks, or the list is not its own. */

@@ -12,7 +12,7 @@ static const char *const level_names[] = {"trace", "debug", "info", "warn", "err
 void myco_log_write(struct myco_log *log, int level, const char *subsystem, const char *message,
     const char *fields, ...)
 {
-    if (log == NULL || log->sink == NULL || level < log->level) return;
+    if (log == NULL || log->sink == NULL || level < myco_log_threshold(log)) return;
     char text[FIELDS_SIZE_MAX] = "";
     va_list args;
     va_start(args, fields);

@@ -23,11 +23,16 @@ typedef void (*myco_log_sink_cb)(
     int level, const char *subsystem, const char *message, const char *fields, void *data);
 
 struct myco_log {
-    int level; /* below it nothing is formatted */
+    int level; /* atomic, since a reload changes it; below it nothing is formatted */
     myco_log_sink_cb sink;
     void *data;
     char name[64]; /* of the node, for sinks that want it */
 };
+
+static inline int myco_log_threshold(const struct myco_log *log)
+{
+    return __atomic_load_n(&log->level, __ATOMIC_RELAXED);
+}
 
 /* `fields` may be NULL: none. */
 void myco_log_write(struct myco_log *log, int level, const char *subsystem, const char *message,
@@ -41,7 +46,7 @@ void myco_log_sink_json(
     int level, const char *subsystem, const char *message, const char *fields, void *data);
 
 #define MYCO_LOG_AT(log, at, ...)                                                                  \
-    ((log) && (at) >= (log)->level ? myco_log_write((log), (at), __VA_ARGS__) : (void)0)
+    ((log) && (at) >= myco_log_threshold(log) ? myco_log_write((log), (at), __VA_ARGS__) : (void)0)
 #define MYCO_TRACE(log, ...) MYCO_LOG_AT(log, MYCO_LOG_TRACE, __VA_ARGS__)
 #define MYCO_DEBUG(log, ...) MYCO_LOG_AT(log, MYCO_LOG_DEBUG, __VA_ARGS__)
 #define MYCO_INFO(log, ...)  MYCO_LOG_AT(log, MYCO_LOG_INFO, __VA_ARGS__)

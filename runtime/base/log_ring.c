@@ -60,7 +60,7 @@ void myco_log_ring_sink(
     pthread_mutex_unlock(&ring->mutex);
     myco_free(former);
     struct myco_log *next = ring->next;
-    if (next && next->sink && level >= next->level)
+    if (next && next->sink && level >= myco_log_threshold(next))
         next->sink(level, subsystem, message, fields, next->data);
 }
 

@@ -10,6 +10,24 @@
     X(PEERS_CONNECTED, "mycorrizal_peers_connected", GAUGE, "peer connections that are up")        \
     X(CERTIFICATE_EXPIRES, "mycorrizal_certificate_expires_seconds", GAUGE,                        \
         "when this node's certificate for peers ends, as Unix time; 0: no TLS")                    \
+    X(CA_EXPIRES, "mycorrizal_ca_expires_seconds", GAUGE,                                          \
+        "when the CA that signed this node's certificate expires, as Unix time; 0: no TLS")        \
+    X(ADMIN_TOKEN_EXPIRES, "mycorrizal_admin_token_expires_seconds", GAUGE,                        \
+        "when admin.token in the TLS directory expires, as Unix time; 0: there is none")           \
+    X(TLS_FILES_REJECTED, "mycorrizal_tls_files_rejected", GAUGE,                                  \
+        "1 if the files in the TLS directory were rejected and the previous ones are in use")      \
+    X(TLS_OPTIONAL, "mycorrizal_tls_optional", GAUGE,                                              \
+        "1 if this node has a certificate but still accepts peers without TLS")                    \
+    X(TLS_FAILURES, "mycorrizal_peer_tls_failures_total", COUNTER,                                 \
+        "TLS handshakes with peers that failed")                                                   \
+    X(KEY_FILE_STALE, "mycorrizal_gossip_key_file_stale", GAUGE,                                   \
+        "1 if the gossip key file could not be updated with the current keys")                     \
+    X(RELOADS, "mycorrizal_reloads_total", COUNTER,                                                \
+        "configuration reloads, including failed ones")                                            \
+    X(RELOAD_FAILED, "mycorrizal_reload_failed", GAUGE,                                            \
+        "1 if the last configuration reload failed")                                               \
+    X(RESTART_PENDING, "mycorrizal_restart_pending", GAUGE,                                        \
+        "1 if the last reload found changes that need a restart")                                  \
     X(CRL_EXPIRES, "mycorrizal_crl_expires_seconds", GAUGE,                                        \
         "when the list of revoked certificates is to be renewed, as Unix time; 0: there is none")  \
     X(TLS_KEYS, "mycorrizal_tls_keys_renewed_total", COUNTER,                                      \

@@ -24,7 +24,7 @@
 #define ENROL_MS  5000
 #define AGAIN_MS  100
 #define TOKEN_TTL "1h"
-#define USER_DAYS 365
+#define USER_DAYS MYCO_CA_USER_DAYS
 
 struct init_options {
     char *dir, *name, *user;
@@ -167,18 +167,6 @@ const struct myco_command myco_init_command = {.name = "init",
 
 /* ── token ──────────────────────────────────────────────────────────────────────────────────── */
 
-static int open_ca(const char *dir, struct myco_ca **ca, struct myco_err *err)
-{
-    struct myco_buf key = {0}, certificate = {0};
-    int rc = myco_secret_read(dir, "ca.key", &key, err);
-    if (rc == 0) rc = myco_secret_read(dir, "ca.pem", &certificate, err);
-    if (rc == 0)
-        rc = myco_ca_open(myco_buf_as_slice(&certificate), myco_buf_as_slice(&key), ca, err);
-    myco_secret_free(&key);
-    myco_buf_free(&certificate);
-    return rc;
-}
-
 static int make_token(const struct init_options *options, char *text, struct myco_err *err)
 {
     struct myco_ca *ca = NULL;
@@ -195,7 +183,8 @@ static int make_token(const struct init_options *options, char *text, struct myc
     glob_t found = {0};
     bool one = options->dir || (glob("*.tls/ca.key", 0, NULL, &found) == 0 && found.gl_pathc == 1);
     if (one && !options->dir) *strrchr(found.gl_pathv[0], '/') = '\0';
-    int rc = one ? open_ca(options->dir ? options->dir : found.gl_pathv[0], &ca, err)
+    int rc = one ? myco_secret_open_ca(
+                       options->dir ? options->dir : found.gl_pathv[0], "ca.key", &ca, err)
                  : myco_err(err, MYCO_EINVAL, "--dir: where is ca.key? `mycorrizal init` said it");
     globfree(&found);
     if (rc) return rc;
@@ -278,7 +267,7 @@ static bool is_early(int rc)
     return rc == MYCO_ENOTCONN || rc == MYCO_EUNAVAILABLE || rc == MYCO_EVERSION;
 }
 
-static int ask_until_said(const char *join, const char *token, const char *name,
+int myco_request_certificate(const char *join, const char *token, const char *name,
     struct myco_slice request, struct myco_enrolment *got, struct myco_err *err)
 {
     int rc = ask_all(join, token, name, request, got, err);
@@ -309,7 +298,7 @@ static int enrol(
     int rc = myco_ca_key_new(&key, err);
     if (rc == 0) rc = myco_ca_request(myco_buf_as_slice(&key), &request, err);
     if (rc == 0)
-        rc = ask_until_said(
+        rc = myco_request_certificate(
             options->node.join, options->token, name, myco_buf_as_slice(&request), &got, err);
     if (rc == 0) rc = keep(dir, &key, &got, err);
     myco_secret_free(&key);
@@ -320,19 +309,30 @@ static int enrol(
     return rc ? myco_err_wrap(err, "get a certificate") : 0;
 }
 
-int myco_init_tls(struct myco_run_options *options, struct myco_err *err)
+/* Returns the option `tls`, or else its default, which is stored in `dir`. */
+static const char *tls_folder_of(
+    const struct myco_run_options *options, char name[256], char dir[256 + 8])
 {
     struct init_options named = {.name = (char *)(uintptr_t)options->node.name};
+    name_of(&named, name, 256);
+    snprintf(dir, 256 + 8, "%s.tls", name);
+    return options->node.tls ? options->node.tls : dir;
+}
+
+void myco_find_tls(struct myco_run_options *options)
+{
     char name[256] = "", dir[256 + 8];
-    name_of(&named, name, sizeof name);
-    snprintf(dir, sizeof dir, "%s.tls", name);
-    const char *folder = options->node.tls ? options->node.tls : dir;
-    bool there = myco_secret_exists(folder, "node.pem");
-    if (!there && options->token && !options->control) {
-        int rc = enrol(options, folder, name, err);
-        if (rc) return rc;
-        there = true;
-    }
-    if (there && !options->node.tls) options->node.tls = myco_strdup(folder);
-    return 0;
+    const char *folder = tls_folder_of(options, name, dir);
+    if (!options->node.tls && myco_secret_exists(folder, "node.pem"))
+        options->node.tls = myco_strdup(folder);
+}
+
+int myco_init_tls(struct myco_run_options *options, struct myco_err *err)
+{
+    char name[256] = "", dir[256 + 8];
+    const char *folder = tls_folder_of(options, name, dir);
+    bool enrols = options->token && !options->control && !myco_secret_exists(folder, "node.pem");
+    int rc = enrols ? enrol(options, folder, name, err) : 0;
+    if (rc == 0) myco_find_tls(options);
+    return rc;
 }

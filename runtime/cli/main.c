@@ -4,11 +4,13 @@
 
 #include "bridge/bridge.h"
 #include "cli/backup.h"
+#include "cli/ca.h"
 #include "cli/complete.h"
 #include "cli/init.h"
 #include "cli/install.h"
 #include "cli/keygen.h"
 #include "cli/new.h"
+#include "cli/renew.h"
 #include "cli/run.h"
 #include "cli/workflow.h"
 #include "mycorrizal.h"
@@ -61,7 +63,9 @@ const struct myco_command *const myco_commands[] = {&myco_run_command, &myco_dae
     &myco_workflow_run_command, &myco_workflow_try_command, &myco_workflow_check_command,
     &myco_workflow_test_command, &myco_workflow_new_command, &myco_workflow_apply_command,
     &myco_workflow_list_command, &myco_workflow_export_command, &myco_new_connector_command,
-    &myco_init_command, &myco_token_command, &myco_keygen_command, &myco_lua_command, NULL};
+    &myco_init_command, &myco_token_command, &myco_renew_command, &myco_ca_prepare_command,
+    &myco_ca_switch_command, &myco_ca_finish_command, &myco_keygen_command, &myco_lua_command,
+    NULL};
 
 static int print_usage(FILE *file)
 {

@@ -101,6 +101,10 @@ const struct myco_option myco_run_options[] = {
         .doc =
             "ca.pem, node.pem and node.key, for TLS between peers, as `mycorrizal init` makes them",
         .shown = "NAME.tls when it is there, else no TLS"},
+    {"tls_mode", MYCO_OPTION_CHOICE_TEXT, NODE(tls_mode), .initial = "require",
+        .choices = "require,prefer,accept", .hint = "MODE",
+        .doc = "accept, then prefer, then require enables TLS in a running cluster; the first two "
+               "also admit peers without TLS"},
     {"token", MYCO_OPTION_TEXT, RUN(token), .secret = true, .check = check_plain, .hint = "TOKEN",
         .doc = "of `mycorrizal token`: to get a certificate from a node of --join, when there is "
                "none; with --control of `pulse daemon invite`"},

@@ -17,6 +17,7 @@ struct myco_run_options {
     char *control; /* URL of the control plane that this node is a daemon of; NULL: none */
     char *control_ca;
     int log_format;
+    uint64_t declared; /* hash of what the configuration declares, to detect changes at a reload */
     struct myco_option_set in_file, on_line; /* who set what, by place in the table */
 };
 

@@ -1,7 +1,7 @@
 /* A node as a program of its own: the model of how to embed one.
  *
  *     read options -> listen to signals -> myco_open -> wait until ready, say so on stdout
- *                  -> wait for SIGTERM or SIGINT -> myco_close
+ *                  -> reload at each SIGHUP, until SIGTERM or SIGINT -> myco_close
  *
  * Exit status: 0 after a signal, 1 when the node could not start, 2 for a wrong option or
  * configuration, 130 when a second signal came while the node was leaving. */
@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "base/hash.h"
 #include "base/json.h"
 #include "base/libraries.h"
 #include "base/log.h"
@@ -27,6 +28,7 @@
 #include "cli/init.h"
 #include "cli/notify.h"
 #include "cli/options.h"
+#include "cli/reload.h"
 #include "cli/told.h"
 #include "node/join.h"
 #include "node/node.h"
@@ -79,10 +81,17 @@ static void add_daemon(struct myco_buf *declarations, const struct myco_run_opti
     finish_adding(&all, declarations);
 }
 
-/* 0, how to exit, or what is wrong with the line. It is read twice: first for the name of the
- * configuration, then again to go before it. */
+/* What the program was started with, and the options that it runs with. */
+struct program {
+    int argc;
+    char **argv;
+    struct myco_run_options options;
+};
+
+/* The command line is read twice: first for the name of the configuration, then again to override
+ * it. *in_file: the error is in the configuration. */
 static int load(struct myco_run_options *options, struct myco_buf *declarations, int argc,
-    char **argv, struct myco_err *err)
+    char **argv, bool *in_file, struct myco_err *err)
 {
     int rc = myco_command_read(&myco_run_command, options, argc, argv, &options->on_line, err);
     if (rc < 0) return rc;
@@ -95,10 +104,10 @@ static int load(struct myco_run_options *options, struct myco_buf *declarations,
         if (rc == 0)
             rc = myco_command_read(&myco_run_command, options, argc, argv, &options->on_line, err);
         myco_free(file);
-        if (rc < 0) {
-            fprintf(stderr, "%s\n", err->message);
-            return MYCO_EXIT_USAGE;
-        }
+        *in_file = rc < 0;
+        if (rc < 0) return rc;
+        options->declared =
+            declarations->size ? myco_hash(declarations->data, declarations->size) : 0;
     }
     if (options->modules != NULL) add_modules(declarations, options->modules);
     if (options->scripts != NULL) add_modules(declarations, options->scripts);
@@ -107,14 +116,67 @@ static int load(struct myco_run_options *options, struct myco_buf *declarations,
         myco_buf_u8(declarations, '\0');
         options->node.config = (const char *)declarations->data;
     }
-    if (!declarations->failed) return 0;
-    fprintf(stderr, "mycorrizal: out of memory\n");
-    return MYCO_EXIT_FAILED;
+    return declarations->failed ? myco_err(err, MYCO_ENOMEM, "out of memory") : 0;
+}
+
+/* The checks of a node's start that do not need the node. */
+static int check_options_of_node(const struct myco_options *options, struct myco_err *err)
+{
+    int rc = options->store ? node_store_check(options->store, err) : 0;
+    return rc ? rc : myco_join_check_all(options->join, options->store, options->no_lua != 0, err);
+}
+
+static void reload(struct myco *node, struct program *program)
+{
+    struct myco_run_options fresh;
+    struct myco_buf declarations = {0};
+    struct myco_err err = {0};
+    bool in_file = false;
+    myco_run_options_init(&fresh);
+    int rc = load(&fresh, &declarations, program->argc, program->argv, &in_file, &err);
+    if (rc == 0) rc = check_options_of_node(&fresh.node, &err);
+    if (rc == 0) err = (struct myco_err){0};
+    myco_reload(node, &program->options, &fresh, &err);
+    fresh.node.config = NULL;
+    myco_options_release(myco_run_options, &fresh);
+    myco_buf_free(&declarations);
 }
 
 /* ── Signals ────────────────────────────────────────────────────────────────────────────────── */
 
 static int signals[2]; /* a pipe: readable once one came */
+
+static int hangups[2]; /* a pipe that never blocks: readable while a reload is due */
+
+static void on_hangup(int number)
+{
+    int before = errno;
+    (void)number;
+    ssize_t written = write(hangups[1], "", 1); /* if the pipe is full, a reload is due already */
+    (void)written;
+    errno = before;
+}
+
+/* A SIGHUP that arrives while the node starts is handled once the node is open. */
+static int listen_to_hangups(struct myco_err *err)
+{
+    struct sigaction action = {.sa_handler = on_hangup, .sa_flags = SA_RESTART};
+    if (pipe(hangups) < 0) return myco_err_sys(err, errno, "listen to signals");
+    for (int i = 0; i < 2; i++) {
+        fcntl(hangups[i], F_SETFD, FD_CLOEXEC);
+        fcntl(hangups[i], F_SETFL, O_NONBLOCK);
+    }
+    sigaction(SIGHUP, &action, NULL);
+    return 0;
+}
+
+static bool hangup_came(void)
+{
+    char bytes[256];
+    bool came = false;
+    while (read(hangups[0], bytes, sizeof bytes) > 0) came = true;
+    return came;
+}
 
 static void on_first_signal(int number)
 {
@@ -147,11 +209,12 @@ static int listen_to_signals(struct myco_err *err)
     return 0;
 }
 
-/* Waits at most so long; a signal that comes meanwhile may only be seen the next time. */
+/* Waits at most so long, or until SIGHUP; a signal that comes meanwhile may only be seen the next time. */
 static bool signal_came(int wait_ms)
 {
-    struct pollfd event = {.fd = signals[0], .events = POLLIN};
-    return poll(&event, 1, wait_ms) > 0;
+    struct pollfd events[] = {
+        {.fd = signals[0], .events = POLLIN}, {.fd = hangups[0], .events = POLLIN}};
+    return poll(events, 2, wait_ms) > 0 && events[0].revents != 0;
 }
 
 /* ── A node's life ──────────────────────────────────────────────────────────────────────────── */
@@ -179,18 +242,20 @@ static void say_ready(const struct myco *node, const char *cluster)
     myco_buf_free(&line);
 }
 
-static int live(struct myco *node, const char *cluster)
+static int live(struct myco *node, struct program *program)
 {
     struct myco_err err = {0};
     int result;
     myco_notify("STATUS=Waits until its cluster can serve");
     while ((result = myco_wait_ready(node, READY_SLICE_MS, &err)) == MYCO_ETIMEDOUT) {
         if (signal_came(0)) return MYCO_EXIT_OK;
+        if (hangup_came()) reload(node, program);
     }
     if (result < 0) return myco_complain(&err);
-    say_ready(node, cluster);
+    say_ready(node, program->options.node.cluster);
     myco_notify("READY=1\nSTATUS=Serves");
     while (!signal_came(LOOK_MS)) {
+        if (hangup_came()) reload(node, program);
         result = myco_wait_ready(node, 1, &err);
         if (result < 0 && result != MYCO_ETIMEDOUT) return myco_complain(&err); /* it failed */
         myco_libraries_settle();
@@ -198,8 +263,9 @@ static int live(struct myco *node, const char *cluster)
     return MYCO_EXIT_OK;
 }
 
-static int run(struct myco_run_options *options, struct myco_log *log)
+static int run(struct program *program, struct myco_log *log)
 {
+    struct myco_run_options *options = &program->options;
     log->level = options->node.log_level;
     if (options->node.name == NULL) gethostname(log->name, sizeof log->name - 1);
     if (options->node.name != NULL) myco_text_copy(log->name, sizeof log->name, options->node.name);
@@ -213,7 +279,7 @@ static int run(struct myco_run_options *options, struct myco_log *log)
     if (myco_init_tls(options, &err) < 0) return myco_complain(&err);
     if (node_open_alone(&node, &options->node, &err) < 0) return myco_complain(&err);
     int status = myco_told_expose(node, options, &err) ? myco_complain(&err) : MYCO_EXIT_OK;
-    if (status == MYCO_EXIT_OK) status = live(node, options->node.cluster);
+    if (status == MYCO_EXIT_OK) status = live(node, program);
     take_signals(on_second_signal); /* while the node leaves, it ends the process at once */
     myco_notify("STOPPING=1\nSTATUS=Leaves its cluster");
     myco_close(node);
@@ -222,16 +288,24 @@ static int run(struct myco_run_options *options, struct myco_log *log)
 
 static int load_and_run(int argc, char **argv, bool is_daemon, struct myco_err *err)
 {
-    struct myco_run_options options;
+    struct program program = {.argc = argc, .argv = argv};
+    struct myco_run_options *options = &program.options;
     struct myco_log log = {0};
     struct myco_buf declarations = {0};
-    myco_run_options_init(&options);
-    int status = load(&options, &declarations, argc, argv, err);
-    if (status == 0 && is_daemon && !options.control)
+    bool in_file = false;
+    if (listen_to_hangups(err) < 0) return myco_complain(err);
+    myco_run_options_init(options);
+    int status = load(options, &declarations, argc, argv, &in_file, err);
+    if (in_file) {
+        fprintf(stderr, "%s\n", err->message);
+        status = MYCO_EXIT_USAGE;
+    }
+    if (status == MYCO_ENOMEM) status = myco_complain(err);
+    if (status == 0 && is_daemon && !options->control)
         status = myco_err(err, MYCO_EINVAL, "--control is missing: https://HOST[:PORT]");
-    if (status == 0) status = run(&options, &log);
-    options.node.config = NULL;
-    myco_options_release(myco_run_options, &options);
+    if (status == 0) status = run(&program, &log);
+    options->node.config = NULL;
+    myco_options_release(myco_run_options, options);
     myco_buf_free(&declarations);
     return status;
 }
@@ -262,7 +336,7 @@ const struct myco_command myco_run_command = {.name = "run",
     .usage = "[OPTION…]",
     .summary = "run a node until SIGTERM or SIGINT",
     .doc = "Runs a node until SIGTERM or SIGINT. Prints one line of JSON on stdout once it is "
-           "ready.",
+           "ready. SIGHUP reloads the log level, the labels, the TLS mode and all certificates.",
     .options = myco_run_options,
     .run = run_command};
 

@@ -29,6 +29,7 @@
 #define MYCO_JOINS_MAX MYCO_SWIM_JOINS_MAX
 
 struct myco_core;
+struct myco_keys;
 struct core_reads;
 struct redis_engine_calls;
 
@@ -83,6 +84,11 @@ struct myco_core_events {
         uint64_t from, uint64_t request, const struct myco_result *result, void *data);
     void (*on_lost)(uint64_t peer, void *data);
     void (*on_buried)(void *data); /* septa may have been deleted; may be NULL */
+    /* This node may lack the current gossip keys, and the peer at `addr` may have them. Pass the
+     * reply to core_keys_learn(). May be NULL. */
+    void (*on_keys_wanted)(const struct myco_addr *addr, void *data);
+    /* These are the cluster's current gossip keys (lent). May be NULL. */
+    void (*on_keys)(const struct myco_keys *keys, void *data);
 };
 
 /* As it is; id 0: none yet. ECORRUPT. Blocking. */

@@ -109,6 +109,7 @@ static bool finish(struct myco_swim *swim, uint64_t key, struct myco_slice *byte
         return false;
     }
     if (!swim->keyring || !myco_keyring_count(swim->keyring)) return true;
+    if (!key && myco_keyring_mode(swim->keyring)->sends_plain) return true;
     const struct myco_member *self = &swim->self.pub;
     myco_buf_clear(&swim->sealed);
     if (myco_keyring_seal(swim->keyring, self->id, self->generation, key, *bytes, &swim->sealed))
@@ -117,14 +118,24 @@ static bool finish(struct myco_swim *swim, uint64_t key, struct myco_slice *byte
     return true;
 }
 
-void myco__send_back(struct myco_swim *swim, const struct myco__path *path)
+static void send_with(struct myco_swim *swim, const struct myco__path *path, uint64_t key)
 {
     struct myco_slice bytes;
-    if (!finish(swim, path->key, &bytes)) return;
+    if (!finish(swim, key, &bytes)) return;
     if (!path->mesh)
         (void)swim->env->ops->datagram_send(swim->env, &path->addr, bytes);
     else if (swim->events.mesh)
         (void)swim->events.mesh(path->mesh, bytes, swim->events.data);
+}
+
+/* A reply uses the key of its request. SWIM tolerates the duplicates that trying all keys causes. */
+void myco__send_back(struct myco_swim *swim, const struct myco__path *path)
+{
+    struct myco_keyring *ring = swim->keyring;
+    bool tries_all = !path->key && ring && myco_keyring_mode(ring)->tries_all && !swim->out.failed;
+    send_with(swim, path, path->key);
+    for (unsigned i = 1; tries_all && i < myco_keyring_count(ring); i++)
+        send_with(swim, path, myco_seal_fingerprint(myco_keyring_key(ring, i)));
 }
 
 void myco__send(struct myco_swim *swim, const struct myco_addr *to)

@@ -41,6 +41,7 @@ struct myco_keyring {
     struct myco_sealer *sealer; /* with the first key: libcrypto weighs 3 MB once it is used */
     struct ring_key keys[MYCO_KEYS_MAX];
     unsigned count;
+    struct myco_keyring_mode mode;
     uint64_t counter;
     struct myco_map senders; /* hash of id and generation → struct sender */
     struct myco_list heard;
@@ -98,6 +99,11 @@ unsigned myco_keyring_count(const struct myco_keyring *ring)
 const struct myco_seal_key *myco_keyring_key(const struct myco_keyring *ring, unsigned at)
 {
     return at < ring->count ? &ring->keys[at].key : NULL;
+}
+
+struct myco_keyring_mode *myco_keyring_mode(struct myco_keyring *ring)
+{
+    return &ring->mode;
 }
 
 static struct ring_key *find_key(struct myco_keyring *ring, uint64_t id)
@@ -295,7 +301,7 @@ struct myco_opening myco_keyring_open(struct myco_keyring *ring, struct myco_sli
     struct myco_opening opening = {.how = MYCO_OPENED_PLAIN, .plain = bytes};
     struct head head;
     if (!is_sealed(bytes)) {
-        if (ring->count) opening.how = MYCO_OPENED_UNSEALED;
+        if (ring->count && !ring->mode.accepts_plain) opening.how = MYCO_OPENED_UNSEALED;
         return opening;
     }
     opening.how = open_sealed(ring, bytes, &head);

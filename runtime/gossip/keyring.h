@@ -43,6 +43,14 @@ void myco_keyring_set(struct myco_keyring *ring, const struct myco_seal_key *key
 unsigned myco_keyring_count(const struct myco_keyring *ring);
 const struct myco_seal_key *myco_keyring_key(const struct myco_keyring *ring, unsigned at);
 
+/* Exceptions to "the first key encrypts, and plaintext is dropped". */
+struct myco_keyring_mode {
+    bool tries_all;     /* this node does not know which key its peers have: send with each one */
+    bool accepts_plain; /* while encryption is being enabled in a running cluster */
+    bool sends_plain;   /* in the first step of that */
+};
+struct myco_keyring_mode *myco_keyring_mode(struct myco_keyring *ring); /* lent; may be changed */
+
 /* Appends `plain`, sealed, to `out`. `key`: the id of the one to seal with; the first, when it is 0
  * or not in the ring. ENOMEM, ENOTFOUND (the ring is empty). */
 int myco_keyring_seal(struct myco_keyring *ring, uint64_t id, uint64_t generation, uint64_t key,

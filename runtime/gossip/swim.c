@@ -313,6 +313,10 @@ static void receive(struct myco_swim *swim, struct myco__path *from, struct myco
     struct myco_opening opening = {.how = MYCO_OPENED_PLAIN, .plain = bytes};
     if (swim->keyring) opening = myco_keyring_open(swim->keyring, bytes);
     from->key = opening.key;
+    bool encrypted = opening.how == MYCO_OPENED_FOREIGN;
+    if ((encrypted || opening.how == MYCO_OPENED_UNSEALED) && !from->mesh)
+        swim->rejection =
+            (struct myco_swim_rejection){from->addr, myco_now_ms(swim->env), encrypted};
     switch (opening.how) {
     case MYCO_OPENED:
     case MYCO_OPENED_PLAIN: receive_plain(swim, from, &opening); break;
@@ -326,6 +330,11 @@ static void receive(struct myco_swim *swim, struct myco__path *from, struct myco
         break;
     case MYCO_OPENED_REPLAYED: MYCO_METRIC_ADD(swim->env->metrics, GOSSIP_REPLAYED, 1); break;
     }
+}
+
+const struct myco_swim_rejection *myco_swim_rejection(const struct myco_swim *swim)
+{
+    return &swim->rejection;
 }
 
 void myco_swim_receive(

@@ -84,6 +84,14 @@ void myco_swim_receive_mesh(struct myco_swim *swim, uint64_t peer, struct myco_s
  * every 30 s after that unless a member is known to live there, so that two halves find each other
  * again. May be this node's own. */
 void myco_swim_join(struct myco_swim *swim, const struct myco_addr *addr);
+/* The last datagram that was dropped because its sender has no key in common with this node. */
+struct myco_swim_rejection {
+    struct myco_addr from;
+    uint64_t at_ms; /* as myco_now_ms() */
+    bool encrypted;
+};
+/* Lent. from.family is 0 if there was none. */
+const struct myco_swim_rejection *myco_swim_rejection(const struct myco_swim *swim);
 /* The same for all of these, at most MYCO_SWIM_JOINS_MAX, in place of every address that was to be
  * joined before. What is new among them is asked at once. */
 void myco_swim_set_joins(struct myco_swim *swim, const struct myco_addr *addrs, unsigned count);

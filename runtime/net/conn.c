@@ -22,8 +22,9 @@
 #include "net/net_private.h"
 #include "wire/feature.h"
 
-#define NOTSENT_LOWAT    (16 * 1024) /* bytes the kernel queues unsent before it is "full" */
-#define LINGER_TICKS_MAX 2
+#define NOTSENT_LOWAT        (16 * 1024) /* bytes the kernel queues unsent before it is "full" */
+#define LINGER_TICKS_MAX     2
+#define TLS_HANDSHAKE_RECORD 22
 
 /* ── Beginning ──────────────────────────────────────────────────────────────────────────────── */
 
@@ -91,21 +92,32 @@ static void on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buf);
 
 static bool start_tls(struct myco__conn *conn)
 {
-    if (conn->net->tls_context == NULL) return true;
     conn->tls =
         myco__tls_new(conn->net->tls_context, conn->dialled, conn->net->options.tls_records_max);
     return conn->tls != NULL && myco__tls_start(conn->tls) == 0;
+}
+
+static bool choose_tls(struct myco__conn *conn)
+{
+    enum myco_tls_mode mode = conn->net->options.tls_mode;
+    if (conn->net->tls_context == NULL) return true;
+    if (conn->dialled) return (mode == MYCO_TLS_ACCEPT && !conn->requests_keys) || start_tls(conn);
+    conn->undecided = mode != MYCO_TLS_REQUIRE;
+    return conn->undecided || start_tls(conn);
 }
 
 /* The one that dialled speaks first; the other answers once it knows who asks. */
 void myco__conn_start(struct myco__conn *conn)
 {
     set_socket_options(conn);
-    if (!start_tls(conn) || uv_read_start((uv_stream_t *)&conn->tcp, lend_buffer, on_read) != 0) {
+    if (!choose_tls(conn) || uv_read_start((uv_stream_t *)&conn->tcp, lend_buffer, on_read) != 0) {
         myco__conn_lost(conn, MYCO_DOWN_RESET);
         return;
     }
-    if (conn->dialled) myco__conn_hello(conn);
+    if (conn->requests_keys)
+        myco__keys_request(conn);
+    else if (conn->dialled)
+        myco__conn_hello(conn);
     myco__conn_dirty(conn);
 }
 
@@ -123,7 +135,7 @@ static void on_frame(struct myco__conn *conn, const struct myco_frame_message *m
         return;
     }
     if (message->lane == MYCO_FRAME_LANE_LINK) {
-        myco__conn_on_link_frame(conn, message);
+        if (!myco__keys_on_frame(conn, message)) myco__conn_on_link_frame(conn, message);
         return;
     }
     /* the reassembly refuses messages before the connection is up */
@@ -173,6 +185,16 @@ static void feed_tls(struct myco__conn *conn, struct myco_slice cipher)
     if (conn->state != MYCO__CONN_CLOSED) myco__conn_dirty(conn);
 }
 
+/* A plain connection begins with the low byte of the size of HELLO, which is between 46 and 255.
+ * So the first byte tells the two protocols apart. Returns false if the connection was lost. */
+static bool detect_tls(struct myco__conn *conn, uint8_t first_byte)
+{
+    conn->undecided = false;
+    if (first_byte != TLS_HANDSHAKE_RECORD || start_tls(conn)) return true;
+    myco__conn_lost(conn, MYCO_DOWN_RESET);
+    return false;
+}
+
 static void on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buf)
 {
     struct myco__conn *conn = stream->data;
@@ -191,6 +213,7 @@ static void on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buf)
         return;
     }
     struct myco_slice bytes = myco_bytes(buf->base, (size_t)size);
+    if (conn->undecided && !detect_tls(conn, (uint8_t)buf->base[0])) return;
     if (conn->tls != NULL)
         feed_tls(conn, bytes);
     else

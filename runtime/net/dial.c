@@ -134,18 +134,23 @@ static void on_connected(uv_connect_t *request, int status)
     myco__conn_start(conn);
 }
 
+void myco__conn_dial(struct myco__conn *conn)
+{
+    struct sockaddr_storage address = {0};
+    myco_addr_to_sockaddr(&conn->addr, &address);
+    conn->connect.data = conn;
+    int status =
+        uv_tcp_connect(&conn->connect, &conn->tcp, (struct sockaddr *)&address, on_connected);
+    if (status != 0) myco__conn_lost(conn, reason_of(status));
+}
+
 static void dial(struct myco_net *net, struct myco__peer *peer)
 {
     struct myco__conn *conn = myco__conn_new(net, true);
     conn->id = peer->id;
     conn->addr = peer->addr;
     peer->dial = conn;
-    struct sockaddr_storage address = {0};
-    myco_addr_to_sockaddr(&peer->addr, &address);
-    conn->connect.data = conn;
-    int status =
-        uv_tcp_connect(&conn->connect, &conn->tcp, (struct sockaddr *)&address, on_connected);
-    if (status != 0) myco__conn_lost(conn, reason_of(status));
+    myco__conn_dial(conn);
 }
 
 /* An incoming connection of this peer may wait for nothing but our link: then it need not be

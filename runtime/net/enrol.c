@@ -53,6 +53,18 @@ static int start_tls(struct talk *talk, struct myco_err *err)
     return myco_err(err, MYCO_EPROTO, "no node that speaks TLS answers there");
 }
 
+/* During a CA rotation the chain has two roots, and a new node must trust both. */
+static bool write_roots(BIO *bio, STACK_OF(X509) * chain, X509 *first)
+{
+    bool ok = PEM_write_bio_X509(bio, first) == 1;
+    for (int i = 1; ok && i < sk_X509_num(chain); i++) {
+        X509 *other = sk_X509_value(chain, i);
+        if (X509_cmp(other, first) != 0 && X509_self_signed(other, 1) == 1)
+            ok = PEM_write_bio_X509(bio, other) == 1;
+    }
+    return ok;
+}
+
 /* The CA, of which the token has the hash, is in the chain, and the node's certificate is by it. */
 static int find_ca(
     struct talk *talk, const struct myco_ticket *ticket, struct myco_buf *out, struct myco_err *err)
@@ -72,7 +84,7 @@ static int find_ca(
     char *text;
     bool ok = ca && store && check && bio && X509_STORE_add_cert(store, ca) == 1 &&
               X509_STORE_CTX_init(check, store, SSL_get0_peer_certificate(talk->ssl), NULL) == 1 &&
-              X509_verify_cert(check) == 1 && PEM_write_bio_X509(bio, ca) == 1;
+              X509_verify_cert(check) == 1 && write_roots(bio, chain, ca);
     if (ok) {
         long size = BIO_get_mem_data(bio, &text);
         myco_buf_bytes(out, text, (size_t)size);

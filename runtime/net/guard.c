@@ -28,7 +28,8 @@
 /* Of what the files are, not of what is in them: replaced or written to, it is another one. */
 static uint64_t stamp(const char *folder)
 {
-    static const char *const names[] = {"ca.pem", "node.pem", "node.key", "crl.pem"};
+    static const char *const names[] = {
+        "ca.pem", "node.pem", "node.key", "crl.pem", "ca.key", "admin.token"};
     uint64_t sum = 1;
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
         char path[PATH_MAX];
@@ -49,7 +50,8 @@ static void watch_list(struct myco_net *net)
     const struct myco_net_options *options = &net->options;
     uint64_t ends = myco__tls_list_expires_s(net->tls_context), now = (uint64_t)time(NULL);
     if (ends == 0 || ends > now + RENEW_S) return;
-    if (!net->list_tried && options->renew_list != NULL) {
+    if (!net->list_tried && options->renew_list != NULL &&
+        (net->signs || options->load_files == NULL)) {
         net->list_tried = true;
         if (options->renew_list(options->guard_data)) net->list_said = true;
     }
@@ -60,16 +62,49 @@ static void watch_list(struct myco_net *net)
         "folder=%s expired=%" PRIu64, net->tls_folder, ends);
 }
 
+static void report(struct myco_net *net)
+{
+    const struct myco_net_options *options = &net->options;
+    MYCO_METRIC_SET(options->metrics, TLS_FILES_REJECTED, net->tls_status.rejected.code != 0);
+    MYCO_METRIC_SET(options->metrics, TLS_OPTIONAL, options->tls_mode != MYCO_TLS_REQUIRE);
+    if (options->on_watch != NULL) options->on_watch(&net->tls_status, options->guard_data);
+}
+
+/* A certificate that peers would reject never replaces one that is in use. At startup there is no
+ * other, and the node runs so that it can report the problem and load a renewed certificate. */
+static int check_context(
+    struct myco_net *net, void *context, struct myco_net_tls_status *status, struct myco_err *err)
+{
+    const struct myco_net_options *options = &net->options;
+    int rc = myco__tls_examine(context, net->name, status, err);
+    if (rc != 0 && net->tls_context != NULL) return myco_err_wrap(err, "%s", net->tls_folder);
+    if (rc != 0)
+        MYCO_ERROR(options->log, "net", "peers may reject this node's certificate",
+            "directory=%s error=\"%s\"", net->tls_folder, err->message);
+    bool signs = options->on_enrol != NULL;
+    rc = options->load_files != NULL ? options->load_files(&signs, err, options->guard_data) : 0;
+    if (rc == 0 && signs) rc = myco__tls_admit_guests(context, err);
+    if (rc == 0) net->signs = signs;
+    return rc;
+}
+
 static int use(struct myco_net *net, struct myco_err *err)
 {
-    void *context = myco__tls_context_new(net->tls_folder, net->options.on_enrol != NULL, err);
-    if (context == NULL) return err->code;
+    struct myco_net_tls_status status = {.failure = net->tls_status.failure};
+    void *context = myco__tls_context_new(net->tls_folder, false, err);
+    if (context == NULL || check_context(net, context, &status, err) != 0) {
+        myco__tls_context_free(context);
+        return err->code;
+    }
     myco__tls_context_free(net->tls_context); /* its connections have a share of it */
     net->tls_context = context;
-    MYCO_METRIC_SET(net->options.metrics, CERTIFICATE_EXPIRES, myco__tls_expires_s(context));
+    net->tls_status = status;
+    MYCO_METRIC_SET(net->options.metrics, CERTIFICATE_EXPIRES, status.expires_s);
+    MYCO_METRIC_SET(net->options.metrics, CA_EXPIRES, status.ca_expires_s);
     MYCO_METRIC_SET(net->options.metrics, CRL_EXPIRES, myco__tls_list_expires_s(context));
     net->list_said = net->list_tried = false;
     watch_list(net);
+    report(net);
     return 0;
 }
 
@@ -103,6 +138,41 @@ void myco_net_judge_again(struct myco_net *net)
     }
 }
 
+const struct myco_net_tls_status *myco_net_tls_status(const struct myco_net *net)
+{
+    return &net->tls_status;
+}
+
+int myco_net_reload(struct myco_net *net, struct myco_err *err)
+{
+    uint64_t before = net->tls_stamp, now = stamp(net->tls_folder);
+    bool was_rejected = net->tls_status.rejected.code != 0;
+    /* Unchanged files are not checked again: an expired certificate must not block other changes. */
+    if (now == before && !was_rejected) return 0;
+    net->tls_stamp = net->tls_tried = now;
+    if (use(net, err) != 0) {
+        net->tls_status.rejected = *err;
+        report(net);
+        return err->code;
+    }
+    MYCO_INFO(net->options.log, "net", "new certificates are in force",
+        "folder=%s expires=%" PRIu64, net->tls_folder, net->tls_status.expires_s);
+    myco_net_judge_again(net);
+    return 0;
+}
+
+void myco_net_set_tls_mode(struct myco_net *net, enum myco_tls_mode mode)
+{
+    net->options.tls_mode = mode;
+    report(net);
+    if (mode != MYCO_TLS_REQUIRE) return;
+    MYCO_LIST_EACH (link, &net->conns) {
+        struct myco__conn *conn = MYCO_CONTAINER(link, struct myco__conn, link);
+        if (conn->tls == NULL && conn->state != MYCO__CONN_DIALLING && !myco__conn_over(conn))
+            myco__conn_lost(conn, MYCO_DOWN_RESET);
+    }
+}
+
 /* Files are written one after the other: taken once they are the same at two looks. */
 void myco__certificates_tick(struct myco_net *net)
 {
@@ -110,20 +180,15 @@ void myco__certificates_tick(struct myco_net *net)
     if (net->tls_context == NULL || net->closing || now_ms < net->tls_due_ms) return;
     net->tls_due_ms = now_ms + net->options.tls_watch_ms;
     watch_list(net);
+    report(net);
     uint64_t now = stamp(net->tls_folder);
     bool still = now == net->tls_tried;
     net->tls_tried = now;
     if (!still || now == net->tls_stamp) return;
     struct myco_err err = {0};
-    net->tls_stamp = now;
-    if (use(net, &err) != 0) {
+    if (myco_net_reload(net, &err) != 0)
         MYCO_ERROR(net->options.log, "net", "new certificates are no good: the former ones stay",
             "folder=%s detail=\"%s\"", net->tls_folder, err.message);
-        return;
-    }
-    MYCO_INFO(net->options.log, "net", "new certificates are in force",
-        "folder=%s expires=%" PRIu64, net->tls_folder, myco__tls_expires_s(net->tls_context));
-    myco_net_judge_again(net);
 }
 
 /* ── Guests ─────────────────────────────────────────────────────────────────────────────────── */
@@ -138,7 +203,7 @@ void myco__conn_on_guest_frame(struct myco__conn *conn, const struct myco_frame_
     struct myco_net *net = conn->net;
     struct myco_enrol wish;
     if (message->lane != MYCO_FRAME_LANE_LINK || message->type != MYCO_LINK_ENROL ||
-        conn->state != MYCO__CONN_GREETING || net->options.on_enrol == NULL ||
+        conn->state != MYCO__CONN_GREETING || !net->signs ||
         myco_link_get_enrol(&wish, message->payload) != 0) {
         myco__conn_refuse(conn, MYCO_NET_REFUSED_TLS, "it has no certificate");
         return;

@@ -14,6 +14,30 @@ struct myco_net;
 struct myco_enrol;
 struct myco_enrolled;
 struct myco_lines;
+struct myco_link_keys;
+
+/* The two other modes are steps on the way from plain TCP to MYCO_TLS_REQUIRE. */
+enum myco_tls_mode {
+    MYCO_TLS_REQUIRE, /* every connection uses TLS */
+    MYCO_TLS_PREFER,  /* dials with TLS, accepts both */
+    MYCO_TLS_ACCEPT,  /* dials without TLS, accepts both */
+};
+
+#define MYCO_NET_CAS_MAX 8
+
+/* Times are Unix times. A CA's id is the first 8 bytes of its SHA-256 fingerprint. */
+struct myco_net_tls_status {
+    uint64_t expires_s, ca_expires_s;
+    uint64_t issuer; /* the CA that signed this node's certificate; 0: it is not in ca.pem */
+    uint64_t trusted[MYCO_NET_CAS_MAX];
+    unsigned trusted_count;
+    struct myco_err rejected; /* why the files on disk are not in use; code 0: they are */
+    struct {                  /* the last handshake that failed with a peer that was dialled */
+        struct myco_addr addr;
+        uint64_t at_ms; /* as uv_now(); 0: none failed */
+        char reason[160];
+    } failure;
+};
 
 /* Zero-initialised but for loop, listen, id, name and metrics. All strings are borrowed for the
  * call. */
@@ -38,7 +62,16 @@ struct myco_net_options {
     bool (*trusts)(const char *name, uint64_t signed_s, void *data);
     /* crl.pem ends soon, or has ended. True: there is a new one. NULL: it can't be renewed here. */
     bool (*renew_list)(void *data);
-    void *guard_data;                      /* for all three */
+    /* The TLS directory is being loaded, and its certificates are valid. An error rejects all files.
+     * Clear *signs if this node cannot serve guests. May be NULL. */
+    int (*load_files)(bool *signs, struct myco_err *err, void *data);
+    /* Called after the files were loaded, and every tls_watch_ms. May be NULL. */
+    void (*on_watch)(const struct myco_net_tls_status *status, void *data);
+    /* Fills in the reply for an authenticated peer; reply->keys may point into `text`. */
+    void (*give_keys)(struct myco_link_keys *reply, struct myco_buf *text, void *data);
+    void (*on_keys)(const struct myco_link_keys *reply, void *data); /* myco_net_request_keys() */
+    void *guard_data;                                                /* for all of these */
+    enum myco_tls_mode tls_mode;
     size_t lane_size_max[MYCO_LANE_COUNT]; /* queued for one peer; 0: 16 MiB, 64 MiB, 64 MiB */
     unsigned ping_ms;                      /* sent after such a silence; 0: 500 */
     unsigned pings_max;    /* a second, to all peers; 0: 60. With many they are rarer, and say so */
@@ -69,6 +102,17 @@ int myco_net_open(const struct myco_net_options *options,
 struct myco_transport *myco_net_transport(struct myco_net *net); /* lives until close */
 
 void myco_net_judge_again(struct myco_net *net); /* ends links that `trusts` has no trust in now */
+
+/* The next three are for a net with TLS. */
+const struct myco_net_tls_status *myco_net_tls_status(const struct myco_net *net);
+/* Loads the TLS directory now. After an error the previous files stay in use. */
+int myco_net_reload(struct myco_net *net, struct myco_err *err);
+/* MYCO_TLS_REQUIRE also closes the connections without TLS; their peers are dialled again. */
+void myco_net_set_tls_mode(struct myco_net *net, enum myco_tls_mode mode);
+
+/* Requests the gossip keys from the node at `addr`. on_keys is called only if an authenticated node
+ * of this cluster replies. Does nothing unless this net dials with TLS. */
+void myco_net_request_keys(struct myco_net *net, const struct myco_addr *addr);
 
 /* The answer to a guest, who may have gone. */
 void myco_net_enrolled(struct myco_net *net, uint64_t guest, const struct myco_enrolled *answer);

@@ -56,7 +56,9 @@ struct myco__conn {
     struct myco_list link;  /* in net->conns */
     struct myco_list dirty; /* in net->dirty, when there is something to send */
     enum myco__conn_state state;
-    bool dialled; /* by us */
+    bool dialled;       /* by us */
+    bool requests_keys; /* dialled only for KEYS_REQUEST; never becomes a link */
+    bool undecided;     /* incoming, and its first bytes will show whether it uses TLS */
     struct myco_addr addr;
     struct myco_addr listen;                /* where it says that it can be dialled */
     uint64_t id;                            /* dialled: whom we want; incoming: 0 until HELLO */
@@ -110,6 +112,8 @@ struct myco_net {
     char name[MYCO_HELLO_NAME_MAX + 1];
     void *tls_context; /* NULL: plain TCP */
     char *tls_folder;
+    struct myco_net_tls_status tls_status;
+    bool signs;                    /* guests are served */
     uint64_t tls_stamp, tls_tried; /* of the files in force; of those that were looked at last */
     uint64_t tls_due_ms;           /* the next look */
     bool list_tried, list_said;    /* to renew crl.pem; that it is old */
@@ -132,6 +136,7 @@ int myco__listen(struct myco_net *net, struct myco_addr *bound, struct myco_err 
 void myco__dial_soon(struct myco_net *net, struct myco__peer *peer);  /* at once, from the loop */
 void myco__dial_again(struct myco_net *net, struct myco__peer *peer); /* after the back-off */
 void myco__on_dial_timer(uv_timer_t *timer);
+void myco__conn_dial(struct myco__conn *conn); /* connects to conn->addr, then starts it */
 
 /* conn.c: a connection's life: reading, timing, ending. */
 struct myco__conn *myco__conn_new(struct myco_net *net, bool dialled);
@@ -199,11 +204,20 @@ bool myco__conn_is_trusted(const struct myco__conn *conn, const char *name);
 bool myco__conn_is_guest(const struct myco__conn *conn); /* it has shown no certificate */
 void myco__conn_on_guest_frame(struct myco__conn *conn, const struct myco_frame_message *message);
 
+/* key_exchange.c: gossip keys for peers that have a certificate. */
+void myco__keys_request(struct myco__conn *conn);
+/* Returns false if the frame is not part of such an exchange. */
+bool myco__keys_on_frame(struct myco__conn *conn, const struct myco_frame_message *message);
+
 /* tls.c: OpenSSL between the socket and the frames. */
 /* NULL: err says why. guests: who has no certificate gets through the handshake, too. */
 void *myco__tls_context_new(const char *folder, bool guests, struct myco_err *err);
 void myco__tls_context_free(void *context);
-uint64_t myco__tls_expires_s(void *context); /* our certificate's end, as Unix time; 0: not known */
+int myco__tls_admit_guests(void *context, struct myco_err *err); /* as `guests` above */
+/* Fills in the expiry times and the CAs. Returns EDENIED if peers that have the same ca.pem would
+ * reject this certificate from the node `name`; crl.pem is not consulted. */
+int myco__tls_examine(
+    void *context, const char *name, struct myco_net_tls_status *status, struct myco_err *err);
 uint64_t myco__tls_list_expires_s(
     void *context); /* when crl.pem is to be renewed; 0: none is there */
 /* records_max: encrypted by one key; 0: 4 million */

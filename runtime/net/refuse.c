@@ -1,5 +1,6 @@
 /* Refusing a connection: one line for people, one count for metrics, one word for the other
  * side. */
+#include "base/text.h"
 #include "net/net_private.h"
 
 #define WARN_EVERY_MS 1000 /* for each kind of refusal of incoming connections */
@@ -65,6 +66,16 @@ static void count(struct myco_net *net, enum myco_net_refusal why)
     if (why == MYCO_NET_REFUSED_CROWDED) MYCO_METRIC_ADD(metrics, STRANGERS_CROWDED, 1);
 }
 
+static void record_tls_failure(const struct myco__conn *conn, const char *reason)
+{
+    struct myco_net_tls_status *status = &conn->net->tls_status;
+    MYCO_METRIC_ADD(conn->net->options.metrics, TLS_FAILURES, 1);
+    if (!conn->dialled) return; /* the source port would not identify the peer */
+    status->failure.addr = conn->addr;
+    status->failure.at_ms = uv_now(conn->net->loop);
+    myco_text_copy(status->failure.reason, sizeof status->failure.reason, reason);
+}
+
 void myco__conn_refuse(struct myco__conn *conn, enum myco_net_refusal why, const char *detail)
 {
     struct myco_net *net = conn->net;
@@ -73,6 +84,7 @@ void myco__conn_refuse(struct myco__conn *conn, enum myco_net_refusal why, const
     MYCO_LOG_AT(net->options.log, level, "net", texts[why], "addr=%s dialled=%s detail=\"%s\"",
         myco_addr_text(&conn->addr, text), conn->dialled ? "yes" : "no", detail);
     count(net, why);
+    if (why == MYCO_NET_REFUSED_TLS) record_tls_failure(conn, detail);
     end(conn, why);
     bool displaced = why == MYCO_NET_REFUSED_IDENTITY || why == MYCO_NET_REFUSED_SELF;
     myco__conn_ended(conn, displaced ? MYCO_DOWN_DISPLACED : MYCO_DOWN_FOREIGN);

@@ -100,18 +100,28 @@ static int load_revoked(SSL_CTX *context, const char *folder, struct myco_err *e
     return 0;
 }
 
-/* A guest knows the CA by its hash: so it must see it. */
-static int show_ca(SSL_CTX *context, const char *folder, struct myco_err *err)
+/* The certificates of ca.pem. The stack is given, the certificates are lent. */
+static STACK_OF(X509) * trusted_of(SSL_CTX *context)
 {
-    char path[PATH_MAX];
-    int status = file_path(path, folder, "ca.pem", err);
-    if (status != 0) return status;
-    BIO *file = BIO_new_file(path, "r");
-    X509 *ca = file != NULL ? PEM_read_bio_X509(file, NULL, NULL, NULL) : NULL;
-    bool ok = ca != NULL && SSL_CTX_add1_chain_cert(context, ca) == 1;
-    X509_free(ca);
-    BIO_free(file);
-    return ok ? 0 : refuse_file(path, err);
+    const STACK_OF(X509_OBJECT) *objects = X509_STORE_get0_objects(SSL_CTX_get_cert_store(context));
+    STACK_OF(X509) *all = sk_X509_new_null();
+    for (int i = 0; all != NULL && i < sk_X509_OBJECT_num(objects); i++) {
+        X509 *ca = X509_OBJECT_get0_X509(sk_X509_OBJECT_value(objects, i));
+        if (ca != NULL) sk_X509_push(all, ca);
+    }
+    return all;
+}
+
+/* A guest finds its token's CA in the chain, and trusts the other CAs there as well. */
+int myco__tls_admit_guests(void *context, struct myco_err *err)
+{
+    STACK_OF(X509) *trusted = trusted_of(context);
+    bool ok = trusted != NULL;
+    for (int i = 0; ok && i < sk_X509_num(trusted); i++)
+        ok = SSL_CTX_add1_chain_cert(context, sk_X509_value(trusted, i)) == 1;
+    sk_X509_free(trusted);
+    SSL_CTX_set_verify(context, SSL_VERIFY_PEER, NULL);
+    return ok ? 0 : refuse_file("ca.pem", err);
 }
 
 static int load_certificate(SSL_CTX *context, const char *folder, struct myco_err *err)
@@ -128,6 +138,7 @@ static int load_key(SSL_CTX *context, const char *folder, struct myco_err *err)
     char path[PATH_MAX];
     int status = file_path(path, folder, "node.key", err);
     if (status != 0) return status;
+    SSL_CTX_set_default_passwd_cb_userdata(context, (void *)(uintptr_t) ""); /* never prompt */
     if (SSL_CTX_use_PrivateKey_file(context, path, SSL_FILETYPE_PEM) != 1 ||
         SSL_CTX_check_private_key(context) != 1)
         return refuse_file(path, err);
@@ -152,12 +163,11 @@ void *myco__tls_context_new(const char *folder, bool guests, struct myco_err *er
         return NULL;
     }
     SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION);
-    SSL_CTX_set_verify(
-        context, SSL_VERIFY_PEER | (guests ? 0 : SSL_VERIFY_FAIL_IF_NO_PEER_CERT), NULL);
+    SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
     SSL_CTX_set_num_tickets(context, 0);                 /* links are long; nothing is resumed */
     SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS); /* 32 KiB less for an idle peer */
-    if (load(context, folder, err) != 0 || (guests && show_ca(context, folder, err) != 0)) {
+    if (load(context, folder, err) != 0 || (guests && myco__tls_admit_guests(context, err) != 0)) {
         SSL_CTX_free(context);
         return NULL;
     }
@@ -172,10 +182,61 @@ static uint64_t unix_time(const ASN1_TIME *time)
     return seconds > 0 ? (uint64_t)seconds : 0;
 }
 
-uint64_t myco__tls_expires_s(void *context)
+static bool has_name(const X509 *certificate, const char *name);
+
+static uint64_t ca_id(const X509 *ca)
 {
-    const X509 *certificate = SSL_CTX_get0_certificate(context);
-    return certificate != NULL ? unix_time(X509_get0_notAfter(certificate)) : 0;
+    uint8_t hash[MYCO_CA_HASH_SIZE] = {0};
+    unsigned size = sizeof hash;
+    uint64_t id = 0;
+    if (X509_digest(ca, EVP_sha256(), hash, &size) != 1) return 0;
+    for (size_t i = 0; i < sizeof id; i++) id = id << 8 | hash[i];
+    return id;
+}
+
+/* Verifies the context's own certificate, and records its issuer. Returns an X509_V_… code. */
+static int verify_own(
+    SSL_CTX *context, STACK_OF(X509) * trusted, struct myco_net_tls_status *status)
+{
+    STACK_OF(X509) *intermediates = NULL;
+    X509_STORE_CTX *check = X509_STORE_CTX_new();
+    int verdict = X509_V_ERR_OUT_OF_MEM;
+    SSL_CTX_get0_chain_certs(context, &intermediates);
+    if (check != NULL &&
+        X509_STORE_CTX_init(check, NULL, SSL_CTX_get0_certificate(context), intermediates) == 1) {
+        X509_STORE_CTX_set0_trusted_stack(check, trusted);
+        verdict = X509_verify_cert(check) == 1 ? X509_V_OK : X509_STORE_CTX_get_error(check);
+        const STACK_OF(X509) *chain = X509_STORE_CTX_get0_chain(check);
+        for (int i = 1; i < sk_X509_num(chain); i++) {
+            uint64_t expires_s = unix_time(X509_get0_notAfter(sk_X509_value(chain, i)));
+            if (i == 1 || expires_s < status->ca_expires_s) status->ca_expires_s = expires_s;
+            status->issuer = ca_id(sk_X509_value(chain, i));
+        }
+    }
+    X509_STORE_CTX_free(check);
+    ERR_clear_error();
+    return verdict;
+}
+
+int myco__tls_examine(
+    void *context, const char *name, struct myco_net_tls_status *status, struct myco_err *err)
+{
+    const X509 *own = SSL_CTX_get0_certificate(context);
+    STACK_OF(X509) *trusted = trusted_of(context);
+    status->expires_s = unix_time(X509_get0_notAfter(own));
+    status->ca_expires_s = status->issuer = status->trusted_count = 0;
+    for (int i = 0; i < sk_X509_num(trusted) && i < MYCO_NET_CAS_MAX; i++)
+        status->trusted[status->trusted_count++] = ca_id(sk_X509_value(trusted, i));
+    int verdict = verify_own(context, trusted, status);
+    sk_X509_free(trusted);
+    if (verdict == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY)
+        return myco_err(err, MYCO_EDENIED, "node.pem is not signed by a CA in ca.pem");
+    if (verdict != X509_V_OK)
+        return myco_err(
+            err, MYCO_EDENIED, "node.pem is not valid: %s", X509_verify_cert_error_string(verdict));
+    if (!has_name(own, name))
+        return myco_err(err, MYCO_EDENIED, "node.pem is not a certificate for the node %s", name);
+    return 0;
 }
 
 uint64_t myco__tls_list_expires_s(void *context)
@@ -252,9 +313,8 @@ static bool is_name(const GENERAL_NAME *given, const char *name)
     return any || (size == strlen(name) && memcmp(bytes, name, size) == 0);
 }
 
-bool myco__tls_names(const struct myco__tls *tls, const char *name)
+static bool has_name(const X509 *certificate, const char *name)
 {
-    const X509 *certificate = SSL_get0_peer_certificate(tls->ssl);
     GENERAL_NAMES *names =
         certificate ? X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL) : NULL;
     bool found = false;
@@ -262,6 +322,11 @@ bool myco__tls_names(const struct myco__tls *tls, const char *name)
         found = is_name(sk_GENERAL_NAME_value(names, i), name);
     GENERAL_NAMES_free(names);
     return found;
+}
+
+bool myco__tls_names(const struct myco__tls *tls, const char *name)
+{
+    return has_name(SSL_get0_peer_certificate(tls->ssl), name);
 }
 
 uint64_t myco__tls_signed_s(const struct myco__tls *tls)

@@ -20,7 +20,6 @@
 struct node_guests {
     struct myco *node;
     struct myco_ca *ca;
-    bool sign;
 };
 
 struct visit {
@@ -31,28 +30,28 @@ struct visit {
     char request[MYCO_CA_REQUEST_MAX];
 };
 
-int node_guests_open(struct myco *node, struct node_guests **out, struct myco_err *err)
+struct node_guests *node_guests_new(struct myco *node)
 {
-    struct myco_buf key = {0}, certificate = {0};
+    struct node_guests *guests = myco_alloc(sizeof *guests);
+    guests->node = node;
+    return guests;
+}
+
+int node_guests_load(struct node_guests *guests, bool *signs, struct myco_err *err)
+{
+    const char *folder = guests->node->tls;
     struct myco_ca *ca = NULL;
-    *out = NULL;
-    if (!node->tls || !myco_secret_exists(node->tls, "ca.pem")) return 0;
-    bool sign = myco_secret_exists(node->tls, "ca.key");
-    int rc = sign ? myco_secret_read(node->tls, "ca.key", &key, err) : 0;
-    if (rc == 0) rc = myco_secret_read(node->tls, "ca.pem", &certificate, err);
-    if (rc == 0)
-        rc = myco_ca_open(myco_buf_as_slice(&certificate), myco_buf_as_slice(&key), &ca, err);
-    myco_secret_free(&key);
-    myco_buf_free(&certificate);
-    if (rc) return myco_err_wrap(err, "tls %s", node->tls);
-    *out = myco_alloc(sizeof **out);
-    **out = (struct node_guests){node, ca, sign};
+    *signs = myco_secret_exists(folder, "ca.key");
+    int rc = myco_secret_open_ca(folder, *signs ? "ca.key" : NULL, &ca, err);
+    if (rc) return rc;
+    myco_ca_close(guests->ca);
+    guests->ca = ca;
     return 0;
 }
 
-bool node_guests_sign(const struct node_guests *guests)
+struct myco *node_guests_node(const struct node_guests *guests)
 {
-    return guests && guests->sign;
+    return guests->node;
 }
 
 bool node_guests_is_user(

@@ -8,9 +8,11 @@
 
 struct node_guests;
 
-/* *guests NULL: a node without TLS, or without a ca.pem. ECORRUPT: that is damaged. */
-int node_guests_open(struct myco *node, struct node_guests **guests, struct myco_err *err);
-bool node_guests_sign(const struct node_guests *guests); /* the CA's key is here */
+/* For a node with TLS. Nothing else may be called before node_guests_load() has succeeded once. */
+struct node_guests *node_guests_new(struct myco *node);
+/* Loads ca.pem, and ca.key if it exists (*signs). After an error the previous CA stays in use. */
+int node_guests_load(struct node_guests *guests, bool *signs, struct myco_err *err);
+struct myco *node_guests_node(const struct node_guests *guests);
 /* Is it a person's token, by our CA, and good? Says whose. */
 bool node_guests_is_user(
     const struct node_guests *guests, struct myco_slice token, struct myco_ticket *ticket);

@@ -207,7 +207,7 @@ static struct myco *make(const struct myco_options *given, struct myco_err *err)
         myco_err(err, MYCO_EINVAL, "cluster: the name is longer than 63 characters");
     } else if (node->labels && strlen(node->labels) > MYCO_LABELS_MAX) {
         myco_err(err, MYCO_EINVAL, "labels: longer than 255 characters");
-    } else {
+    } else if (node_tls_mode_parse(node, options.tls_mode, &node->security.mode, err) == 0) {
         return node;
     }
     let_go(node);

@@ -18,6 +18,7 @@
 #include "mycorrizal_uv.h"
 #include "net/lines.h"
 #include "net/net.h"
+#include "node/security.h"
 #include "node/store.h"
 #include "sandbox/policies.h"
 
@@ -117,12 +118,13 @@ struct myco {
     struct myco_bridge *bridge;
     struct myco_identity identity;
     struct myco_object *store_object; /* lent by the core while it is there */
-    struct node_guests *guests;       /* who comes with a token; NULL: the CA's key is not here */
-    struct node_logins *logins;       /* secrets that are being hashed */
-    struct node_join *joining;        /* where others are looked for; see join.h */
-    uint64_t known_hash;              /* of the file `members`; see known.h */
-    char *join_sources;               /* what of `join` is for Lua to look up */
-    struct myco_timer turn;           /* of closing */
+    struct node_guests *guests;       /* who comes with a token; NULL: no TLS */
+    struct node_security security;
+    struct node_logins *logins; /* secrets that are being hashed */
+    struct node_join *joining;  /* where others are looked for; see join.h */
+    uint64_t known_hash;        /* of the file `members`; see known.h */
+    char *join_sources;         /* what of `join` is for Lua to look up */
+    struct myco_timer turn;     /* of closing */
     struct node_function *functions;
 
     uv_async_t wake;

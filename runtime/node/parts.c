@@ -11,7 +11,6 @@
 #include "core/member/key_file.h"
 #include "node/call.h"
 #include "node/data.h"
-#include "node/guests.h"
 #include "node/join.h"
 #include "node/known.h"
 #include "node/scripts.h"
@@ -109,19 +108,6 @@ static bool hold(struct port *port)
     return !taken;
 }
 
-/* Without TLS whoever reaches the port is a member: that shall not happen by an oversight. */
-static int check_exposed(
-    const struct myco *node, const struct myco_addr *addr, struct myco_err *err)
-{
-    static const uint8_t loopback6[16] = {[15] = 1};
-    bool loopback = addr->family == 4 ? addr->ip[0] == 127 : !memcmp(addr->ip, loopback6, 16);
-    if (loopback || node->tls || node->options.insecure_network) return 0;
-    return myco_err(err, MYCO_EDENIED,
-        "listen %s: other machines reach it, and without TLS whoever comes is let in. Make "
-        "certificates (mycorrizal init), or say --insecure-network",
-        node->listen);
-}
-
 /* Peers reach one port by TCP and UDP: where any free one will do, try until one is free in
  * both. */
 static int open_sockets(struct myco *node, struct port *port, struct myco_err *err)
@@ -129,7 +115,7 @@ static int open_sockets(struct myco *node, struct port *port, struct myco_err *e
     struct myco_addr wanted;
     int rc = myco_addr_parse(&wanted, node->listen, err);
     if (rc) return myco_err_wrap(err, "listen");
-    rc = check_exposed(node, &wanted, err);
+    rc = node_check_exposure(node, node->security.mode, node->options.insecure_network, err);
     if (rc) return rc;
     for (int tries = 0; tries < PORT_TRIES; tries++) {
         rc = myco_uv_env_open(
@@ -176,6 +162,7 @@ static void find_gossip_key(struct myco *node)
 {
     if (node->key || !node->tls || !myco_secret_exists(node->tls, "gossip.key")) return;
     size_t size = strlen(node->tls) + sizeof "/gossip.key";
+    node->security.implicit_key = true;
     node->key = myco_alloc(size);
     snprintf(node->key, size, "%s/gossip.key", node->tls);
 }
@@ -219,6 +206,8 @@ static int load_core(struct myco *node, const struct myco_keys *keys, struct myc
             .on_waiting = on_waiting,
             .on_joined = node_data_joined,
             .on_access = on_access,
+            .on_keys_wanted = node_keys_wanted,
+            .on_keys = node_keys_store,
             .on_replied = node_far_replied,
             .on_lost = node_far_lost,
             .on_buried = node_septa_buried},
@@ -273,12 +262,7 @@ static int open_core(
     if (!addr.port) addr.port = bound->port;
     net.advertise = addr;
     struct myco_transport_events events = myco_core_transport_events(node->core);
-    rc = node_guests_open(node, &node->guests, err);
-    if (rc) return rc;
-    net.on_enrol = node_guests_sign(node->guests) ? node_guests_enrol : NULL;
-    net.renew_list = node_guests_sign(node->guests) ? node_guests_renew : NULL;
-    net.trusts = node->guests ? node_guests_trust : NULL;
-    net.guard_data = node->guests;
+    node_security_prepare(node, &net);
     let_go(port);
     rc = myco_net_open(&net, &events, &node->net, NULL, err);
     if (rc) return myco_err_wrap(err, "listen %s (TCP)", node->listen);

@@ -92,7 +92,9 @@ void myco_frames_free(struct myco_frames *frames);
     X(PING, 4, "nothing was sent for a while; both sides send it, so it needs no answer")          \
     X(GOODBYE, 5, "u8 reason: the last frame")                                                     \
     X(ENROL, 96, "instead of HELLO, from who has a token but no certificate: it wants one")        \
-    X(ENROLLED, 97, "the answer to ENROL")
+    X(ENROLLED, 97, "the answer to ENROL")                                                         \
+    X(KEYS_REQUEST, 98, "instead of HELLO, over mTLS: requests the gossip keys")                   \
+    X(KEYS_REPLY, 99, "the reply to KEYS_REQUEST")
 
 enum myco_link_frame {
 #define X(symbol, number, what) MYCO_LINK_##symbol = number,
@@ -155,6 +157,18 @@ struct myco_enrolled {
     struct myco_slice certificate; /* PEM */
     struct myco_slice gossip_key;  /* as people write it; empty: gossip is not sealed */
 };
+
+/* KEYS_REQUEST and KEYS_REPLY. A request has only the first two fields set. */
+struct myco_link_keys {
+    char name[MYCO_HELLO_NAME_MAX + 1]; /* of the sender */
+    uint64_t cluster;                   /* hash of the cluster's name */
+    uint64_t home;                      /* id of the sender's cluster; 0: it has none yet */
+    bool current;                       /* the sender knows that the cluster uses these keys */
+    struct myco_slice keys;             /* as in a key file; lent */
+};
+void myco_link_put_keys(
+    struct myco_buf *buf, enum myco_link_frame type, const struct myco_link_keys *keys);
+int myco_link_get_keys(struct myco_link_keys *keys, struct myco_slice payload); /* EPROTO */
 
 /* Whole frames, header and payload, at the end of `buf`. */
 void myco_link_put_hello(struct myco_buf *buf, const struct myco_hello *hello);

@@ -86,6 +86,29 @@ void myco_link_put_enrolled(struct myco_buf *buf, const struct myco_enrolled *en
     end(buf, at, MYCO_LINK_ENROLLED);
 }
 
+void myco_link_put_keys(
+    struct myco_buf *buf, enum myco_link_frame type, const struct myco_link_keys *keys)
+{
+    size_t at = begin(buf);
+    myco_buf_str(buf, keys->name);
+    myco_buf_u64(buf, keys->cluster);
+    myco_buf_u64(buf, keys->home);
+    myco_buf_u8(buf, keys->current);
+    myco_buf_slice(buf, keys->keys);
+    end(buf, at, type);
+}
+
+int myco_link_get_keys(struct myco_link_keys *keys, struct myco_slice payload)
+{
+    struct myco_reader in = myco_reader(payload.data, payload.size);
+    myco_read_str(&in, keys->name, sizeof keys->name);
+    keys->cluster = myco_read_u64(&in);
+    keys->home = myco_read_u64(&in);
+    keys->current = myco_read_u8(&in) == 1;
+    keys->keys = myco_read_slice(&in);
+    return in.bad ? MYCO_EPROTO : 0;
+}
+
 void myco_link_put_empty(struct myco_buf *buf, enum myco_link_frame type)
 {
     end(buf, begin(buf), type);

@@ -18,6 +18,11 @@ describe("a change of gossip's key", function()
     return { args = { "--key", key_files[name] } }
   end
 
+  -- Nodes update their key file, so a node that must have only the old key needs a new file.
+  local function only_old_key(name)
+    return { args = { "--key", helper.write(("%s/%s.key"):format(cluster.folder, name), keys.old) } }
+  end
+
   local function write_on()
     while true do
       written = written + 1
@@ -81,7 +86,7 @@ describe("a change of gossip's key", function()
     assert.matches("seals: use another one first", cluster:pulse("b", "keys", "remove", old).err)
     change("use", new)
     await_first(new)
-    cluster:start({ "d" }, { args = { "--key", key_files.old } }) -- one of the ring, though no longer the first
+    cluster:start({ "d" }, only_old_key("d")) -- one of the ring, though no longer the first
     change("remove", old)
     await_ring(1)
     helper.wait_until("d to have the ring", 10, function() return ring("d")[1] == new and #ring("d") == 1 end)
@@ -92,7 +97,7 @@ describe("a change of gossip's key", function()
     assert.is_true(written > 0)
 
     cluster:stop("c") -- its file has the old key only
-    cluster:start({ "c" }, { args = { "--key", key_files.old } })
+    cluster:start({ "c" }, only_old_key("c"))
     assert.same({ new }, ring("c"))
 
     new_key("foreign")

@@ -82,6 +82,7 @@ function M.checkup(context)
   reply.files_open, reply.files_max = files.open_files()
   reply.listen = context.node.listen
   reply.store = context.node:inspect("store")
+  reply.security = context.node:inspect("security")
   reply.access_unsaid = context.node.access:is_unsaid()
   return reply
 end

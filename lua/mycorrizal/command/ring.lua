@@ -17,6 +17,23 @@ local function version(nodosum)
   return keys[1] and keys[1].version or 0
 end
 
+-- Without certificates, a node that has only the removed key has no way to prove that it belongs to the cluster.
+local function warn_about_absent_members(context)
+  local security, message, code = context.node:inspect("security")
+  if not security then return nil, message, code end
+  if security.tls then return true end
+  local members
+  members, message, code = context.node:inspect("members")
+  if not members then return nil, message, code end
+  for _, member in ipairs(members) do
+    if member.state ~= "alive" then
+      context.emit({ note = ("warning: %s is not running and may have only the removed key. Before you start it, "
+        .. "replace its key file with that of a running node."):format(member.name) })
+    end
+  end
+  return true
+end
+
 --- Begins the change, and waits until the log brought it to this node.
 local function change(verb)
   return function(context, args)
@@ -30,6 +47,7 @@ local function change(verb)
       while version(nodosum) == before do task.sleep("10ms") end
       return true
     end)
+    if ok and verb == "remove" then ok, message, code = warn_about_absent_members(context) end
     if not ok then return nil, message, code end
     return list(context)
   end

@@ -37,6 +37,8 @@ Documentation=man:mycorrizal(1)
 [Service]
 Type=notify
 ExecStart=%s
+ExecReload=%s
+ExecReload=/bin/sh -c 'kill -HUP $MAINPID'
 TimeoutStartSec=infinity
 Restart=on-failure
 RestartSec=2
@@ -130,7 +132,8 @@ end
 
 local function unit_of(place)
   local command = ("%s daemon --config %s"):format(assert(uv.exepath()), place.config)
-  if not place.user then return OWN_UNIT:format(command) end
+  local check = ("%s check --config %s"):format(assert(uv.exepath()), place.config)
+  if not place.user then return OWN_UNIT:format(command, check) end
   local here = debug.getinfo(1, "S").source:match "^@(.*)/lua/mycorrizal/daemon/[^/]*$"
   local unit = read(here .. "/service/mycorrizal.service")
   if not unit then fail("%s/service/mycorrizal.service is missing: install Mycorrizal anew", here) end
@@ -138,6 +141,7 @@ local function unit_of(place)
     Description = "Mycorrizal, a daemon of a control plane", ExecStart = command, User = place.user, Group = place.user,
     StateDirectory = SERVICE, WorkingDirectory = place.data,
   }
+  unit = unit:gsub("ExecReload=mycorrizal check[^\n]*", function() return "ExecReload=" .. check end)
   return (unit:gsub("(%u%a+)=([^\n]*)", function(name, value) return name .. "=" .. (changed[name] or value) end))
 end
 

@@ -109,6 +109,7 @@ static void read_options(lua_State *L, struct myco_options *options)
     options->store = text_option(L, "store");
     options->labels = text_option(L, "labels");
     options->tls = text_option(L, "tls");
+    options->tls_mode = text_option(L, "tls_mode");
     options->key = text_option(L, "key");
     options->store_key = text_option(L, "store_key");
     options->lua_path = text_option(L, "lua_path");

@@ -76,6 +76,11 @@ static void still_member(const struct myco_result *result, void *data)
     answered(data, result);
 }
 
+void core_join_update(struct myco_core *core)
+{
+    ask_to_join(core, still_member);
+}
+
 /* The cluster has a leader, as gossip says, and for long this node has heard nothing of it: it may
  * have been removed while it was cut off. Who asks to join is told. */
 void core_join_doubt(struct myco_core *core)

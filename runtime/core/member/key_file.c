@@ -18,6 +18,11 @@ bool myco_keys_has(const struct myco_keys *keys, uint64_t fingerprint)
     return false;
 }
 
+bool myco_keys_equal(const struct myco_keys *a, const struct myco_keys *b)
+{
+    return a->count == b->count && memcmp(a->keys, b->keys, a->count * sizeof *a->keys) == 0;
+}
+
 void myco_keys_add(struct myco_keys *keys, const struct myco_seal_key *key)
 {
     if (keys->count == MYCO_KEYS_MAX || myco_keys_has(keys, myco_seal_fingerprint(key))) return;

@@ -18,6 +18,7 @@ int myco_keys_read(
 /* EEXISTS: a key is there twice. */
 int myco_keys_parse(struct myco_slice text, struct myco_keys *keys, struct myco_err *err);
 void myco_keys_write(const struct myco_keys *keys, struct myco_buf *out);
+bool myco_keys_equal(const struct myco_keys *a, const struct myco_keys *b); /* in order */
 bool myco_keys_has(const struct myco_keys *keys, uint64_t fingerprint);
 void myco_keys_add(
     struct myco_keys *keys, const struct myco_seal_key *key); /* unless it is there */

@@ -8,7 +8,13 @@
  *
  * So whoever has any one of the keys opens all of them: a node that was away while the key changed,
  * or that is started with a file of only the old one. The ring is kept in the data folder (file
- * `keys`), for the next start: the log can only be heard by who is heard. */
+ * `keys`), for the next start: the log can only be heard by who is heard.
+ *
+ * A starting node cannot know which of its keys are current. It uses all of them, and asks peers for
+ * theirs (on_keys_wanted), until it has joined. Then it drops the keys that are not in the ring, and
+ * reports the ring (on_keys) so that the key file also outlives the data directory. If not even the
+ * leader can decrypt the ring, the cluster was restored with other keys, which then become the
+ * ring. */
 #include "core/member/keys.h"
 
 #include <stdio.h>
@@ -27,8 +33,19 @@
 #define WRAPPED_SIZE (MYCO_SEAL_NONCE_SIZE + MYCO_SEAL_KEY_SIZE + MYCO_SEAL_TAG_SIZE)
 #define CHANGE_MS    10000
 
+#define REQUEST_MS_MIN 1000 /* without a leader before peers are asked for keys */
+#define REQUEST_MS_MAX 8000
+#define REQUEST_PEERS  3     /* asked in one round */
+#define LEARNED_MS     10000 /* that learned keys outlast the reconnection, for the log to arrive */
+
 struct core_keys {
-    struct myco_keys known; /* of the file of the option, of the last run, of the log */
+    struct myco_keys known; /* the ring; while that is not `readable`, the best guess */
+    struct myco_keys spare; /* from files and peers; also used until the node is settled */
+    struct myco_keys saved; /* in the data directory */
+    bool readable;          /* `known` is the newest ring in the local log */
+    bool unreported;        /* on_keys is due */
+    uint64_t spare_until_ms, publish_at_ms, request_at_ms;
+    unsigned request_ms, next_peer;
 };
 
 /* ── The document ───────────────────────────────────────────────────────────────────────────── */
@@ -153,6 +170,33 @@ static void save_file(struct myco_core *core, const struct myco_keys *ring)
 
 /* ── Life ───────────────────────────────────────────────────────────────────────────────────── */
 
+/* `known` first, because the first key encrypts. */
+static void all_keys(const struct core_keys *keys, struct myco_keys *all)
+{
+    *all = keys->known;
+    for (unsigned i = 0; i < keys->spare.count; i++) myco_keys_add(all, &keys->spare.keys[i]);
+}
+
+static void update_keyring(struct myco_core *core)
+{
+    const struct core_keys *keys = core->member->keys;
+    struct myco_keys all;
+    all_keys(keys, &all);
+    myco_keyring_set(core->keyring, all.keys, all.count);
+    myco_keyring_mode(core->keyring)->tries_all =
+        keys->spare.count > 0 && (all.count > keys->known.count || !core->joined);
+    myco_seal_wipe(&all, sizeof all);
+}
+
+/* The new keys go first, so that older ones are dropped when there are too many. */
+static void add_spares(struct core_keys *keys, const struct myco_keys *added)
+{
+    struct myco_keys spare = *added;
+    for (unsigned i = 0; i < keys->spare.count; i++) myco_keys_add(&spare, &keys->spare.keys[i]);
+    keys->spare = spare;
+    myco_seal_wipe(&spare, sizeof spare);
+}
+
 /* What the last run used goes before the file of the option: the key may have changed meanwhile. A
  * node without that option is one of a cluster that does not seal. */
 int core_keys_open(struct myco_core *core, struct myco_err *err)
@@ -161,12 +205,15 @@ int core_keys_open(struct myco_core *core, struct myco_err *err)
     core->member->keys = keys;
     core->keyring = myco_keyring_new();
     if (!core->options.key_count) return 0;
-    int rc = load_file(core, &keys->known, err);
+    int rc = load_file(core, &keys->saved, err);
     if (rc) return rc;
     for (unsigned i = 0; i < core->options.key_count; i++)
-        myco_keys_add(&keys->known, &core->options.keys[i]);
+        myco_keys_add(&keys->spare, &core->options.keys[i]);
     core->options.keys = NULL; /* the caller's */
-    myco_keyring_set(core->keyring, keys->known.keys, keys->known.count);
+    keys->known = keys->saved.count ? keys->saved : keys->spare;
+    for (unsigned i = 0; i < keys->saved.count; i++)
+        myco_keys_add(&keys->spare, &keys->saved.keys[i]);
+    update_keyring(core);
     return 0;
 }
 
@@ -180,24 +227,37 @@ void core_keys_close(struct myco_core *core)
     core->member->keys = NULL;
 }
 
+/* Before the node has joined, the log may be replaying an old ring, which must not be stored. */
+static void persist(struct myco_core *core)
+{
+    struct core_keys *keys = core->member->keys;
+    if (!keys->unreported || !core->joined) return;
+    keys->unreported = false;
+    if (keys->readable && !myco_keys_equal(&keys->saved, &keys->known)) {
+        keys->saved = keys->known;
+        save_file(core, &keys->known);
+    }
+    if (core->events.on_keys) core->events.on_keys(&keys->known, core->events.data);
+}
+
 /* The log says what the ring is. */
 void core_keys_agreed(struct myco_core *core)
 {
-    struct myco_keys ring = {0};
+    struct core_keys *keys = core->member->keys;
+    struct myco_keys ring = {0}, all;
     unsigned missing = 0;
     const struct myco_ring_record *record = &core->state->ring;
-    if (!record->version || !core->member->keys->known.count) return;
-    if (!read_ring(
-            &core->member->keys->known, myco_buf_as_slice(&record->document), &ring, &missing) ||
-        missing)
-        MYCO_ERROR(core->env->log, "gossip",
-            "this node lacks keys of the ring: start it with a file that has one of the present "
-            "ones",
-            "version=%llu missing=%u", (unsigned long long)record->version, missing);
-    if (ring.count == 0) return;
-    core->member->keys->known = ring;
-    myco_keyring_set(core->keyring, ring.keys, ring.count);
-    save_file(core, &ring);
+    if (!record->version || !keys->known.count) return;
+    all_keys(keys, &all);
+    keys->readable =
+        read_ring(&all, myco_buf_as_slice(&record->document), &ring, &missing) && ring.count > 0;
+    myco_seal_wipe(&all, sizeof all);
+    if (!keys->readable) return; /* a ring from before this node's key, or from a restored store */
+    keys->known = ring;
+    keys->unreported = true;
+    if (core->joined && missing == 0 && !keys->spare_until_ms) keys->spare.count = 0;
+    update_keyring(core);
+    persist(core);
     char seals[20];
     snprintf(
         seals, sizeof seals, "%016llx", (unsigned long long)myco_seal_fingerprint(&ring.keys[0]));
@@ -260,6 +320,20 @@ static int change(struct myco_keys *ring, const char *verb, const char *text, st
     return 0;
 }
 
+static int propose(struct myco_core *core, const struct myco_keys *ring, struct myco_err *err)
+{
+    struct myco_buf document = {0}, body = {0};
+    int rc =
+        write_ring(core->env, ring, &document) ? 0 : myco_err(err, MYCO_ENOMEM, "out of memory");
+    if (rc == 0) {
+        myco_command_ring(&body, core->state->ring.version, myco_buf_as_slice(&document));
+        rc = myco_commands_submit(core->commands, MYCO_COMMAND_RING, &body, CHANGE_MS, NULL, NULL);
+        if (rc) myco_err(err, rc, "%s", myco_strerror(rc));
+    }
+    myco_buf_free(&document);
+    return rc;
+}
+
 int core_keys_change(
     struct myco_core *core, const char *verb, const char *text, struct myco_err *err)
 {
@@ -270,28 +344,127 @@ int core_keys_change(
     if (!myco_state_feature(core->state, MYCO_FEATURE_KEYRING))
         return myco_err(err, MYCO_EVERSION, "a member is of a version that can't change keys");
     int rc = change(&ring, verb, text, err);
-    if (rc) return rc;
-    struct myco_buf document = {0}, body = {0};
-    if (!write_ring(core->env, &ring, &document)) rc = myco_err(err, MYCO_ENOMEM, "out of memory");
+    if (rc == 0) rc = propose(core, &ring, err);
     myco_seal_wipe(&ring, sizeof ring);
-    if (rc == 0) {
-        myco_command_ring(&body, core->state->ring.version, myco_buf_as_slice(&document));
-        rc = myco_commands_submit(core->commands, MYCO_COMMAND_RING, &body, CHANGE_MS, NULL, NULL);
-        if (rc) myco_err(err, rc, "%s", myco_strerror(rc));
-    }
-    myco_buf_free(&document);
     return rc;
+}
+
+/* ── Catching up ────────────────────────────────────────────────────────────────────────────── */
+
+bool core_keys_settled(const struct myco_core *core)
+{
+    return core->joined && myco_commands_leader(core->commands);
+}
+
+/* The node has keys that differ, and no ring to choose between them. */
+static bool is_undecided(const struct myco_core *core)
+{
+    const struct core_keys *keys = core->member->keys;
+    return !keys->readable && myco_keyring_count(core->keyring) > keys->known.count;
+}
+
+const struct myco_keys *core_keys_get(const struct myco_core *core, bool *current)
+{
+    *current = core_keys_settled(core) && !is_undecided(core);
+    return &core->member->keys->known;
+}
+
+bool core_keys_learn(struct myco_core *core, const struct myco_keys *learned, bool current)
+{
+    struct core_keys *keys = core->member->keys;
+    if (!keys->known.count) return false;
+    bool is_new = false;
+    for (unsigned i = 0; i < learned->count; i++) {
+        uint64_t id = myco_seal_fingerprint(&learned->keys[i]);
+        is_new |= !myco_keys_has(&keys->known, id) && !myco_keys_has(&keys->spare, id);
+    }
+    if (current && !keys->readable) {
+        keys->unreported |= !myco_keys_equal(&keys->known, learned);
+        keys->known = keys->spare = *learned;
+    } else {
+        add_spares(keys, learned);
+    }
+    if (core->joined && is_new) keys->spare_until_ms = myco_now_ms(core->env) + LEARNED_MS;
+    update_keyring(core);
+    if (!keys->readable) core_keys_agreed(core);
+    return is_new;
+}
+
+/* Every address that may be a peer is visited, and REQUEST_PEERS of them are asked. */
+static void visit_peer(struct myco_core *core, const struct myco_addr *addr, unsigned *visited)
+{
+    unsigned first = core->member->keys->next_peer;
+    if (myco_addr_equal(addr, &core->addr)) return;
+    if (*visited >= first && *visited < first + REQUEST_PEERS)
+        core->events.on_keys_wanted(addr, core->events.data);
+    ++*visited;
+}
+
+static void request_from_next_peers(struct myco_core *core)
+{
+    struct core_member *member = core->member;
+    unsigned visited = 0, next = member->keys->next_peer + REQUEST_PEERS;
+    for (unsigned i = 0; i < member->candidate_count; i++)
+        visit_peer(core, &member->candidates[i], &visited);
+    MYCO_MAP_EACH (struct myco_member_record, record, &core->state->members)
+        if (!record->left) visit_peer(core, &record->addr, &visited);
+    member->keys->next_peer = next < visited ? next : 0;
+}
+
+static void request_keys(struct myco_core *core, uint64_t now_ms)
+{
+    struct core_keys *keys = core->member->keys;
+    if (!core->events.on_keys_wanted || (keys->request_ms && now_ms < keys->request_at_ms)) return;
+    if (keys->request_ms) request_from_next_peers(core);
+    if (keys->request_ms < REQUEST_MS_MAX) keys->request_ms += REQUEST_MS_MIN;
+    keys->request_at_ms = now_ms + keys->request_ms;
+}
+
+static void replace_unreadable_ring(struct myco_core *core, uint64_t now_ms)
+{
+    struct core_keys *keys = core->member->keys;
+    struct myco_err err = {0};
+    if (keys->readable || !core->state->ring.version || now_ms < keys->publish_at_ms) return;
+    keys->publish_at_ms = now_ms + CHANGE_MS;
+    if (propose(core, &keys->known, &err) == 0)
+        MYCO_WARN(core->env->log, "gossip",
+            "the stored key ring has none of this node's keys: replacing it with the keys in use",
+            "version=%llu", (unsigned long long)core->state->ring.version);
+    else
+        MYCO_ERROR(core->env->log, "gossip", "could not replace the stored key ring",
+            "error=\"%s\"", err.message);
+}
+
+void core_keys_tick(struct myco_core *core)
+{
+    struct core_keys *keys = core->member->keys;
+    if (!keys || !keys->known.count || core->failed) return;
+    uint64_t now_ms = myco_now_ms(core->env);
+    bool settled = core_keys_settled(core), leads = settled && myco_rlog_is_leader(core->log);
+    if (settled && keys->spare.count && now_ms >= keys->spare_until_ms &&
+        (leads || !is_undecided(core))) {
+        myco_seal_wipe(&keys->spare, sizeof keys->spare);
+        keys->spare_until_ms = 0;
+        update_keyring(core);
+    }
+    if (leads) replace_unreadable_ring(core, now_ms);
+    persist(core);
+    if (settled && !is_undecided(core))
+        keys->request_ms = 0;
+    else
+        request_keys(core, now_ms);
 }
 
 /* {{id = 16 hex digits, seals = bool}, …}, and the version that the log has. */
 void core_keys_pack(struct myco_core *core, msgpack_packer *pack)
 {
-    unsigned count = myco_keyring_count(core->keyring);
+    const struct myco_keys *known = &core->member->keys->known;
+    unsigned count = known->count;
     msgpack_pack_array(pack, count);
     for (unsigned i = 0; i < count; i++) {
         msgpack_pack_map(pack, 3);
         myco_pack_str(pack, "id");
-        myco_pack_id(pack, myco_seal_fingerprint(myco_keyring_key(core->keyring, i)));
+        myco_pack_id(pack, myco_seal_fingerprint(&known->keys[i]));
         myco_pack_key_bool(pack, "seals", i == 0);
         myco_pack_key_u64(pack, "version", core->state->ring.version);
     }

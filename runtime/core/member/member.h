@@ -29,6 +29,7 @@ struct core_member {
     struct core_home home;
     struct core_topology *topology;
     struct core_keys *keys;
+    bool labels_changed;        /* labels.c: the log may not have the new ones yet */
     struct core_policy *policy; /* policy.c */
     struct core_lag lag;
     struct myco_timer lag_probe; /* there only to be late */
@@ -87,7 +88,8 @@ void core_birth(struct myco_core *core); /* as leader of a cluster that is not b
 
 void core_join_open(struct myco_core *core);
 void core_join_start(struct myco_core *core);
-void core_join_doubt(struct myco_core *core); /* is it a member still? */
+void core_join_doubt(struct myco_core *core);  /* is it a member still? */
+void core_join_update(struct myco_core *core); /* submits this node's member record again */
 
 /* ── cluster.c ── the cluster that this node is of, and no other */
 

@@ -2,6 +2,8 @@
 #include "core/room.h"
 
 #include "core/internal.h"
+#include "core/member/keys.h"
+#include "core/member/labels.h"
 #include "core/member/member.h"
 
 static void open(struct myco_core *core)
@@ -35,6 +37,12 @@ static void features_changed(struct myco_core *core, uint64_t active)
     core_topology_changed(core);
 }
 
+static void ticked(struct myco_core *core)
+{
+    core_keys_tick(core);
+    core_labels_tick(core);
+}
+
 static void stop(struct myco_core *core)
 {
     myco_timer_stop(&core->member->lag_probe);
@@ -55,6 +63,7 @@ static void free_all(struct myco_core *core)
 
 const struct core_room core_member_room = {.open = open,
     .tick = core_leave_tick,
+    .ticked = ticked,
     .member = member_changed,
     .members = core_topology_changed,
     .election = core_topology_election,

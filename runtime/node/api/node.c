@@ -86,7 +86,9 @@ static void begin_inspect(struct myco *node, struct node_ask *ask)
     struct myco_buf out = {0};
     const char *topic = MYCO_CONTAINER(ask, struct inspecting, ask)->topic;
     bool log = strcmp(topic, "log") == 0 || strncmp(topic, "log:", 4) == 0;
-    int rc = log ? node_log_pack(node, topic, &out) : myco_core_inspect(node->core, topic, &out);
+    int rc = log                              ? node_log_pack(node, topic, &out)
+             : strcmp(topic, "security") == 0 ? node_security_pack(node, &out)
+                                              : myco_core_inspect(node->core, topic, &out);
     struct myco_result result = {
         .status = rc, .message = rc ? myco_strerror(rc) : "", .value = myco_buf_as_slice(&out)};
     if (rc == MYCO_ENOTFOUND)

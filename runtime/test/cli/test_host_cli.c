@@ -12,6 +12,7 @@
 #include "cli/command.h"
 #include "cli/init.h"
 #include "cli/options.h"
+#include "cli/reload.h"
 #include "cli/run.h"
 #include "cli/told.h"
 #include "node/node.h"
@@ -96,6 +97,12 @@ int myco_init_tls(struct myco_run_options *options, struct myco_err *err)
 {
     (void)options, (void)err;
     return 0;
+}
+
+void myco_reload(struct myco *node, struct myco_run_options *running,
+    struct myco_run_options *fresh, struct myco_err *err)
+{
+    (void)node, (void)running, (void)fresh, (void)err;
 }
 
 int myco_told_expose(

@@ -1,0 +1,102 @@
+/* Compares the running options with freshly read ones, on the node's loop. */
+#include "cli/reload.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "cli/init.h"
+#include "cli/notify.h"
+#include "node/call.h"
+#include "node/reload.h"
+#include "node/secrets.h"
+
+#define NAMES_MAX 256
+
+struct reload {
+    struct myco_run_options *running, *fresh;
+    struct myco_err *err;
+    char changed[NAMES_MAX], restart_needed[NAMES_MAX];
+};
+
+static bool is_among(const char *name, const char *const *names)
+{
+    while (*names && strcmp(*names, name) != 0) names++;
+    return *names != NULL;
+}
+
+static void add_name(char names[NAMES_MAX], const char *name)
+{
+    size_t size = strlen(names);
+    snprintf(names + size, NAMES_MAX - size, "%s%s", size ? ", " : "", name);
+}
+
+static bool differs(const struct myco_option *option, const struct reload *reload)
+{
+    struct myco_buf before = {0}, after = {0};
+    myco_option_text(option, reload->running, &before);
+    myco_option_text(option, reload->fresh, &after);
+    bool same = before.size == after.size &&
+                (before.size == 0 || memcmp(before.data, after.data, before.size) == 0);
+    myco_secret_free(&before);
+    myco_secret_free(&after);
+    return !same;
+}
+
+/* Swaps the values, so that the old one is freed with `fresh`. */
+static void adopt(struct reload *reload, size_t index)
+{
+    const struct myco_option *option = &myco_run_options[index];
+    char *running = (char *)reload->running + option->offset;
+    char *fresh = (char *)reload->fresh + option->offset;
+    for (size_t i = 0; i < option->width; i++) {
+        char byte = running[i];
+        running[i] = fresh[i];
+        fresh[i] = byte;
+    }
+    reload->running->in_file.bits[index / 64] &= ~(UINT64_C(1) << index % 64);
+    if (myco_option_in(&reload->fresh->in_file, index))
+        myco_option_add(&reload->running->in_file, index);
+}
+
+static void compare(struct reload *reload)
+{
+    static const char *const reloadable[] = {"log", "labels", "tls_mode", "insecure_network", NULL};
+    /* A restart would not apply these either: they are used once, to join or to bootstrap. */
+    static const char *const ignored[] = {"token", "expect", "lease", NULL};
+    for (size_t i = 0; myco_run_options[i].name; i++) {
+        const struct myco_option *option = &myco_run_options[i];
+        bool applies = is_among(option->name, reloadable);
+        if (!is_among(option->name, ignored) && differs(option, reload))
+            add_name(applies ? reload->changed : reload->restart_needed, option->name);
+        if (applies) adopt(reload, i);
+    }
+    if (reload->running->declared != reload->fresh->declared)
+        add_name(reload->restart_needed,
+            "declarations (septa, policies, modules, workflows, connections or remote)");
+}
+
+static int apply(struct myco *node, void *data)
+{
+    struct reload *reload = data;
+    if (reload->err->code == 0 && node_reload(node, &reload->fresh->node, reload->err) == 0)
+        compare(reload);
+    node_reload_report(node, reload->err, reload->changed, reload->restart_needed);
+    return 0;
+}
+
+void myco_reload(struct myco *node, struct myco_run_options *running,
+    struct myco_run_options *fresh, struct myco_err *err)
+{
+    struct reload reload = {.running = running, .fresh = fresh, .err = err};
+    char status[400] = "STATUS=Reloaded";
+    myco_find_tls(fresh);
+    int rc = node_call(node, apply, &reload);
+    if (rc) myco_err(err, rc, "%s", myco_strerror(rc));
+    if (err->code)
+        snprintf(status, sizeof status, "STATUS=Reload failed: %.*s",
+            (int)strcspn(err->message, "\n"), err->message);
+    else if (*reload.restart_needed)
+        snprintf(status, sizeof status, "STATUS=Reloaded; a restart is needed for: %s",
+            reload.restart_needed);
+    myco_notify(status);
+}

@@ -1,0 +1,13 @@
+/* What SIGHUP does to the node of `run` and `daemon`. */
+#ifndef MYCO_CLI_RELOAD_H
+#define MYCO_CLI_RELOAD_H
+
+#include "cli/options.h"
+
+/* Applies the reloadable options of `fresh` to the node and moves them into `running`, which
+ * `pulse config` shows. If err->code is set, the configuration could not be read, and only that
+ * failure is reported. Blocks until the node's loop is done. */
+void myco_reload(struct myco *node, struct myco_run_options *running,
+    struct myco_run_options *fresh, struct myco_err *err);
+
+#endif

@@ -1,0 +1,233 @@
+/* The certificate is signed with a CA key on this machine, or by a running node in exchange for a
+ * token. Every certificate gets a new private key, so that renewing also recovers from a leak. */
+#include "cli/renew.h"
+
+#include <glob.h>
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+
+#include "base/mem.h"
+#include "base/seal.h"
+#include "base/text.h"
+#include "cli/init.h"
+#include "net/enrol.h"
+#include "node/secrets.h"
+
+#define DAY_S UINT64_C(86400)
+
+struct renew_options {
+    char *dir, *ca, *name, *join, *token, *only;
+    uint64_t ttl_ms;
+};
+#define FIELD(name) MYCO_OPTION_AT(struct renew_options, name)
+
+static const struct myco_option renew_table[] = {
+    {"dir", MYCO_OPTION_TEXT, FIELD(dir), .hint = "DIR", .doc = "TLS directory of the node",
+        .shown = "NAME.tls with --name, else the only *.tls here"},
+    {"ca", MYCO_OPTION_TEXT, FIELD(ca), .hint = "DIR",
+        .doc = "directory that has ca.key and ca.pem", .shown = "that of --dir"},
+    {"name", MYCO_OPTION_TEXT, FIELD(name), .hint = "NODE",
+        .doc = "node name; needed if the directory has no certificate yet",
+        .shown = "the name in node.pem"},
+    {"join", MYCO_OPTION_LIST, FIELD(join), .hint = "HOST:PORT,…",
+        .doc = "running node that has ca.key and signs the certificate, instead of --ca"},
+    {"token", MYCO_OPTION_TEXT, FIELD(token), .secret = true, .hint = "TOKEN",
+        .doc = "token from `mycorrizal token --name NODE`, for --join"},
+    {"only", MYCO_OPTION_CHOICE_TEXT, FIELD(only), .choices = "certificate,admin-token",
+        .hint = "WHAT", .doc = "renew only this", .shown = "both, if there is an admin.token"},
+    {"ttl", MYCO_OPTION_DURATION, FIELD(ttl_ms), .min = 1000, .max = MYCO_CA_DAYS * DAY_S * 1000,
+        .doc = "lifetime; not with --join", .shown = "825d for a certificate, 365d for a token"},
+    {0}};
+
+int myco_choose_tls_directory(char **dir, const char *file, struct myco_err *err)
+{
+    char pattern[64];
+    glob_t found = {0};
+    if (*dir) return 0;
+    snprintf(pattern, sizeof pattern, "*.tls/%s", file);
+    if (glob(pattern, 0, NULL, &found) == 0 && found.gl_pathc == 1) {
+        *dir = myco_strdup(found.gl_pathv[0]);
+        *strrchr(*dir, '/') = '\0';
+    }
+    globfree(&found);
+    if (*dir) return 0;
+    return myco_err(err, MYCO_EINVAL,
+        "there is not exactly one %s here: pass the TLS directory as --dir", pattern);
+}
+
+static uint64_t lifetime_s(const struct renew_options *options, uint64_t default_days)
+{
+    return options->ttl_ms ? options->ttl_ms / 1000 : default_days * DAY_S;
+}
+
+static void print_renewed(const char *dir, const char *file, uint64_t expires_s)
+{
+    char date[32];
+    struct tm parts;
+    time_t expires = (time_t)expires_s;
+    strftime(date, sizeof date, "%Y-%m-%d", gmtime_r(&expires, &parts));
+    printf("Wrote %s/%s, valid until %s.\n", dir, file, date);
+}
+
+static int read_name(
+    const struct renew_options *options, char name[MYCO_CA_NAME_MAX + 1], struct myco_err *err)
+{
+    if (options->name && myco_text_copy(name, MYCO_CA_NAME_MAX + 1, options->name)) return 0;
+    if (options->name)
+        return myco_err(err, MYCO_EINVAL, "--name is longer than %d bytes", MYCO_CA_NAME_MAX);
+    struct myco_buf certificate = {0};
+    int rc = myco_secret_read(options->dir, "node.pem", &certificate, err);
+    if (rc == 0) rc = myco_ca_node_name(myco_buf_as_slice(&certificate), name, err);
+    myco_buf_free(&certificate);
+    return rc ? myco_err_wrap(err, "find the node's name (pass --name)") : 0;
+}
+
+static int sign_locally(const struct renew_options *options, const struct myco_ca *ca,
+    const char *name, struct myco_slice request, struct myco_enrolment *got, struct myco_err *err)
+{
+    const char *ca_dir = options->ca ? options->ca : options->dir;
+    int rc = myco_ca_sign_for(ca, request, name, (uint64_t)time(NULL),
+        lifetime_s(options, MYCO_CA_NODE_DAYS), &got->certificate, err);
+    if (rc == 0) rc = myco_secret_read(ca_dir, "ca.pem", &got->ca, err);
+    if (rc == 0 && myco_secret_exists(ca_dir, "gossip.key"))
+        rc = myco_secret_read(ca_dir, "gossip.key", &got->gossip_key, err);
+    return rc;
+}
+
+/* A wrong --ca or --token must not replace a working certificate with one of another cluster. */
+static int check_issuer(const char *dir, const struct myco_buf *certificate, struct myco_err *err)
+{
+    struct myco_ca *trusted = NULL;
+    int rc = myco_secret_open_ca(dir, NULL, &trusted, err);
+    if (rc == 0 && !myco_ca_trusts(trusted, myco_buf_as_slice(certificate)))
+        rc = myco_err(err, MYCO_EDENIED,
+            "the signing CA is not in %s/ca.pem. During a CA rotation, copy the new ca.pem to "
+            "every node first",
+            dir);
+    myco_ca_close(trusted);
+    return rc;
+}
+
+/* node.pem is written last, because it marks a directory as complete. */
+static int install(const char *dir, const struct myco_buf *key, const struct myco_enrolment *got,
+    struct myco_err *err)
+{
+    bool is_new = !myco_secret_exists(dir, "node.pem");
+    int rc = myco_secret_exists(dir, "ca.pem")
+                 ? check_issuer(dir, &got->certificate, err)
+                 : myco_secret_write(dir, "ca.pem", myco_buf_as_slice(&got->ca), err);
+    if (rc == 0 && is_new && got->gossip_key.size && !myco_secret_exists(dir, "gossip.key"))
+        rc = myco_secret_write(dir, "gossip.key", myco_buf_as_slice(&got->gossip_key), err);
+    /* Both files are written in full before either is replaced, so a full disk changes neither. */
+    if (rc == 0) rc = myco_secret_stage(dir, "node.key", myco_buf_as_slice(key), err);
+    if (rc == 0) rc = myco_secret_stage(dir, "node.pem", myco_buf_as_slice(&got->certificate), err);
+    if (rc == 0) rc = myco_secret_rename(dir, "node.key.new", "node.key", err);
+    if (rc == 0) rc = myco_secret_rename(dir, "node.pem.new", "node.pem", err);
+    return rc;
+}
+
+/* ca NULL: the node of --join signs. */
+static int renew_certificate(
+    const struct renew_options *options, const struct myco_ca *ca, struct myco_err *err)
+{
+    struct myco_buf key = {0}, request = {0};
+    struct myco_enrolment got = {{0}};
+    char name[MYCO_CA_NAME_MAX + 1];
+    int rc = read_name(options, name, err);
+    if (rc == 0) rc = myco_ca_key_new(&key, err);
+    if (rc == 0) rc = myco_ca_request(myco_buf_as_slice(&key), &request, err);
+    if (rc == 0)
+        rc = ca ? sign_locally(options, ca, name, myco_buf_as_slice(&request), &got, err)
+                : myco_request_certificate(
+                      options->join, options->token, name, myco_buf_as_slice(&request), &got, err);
+    if (rc == 0) rc = install(options->dir, &key, &got, err);
+    if (rc == 0)
+        print_renewed(options->dir, "node.pem",
+            (uint64_t)time(NULL) + lifetime_s(options, MYCO_CA_NODE_DAYS));
+    myco_secret_free(&key);
+    myco_secret_free(&got.gossip_key);
+    myco_buf_free(&got.ca);
+    myco_buf_free(&got.certificate);
+    myco_buf_free(&request);
+    return rc ? myco_err_wrap(err, "renew the certificate") : 0;
+}
+
+static int renew_token(
+    const struct renew_options *options, const struct myco_ca *ca, struct myco_err *err)
+{
+    char text[MYCO_TICKET_MAX + 1];
+    uint64_t now_s = (uint64_t)time(NULL);
+    struct myco_ticket admin = {.kind = MYCO_TICKET_LOGIN,
+        .signed_s = now_s,
+        .expires_s = now_s + lifetime_s(options, MYCO_CA_USER_DAYS),
+        .name = "admin"};
+    int rc = myco_ticket_write(ca, &admin, text, err);
+    if (rc == 0) {
+        size_t size = strlen(text);
+        text[size++] = '\n';
+        rc = myco_secret_replace(options->dir, "admin.token", myco_bytes(text, size), err);
+    }
+    myco_seal_wipe(text, sizeof text);
+    if (rc == 0) print_renewed(options->dir, "admin.token", admin.expires_s);
+    return rc ? myco_err_wrap(err, "renew the admin token") : 0;
+}
+
+static int renew(const struct renew_options *options, struct myco_err *err)
+{
+    if (options->join) return renew_certificate(options, NULL, err);
+    const char *ca_dir = options->ca ? options->ca : options->dir;
+    if (!myco_secret_exists(ca_dir, "ca.key"))
+        return myco_err(err, MYCO_ENOTFOUND,
+            "cannot renew: %s/ca.key does not exist. Pass --ca DIR, or --join HOST:PORT of a node "
+            "that has ca.key and a --token from `mycorrizal token --name NODE`",
+            ca_dir);
+    bool only_token = options->only && strcmp(options->only, "admin-token") == 0;
+    bool both = !options->only && myco_secret_exists(options->dir, "admin.token");
+    struct myco_ca *ca = NULL;
+    int rc = myco_secret_open_ca(ca_dir, "ca.key", &ca, err);
+    if (rc == 0 && !only_token) rc = renew_certificate(options, ca, err);
+    if (rc == 0 && (only_token || both)) rc = renew_token(options, ca, err);
+    myco_ca_close(ca);
+    return rc;
+}
+
+int myco_renew_directory(const char *dir, struct myco_err *err)
+{
+    return renew(&(struct renew_options){.dir = (char *)(uintptr_t)dir}, err);
+}
+
+static int check_usage(struct renew_options *options, struct myco_err *err)
+{
+    if (!options->join != !options->token)
+        return myco_err(err, MYCO_EINVAL, "--join and --token must be passed together");
+    if (options->join && (options->ca || options->ttl_ms || options->only))
+        return myco_err(err, MYCO_EINVAL, "--join cannot be combined with --ca, --ttl or --only");
+    if (!options->dir && options->name) {
+        size_t size = strlen(options->name) + sizeof ".tls";
+        options->dir = myco_alloc(size);
+        snprintf(options->dir, size, "%s.tls", options->name);
+    }
+    return myco_choose_tls_directory(&options->dir, "node.pem", err);
+}
+
+static int renew_command(int argc, char **argv, struct myco_err *err)
+{
+    struct renew_options options = {0};
+    struct myco_option_set given = {{0}};
+    int status = myco_command_read(&myco_renew_command, &options, argc, argv, &given, err);
+    if (status == 0) status = check_usage(&options, err);
+    if (status == 0 && renew(&options, err)) status = myco_complain(err);
+    myco_options_release(renew_table, &options);
+    return status;
+}
+
+const struct myco_command myco_renew_command = {.name = "renew",
+    .usage = "[OPTION…]",
+    .summary = "renew a node's certificate and the admin token",
+    .doc = "Writes a new certificate and private key into a node's TLS directory, and a new admin "
+           "token if the directory has one. A running node loads them within 10 seconds, or "
+           "immediately after SIGHUP. An expired certificate can be renewed too. With --name and "
+           "--ca, the command also creates the directory of a node that has none.",
+    .options = renew_table,
+    .run = renew_command};

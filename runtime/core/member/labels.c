@@ -1,0 +1,30 @@
+/* A member's labels are part of its JOIN command. A second JOIN of the same generation only updates
+ * the record, in every released version, so changing labels needs no new command. */
+#include "core/member/labels.h"
+
+#include <string.h>
+
+#include "base/text.h"
+#include "core/internal.h"
+#include "core/member/member.h"
+
+void core_labels_set(struct myco_core *core, const char *labels)
+{
+    if (strcmp(core->labels, labels) == 0) return;
+    myco_text_copy(core->labels, sizeof core->labels, labels);
+    core->member->labels_changed = true;
+    core_labels_tick(core);
+}
+
+void core_labels_tick(struct myco_core *core)
+{
+    struct core_member *member = core->member;
+    if (!member->labels_changed || member->join_sent || !core->joined || core->failed) return;
+    const struct myco_member_record *record = myco_state_member(core->state, core->identity.id);
+    /* A JOIN would undo the departure of a leaving node. */
+    if (!record || record->left || member->leave_stage != LEAVE_NOT) return;
+    if (strcmp(myco_member_labels(record), core->labels) == 0)
+        member->labels_changed = false;
+    else if (myco_commands_leader(core->commands))
+        core_join_update(core);
+}

@@ -1,0 +1,326 @@
+/* TLS modes, expiry warnings, the gossip key file, and the document `security`. */
+#include "node/security.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "core/internal.h"
+#include "core/member/keys.h"
+#include "core/member/member.h"
+#include "node/guests.h"
+#include "node/secrets.h"
+#include "wire/frame.h"
+
+#define DAY_S        UINT64_C(86400)
+#define WARNING_DAYS 30
+
+/* ── TLS modes ── */
+
+static const char *const mode_names[] = {
+    [MYCO_TLS_REQUIRE] = "require", [MYCO_TLS_PREFER] = "prefer", [MYCO_TLS_ACCEPT] = "accept"};
+
+int node_tls_mode_parse(
+    const struct myco *node, const char *text, enum myco_tls_mode *mode, struct myco_err *err)
+{
+    *mode = MYCO_TLS_REQUIRE;
+    if (!text || !*text) return 0;
+    for (unsigned i = 0; i < sizeof mode_names / sizeof *mode_names; i++) {
+        if (strcmp(text, mode_names[i]) != 0) continue;
+        *mode = (enum myco_tls_mode)i;
+        if (node->tls || *mode == MYCO_TLS_REQUIRE) return 0;
+        return myco_err(err, MYCO_EINVAL,
+            "tls_mode %s: the node was started without a certificate; start it with --tls DIR",
+            text);
+    }
+    return myco_err(err, MYCO_EINVAL, "tls_mode: '%.40s' is not require, prefer or accept", text);
+}
+
+int node_check_exposure(
+    const struct myco *node, enum myco_tls_mode mode, bool insecure_network, struct myco_err *err)
+{
+    static const uint8_t loopback6[16] = {[15] = 1};
+    struct myco_addr addr;
+    if (myco_addr_parse(&addr, node->listen, err)) return myco_err_wrap(err, "listen");
+    bool loopback = addr.family == 4 ? addr.ip[0] == 127 : !memcmp(addr.ip, loopback6, 16);
+    if (loopback || insecure_network || (node->tls && mode == MYCO_TLS_REQUIRE)) return 0;
+    if (node->tls)
+        return myco_err(err, MYCO_EDENIED,
+            "listen %s: other machines can reach this address, and tls_mode %s admits peers "
+            "without a certificate. Pass --insecure-network until the mode is require",
+            node->listen, mode_names[mode]);
+    return myco_err(err, MYCO_EDENIED,
+        "listen %s: other machines reach it, and without TLS whoever comes is let in. Make "
+        "certificates (mycorrizal init), or say --insecure-network",
+        node->listen);
+}
+
+/* A key that comes with the certificates is introduced in the same steps as they are. With the
+ * option `key`, gossip was encrypted before, and stays so. */
+static void set_gossip_mode(struct myco *node)
+{
+    const struct node_security *security = &node->security;
+    struct myco_keyring_mode *gossip = myco_keyring_mode(node->core->keyring);
+    gossip->accepts_plain = security->implicit_key && security->mode != MYCO_TLS_REQUIRE;
+    gossip->sends_plain = security->implicit_key && security->mode == MYCO_TLS_ACCEPT;
+}
+
+void node_security_set_mode(struct myco *node, enum myco_tls_mode mode)
+{
+    if (mode == node->security.mode) return;
+    node->security.mode = mode;
+    set_gossip_mode(node);
+    myco_net_set_tls_mode(node->net, mode);
+}
+
+/* ── Expiry ── */
+
+static uint64_t read_admin_token_expiry(struct myco *node)
+{
+    struct myco_buf text = {0};
+    struct myco_ticket ticket = {0};
+    struct myco_err err = {0};
+    int rc = myco_secret_read(node->tls, "admin.token", &text, &err);
+    while (text.size > 0 && text.data[text.size - 1] <= ' ') text.size--;
+    if (rc == 0) rc = myco_ticket_read(myco_buf_as_slice(&text), &ticket, &err);
+    myco_secret_free(&text);
+    if (rc && rc != MYCO_ENOTFOUND)
+        MYCO_WARN(&node->log, "net", "cannot monitor the expiry of admin.token", "error=\"%s\"",
+            err.message);
+    return rc ? 0 : ticket.expires_s;
+}
+
+static void set_expiry(struct myco *node, int which, uint64_t expires_s)
+{
+    struct node_expiry *expiry = &node->security.expiries[which];
+    if (expiry->expires_s != expires_s) *expiry = (struct node_expiry){.expires_s = expires_s};
+}
+
+/* Logs once a day during the last WARNING_DAYS, and again at the moment of expiry. */
+static void warn_of_expiry(struct myco *node, int which, uint64_t now_s)
+{
+    static const char *const subjects[] = {
+        "the node certificate", "the CA certificate", "the admin token"};
+    struct node_expiry *expiry = &node->security.expiries[which];
+    if (!expiry->expires_s || expiry->expires_s > now_s + WARNING_DAYS * DAY_S) return;
+    bool expired = expiry->expires_s <= now_s;
+    bool just_expired = expired && expiry->warned_s < expiry->expires_s;
+    if (now_s < expiry->warned_s + DAY_S && !just_expired) return;
+    expiry->warned_s = now_s;
+    char message[160], date[32];
+    struct tm parts;
+    time_t expires = (time_t)expiry->expires_s;
+    strftime(date, sizeof date, "%Y-%m-%dT%H:%M:%SZ", gmtime_r(&expires, &parts));
+    snprintf(message, sizeof message, "%s %s: %s", subjects[which],
+        expired ? "has expired" : "expires soon",
+        which == NODE_EXPIRY_CA ? "rotate the CA, starting with `mycorrizal ca prepare`"
+                                : "renew it with `mycorrizal renew`");
+    MYCO_LOG_AT(&node->log, expired ? MYCO_LOG_ERROR : MYCO_LOG_WARN, "net", message,
+        "directory=%s expires=%s", node->tls, date);
+}
+
+static void on_watch(const struct myco_net_tls_status *status, void *guests)
+{
+    struct myco *node = node_guests_node(guests);
+    set_expiry(node, NODE_EXPIRY_CERTIFICATE, status->expires_s);
+    set_expiry(node, NODE_EXPIRY_CA, status->ca_expires_s);
+    for (int i = 0; i < NODE_EXPIRY_COUNT; i++) warn_of_expiry(node, i, (uint64_t)time(NULL));
+}
+
+static int load_files(bool *signs, struct myco_err *err, void *guests)
+{
+    struct myco *node = node_guests_node(guests);
+    int rc = node_guests_load(guests, signs, err);
+    if (rc) return rc;
+    uint64_t expires_s = read_admin_token_expiry(node);
+    set_expiry(node, NODE_EXPIRY_ADMIN_TOKEN, expires_s);
+    MYCO_METRIC_SET(&node->metrics, ADMIN_TOKEN_EXPIRES, expires_s);
+    return 0;
+}
+
+/* ── Gossip keys between peers ── */
+
+void node_keys_wanted(const struct myco_addr *addr, void *data)
+{
+    struct myco *node = data;
+    if (node->net) myco_net_request_keys(node->net, addr);
+}
+
+static void give_keys(struct myco_link_keys *reply, struct myco_buf *text, void *guests)
+{
+    const struct myco_core *core = node_guests_node(guests)->core;
+    myco_keys_write(core_keys_get(core, &reply->current), text);
+    reply->home = core->member->home.id;
+    reply->keys = myco_buf_as_slice(text);
+}
+
+static void on_keys(const struct myco_link_keys *reply, void *guests)
+{
+    struct myco *node = node_guests_node(guests);
+    uint64_t home = node->core->member->home.id;
+    struct myco_keys keys = {0};
+    struct myco_err err = {0};
+    if (!reply->keys.size || (home && reply->home && reply->home != home)) return;
+    if (myco_keys_parse(reply->keys, &keys, &err) == 0) {
+        if (core_keys_learn(node->core, &keys, reply->current))
+            MYCO_INFO(&node->log, "gossip", "received new gossip keys from a peer over TLS",
+                "peer=%s keys=%u", reply->name, keys.count);
+    } else {
+        MYCO_WARN(&node->log, "gossip", "a peer sent invalid gossip keys", "peer=%s error=\"%s\"",
+            reply->name, err.message);
+    }
+    myco_seal_wipe(&keys, sizeof keys);
+}
+
+void node_security_prepare(struct myco *node, struct myco_net_options *net)
+{
+    if (!node->tls) return;
+    set_gossip_mode(node);
+    net->guard_data = node->guests = node_guests_new(node);
+    net->tls_mode = node->security.mode;
+    net->on_enrol = node_guests_enrol;
+    net->renew_list = node_guests_renew;
+    net->trusts = node_guests_trust;
+    net->load_files = load_files;
+    net->on_watch = on_watch;
+    net->give_keys = give_keys;
+    net->on_keys = on_keys;
+}
+
+/* ── The key file ── */
+
+static bool is_same_file(const char *a, const char *b)
+{
+    struct stat first, second;
+    return b && stat(a, &first) == 0 && stat(b, &second) == 0 && first.st_dev == second.st_dev &&
+           first.st_ino == second.st_ino;
+}
+
+/* The operator's own file may have other uses, so its first contents are preserved. */
+static int save_original(const char *folder, const char *name, struct myco_err *err)
+{
+    char copy[NAME_MAX + 8];
+    struct myco_buf text = {0};
+    snprintf(copy, sizeof copy, "%s.orig", name);
+    if (myco_secret_exists(folder, copy)) return 0;
+    int rc = myco_secret_read(folder, name, &text, err);
+    if (rc == 0) rc = myco_secret_write(folder, copy, myco_buf_as_slice(&text), err);
+    myco_secret_free(&text);
+    return rc == MYCO_EEXISTS ? 0 : rc; /* another node shares the file */
+}
+
+static int write_key_file(
+    const struct myco *node, const struct myco_keys *keys, struct myco_err *err)
+{
+    char path[PATH_MAX];
+    struct stat file;
+    if (!realpath(node->key, path) || stat(path, &file) != 0)
+        return myco_err_sys(err, errno, "%s", node->key);
+    if (!S_ISREG(file.st_mode) || !(file.st_mode & S_IWUSR))
+        return myco_err(err, MYCO_EDENIED, "%s is read-only", node->key);
+    if (is_same_file(path, node->store_key))
+        return myco_err(err, MYCO_EDENIED, "%s also holds the keys of the object store", node->key);
+    char *slash = strrchr(path, '/');
+    const char *folder = slash == path ? "/" : path, *name = slash + 1;
+    *slash = '\0';
+    struct myco_buf text = {0};
+    myco_keys_write(keys, &text);
+    int rc = text.failed ? myco_err(err, MYCO_ENOMEM, "out of memory") : 0;
+    if (rc == 0 && !node->security.implicit_key) rc = save_original(folder, name, err);
+    if (rc == 0) rc = myco_secret_replace(folder, name, myco_buf_as_slice(&text), err);
+    myco_secret_free(&text);
+    return rc;
+}
+
+int node_keys_read_again(const struct myco *node, struct myco_keys *keys, struct myco_err *err)
+{
+    struct stat file;
+    keys->count = 0;
+    if (stat(node->key, &file) == 0 && !S_ISREG(file.st_mode)) return 0;
+    return myco_keys_read(node->key, NULL, keys, err);
+}
+
+static bool has_keys(const struct myco *node, const struct myco_keys *keys, bool *has_active)
+{
+    struct myco_keys stored = {0};
+    struct myco_err unreadable = {0}; /* then the file is written, and that reports the cause */
+    bool readable = node_keys_read_again(node, &stored, &unreadable) == 0;
+    bool equal = readable && myco_keys_equal(&stored, keys);
+    *has_active = readable && myco_keys_has(&stored, myco_seal_fingerprint(&keys->keys[0]));
+    myco_seal_wipe(&stored, sizeof stored);
+    return equal;
+}
+
+void node_keys_store(const struct myco_keys *keys, void *data)
+{
+    struct myco *node = data;
+    struct myco_err err = {0};
+    bool has_active;
+    bool failed = !has_keys(node, keys, &has_active) && write_key_file(node, keys, &err) != 0;
+    bool stale = failed && !has_active;
+    node->security.key_file_error = stale ? err : (struct myco_err){0};
+    MYCO_METRIC_SET(&node->metrics, KEY_FILE_STALE, stale);
+    if (stale)
+        MYCO_WARN(&node->log, "gossip",
+            "could not update the gossip key file: replace it with the file `keys` from the data "
+            "directory",
+            "error=\"%s\"", err.message);
+}
+
+/* ── The document ── */
+
+static void pack_addr(msgpack_packer *pack, const struct myco_addr *addr)
+{
+    char text[MYCO_ADDR_TEXT_MAX];
+    myco_pack_key_str(pack, "addr", myco_addr_text(addr, text));
+}
+
+/* {mode, directory, issuer, trusted = {ids}, rejected, failure = {addr, age_ms, reason}?} */
+static void pack_tls(struct myco *node, msgpack_packer *pack)
+{
+    const struct myco_net_tls_status *status = myco_net_tls_status(node->net);
+    msgpack_pack_map(pack, 5 + (status->failure.at_ms != 0));
+    myco_pack_key_str(pack, "mode", mode_names[node->security.mode]);
+    myco_pack_key_str(pack, "directory", node->tls);
+    myco_pack_str(pack, "issuer");
+    myco_pack_id(pack, status->issuer);
+    myco_pack_str(pack, "trusted");
+    msgpack_pack_array(pack, status->trusted_count);
+    for (unsigned i = 0; i < status->trusted_count; i++) myco_pack_id(pack, status->trusted[i]);
+    myco_pack_key_str(pack, "rejected", status->rejected.message);
+    if (!status->failure.at_ms) return;
+    myco_pack_str(pack, "failure");
+    msgpack_pack_map(pack, 3);
+    pack_addr(pack, &status->failure.addr);
+    myco_pack_key_u64(pack, "age_ms", uv_now(node->loop) - status->failure.at_ms);
+    myco_pack_key_str(pack, "reason", status->failure.reason);
+}
+
+/* {reload_error, restart_needed, key_file_error, tls?, rejected_gossip = {addr, age_ms, encrypted}?};
+ * an empty string means that there is nothing to report. */
+int node_security_pack(struct myco *node, struct myco_buf *out)
+{
+    const struct myco_swim_rejection *gossip = myco_swim_rejection(node->core->swim);
+    msgpack_packer pack;
+    myco_pack_init(&pack, out);
+    msgpack_pack_map(&pack, 3 + (node->tls != NULL) + (gossip->from.family != 0));
+    myco_pack_key_str(&pack, "reload_error", node->security.reload_error.message);
+    myco_pack_key_str(&pack, "restart_needed", node->security.restart_needed);
+    myco_pack_key_str(&pack, "key_file_error", node->security.key_file_error.message);
+    if (node->tls) {
+        myco_pack_str(&pack, "tls");
+        pack_tls(node, &pack);
+    }
+    if (gossip->from.family) {
+        myco_pack_str(&pack, "rejected_gossip");
+        msgpack_pack_map(&pack, 3);
+        pack_addr(&pack, &gossip->from);
+        myco_pack_key_u64(&pack, "age_ms", myco_now_ms(node->core->env) - gossip->at_ms);
+        myco_pack_key_bool(&pack, "encrypted", gossip->encrypted);
+    }
+    return out->failed ? MYCO_ENOMEM : 0;
+}

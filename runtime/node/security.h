@@ -1,0 +1,45 @@
+/* Connects a node's TLS directory and key file to its net and its core, warns before credentials
+ * expire, and reports all this in the document `security`. Loop thread only. */
+#ifndef MYCO_NODE_SECURITY_H
+#define MYCO_NODE_SECURITY_H
+
+#include "base/err.h"
+#include "net/net.h"
+
+struct myco;
+struct myco_keys;
+
+enum { NODE_EXPIRY_CERTIFICATE, NODE_EXPIRY_CA, NODE_EXPIRY_ADMIN_TOKEN, NODE_EXPIRY_COUNT };
+
+struct node_security {
+    enum myco_tls_mode mode;
+    bool implicit_key; /* the key file is gossip.key in the TLS directory, not the option `key` */
+    struct node_expiry {
+        uint64_t expires_s, warned_s; /* Unix times; 0: there is none, it was not logged yet */
+    } expiries[NODE_EXPIRY_COUNT];
+    struct myco_err key_file_error; /* why the key file lacks the current keys */
+    struct myco_err reload_error;   /* of the last reload */
+    char restart_needed[256];       /* the changed options that the last reload could not apply */
+};
+
+/* NULL is the default mode. EINVAL: no such mode, or the node has no certificate. */
+int node_tls_mode_parse(
+    const struct myco *node, const char *text, enum myco_tls_mode *mode, struct myco_err *err);
+/* EDENIED: peers on other machines could connect without TLS, and `insecure_network` is not set. */
+int node_check_exposure(
+    const struct myco *node, enum myco_tls_mode mode, bool insecure_network, struct myco_err *err);
+
+/* Fills in the TLS options and callbacks of the net that is about to be opened. */
+void node_security_prepare(struct myco *node, struct myco_net_options *net);
+void node_security_set_mode(struct myco *node, enum myco_tls_mode mode);
+
+/* Events of the core; `node` is the struct myco. */
+void node_keys_wanted(const struct myco_addr *addr, void *node);
+void node_keys_store(const struct myco_keys *keys, void *node);
+
+/* Reads the key file of a running node. A pipe yields no keys, because reading it could block. */
+int node_keys_read_again(const struct myco *node, struct myco_keys *keys, struct myco_err *err);
+
+int node_security_pack(struct myco *node, struct myco_buf *out);
+
+#endif

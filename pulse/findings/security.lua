@@ -1,12 +1,17 @@
--- Rules of `pulse doctor` for certificates, TLS and access control.
+-- Rules of `pulse doctor` for certificates, TLS, gossip keys, access control and configuration reloads.
 
 ---@type pulse.rules
 local M <const> = { node = {}, cluster = {} }
 
-local CERTIFICATE_DAYS <const> = 21
+local WARNING_DAYS <const> = 30
 local LIST_DAYS <const> = 3
-local NEW_CERTIFICATE <const> = "put a new certificate and key into the node's --tls directory; no restart is needed"
+local RECENT_MS <const> = 5000 -- a peer that is rejected retries about once per second
+local RENEW <const> = "run `mycorrizal renew` on its machine (without ca.key there, add --join and --token), "
+  .. "or install a certificate from your own CA; no restart is needed"
 local NEW_LIST <const> = "create a new list (openssl ca -gencrl), and put it into the node's --tls directory"
+
+-- A node of an older version has no such document.
+local function security_of(node) return node.said and node.said.security or {} end
 
 -- Returns the days until the Unix time in a metric, or nil if the node has no such time.
 local function days_until(metric, node, facts)
@@ -14,12 +19,22 @@ local function days_until(metric, node, facts)
   return ends_s ~= 0 and (ends_s - facts.clock_ms / 1000) / 86400 or nil
 end
 
-function M.node.certificate_expiry(report, node, facts)
-  local days = days_until("mycorrizal_certificate_expires_seconds", node, facts)
-  if not days or days >= CERTIFICATE_DAYS then return end
-  if days < 0 then return report("problem", "its certificate has expired, so new connections fail", NEW_CERTIFICATE) end
-  report("warning", ("its certificate expires in %d days"):format(days // 1), NEW_CERTIFICATE)
+local function expiry_rule(metric, subject, consequence, advice)
+  return function(report, node, facts)
+    local days = days_until(metric, node, facts)
+    if not days or days > WARNING_DAYS then return end
+    if days <= 0 then return report("problem", ("%s has expired, so %s"):format(subject, consequence), advice) end
+    report("warning", ("%s expires in %d days"):format(subject, days // 1), advice)
+  end
 end
+
+M.node.certificate_expiry = expiry_rule(
+  "mycorrizal_certificate_expires_seconds", "its certificate", "new connections fail", RENEW)
+M.node.ca_expiry = expiry_rule("mycorrizal_ca_expires_seconds", "its CA certificate", "new connections fail",
+  "rotate the CA: run `mycorrizal ca prepare` where ca.key is, and follow its instructions")
+M.node.admin_token_expiry = expiry_rule("mycorrizal_admin_token_expires_seconds", "its admin.token",
+  "logins with it fail",
+  "run `mycorrizal renew --only admin-token` where ca.key is, and replace all copies of the token")
 
 function M.node.revocation_list_expiry(report, node, facts)
   local days = days_until("mycorrizal_crl_expires_seconds", node, facts)
@@ -44,6 +59,106 @@ function M.cluster.users_not_restored(report, facts)
       return report("problem", "the cluster was restored from a backup without users, so only node owners have access",
         "create the users again (pulse user set), or confirm that there were none (pulse user open)")
     end
+  end
+end
+
+function M.node.tls_files_rejected(report, node)
+  local tls = security_of(node).tls
+  if not tls or tls.rejected == "" then return end
+  report("warning", "it rejected its new TLS files and still uses the previous ones: " .. tls.rejected,
+    ("correct the files in %s before the node is restarted"):format(tls.directory))
+end
+
+function M.node.tls_optional(report, node)
+  local tls = security_of(node).tls
+  if not tls or tls.mode == "require" then return end
+  report("warning", ("its tls_mode is %s, so it admits peers without a certificate"):format(tls.mode),
+    ("once no node has %s, set tls_mode to %s on every node, and send SIGHUP"):format(
+      tls.mode == "accept" and "TLS disabled" or "the mode accept", tls.mode == "accept" and "prefer" or "require"))
+end
+
+-- Returns the name of the member at an address, and whether its gossip reaches the cluster.
+local function peer_at(facts, addr)
+  local name = addr
+  for _, node in ipairs(facts.nodes) do
+    if node.member.addr == addr then
+      name = ("%s (%s)"):format(node.member.name, addr)
+      if node.member.state == "alive" then return name, true end
+    end
+  end
+  return name, false
+end
+
+function M.node.tls_handshake(report, node, facts)
+  local failure = (security_of(node).tls or {}).failure
+  if not failure or failure.age_ms > RECENT_MS then return end
+  local peer = peer_at(facts, failure.addr)
+  report("problem", ("its TLS handshake with %s fails: %s"):format(peer, failure.reason),
+    "check that both nodes have the same ca.pem, and run `mycorrizal renew` for the node whose certificate is rejected")
+end
+
+function M.node.gossip_key(report, node, facts)
+  local rejected = security_of(node).rejected_gossip
+  if not rejected or rejected.age_ms > RECENT_MS then return end
+  local peer, alive = peer_at(facts, rejected.addr)
+  if alive then return end -- a starting node tries all its keys
+  if not rejected.encrypted then
+    return report("problem", ("it rejects gossip from %s, which has no gossip key"):format(peer),
+      "restart that node with a copy of this node's key file (--key, or gossip.key in its TLS directory)")
+  end
+  report("problem", ("it rejects gossip from %s, which uses a different gossip key"):format(peer),
+    "copy the key file (--key, or gossip.key) from a working member to the node that cannot join, and send it SIGHUP")
+end
+
+-- A node with a certificate fetches the keys from its peers, so an outdated file does it no harm.
+function M.node.gossip_key_file(report, node)
+  local security = security_of(node)
+  if security.tls or (security.key_file_error or "") == "" then return end
+  report("warning", "its key file lacks the current gossip key, so it could not rejoin with a new disk: "
+    .. security.key_file_error, "replace the key file with the file `keys` from its data directory, and send SIGHUP")
+end
+
+function M.node.reload_failed(report, node)
+  local message = security_of(node).reload_error or ""
+  if message == "" then return end
+  report("warning", "its last reload failed and changed nothing: " .. message,
+    "correct the error, and send SIGHUP again")
+end
+
+function M.node.restart_pending(report, node)
+  local options = security_of(node).restart_needed or ""
+  if options == "" then return end
+  report("warning", "it needs a restart to apply changes to: " .. options,
+    "restart the node, or undo the changes and send SIGHUP again")
+end
+
+-- Groups the names of the nodes by a property of their TLS status. Returns nil if all nodes agree.
+local function differences(facts, property)
+  local names, groups = {}, {}
+  for _, node in ipairs(facts.nodes) do
+    local tls = security_of(node).tls
+    local value = tls and property(tls)
+    if value then names[value] = names[value] and names[value] .. ", " .. node.member.name or node.member.name end
+  end
+  for value, list in pairs(names) do groups[#groups + 1] = ("%s: %s"):format(list, value) end
+  table.sort(groups)
+  return #groups > 1 and table.concat(groups, "; ") or nil
+end
+
+function M.cluster.ca_rotation(report, facts)
+  local trusted = differences(facts, function(tls)
+    table.sort(tls.trusted)
+    return table.concat(tls.trusted, " and ")
+  end)
+  if trusted then
+    return report("warning", ("the nodes trust different CAs (%s)"):format(trusted),
+      "copy the newest ca.pem to every node before the next step of the CA rotation")
+  end
+  -- With a single root, different issuers are intermediate CAs of the operator's own.
+  local issuers = differences(facts, function(tls) return #tls.trusted > 1 and tls.issuer or nil end)
+  if issuers then
+    report("warning", ("the nodes' certificates are signed by different CAs (%s)"):format(issuers),
+      "run `mycorrizal renew` for the nodes of the old CA before `mycorrizal ca finish`")
   end
 end
 

@@ -64,6 +64,7 @@ static void on_failed(int status, const char *message, void *data)
     struct sim_node *node = data;
     bool expected = status == MYCO_EIO || status == MYCO_ENOSPC;
     node->failed = true;
+    if (node->other_store && status == MYCO_EWRONGCLUSTER) return;
     if (node->damaged)
         myco_sim_at(node->world->sim, 0, replace, node);
     else if (node->world->options.disk_faults && expected)
@@ -111,11 +112,12 @@ static int open_core(struct sim_node *node, struct myco_err *err)
         rc = myco_policies_new(world->options.lua_path, env->log, &node->policies, err);
     if (rc) return rc;
     if (world->options.store)
-        node->store = myco_object_file(env, myco_sim_shared_disk(world->sim, node->host));
+        node->store = myco_object_file(
+            env, node->other_store ? disk : myco_sim_shared_disk(world->sim, node->host));
     struct myco_core_options options = {.env = env,
         .disk = disk,
         .store = node->store,
-        .store_config = node->store != NULL,
+        .store_config = node->store ? 1 + node->other_store : 0,
         .name = name,
         .cluster = "sim",
         .labels = labels,
@@ -133,6 +135,10 @@ static void node_start(struct myco_sim *sim, unsigned host, void *data)
     struct sim_world *world = data;
     struct sim_node *node = &world->nodes[host];
     struct myco_err err = {0};
+    if (host == world->options.nodes) {
+        sim_outsider_start(world);
+        return;
+    }
     sim_upgrade_starting(node);
     node->starts++;
     node->failed = node->leaving = false;
@@ -158,6 +164,10 @@ static void node_crash(struct myco_sim *sim, unsigned host, void *data)
     struct sim_world *world = data;
     struct sim_node *node = &world->nodes[host];
     struct myco_core *core = node->core;
+    if (host == world->options.nodes) {
+        sim_outsider_crash(world);
+        return;
+    }
     if (core) sim_actors_node_down(node);
     node->core = NULL; /* what ends with ECLOSED now is no client's answer */
     myco_core_free(core);
@@ -182,7 +192,7 @@ struct sim_world *sim_world_new(const struct sim_options *options)
     struct sim_world *world = myco_alloc(sizeof *world);
     struct myco_sim_options sim;
     world->options = *options;
-    myco_sim_options_init(&sim, options->seed, options->nodes);
+    myco_sim_options_init(&sim, options->seed, options->nodes + options->stores);
     sim.on_start = node_start;
     sim.on_crash = node_crash;
     sim.data = world;

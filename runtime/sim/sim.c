@@ -66,6 +66,9 @@ const struct myco_option myco_sim_options[] = {
         .doc = "each line of FILE is options of a run (# begins a comment)"},
     {"object", MYCO_OPTION_BOOL, RUN(object),
         .doc = "only a septum with level=object, and the loss of all nodes at any instant"},
+    {"stores", MYCO_OPTION_BOOL, RUN(stores),
+        .doc = "Simulate nodes with another object store, stray clusters that use the same store, "
+               "and lost disks whose shards are loaded from the store."},
     {"timed", MYCO_OPTION_BOOL, RUN(timed),
         .doc = "schedules, delayed messages and jobs, whose primary is killed --kills times"},
     {"moves", MYCO_OPTION_BOOL, RUN(moves),
@@ -115,6 +118,9 @@ static int check(const struct command *command, struct myco_err *err)
                                           options->object || options->timed || options->moves))
         wrong = "--policy goes with none of --no-lua, --scale, --failover, --object, --timed, "
                 "--moves";
+    else if (options->stores && (command->no_store || options->policy_count || options->nodes < 3 ||
+                                    options->nodes >= SIM_NODES_MAX))
+        wrong = "--stores needs 3 to 63 nodes, and cannot be combined with --no-store or --policy";
     else if (options->nodes > SIM_NODES_MAX && !command->scale)
         wrong = "--nodes: more than 64 go with --scale alone";
     return wrong ? myco_err(err, MYCO_EINVAL, "%s", wrong) : 0;
@@ -145,6 +151,8 @@ static void run_seed(const struct sim_options *options, struct sim_outcome *outc
 {
     if (options->object)
         sim_object_run_seed(options, outcome);
+    else if (options->stores)
+        sim_stores_run_seed(options, outcome);
     else if (options->timed)
         sim_timed_run_seed(options, outcome);
     else if (options->moves)

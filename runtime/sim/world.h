@@ -26,6 +26,7 @@
  *   kept.c       those who put keys that must never be lost: for object.c, and
  *   moves.c      large tables, whose source, target or leader dies while they are copied
  *   store.c      the manifests, and what a restore must bring back
+ *   stores.c     nodes with another store, stray clusters, and losses that the store covers
  *   failover.c   how long a dead leader or primary is missed
  *   scale/       what many nodes cost while they idle, and how they come back all at once */
 #ifndef MYCO_SIM_WORLD_H
@@ -56,6 +57,7 @@ struct sim_node {
     bool failed;          /* it said that it takes no part any more */
     bool older;           /* runs the version before features, until it is upgraded */
     bool damaged;         /* a bit of its disk was inverted: it may refuse to start */
+    bool other_store;     /* It is started with a store that is not the cluster's. */
     bool leaving;         /* it was told to leave */
 };
 
@@ -72,6 +74,7 @@ struct sim_options {
     unsigned lease_ms;   /* 0: the default */
     unsigned starved_ms; /* one host stands still for so long at a time, and nothing else fails */
     bool faults, disk_faults, all_faults, restore, trace, store, quiet, object, timed, moves;
+    bool stores;          /* Runs stores.c, which needs one extra host. */
     const char *lua_path; /* for policies; NULL: the built-in rules */
     const char *topology; /* the policy that is applied once the cluster formed; NULL: none */
     const struct sim_policy *policies;
@@ -99,6 +102,7 @@ struct sim_world {
     struct sim_buffer *buffer;
     struct sim_producer *producer;
     struct sim_disks *disks;
+    struct sim_stores *stores;
     struct sim_timed *timed; /* NULL: no such run */
     struct sim_policy_did {
         uint64_t primaries, leaderships; /* that moved */
@@ -181,6 +185,11 @@ int sim_failover(const struct sim_options *options);
 
 /* object.c: acknowledgements at level object, and the loss of everything at any instant */
 void sim_object_run_seed(const struct sim_options *options, struct sim_outcome *outcome);
+
+/* stores.c. The outsider is the node on the extra host. */
+void sim_stores_run_seed(const struct sim_options *options, struct sim_outcome *outcome);
+void sim_outsider_start(struct sim_world *world);
+void sim_outsider_crash(struct sim_world *world);
 
 /* timed/timed.c: options->kills failovers */
 void sim_timed_run_seed(const struct sim_options *options, struct sim_outcome *outcome);

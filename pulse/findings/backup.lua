@@ -1,4 +1,4 @@
--- Rules of `pulse doctor` for the object store.
+-- Rules of `pulse doctor` for the object store. Each node reports its state in `said.store`; older nodes do not.
 
 local text <const> = require "mycorrizal.text"
 
@@ -6,6 +6,112 @@ local text <const> = require "mycorrizal.text"
 local M <const> = { node = {}, cluster = {} }
 
 local BEHIND_MAX_MS <const> = 60000
+
+local MISMATCHES <const> = {
+  other_store = "its object store is not the cluster's store",
+  other_key = "its store key is not the cluster's key",
+  no_store = "it has no object store, but the cluster has one",
+}
+local SAME_OPTIONS <const> = "with the same --store and --store-key as the other nodes"
+
+---@param node pulse.examined
+---@return table
+local function store_of(node) return node.said and node.said.store or {} end
+
+-- Returns the names of the nodes whose store is in this state, and the reason that the first of them gives.
+local function nodes_in_state(facts, state)
+  local names, reason = {}, nil
+  for _, node in ipairs(facts.nodes) do
+    local store = store_of(node)
+    if store.state == state then names[#names + 1], reason = node.member.name, reason or store.reason end
+  end
+  return names, reason
+end
+
+local function any_store(facts, field)
+  for _, node in ipairs(facts.nodes) do
+    if store_of(node)[field] then return true end
+  end
+  return false
+end
+
+function M.cluster.store_unreachable(report, facts)
+  local names, reason = nodes_in_state(facts, "unreachable")
+  if not reason then return end
+  report("problem", ("backups fail on %s: %s"):format(table.concat(names, ", "), reason),
+    "restore access to the object store (network, credentials, free space), and uploads resume automatically. If the "
+    .. "store's directory was deleted, restart the nodes and run pulse backup claim")
+end
+
+function M.cluster.store_taken_over(report, facts)
+  if not nodes_in_state(facts, "taken_over")[1] then return end
+  report("problem", "backups have stopped: another cluster or a restore has taken over the object store",
+    "if this cluster should own the store, stop the other cluster and run pulse backup claim")
+end
+
+function M.cluster.store_released(report, facts)
+  if not any_store(facts, "released") or #nodes_in_state(facts, "none") > 0 then return end
+  report("warning", "the object store was released, so nodes can join with any store",
+    "when all nodes run with the intended --store, run pulse backup claim")
+end
+
+function M.node.store_mismatch(report, node, facts)
+  local mismatch = MISMATCHES[store_of(node).state]
+  if not mismatch then return end
+  local advice = "restart it " .. SAME_OPTIONS
+  if not nodes_in_state(facts, "ok")[1] then
+    advice = "restart it with the cluster's --store and --store-key. If the store was emptied or replaced on purpose, "
+      .. "run pulse backup claim on a node that has the right store"
+  end
+  report("problem", "its data is not backed up: " .. mismatch, advice)
+end
+
+-- Before a store is bound, nodes with and without one can be members together.
+function M.node.store_missing(report, node, facts)
+  if store_of(node).state ~= "none" then return end
+  for _, other in ipairs(facts.nodes) do
+    local state = store_of(other).state
+    if state and state ~= "none" then
+      return report("problem", ("its data is not backed up: it has no object store, but %s has one")
+        :format(other.member.name), "restart it " .. SAME_OPTIONS)
+    end
+  end
+end
+
+function M.node.store_keys_differ(report, node)
+  if store_of(node).state ~= "keys_differ" then return end
+  report("warning", "its store keys differ from those of the leader of mycel, so one cannot read the other's uploads",
+    "finish the key rotation: restart every node with the same --store-key file")
+end
+
+function M.node.store_node_rejected(report, node)
+  for _, rejected in ipairs(store_of(node).rejected or {}) do
+    report("warning", ("node %s may not join: %s"):format(rejected.node, MISMATCHES[rejected.state]),
+      ("start %s %s"):format(rejected.node, SAME_OPTIONS))
+  end
+end
+
+function M.node.store_load_failing(report, node)
+  local reported = {}
+  for _, load in ipairs(store_of(node).failing_loads or {}) do
+    if not reported[load.septum] then
+      reported[load.septum] = true
+      report("problem", ("%s: hypha %d cannot be loaded from the object store: %s")
+        :format(load.septum, load.hypha, load.error),
+        ("repair the store or put the object back, and loading resumes. To give up the data instead, run pulse hypha "
+          .. "accept-loss %s --all-lost --without-store"):format(load.septum))
+    end
+  end
+end
+
+-- The node's own store works, but its uploads do not reach a manifest.
+function M.node.backup_stalled(report, node, facts)
+  local store = store_of(node)
+  if store.state ~= "ok" and store.state ~= "unconfirmed" or store.reason == "" then return end
+  if nodes_in_state(facts, "unreachable")[1] or nodes_in_state(facts, "taken_over")[1] then return end
+  report("problem", "its data is not backed up: " .. store.reason,
+    "check that the leader of mycel (pulse leaders) is running and has the cluster's --store and --store-key")
+end
 
 function M.node.backup_behind(report, node)
   local behind_ms = node.said and node.said.metrics.mycorrizal_store_behind_ms or 0

@@ -11,7 +11,7 @@ local M <const> = {}
 ---@class spec.s3
 ---@field address string of the proxy, "127.0.0.1:PORT"
 ---@field fault fun(head: string): string? asked for each request: "busy", "lost", "silent", "slow", "damaged",
----"overwrites", "unable", "trickle" (its body is taken slowly), or nil
+---"overwrites", "unable", "denied", "trickle" (its body is taken slowly), or nil
 ---@field slowest_ms integer how long the slowest request took to come
 ---@field counts table<string, integer> how often each fault was done, and "passed"
 local S3 <const> = {}
@@ -33,6 +33,9 @@ local BUSY_ANSWER <const> = xml_answer("503 Slow Down",
   "<Error><Code>SlowDown</Code><Message>Reduce your request rate.</Message></Error>")
 local UNABLE_ANSWER <const> = xml_answer("501 Not Implemented",
   "<Error><Code>NotImplemented</Code><Message>A header is not implemented.</Message></Error>")
+local DENIED_ANSWER <const> = xml_answer("403 Forbidden",
+  "<Error><Code>AccessDenied</Code><Message>Access Denied</Message></Error>")
+local ANSWERS <const> = { busy = BUSY_ANSWER, unable = UNABLE_ANSWER, denied = DENIED_ANSWER }
 
 --- One request: its head with the empty line, and its body. `pace(head)` may wait before each piece.
 local function read_request(from, pace)
@@ -91,7 +94,7 @@ local function serve(self, client)
   fault = fault or nil
   self.slowest_ms = math.max(self.slowest_ms, uv.now() - began)
   if fault == "slow" then task.sleep("500ms") end
-  local answer = fault == "busy" and BUSY_ANSWER or fault == "unable" and UNABLE_ANSWER or forward(self, head, body)
+  local answer = ANSWERS[fault] or forward(self, head, body)
   if fault == "overwrites" and answer:match("^HTTP/1.1 412") then answer = xml_answer("200 OK", "") end
   if fault == "damaged" then
     local damaged = damage(head, answer)

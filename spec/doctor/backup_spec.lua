@@ -1,0 +1,115 @@
+-- Rows of doctor's fault matrix: an object store that fails, that is the wrong one, or that was taken over.
+
+local helper = require "spec.support.helper"
+local matrix = require "spec.support.fault_matrix"
+local s3_module = require "spec.support.s3"
+
+local pulse = matrix.pulse
+
+local function store_args(cluster, directory)
+  return { "--store", ("file:%s/%s"):format(cluster.folder, directory or "store") }
+end
+
+local function start(...)
+  local names = { ... }
+  return function(cluster) cluster:start(names, { expect = #names, args = store_args(cluster) }) end
+end
+
+local function create_orders(cluster)
+  pulse(cluster, "a", "septum", "create", "orders", "--level", "object", "--replicas", "0", "--hyphae", "8")
+  matrix.fill(cluster, "a", "orders", 100)
+end
+
+local function backup_works(cluster)
+  assert.equal("100\n", pulse(cluster, "a", "count", "orders"))
+  pulse(cluster, "a", "put", "orders", "k1", "w")
+  assert.matches(" 0 damaged", pulse(cluster, "a", "backup", "verify"))
+end
+
+local function claim_as_advised(cluster, finding)
+  assert.matches("run pulse backup claim", finding.advice)
+  pulse(cluster, "a", "backup", "claim")
+end
+
+local function rejected_node(name, reason, args_of)
+  return {
+    name = name, nodes = { "a", "b" }, options = {}, start = start "a", prepare = create_orders,
+    inject = function(cluster)
+      cluster:spawn("b", { args = args_of(cluster) })
+      assert.not_equal(0, cluster:wait_end("b"))
+    end,
+    code = "store_node_rejected", finding = "^node b may not join: " .. reason,
+    metric = { name = "mycorrizal_store_rejected_nodes" },
+    repair = function(cluster, finding)
+      assert.matches("^start b with the same %-%-store", finding.advice)
+      cluster:start({ "b" }, { args = store_args(cluster) })
+    end,
+    verify = backup_works,
+  }
+end
+
+local FAULTS = {
+  rejected_node("a node with a mistyped store", "its object store is not", function(cluster)
+    return store_args(cluster, "stroe")
+  end),
+  rejected_node("a node without a store", "it has no object store", function() return {} end),
+  rejected_node("a node with another store key", "its store key is not", function(cluster)
+    local key = helper.write(cluster.folder .. "/other.key", helper.run({ "keygen" }).out)
+    assert(os.execute("chmod 600 " .. key))
+    return { "--store-key", key, table.unpack(store_args(cluster)) }
+  end),
+  {
+    name = "a store that was taken over", nodes = { "a" }, start = start "a", prepare = create_orders,
+    inject = function(cluster)
+      pulse(cluster, "a", "restore", "--at", "0s", "--force")
+      pulse(cluster, "a", "septum", "create", "later")
+    end,
+    code = "store_taken_over", metric = { name = "mycorrizal_store_taken_over" },
+    repair = claim_as_advised, verify = backup_works,
+  },
+  {
+    name = "a store that was emptied while the cluster was down", nodes = { "a" }, start = start "a",
+    prepare = create_orders,
+    inject = function(cluster)
+      cluster:stop("a")
+      helper.remove(cluster.folder .. "/store")
+      start "a" (cluster)
+    end,
+    code = "store_mismatch", metric = { name = "mycorrizal_store_mismatch" },
+    repair = claim_as_advised, verify = backup_works,
+  },
+}
+
+describe("pulse doctor, on faults of the object store", function()
+  for _, fault in ipairs(FAULTS) do
+    it("diagnoses " .. fault.name, function() matrix.run(fault) end)
+  end
+end)
+
+describe("pulse doctor, on faults of an S3 store", function()
+  local why_not = s3_module.why_not()
+  local s3
+
+  setup(function() s3 = not why_not and s3_module.start() end)
+  teardown(function() if s3 then s3:stop() end end)
+
+  local function row(prefix, fault)
+    if why_not then return pending(why_not) end
+    fault.nodes, fault.options = { "a" }, { expect = 1, args = { "--store", s3:url(prefix) .. "&attempts=1" } }
+    fault.cleanup = function() s3.fault = function() end end
+    matrix.run(fault)
+  end
+
+  it("diagnoses an unreachable store, even if nothing is written", function()
+    row("unreachable", {
+      prepare = create_orders,
+      inject = function() s3.fault = function() return "lost" end end,
+      code = "store_unreachable", finding = "^backups fail on a: ", metric = { name = "mycorrizal_store_unreachable" },
+      repair = function(_, finding)
+        assert.matches("^restore access to the object store", finding.advice)
+        s3.fault = function() end
+      end,
+      verify = backup_works,
+    })
+  end)
+end)

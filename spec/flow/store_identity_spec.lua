@@ -1,0 +1,108 @@
+-- A cluster and its object store belong together. Catches: a member that restarts with another store, a stray node that
+-- takes a running cluster's store, a move to another store that loses data, and a loss that ignores the backup.
+
+local cluster_module = require "spec.support.cluster"
+local helper = require "spec.support.helper"
+local matrix = require "spec.support.fault_matrix"
+
+local pulse = matrix.pulse
+
+describe("a cluster's object store", function()
+  local cluster
+
+  local function store(directory) return ("file:%s/%s"):format(cluster.folder, directory or "store") end
+
+  local function start(names)
+    cluster = cluster_module.new(names, { expect = #names })
+    cluster.options.args = { "--store", store() }
+    cluster:start(names)
+    pulse(cluster, "a", "septum", "create", "orders", "--level", "object", "--replicas", "0", "--hyphae", "8")
+    matrix.fill(cluster, "a", "orders", 100)
+  end
+
+  local function count()
+    return helper.wait_until("all shards", 30, function() return tonumber(cluster:pulse("a", "count", "orders").out) end)
+  end
+
+  local function has_finding(code)
+    for _, finding in ipairs(matrix.findings(cluster, "a") or {}) do
+      if finding.code == code then return finding end
+    end
+  end
+
+  local function lose_c()
+    cluster:stop("c", "sigkill")
+    helper.wait_until("the removal of c", 30, function() return cluster:pulse("a", "remove", "c", "--force").status == 0 end)
+  end
+
+  local function accept_loss(...)
+    local words = { "hypha", "accept-loss", "orders", "--all-lost", ... }
+    return helper.wait_until("the accepted loss", 30, function()
+      local ran = cluster:pulse("a", table.unpack(words))
+      return ran.status == 0 and ran.out:find("are lost", 1, true) and ran.out
+    end)
+  end
+
+  after_each(function() cluster:close() end)
+
+  it("is required of a member that restarts", function()
+    start { "a", "b", "c" }
+    cluster:stop("c", "sigkill")
+    cluster:spawn("c", { args = { "--store", store("stroe") } })
+    assert.not_equal(0, cluster:wait_end("c"))
+    assert.matches("object store is not the cluster's store", cluster:log("c"))
+    cluster:start { "c" }
+    assert.equal(100, count())
+  end)
+
+  it("is not taken by a stray node, even when that node is restarted", function()
+    start { "a" }
+    for _ = 1, 2 do
+      local stray = helper.run {
+        "run", "--name", "stray", "--cluster", "shop", "--data", cluster.folder .. "/stray.myco", "--store", store(),
+      }
+      assert.not_equal(0, stray.status)
+      assert.matches("a running cluster uses this object store", stray.err)
+    end
+    pulse(cluster, "a", "put", "orders", "k1", "w")
+  end)
+
+  it("can be moved with release and claim", function()
+    start { "a" }
+    pulse(cluster, "a", "backup", "release")
+    assert.matches("pulse backup claim", has_finding("store_released").advice)
+    cluster:stop("a")
+    cluster.options.args = { "--store", store("new") }
+    cluster:start { "a" }
+    pulse(cluster, "a", "backup", "claim")
+    assert.is_nil(has_finding("store_released"))
+    pulse(cluster, "a", "put", "orders", "k101", "v")
+    cluster:stop("a")
+    helper.remove(cluster.nodes.a.data)
+    cluster:start { "a" }
+    assert.equal(101, count())
+  end)
+
+  it("supplies lost shards, and doctor reports a shard that cannot be loaded", function()
+    start { "a", "b", "c" }
+    local uploads = ("%s/store/d/%s"):format(cluster.folder, cluster.nodes.c.id)
+    lose_c()
+    assert(os.rename(uploads, cluster.folder .. "/hidden"))
+    assert.matches("from the store", accept_loss())
+    local finding = helper.wait_until("doctor", 30, function() return has_finding("store_load_failing") end)
+    assert.matches("put the object back", finding.advice)
+    assert(os.rename(cluster.folder .. "/hidden", uploads))
+    assert.equal(100, count())
+  end)
+
+  it("is ignored by accept-loss --without-store, which also ends a load that fails", function()
+    start { "a", "b", "c" }
+    lose_c()
+    helper.remove(("%s/store/d/%s"):format(cluster.folder, cluster.nodes.c.id))
+    accept_loss()
+    assert.matches(", empty", accept_loss("--without-store"))
+    assert.is_true(count() < 100)
+    matrix.fill(cluster, "a", "orders", 100)
+    assert.equal(100, count())
+  end)
+end)

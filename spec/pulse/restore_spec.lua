@@ -1,0 +1,89 @@
+-- Restores that leave the running cluster in place: one septum, and copies for another cluster. Catches: a copy in plain
+-- text, a copy that only the original cluster name can use, and a restored septum that harms others or is not backed up.
+
+local helper = require "spec.support.helper"
+local json = require "mycorrizal.json"
+
+describe("pulse restore", function()
+  local folder, key, node, time
+
+  local function start() node = helper.start_node(folder, "--store", "file:" .. folder .. "/store", "--store-key", key) end
+
+  local function pulse(...)
+    local ran = helper.pulse(node, { ... })
+    assert.equal(0, ran.status, ran.err)
+    return ran.out
+  end
+
+  local function rejection(...)
+    local ran = helper.pulse(node, { "restore", "--at", time, ... })
+    assert.not_equal(0, ran.status)
+    return ran.err
+  end
+
+  local function has_plain_text(directory)
+    return os.execute(("grep -rq secret-before %s/%s"):format(folder, directory)) == true
+  end
+
+  before_each(function()
+    folder = helper.new_folder()
+    key = helper.write(folder .. "/store.key", helper.run({ "keygen" }).out)
+    assert(os.execute("chmod 600 " .. key))
+    start()
+    pulse("septum", "create", "sessions", "--kind", "cache")
+    for _, septum in ipairs { "orders", "carts" } do
+      pulse("septum", "create", septum, "--level", "object", "--hyphae", "4")
+      pulse("put", septum, "k", "secret-before")
+    end
+    time = json.decode(pulse("backup", "verify", "--json")).time
+    for _, septum in ipairs { "orders", "carts" } do
+      pulse("put", septum, "k", "after")
+      pulse("put", septum, "later", "x")
+    end
+  end)
+
+  after_each(function()
+    helper.stop_node(node)
+    helper.remove(folder)
+  end)
+
+  it("restores one septum under another name, and backs it up", function()
+    pulse("restore", "--at", time, "--septum", "orders", "--as", "old")
+    assert.same({ "secret-before", "1\n" }, { pulse("get", "old", "k"), pulse("count", "old") })
+    assert.equal("after", pulse("get", "orders", "k"))
+    helper.stop_node(node)
+    helper.remove(folder .. "/api-1.myco")
+    start()
+    assert.same({ "secret-before", "after" }, { pulse("get", "old", "k"), pulse("get", "orders", "k") })
+  end)
+
+  it("replaces a septum only with --force, and brings back a deleted one", function()
+    assert.matches("septum orders exists", rejection("--septum", "orders"))
+    pulse("restore", "--at", time, "--septum", "orders", "--force")
+    assert.same({ "secret-before", "after" }, { pulse("get", "orders", "k"), pulse("get", "carts", "k") })
+    pulse("put", "orders", "k", "again")
+    pulse("septum", "delete", "carts", "--yes")
+    pulse("restore", "--at", time, "--septum", "carts")
+    assert.equal("secret-before", pulse("get", "carts", "k"))
+  end)
+
+  it("rejects a septum that the backup cannot supply", function()
+    assert.matches("has no septum missing", rejection("--septum", "missing"))
+    assert.matches("caches are not backed up", rejection("--septum", "sessions", "--as", "old"))
+    assert.matches("%-%-as needs %-%-septum", rejection("--as", "old"))
+    assert(os.execute(("find %s/store/d -type f -exec truncate -s 1 {} +"):format(folder)))
+    assert.matches("nothing was restored", rejection("--septum", "orders", "--force"))
+    assert.equal("after", pulse("get", "orders", "k"))
+  end)
+
+  it("makes an encrypted copy, from which a cluster with another name starts", function()
+    pulse("restore", "--at", time, "--to", "file:" .. folder .. "/plain", "--to-plain")
+    pulse("restore", "--at", time, "--to", "file:" .. folder .. "/copy")
+    assert.same({ true, false }, { has_plain_text("plain"), has_plain_text("copy") })
+    local cluster = require("spec.support.cluster").new({ "s" },
+      { cluster = "staging", expect = 1, args = { "--store", "file:" .. folder .. "/copy", "--store-key", key } })
+    finally(function() cluster:close() end)
+    cluster:start { "s" }
+    assert.equal("secret-before", cluster:pulse("s", "get", "orders", "k").out)
+  end)
+end)

@@ -62,7 +62,7 @@ local FAULTS = {
     name = "a store that was taken over", nodes = { "a" }, start = start "a", prepare = create_orders,
     inject = function(cluster)
       pulse(cluster, "a", "restore", "--at", "0s", "--force")
-      pulse(cluster, "a", "septum", "create", "later")
+      pulse(cluster, "a", "septum", "create", "later", "--replicas", "0", "--hyphae", "1")
     end,
     code = "store_taken_over", metric = { name = "mycorrizal_store_taken_over" },
     repair = claim_as_advised, verify = backup_works,

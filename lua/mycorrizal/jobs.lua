@@ -98,12 +98,17 @@ local function take(worker)
   return job
 end
 
--- Until a job may be ready: somebody said so, or some time passed.
+-- Waits until a job is announced, or until it is time to poll.
 local function wait(worker)
   local stop
   task.await(function(callback)
     worker.idle[#worker.idle + 1] = callback
-    stop = loop.after(POLL_MS, callback)
+    stop = loop.after(POLL_MS, function()
+      for i, waiting in ipairs(worker.idle) do
+        if waiting == callback then table.remove(worker.idle, i) end
+      end
+      callback()
+    end)
     return true
   end)
   stop()

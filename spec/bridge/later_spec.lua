@@ -169,6 +169,15 @@ describe("things kept for later", function()
     assert.equal(4, most)
   end)
 
+  it("does not accumulate waiters while an idle worker polls", function()
+    local worker <close> = assert(jobs:work("idle", function() end))
+    local first = helper.wait_until("the worker to wait", 4, function() return worker.idle[1] end)
+    helper.wait_until("the wait after its next poll", 20, function()
+      return worker.idle[1] and worker.idle[#worker.idle] ~= first
+    end)
+    assert.equal(1, #worker.idle)
+  end)
+
   it("tries again after a failure, with the reason, then keeps the dead one until it is asked for", function()
     local seen, works = {}, false
     local _ <close> = assert(jobs:work("flaky", nil, function(job)

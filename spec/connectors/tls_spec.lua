@@ -58,6 +58,9 @@ describe("a source that listens with a certificate", function()
     os.rename(renewed .. "key", renewed .. "kept")
     os.rename(folder .. "/old/localhost/node.key", renewed .. "key")
     os.rename(folder .. "/old/localhost/node.pem", renewed .. "pem")
+    assert(connect("localhost", { ca = ca })):close() -- an expired certificate does not replace a valid one
+    source:close()
+    start "tcp"
     local old <const> = { ca = folder .. "/old/ca.pem" }
     assert.same({ "TLS: the certificate has expired", "EDENIED" }, refusal("localhost", old))
     os.rename(renewed .. "was", renewed .. "pem")

@@ -5,6 +5,7 @@
 
 #include "base/addr.h"
 #include "core/look/chronicle.h"
+#include "node/address.h"
 #include "node/join.h"
 
 #define NODE(field) MYCO_OPTION_AT(struct myco_run_options, node.field)
@@ -79,8 +80,8 @@ const struct myco_option myco_run_options[] = {
         .hint = "NAME", .doc = "nodes of other clusters are refused"},
     {"listen", MYCO_OPTION_TEXT, NODE(listen), .initial = "127.0.0.1:0", .check = check_addr,
         .hint = "HOST:PORT", .doc = "for peers, TCP and UDP; port 0 is any free one"},
-    {"advertise", MYCO_OPTION_TEXT, NODE(advertise), .check = check_addr, .hint = "HOST:PORT",
-        .doc = "what peers dial, when it is not what is listened on"},
+    {"advertise", MYCO_OPTION_TEXT, NODE(advertise), .check = node_advertise_check,
+        .hint = "HOST:PORT", .doc = "what peers dial, when it is not what is listened on"},
     {"admin", MYCO_OPTION_TEXT, NODE(admin), .check = check_addr, .hint = "HOST:PORT",
         .doc = "for pulse, over TCP", .shown = "only a Unix socket in the data folder"},
     {"join", MYCO_OPTION_LIST, NODE(join), .check = myco_join_check, .hint = "HOST:PORT,…",

@@ -42,8 +42,7 @@ static bool is_own(const struct myco *node, const struct myco_addr *addr)
     struct myco_addr own;
     if (myco_addr_parse(&own, node->listen_text, NULL) == 0 && myco_addr_equal(&own, addr))
         return true;
-    return node->advertise && myco_addr_parse(&own, node->advertise, NULL) == 0 &&
-           myco_addr_equal(&own, addr);
+    return myco_addr_equal(&node->advertised, addr);
 }
 
 struct places {

@@ -91,10 +91,11 @@ struct myco {
     struct myco_options options;
     char *name, *cluster, *listen, *advertise, *admin, *join, *data, *store, *labels, *tls, *key,
         *store_key, *lua_path, *config;
-    char *folder;              /* `data`, absolute; others may be told */
-    char *anew;                /* in place of `data`, while that is damaged; see data.h */
-    struct myco_disk *damaged; /* … and that one */
-    uint64_t home;             /* the only cluster that it may join then; 0: any */
+    char *folder;                /* `data`, absolute; others may be told */
+    char *anew;                  /* in place of `data`, while that is damaged; see data.h */
+    struct myco_disk *damaged;   /* … and that one */
+    uint64_t home;               /* the only cluster that it may join then; 0: any */
+    struct myco_addr advertised; /* What peers connect to; see address.h. */
     char listen_text[MYCO_ADDR_TEXT_MAX], admin_text[MYCO_ADDR_TEXT_MAX], socket_path[108];
 
     struct myco_log log;      /* writes into `recent` */

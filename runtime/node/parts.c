@@ -9,6 +9,7 @@
 #include "base/os.h"
 #include "base/text.h"
 #include "core/member/key_file.h"
+#include "node/address.h"
 #include "node/call.h"
 #include "node/data.h"
 #include "node/join.h"
@@ -116,6 +117,7 @@ static int open_sockets(struct myco *node, struct port *port, struct myco_err *e
     int rc = myco_addr_parse(&wanted, node->listen, err);
     if (rc) return myco_err_wrap(err, "listen");
     rc = node_check_exposure(node, node->security.mode, node->options.insecure_network, err);
+    if (rc == 0) rc = node_address_choose(node, &wanted, err);
     if (rc) return rc;
     for (int tries = 0; tries < PORT_TRIES; tries++) {
         rc = myco_uv_env_open(
@@ -129,19 +131,6 @@ static int open_sockets(struct myco *node, struct port *port, struct myco_err *e
     }
     return myco_err(err, MYCO_EADDRINUSE,
         "listen %s: in %d tries no port was free in both UDP and TCP", node->listen, PORT_TRIES);
-}
-
-/* family 0: peers dial what is listened on. */
-static int read_advertise(const struct myco *node, struct myco_addr *addr, struct myco_err *err)
-{
-    static const uint8_t any[16];
-    if (!node->advertise) return 0;
-    if (myco_addr_parse(addr, node->advertise, err)) return myco_err_wrap(err, "advertise");
-    if (memcmp(addr->ip, any, sizeof any) != 0) return 0;
-    return myco_err(err, MYCO_EINVAL,
-        "advertise %s: nobody can dial that; say the address at which the other nodes reach this "
-        "one",
-        node->advertise);
 }
 
 static int open_policies(struct myco *node, struct myco_err *err)
@@ -235,8 +224,7 @@ static int load_anew(struct myco *node, const struct myco_keys *keys, struct myc
     return rc ? rc : load_core(node, keys, err);
 }
 
-static int open_core(
-    struct myco *node, struct port *port, const struct myco_addr *advertise, struct myco_err *err)
+static int open_core(struct myco *node, struct port *port, struct myco_err *err)
 {
     const struct myco_addr *bound = &port->bound;
     struct myco_keys keys = {0};
@@ -258,16 +246,15 @@ static int open_core(
         .log = &node->log,
         .metrics = &node->metrics,
         .lines = node->lines};
-    struct myco_addr addr = advertise->family ? *advertise : *bound;
-    if (!addr.port) addr.port = bound->port;
-    net.advertise = addr;
+    if (!node->advertised.port) node->advertised.port = bound->port;
+    net.advertise = node->advertised;
     struct myco_transport_events events = myco_core_transport_events(node->core);
     node_security_prepare(node, &net);
     let_go(port);
     rc = myco_net_open(&net, &events, &node->net, NULL, err);
     if (rc) return myco_err_wrap(err, "listen %s (TCP)", node->listen);
     myco_addr_text(bound, node->listen_text);
-    myco_core_start(node->core, myco_net_transport(node->net), &addr);
+    myco_core_start(node->core, myco_net_transport(node->net), &node->advertised);
     return 0;
 }
 
@@ -312,13 +299,11 @@ static int open_bridge(struct myco *node, struct myco_err *err)
 int node_parts_open(struct myco *node, struct myco_err *err)
 {
     struct port port = {.held = -1};
-    struct myco_addr advertise = {0};
-    int rc = read_advertise(node, &advertise, err);
-    if (rc == 0) rc = node_join_read(node, err);
+    int rc = node_join_read(node, err);
     if (rc == 0) rc = open_policies(node, err);
     if (rc == 0) rc = open_sockets(node, &port, err);
     if (rc == 0) rc = open_store(node, err);
-    if (rc == 0) rc = open_core(node, &port, &advertise, err);
+    if (rc == 0) rc = open_core(node, &port, err);
     let_go(&port);
     if (rc == 0) rc = open_bridge(node, err);
     if (rc) return rc;

@@ -1,0 +1,16 @@
+/* The address that a node tells its peers to connect to. */
+#ifndef MYCO_NODE_ADDRESS_H
+#define MYCO_NODE_ADDRESS_H
+
+#include "base/addr.h"
+
+struct myco;
+
+/* Checks the syntax of the option `advertise`, without a DNS lookup. */
+int node_advertise_check(const char *text, struct myco_err *err);
+
+/* Sets node->advertised from the options `advertise`, `listen` and `join`. Port 0 stands for the
+ * port that will be bound. Blocks while it resolves a DNS name. */
+int node_address_choose(struct myco *node, const struct myco_addr *listen, struct myco_err *err);
+
+#endif

@@ -33,7 +33,7 @@ local TOPICS <const> = {
   { "Workflows", "workflow failed daemon" },
   { "Elections and locks", "leaders campaign transfer lock locks" },
   { "The cluster", "top doctor nodes members voters status events log metrics topology discovery features config "
-    .. "remove" },
+    .. "drain remove" },
   { "Policies", "policy" },
   { "Who may do what", "user role audit revoke keys" },
   { "Backup", "backup restore" },

@@ -79,6 +79,7 @@ function Node:inspect(topic)
 end
 
 --- Leaves the cluster: hands over, flushes, frees. Also at the end of a `local node <close>`.
+--- Fails with EUNAVAILABLE if other nodes could not take over its data: keep the data directory, and open it again.
 ---@return true?
 ---@return string? message
 ---@return string? code

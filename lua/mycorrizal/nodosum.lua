@@ -14,6 +14,7 @@ local check_campaign <const> = known("campaign", {}, { "priority", "labels", "co
 local check_hand_over <const> = known("hand_over", {}, { "timeout" })
 local check_sync <const> = known("sync", {}, { "timeout" })
 local check_remove <const> = known("remove", {}, { "force", "timeout" })
+local check_drain <const> = known("drain", {}, { "undo", "timeout" })
 local check_look <const> = known("a list of nodosum", { "linearizable" }, { "timeout" })
 local check_apply <const> = known("apply_policy", { "if_version" }, { "author", "reason", "timeout" })
 local check_rollback <const> = known(
@@ -208,7 +209,7 @@ function Nodosum:sync(options)
   return task.await(core.sync, self.node.handle, text.optional_ms(options, "timeout"))
 end
 
---- Removes a member for ever, by its name or id. One that runs is refused unless `force`: stop it first.
+--- Removes a member for ever, by its name or id. Without `force`, it must be down and hold no last copy.
 ---@param member string
 ---@param options { force: boolean?, timeout: number|string? }?
 ---@return true?
@@ -218,6 +219,18 @@ function Nodosum:remove(member, options)
   check_remove(options)
   local force = options and options.force or false
   return task.await(core.remove, self.node.handle, member, force, text.optional_ms(options, "timeout"))
+end
+
+--- Starts to move the data and the vote of a running member to other nodes. `undo` makes it a normal member again.
+---@param member string its name or id
+---@param options { undo: boolean?, timeout: number|string? }?
+---@return string? id
+---@return string? message
+---@return string? code
+function Nodosum:drain(member, options)
+  check_drain(options)
+  local undo = options and options.undo or false
+  return task.await(core.drain, self.node.handle, member, undo, text.optional_ms(options, "timeout"))
 end
 
 -- What a node knows may be behind; after a sync it is not.

@@ -65,6 +65,13 @@
     X(DISCOVERY_ERRORS, "mycorrizal_discovery_errors_total", COUNTER,                              \
         "times a source of discovery failed")                                                      \
     X(MEMBERS_ALIVE, "mycorrizal_members_alive", GAUGE, "members believed alive")                  \
+    X(MEMBERS_DEAD, "mycorrizal_members_dead", GAUGE,                                              \
+        "members that are down, and have not left or been removed or replaced")                    \
+    X(MEMBERS_DRAINING, "mycorrizal_members_draining", GAUGE,                                      \
+        "members that are being drained or have been drained")                                     \
+    X(DRAIN_COPIES, "mycorrizal_drain_copies", GAUGE, "copies that draining members still hold")   \
+    X(HYPHAE_STRANDED, "mycorrizal_hyphae_stranded", GAUGE,                                        \
+        "durable hyphae whose in-sync copies are all on nodes that are down")                      \
     X(RAFT_TERM, "mycorrizal_consensus_term", GAUGE, "current term")                               \
     X(RAFT_COMMIT, "mycorrizal_consensus_commit_index", GAUGE, "commit index")                     \
     X(RAFT_PROPOSED, "mycorrizal_consensus_proposed_total", COUNTER,                               \

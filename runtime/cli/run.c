@@ -3,8 +3,8 @@
  *     read options -> listen to signals -> myco_open -> wait until ready, say so on stdout
  *                  -> reload at each SIGHUP, until SIGTERM or SIGINT -> myco_close
  *
- * Exit status: 0 after a signal, 1 when the node could not start, 2 for a wrong option or
- * configuration, 130 when a second signal came while the node was leaving. */
+ * Exit status: 0 after a signal, 1 when the node could not start or could not hand over its data,
+ * 2 for a wrong option or configuration, 130 when a second signal came while the node was leaving. */
 #include "cli/run.h"
 
 #include <errno.h>
@@ -282,7 +282,10 @@ static int run(struct program *program, struct myco_log *log)
     if (status == MYCO_EXIT_OK) status = live(node, program);
     take_signals(on_second_signal); /* while the node leaves, it ends the process at once */
     myco_notify("STOPPING=1\nSTATUS=Leaves its cluster");
+    myco_keep(node);
     myco_close(node);
+    if (myco_close_status(node, &err)) status = myco_complain(&err);
+    myco_let_go(node);
     return status;
 }
 

@@ -123,9 +123,11 @@ void myco_core_known(struct myco_core *core, const struct myco_known *known, uns
 bool myco_core_alone(const struct myco_core *core); /* gossip knows nobody else who lives */
 struct myco_transport_events myco_core_transport_events(struct myco_core *core);
 uint64_t myco_core_features(const struct myco_core *core); /* what this node announces */
-/* Hands over, says goodbye, flushes; then calls back (at the latest after deadline_ms). */
+/* Flushes, hands over, says goodbye; then calls back. Gives up after patience_ms without progress. */
 void myco_core_leave(
-    struct myco_core *core, unsigned deadline_ms, void (*left)(void *data), void *data);
+    struct myco_core *core, unsigned patience_ms, void (*left)(void *data), void *data);
+/* Valid once `left` has run. Code 0, or EUNAVAILABLE: durable data was not handed over. */
+const struct myco_err *myco_core_leave_result(const struct myco_core *core);
 /* Frees at once; what is pending ends with ECLOSED. After leave, or when the process shall look
  * killed. */
 void myco_core_free(struct myco_core *core);
@@ -295,8 +297,11 @@ void myco_core_unlock(struct myco_core_lock *lock);
 bool myco_core_lock_held(const struct myco_core_lock *lock);
 /* Ends when all that was agreed on before the call is applied here. */
 void myco_core_sync(struct myco_core *core, unsigned timeout_ms, myco_result_cb cb, void *data);
-/* By name or id. ENOTFOUND; EBUSY: it runs, and `force` is not set. */
+/* By name or id. ENOTFOUND; EBUSY: it runs or holds a last copy, and `force` is not set. */
 void myco_core_remove(struct myco_core *core, const char *member, bool force, unsigned timeout_ms,
+    myco_result_cb cb, void *data);
+/* See myco_drain_async(). */
+void myco_core_drain(struct myco_core *core, const char *member, bool undo, unsigned timeout_ms,
     myco_result_cb cb, void *data);
 
 /* See myco_accept_loss_async(): `hyphae` NULL: all whose last in-sync members are gone. The

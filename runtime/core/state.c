@@ -167,6 +167,7 @@ static void on_septum_gone(const struct myco_septum_record *septum, void *data)
     struct myco_core *core = data;
     CORE_TELL(septum, core, septum);
     witness_septum_gone(core, septum);
+    core->member->holdings.stale = true;
     core_hyphae_bury(core);
     core_refresh_soon(core);
 }
@@ -175,6 +176,7 @@ static void on_hypha(struct myco_septum_record *septum, uint32_t hypha, void *da
 {
     struct myco_core *core = data;
     witness_hypha(core, septum, hypha);
+    core->member->holdings.stale = true;
     if (core->joined) core_hypha_sync(core, septum, hypha);
     core_refresh_soon(core);
 }

@@ -272,6 +272,16 @@ void myco_close(struct myco *node)
     let_go(node);
 }
 
+int myco_close_status(struct myco *node, struct myco_err *err)
+{
+    if (node_is_forked(node)) return myco_err(err, MYCO_EFORKED, "%s", myco_strerror(MYCO_EFORKED));
+    pthread_mutex_lock(&node->mutex);
+    int rc = node->leave_error.code;
+    if (rc && err) *err = node->leave_error;
+    pthread_mutex_unlock(&node->mutex);
+    return rc;
+}
+
 /* ── on the host's loop ── */
 
 static void open_failed(void *data)

@@ -147,7 +147,7 @@ struct myco {
     pthread_mutex_t mutex; /* guards what follows */
     pthread_cond_t changed;
     bool started, ready, failed, gone;
-    struct myco_err start_error, fail_error;
+    struct myco_err start_error, fail_error, leave_error;
     char waits_for[400]; /* while it is not ready */
     struct myco_septum *septa;
     struct myco_list handles;

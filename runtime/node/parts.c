@@ -377,6 +377,9 @@ static void free_core(void *data)
 static void core_left(void *data)
 {
     struct myco *node = data;
+    pthread_mutex_lock(&node->mutex);
+    node->leave_error = *myco_core_leave_result(node->core);
+    pthread_mutex_unlock(&node->mutex);
     node_join_stop(node);
     myco_timer_init(&node->turn, myco_uv_env(node->env), free_core, node);
     myco_timer_start(&node->turn, 0, 0);

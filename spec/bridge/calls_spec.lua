@@ -108,6 +108,7 @@ describe("every call", function()
     ["Nodosum.semaphore"] = { function(o) close(node.nodosum:semaphore("m", 2, o)) end, "on_lots" },
     ["Nodosum.sync"] = { function(o) node.nodosum:sync(o) end },
     ["Nodosum.remove"] = { function(o) node.nodosum:remove("nobody", o) end },
+    ["Nodosum.drain"] = { function(o) node.nodosum:drain("nobody", o) end },
     ["Nodosum.members"] = { function(o) node.nodosum:members(o) end, "linearisable" },
     ["Nodosum.leaders"] = { function(o) node.nodosum:leaders(o) end, "linearizble" },
     ["Nodosum.apply_policy"] = { function(o) node.nodosum:apply_policy("nothing", "n", "", o) end },

@@ -73,7 +73,7 @@ local COMMANDS <const> = {
   ["user set"] = "admin:manage =users", ["user remove"] = "admin:manage =users",
   ["user open"] = "admin:manage =users",
   ["role set"] = "admin:manage =roles", ["role remove"] = "admin:manage =roles",
-  ["revoke"] = "admin:manage =revoke", ["remove"] = "admin:manage =remove",
+  ["revoke"] = "admin:manage =revoke", ["remove"] = "admin:manage =remove", ["drain"] = "admin:manage =drain",
   ["keys install"] = "admin:manage =keys", ["keys use"] = "admin:manage =keys", ["keys remove"] = "admin:manage =keys",
 }
 

@@ -21,7 +21,12 @@ local function nodes(context)
   local members, message, code = context.node:inspect("members")
   if not members then return nil, message, code end
   table.sort(members, function(a, b) return a.name == b.name and a.id < b.id or a.name < b.name end)
-  return rows(members, { "name", "addr", "state", "role", "id" })
+  local shown = {}
+  for i, member in ipairs(members) do
+    local state = member.draining and member.state ~= "left" and member.state .. ",draining" or member.state
+    shown[i] = { name = member.name, addr = member.addr, state = state, role = member.role, id = member.id }
+  end
+  return { value = members, rows = shown, columns = { "name", "addr", "state", "role", "id" } }
 end
 
 -- One line a lock: its holders with their epochs.
@@ -138,10 +143,10 @@ return {
   },
   {
     name = "remove", summary = "Removes a member for ever: with its old data folder it is refused.",
-    doc = "MEMBER is a name or an id. Stop the node first, so that it hands over what it holds. The last 1,024 removed "
-      .. "ids are known.",
+    doc = "MEMBER is a name or an id. Stop the node first, so that it hands over what it holds. The removal is "
+      .. "rejected while the node runs or holds the last copy of durable data. The last 1,024 removed ids are known.",
     args = { { "member" } }, run = remove,
-    flags = { json = JSON, force = { false, "even while it runs: what only it holds is lost" } },
+    flags = { json = JSON, force = { false, "Remove it even if it runs or holds a last copy, which is lost." } },
   },
   { name = "status", summary = "How this node does.", args = {}, flags = { json = JSON }, run = status },
   {

@@ -50,6 +50,7 @@ local M <const> = {}
 
 local FILES <const> = { -- in the order in which they are explained
   "cluster",
+  "drain",
   "loss",
   "nodosum",
   "stand",

@@ -201,13 +201,20 @@ static int work_forget(lua_State *L)
     return 0;
 }
 
+static int push_close_error(lua_State *L, const void *payload)
+{
+    return myco__push_err(L, payload);
+}
+
 static void on_closed(void *data)
 {
     struct closing *closing = data;
+    struct myco_err err = {0};
+    int rc = myco_close_status(closing->node, &err);
     myco_let_go(closing->node);
     myco_list_remove(&closing->holder->link);
     myco__state_enter(closing->state, work_forget, closing->holder, NULL);
-    if (closing->call) myco__call_finish(closing->call, push_true, NULL);
+    if (closing->call) myco__call_finish(closing->call, rc ? push_close_error : push_true, &err);
     myco_free(closing);
 }
 

@@ -256,6 +256,33 @@ static int nodosum_remove(lua_State *L)
         L, myco_remove_async(node, member, flags, timeout_ms, on_done, call), call);
 }
 
+static int push_member_id(lua_State *L, const void *payload)
+{
+    const struct myco_result *result = payload;
+    char id[17];
+    if (result->status) return myco__push_failed_result(L, result);
+    snprintf(id, sizeof id, "%016llx", (unsigned long long)result->version);
+    lua_pushstring(L, id);
+    return 1;
+}
+
+static void on_member_id(const struct myco_result *result, void *data)
+{
+    myco__call_finish(data, push_member_id, result);
+}
+
+/* drain(node, member, undo, timeout_ms, callback): the id of the member. */
+static int nodosum_drain(lua_State *L)
+{
+    struct myco *node = myco__check_node(L, 1);
+    const char *member = myco__check_text(L, 2);
+    unsigned flags = lua_toboolean(L, 3) ? MYCO_DRAIN_UNDO : 0;
+    unsigned timeout_ms = myco__optional_ms(L, 4);
+    struct myco__call *call = myco__call_new(L, 5);
+    return myco__started(
+        L, myco_drain_async(node, member, flags, timeout_ms, on_member_id, call), call);
+}
+
 /* The report, as MessagePack. */
 static int push_report(lua_State *L, const void *payload)
 {
@@ -343,6 +370,7 @@ static int nodosum_trace(lua_State *L)
 const luaL_Reg myco__bind_nodosum[] = {{"campaign", nodosum_campaign}, {"observe", nodosum_observe},
     {"hand_over", nodosum_hand_over}, {"lock", nodosum_lock}, {"barrier", nodosum_barrier},
     {"policy_apply", nodosum_policy_apply}, {"policy_rollback", nodosum_policy_rollback},
-    {"sync", nodosum_sync}, {"remove", nodosum_remove}, {"accept_loss", nodosum_accept_loss},
-    {"store_claim", nodosum_store_claim}, {"store_release", nodosum_store_release},
-    {"restore_septum", nodosum_restore_septum}, {"trace", nodosum_trace}, {NULL, NULL}};
+    {"sync", nodosum_sync}, {"remove", nodosum_remove}, {"drain", nodosum_drain},
+    {"accept_loss", nodosum_accept_loss}, {"store_claim", nodosum_store_claim},
+    {"store_release", nodosum_store_release}, {"restore_septum", nodosum_restore_septum},
+    {"trace", nodosum_trace}, {NULL, NULL}};

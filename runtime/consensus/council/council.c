@@ -47,6 +47,7 @@ void myco_council_free(struct myco_council *council)
     MYCO_MAP_EACH (struct myco_council_holder, holder, &council->holders) myco_free(holder);
     myco_map_free(&council->holders);
     myco__council_book_free(council);
+    myco__council_successors_free(council);
     myco__council_summary_free(council);
     myco_buf_free(&council->granted);
     myco_free(council->members);
@@ -75,6 +76,7 @@ static uint64_t hash_members(const struct myco_council *council)
         if (!council->members[i].present) continue;
         const char *labels = myco_member_labels(council->members[i].record);
         hash = myco_hash_mix(hash, council->members[i].record->id ^ council->members[i].visits);
+        hash = myco_hash_mix(hash, council->members[i].stores);
         hash = myco_hash_mix(hash, myco_hash(labels, strlen(labels)));
     }
     return hash;
@@ -89,10 +91,11 @@ static void look(struct myco_council *council)
     MYCO_MAP_EACH (struct myco_member_record, record, &state->members) {
         if (record->left) continue;
         council->members[council->member_count++] =
-            (struct myco_council_member){record, is_present(council, record), false};
+            (struct myco_council_member){.record = record, .present = is_present(council, record)};
     }
     qsort(council->members, council->member_count, sizeof *council->members, by_id);
     myco__council_visitors(council);
+    myco__council_exclude_draining(council);
     council->members_hash = hash_members(council);
 }
 
@@ -227,6 +230,7 @@ void myco_council_applied(struct myco_council *council, const struct myco_comman
                 head->generation == council->options.generation && !head->sequence;
     ours |= head->kind == MYCO_COMMAND_LEAVE; /* also in the place of who is gone */
     myco__council_summary_applied(council, head->kind);
+    if (head->kind == MYCO_COMMAND_JOIN) myco__council_joined(council, head);
     if (ours && council->outstanding) council->outstanding--;
     if (myco_rlog_is_established(council->options.log)) myco_council_poke(council);
 }

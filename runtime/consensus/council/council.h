@@ -61,6 +61,7 @@ struct myco_council_member {
     const struct myco_member_record *record;
     bool present; /* registered, alive or suspect, and of the registered generation */
     bool visits;  /* council/visitors.c */
+    bool stores;  /* Shards may be placed on it: it is present, and not draining. */
 };
 /* Who holds something is to renew its lease from then on. */
 struct myco_council_holder {
@@ -108,6 +109,7 @@ struct myco_council {
     bool settled;               /* nothing is to be done until something changes */
     struct myco_buf granted;    /* in this round: the node of each grant, u64 */
     struct myco_map dead_since; /* raft id → uint64_t * ms */
+    struct myco_map successors; /* Dead member → the new member that took its place (members.c). */
     struct myco_map holders;    /* node → struct myco_council_holder */
     struct myco_council_member *members; /* registered and not left, sorted by id */
     size_t member_count;
@@ -148,6 +150,10 @@ bool myco__council_tails(const struct myco_council *council); /* who is not in t
 unsigned myco__council_standbys_max(const struct myco_council *council);
 /* council/visitors.c: in this round */
 void myco__council_visitors(struct myco_council *council);
+/* council/members.c */
+void myco__council_exclude_draining(struct myco_council *council); /* in this round */
+void myco__council_joined(struct myco_council *council, const struct myco_command_head *join);
+void myco__council_successors_free(struct myco_council *council);
 /* Takes. */
 void myco__council_propose(struct myco_council *council, uint8_t kind, struct myco_buf *body);
 /* Asks a policy; false: it gave no answer, and that was said. */

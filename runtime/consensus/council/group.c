@@ -174,6 +174,14 @@ static enum myco_role wanted_role(const struct myco_council *council, uint64_t i
     return myco__role_in(council->wanted.servers, council->wanted.count, id);
 }
 
+/* The only voter is this node, and it is shutting down: its successor cannot wait for calm. */
+static bool sole_voter_leaves(const struct myco_council *council, const struct group *group)
+{
+    const struct myco_member_record *self =
+        myco_state_member(council->options.state, council->options.self);
+    return group->voters == 1 && self && self->left;
+}
+
 /* The dead leave first. A place that no living voter has is filled at once, any other in calm. */
 static bool may_vote(
     const struct myco_council *council, const struct group *group, uint64_t id, bool calm)
@@ -271,7 +279,7 @@ bool myco__council_group(struct myco_council *council)
     if (!myco_lease_heard(council->options.lease, council->voters_ns)) return false;
     if (remove_dead(council, &group)) return true;
     if (is_settled(council, &group)) return false;
-    bool calm = is_calm(council, &group);
+    bool calm = is_calm(council, &group) || sole_voter_leaves(council, &group);
     return release(council, &group, calm) || admit(council, &group, calm) ||
            (calm && dismiss(council, &group));
 }

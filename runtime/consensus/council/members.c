@@ -1,10 +1,102 @@
 /* Members that will not come back are marked as left, so that nobody counts on them: a node whose
  * folder was lost comes back under a new identity and its old name, and its old identity would
  * otherwise be waited for for ever. The log says LEAVE in its place. So it does at an operator's
- * word, of a dead member of an older version, for which all features wait. */
+ * word, of a dead member of an older version, for which all features wait.
+ *
+ * The same happens to a dead member that was drained, or that a new node with another name has
+ * replaced, as happens where host names are generated. This file also applies drains to a round. */
+#include <string.h>
+
 #include "base/err.h"
 #include "base/log.h"
+#include "base/mem.h"
+#include "consensus/council/bootstrap.h"
 #include "consensus/council/council.h"
+
+/* A draining member is given neither shards nor a vote, unless no other member can take them. */
+void myco__council_exclude_draining(struct myco_council *council)
+{
+    bool other_stores = false, other_votes = false;
+    for (size_t i = 0; i < council->member_count; i++) {
+        const struct myco_council_member *member = &council->members[i];
+        if (!member->present || member->record->draining) continue;
+        other_stores = true;
+        other_votes |= !member->visits;
+    }
+    for (size_t i = 0; i < council->member_count; i++) {
+        struct myco_council_member *member = &council->members[i];
+        member->stores = member->present && !(member->record->draining && other_stores);
+        member->visits |= member->record->draining && other_votes;
+    }
+}
+
+/* ── Replacement under another name ──
+ *
+ * A node that joins for the first time succeeds one member that is dead at that moment. Only the
+ * leader remembers this. If it is forgotten, the dead member waits for an operator's removal. */
+
+struct successor {
+    uint64_t id;
+    uint64_t died_ms; /* Identifies the death: the member may come back and die again. */
+};
+
+static const struct myco_member *dead_member(const struct myco_council *council, uint64_t id)
+{
+    const struct myco_member *member = myco_swim_get(council->options.swim, id);
+    return member && member->state == MYCO_MEMBER_DEAD ? member : NULL;
+}
+
+/* NULL if the member is not dead, or has no successor that is still a member. */
+static const struct myco_member_record *successor_of(
+    const struct myco_council *council, uint64_t id)
+{
+    const struct successor *successor = myco_map_get(&council->successors, id);
+    const struct myco_member *dead = successor ? dead_member(council, id) : NULL;
+    if (!dead || dead->changed_ms != successor->died_ms) return NULL;
+    const struct myco_member_record *record =
+        myco_state_member(council->options.state, successor->id);
+    return record && !record->left ? record : NULL;
+}
+
+/* A tool with an embedded node does not replace a server. */
+static bool is_same_kind(const struct myco_member *a, const struct myco_member *b)
+{
+    struct myco_node_meta of_a, of_b;
+    return myco_node_meta_read(a, &of_a) && myco_node_meta_read(b, &of_b) &&
+           of_a.embedded == of_b.embedded;
+}
+
+void myco__council_joined(struct myco_council *council, const struct myco_command_head *join)
+{
+    const struct myco_state *state = council->options.state;
+    const struct myco_member_record *record = myco_state_member(state, join->node);
+    const struct myco_member *joiner = myco_swim_get(council->options.swim, join->node);
+    const struct myco_member *oldest = NULL;
+    if (!myco_rlog_is_established(council->options.log) || join->generation != 1 || !record ||
+        record->placed || !joiner)
+        return;
+    MYCO_MAP_EACH (struct myco_member_record, other, &state->members) {
+        const struct myco_member *dead = other->left ? NULL : dead_member(council, other->id);
+        if (!dead) continue;
+        const struct myco_member_record *successor = successor_of(council, other->id);
+        if (successor == record || strcmp(other->name, record->name) == 0) return;
+        if (!successor && is_same_kind(dead, joiner) &&
+            (!oldest || dead->changed_ms < oldest->changed_ms))
+            oldest = dead;
+    }
+    if (!oldest) return;
+    struct successor successor = {join->node, oldest->changed_ms};
+    myco_free(
+        myco_map_put(&council->successors, oldest->id, myco_memdup(&successor, sizeof successor)));
+}
+
+void myco__council_successors_free(struct myco_council *council)
+{
+    MYCO_MAP_EACH (struct successor, successor, &council->successors) myco_free(successor);
+    myco_map_free(&council->successors);
+}
+
+/* ── Leaving on behalf of a dead member ── */
 
 /* The last copy of a cache is no reason to wait for who will not come back: nothing of it is owed.
  */
@@ -50,17 +142,32 @@ static int log_leave(
     return rc;
 }
 
+/* Why the cluster need not wait for an absent member; NULL: it should. */
+static const char *reason_to_retire(
+    const struct myco_council *council, const struct myco_member_record *record)
+{
+    const struct myco_member_record *successor = successor_of(council, record->id);
+    if (myco__council_replaced(council, record->id))
+        return in_group(council, record->id) ? NULL
+                                             : "a member was replaced by another of its name";
+    if (successor && myco__council_present(council, successor->id))
+        return "a dead member was replaced by a new node";
+    if (record->draining && dead_member(council, record->id))
+        return "a drained member is down, and counts as having left";
+    return NULL;
+}
+
 /* What it still holds is taken from it first, by the rules for that. */
 bool myco__council_bury(struct myco_council *council)
 {
     for (size_t i = 0; i < council->member_count; i++) {
-        const struct myco_council_member *member = &council->members[i];
-        uint64_t id = member->record->id;
-        if (member->present || !myco__council_gone(council, id, member->record->generation) ||
-            !myco__council_replaced(council, id) || in_group(council, id) ||
-            holds_something(council->options.state, id))
+        const struct myco_member_record *record = council->members[i].record;
+        if (council->members[i].present ||
+            !myco__council_gone(council, record->id, record->generation))
             continue;
-        log_leave(council, member->record, "a member was replaced by another of its name");
+        const char *reason = reason_to_retire(council, record);
+        if (!reason || holds_something(council->options.state, record->id)) continue;
+        log_leave(council, record, reason);
         return true;
     }
     return false;

@@ -12,10 +12,10 @@
 static void pack_members(msgpack_packer *pack, const struct myco_council *council)
 {
     size_t count = 0;
-    for (size_t i = 0; i < council->member_count; i++) count += council->members[i].present;
+    for (size_t i = 0; i < council->member_count; i++) count += council->members[i].stores;
     msgpack_pack_array(pack, count);
     for (size_t i = 0; i < council->member_count; i++) {
-        if (!council->members[i].present) continue;
+        if (!council->members[i].stores) continue;
         const struct myco_member_record *record = council->members[i].record;
         msgpack_pack_map(pack, 5);
         myco_pack_key_bool(pack, "slow", myco__council_slow(council, record->id));
@@ -91,7 +91,7 @@ static uint8_t rendezvous(const struct myco_council *council,
         bool best_alike = true;
         for (size_t i = 0; i < council->member_count; i++) {
             uint64_t id = council->members[i].record->id;
-            bool taken = !council->members[i].present;
+            bool taken = !council->members[i].stores;
             for (uint8_t t = 0; t < count; t++) taken |= targets[t] == id;
             uint64_t score = myco_hash_mix(myco_hash_mix(septum->id, hypha), id);
             bool alike = is_alike(council, council->members[i].record, targets, count, label);
@@ -106,6 +106,13 @@ static uint8_t rendezvous(const struct myco_council *council,
     return count;
 }
 
+static bool may_store(const struct myco_council *council, uint64_t id)
+{
+    for (size_t i = 0; i < council->member_count; i++)
+        if (council->members[i].record->id == id) return council->members[i].stores;
+    return false;
+}
+
 /* One hypha's answer: distinct members that are there. */
 static uint8_t read_targets(
     const struct myco_council *council, const msgpack_object *list, uint64_t *targets)
@@ -114,8 +121,7 @@ static uint8_t read_targets(
         list->via.array.size > MYCO_COPIES_MAX)
         return 0;
     for (uint32_t i = 0; i < list->via.array.size; i++) {
-        if (!myco_doc_id(&list->via.array.ptr[i], &targets[i]) ||
-            !myco__council_present(council, targets[i]))
+        if (!myco_doc_id(&list->via.array.ptr[i], &targets[i]) || !may_store(council, targets[i]))
             return 0;
         for (uint32_t j = 0; j < i; j++)
             if (targets[j] == targets[i]) return 0;

@@ -176,6 +176,7 @@ static int apply_join(struct myco__apply *apply)
         record.seen_bits = member->seen_bits;
         member->seen_bits = NULL; /* it has them now */
     }
+    record.draining = member->draining;
     bool newer = member->generation < record.generation;
     myco__member_clear(member);
     *member = record;
@@ -420,6 +421,7 @@ int myco_state_apply(
     case MYCO_COMMAND_BARRIER: return 0;
     case MYCO_COMMAND_FEATURES: return myco__apply_features(&apply);
     case MYCO_COMMAND_REMOVE: return myco__apply_remove(&apply);
+    case MYCO_COMMAND_DRAIN: return myco__apply_drain(&apply);
     case MYCO_COMMAND_ACCEPT_LOSS: return myco__apply_loss(&apply);
     case MYCO_COMMAND_ACCESS: return myco__apply_access(&apply);
     case MYCO_COMMAND_RING: return myco__apply_ring(&apply);

@@ -45,6 +45,11 @@ int myco__apply_remove(struct myco__apply *apply);
 void myco__removal_save(const struct myco_state *state, struct myco_buf *out);
 void myco__removal_load(struct myco_state *state, struct myco_reader *in);
 
+/* state/drain.c */
+int myco__apply_drain(struct myco__apply *apply);
+void myco__drain_save(const struct myco_state *state, struct myco_buf *out);
+void myco__drain_load(struct myco_state *state, struct myco_reader *in);
+
 /* state/loss.c */
 int myco__apply_loss(struct myco__apply *apply);
 void myco__loss_save(const struct myco_state *state, struct myco_buf *out);

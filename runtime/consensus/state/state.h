@@ -72,6 +72,7 @@
     X(UNLOCK_NODE, 32, LOCKS)          /* the leader's word: a node that is gone holds no locks */ \
     X(SUBJECTS, 66, STREAMS)           /* what is published there is kept in a stream */           \
     X(REMOVE, 24, REMOVAL)             /* a member is removed for ever */                          \
+    X(DRAIN, 100, DRAIN)               /* a member is to hold no data and no vote, or may again */ \
     X(POLICY_WITH, 92, POLICY_HISTORY) /* a new version of a policy, with a reason */              \
     X(POLICY_BACK, 93, POLICY_HISTORY) /* an older version is in force again, as a new one */      \
     X(POLICY_IF, 94, POLICY_IF)        /* either of them, a compare-and-set */                     \
@@ -91,6 +92,7 @@ struct myco_member_record {
     char *labels; /* owned; NULL: none. See myco_member_labels() */
     struct myco_addr addr;
     bool left;
+    bool draining; /* Its data and its vote are to move to other members (drain.c). */
     /* Of this generation. Known for certain, and alike on all nodes, once FEATURES is active; until
      * then 0 may also mean that it came by a snapshot of the previous version. */
     uint64_t features;
@@ -351,6 +353,7 @@ void myco_command_init(struct myco_buf *out, uint64_t cluster, const char *name,
  * members are lost and removed, and epochs go on in a new incarnation. */
 void myco_state_recover(struct myco_state *state, const uint64_t *lost, size_t count);
 void myco_command_remove(struct myco_buf *out, uint64_t id);
+void myco_command_drain(struct myco_buf *out, uint64_t id, bool draining);
 /* features: to be active, of all of these members; then each member by the other. */
 void myco_command_features(struct myco_buf *out, uint64_t features);
 void myco_command_features_member(

@@ -195,6 +195,7 @@ static uint64_t share_of(const struct core_moves *moves)
 {
     uint64_t urgent = (uint64_t)moves->share * URGENT;
     if (moves->share >= SHARE_MAX) return moves->share;
+    if (moves->core->leaving) return SHARE_MAX; /* The shutdown waits for these transfers. */
     MYCO_LIST_EACH (item, &moves->active)
         if (!rank_of(moves, MYCO_CONTAINER(item, struct core_hypha, move)).moves_only)
             return urgent < SHARE_MAX ? urgent : SHARE_MAX;
@@ -243,8 +244,8 @@ size_t core_move_room(void *data)
 {
     struct core_hypha *copy = data;
     struct core_moves *moves = copy->core->copies->moves;
-    /* Who takes over copies it; unless nobody else has it. */
-    if (copy->core->leaving && myco_hypha_set(copy->hypha)->in_sync_count > 1) return 0;
+    /* A leaving node copies only the shards that no backup can take over. */
+    if (copy->core->leaving && core_hypha_has_heir(copy->core, copy)) return 0;
     if (!myco_timer_active(&moves->timer)) myco_timer_start(&moves->timer, 0, IDLE_MS);
     if (!copy->moving && myco_table_bytes(myco_hypha_table(copy->hypha)) < SMALL)
         give_slot(moves, copy);

@@ -42,8 +42,10 @@ static uint64_t wall_of(const struct myco_core *core, uint64_t ms)
 static void pack_member(msgpack_packer *pack, const struct myco_core *core, const struct seen *seen)
 {
     char addr[MYCO_ADDR_TEXT_MAX];
-    msgpack_pack_map(pack, 12);
+    const struct myco_member_record *record = myco_state_member(core->state, seen->id);
+    msgpack_pack_map(pack, 13);
     myco_pack_key_str(pack, "name", seen->name);
+    myco_pack_key_bool(pack, "draining", record && record->draining);
     myco_pack_str(pack, "id");
     myco_pack_id(pack, seen->id);
     myco_pack_key_str(pack, "addr", myco_addr_text(&seen->addr, addr));
@@ -60,6 +62,16 @@ static void pack_member(msgpack_packer *pack, const struct myco_core *core, cons
     myco_pack_slice(pack, seen->version);
     myco_pack_str(pack, "features");
     inspect_feature_names(pack, seen->features);
+}
+
+/* A dead member that was removed or replaced has left, although gossip never heard it say so. */
+static const char *state_of(const struct myco_state *state, const struct myco_member *member,
+    const struct myco_member_record *record)
+{
+    bool retired =
+        member->state == MYCO_MEMBER_DEAD && record && record->left &&
+        (record->generation >= member->generation || myco_state_removed(state, record->id));
+    return myco_member_state_name(retired ? MYCO_MEMBER_LEFT : member->state);
 }
 
 /* Gossip says who is alive; the log knows those that gossip has not heard of since this node
@@ -82,7 +94,7 @@ static void members(struct myco_core *core, msgpack_packer *pack)
         struct myco_node_meta meta;
         bool said = myco_node_meta_read(member, &meta);
         struct seen seen = {member->id, member->generation, member->name,
-            record ? myco_member_labels(record) : "", myco_member_state_name(member->state),
+            record ? myco_member_labels(record) : "", state_of(core->state, member, record),
             member->addr, member->changed_ms, said ? meta.admin : myco_bytes("", 0),
             said && meta.version.size ? meta.version : myco_str(record ? record->version : ""),
             record ? core_member_features(core, record) : 0};

@@ -54,21 +54,30 @@ void inspect_voters(struct myco_core *core, msgpack_packer *pack)
 /* ── what each member holds ── */
 
 struct holding {
-    uint32_t leads, primaries, copies;
+    uint32_t leads, primaries, copies, joining, last_copies;
 };
 
-static void count_set(struct myco_map *counts, const struct myco_set *set)
+static void count_set(struct myco_core *core, struct myco_map *counts,
+    const struct myco_septum_record *septum, const struct myco_hypha_record *shard)
 {
+    const struct myco_set *set = &shard->set;
     struct holding *primary = set->primary ? myco_map_get(counts, set->primary) : NULL;
     if (primary) primary->primaries++;
     for (uint8_t i = 0; i < set->in_sync_count; i++) {
         struct holding *member = myco_map_get(counts, set->in_sync[i].node);
-        if (member) member->copies++;
+        if (!member) continue;
+        member->copies++;
+        member->last_copies += core_is_last_copy(core, septum, shard, set->in_sync[i].node);
+    }
+    for (uint8_t i = 0; i < set->joining_count; i++) {
+        struct holding *member = myco_map_get(counts, set->joining[i].node);
+        if (member) member->joining++;
     }
 }
 
-static void count_all(const struct myco_state *state, struct myco_map *counts)
+static void count_all(struct myco_core *core, struct myco_map *counts)
 {
+    const struct myco_state *state = core->state;
     MYCO_MAP_EACH (struct myco_member_record, record, &state->members)
         myco_map_put(counts, record->id, myco_alloc(sizeof(struct holding)));
     for (uint32_t i = 0; i < state->election_count; i++) {
@@ -78,7 +87,7 @@ static void count_all(const struct myco_state *state, struct myco_map *counts)
     }
     for (uint32_t i = 0; i < state->septum_count; i++)
         for (uint32_t h = 0; h < state->septa[i]->options.hyphae; h++)
-            count_set(counts, &state->septa[i]->hyphae[h].set);
+            count_set(core, counts, state->septa[i], &state->septa[i]->hyphae[h]);
 }
 
 void inspect_holdings(struct myco_core *core, msgpack_packer *pack)
@@ -87,16 +96,19 @@ void inspect_holdings(struct myco_core *core, msgpack_packer *pack)
     uint32_t cursor = 0;
     uint64_t id;
     struct holding *holding;
-    count_all(core->state, &counts);
+    count_all(core, &counts);
     msgpack_pack_array(pack, counts.count);
     while ((holding = myco_map_next(&counts, &cursor, &id))) {
-        msgpack_pack_map(pack, 5);
+        msgpack_pack_map(pack, 8);
         myco_pack_str(pack, "id");
         myco_pack_id(pack, id);
         myco_pack_key_str(pack, "name", witness_name(core, id));
         myco_pack_key_u64(pack, "leads", holding->leads);
         myco_pack_key_u64(pack, "primaries", holding->primaries);
         myco_pack_key_u64(pack, "copies", holding->copies);
+        myco_pack_key_u64(pack, "joining", holding->joining);
+        myco_pack_key_u64(pack, "last_copies", holding->last_copies);
+        myco_pack_key_bool(pack, "removed", myco_state_removed(core->state, id));
         myco_free(holding);
     }
     myco_map_free(&counts);

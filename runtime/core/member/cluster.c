@@ -136,7 +136,7 @@ static void choose(struct myco_core *core, uint64_t id)
 
 void core_home_formed(struct myco_core *core)
 {
-    core->member->home.formed = true;
+    core->member->home.formed = core->member->founder = true;
     core->member->home.id = core->state->cluster;
     core_refresh_soon(core);
 }

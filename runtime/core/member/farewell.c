@@ -5,12 +5,15 @@
  *     who leaves ──u8 LEAVES──▶ peer: sends no request any more, waits for what is under way
  *     who leaves ◀──u8 OVER──── peer
  *
- * Both travel in the lane of the requests, and so after all that were sent before. */
+ * Both travel in the lane of the requests, and so after all that were sent before.
+ *
+ * Earlier, at the start of its shutdown, a node sends STOPS to all peers. From that they learn without
+ * a quorum that the whole cluster is stopping. */
 #include "core/ask/ask.h"
 #include "core/internal.h"
 #include "core/member/member.h"
 
-enum { LEAVES = 1, OVER = 2 };
+enum { LEAVES = 1, OVER = 2, STOPS = 3 };
 
 bool core_may_ask(struct myco_core *core, uint64_t node)
 {
@@ -23,6 +26,14 @@ static void say(struct myco_core *core, uint64_t to, uint8_t what)
     struct myco_buf out = {0};
     myco_buf_u8(&out, what);
     core_send(core, to, MYCO_MESSAGE_FAREWELL, &out);
+}
+
+void core_farewell_announce(struct myco_core *core)
+{
+    uint32_t cursor = 0;
+    uint64_t id;
+    while (myco_map_next(&core->up, &cursor, &id))
+        if (core_peer_has(core, id, MYCO_FEATURE_DRAIN)) say(core, id, STOPS);
 }
 
 void core_farewell_begin(struct myco_core *core)
@@ -60,8 +71,10 @@ void core_farewell_receive(struct myco_core *core, uint64_t from, struct myco_sl
     struct myco_reader in = myco_reader(payload.data, payload.size);
     uint8_t what = myco_read_u8(&in);
     struct core_peer *peer = myco_map_get(&core->up, from);
-    if (!myco_read_done(&in) || !peer || (what != LEAVES && what != OVER)) {
+    if (!myco_read_done(&in) || !peer || what < LEAVES || what > STOPS) {
         MYCO_METRIC_ADD(core->env->metrics, FRAMES_REFUSED, 1);
+    } else if (what == STOPS) {
+        core_leave_peer_stops(core, from, peer->generation);
     } else if (what == LEAVES) {
         peer->leaves = true;
         peer->answered = false;

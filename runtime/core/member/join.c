@@ -91,6 +91,7 @@ void core_join_doubt(struct myco_core *core)
     if (heard || !core->joined || !core->member->doubt_ms)
         core->member->doubt_ms = now_ms + DOUBT_MS;
     if (now_ms < core->member->doubt_ms || core->member->join_sent || core->failed) return;
+    if (core->leaving) return; /* A JOIN would undo its LEAVE. */
     core->member->doubt_ms = now_ms + DOUBT_MS;
     ask_to_join(core, still_member);
 }

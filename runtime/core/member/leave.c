@@ -1,7 +1,21 @@
-/* Leaving on purpose: flush what the store wants, wait while nobody else has what this node has,
- * say LEAVE in the log, hand over, say goodbye.
+/* Graceful shutdown.
  *
- *   FLUSH → WAIT → DEPART → HAND_OVER → FAREWELL → GOODBYE; each is cut short by the deadline */
+ *   FLUSH      upload what the object store lacks, then tell the peers that this node stops
+ *   WAIT       remain a normal member while no other in-sync member of some shard is reachable
+ *   DEPART     log LEAVE: the node drops out of the sets that it backs up, and is given nothing new
+ *   HAND_OVER  pass on the vote and each primary; a last copy is first copied to a node that stays
+ *   FAREWELL   let the peers finish their requests
+ *   GOODBYE    close the journal
+ *
+ * A node that has left is never added to a set or made a primary. So its holdings only shrink,
+ * however many nodes leave together, and it is done when no set names it.
+ *
+ * If no node stays, the whole cluster is stopping: each node keeps what it has, and succeeds.
+ * Otherwise a node that cannot hand over gives up once it makes no progress, and reports the failure.
+ * The sets still name it then, and it serves those shards again after a restart. */
+#include "core/member/leave.h"
+
+#include "base/err.h"
 #include "base/log.h"
 #include "core/duty/duty.h"
 #include "core/hypha/copies.h"
@@ -11,9 +25,27 @@
 #include "core/member/nap.h"
 #include "core/persist/persist.h"
 
+#define STEP_MS       20
+#define TOGETHER_MS   40 /* Peers that stop within this time are known to before LEAVE is logged. */
 #define DEPART_MS     1500 /* for the LEAVE command */
 #define FAREWELL_MS   1000 /* for peers to say that they wait for nothing more */
-#define LEADERLESS_MS 1000 /* without a consensus leader nothing can be handed over */
+#define LEADERLESS_MS 1000 /* The wait for a consensus leader, unless data depends on this node. */
+
+static void enter(struct myco_core *core, enum core_leave_stage stage)
+{
+    core->member->leave_stage = stage;
+    core->member->leave.stage_began_ms = myco_now_ms(core->env);
+}
+
+static uint64_t stage_ms(struct myco_core *core)
+{
+    return myco_now_ms(core->env) - core->member->leave.stage_began_ms;
+}
+
+static bool is_late(struct myco_core *core)
+{
+    return myco_now_ms(core->env) >= core->member->leave.deadline_ms;
+}
 
 static void left(void *data)
 {
@@ -40,12 +72,28 @@ static void close_journal(void *data)
 /* ── Who stays ── when all are stopped together, nobody does: then nothing is handed over, or it
  * would go round among those that leave */
 
-static bool is_here(struct myco_core *core, uint64_t id)
+void core_leave_peer_stops(struct myco_core *core, uint64_t id, uint64_t generation)
+{
+    myco_free(myco_map_put(
+        &core->member->leave.stopping, id, myco_memdup(&generation, sizeof generation)));
+}
+
+/* True if the member is shutting down or has shut down, and has not started again since. */
+static bool has_stopped(struct myco_core *core, uint64_t id)
 {
     const struct myco_member_record *record = myco_state_member(core->state, id);
     const struct myco_member *member = myco_swim_get(core->swim, id);
-    if (id == core->identity.id || !record || !member || !core_is_up(core, id)) return false;
-    return !record->left || member->generation > record->generation; /* it left, and is back */
+    const uint64_t *announced = myco_map_get(&core->member->leave.stopping, id);
+    uint64_t generation = member ? member->generation : 0;
+    if (id == core->identity.id || (member && member->state == MYCO_MEMBER_LEFT)) return true;
+    return (announced && *announced >= generation) ||
+           (record && record->left && record->generation >= generation);
+}
+
+static bool is_here(struct myco_core *core, uint64_t id)
+{
+    return myco_state_member(core->state, id) && myco_swim_get(core->swim, id) &&
+           core_is_up(core, id) && !has_stopped(core, id);
 }
 
 /* A visitor does only for another one, or if it votes. */
@@ -75,6 +123,132 @@ static bool leaves_visitors(struct myco_core *core)
     return somebody && !anybody_stays(core);
 }
 
+/* A member has no connection to this node, but gossip has not declared it dead. */
+static bool anybody_may_return(struct myco_core *core)
+{
+    MYCO_MAP_EACH (struct myco_member_record, record, &core->state->members)
+        if (core_member_running(core, record->id) && !core_is_up(core, record->id) &&
+            !has_stopped(core, record->id))
+            return true;
+    return false;
+}
+
+/* No node stays, and most voters are accounted for. If half of them have vanished instead, this
+ * node may merely be cut off from a cluster that needs its data. */
+static bool cluster_stops(struct myco_core *core)
+{
+    struct myco_log_server servers[MYCO_RLOG_SERVERS_MAX];
+    size_t count = myco_rlog_servers(core->log, servers, MYCO_RLOG_SERVERS_MAX);
+    unsigned voters = 0, vanished = 0;
+    if (anybody_stays(core)) return false;
+    for (size_t i = 0; i < count; i++) {
+        if (servers[i].role != MYCO_ROLE_VOTER) continue;
+        voters++;
+        vanished += !has_stopped(core, servers[i].id);
+    }
+    if (voters) return vanished * 2 < voters;
+    /* A node outside of the consensus group may not know the voters. */
+    MYCO_MAP_EACH (struct myco_member_record, record, &core->state->members)
+        if (!has_stopped(core, record->id) && !is_here(core, record->id)) return false;
+    return true;
+}
+
+/* ── What this node still holds ── */
+
+struct remaining {
+    uint32_t copies;    /* Shards whose in-sync set names this node. */
+    uint32_t needed;    /* Those of them that depend on this node, including caches. */
+    uint32_t durable;   /* Those of the needed ones that must not be lost. */
+    const char *septum; /* The septum of one of the durable ones. */
+    uint64_t sent;      /* Bytes of the transfers in progress. */
+};
+
+static bool has_departed(const struct myco_core *core)
+{
+    const struct myco_member_record *self = myco_state_member(core->state, core->identity.id);
+    return self && self->left;
+}
+
+static bool other_holder_stays(struct myco_core *core, const struct myco_set *set)
+{
+    for (uint8_t i = 0; i < set->in_sync_count; i++)
+        if (is_here(core, set->in_sync[i].node)) return true;
+    return false;
+}
+
+static uint64_t bytes_sent(const struct core_hypha *copy)
+{
+    struct myco_copying transfers[MYCO_COPIES_MAX];
+    size_t count = myco_hypha_copying(copy->hypha, transfers, MYCO_COPIES_MAX);
+    uint64_t sent = 0;
+    for (size_t i = 0; i < count && i < MYCO_COPIES_MAX; i++) sent += transfers[i].sent;
+    return sent;
+}
+
+/* After LEAVE a set names this node only as its primary. Such a shard is needed even if it has a
+ * backup, because that backup can still drop out of the set by leaving. */
+static struct remaining count_remaining(struct myco_core *core)
+{
+    struct remaining remaining = {0};
+    bool departed = has_departed(core);
+    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
+        const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
+        const struct myco_hypha_record *shard = septum ? &septum->hyphae[copy->index] : NULL;
+        if (!shard || shard->from_store || !myco_set_has(&shard->set, core->identity.id, 0))
+            continue;
+        remaining.copies++;
+        remaining.sent += bytes_sent(copy);
+        if (!departed && other_holder_stays(core, &shard->set)) continue;
+        remaining.needed++;
+        if (septum->options.kind != MYCO_SEPTUM_DURABLE) continue;
+        remaining.durable++;
+        remaining.septum = septum->name;
+    }
+    return remaining;
+}
+
+/* Only a new record counts as progress, so a transfer that restarts forever cannot keep the node
+ * from stopping. */
+static void extend_on_progress(struct myco_core *core, const struct remaining *remaining)
+{
+    struct core_leave *leave = &core->member->leave;
+    if (remaining->copies < leave->fewest_copies)
+        leave->fewest_copies = remaining->copies;
+    else if (remaining->sent <= leave->most_sent)
+        return;
+    leave->most_sent = remaining->sent;
+    leave->deadline_ms = myco_now_ms(core->env) + leave->patience_ms;
+}
+
+static const char *failure_reason(struct myco_core *core)
+{
+    if (!anybody_stays(core)) return "no other node is reachable";
+    if (!myco_commands_leader(core->commands)) return "the cluster has no quorum";
+    return "the other nodes did not take them in time";
+}
+
+/* A node that never joined has changed nothing, and one that failed has reported that already. */
+static void record_result(struct myco_core *core)
+{
+    struct myco_err *result = &core->member->leave.result;
+    if (!core->joined || core->failed) return;
+    struct remaining remaining = count_remaining(core);
+    if (!remaining.durable) return;
+    if (cluster_stops(core)) {
+        MYCO_INFO(core->env->log, "hypha", "the whole cluster stops: this node keeps its data",
+            "hyphae=%u", remaining.copies);
+        return;
+    }
+    myco_err(result, MYCO_EUNAVAILABLE,
+        "leave: could not hand over %u hyphae (of %.40s, for example): %s. Keep this node's data "
+        "directory and start the node again",
+        remaining.durable, remaining.septum, failure_reason(core));
+    MYCO_ERROR(core->env->log, "hypha", "stopping with data that no other node took over",
+        "error=\"%s\"", result->message);
+}
+
+/* ── The stages ── */
+
 /* To a voter that stays, the one with the longest log. */
 static void hand_over_lead(struct myco_core *core)
 {
@@ -95,7 +269,9 @@ static void hand_over_lead(struct myco_core *core)
 
 static void say_goodbye(struct myco_core *core)
 {
-    core->member->leave_stage = LEAVE_GOODBYE;
+    enter(core, LEAVE_GOODBYE);
+    myco_timer_stop(&core->member->leave.timer);
+    record_result(core);
     hand_over_lead(core);
     myco_swim_leave(core->swim);
     close_journal(core);
@@ -110,12 +286,16 @@ static bool has_vote(struct myco_core *core)
     return true;
 }
 
+static void step_farewell(struct myco_core *core)
+{
+    if (core_farewell_over(core) || stage_ms(core) >= FAREWELL_MS) say_goodbye(core);
+}
+
 static void farewell(struct myco_core *core)
 {
-    uint64_t until_ms = myco_now_ms(core->env) + FAREWELL_MS;
-    if (until_ms < core->member->leave_deadline_ms) core->member->leave_deadline_ms = until_ms;
-    core->member->leave_stage = LEAVE_FAREWELL;
+    enter(core, LEAVE_FAREWELL);
     core_farewell_begin(core);
+    step_farewell(core);
 }
 
 /* Who failed takes no part any more: nothing that it asks for would be applied here. */
@@ -124,89 +304,153 @@ static bool is_heard(const struct myco_core *core)
     return core->joined && core->up.count && !core->failed;
 }
 
-/* While peers are there, and the log can say so: otherwise there is nobody to take anything
- * over. */
-static void leave_step(struct myco_core *core)
-{
-    uint64_t now = myco_now_ms(core->env);
-    if (core->member->leave_stage == LEAVE_FAREWELL &&
-        (core_farewell_over(core) || now >= core->member->leave_deadline_ms))
-        say_goodbye(core);
-    if (core->member->leave_stage != LEAVE_HAND_OVER) return;
-    if (myco_commands_leader(core->commands)) core->member->leader_seen_ms = now;
-    bool late = now >= core->member->leave_deadline_ms ||
-                now - core->member->leader_seen_ms > LEADERLESS_MS;
-    bool heard = is_heard(core) && anybody_stays(core);
-    bool more = heard && core_hyphae_hand_over(core, true), votes = heard && has_vote(core);
-    if ((more || votes) && !late) return;
-    if (more || votes)
-        MYCO_WARN(core->env->log, "hypha", "left without handing everything over",
-            "primaries=%u vote=%s", core_hyphae_primary_count(core), votes ? "yes" : "no");
-    farewell(core);
-    leave_step(core);
-}
-
-static void departed(const struct myco_result *result, void *data)
+static void leave_answered(const struct myco_result *result, void *data)
 {
     struct myco_core *core = data;
     if (result->status == MYCO_ECLOSED) return;
-    core->member->leave_stage = LEAVE_HAND_OVER;
-    core->member->leader_seen_ms = myco_now_ms(core->env);
-    leave_step(core);
+    core->member->leave.submitted = false;
+    if (result->status == 0) core_leave_tick(core);
+}
+
+/* A command that timed out may never be applied, and without LEAVE nothing is placed elsewhere. */
+static void submit_leave(struct myco_core *core)
+{
+    struct myco_buf body = {0};
+    if (core->member->leave.submitted || has_departed(core)) return;
+    core->member->leave.submitted = true;
+    myco_core_submit(core, MYCO_COMMAND_LEAVE, &body, DEPART_MS, leave_answered, core);
+}
+
+static void step_hand_over(struct myco_core *core)
+{
+    struct core_leave *leave = &core->member->leave;
+    struct remaining remaining = count_remaining(core);
+    uint64_t now_ms = myco_now_ms(core->env);
+    extend_on_progress(core, &remaining);
+    if (myco_commands_leader(core->commands)) leave->leader_seen_ms = now_ms;
+    bool leaderless = now_ms - leave->leader_seen_ms > LEADERLESS_MS;
+    bool gives_up = is_late(core) || (leaderless && !remaining.durable);
+    if (!is_heard(core) || !anybody_stays(core)) {
+        if (gives_up || core->failed || !remaining.durable || !anybody_may_return(core))
+            farewell(core);
+        return;
+    }
+    submit_leave(core);
+    bool sealed = core_hyphae_hand_over(core, true), votes = has_vote(core);
+    bool pending = sealed || votes || remaining.needed || !has_departed(core);
+    if (pending && !gives_up) return;
+    if (pending)
+        MYCO_WARN(core->env->log, "hypha", "left without handing everything over",
+            "primaries=%u vote=%s", core_hyphae_primary_count(core), votes ? "yes" : "no");
+    farewell(core);
+}
+
+static void step_depart(struct myco_core *core)
+{
+    if (!has_departed(core) && stage_ms(core) < DEPART_MS && anybody_stays(core)) return;
+    enter(core, LEAVE_HAND_OVER);
+    core->member->leave.leader_seen_ms = myco_now_ms(core->env);
+    step_hand_over(core);
 }
 
 /* From now on nobody hands anything to this node, and its duties are over; what it is primary of it
  * still serves, until it is handed over. */
-static void depart(void *data)
+static void depart(struct myco_core *core)
 {
-    struct myco_core *core = data;
-    bool awaited = is_heard(core) && core_hyphae_awaited(core);
-    core->member->leave_stage =
-        LEAVE_WAIT; /* as a member like others, until somebody else has it all */
-    if (awaited && myco_now_ms(core->env) < core->member->leave_deadline_ms) return;
     core->leaving = true;
-    core->member->leave_stage = LEAVE_DEPART;
+    enter(core, LEAVE_DEPART);
     core_duties_lease(core); /* told as lost; the handles stay until the core is freed */
     core_locks_lease(core);
-    bool last = is_heard(core) && leaves_visitors(core);
-    if (!is_heard(core) || awaited || last) {
-        if (awaited)
-            MYCO_WARN(core->env->log, "hypha", "went without leaving: it is awaited", NULL);
-        if (last)
+    if (!is_heard(core)) {
+        say_goodbye(core);
+    } else if (!anybody_stays(core)) {
+        if (leaves_visitors(core))
             MYCO_WARN(core->env->log, "hypha",
                 "went without leaving: only members that come and go are left, and wait for who "
                 "votes",
                 NULL);
+        farewell(core);
+    } else if (core_hyphae_awaited(core)) {
+        MYCO_WARN(core->env->log, "hypha", "went without leaving: it is awaited", NULL);
         say_goodbye(core);
-        return;
+    } else {
+        hand_over_lead(core); /* who stays takes our vote away */
+        submit_leave(core);
     }
-    hand_over_lead(core); /* who stays takes our vote away */
-    struct myco_buf body = {0};
-    myco_core_submit(core, MYCO_COMMAND_LEAVE, &body, DEPART_MS, departed, core);
+}
+
+static bool must_wait(struct myco_core *core)
+{
+    if (!core->joined || core->failed || is_late(core)) return false;
+    if (anybody_stays(core)) return stage_ms(core) < TOGETHER_MS || core_hyphae_awaited(core);
+    return anybody_may_return(core) && count_remaining(core).durable;
+}
+
+void core_leave_tick(struct myco_core *core)
+{
+    switch (core->member->leave_stage) {
+    case LEAVE_WAIT:
+        if (!must_wait(core)) depart(core);
+        break;
+    case LEAVE_DEPART: step_depart(core); break;
+    case LEAVE_HAND_OVER: step_hand_over(core); break;
+    case LEAVE_FAREWELL: step_farewell(core); break;
+    default: break;
+    }
+}
+
+static void on_timer(void *data)
+{
+    core_stir(data);
+    core_leave_tick(data);
+}
+
+/* Peers are told only now: until the flush is done, this node needs them to keep the quorum. */
+static void flushed(void *data)
+{
+    struct myco_core *core = data;
+    enter(core, LEAVE_WAIT);
+    core_farewell_announce(core);
+    myco_timer_start(&core->member->leave.timer, STEP_MS, STEP_MS);
+    core_leave_tick(core);
 }
 
 void myco_core_leave(
-    struct myco_core *core, unsigned deadline_ms, void (*done)(void *data), void *data)
+    struct myco_core *core, unsigned patience_ms, void (*done)(void *data), void *data)
 {
+    struct core_leave *leave = &core->member->leave;
     core->member->left = done;
     core->member->left_data = data;
     if (!core->transport) { /* was never started: there is nobody to take leave of */
         close_journal(core);
         return;
     }
-    core->member->leave_deadline_ms = myco_now_ms(core->env) + deadline_ms;
-    core->member->leave_stage = LEAVE_FLUSH;
+    leave->patience_ms = patience_ms;
+    leave->deadline_ms = myco_now_ms(core->env) + patience_ms;
+    leave->fewest_copies = UINT32_MAX;
+    enter(core, LEAVE_FLUSH);
     core_stir(core);
-    core_store_flush(core, depart, core);
+    core_store_flush(core, flushed, core);
 }
 
-void core_leave_tick(struct myco_core *core)
+const struct myco_err *myco_core_leave_result(const struct myco_core *core)
 {
-    if (core->member->leave_stage == LEAVE_WAIT) depart(core);
-    leave_step(core);
+    return &core->member->leave.result;
+}
+
+void core_leave_open(struct myco_core *core)
+{
+    myco_timer_init(&core->member->leave.timer, core->env, on_timer, core);
 }
 
 void core_leave_close(struct myco_core *core)
 {
+    myco_timer_stop(&core->member->leave.timer);
     if (core->member->closing) myco_journal_disown(core->member->closing);
+}
+
+void core_leave_free(struct myco_core *core)
+{
+    MYCO_MAP_EACH (uint64_t, generation, &core->member->leave.stopping) myco_free(generation);
+    myco_map_free(&core->member->leave.stopping);
 }

@@ -3,7 +3,9 @@
 #define MYCO_CORE_MEMBER_MEMBER_H
 
 #include "core/internal.h"
+#include "core/member/holdings.h"
 #include "core/member/lag.h"
+#include "core/member/leave.h"
 
 /* The cluster that this node is of, and those of the same name that it met (cluster.c). */
 #define CORE_FOREIGN_MAX 16
@@ -48,6 +50,7 @@ struct core_member {
     struct core_birth *birth; /* of a cluster, under way */
     uint64_t born_at_ms;
     bool born_asked, store_looked_at;
+    bool founder; /* This process took part in the bootstrap of its cluster. */
     struct myco_addr candidates[MYCO_JOINS_MAX];
     unsigned candidate_count;
     struct myco_timer joining;
@@ -55,7 +58,7 @@ struct core_member {
     uint64_t doubt_ms; /* when it asks whether it is still a member, unless it hears the leader */
 
     /* leave.c */
-    enum {
+    enum core_leave_stage {
         LEAVE_NOT,
         LEAVE_FLUSH,
         LEAVE_WAIT,
@@ -64,7 +67,8 @@ struct core_member {
         LEAVE_FAREWELL,
         LEAVE_GOODBYE
     } leave_stage;
-    uint64_t leave_deadline_ms, leader_seen_ms;
+    struct core_leave leave;
+    struct core_holdings holdings;
     struct myco_journal *closing; /* the last that is waited for */
     void (*left)(void *data);
     void *left_data;
@@ -101,14 +105,10 @@ bool core_home_admits(const struct myco_member *word, void *core);
 bool core_home_refuses(const struct myco_core *core, uint64_t node); /* known to be foreign */
 void core_pack_discovery(struct myco_core *core, struct msgpack_packer *pack);
 
-/* ── leave.c ── */
-
-void core_leave_tick(struct myco_core *core);
-void core_leave_close(struct myco_core *core); /* nobody is told any more */
-
 /* ── farewell.c ── */
 
 bool core_may_ask(struct myco_core *core, uint64_t node); /* it is up, and stays */
+void core_farewell_announce(struct myco_core *core); /* Tells the peers that this node stops. */
 void core_farewell_begin(struct myco_core *core);
 bool core_farewell_over(struct myco_core *core);   /* nobody asks this node anything any more */
 void core_farewell_settle(struct myco_core *core); /* an answer came */

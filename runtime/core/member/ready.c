@@ -60,26 +60,16 @@ static bool was_placed(struct myco_core *core)
     return self && self->placed == core->identity.generation;
 }
 
-/* No further than to what is expected. */
-static uint32_t count_members(const struct myco_core *core)
-{
-    uint32_t members = 0, cursor = 0;
-    const struct myco_member_record *member;
-    while (members < core->options.expect &&
-           (member = myco_map_next(&core->state->members, &cursor, NULL)))
-        members += !member->left;
-    return members;
-}
-
 /* What it waits for, in `why`; "": nothing. */
 static void look(struct myco_core *core, char *why, size_t size)
 {
-    uint32_t members, missing;
+    uint32_t members = core->state->members.count, missing;
     *why = 0;
     if (core_voters_missing(core, why, size)) return;
     if (!core->joined || !core->state->cluster) {
         if (!core_store_problem(core, why, size)) snprintf(why, size, "no cluster took it in yet");
-    } else if ((members = count_members(core)) < core->options.expect) {
+    } else if (core->member->founder && members < core->options.expect) {
+        /* Only the bootstrap waits for them. Members that have left since are still counted. */
         snprintf(why, size, "%u of %u members are there", members, core->options.expect);
     } else if (!was_placed(core)) {
         snprintf(why, size, "the leader has not said yet what it is to hold");

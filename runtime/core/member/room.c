@@ -15,13 +15,20 @@ static void open(struct myco_core *core)
     core_topology_open(core);
     myco_timer_init(&core->member->lag_probe, core->env, core_lag_probe, core);
     core_join_open(core);
+    core_leave_open(core);
+}
+
+static void members_changed(struct myco_core *core)
+{
+    core->member->holdings.stale = true;
+    core_topology_changed(core);
 }
 
 static void member_changed(
     struct myco_core *core, const struct myco_member *now, const struct myco_member *was)
 {
     (void)now, (void)was;
-    core_topology_changed(core);
+    members_changed(core);
 }
 
 static void policy_changed(
@@ -54,6 +61,7 @@ static void stop(struct myco_core *core)
 
 static void free_all(struct myco_core *core)
 {
+    core_leave_free(core);
     core_keys_close(core);
     core_topology_close(core);
     core_home_close(core);
@@ -62,10 +70,10 @@ static void free_all(struct myco_core *core)
 }
 
 const struct core_room core_member_room = {.open = open,
-    .tick = core_leave_tick,
+    .tick = core_holdings_tick,
     .ticked = ticked,
     .member = member_changed,
-    .members = core_topology_changed,
+    .members = members_changed,
     .election = core_topology_election,
     .policy = policy_changed,
     .features = features_changed,

@@ -36,15 +36,26 @@ int myco_sync(struct myco *node, unsigned timeout_ms, struct myco_err *err)
     return node_waiter_wait(&waiter, rc, "sync");
 }
 
-struct removing {
+struct member_request {
     struct node_ask ask;
     unsigned timeout_ms, flags;
     char member[];
 };
 
+static int ask_about_member(
+    struct myco *node, const char *member, unsigned flags, unsigned timeout_ms, struct node_ask ask)
+{
+    size_t size = strlen(member) + 1;
+    struct member_request *asked = myco_try_alloc(sizeof *asked + size);
+    if (!asked) return MYCO_ENOMEM;
+    *asked = (struct member_request){ask, .timeout_ms = timeout_ms, .flags = flags};
+    memcpy(asked->member, member, size);
+    return node_ask(node, &asked->ask);
+}
+
 static void begin_remove(struct myco *node, struct node_ask *ask)
 {
-    const struct removing *asked = MYCO_CONTAINER(ask, struct removing, ask);
+    const struct member_request *asked = MYCO_CONTAINER(ask, struct member_request, ask);
     myco_core_remove(node->core, asked->member, asked->flags & MYCO_REMOVE_FORCE, asked->timeout_ms,
         ask->cb, ask->data);
 }
@@ -52,13 +63,22 @@ static void begin_remove(struct myco *node, struct node_ask *ask)
 int myco_remove_async(struct myco *node, const char *member, unsigned flags, unsigned timeout_ms,
     myco_result_cb cb, void *data)
 {
-    size_t size = strlen(member) + 1;
-    struct removing *asked = myco_try_alloc(sizeof *asked + size);
-    if (!asked) return MYCO_ENOMEM;
-    *asked = (struct removing){
-        {.begin = begin_remove, .cb = cb, .data = data}, .timeout_ms = timeout_ms, .flags = flags};
-    memcpy(asked->member, member, size);
-    return node_ask(node, &asked->ask);
+    struct node_ask ask = {.begin = begin_remove, .cb = cb, .data = data};
+    return ask_about_member(node, member, flags, timeout_ms, ask);
+}
+
+static void begin_drain(struct myco *node, struct node_ask *ask)
+{
+    const struct member_request *asked = MYCO_CONTAINER(ask, struct member_request, ask);
+    myco_core_drain(node->core, asked->member, asked->flags & MYCO_DRAIN_UNDO, asked->timeout_ms,
+        ask->cb, ask->data);
+}
+
+int myco_drain_async(struct myco *node, const char *member, unsigned flags, unsigned timeout_ms,
+    myco_result_cb cb, void *data)
+{
+    struct node_ask ask = {.begin = begin_drain, .cb = cb, .data = data};
+    return ask_about_member(node, member, flags, timeout_ms, ask);
 }
 
 /* ── accepted losses ── */

@@ -1,0 +1,79 @@
+-- pulse drain: moves the data and the vote of a running node to other nodes, and reports the progress.
+
+local task <const> = require "mycorrizal.task"
+
+local POLL <const> = "200ms"
+
+local function find(node, topic, id)
+  local list, message, code = node:inspect(topic)
+  if not list then return nil, message, code end
+  for _, item in ipairs(list) do
+    if item.id == id then return item end
+  end
+  return nil, ("drain: %s is no longer a member"):format(id), "ENOTFOUND"
+end
+
+-- Copies that are still being sent to the member count too, because they can yet complete.
+local function progress(node, id)
+  local member, message, code = find(node, "members", id)
+  if not member then return nil, message, code end
+  local holding
+  holding, message, code = find(node, "holdings", id)
+  if not holding then return nil, message, code end
+  local copies, votes = holding.copies + holding.joining, member.role == "voter"
+  return {
+    node = member.name, id = id, state = member.state, draining = member.draining, copies = copies,
+    last_copies = holding.last_copies, votes = votes, drained = member.draining and copies == 0 and not votes,
+  }
+end
+
+local function describe(status)
+  if status.drained then return ("%s is drained: it holds no data and no vote"):format(status.node) end
+  if not status.draining then return ("%s accepts data again"):format(status.node) end
+  return ("%s still holds %d copies (%d last copies)%s"):format(
+    status.node, status.copies, status.last_copies, status.votes and " and a vote" or "")
+end
+
+local function wait_until_drained(context, id)
+  local reported
+  while true do
+    local status, message, code = progress(context.node, id)
+    if not status or status.drained then return status, message, code end
+    if not status.draining then return nil, ("drain: the drain of %s was undone"):format(status.node), "ECONFLICT" end
+    local line = describe(status)
+    if status.state ~= "alive" and status.state ~= "suspect" then
+      return nil, ("drain: %s, but it is down. Start it again, and the drain continues"):format(line), "EUNAVAILABLE"
+    end
+    if line ~= reported then context.emit { note = line } end
+    reported = line
+    task.sleep(POLL)
+  end
+end
+
+local function drain(context, args, flags)
+  local id, message, code = context.node.nodosum:drain(args.member, { undo = flags.undo })
+  if not id then return nil, message, code end
+  local status
+  if flags.undo or flags["no-wait"] then
+    status, message, code = progress(context.node, id)
+  else
+    status, message, code = wait_until_drained(context, id)
+  end
+  if not status then return nil, message, code end
+  return { value = status, text = describe(status) .. "\n" }
+end
+
+---@type myco.command[]
+return {
+  {
+    name = "drain", summary = "Moves the data and the vote of a running node to other nodes.",
+    doc = "MEMBER is a name or an id. The command prints its progress and returns when the node can be stopped. The "
+      .. "drain continues if the command is interrupted, and lasts across restarts of the node until --undo.",
+    args = { { "member" } }, run = drain, limit = 0,
+    flags = {
+      json = require("mycorrizal.command.flags").json,
+      undo = { false, "Let the node hold data and vote again." },
+      ["no-wait"] = { false, "Start the drain, print what is left, and return." },
+    },
+  },
+}

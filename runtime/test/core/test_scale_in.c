@@ -1,0 +1,298 @@
+/* Scale-in of a cluster of five. Catches: last copies that stay on a node that has left, a failed
+ * hand-over that is reported as a success, a slow shutdown of the whole cluster, and a drain or a
+ * removal that loses data. */
+#include "core_kit.h"
+
+#define NODES       5
+#define ALL         ((1U << NODES) - 1)
+#define KEYS        64
+#define PATIENCE_MS 10000
+#define SETTLE_MS   30000
+
+static struct cluster {
+    struct myco_sim *sim;
+    struct core_kit nodes[NODES];
+    uint64_t septum;
+    unsigned leaving, stopped, failed; /* One bit for each host. */
+} cluster;
+
+static bool has(unsigned mask, unsigned host)
+{
+    return mask >> host & 1U;
+}
+
+static void on_start(struct myco_sim *sim, unsigned host, void *data)
+{
+    static const struct myco_core_events events;
+    (void)data;
+    core_kit_start(&cluster.nodes[host], sim, host, "scale", NODES, &events);
+    for (unsigned other = 0; other < NODES; other++) {
+        if (other == host) continue;
+        struct myco_addr seed = myco_sim_addr(other);
+        myco_core_join(cluster.nodes[host].core, &seed);
+    }
+}
+
+static void on_crash(struct myco_sim *sim, unsigned host, void *data)
+{
+    (void)data;
+    core_kit_crash(&cluster.nodes[host], sim, host);
+}
+
+static struct myco_core *core_of(unsigned host)
+{
+    return cluster.nodes[host].core;
+}
+
+static bool are_ready(void *mask)
+{
+    for (unsigned host = 0; host < NODES; host++)
+        if (has(*(unsigned *)mask, host) && !myco_core_ready(core_of(host))) return false;
+    return true;
+}
+
+static bool start(unsigned mask)
+{
+    for (unsigned host = 0; host < NODES; host++)
+        if (has(mask, host)) myco_sim_start(cluster.sim, host);
+    return myco_sim_run_until(cluster.sim, are_ready, &mask, SETTLE_MS);
+}
+
+/* ── Calls that are awaited ── */
+
+struct calls {
+    unsigned pending, succeeded;
+    int status;
+    uint64_t version;
+};
+
+static void on_result(const struct myco_result *result, void *data)
+{
+    struct calls *calls = data;
+    calls->pending--;
+    calls->succeeded += result->status == 0;
+    calls->status = result->status;
+    calls->version = result->version;
+}
+
+static bool are_done(void *calls)
+{
+    return ((struct calls *)calls)->pending == 0;
+}
+
+static int await(struct calls *calls)
+{
+    if (!myco_sim_run_until(cluster.sim, are_done, calls, SETTLE_MS)) bail_out("a call hangs");
+    return calls->status;
+}
+
+/* Returns how many of the keys were written, or found. */
+static unsigned access_keys(unsigned host, bool write)
+{
+    struct calls calls = {.pending = KEYS};
+    struct myco_put_options options = {.timeout_ms = 5000};
+    for (unsigned i = 0; i < KEYS; i++) {
+        char text[16];
+        snprintf(text, sizeof text, "k%u", i);
+        struct myco_slice key = myco_str(text);
+        if (write)
+            myco_core_put(core_of(host), cluster.septum, key, key, &options, on_result, &calls);
+        else
+            myco_core_get(core_of(host), cluster.septum, key, 5000, on_result, &calls);
+    }
+    await(&calls);
+    return calls.succeeded;
+}
+
+static int drain(unsigned asked, const char *name, bool undo)
+{
+    struct calls calls = {.pending = 1};
+    myco_core_drain(core_of(asked), name, undo, 5000, on_result, &calls);
+    return await(&calls);
+}
+
+static int remove_member(unsigned asked, const char *name, bool force)
+{
+    struct calls calls = {.pending = 1};
+    myco_core_remove(core_of(asked), name, force, 5000, on_result, &calls);
+    return await(&calls);
+}
+
+/* Replaces the previous cluster with one that holds the keys. */
+static void create_cluster(uint64_t seed, unsigned replicas)
+{
+    struct myco_sim_options options;
+    struct calls calls = {.pending = 1};
+    char spec[64];
+    if (cluster.sim) myco_sim_free(cluster.sim);
+    myco_sim_options_init(&options, seed, NODES);
+    options.on_start = on_start;
+    options.on_crash = on_crash;
+    cluster = (struct cluster){.sim = myco_sim_new(&options)};
+    if (!start(ALL)) bail_out("seed %u: no cluster", (unsigned)seed);
+    snprintf(spec, sizeof spec, "kind=durable hyphae=32 replicas=%u", replicas);
+    myco_core_septum(core_of(0), "data", spec, 5000, on_result, &calls);
+    if (await(&calls)) bail_out("seed %u: no septum", (unsigned)seed);
+    cluster.septum = calls.version;
+    myco_sim_run(cluster.sim, 1000);
+    if (access_keys(0, true) != KEYS) bail_out("seed %u: writes fail", (unsigned)seed);
+}
+
+/* ── Stopping ── */
+
+static void end_process(void *node)
+{
+    unsigned host = (unsigned)((struct core_kit *)node - cluster.nodes);
+    if (myco_core_leave_result(core_of(host))->code) cluster.failed |= 1U << host;
+    cluster.stopped |= 1U << host;
+    myco_sim_crash(cluster.sim, host, MYCO_SIM_KILL);
+}
+
+static void on_left(void *node)
+{
+    myco_sim_at(cluster.sim, 0, end_process, node);
+}
+
+static bool have_stopped(void *data)
+{
+    (void)data;
+    return cluster.stopped == cluster.leaving;
+}
+
+/* Stops the hosts, one every gap_ms. Returns how long they took after the last signal. */
+static uint64_t stop(unsigned mask, unsigned gap_ms)
+{
+    cluster.leaving = cluster.stopped = cluster.failed = 0;
+    for (unsigned host = 0; host < NODES; host++) {
+        if (!has(mask, host)) continue;
+        if (cluster.leaving && gap_ms) myco_sim_run(cluster.sim, gap_ms);
+        cluster.leaving |= 1U << host;
+        myco_core_leave(core_of(host), PATIENCE_MS, on_left, &cluster.nodes[host]);
+    }
+    uint64_t began_ms = myco_sim_now_ms(cluster.sim);
+    if (!myco_sim_run_until(cluster.sim, have_stopped, NULL, SETTLE_MS)) bail_out("a leave hangs");
+    return myco_sim_now_ms(cluster.sim) - began_ms;
+}
+
+/* The copies of a host, according to node 0. */
+static unsigned copies_on(unsigned host)
+{
+    const struct myco_septum_record *septum = myco_state_septum(core_of(0)->state, cluster.septum);
+    unsigned count = 0;
+    for (uint32_t h = 0; h < septum->options.hyphae; h++)
+        count += myco_set_has(&septum->hyphae[h].set, cluster.nodes[host].identity.id, 0);
+    return count;
+}
+
+static bool votes(unsigned host)
+{
+    return myco_rlog_role(core_of(0)->log, cluster.nodes[host].identity.id) == MYCO_ROLE_VOTER;
+}
+
+static bool is_drained(void *host)
+{
+    return !copies_on(*(unsigned *)host) && !votes(*(unsigned *)host);
+}
+
+static bool holds_copies(void *host)
+{
+    return copies_on(*(unsigned *)host) > 0;
+}
+
+/* ── Tests ── */
+
+static const unsigned gaps_ms[] = {0, 15, 45, 70};
+#define GAPS (sizeof gaps_ms / sizeof *gaps_ms)
+
+static void test_leaving_together(void)
+{
+    for (unsigned count = 1; count < NODES; count++) {
+        for (unsigned round = 0; round < GAPS; round++) {
+            unsigned replicas = (count + round) % 2, mask = ALL & ~(ALL >> count);
+            create_cluster(count * 10 + round, replicas);
+            stop(mask, gaps_ms[round]);
+            ok(!cluster.failed && access_keys(0, false) == KEYS && access_keys(0, true) == KEYS,
+                "%u of 5 leave %u ms apart with replicas=%u: the others serve all keys", count,
+                gaps_ms[round], replicas);
+        }
+    }
+}
+
+static void test_stopping_the_cluster(void)
+{
+    for (unsigned round = 0; round < 2 * GAPS; round++) {
+        unsigned gap_ms = gaps_ms[round / 2];
+        create_cluster(100 + round, round % 2);
+        uint64_t took_ms = stop(ALL, gap_ms);
+        ok(!cluster.failed && took_ms < 1500, "all stop %u ms apart, and succeed in %u ms", gap_ms,
+            (unsigned)took_ms);
+        ok(start(ALL) && access_keys(0, false) == KEYS, "all keys are there after the restart");
+    }
+}
+
+static void test_failed_hand_over(void)
+{
+    create_cluster(200, 0);
+    myco_sim_isolate(cluster.sim, 4);
+    stop(1U << 4, 0);
+    is_int(cluster.failed, 1U << 4, "a node that is cut off reports that it kept last copies");
+    myco_sim_mend_all(cluster.sim);
+    myco_sim_run(cluster.sim, 10000);
+    is_int(remove_member(0, "n4", false), MYCO_EBUSY, "its removal is rejected");
+    ok(start(1U << 4) && access_keys(0, false) == KEYS, "it comes back with its data");
+
+    myco_sim_crash(cluster.sim, 4, MYCO_SIM_KILL);
+    myco_sim_run(cluster.sim, 10000);
+    is_int(remove_member(0, "n4", true), 0, "a forced removal gives up last copies");
+
+    create_cluster(201, 0);
+    myco_sim_run(cluster.sim, 20000);
+    for (unsigned host = 0; host < 3; host++) myco_sim_crash(cluster.sim, host, MYCO_SIM_KILL);
+    stop(1U << 4, 0);
+    is_int(cluster.failed, 1U << 4, "a node reports the failure when the quorum is lost");
+    ok(start(7 | 1U << 4) && access_keys(0, false) == KEYS, "and nothing is lost");
+}
+
+static void test_leaving_with_a_dead_peer(void)
+{
+    create_cluster(210, 1);
+    myco_sim_crash(cluster.sim, 3, MYCO_SIM_KILL);
+    stop(1U << 4, 0);
+    ok(!cluster.failed && access_keys(0, false) == KEYS,
+        "a node hands over the shards whose other copy has just died");
+}
+
+static void test_drain(void)
+{
+    unsigned host = 4;
+    create_cluster(300, 0);
+    is_int(drain(0, "nobody", false), MYCO_ENOTFOUND, "an unknown node cannot be drained");
+    is_int(drain(0, "n4", false), 0, "a drain starts");
+    ok(myco_sim_run_until(cluster.sim, is_drained, &host, SETTLE_MS), "copies and vote move away");
+    is_int(access_keys(host, false), KEYS, "the drained node still serves clients");
+    myco_sim_crash(cluster.sim, host, MYCO_SIM_KILL);
+    ok(start(1U << host), "it restarts");
+    ok(!myco_sim_run_until(cluster.sim, holds_copies, &host, 5000), "and stays drained");
+    is_int(drain(0, "n4", true), 0, "the drain is undone");
+    ok(myco_sim_run_until(cluster.sim, holds_copies, &host, SETTLE_MS), "copies move back");
+
+    static const char *const names[] = {"n1", "n2", "n3", "n4"};
+    for (host = 1; host < NODES; host++)
+        is_int(drain(0, names[host - 1], false), 0, "n%u is drained, too", host);
+    is_int(drain(0, "n0", false), MYCO_EBUSY, "the last node cannot be drained");
+    for (host = 1; host < NODES; host++)
+        ok(myco_sim_run_until(cluster.sim, is_drained, &host, SETTLE_MS), "n%u is empty", host);
+    for (host = 1; host < NODES; host++) myco_sim_crash(cluster.sim, host, MYCO_SIM_POWER);
+    is_int(access_keys(0, true), KEYS, "the power loss of drained nodes has no effect");
+}
+
+int main(void)
+{
+    test_leaving_together();
+    test_stopping_the_cluster();
+    test_failed_hand_over();
+    test_leaving_with_a_dead_peer();
+    test_drain();
+    myco_sim_free(cluster.sim);
+    return plan_done();
+}

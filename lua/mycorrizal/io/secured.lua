@@ -132,7 +132,7 @@ function Server:close() core.tls_server_close(self.handle) end
 function M.server(files)
   local handle, message, code = core.tls_server(files.ca, files.certificate, files.key)
   if not handle then return nil, message, code end
-  return setmetatable({ handle = handle }, Server)
+  return (setmetatable({ handle = handle }, Server))
 end
 
 --- Whether these files can be used: by a client of `host`, or by a server.

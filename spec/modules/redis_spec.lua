@@ -184,7 +184,7 @@ sys.stdout.buffer.write(client.makefile("rb").read())]]
   it("has the commands that its page lists, and no others", function()
     local client <close> = resp.connect(address)
     local file <close> = assert(io.open "docs/redis.md")
-    local there <const>, missing <const> = file:read("a"):match "| Commands |(.-)\n\n.*| Not there |(.-)\n\n"
+    local there <const>, missing <const> = file:read("a"):match "| Commands |(.-)\n\n.*| Unsupported |(.-)\n\n"
     local listed, known = {}, {}
     for name in there:gmatch "`([%u_]+)`" do listed[name:lower()] = true end
     for name in client:ask("command", "list"):gmatch '"(.-)"' do known[name] = true end

@@ -39,7 +39,8 @@ Reader.__index = Reader
 
 local function isolated(...)
   local argv = table.move(ISOLATED, 1, #ISOLATED, 1, {})
-  if uv.getuid() ~= 0 then table.move({ "--user", "--map-root-user" }, 1, 2, #argv + 1, argv) end
+  -- An ordinary user keeps their ID. A mapped root would make PostgreSQL switch to a user that the namespace lacks.
+  if uv.getuid() ~= 0 then table.move({ "--user", "--map-current-user", "--keep-caps" }, 1, 3, #argv + 1, argv) end
   return table.move({ ... }, 1, select("#", ...), #argv + 1, argv)
 end
 

@@ -26,7 +26,7 @@ local function health_of(client)
     task.sleep(CONFIRM_AFTER)
     reply, message, code = ask(client, request)
   end
-  if reply or code == "ENOTFOUND" then return reply and reply.document end -- older nodes lack the topic
+  if reply or code == "ENOTSUP" then return reply and reply.document end -- older nodes lack the topic
   return nil, message
 end
 

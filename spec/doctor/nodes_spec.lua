@@ -1,0 +1,124 @@
+-- Rows of doctor's fault matrix: a node's process and resources, policies and workflows.
+
+local helper <const> = require "spec.support.helper"
+local matrix <const> = require "spec.support.fault_matrix"
+
+local pulse <const> = matrix.pulse
+local ONE_NODE <const> = { "a" }
+local MIB <const> = 1 << 20
+
+-- A persistence policy that runs one more statement for the septum `orders`.
+local POLICY <const> = [[
+return {
+  kind = "persistence",
+  doc = "A test.",
+  plan = function(world)
+    if world.septum == "orders" then %s end
+    return { every_ms = 900, snapshot_segments = 4, retain_ms = 1000 }
+  end,
+  examples = { { given = { septum = "example", kind = "durable", level = "disk" }, expect = function() end } },
+}
+]]
+
+local function apply_policy(cluster, statement)
+  pulse(cluster, "a", "policy", "apply", helper.write(cluster.folder .. "/plan.lua", POLICY:format(statement)))
+end
+
+local function write_workflow(cluster, options)
+  local source <const> = 'return { %s { "file", path = %q }, { "file", path = %q } }'
+  return helper.write(cluster.folder .. "/copy.lua",
+    source:format(options, cluster.folder .. "/in.jsonl", cluster.folder .. "/out.jsonl"))
+end
+
+local function start_with_workflow(cluster)
+  helper.write(cluster.folder .. "/in.jsonl", '{"n":1}\n')
+  local config = ("return { workflows = { %q } }"):format(write_workflow(cluster, 'failures = "stop",'))
+  cluster:spawn("a", { args = { "--config", helper.write(cluster.folder .. "/node.lua", config) } })
+  cluster:start { "b", "c" }
+  cluster:wait_ready "a"
+end
+
+local function start_with_store(cluster)
+  cluster:start(ONE_NODE, { args = { "--store", "file:" .. cluster.folder .. "/store" } })
+end
+
+local function fill_memory(cluster)
+  local path <const>, value <const> = cluster.folder .. "/large.jsonl", ("x"):rep(MIB // 4)
+  local file <const> = assert(io.open(path, "w"))
+  for i = 1, 256 do assert(file:write('{"key":"k', i, '","value":"', value, '"}\n')) end
+  assert(file:close())
+  assert.not_equal(0, cluster:pulse("a", "load", "carts", path).status)
+end
+
+---@type spec.fault[]
+local FAULTS <const> = {
+  {
+    name = "a paused node",
+    inject = function(cluster) cluster.nodes.c.process:kill "sigstop" end,
+    code = "node_dead",
+    metric = { name = "mycorrizal_members_alive", shows = function(alive) return alive < 3 end },
+    repair = function(cluster, finding)
+      assert.equal("c", finding.node)
+      cluster.nodes.c.process:kill "sigcont"
+    end,
+  },
+  {
+    name = "shards with too few replicas", nodes = { "a", "b", "c", "d" },
+    start = function(cluster) cluster:start { "a", "b", "c" } end,
+    prepare = function(cluster) pulse(cluster, "a", "septum", "create", "carts", "--hyphae", "4") end,
+    inject = function(cluster) pulse(cluster, "a", "septum", "alter", "carts", "replicas=3") end,
+    code = "under_replicated", finding = "^carts: 4 of 4 hyphae",
+    metric = { name = "mycorrizal_septum_hyphae_under_replicated", labels = { septum = "carts" } },
+    repair = function(cluster, finding)
+      assert.matches("add", finding.advice)
+      cluster:start { "d" }
+    end,
+  },
+  {
+    name = "a policy that was rolled back", nodes = ONE_NODE, start = start_with_store,
+    prepare = function(cluster) apply_policy(cluster, "error 'no plan'") end,
+    inject = function(cluster) pulse(cluster, "a", "septum", "create", "orders", "--replicas", "0") end,
+    code = "policy_rolled_back", finding = "persistence policy failed and was rolled back: .*no plan",
+    metric = { name = "mycorrizal_policy_failed_total" },
+    repair = function(cluster, finding)
+      local version = finding.advice:match "(%d+) prints"
+      assert.matches("no plan", pulse(cluster, "a", "policy", "show", "persistence", version))
+      apply_policy(cluster, "")
+    end,
+  },
+  {
+    name = "a workflow that stopped at an invalid record", start = start_with_workflow,
+    inject = function(cluster)
+      local input <close> = assert(io.open(cluster.folder .. "/in.jsonl", "a"))
+      assert(input:write "{oops\n")
+    end,
+    code = "workflow_failed", finding = "copy does not run",
+    metric = { name = "mycorrizal_workflow_broken", labels = { workflow = "copy" } },
+    repair = function(cluster)
+      assert.matches("in.jsonl", pulse(cluster, "a", "workflow", "log", "copy"), 1, true)
+      write_workflow(cluster, "")
+      pulse(cluster, "a", "workflow", "restart", "copy")
+    end,
+  },
+}
+
+-- A sanitizer's own memory counts toward the limit.
+if not helper.build:find "[at]san" then
+  FAULTS[#FAULTS + 1] = {
+    name = "a node at its memory limit", nodes = ONE_NODE,
+    options = { expect = 1, args = { "--memory", "64MiB" } },
+    prepare = function(cluster) pulse(cluster, "a", "septum", "create", "carts", "--replicas", "0") end,
+    inject = fill_memory, code = "memory_limit", finding = "of its memory limit of 64",
+    metric = { name = "mycorrizal_memory_rejected_total" },
+    repair = function(cluster, finding)
+      assert.matches("^delete data", finding.advice)
+      pulse(cluster, "a", "septum", "delete", "carts", "--yes")
+    end,
+  }
+end
+
+describe("pulse doctor, on faults of nodes,", function()
+  for _, fault in ipairs(FAULTS) do
+    it("diagnoses " .. fault.name, function() matrix.run(fault) end)
+  end
+end)

@@ -38,7 +38,7 @@ describe("certificates", function()
     for _, message in ipairs(writer.errors) do assert.matches("EUNKNOWN", message) end
   end
 
-  local function doctor() return cluster:pulse("a", "doctor").out:gsub("%s+", " ") end
+  local function doctor() return (cluster:pulse("a", "doctor").out:gsub("%s+", " ")) end
 
   before_each(function()
     cluster, writer = cluster_module.new({ "a", "b", "c", "d" }, { expect = 3 }), nil

@@ -79,6 +79,21 @@ static int drop_until(struct core_part *part, uint64_t to, struct core_token *to
 
 /* ── one ── */
 
+/* The end of a partition is rebuilt from its keys after a restart or a move. So the record that
+ * deletes the newest message also stores its offset, which must never be assigned again. */
+static int drop_newest(
+    struct core_part *part, uint64_t offset, const struct myco_write *del, struct core_token *token)
+{
+    struct myco_buf end = {0};
+    myco_buf_u64(&end, offset);
+    struct myco_write writes[] = {
+        *del, {.op = MYCO_OP_PUT, .key = myco_str(CORE_END_KEY), .value = myco_buf_as_slice(&end)}};
+    int rc =
+        end.failed ? MYCO_ENOMEM : core_give_group(part->copy->core, part->copy, writes, 2, token);
+    myco_buf_free(&end);
+    return rc;
+}
+
 int core_part_drop(struct core_part *part, uint64_t offset, struct core_token *token)
 {
     uint8_t key[MYCO_ENTRY_KEY_SIZE];
@@ -86,6 +101,9 @@ int core_part_drop(struct core_part *part, uint64_t offset, struct core_token *t
     if (part->cooling && offset <= part->cooling_last) return MYCO_EFULL; /* once it is named */
     myco_entry_key(offset, key);
     struct myco_write write = {.op = MYCO_OP_DEL, .key = myco_bytes(key, sizeof key)};
+    struct myco_table_item item;
+    if (offset + 1 == part->next && myco_hypha_latest(part->copy->hypha, write.key, &item))
+        return drop_newest(part, offset, &write, token);
     return core_give_token(part->copy->core, part->copy, &write, token);
 }
 

@@ -87,11 +87,11 @@ uint64_t core_part_begin(const struct core_part *part, enum myco_from from, uint
 
 /* ── counting ── */
 
-static uint64_t read_head(const struct core_part *part)
+static uint64_t read_offset(const struct core_part *part, const char *key, uint64_t if_absent)
 {
     struct myco_table_item item;
-    if (!myco_table_find(myco_hypha_table(part->copy->hypha), myco_str(CORE_HEAD_KEY), &item))
-        return 1;
+    if (!myco_table_find(myco_hypha_table(part->copy->hypha), myco_str(key), &item))
+        return if_absent;
     struct myco_reader in = myco_reader(item.value.data, item.value.size);
     return myco_read_u64(&in);
 }
@@ -128,9 +128,11 @@ uint64_t core_part_ids_from(const struct core_part *part)
 void core_part_set_range(struct core_part *part, uint64_t low, uint64_t high)
 {
     uint64_t cold = core_tier_cold(part);
-    part->first = cold ? part->segments[0].first : low ? low : read_head(part);
-    if (part->first < read_head(part)) part->first = read_head(part); /* amid a segment */
+    uint64_t head = read_offset(part, CORE_HEAD_KEY, 1), end = read_offset(part, CORE_END_KEY, 0);
+    part->first = cold ? part->segments[0].first : low ? low : head;
+    if (part->first < head) part->first = head; /* amid a segment */
     part->last = high > cold ? high : cold ? cold : part->first - 1;
+    if (part->last < end) part->last = end;
     part->hot = low ? low : part->last + 1;
 }
 

@@ -5,6 +5,7 @@
  *     key            value
  *     'm' offset     a message (stream/entry.h); offsets are dense: 1, 2, 3, …
  *     'h'            u64: the first offset that is kept, once something was dropped
+ *     'e'            u64: the highest offset that was the newest when its message was deleted
  *     'g' name       the state of a consumer group (stream/group.h)
  *     't' offset     a segment: messages that lie in the object store (stream/segment.h)
  *     'p' producer   u64, its mark: the number of its last message here (core/stream/append.c)
@@ -209,6 +210,7 @@ int core_part_unmark(struct core_part *part, struct myco_slice producer, struct 
 
 /* ── core/stream/drop.c ── */
 #define CORE_HEAD_KEY "h"
+#define CORE_END_KEY  "e"
 /* Writes that the stream begins at the offset in `head` (u64), which is borrowed. */
 struct myco_write core_part_head(const struct myco_buf *head);
 /* Deletes entries from `from` on, below `to`: where to go on; 0: not now. */

@@ -38,6 +38,15 @@ static uint64_t append(const char *id)
     return said.version;
 }
 
+static int drop(uint64_t offset)
+{
+    struct said said = {0};
+    struct myco_position position = {.offset = offset};
+    core_stream_drop(world.trio.nodes[0].core, world.septum, &position, 5000, on_said, &said);
+    await(is_done, &said, "an answer");
+    return said.status;
+}
+
 static bool is_served(void *data)
 {
     (void)data;
@@ -76,6 +85,19 @@ int main(void)
     myco_sim_run(world.trio.sim, 8000);
     restart_all();
     is_int(append("m3"), 3, "when all are gone offsets go on, also after a restart");
+    make("pruned", "replicas=1");
+    append("m1");
+    append("m2");
+    append("m3");
+    is_int(drop(3), 0, "the newest message is deleted");
+    is_int(drop(3), MYCO_ENOTFOUND, "it cannot be deleted twice");
+    is_int(drop(2), 0, "the one before it is deleted");
+    restart_all();
+    is_int(append("m4"), 4, "their offsets are not assigned again after a restart");
+    drop(4);
+    drop(1);
+    restart_all();
+    is_int(append("m5"), 5, "nor are they when every message was deleted");
     myco_sim_free(world.trio.sim);
     return plan_done();
 }

@@ -137,6 +137,10 @@
     X(LOADS, "mycorrizal_loads_total", COUNTER, "keys that the host was asked to load")            \
     X(JOURNAL_BYTES, "mycorrizal_journal_bytes_total", COUNTER, "bytes appended to the journal")   \
     X(JOURNAL_SYNCS, "mycorrizal_journal_syncs_total", COUNTER, "group commits of the journal")    \
+    X(SHARDS_COMPARING, "mycorrizal_shards_comparing", GAUGE,                                      \
+        "shards whose primary, this node, waits to compare replicas after a restart")              \
+    X(SHARDS_INCOMPLETE, "mycorrizal_shards_incomplete", GAUGE,                                    \
+        "shards whose primary, this node, found that acknowledged writes are missing")             \
     X(PUBLISHED, "mycorrizal_published_total", COUNTER, "messages published here")                 \
     X(DELIVERED, "mycorrizal_delivered_total", COUNTER, "messages delivered to subscribers here")  \
     X(MESSAGES_FENCED, "mycorrizal_messages_fenced_total", COUNTER,                                \

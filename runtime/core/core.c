@@ -8,6 +8,7 @@
 #include "core/ask/ask.h"
 #include "core/bus/messages.h"
 #include "core/duty/duty.h"
+#include "core/hypha/compare.h"
 #include "core/hypha/copies.h"
 #include "core/internal.h"
 #include "core/member/member.h"
@@ -237,8 +238,10 @@ static void on_impostor(uint64_t generation, void *data)
 {
     struct myco_core *core = data;
     if (generation == core->identity.generation && core->ready) return; /* the other one goes */
-    core_fail(core, MYCO_EDENIED,                                       /* gossip/ logs it, too */
-        "another process runs with this node's identity: its data folder is a copy");
+    if (generation > core->identity.generation) core_compare_distrust_journal(core);
+    core_fail(core, MYCO_EDENIED, /* gossip/ logs it, too */
+        "another process runs with this node's identity: its data folder is a copy. If it was "
+        "restored from an older copy, move it away, and the node joins as a new one");
 }
 
 static void on_datagram(const struct myco_addr *from, struct myco_slice bytes, void *data)

@@ -1,5 +1,6 @@
 /* What comes from peers: connections that begin and end, and messages, each for its subsystem. */
 #include "core/ask/ask.h"
+#include "core/hypha/compare.h"
 #include "core/hypha/copies.h"
 #include "core/internal.h"
 #include "core/look/trace.h"
@@ -89,6 +90,7 @@ static void on_message(uint64_t peer, uint8_t type, struct myco_slice payload, v
     case MYCO_MESSAGE_GOSSIP: myco_swim_receive_mesh(core->swim, peer, payload); return;
     case MYCO_MESSAGE_FAREWELL: core_farewell_receive(core, peer, payload); return;
     case MYCO_MESSAGE_COPIES: core_loss_receive(core, peer, payload); return;
+    case MYCO_MESSAGE_COMPARE: core_compare_receive(core, peer, payload); return;
     case MYCO_MESSAGE_TRACE: core_trace_receive(core, peer, payload); return;
     case MYCO_MESSAGE_STORE: core_store_receive(core, peer, payload); return;
     case MYCO_MESSAGE_PERSIST: core_persist_receive(core, peer, payload); return;

@@ -35,7 +35,7 @@ struct myco_hypha *myco_hypha_new(
     return hypha;
 }
 
-static void stop_serving(struct myco_hypha *hypha)
+void myco__hypha_stop_serving(struct myco_hypha *hypha)
 {
     if (hypha->serving && hypha->effects.closed) hypha->effects.closed(hypha->effects.data);
     hypha->serving = false;
@@ -43,13 +43,13 @@ static void stop_serving(struct myco_hypha *hypha)
 
 static void step_down(struct myco_hypha *hypha)
 {
-    stop_serving(hypha); /* who is answered now may write again at once */
+    myco__hypha_stop_serving(hypha); /* who is answered now may write again at once */
     myco__large_fail(hypha, MYCO_EUNAVAILABLE);
     myco__hypha_answer_lost(hypha);
     myco__fences_forget_pending(hypha);
     myco__pending_free(hypha);
     myco__hypha_members_free(hypha);
-    stop_serving(hypha);
+    myco__hypha_stop_serving(hypha);
     hypha->proposed = false;
     hypha->noop = 0;
 }
@@ -74,14 +74,14 @@ void myco_hypha_free(struct myco_hypha *hypha)
 
 void myco__hypha_settle(struct myco_hypha *hypha)
 {
-    if (hypha->role == MYCO__ROLE_PRIMARY) {
+    if (hypha->role != MYCO__ROLE_PRIMARY) {
+        myco__backup_settle(hypha);
+    } else if (!hypha->suspended) {
         myco__large_pump(hypha);
         myco__hypha_members_commit(hypha);
         for (size_t i = 0; i < hypha->member_count; i++) {
             myco__member_pump(hypha, hypha->members[i]);
         }
-    } else {
-        myco__backup_settle(hypha);
     }
     myco__hypha_answer_ready(hypha);
 }
@@ -131,7 +131,7 @@ static void begin_epoch(struct myco_hypha *hypha)
 {
     struct myco_write noop = {.op = MYCO_OP_NOOP};
     uint64_t offset = hypha->log.last + 1;
-    if (hypha->restoring != NULL) return;
+    if (hypha->restoring != NULL || hypha->suspended) return;
     if (may_lack_records(hypha)) offset += MYCO__SKIP;
     if (offset < hypha->set.floor) offset = hypha->set.floor;
     if (myco__hypha_append(hypha, &noop, NULL, offset, NULL) != 0) return;
@@ -211,7 +211,7 @@ static void take_role(struct myco_hypha *hypha, bool fresh)
         myco__hypha_members_configure(hypha, fresh);
         if (!fresh) return;
         hypha->noop = 0;
-        stop_serving(hypha);
+        myco__hypha_stop_serving(hypha);
         myco__large_fail(hypha, MYCO_EUNAVAILABLE);
         begin_epoch(hypha);
         return;
@@ -340,14 +340,14 @@ void myco_hypha_tick(struct myco_hypha *hypha)
 {
     uint64_t now_ms = myco_now_ms(hypha->env);
     myco__hypha_apply(hypha);
-    if (hypha->role == MYCO__ROLE_PRIMARY) {
+    if (hypha->role != MYCO__ROLE_PRIMARY) {
+        myco__backup_tick(hypha, now_ms);
+    } else if (!hypha->suspended) {
         if (hypha->noop == 0) begin_epoch(hypha);
         for (size_t i = 0; i < hypha->member_count; i++) {
             myco__member_tick(hypha, hypha->members[i], now_ms);
         }
         myco__hypha_members_propose(hypha, now_ms);
-    } else {
-        myco__backup_tick(hypha, now_ms);
     }
     myco__hypha_settle(hypha);
 }

@@ -16,6 +16,7 @@
  *     hypha_image.c     the whole state of one moment, written while writes go on
  *     hypha_records.c   committed records, for watches
  *     hypha_copy.c      a state on its way to a member
+ *     hypha_compare.c   a primary that waits until the copies have been compared
  *     hypha_recover.c   start from the journal, or from the object store
  */
 #ifndef MYCO_STORE_HYPHA_INTERNAL_H
@@ -225,6 +226,8 @@ struct myco_hypha {
     size_t member_count;
     uint64_t noop; /* offset of the record that began the epoch; 0: not yet written */
     bool serving, sealed, locked;
+    bool suspended, protects_members; /* See hypha_compare.h. */
+    uint64_t conflict;
     bool proposed;                           /* not answered yet */
     uint64_t propose_at_ms, propose_wait_ms; /* after a refusal */
     uint64_t session;                        /* the last one begun */
@@ -260,7 +263,13 @@ void myco__hypha_keep_time(struct myco_hypha *hypha); /* the log's last record i
 void myco__hypha_follow(
     struct myco_hypha *hypha, uint64_t epoch, uint64_t leader, uint64_t generation);
 void myco__hypha_depose(struct myco_hypha *hypha);
+void myco__hypha_stop_serving(struct myco_hypha *hypha);
 void myco__hypha_drop(struct myco_hypha *hypha); /* counts a wrong message */
+
+/* ── hypha_compare.c ── */
+/* Whether that member must not be overwritten. If so, the primary is suspended. */
+bool myco__hypha_conflicts(
+    struct myco_hypha *hypha, uint64_t node, uint64_t commit_epoch, uint64_t commit);
 
 /* ── hypha_apply.c ── */
 void myco__hypha_apply(struct myco_hypha *hypha); /* up to the commit, now or in later steps */

@@ -215,7 +215,7 @@ static void receive_end(
 {
     uint64_t applied = myco_read_u64(reader);
     uint16_t count = myco_read_u16(reader);
-    uint64_t match = 0;
+    uint64_t match = 0, applied_epoch = 0;
     bool found = false;
     for (uint16_t i = 0; i < count && !reader->bad; i++) {
         struct myco__epoch theirs = {0};
@@ -223,11 +223,13 @@ static void receive_end(
         theirs.first = myco_read_u64(reader);
         theirs.last = myco_read_u64(reader);
         if (!found) found = agree(&hypha->log, &theirs, &match);
+        if (theirs.first <= applied && applied <= theirs.last) applied_epoch = theirs.epoch;
     }
     if (!myco_read_done(reader) || count > MYCO__EPOCHS_SENT_MAX) {
         myco__hypha_drop(hypha);
         return;
     }
+    if (myco__hypha_conflicts(hypha, member->node, applied_epoch, applied)) return;
     if (!found) match = 0; /* nothing in common but the beginning */
     if (match < applied || match < hypha->log.base) {
         myco__copy_begin(hypha, member);

@@ -234,6 +234,7 @@ static void journal_free(struct myco_journal *journal)
         batch_free(MYCO_CONTAINER(link, struct myco__batch, link));
     }
     batch_free(journal->spare);
+    myco__audit_free(journal);
     myco__streams_free(journal);
     myco__segments_free(journal);
     myco_buf_free(&journal->mark);
@@ -244,6 +245,7 @@ static void journal_free(struct myco_journal *journal)
 static bool all_done(const struct myco_journal *journal)
 {
     if (!myco_list_empty(&journal->working) || journal->trimming) return false;
+    if (!myco__audit_idle(journal)) return false;
     if (journal->step == MYCO__STEP_FAILED) return true;
     return journal->step == MYCO__STEP_IDLE && myco_journal_idle(journal) && journal->sealed;
 }
@@ -262,6 +264,7 @@ static void turn(void *data)
     struct myco_journal *journal = data;
     if (journal->step == MYCO__STEP_IDLE) write_next(journal);
     myco__streams_work(journal);
+    myco__audit_work(journal);
     if (!journal->closing) {
         ask_for_snapshots(journal);
     } else if (all_done(journal)) {
@@ -329,12 +332,14 @@ int myco_journal_open(const struct myco_journal_options *options,
     myco_list_init(&journal->working);
     myco_timer_init(&journal->mark_timer, journal->env, on_mark_timer, journal);
     myco_timer_init(&journal->second_timer, journal->env, on_second, journal);
+    myco__audit_init(journal, options);
     size_t size = (size_t)snprintf(journal->folder, sizeof(journal->folder), "%s", options->folder);
     int status = 0;
     if (size >= sizeof(journal->folder)) {
         status = myco_err(err, MYCO_EINVAL, "the journal's folder has too long a name");
     }
     if (status == 0) status = myco__journal_recover(journal, err);
+    if (status == 0) status = myco__audit_open(journal, err);
     if (status != 0) {
         journal_free(journal);
         return status;

@@ -24,6 +24,8 @@ struct myco_journal_options {
     uint64_t size_max; /* of the records in memory that wait for the disk; 0: 64 MiB; more: EFULL */
     /* If set, replaces on_snapshot for large snapshots, and gets the same `data`. */
     myco_snapshot_part_cb on_snapshot_part;
+    bool audited; /* Detects lost files and records (journal_audit.h). At most one on a disk. */
+    bool existed; /* The disk was in use before, so a missing journal is a lost one. */
 };
 
 struct myco_journal_events {

@@ -51,6 +51,7 @@ struct myco__stream {
     uint64_t id;
     uint64_t last;      /* sequence of its last record, or what its snapshot covers */
     uint64_t oldest;    /* first record that only the log has: it pins segments; 0: none */
+    uint64_t covers;    /* what its snapshot file covers; 0: it has none */
     uint64_t wanted_ns; /* when a snapshot was last asked for */
     struct myco_list jobs;
     struct myco_list working; /* in the journal's, while there are jobs */
@@ -65,6 +66,21 @@ enum myco__step {
     MYCO__STEP_CREATING, /* the next segment */
     MYCO__STEP_WAITING,  /* for space */
     MYCO__STEP_FAILED,   /* for ever */
+};
+
+/* The state of journal_audit.c. */
+struct myco__audit {
+    bool enabled, existed;
+    bool vanished; /* It existed, and no segment was found. */
+    bool incomplete, clearing;
+    uint64_t complete_at; /* It is complete once the records before this are durable; 0: unknown. */
+    struct myco_file *file; /* `progress` */
+    struct myco_buf bytes;
+    uint64_t progress; /* The sequence in that file. */
+    bool writing;
+    struct myco_timer pause;
+    bool inventoried, has_inventory;
+    uint64_t trimmed, trimming_to; /* Segments up to this sequence may be absent. */
 };
 
 struct myco_journal {
@@ -106,6 +122,8 @@ struct myco_journal {
     struct myco_map streams; /* by id */
     struct myco_list working;
     unsigned started_count; /* jobs */
+
+    struct myco__audit audit;
 
     struct myco_deferred turn;
     struct myco_timer mark_timer, second_timer;
@@ -157,5 +175,18 @@ void myco__streams_free(struct myco_journal *journal);
 
 /* journal_recover.c */
 int myco__journal_recover(struct myco_journal *journal, struct myco_err *err);
+int myco__journal_read_file(
+    struct myco_journal *journal, const char *path, struct myco_buf *bytes, struct myco_err *err);
+
+/* journal_audit.c */
+void myco__audit_init(struct myco_journal *journal, const struct myco_journal_options *options);
+/* After the snapshots were loaded. `trimmed` is the sequence before the oldest segment. */
+int myco__audit_snapshots(struct myco_journal *journal, uint64_t trimmed, struct myco_err *err);
+int myco__audit_open(struct myco_journal *journal, struct myco_err *err); /* after recovery */
+/* Whether records up to `sequence` may be deleted. If not, the inventory is written first. */
+bool myco__audit_allows_trim(struct myco_journal *journal, uint64_t sequence);
+void myco__audit_work(struct myco_journal *journal);
+bool myco__audit_idle(const struct myco_journal *journal);
+void myco__audit_free(struct myco_journal *journal);
 
 #endif

@@ -39,6 +39,7 @@ struct walk {
     bool give;                /* the second time */
     bool is_last;             /* segment */
     uint64_t sequence;        /* of the last record */
+    uint64_t trimmed;         /* the sequence before the oldest segment */
     uint64_t end;             /* of what is whole in the segment */
     uint64_t marked;          /* by the last watermark */
     uint64_t mark_at;         /* where it stands in the segment: all before it is on the disk */
@@ -94,7 +95,7 @@ static int file_read_all(struct myco_file *file, struct myco_buf *bytes)
     return status;
 }
 
-static int path_read(
+int myco__journal_read_file(
     struct myco_journal *journal, const char *path, struct myco_buf *bytes, struct myco_err *err)
 {
     struct myco_file *file;
@@ -202,13 +203,13 @@ static int segment_walk(struct walk *walk, uint64_t first, bool is_oldest, struc
 {
     struct myco__segment_header header;
     myco__segment_path(walk->journal, first, walk->path);
-    int status = path_read(walk->journal, walk->path, bytes, walk->err);
+    int status = myco__journal_read_file(walk->journal, walk->path, bytes, walk->err);
     if (status != 0) return status;
     struct myco_slice slice = myco_buf_as_slice(bytes);
     if (!myco__segment_header_read(slice, &header) || header.first != first) {
         return damaged(walk, 0, "not the header of this segment");
     }
-    if (is_oldest) walk->sequence = header.previous;
+    if (is_oldest) walk->sequence = walk->trimmed = header.previous;
     if (header.previous != walk->sequence || first <= header.previous) {
         return damaged(walk, 0, "the segment before it is missing");
     }
@@ -322,7 +323,7 @@ static int snapshot_give(struct myco_journal *journal, uint64_t id, struct myco_
     if (loading.refusal != 0)
         return myco_err(err, loading.refusal, "%s: the snapshot is refused", path);
     if (is_stale(&loading)) return file_remove(journal, path, err);
-    loading.stream->last = loading.snapshot.covers;
+    loading.stream->last = loading.stream->covers = loading.snapshot.covers;
     if (journal->sequence < loading.snapshot.covers) journal->sequence = loading.snapshot.covers;
     return 0;
 }
@@ -348,6 +349,7 @@ static int first_segment(struct myco_journal *journal, struct found *found, stru
     if (found->snapshot_count > 0) {
         return myco_err(err, MYCO_ECORRUPT, "%s: snapshots without segments", journal->folder);
     }
+    journal->audit.vanished = journal->audit.existed;
     myco__segment_path(journal, 1, path);
     struct myco_buf header = {0};
     myco__segment_header_make(journal, 1, 0, &header);
@@ -393,6 +395,7 @@ static int recover_found(struct myco_journal *journal, struct found *found, stru
     uint64_t end = walk.end;
     journal->sequence = walk.sequence;
     status = snapshots_give(journal, found, err);
+    if (status == 0) status = myco__audit_snapshots(journal, walk.trimmed, err);
     if (status != 0) return status;
     walk.give = true;
     status = segments_walk(&walk, found);

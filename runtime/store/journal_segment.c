@@ -220,7 +220,8 @@ void myco__segments_trim(struct myco_journal *journal)
     char path[MYCO__JOURNAL_PATH_MAX];
     if (journal->trimming || journal->closing) return;
     struct myco__segment *segment = segment_oldest(journal);
-    if (segment_needed(journal, segment)) return;
+    bool needed = segment_needed(journal, segment);
+    if (!myco__audit_allows_trim(journal, needed ? 0 : segment->last) || needed) return;
     journal->trimming = true;
     myco__segment_path(journal, segment->first, path);
     journal->disk->ops->del(journal->disk, path, on_deleted, journal);

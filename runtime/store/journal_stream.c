@@ -132,6 +132,7 @@ static void on_job_done(int status, void *data)
     journal->started_count--;
     job->started = false;
     if (status == 0) job->stream->oldest = job->first_after;
+    if (status == 0) job->stream->covers = job->kind == MYCO__JOB_SNAPSHOT ? job->covers : 0;
     if (again) {
         job->retry = true; /* each second */
         myco_timer_start(&journal->second_timer, 1000, 0);

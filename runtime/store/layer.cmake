@@ -1,7 +1,7 @@
 # Tables, the journal, and hyphae on top of both.
 set(store_sources table.c table_scan.c table_hint.c table_index.c table_slab.c domain.c
   chunk.c chunk_pack.c chunk_search.c chunk_tree.c container.c container_edit.c container_step.c
-  journal.c journal_format.c journal_recover.c journal_segment.c journal_spill.c
+  journal.c journal_audit.c journal_format.c journal_recover.c journal_segment.c journal_spill.c
   journal_stream.c)
 file(GLOB store_hypha RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/store CONFIGURE_DEPENDS
   ${CMAKE_CURRENT_SOURCE_DIR}/store/hypha*.c)

@@ -73,6 +73,7 @@
     X(DELETION, 24, 1, "deletion", "septa and streams that are deleted, for ever")                 \
     X(REDIS, 36, 1, "redis", "commands of Redis' clients, which primaries run")                    \
     X(TYPES, 25, 1, "types", "hashes, lists, sets and sorted sets as values")                      \
+    X(COMPARE_REPLICAS, 39, 1, "compare_replicas", "replicas are compared after a restart")        \
     X(LARGE_WRITES, 37, 1, "large_writes", "writes of several records; edits of strings; copies")  \
     X(POLICY_IF, 56, 1, "policy_if", "policies that are only put in the place of one that was seen")
 

@@ -31,6 +31,7 @@
     X(TALLY, 90, DATA, TALLIES, "stream: how much was published before this connection")           \
     X(GOSSIP, 48, CONTROL, PUSH_PULL, "gossip: what else goes by UDP; whole lists of members")     \
     X(COPIES, 26, DATA, ACCEPT_LOSS, "host: which copies lie on a node, and how far they go")      \
+    X(COMPARE, 114, DATA, COMPARE_REPLICAS, "host: where the logs of restarted shards end")        \
     X(PERSIST, 40, CONTROL, NONE, "object: what primaries uploaded, what the manifest holds")      \
     X(STORE, 122, CONTROL, STORE_IDENTITY, "object: proofs that two nodes share one store")        \
     X(RELAY, 56, CONTROL, RELAY, "route: a message of others, in the lane it came in")             \

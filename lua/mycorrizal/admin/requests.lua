@@ -80,6 +80,7 @@ function M.checkup(context)
   reply.time_ms = loop.wall_ms()
   reply.disk_free, reply.disk_total = files.space(context.node.data)
   reply.files_open, reply.files_max = files.open_files()
+  reply.comparison = context.node:inspect("comparison")
   reply.listen = context.node.listen
   reply.store = context.node:inspect("store")
   reply.security = context.node:inspect("security")

@@ -29,6 +29,7 @@ static int admits_loss(
         if (loss.index >= septum->options.hyphae || loss.abandons_load) continue;
         const struct myco_set *set = &septum->hyphae[loss.index].set;
         if (set->epoch != loss.epoch || set->version != loss.version) continue; /* is refused */
+        if (myco_shard_incomplete(&septum->hyphae[loss.index])) continue;       /* nobody serves */
         const char *name = somebody(council, set);
         if (name)
             return myco_err(err, MYCO_EBUSY,

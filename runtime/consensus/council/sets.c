@@ -18,12 +18,15 @@ static bool may_succeed(
  * copy would. */
 static uint64_t successor(const struct myco_council *council, const struct myco_hypha_record *hypha)
 {
-    const struct myco_set *set = &hypha->set;
-    for (uint8_t i = 0; i < hypha->target_count; i++)
-        if (may_succeed(council, hypha, hypha->targets[i])) return hypha->targets[i];
-    for (uint8_t i = 0; i < set->in_sync_count; i++)
-        if (may_succeed(council, hypha, set->in_sync[i].node)) return set->in_sync[i].node;
-    return 0;
+    uint64_t unverified = 0; /* It would have to compare its copy before it serves. */
+    for (uint8_t i = 0; i < hypha->target_count + hypha->set.in_sync_count; i++) {
+        uint64_t node = i < hypha->target_count ? hypha->targets[i]
+                                                : hypha->set.in_sync[i - hypha->target_count].node;
+        if (!may_succeed(council, hypha, node)) continue;
+        if (!myco_state_unverified(council->options.state, node)) return node;
+        if (!unverified) unverified = node;
+    }
+    return unverified;
 }
 
 static uint64_t generation_in(const struct myco_set *set, uint64_t node)
@@ -31,6 +34,21 @@ static uint64_t generation_in(const struct myco_set *set, uint64_t node)
     for (uint8_t i = 0; i < set->in_sync_count; i++)
         if (set->in_sync[i].node == node) return set->in_sync[i].generation;
     return 0;
+}
+
+/* A node that has just started may have lost records, and the log does not show that before the node
+ * has joined. Gossip does not show it either if a restored directory repeats a generation. So the old
+ * primary stays in the set if it is back, or if the successor appeared after it had gone. The
+ * successor can remove it once it has compared its copy (core/hypha/compare.c). */
+static bool may_have_restarted(
+    const struct myco_council *council, const struct myco_set *set, uint64_t node)
+{
+    const struct myco_council_options *options = &council->options;
+    if (node == options->self) return generation_in(set, node) != options->generation;
+    const struct myco_member *primary = myco_swim_get(options->swim, set->primary);
+    if (!primary || primary->generation != generation_in(set, set->primary)) return true;
+    return primary->state != MYCO_MEMBER_ALIVE &&
+           myco_swim_get(options->swim, node)->changed_ms >= primary->changed_ms;
 }
 
 static bool targeted(const struct myco_hypha_record *hypha, uint64_t node)
@@ -56,6 +74,7 @@ static uint64_t superfluous(
 {
     const struct myco_set *set = &hypha->set;
     if (set->in_sync_count < 2 || !renews(council, set->primary)) return 0;
+    if (myco_state_unverified(council->options.state, set->primary)) return 0;
     bool complete = hypha->target_count > 0;
     for (uint8_t i = 0; i < hypha->target_count; i++)
         complete &= myco_set_has(set, hypha->targets[i], 0);
@@ -121,8 +140,10 @@ static enum verdict judge(const struct myco_council *council,
             return FORGET;
         }
         if (!next) return KEEP;
-        myco_command_set(
-            body, MYCO_SET_REPLACE, septum->id, index, set->epoch, set->version, next, 0);
+        bool keeps_primary =
+            septum->options.kind == MYCO_SEPTUM_DURABLE && may_have_restarted(council, set, next);
+        myco_command_set(body, keeps_primary ? MYCO_SET_PRIMARY : MYCO_SET_REPLACE, septum->id,
+            index, set->epoch, set->version, next, 0);
         say(council, "a primary is gone, another takes over", septum, index, next);
         return CHANGE;
     }

@@ -161,9 +161,8 @@ static int apply_join(struct myco__apply *apply)
         return myco__refuse(apply, MYCO_EDENIED, myco__removed_text);
     if (state->features_active & ~record.features) return myco__refuse_older(apply, &record);
     struct myco_member_record *member = apply->sender;
-    if (member && member->generation > record.generation)
-        return myco__refuse(apply, MYCO_EDENIED,
-            "a newer generation of this node is registered: is its data folder a copy?");
+    if ((member && member->generation > record.generation) || !myco__restarts_join(apply, &record))
+        return myco__refuse(apply, MYCO_EDENIED, myco_rolled_back_text);
     if (!member) {
         member = myco_alloc(sizeof *member);
         myco_map_put(&state->members, record.id, member);
@@ -423,6 +422,7 @@ int myco_state_apply(
     case MYCO_COMMAND_REMOVE: return myco__apply_remove(&apply);
     case MYCO_COMMAND_DRAIN: return myco__apply_drain(&apply);
     case MYCO_COMMAND_ACCEPT_LOSS: return myco__apply_loss(&apply);
+    case MYCO_COMMAND_VERIFIED: return myco__apply_verified(&apply);
     case MYCO_COMMAND_ACCESS: return myco__apply_access(&apply);
     case MYCO_COMMAND_RING: return myco__apply_ring(&apply);
     default: return MYCO_EVERSION;

@@ -37,6 +37,7 @@ static const struct section sections[] = {
     {MYCO_FEATURE_POLICY_HISTORY, myco__policies_save, myco__policies_load},
     {MYCO_FEATURE_STORE_IDENTITY, myco__backup_save, myco__backup_load},
     {MYCO_FEATURE_DRAIN, myco__drain_save, myco__drain_load},
+    {MYCO_FEATURE_COMPARE_REPLICAS, myco__restarts_save, myco__restarts_load},
 };
 
 static void save_sections(const struct myco_state *state, struct myco_buf *out)

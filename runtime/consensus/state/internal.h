@@ -50,6 +50,13 @@ int myco__apply_drain(struct myco__apply *apply);
 void myco__drain_save(const struct myco_state *state, struct myco_buf *out);
 void myco__drain_load(struct myco_state *state, struct myco_reader *in);
 
+/* state/restarts.c */
+/* Reads the end of a JOIN. Returns false if another process has joined with this generation. */
+bool myco__restarts_join(struct myco__apply *apply, struct myco_member_record *joiner);
+int myco__apply_verified(struct myco__apply *apply);
+void myco__restarts_save(const struct myco_state *state, struct myco_buf *out);
+void myco__restarts_load(struct myco_state *state, struct myco_reader *in);
+
 /* state/loss.c */
 int myco__apply_loss(struct myco__apply *apply);
 void myco__loss_save(const struct myco_state *state, struct myco_buf *out);

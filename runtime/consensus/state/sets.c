@@ -120,6 +120,8 @@ static bool take_over(
     uint64_t old = set->primary;
     set->primary = node;
     set->epoch = myco__state_next_epoch(state);
+    /* An unverified successor has to compare its copy with the old primary's first. */
+    if (myco_state_unverified(state, node)) replace = false;
     if (replace || !present(state, old)) drop(set->in_sync, &set->in_sync_count, old);
     myco__sets_join_targets(state, hypha);
     return true;
@@ -147,6 +149,10 @@ static bool change(struct myco_state *state, const struct myco_septum_record *se
         hypha->from_store = false;
         return true;
     case MYCO_SET_FORGET: return forget(septum, hypha);
+    case MYCO_SET_INCOMPLETE:
+        if (node != hypha->set.primary || hypha->from_store) return false;
+        hypha->incomplete_epoch = hypha->set.epoch;
+        return true;
     default: return false;
     }
 }
@@ -215,7 +221,9 @@ void myco__sets_left(struct myco_state *state, uint64_t node)
     for (uint32_t s = 0; s < state->septum_count; s++) {
         struct myco_septum_record *septum = state->septa[s];
         for (uint32_t h = 0; h < septum->options.hyphae; h++) {
-            bool changed = shrink(state, &septum->hyphae[h], node);
+            /* An unverified primary may still need this copy. It removes the node itself later. */
+            bool needed = myco_state_unverified(state, septum->hyphae[h].set.primary);
+            bool changed = !needed && shrink(state, &septum->hyphae[h], node);
             changed |= myco__sets_join_targets(state, &septum->hyphae[h]);
             if (!changed) continue;
             septum->hyphae[h].set.version++;

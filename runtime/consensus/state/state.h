@@ -77,6 +77,7 @@
     X(POLICY_BACK, 93, POLICY_HISTORY) /* an older version is in force again, as a new one */      \
     X(POLICY_IF, 94, POLICY_IF)        /* either of them, a compare-and-set */                     \
     X(PLACED, 44, ROLLING)             /* these members have what they are to hold as targets */   \
+    X(VERIFIED, 104, COMPARE_REPLICAS) /* the sender's copies were compared after its restart */   \
     X(ACCESS, 86, ACCESS)              /* who may do what: one document, a compare-and-set */      \
     X(ACCEPT_LOSS, 25, ACCEPT_LOSS)    /* an operator's word: go on without who has everything */
 
@@ -92,7 +93,9 @@ struct myco_member_record {
     char *labels; /* owned; NULL: none. See myco_member_labels() */
     struct myco_addr addr;
     bool left;
-    bool draining; /* Its data and its vote are to move to other members (drain.c). */
+    bool draining;     /* Its data and its vote are to move to other members (drain.c). */
+    bool unverified;   /* It restarted, and may lack what it acknowledged (restarts.c). */
+    uint64_t start_id; /* Of the process with this generation; 0: unknown. */
     /* Of this generation. Known for certain, and alike on all nodes, once FEATURES is active; until
      * then 0 may also mean that it came by a snapshot of the previous version. */
     uint64_t features;
@@ -125,6 +128,7 @@ struct myco_election_record {
 
 struct myco_hypha_record {
     struct myco_set set;
+    uint64_t incomplete_epoch; /* See myco_shard_incomplete(). */
     uint8_t target_count;
     uint64_t
         targets[MYCO_COPIES_MAX]; /* where the placement policy wants it; [0] shall be primary */
@@ -340,6 +344,13 @@ static inline uint32_t myco_hypha_at(uint32_t hyphae, struct myco_slice key, uin
     bool mask = (hyphae & (hyphae - 1)) == 0; /* a division would take as long as the rest */
     return plain && mask ? (uint32_t)hash & (hyphae - 1) : myco__hypha_tagged(hyphae, key, hash);
 }
+/* Whether that member has restarted, and has not compared all of its copies yet. */
+bool myco_state_unverified(const struct myco_state *state, uint64_t node);
+/* Whether the in-sync copies lack acknowledged writes, so that the shard waits for an operator. */
+bool myco_shard_incomplete(const struct myco_hypha_record *shard);
+extern const char myco_rolled_back_text[];
+/* Follows myco_command_join() of a node with the feature compare_replicas. */
+void myco_command_join_start(struct myco_buf *out, uint64_t start_id, uint64_t newest_epoch);
 /* In sync; generation 0: any. */
 bool myco_set_has(const struct myco_set *set, uint64_t node, uint64_t generation);
 bool myco_set_joining(const struct myco_set *set, uint64_t node);
@@ -401,7 +412,8 @@ enum myco_set_change {
     MYCO_SET_PRIMARY,
     MYCO_SET_REPLACE,
     MYCO_SET_LOADED,
-    MYCO_SET_FORGET
+    MYCO_SET_FORGET,
+    MYCO_SET_INCOMPLETE = 39 /* myco_shard_incomplete() until the next epoch */
 };
 void myco_command_set(struct myco_buf *out, enum myco_set_change change, uint64_t septum,
     uint32_t hypha, uint64_t epoch, uint64_t version, uint64_t node,

@@ -52,6 +52,8 @@ static int why_waiting(
 {
     const struct myco_set *set = septum ? &septum->hyphae[op->hypha].set : NULL;
     const char *why = !set || !set->primary ? "no primary"
+                      : myco_shard_incomplete(&septum->hyphae[op->hypha])
+                          ? "its replicas lack acknowledged writes; run pulse doctor"
                       : set->primary == op->core->identity.id
                           ? "its primary, this node, does not serve yet"
                       : !core_is_up(op->core, set->primary) ? "its primary can't be reached"

@@ -45,8 +45,9 @@ struct core_hypha {
     uint64_t offered; /* the version of the set with which another was proposed as primary; 0: that
                          ended */
     struct core_agenda *agenda; /* of the septum _timed, while it is served here; NULL: none */
-    struct core_gate *gate;     /* for other threads; NULL: none asked yet */
-    uint64_t told;              /* the newest version that this node heard of: ask/near.c */
+    struct core_comparison *comparison; /* NULL unless it is being compared (compare.h). */
+    struct core_gate *gate;             /* for other threads; NULL: none asked yet */
+    uint64_t told;                      /* the newest version that this node heard of: ask/near.c */
     uint32_t frozen; /* not a member as far as we know: hears nothing; the barrier that frees it, 0:
                         a member */
 };
@@ -71,6 +72,7 @@ struct core_copies {
     struct core_maintenance maintenance;
     struct core_moves *moves;
     struct core_saves *saves;
+    struct core_compare *compare;
     struct myco_timer hand_over;
     struct core_space space;
     bool offering;           /* another node is proposed as primary */
@@ -90,6 +92,8 @@ void core_hypha_sync(struct myco_core *core, struct myco_septum_record *septum,
     uint32_t index); /* makes the copy here what the set says */
 void core_hyphae_sync_all(struct myco_core *core);
 void core_hyphae_bury(struct myco_core *core); /* the copies of septa that were deleted */
+/* Deletes the copies that are out of their sets, as far as that is safe. */
+void core_hyphae_discard_unwanted(struct myco_core *core);
 void core_hyphae_tick(struct myco_core *core);
 void core_hyphae_shrink(struct myco_core *core); /* dead members of sets whose primary is here */
 void core_hyphae_peer_up(struct myco_core *core, uint64_t node, uint64_t generation);

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "core/ask/ask.h"
 #include "core/hypha/active.h"
+#include "core/hypha/compare.h"
 #include "core/hypha/moves.h"
 #include "core/look/look.h"
 #include "core/look/trace.h"
@@ -191,6 +192,7 @@ static void destroy(struct myco_core *core, struct core_hypha *copy)
     myco_list_remove(&copy->dirty);
     core_move_forget(copy);
     core_save_forget(copy);
+    core_compare_forget(copy);
     CORE_TELL(gone, copy);
     core_activate(copy);
     myco_hypha_free(copy->hypha);
@@ -240,10 +242,15 @@ static bool is_last_hope(struct myco_core *core, const struct core_hypha *copy)
 static void barrier_passed(const struct myco_result *result, void *data)
 {
     struct myco_core *core = data;
-    bool again = false;
     core->copies->barrier_under_way = false;
     if (result->status == MYCO_ECLOSED) return;
     if (result->status == 0) core->copies->barriers_passed = core->copies->barriers_sent;
+    core_hyphae_discard_unwanted(core);
+}
+
+void core_hyphae_discard_unwanted(struct myco_core *core)
+{
+    bool again = false;
     MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
         if (!copy->frozen) continue;
         if (copy->frozen > core->copies->barriers_passed) {
@@ -251,7 +258,7 @@ static void barrier_passed(const struct myco_result *result, void *data)
             continue;
         }
         if (is_last_hope(core, copy)) continue; /* until the set changes, or somebody is up */
-        discard(core, copy);
+        if (core_compare_may_discard(copy)) discard(core, copy);
     }
     if (again) send_barrier(core);
 }
@@ -261,7 +268,7 @@ static void configure(struct core_hypha *copy, const struct myco_set *set)
 {
     uint64_t self = copy->core->identity.id;
     bool led = myco_hypha_set(copy->hypha)->primary == self;
-    myco_hypha_configure(copy->hypha, set);
+    core_compare_configure(copy, set);
     if (led && set->primary != self && copy->part) core_groups_close(copy->part);
 }
 
@@ -344,6 +351,7 @@ void core_hyphae_sync_all(struct myco_core *core)
     for (uint32_t s = 0; s < core->state->septum_count; s++)
         for (uint32_t h = 0; h < core->state->septa[s]->options.hyphae; h++)
             core_hypha_sync(core, core->state->septa[s], h);
+    core_compare_synced(core);
     core_ops_retry(core);
 }
 
@@ -431,7 +439,9 @@ int core_hyphae_open(struct myco_core *core, struct myco_err *err)
     struct myco_journal_options options = {.disk = core->options.disk,
         .env = core->env,
         .folder = "journal",
-        .on_snapshot_part = load_snapshot_part};
+        .on_snapshot_part = load_snapshot_part,
+        .audited = true,
+        .existed = core->identity.generation > 1};
     struct myco_journal_events events = {
         load_snapshot, load_record, on_durable, on_journal_failed, on_snapshot_wanted, core};
     core_memory_bound_journal(core, &options);
@@ -479,6 +489,8 @@ void core_hyphae_receive(struct myco_core *core, uint64_t from, struct myco_slic
     if (!copy || copy->loading_epoch || copy->frozen || !core->joined) return;
     core_activate(copy);
     myco_hypha_receive(copy->hypha, from, myco_bytes(in.at, myco_read_left(&in)));
+    uint64_t conflict = myco_hypha_conflict(copy->hypha);
+    if (conflict) core_compare_conflict(copy, conflict);
     if (myco_hypha_receiving_state(copy->hypha)) drop_old_state_if_large(core, copy);
     if (!myco_list_empty(&core->look->traces)) core_trace_look(core);
 }
@@ -543,7 +555,7 @@ void core_hyphae_shrink(struct myco_core *core)
     CORE_EACH_ACTIVE (copy, core) {
         const struct myco_set *set = myco_hypha_set(copy->hypha);
         if (copy->loading_epoch || set->primary != core->identity.id ||
-            copy->shrunk == set->version)
+            copy->shrunk == set->version || myco_hypha_suspended(copy->hypha))
             continue;
         uint64_t node = dead_member(core, set);
         if (!node || node == core->identity.id) continue;

@@ -108,6 +108,7 @@ static bool is_lost(struct myco_core *core, const struct myco_hypha_record *hyph
 {
     bool alive, certain;
     if (hypha->from_store) return flags & MYCO_LOSS_WITHOUT_STORE;
+    if (myco_shard_incomplete(hypha)) return true;
     for (uint8_t i = 0; i < hypha->set.in_sync_count; i++) {
         state_of(core, hypha->set.in_sync[i].node, &alive, &certain);
         if (alive) return false;
@@ -342,6 +343,7 @@ static void judge_one(
         lost->alive |= alive;
         lost->certain &= certain;
     }
+    if (myco_shard_incomplete(hypha)) lost->alive = false, lost->certain = true;
     uint64_t told = core_persist_offset(core, septum->id, lost->loss.index);
     if (!lost->persisted_epoch) lost->persisted = told;
     lost->loss.epoch = hypha->set.epoch;

@@ -2,6 +2,7 @@
 #include "core/room.h"
 
 #include "core/hypha/active.h"
+#include "core/hypha/compare.h"
 #include "core/hypha/moves.h"
 #include "core/internal.h"
 #include "core/member/member.h"
@@ -25,6 +26,7 @@ static void open(struct myco_core *core)
     myco_timer_init(&core->copies->hand_over, core->env, hand_over, core);
     core_moves_open(core);
     core_saves_open(core);
+    core_compare_open(core);
 }
 
 static void tick(struct myco_core *core)
@@ -62,9 +64,16 @@ static void member_changed(
         core_activate_all(core);
 }
 
+static void members_changed(struct myco_core *core)
+{
+    core_compare_check_identity(core);
+    core_activate_all(core);
+}
+
 static void features_changed(struct myco_core *core, uint64_t active)
 {
     (void)active;
+    core_compare_check_feature(core);
     core_activate_all(core);
 }
 
@@ -85,6 +94,7 @@ static void stop(struct myco_core *core)
 
 static void free_all(struct myco_core *core)
 {
+    core_compare_close(core);
     myco_free(core->copies);
 }
 
@@ -92,7 +102,7 @@ const struct core_room core_hypha_room = {.open = open,
     .tick = tick,
     .rests = rests,
     .member = member_changed,
-    .members = core_activate_all,
+    .members = members_changed,
     .features = features_changed,
     .peer_up = core_hyphae_peer_up,
     .peer_down = core_hyphae_peer_down,

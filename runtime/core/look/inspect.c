@@ -3,6 +3,7 @@
 
 #include "core/duty/access.h"
 #include "core/duty/duty.h"
+#include "core/hypha/compare.h"
 #include "core/hypha/copies.h"
 #include "core/look/inspect.h"
 #include "core/look/witness.h"
@@ -442,7 +443,7 @@ int myco_core_inspect(struct myco_core *core, const char *topic, struct myco_buf
         {"locks", inspect_locks}, {"topology", inspect_topology},
         {"discovery", core_pack_discovery}, {"subscriptions", inspect_subscriptions},
         {"hot", core_hot_pack}, {"access", core_access_pack}, {"septum_names", septum_names},
-        {"health", inspect_health}, {"store", core_store_pack}};
+        {"health", inspect_health}, {"store", core_store_pack}, {"comparison", core_compare_pack}};
     static const struct {
         const char *prefix;
         int (*pack)(struct myco_core *core, const char *name, msgpack_packer *pack);

@@ -2,6 +2,7 @@
  * did. Later it asks again when it may have been removed, and could not hear of it. */
 #include "base/err.h"
 #include "base/text.h"
+#include "core/hypha/compare.h"
 #include "core/hypha/copies.h"
 #include "core/internal.h"
 #include "core/member/member.h"
@@ -21,7 +22,7 @@ static bool answered(struct myco_core *core, const struct myco_result *result)
 static void joined(const struct myco_result *result, void *data)
 {
     struct myco_core *core = data;
-    if (!answered(core, result)) return;
+    if (!answered(core, result) || core->failed) return;
     core->joined = true;
     myco_timer_stop(&core->member->joining);
     if (core->events.on_joined) core->events.on_joined(core->events.data);
@@ -44,6 +45,7 @@ static void ask_to_join(struct myco_core *core, myco_result_cb cb)
     myco_text_copy(member.name, sizeof member.name, core->name);
     myco_text_copy(member.version, sizeof member.version, myco_version());
     myco_command_join(&body, &member, core->member->clean);
+    core_compare_join(core, &body);
     core->member->join_sent = true;
     myco_core_submit(core, MYCO_COMMAND_JOIN, &body, 5000, cb, core);
 }

@@ -7,6 +7,7 @@
  * once: what happens to others later does not make a node that serves unready. */
 #include <stdio.h>
 
+#include "core/hypha/compare.h"
 #include "core/internal.h"
 #include "core/member/member.h"
 #include "core/persist/store_check.h"
@@ -28,6 +29,7 @@ static bool is_hopeless(struct myco_core *core, const struct myco_set *set)
 static bool is_whole(struct myco_core *core, const struct myco_hypha_record *hypha)
 {
     if (hypha->from_store || is_hopeless(core, &hypha->set)) return true;
+    if (myco_shard_incomplete(hypha)) return true;
     for (uint8_t i = 0; i < hypha->target_count; i++)
         if (!myco_set_has(&hypha->set, hypha->targets[i], 0)) return false;
     return hypha->target_count > 0 && hypha->set.primary;
@@ -73,7 +75,7 @@ static void look(struct myco_core *core, char *why, size_t size)
         snprintf(why, size, "%u of %u members are there", members, core->options.expect);
     } else if (!was_placed(core)) {
         snprintf(why, size, "the leader has not said yet what it is to hold");
-    } else {
+    } else if (!core_compare_delays_ready(core, why, size)) {
         for (uint32_t i = 0; !*why && i < core->state->septum_count; i++) {
             const struct myco_septum_record *septum = core->state->septa[i];
             if (core_septum_whole(core, septum, &missing)) continue;

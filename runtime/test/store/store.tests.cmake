@@ -5,6 +5,7 @@ myco_test(container LAYERS store)
 myco_test(container_forms LAYERS store)
 myco_test(journal LAYERS store)
 myco_test(journal_recovery LAYERS store)
+myco_test(journal_audit LAYERS store)
 myco_test(journal_disks LAYERS store)
 myco_test(journal_spill LAYERS store)
 

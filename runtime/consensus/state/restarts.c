@@ -1,0 +1,97 @@
+/* What the cluster knows about restarted nodes (feature compare_replicas).
+ *
+ * A node that restarts is `unverified`: its disk may hold less than it acknowledged. It logs
+ * VERIFIED once each of its in-sync copies has been compared with the others. A primary that finds
+ * no complete copy marks its shard as incomplete for its own epoch. See core/hypha/compare.c.
+ *
+ *   end of JOIN   u64 start_id, u64 newest epoch in the node's journal
+ *   snapshot      u32 count, each: u64 member, u64 start_id, u8 unverified
+ *                 u32 count, each: u64 septum, u32 shard (incomplete in its current epoch) */
+#include "consensus/state/internal.h"
+
+const char myco_rolled_back_text[] =
+    "its data folder is a copy from before its last run: start the node again, or move "
+    "the folder away to join as a new node";
+
+void myco_command_join_start(struct myco_buf *out, uint64_t start_id, uint64_t newest_epoch)
+{
+    myco_buf_u64(out, start_id);
+    myco_buf_u64(out, newest_epoch);
+}
+
+bool myco__restarts_join(struct myco__apply *apply, struct myco_member_record *joiner)
+{
+    struct myco_state *state = apply->state;
+    const struct myco_member_record *known = apply->sender;
+    uint64_t start_id = myco_read_u64(&apply->in), newest = myco_read_u64(&apply->in);
+    if (apply->in.bad || !myco_state_feature(state, MYCO_FEATURE_COMPARE_REPLICAS)) return true;
+    bool repeated = known && known->generation == joiner->generation;
+    if (repeated && known->start_id && known->start_id != start_id) return false;
+    joiner->start_id = start_id;
+    joiner->unverified = repeated ? known->unverified : known != NULL;
+    /* If a majority of the consensus logs was rolled back, epochs would otherwise be used twice. */
+    uint64_t first = MYCO_EPOCH(state->incarnation, 0);
+    if (newest > first + state->epoch_counter && newest < MYCO_EPOCH(state->incarnation + 1, 0))
+        state->epoch_counter = newest - first;
+    return true;
+}
+
+int myco__apply_verified(struct myco__apply *apply)
+{
+    const struct myco_state_events *events = &apply->state->events;
+    if (!apply->sender) return myco__refuse(apply, MYCO_ENOTFOUND, "not a member");
+    apply->sender->unverified = false;
+    if (events->on_member) events->on_member(apply->sender->id, events->data);
+    return 0;
+}
+
+bool myco_state_unverified(const struct myco_state *state, uint64_t node)
+{
+    const struct myco_member_record *member = myco_state_member(state, node);
+    return member && member->unverified;
+}
+
+bool myco_shard_incomplete(const struct myco_hypha_record *shard)
+{
+    return shard->incomplete_epoch && shard->incomplete_epoch == shard->set.epoch;
+}
+
+void myco__restarts_save(const struct myco_state *state, struct myco_buf *out)
+{
+    struct myco_buf shards = {0};
+    uint32_t count = 0;
+    myco_buf_u32(out, state->members.count);
+    MYCO_MAP_EACH (struct myco_member_record, member, &state->members) {
+        myco_buf_u64(out, member->id);
+        myco_buf_u64(out, member->start_id);
+        myco_buf_u8(out, member->unverified);
+    }
+    for (uint32_t s = 0; s < state->septum_count; s++)
+        for (uint32_t h = 0; h < state->septa[s]->options.hyphae; h++) {
+            if (!myco_shard_incomplete(&state->septa[s]->hyphae[h])) continue;
+            myco_buf_u64(&shards, state->septa[s]->id);
+            myco_buf_u32(&shards, h);
+            count++;
+        }
+    myco_buf_u32(out, count);
+    myco_buf_bytes(out, shards.data, shards.size);
+    myco_buf_free(&shards);
+}
+
+void myco__restarts_load(struct myco_state *state, struct myco_reader *in)
+{
+    for (uint32_t count = myco_read_u32(in); count > 0 && !in->bad; count--) {
+        struct myco_member_record *member = myco_map_get(&state->members, myco_read_u64(in));
+        in->bad |= !member;
+        if (!member) return;
+        member->start_id = myco_read_u64(in);
+        member->unverified = myco_read_u8(in) != 0;
+    }
+    for (uint32_t count = myco_read_u32(in); count > 0 && !in->bad; count--) {
+        struct myco_septum_record *septum = myco_state_septum(state, myco_read_u64(in));
+        uint32_t index = myco_read_u32(in);
+        in->bad |= !septum || index >= septum->options.hyphae;
+        if (in->bad || !septum) return;
+        septum->hyphae[index].incomplete_epoch = septum->hyphae[index].set.epoch;
+    }
+}

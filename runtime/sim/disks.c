@@ -78,7 +78,7 @@ static bool has_spare(const struct sim_world *world, const struct myco_hypha_rec
     return true;
 }
 
-static bool voters_are_here(const struct sim_world *world, struct myco_core *core)
+bool sim_voters_running(const struct sim_world *world, struct myco_core *core)
 {
     struct myco_log_server servers[64];
     size_t count = myco_rlog_servers(core->log, servers, 64), voters = 0;
@@ -111,7 +111,7 @@ static bool may_lose_one(const struct sim_world *world)
         if (!best || myco_rlog_applied_index(core->log) > myco_rlog_applied_index(best->log))
             best = core;
     }
-    if (!best || !voters_are_here(world, best)) return false;
+    if (!best || !sim_voters_running(world, best)) return false;
     for (unsigned i = 0; i < world->options.nodes; i++)
         if (!settled(world->nodes[i].core, best)) return false;
     for (uint32_t s = 0; s < best->state->septum_count; s++) {

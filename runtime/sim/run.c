@@ -65,7 +65,9 @@ static void on_failed(int status, const char *message, void *data)
     bool expected = status == MYCO_EIO || status == MYCO_ENOSPC;
     node->failed = true;
     if (node->other_store && status == MYCO_EWRONGCLUSTER) return;
-    if (node->damaged)
+    if (node->damaged && strcmp(message, myco_rolled_back_text) == 0)
+        myco_sim_at(node->world->sim, 0, supervise, node);
+    else if (node->damaged)
         myco_sim_at(node->world->sim, 0, replace, node);
     else if (node->world->options.disk_faults && expected)
         myco_sim_at(node->world->sim, 0, supervise, node);
@@ -184,6 +186,11 @@ static void check(void *data)
     struct sim_world *world = data;
     sim_check_now(world);
     sim_upgrade_check(world);
+    myco_sim_at(world->sim, CHECK_NS, check, world);
+}
+
+void sim_world_watch(struct sim_world *world)
+{
     myco_sim_at(world->sim, CHECK_NS, check, world);
 }
 
@@ -434,7 +441,7 @@ static void lose_everything(struct sim_world *world)
 
 static void run(struct sim_world *world)
 {
-    myco_sim_at(world->sim, CHECK_NS, check, world);
+    sim_world_watch(world);
     if (!sim_form(world)) return;
     if (world->options.topology && !sim_topology_apply(world, world->options.topology)) return;
     if (world->options.policy_count && !sim_policy_apply(world)) return;

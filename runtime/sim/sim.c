@@ -74,6 +74,8 @@ const struct myco_option myco_sim_options[] = {
     {"moves", MYCO_OPTION_BOOL, RUN(moves),
         .doc = "large tables move to other nodes, --kills times, and each time their source, their "
                "target or the leader dies meanwhile"},
+    {"restarts", MYCO_OPTION_BOOL, RUN(restarts),
+        .doc = "nodes restart with a journal that is truncated, deleted, corrupted or rolled back"},
     {"failover", MYCO_OPTION_BOOL, COMMAND(failover),
         .doc = "how long a killed leader or primary is missed, over --kills"},
     {"kills", MYCO_OPTION_U64, RUN(kills), .initial = "200", .hint = "N", .min = 1, .max = 100000,
@@ -121,6 +123,8 @@ static int check(const struct command *command, struct myco_err *err)
     else if (options->stores && (command->no_store || options->policy_count || options->nodes < 3 ||
                                     options->nodes >= SIM_NODES_MAX))
         wrong = "--stores needs 3 to 63 nodes, and cannot be combined with --no-store or --policy";
+    else if (options->restarts && (options->nodes < 3 || options->policy_count))
+        wrong = "--restarts needs three nodes or more, and cannot be combined with --policy";
     else if (options->nodes > SIM_NODES_MAX && !command->scale)
         wrong = "--nodes: more than 64 go with --scale alone";
     return wrong ? myco_err(err, MYCO_EINVAL, "%s", wrong) : 0;
@@ -157,6 +161,8 @@ static void run_seed(const struct sim_options *options, struct sim_outcome *outc
         sim_timed_run_seed(options, outcome);
     else if (options->moves)
         sim_moves_run_seed(options, outcome);
+    else if (options->restarts)
+        sim_restarts_run_seed(options, outcome);
     else
         sim_run_seed(options, outcome);
 }

@@ -25,6 +25,7 @@
  *   timed/       schedules, delayed messages and jobs, whose primaries are killed
  *   kept.c       those who put keys that must never be lost: for object.c, and
  *   moves.c      large tables, whose source, target or leader dies while they are copied
+ *   restarts.c   journals that are truncated, deleted or rolled back while nodes restart
  *   store.c      the manifests, and what a restore must bring back
  *   stores.c     nodes with another store, stray clusters, and losses that the store covers
  *   failover.c   how long a dead leader or primary is missed
@@ -74,7 +75,8 @@ struct sim_options {
     unsigned lease_ms;   /* 0: the default */
     unsigned starved_ms; /* one host stands still for so long at a time, and nothing else fails */
     bool faults, disk_faults, all_faults, restore, trace, store, quiet, object, timed, moves;
-    bool stores;          /* Runs stores.c, which needs one extra host. */
+    bool stores; /* Runs stores.c, which needs one extra host. */
+    bool restarts;
     const char *lua_path; /* for policies; NULL: the built-in rules */
     const char *topology; /* the policy that is applied once the cluster formed; NULL: none */
     const struct sim_policy *policies;
@@ -148,6 +150,7 @@ void sim_violated(struct sim_world *world, const char *format, ...)
 void sim_run_seed(const struct sim_options *options, struct sim_outcome *outcome);
 struct sim_world *sim_world_new(const struct sim_options *options);
 void sim_world_free(struct sim_world *world);
+void sim_world_watch(struct sim_world *world); /* Checks the invariants from now on. */
 bool sim_form(struct sim_world *world); /* starts all nodes; they are a cluster that serves */
 void sim_node_restart(struct sim_node *node, uint64_t after_ms); /* not from inside of it */
 
@@ -196,6 +199,9 @@ void sim_timed_run_seed(const struct sim_options *options, struct sim_outcome *o
 
 /* moves.c: options->kills moves, each with a death */
 void sim_moves_run_seed(const struct sim_options *options, struct sim_outcome *outcome);
+
+/* restarts.c */
+void sim_restarts_run_seed(const struct sim_options *options, struct sim_outcome *outcome);
 
 /* scale/types.c: what one node sends, bytes per second */
 struct sim_busy {
@@ -291,6 +297,8 @@ void sim_streams_verify(struct sim_world *world); /* of all that was acknowledge
 /* disks.c */
 void sim_disks_start(struct sim_world *world, uint64_t until_ms);
 void sim_disks_heal(struct sim_world *world);
+/* Whether `core` knows at least three voters, and all of its Raft servers are running. */
+bool sim_voters_running(const struct sim_world *world, struct myco_core *core);
 
 /* voters.c */
 void sim_voters_label(const struct sim_node *node, char *labels, size_t size);

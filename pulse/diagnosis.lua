@@ -8,6 +8,7 @@ local TOPICS <const> = {
   "machine",
   "members",
   "policies",
+  "restarts",
   "security",
   "shards",
   "workflows",

@@ -1,0 +1,50 @@
+-- Rules of `pulse doctor` for shards that do not serve after a restart, because a disk may have lost writes.
+
+---@type pulse.rules
+local M <const> = { node = {}, cluster = {} }
+
+local function sorted_keys(set)
+  local keys = {}
+  for key in pairs(set) do keys[#keys + 1] = key end
+  table.sort(keys)
+  return keys
+end
+
+-- Returns a rule that reports the node's shards in one state of the topic `comparison`, once for each septum.
+---@param state "waiting"|"incomplete"|"diverged"
+---@param finding string $nodes is replaced by the nodes that the topic names
+---@param advice string likewise, and $septum by the septum's name
+local function rule_for(state, finding, advice)
+  return function(report, node)
+    local septa = {}
+    for _, shard in ipairs(node.said and node.said.comparison or {}) do
+      if shard.state == state and shard.nodes[1] then
+        local group = septa[shard.septum] or { count = 0, nodes = {} }
+        septa[shard.septum], group.count = group, group.count + 1
+        for _, name in ipairs(shard.nodes) do group.nodes[name] = true end
+      end
+    end
+    for septum, group in pairs(septa) do
+      local names <const> = { septum = septum, nodes = table.concat(sorted_keys(group.nodes), ", ") }
+      local subject <const> = group.count == 1 and "1 hypha is" or group.count .. " hyphae are"
+      report("problem", ("%s: %s not served: %s"):format(septum, subject, (finding:gsub("%$(%a+)", names))),
+        (advice:gsub("%$(%a+)", names)))
+    end
+  end
+end
+
+M.node.replicas_not_compared = rule_for("waiting",
+  "this node has restarted, and must first compare its data with the replicas on $nodes",
+  "start $nodes; if a node is lost for good, remove it with pulse remove")
+
+M.node.journal_incomplete = rule_for("incomplete",
+  "acknowledged writes are missing from the journal on $nodes, and no other replica is in sync",
+  "stop $nodes and restore the complete data directory; or continue with the longest remaining copy: "
+  .. "pulse hypha accept-loss $septum --all-lost")
+
+M.node.replicas_diverged = rule_for("diverged",
+  "the replica on $nodes has acknowledged writes that this primary lacks, because a data directory was rolled back",
+  "copy the data directory of $nodes if you need those writes, then discard them: "
+  .. "pulse hypha accept-loss $septum --all-lost")
+
+return M

@@ -11,6 +11,7 @@ local TOPICS <const> = {
   "restarts",
   "security",
   "shards",
+  "timing",
   "workflows",
 }
 

@@ -117,6 +117,24 @@ local function gather(context)
   }
 end
 
+-- Returns the line with the slowest fsync and round trip, or nil if all nodes are too old to measure them.
+local function latency_line(nodes)
+  local fsync, trip, lease_ms = { us = 0 }, { us = 0 }, nil
+  for _, node in ipairs(nodes) do
+    local timing, name = node.said and node.said.timing, node.member.name
+    if timing then
+      lease_ms = math.max(lease_ms or 0, timing.lease_ms)
+      if timing.fsync_us > fsync.us then fsync = { us = timing.fsync_us, where = name } end
+      for _, peer in ipairs(timing.peers) do
+        if peer.round_trip_us > trip.us then trip = { us = peer.round_trip_us, where = name .. " to " .. peer.name } end
+      end
+    end
+  end
+  local function show(time) return time.where and ("%.1f ms (%s)"):format(time.us / 1000, time.where) or "unknown" end
+  if not lease_ms then return nil end
+  return ("slowest fsync %s, slowest round trip %s, lease %d ms\n"):format(show(fsync), show(trip), lease_ms)
+end
+
 --- Runs it for a command of pulse; exit status 1 when something was found.
 ---@param context table
 ---@return table?
@@ -133,6 +151,7 @@ function M.run(context)
       one.level, text.wrap(finding, INDENT, width), text.wrap(one.advice, INDENT, width))
   end
   if #lines == 0 then lines[1] = ("%d nodes, nothing wrong\n"):format(#facts.nodes) end
+  lines[#lines + 1] = latency_line(facts.nodes)
   return { value = findings, text = table.concat(lines), status = #findings > 0 and 1 or 0 }
 end
 

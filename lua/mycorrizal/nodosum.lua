@@ -15,6 +15,7 @@ local check_hand_over <const> = known("hand_over", {}, { "timeout" })
 local check_sync <const> = known("sync", {}, { "timeout" })
 local check_remove <const> = known("remove", {}, { "force", "timeout" })
 local check_drain <const> = known("drain", {}, { "undo", "timeout" })
+local check_set_lease <const> = known("set_lease", {}, { "timeout" })
 local check_look <const> = known("a list of nodosum", { "linearizable" }, { "timeout" })
 local check_apply <const> = known("apply_policy", { "if_version" }, { "author", "reason", "timeout" })
 local check_rollback <const> = known(
@@ -207,6 +208,17 @@ end
 function Nodosum:sync(options)
   check_sync(options)
   return task.await(core.sync, self.node.handle, text.optional_ms(options, "timeout"))
+end
+
+--- Sets the minimum length of node leases for the whole cluster, from 50ms to 60s.
+---@param lease number|string a duration
+---@param options { timeout: number|string? }?
+---@return integer? ms the lease in effect, which is longer while round-trip times need that
+---@return string? message
+---@return string? code
+function Nodosum:set_lease(lease, options)
+  check_set_lease(options)
+  return task.await(core.set_lease, self.node.handle, text.duration_ms(lease), text.optional_ms(options, "timeout"))
 end
 
 --- Removes a member for ever, by its name or id. Without `force`, it must be down and hold no last copy.

@@ -40,6 +40,9 @@ local function ready(node)
   local reason = not status and message or status.failed and "the node gave up: see its log"
     or not status.ready and "the node is not in a cluster yet" or not status.leader and "the cluster has no leader"
   if reason then return page(503, reason .. "\n") end
+  local timing, failure = node:inspect("timing")
+  if not timing then return page(503, failure .. "\n") end
+  if timing.not_serving then return page(503, ("the node cannot serve: %s\n"):format(timing.not_serving)) end
   return page(200, "ready\n")
 end
 

@@ -27,13 +27,6 @@ function M.node.event_loop_lag(report, node)
     node.said.status.lag_p99_ms), "give the node more CPU, or shorten the host's callbacks; pulse top shows the lag")
 end
 
-function M.node.lease_lost(report, node)
-  local lost = node.said and node.said.metrics.mycorrizal_lease_lost_total or 0
-  if lost == 0 then return end
-  report("warning", ("it has lost its lease %s since it started"):format(lost == 1 and "once" or lost .. " times"),
-    "find the times with pulse events --all --kind lease,node, and check the machine's load and network at those times")
-end
-
 function M.node.disk_space(report, node)
   local free, total = node.said and node.said.disk_free, node.said and node.said.disk_total
   if not free or free >= DISK_FREE_MIN or free >= total * DISK_SHARE_MIN then return end

@@ -83,6 +83,14 @@
     X(NAPS, "mycorrizal_naps_total", COUNTER, "naps that this node began, as nothing happened")    \
     X(LEASE_LOST, "mycorrizal_lease_lost_total", COUNTER,                                          \
         "leases that ran out while we held something")                                             \
+    X(LEASE_MS, "mycorrizal_lease_ms", GAUGE, "current length of a node lease")                    \
+    X(ELECTION_TIMEOUT, "mycorrizal_election_timeout_ms", GAUGE,                                   \
+        "current election timeout, including measured latency and backoff")                        \
+    X(ROUND_TRIP, "mycorrizal_round_trip_us", GAUGE, "round-trip time to the slowest peer")        \
+    X(FSYNC, "mycorrizal_fsync_us", GAUGE, "median duration of the last five fsync calls")         \
+    X(DISK_WAIT, "mycorrizal_disk_wait_ms", GAUGE, "age of the oldest unfinished disk write")      \
+    X(DISK_HUNG, "mycorrizal_disk_hung", GAUGE,                                                    \
+        "1 while this node leaves leadership to others because its disk hangs")                    \
     X(LOOP_LAG_P99, "mycorrizal_loop_lag_p99_ms", GAUGE,                                           \
         "how late the loop was, p99 of the last 10 s")                                             \
     X(LOOP_LAG_MAX, "mycorrizal_loop_lag_max_ms", GAUGE,                                           \

@@ -128,10 +128,10 @@ const struct myco_option myco_run_options[] = {
     {"script", MYCO_OPTION_LIST, RUN(scripts), .check = check_script, .hint = "FILE.lua",
         .doc = "a program of yours to run in the node, loaded anew when it changes; may be there "
                "several times"},
-    {"timeout", MYCO_OPTION_DURATION, NODE(timeout_ms), .initial = "5s", .min = 1,
-        .doc = "default deadline of every call"},
+    {"timeout", MYCO_OPTION_DURATION, NODE(timeout_ms), .min = 1,
+        .doc = "default deadline of every call", .shown = "5s, more on slow disks and networks"},
     {"lease", MYCO_OPTION_DURATION, NODE(lease_ms), .initial = "300ms", .min = 50, .max = 60000,
-        .doc = "of all that a node leads; only counts when the cluster is formed"},
+        .doc = "minimum lease of a new cluster; change it later with pulse lease set"},
     {"no_nap", MYCO_OPTION_BOOL, NODE(no_nap),
         .doc =
             "the cluster stays awake while nothing happens: the first operation does not wait for "

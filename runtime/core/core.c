@@ -11,6 +11,7 @@
 #include "core/hypha/compare.h"
 #include "core/hypha/copies.h"
 #include "core/internal.h"
+#include "core/member/latency.h"
 #include "core/member/member.h"
 #include "core/member/nap.h"
 #include "core/room.h"
@@ -21,7 +22,6 @@
 #define FREE_POLLS 32 /* At most this many per event-loop iteration. */
 #define FREE_MS    1  /* The pause while there is more to free. */
 #define GRACE_MS   10 /* The pause while readers may still see retired memory. */
-#define TIMEOUT_MS 5000
 #define LEASE_MS   300
 
 void core_fail(struct myco_core *core, int status, const char *message)
@@ -152,7 +152,6 @@ static void take_options(struct myco_core *core, const struct myco_core_options 
     core->options = *options;
     core->env = options->env;
     if (!core->options.lease_ms) core->options.lease_ms = LEASE_MS;
-    if (!core->options.timeout_ms) core->options.timeout_ms = TIMEOUT_MS;
     if (!core->options.value_size_max) core->options.value_size_max = MYCO_VALUE_SIZE_MAX;
     myco_text_copy(core->name, sizeof core->name, options->name);
     myco_text_copy(core->cluster, sizeof core->cluster, options->cluster);
@@ -279,7 +278,8 @@ static void start_council(struct myco_core *core)
         .policy = core->options.policy,
         .self = core->identity.id,
         .generation = core->identity.generation,
-        .slow = &core->member->lag.slow,
+        .slow = &core->member->impaired,
+        .lease_rtt_ms = &core->latency->lease_rtt_ms,
         .opening_ms = (unsigned)(myco_now_ms(core->env) - core->started_ms),
         .peer_features = core_peer_features,
         .data = core};
@@ -322,7 +322,7 @@ void myco_core_start(
     start_council(core);
     start_bootstrap(core);
     myco_commands_start(core->commands, core->log);
-    if (core->state->cluster) myco_lease_start(core->lease, core->log, core->state->lease_ms);
+    if (core->state->cluster) core_lease_changed(core);
     myco_timer_tick(&core->tick, CORE_TICK_MS);
     core_lag_probe(core);
     core_join_start(core);

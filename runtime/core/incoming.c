@@ -5,6 +5,7 @@
 #include "core/internal.h"
 #include "core/look/trace.h"
 #include "core/look/witness.h"
+#include "core/member/latency.h"
 #include "core/member/member.h"
 #include "core/member/nap.h"
 #include "core/persist/persist.h"
@@ -43,7 +44,8 @@ static void on_down(uint64_t peer, bool was_up, enum myco_down_reason reason, vo
 /* All but what keeps a cluster at rest together. */
 static bool stirs(uint8_t type)
 {
-    return type != MYCO_MESSAGE_RAFT && type != MYCO_MESSAGE_LEASE && type != MYCO_MESSAGE_GOSSIP;
+    return type != MYCO_MESSAGE_RAFT && type != MYCO_MESSAGE_LEASE && type != MYCO_MESSAGE_GOSSIP &&
+           type != MYCO_MESSAGE_LATENCY;
 }
 
 static void on_message(uint64_t peer, uint8_t type, struct myco_slice payload, void *data)
@@ -71,6 +73,7 @@ static void on_message(uint64_t peer, uint8_t type, struct myco_slice payload, v
     case MYCO_MESSAGE_LEASE:
         if (!core_nap_receive(core, peer, payload)) myco_lease_receive(core->lease, peer, payload);
         return;
+    case MYCO_MESSAGE_LATENCY: core_latency_receive(core, peer, payload); return;
     case MYCO_MESSAGE_HYPHA:
     case MYCO_MESSAGE_HYPHA_BULK: core_hyphae_receive(core, peer, payload); return;
     case MYCO_MESSAGE_REQUEST:

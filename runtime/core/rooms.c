@@ -6,10 +6,11 @@
 
 extern const struct core_room core_look_room, core_hypha_room, core_serve_room, core_duty_room,
     core_later_room, core_ask_room, core_bus_room, core_stream_room, core_persist_room,
-    core_scripts_room, core_member_room, core_nap_room;
+    core_scripts_room, core_member_room, core_nap_room, core_latency_room;
 
 const struct core_room *const core_rooms[CORE_ROOMS] = {
     &core_look_room,    /* what people see: documents, events, traces */
+    &core_latency_room, /* disk and network latency, and the timeouts that follow from it */
     &core_hypha_room,   /* the copies here: made, moved, saved, handed over, lost */
     &core_serve_room,   /* operations at the primaries here: reads, writes, limits, fences */
     &core_duty_room,    /* elections, locks, observers: what is agreed on, as this node asks */

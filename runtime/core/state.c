@@ -8,6 +8,7 @@
 #include "core/hypha/copies.h"
 #include "core/internal.h"
 #include "core/look/witness.h"
+#include "core/member/latency.h"
 #include "core/member/member.h"
 #include "core/member/nap.h"
 #include "core/room.h"
@@ -134,7 +135,7 @@ struct myco_rlog_events core_log_events(struct myco_core *core)
 static void on_cluster(void *data)
 {
     struct myco_core *core = data;
-    if (core->swim) myco_lease_start(core->lease, core->log, core->state->lease_ms);
+    if (core->swim) core_lease_changed(core);
     core_refresh_soon(core);
 }
 

@@ -33,6 +33,20 @@ enum {
                                 was written, so that a little more fits when the disk is full */
 };
 
+#define MYCO_DISK_SYNCS_KEPT 5
+
+/* Timing of writes to open files. Whole-file calls are left out: their time depends on their size. */
+struct myco_disk_latency {
+    uint64_t syncs;                         /* completed since the disk was opened */
+    uint64_t sync_us[MYCO_DISK_SYNCS_KEPT]; /* Sync n is at n % MYCO_DISK_SYNCS_KEPT. */
+    uint64_t waiting_ms;                    /* age of the oldest unfinished write; 0: none */
+};
+
+static inline void myco_disk_latency_add(struct myco_disk_latency *latency, uint64_t sync_ns)
+{
+    latency->sync_us[latency->syncs++ % MYCO_DISK_SYNCS_KEPT] = sync_ns / 1000;
+}
+
 struct myco_disk_ops {
     /* blocking */
     int (*open)(struct myco_disk *disk, const char *path, int flags, struct myco_file **file,
@@ -74,6 +88,8 @@ struct myco_disk_ops {
      * durably. May be NULL. */
     void (*rename)(
         struct myco_disk *disk, const char *from, const char *to, myco_disk_cb cb, void *data);
+    /* Never waits for the disk. May be NULL. */
+    void (*latency)(struct myco_disk *disk, struct myco_disk_latency *latency);
 };
 
 struct myco_disk {

@@ -33,6 +33,18 @@ struct myco_env_ops {
     bool counts_plainly; /* it is the processor's counter, which anybody may ask without a call */
 };
 
+/* Measured latency of the slowest node in a group (core/member/latency.c). Timeouts are extended by
+ * it. Both values are 0 on fast disks and networks. */
+struct myco_latency {
+    uint32_t rtt_ms, fsync_ms;
+};
+
+/* The time to replicate one write: a round trip, the sync in progress, and the write's own sync. */
+static inline uint64_t myco_latency_write_ms(struct myco_latency latency)
+{
+    return latency.rtt_ms + 2 * (uint64_t)latency.fsync_ms;
+}
+
 /* Implementations embed it first and call myco__env_init(). */
 struct myco_env {
     const struct myco_env_ops *ops;
@@ -40,6 +52,8 @@ struct myco_env {
     struct myco_metrics *metrics; /* never NULL */
     myco_datagram_cb on_datagram; /* set by the core before anything arrives */
     void *on_datagram_data;
+    struct myco_latency latency, voter_latency; /* of all peers, and of the voters */
+    bool disk_hung;                             /* This node's disk does not complete syncs. */
     /* private */
     struct myco_timer **heap;
     size_t heap_count, heap_capacity;

@@ -26,6 +26,8 @@
 
 #define RESERVE_SIZE (UINT64_C(1) << 20)
 
+#define SLOWEST_BYTE_NS 50 /* 20 MB/s */
+
 struct uv_disk {
     struct myco_disk disk; /* first */
     struct myco_folder folder;
@@ -35,6 +37,11 @@ struct uv_disk {
     bool closing;
     void (*closed)(void *data);
     void *closed_data;
+    /* Measured on the crew's threads, so that a busy event loop does not look like a slow disk. */
+    pthread_mutex_t meter_lock; /* guards the rest, and `writing` and `since_ns` of each file */
+    struct myco_disk_latency latency;
+    struct myco_list writing; /* struct uv_file: its job is queued or running */
+    uint64_t progress_ns;     /* when a job last finished */
 };
 
 struct write {
@@ -62,6 +69,11 @@ struct uv_file {
     pthread_mutex_t lock;
     pthread_cond_t landed;
     bool job_done; /* under the lock */
+    struct myco_list writing;
+    uint64_t since_ns; /* when its job was queued, or, once `running`, began */
+    bool running;
+    uint64_t allowance_ns;  /* that its job may take because of its size */
+    uint64_t unsynced_size; /* written by jobs since the last one that synced */
 };
 
 static struct uv_disk *of(struct myco_disk *disk)
@@ -80,6 +92,7 @@ static void on_crew_closed(void *data_of_crew)
     void (*closed)(void *data) = disk->closed;
     void *data = disk->closed_data;
     myco__folder_close(&disk->folder);
+    pthread_mutex_destroy(&disk->meter_lock);
     myco_free(disk->root);
     myco_free(disk);
     if (closed != NULL) closed(data);
@@ -89,6 +102,74 @@ static void job_ended(struct uv_disk *disk)
 {
     if (disk->closing && disk->crew.under_way == 0)
         myco_crew_close(&disk->crew, on_crew_closed, disk);
+}
+
+/* ── Latency ────────────────────────────────────────────────────────────────────────────────── */
+
+static int timed_sync(struct uv_file *file)
+{
+    struct uv_disk *disk = of(file->file.disk);
+    uint64_t began_ns = uv_hrtime();
+    int status = myco__folder_sync(file->fd);
+    uint64_t took_ns = uv_hrtime() - began_ns;
+    pthread_mutex_lock(&disk->meter_lock);
+    myco_disk_latency_add(&disk->latency, took_ns);
+    pthread_mutex_unlock(&disk->meter_lock);
+    return status;
+}
+
+/* The sync at the end of a large file takes long on a healthy disk, too. */
+static uint64_t allowance_ns(struct uv_file *file)
+{
+    bool syncs = false;
+    uint64_t size = 0;
+    MYCO_LIST_EACH (item, &file->flight) {
+        const struct write *write = MYCO_CONTAINER(item, struct write, link);
+        size += write->bytes.size;
+        syncs |= write->sync;
+    }
+    uint64_t unsynced_size = file->unsynced_size + size;
+    file->unsynced_size = syncs ? 0 : unsynced_size;
+    return (syncs ? unsynced_size : size) * SLOWEST_BYTE_NS;
+}
+
+static void note_writing(struct uv_file *file, bool running)
+{
+    struct uv_disk *disk = of(file->file.disk);
+    pthread_mutex_lock(&disk->meter_lock);
+    if (!running) {
+        myco_list_append(&disk->writing, &file->writing);
+        file->allowance_ns = allowance_ns(file);
+    }
+    file->running = running;
+    file->since_ns = uv_hrtime();
+    pthread_mutex_unlock(&disk->meter_lock);
+}
+
+/* `file` is NULL for a job on the directory. */
+static void note_finished(struct uv_disk *disk, struct uv_file *file)
+{
+    pthread_mutex_lock(&disk->meter_lock);
+    if (file != NULL) myco_list_remove(&file->writing);
+    disk->progress_ns = uv_hrtime();
+    pthread_mutex_unlock(&disk->meter_lock);
+}
+
+/* A queued write counts as waiting only while the jobs ahead of it make no progress. */
+static void disk_latency(struct myco_disk *base, struct myco_disk_latency *latency)
+{
+    struct uv_disk *disk = of(base);
+    pthread_mutex_lock(&disk->meter_lock);
+    uint64_t now_ns = uv_hrtime(), oldest_ns = now_ns;
+    MYCO_LIST_EACH (item, &disk->writing) {
+        const struct uv_file *file = MYCO_CONTAINER(item, struct uv_file, writing);
+        bool advanced = !file->running && disk->progress_ns > file->since_ns;
+        uint64_t since_ns = (advanced ? disk->progress_ns : file->since_ns) + file->allowance_ns;
+        if (since_ns < oldest_ns) oldest_ns = since_ns;
+    }
+    *latency = disk->latency;
+    pthread_mutex_unlock(&disk->meter_lock);
+    latency->waiting_ms = (now_ns - oldest_ns) / 1000000;
 }
 
 /* ── The writes of a file ───────────────────────────────────────────────────────────────────── */
@@ -112,7 +193,7 @@ static void do_writes(struct uv_file *file, struct myco_list *writes)
         sync = sync || (write->sync && write->status == 0);
         if (write->status == 0) reserve(file, write->offset + write->bytes.size);
     }
-    int status = sync ? myco__folder_sync(file->fd) : 0;
+    int status = sync ? timed_sync(file) : 0;
     if (status == 0) return;
     file->broken = true;
     MYCO_LIST_EACH (item, writes) {
@@ -148,7 +229,9 @@ static void file_free(struct uv_file *file)
 static void on_file_work(struct myco_crew_job *job)
 {
     struct uv_file *file = MYCO_CONTAINER(job, struct uv_file, job);
+    note_writing(file, true);
     do_writes(file, &file->flight);
+    note_finished(of(file->file.disk), file);
     pthread_mutex_lock(&file->lock);
     file->job_done = true;
     pthread_cond_signal(&file->landed);
@@ -179,6 +262,7 @@ static void start_job(struct uv_file *file)
     move_all(&file->flight, &file->waiting);
     file->busy = true;
     file->job_done = false;
+    note_writing(file, false);
     myco_crew_ask(&disk->crew, &file->job);
 }
 
@@ -190,6 +274,7 @@ static void settle(struct uv_file *file)
     if (!myco_list_empty(&file->flight)) {
         if (myco_crew_take_back(&of(file->file.disk)->crew, &file->job)) {
             do_writes(file, &file->flight);
+            note_finished(of(file->file.disk), file);
         } else {
             pthread_mutex_lock(&file->lock);
             while (!file->job_done) pthread_cond_wait(&file->landed, &file->lock);
@@ -265,7 +350,7 @@ static int file_read(struct myco_file *base, uint64_t offset, void *bytes, size_
 
 static int sync_or_break(struct uv_file *file)
 {
-    int result = myco__folder_sync(file->fd);
+    int result = timed_sync(file);
     file->broken = file->broken || result < 0;
     return result;
 }
@@ -339,6 +424,7 @@ static void on_work(struct myco_crew_job *work)
 {
     struct job *job = MYCO_CONTAINER(work, struct job, work);
     if (job->status == 0) job->run(job);
+    note_finished(job->disk, NULL);
 }
 
 static void on_work_done(struct myco_crew_job *work)
@@ -489,6 +575,7 @@ static const struct myco_disk_ops ops = {
     .del = disk_del,
     .room = disk_room,
     .rename = disk_rename,
+    .latency = disk_latency,
 };
 
 int myco_uv_disk_open(
@@ -502,6 +589,8 @@ int myco_uv_disk_open(
     }
     disk->disk.ops = &ops;
     disk->root = myco_strdup(root);
+    pthread_mutex_init(&disk->meter_lock, NULL);
+    myco_list_init(&disk->writing);
     myco_crew_open(&disk->crew, loop);
     *opened = &disk->disk;
     return 0;

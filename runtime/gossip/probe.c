@@ -36,6 +36,12 @@ static uint64_t patience(const struct myco_swim *swim, unsigned ms)
     return (uint64_t)ms * (1 + swim->health);
 }
 
+/* Added to each timeout once for each round trip that it covers, with a margin for jitter. */
+static uint64_t round_trip_ms(const struct myco_swim *swim)
+{
+    return (uint64_t)swim->env->latency.rtt_ms * 5 / 4;
+}
+
 void myco__health_add(struct myco_swim *swim, int points)
 {
     int health = (int)swim->health + points;
@@ -86,8 +92,8 @@ void myco__probe_start(struct myco_swim *swim, struct myco__member *target)
         .id = target->pub.id,
         .generation = target->pub.generation,
         .sequence = ++swim->sequence,
-        .ask_due_ms = now_ms + patience(swim, swim->timeout_ms),
-        .end_due_ms = now_ms + patience(swim, whole_ms)};
+        .ask_due_ms = now_ms + patience(swim, swim->timeout_ms) + round_trip_ms(swim),
+        .end_due_ms = now_ms + patience(swim, whole_ms) + 3 * round_trip_ms(swim)};
     send_ping(swim, target, probe->sequence);
     myco__swim_schedule(swim);
 }
@@ -167,8 +173,8 @@ static void relay_ping(
         .sequence = ++swim->sequence,
         .asked_sequence = request->sequence,
         .id = request->id,
-        .nack_due_ms = now_ms + swim->timeout_ms * 4 / 5,
-        .end_due_ms = now_ms + swim->probe_ms};
+        .nack_due_ms = now_ms + swim->timeout_ms * 4 / 5 + round_trip_ms(swim),
+        .end_due_ms = now_ms + swim->probe_ms + round_trip_ms(swim)};
     struct myco__member *known = myco__member_get(swim, request->id);
     if (known && known->pub.generation == request->generation) {
         send_ping(swim, known, relay->sequence);

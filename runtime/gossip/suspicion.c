@@ -4,7 +4,7 @@
  * dynamic suspicion). A node that is itself slow, and so suspects everybody, is alone with it, and
  * waits so long that the others refute; a crash is seen by several within a probe or two:
  *
- *   low = suspicion_ms × max(1, log10 n)        high = 4 × low
+ *   low = suspicion_ms × max(1, log10 n) + 2 round trips        high = 4 × low
  *   k   = min(3, n − 2) confirmations wanted     c of them came
  *   wait = high − (high − low) × log(c + 1) / log(k + 1)       counted from the first accusation
  *
@@ -22,7 +22,7 @@
 static uint64_t wait_ms(const struct myco_swim *swim, const struct myco__suspicion *suspicion)
 {
     double n = (double)myco__members_live(swim);
-    double low = swim->suspicion_ms * fmax(1, log10(n));
+    double low = swim->suspicion_ms * fmax(1, log10(n)) + 2.0 * swim->env->latency.rtt_ms;
     double k = fmin(VOICES, n - 2);
     if (k < 1) return (uint64_t)low;
     double c = fmin(suspicion->accuser_count > 0 ? suspicion->accuser_count - 1 : 0, k);

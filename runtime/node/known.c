@@ -41,13 +41,20 @@ unsigned node_known_read(const struct myco *node, struct myco_known known[MYCO_K
     return count;
 }
 
-/* Also who is suspected: that changes from one second to the next while a node is slow, and each
- * change is written while the loop waits. */
+/* Also who is suspected: that changes from one second to the next while a node is slow. */
 static bool is_live(const struct myco_core *core, const struct myco_member_record *record)
 {
     const struct myco_member *member = myco_swim_get(core->swim, record->id);
     return record->id != core->identity.id && !record->left && member &&
            (member->state == MYCO_MEMBER_ALIVE || member->state == MYCO_MEMBER_SUSPECT);
+}
+
+/* The disk calls back before it closes, so the node is still there. */
+static void saved(int status, void *data)
+{
+    struct myco *node = data;
+    node->known_saving = false;
+    if (status) node->known_hash = 0; /* The next call tries again. */
 }
 
 void node_known_save(struct myco *node)
@@ -68,9 +75,10 @@ void node_known_save(struct myco *node)
         }
     }
     uint64_t hash = myco_hash(text.data, text.size);
-    if (count && !text.failed && hash != node->known_hash) {
-        int rc = node->disk->ops->put_now(node->disk, FILE_NAME, myco_buf_as_slice(&text), 0);
-        if (rc == 0) node->known_hash = hash; /* else it is tried again */
+    if (count && !text.failed && hash != node->known_hash && !node->known_saving) {
+        node->known_hash = hash;
+        node->known_saving = true;
+        node->disk->ops->put(node->disk, FILE_NAME, myco_buf_as_slice(&text), 0, saved, node);
     }
     myco_buf_free(&text);
 }

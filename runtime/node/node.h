@@ -124,6 +124,7 @@ struct myco {
     struct node_logins *logins; /* secrets that are being hashed */
     struct node_join *joining;  /* where others are looked for; see join.h */
     uint64_t known_hash;        /* of the file `members`; see known.h */
+    bool known_saving;          /* A write of that file is in flight. */
     char *join_sources;         /* what of `join` is for Lua to look up */
     struct myco_timer turn;     /* of closing */
     struct node_function *functions;

@@ -21,6 +21,7 @@ static const struct sim_actor *const actors[] = {
     &sim_policy_actor,
     &sim_voters_actor,
     &sim_disks_actor,
+    &sim_latency_actor,
     &sim_acts_actor,
 };
 

@@ -105,6 +105,11 @@ static bool elected_again(void *data)
     return world->violation[0] != 0;
 }
 
+static uint64_t slowness_ms(const struct sim_world *world)
+{
+    return (uint64_t)world->options.fsync_ms + world->options.rtt_ms;
+}
+
 static void kill_one(struct sim_world *world, enum victim what, struct figures *figures)
 {
     struct probe *probe = myco_alloc(sizeof *probe);
@@ -124,6 +129,7 @@ static void kill_one(struct sim_world *world, enum victim what, struct figures *
     figures->ms[figures->count++] = (double)(myco_sim_now_ns(world->sim) - at) / 1e6;
     myco_sim_run(world->sim, DOWN_MS);
     if (!myco_sim_up(world->sim, host)) myco_sim_start(world->sim, host);
+    myco_sim_run(world->sim, 20 * slowness_ms(world));
     myco_sim_run(world->sim, SETTLE_MS + myco_sim_random_below(myco_sim_random(world->sim), 100));
     myco_free(probe);
 }
@@ -162,7 +168,8 @@ int sim_failover(const struct sim_options *options)
         figures[v] = (struct figures){myco_alloc((options->kills + 1) * sizeof(double)), 0};
     if (sim_form(world)) {
         sim_clients_start(world);
-        if (!myco_sim_run_until(world->sim, usable, world, SIM_HEALING_MS))
+        if (!myco_sim_run_until(
+                world->sim, usable, world, SIM_HEALING_MS + 200 * slowness_ms(world)))
             sim_violated(world, "the septa do not serve");
         myco_sim_run(world->sim, SETTLE_MS);
     }

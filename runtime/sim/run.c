@@ -359,6 +359,8 @@ static void disturb(struct sim_world *world)
     if (world->options.starved_ms) sim_starved_start(world);
     if (world->options.faults) myco_sim_nemesis(world->sim, &nemesis);
     if (world->options.all_faults) sim_acts_start(world, nemesis.until_ms);
+    if (world->options.all_faults || world->options.latency)
+        sim_latency_start(world, nemesis.until_ms);
     if (world->options.disk_faults) sim_disks_start(world, nemesis.until_ms);
 }
 
@@ -447,6 +449,7 @@ static void run(struct sim_world *world)
     if (world->options.policy_count && !sim_policy_apply(world)) return;
     sim_actors_start(world);
     await(world, serves, SIM_HEALING_MS, "the septa do not serve");
+    if (world->options.latency) sim_latency_scenarios(world);
     disturb(world);
     pass(world, (uint64_t)world->options.seconds * 1000);
     if (world->violation[0]) return;
@@ -454,6 +457,7 @@ static void run(struct sim_world *world)
     sim_disks_heal(world);
     sim_acts_stop(world);
     myco_sim_heal(world->sim);
+    sim_latency_heal(world);
     sim_upgrade_finish(world);
     await(world, upgraded, SIM_HEALING_MS, "features do not become active after the upgrade");
     rest(world);

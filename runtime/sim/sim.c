@@ -43,7 +43,14 @@ const struct myco_option myco_sim_options[] = {
     {"all_faults", MYCO_OPTION_BOOL, RUN(all_faults),
         .doc = "these, and: partial partitions, links that flap and break, storms of datagrams, "
                "sleeping machines, wrong bits from the store; nodes leave, policies change, "
-               "restores are disturbed"},
+               "restores are disturbed; disks hang, and the lease changes"},
+    {"latency", MYCO_OPTION_BOOL, RUN(latency),
+        .doc = "before the other faults: slow disks, long round trips and hung disks, each with a "
+               "deadline for serving again"},
+    {"fsync", MYCO_OPTION_U64, RUN(fsync_ms), .hint = "MS", .max = 1000,
+        .doc = "with --failover: every fsync takes this long"},
+    {"rtt", MYCO_OPTION_U64, RUN(rtt_ms), .hint = "MS", .max = 1000,
+        .doc = "with --failover: every round trip takes this long"},
     {"starved", MYCO_OPTION_U64, RUN(starved_ms), .hint = "MS", .min = 1, .max = 10000,
         .doc = "nothing fails, but one host stands still for up to MS again and again: it is not "
                "to be declared dead, and with MS up to a third of the lease no lease is lost"},
@@ -125,6 +132,10 @@ static int check(const struct command *command, struct myco_err *err)
         wrong = "--stores needs 3 to 63 nodes, and cannot be combined with --no-store or --policy";
     else if (options->restarts && (options->nodes < 3 || options->policy_count))
         wrong = "--restarts needs three nodes or more, and cannot be combined with --policy";
+    else if ((options->fsync_ms || options->rtt_ms) && !command->failover)
+        wrong = "--fsync and --rtt need --failover";
+    else if (options->latency && options->nodes < 3)
+        wrong = "--latency needs three nodes or more";
     else if (options->nodes > SIM_NODES_MAX && !command->scale)
         wrong = "--nodes: more than 64 go with --scale alone";
     return wrong ? myco_err(err, MYCO_EINVAL, "%s", wrong) : 0;

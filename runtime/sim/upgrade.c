@@ -10,6 +10,7 @@
 
 void sim_upgrade_init(struct sim_world *world)
 {
+    if (world->options.fsync_ms || world->options.rtt_ms) return; /* Older nodes do not adapt. */
     for (unsigned i = 0; i < world->options.nodes; i++)
         world->nodes[i].older = world->options.seed % 3 == 1 && !world->options.policy_count;
 }

@@ -5,6 +5,7 @@
  *   run.c        one run: a cluster forms, works, suffers, heals, rests, is lost and restored
  *   actors.c     who takes part in it, as one table
  *   disks.c      disks that are slow, full, broken or rotten
+ *   latency.c    slow and hung disks, long round trips, and changes of the lease
  *   check.c      invariants of consensus, elections and hyphae, in true time
  *   clients.c    those who read and write a durable septum; judge.c judges what they saw
  *   policy.c     policies of the user's, and what they do
@@ -74,6 +75,8 @@ struct sim_options {
     unsigned nodes, seconds, kills;
     unsigned lease_ms;   /* 0: the default */
     unsigned starved_ms; /* one host stands still for so long at a time, and nothing else fails */
+    unsigned fsync_ms, rtt_ms; /* from the start; 0: fast */
+    bool latency;              /* the scenarios of latency.c come before the other faults */
     bool faults, disk_faults, all_faults, restore, trace, store, quiet, object, timed, moves;
     bool stores; /* Runs stores.c, which needs one extra host. */
     bool restarts;
@@ -105,6 +108,7 @@ struct sim_world {
     struct sim_producer *producer;
     struct sim_disks *disks;
     struct sim_stores *stores;
+    struct sim_latency *latency;
     struct sim_timed *timed; /* NULL: no such run */
     struct sim_policy_did {
         uint64_t primaries, leaderships; /* that moved */
@@ -133,9 +137,9 @@ struct sim_actor {
 };
 extern const struct sim_actor sim_acts_actor, sim_buffer_actor, sim_cache_actor, sim_changes_actor,
     sim_chronicle_actor, sim_clients_actor, sim_collections_actor, sim_containers_actor,
-    sim_deletion_actor, sim_disks_actor, sim_events_actor, sim_fence_actor, sim_locks_actor,
-    sim_nearby_actor, sim_policy_actor, sim_producer_actor, sim_streams_actor, sim_timed_actor,
-    sim_topology_actor, sim_voters_actor;
+    sim_deletion_actor, sim_disks_actor, sim_events_actor, sim_fence_actor, sim_latency_actor,
+    sim_locks_actor, sim_nearby_actor, sim_policy_actor, sim_producer_actor, sim_streams_actor,
+    sim_timed_actor, sim_topology_actor, sim_voters_actor;
 
 struct sim_outcome {
     bool ok;
@@ -299,6 +303,11 @@ void sim_disks_start(struct sim_world *world, uint64_t until_ms);
 void sim_disks_heal(struct sim_world *world);
 /* Whether `core` knows at least three voters, and all of its Raft servers are running. */
 bool sim_voters_running(const struct sim_world *world, struct myco_core *core);
+
+/* latency.c */
+void sim_latency_scenarios(struct sim_world *world); /* each with a deadline for serving again */
+void sim_latency_start(struct sim_world *world, uint64_t ms); /* at random, among other faults */
+void sim_latency_heal(struct sim_world *world);
 
 /* voters.c */
 void sim_voters_label(const struct sim_node *node, char *labels, size_t size);

@@ -461,4 +461,10 @@ void myco__copy_receive(struct myco_hypha *hypha, struct myco_reader *reader); /
 int myco__copy_journal(
     struct myco_hypha *hypha, bool first, struct myco_slice bytes, uint64_t *sequence);
 
+/* options.lag_ms, extended so that a third of it still covers one replicated write. */
+static inline uint64_t myco__hypha_lag_ms(const struct myco_hypha *hypha)
+{
+    return hypha->options.lag_ms + 3 * myco_latency_write_ms(hypha->env->latency);
+}
+
 #endif

@@ -160,7 +160,7 @@ static bool propose_shrink(struct myco_hypha *hypha, uint64_t now_ms)
 {
     for (size_t i = 0; i < hypha->member_count; i++) {
         struct myco__member *member = hypha->members[i];
-        if (!member->in_sync || !lags(member, now_ms, hypha->options.lag_ms)) continue;
+        if (!member->in_sync || !lags(member, now_ms, myco__hypha_lag_ms(hypha))) continue;
         propose(hypha, MYCO_PROPOSE_SHRINK, member);
         return true;
     }
@@ -193,7 +193,7 @@ void myco__hypha_members_tick(
 {
     if (!member->joining || member->proposed) return;
     bool streams = member->stage == MYCO__STAGE_STREAM && !member->start_owed;
-    if (!streams || lags(member, now_ms, hypha->options.lag_ms / 3))
+    if (!streams || lags(member, now_ms, myco__hypha_lag_ms(hypha) / 3))
         member->counted = false;
     else if (member->sent == hypha->log.last)
         member->counted = true;

@@ -171,17 +171,17 @@ void myco__member_pump(struct myco_hypha *hypha, struct myco__member *member)
 
 void myco__member_tick(struct myco_hypha *hypha, struct myco__member *member, uint64_t now_ms)
 {
-    uint64_t resend_ms = hypha->options.lag_ms / 3;
+    uint64_t resend_ms = myco__hypha_lag_ms(hypha) / 3;
     uint64_t last_ms = member->heard_ms > member->spoke_ms ? member->heard_ms : member->spoke_ms;
     uint64_t silent_ms = now_ms - last_ms;
     member->blocked = false;
     bool again = false;
     switch (member->stage) {
-    case MYCO__STAGE_LOST: again = silent_ms >= hypha->options.lag_ms; break;
+    case MYCO__STAGE_LOST: again = silent_ms >= myco__hypha_lag_ms(hypha); break;
     case MYCO__STAGE_GREET: break;
     case MYCO__STAGE_ASKED: again = silent_ms >= resend_ms; break;
     case MYCO__STAGE_COPY:
-        again = member->copy_acked < member->copy_sent && silent_ms >= hypha->options.lag_ms;
+        again = member->copy_acked < member->copy_sent && silent_ms >= myco__hypha_lag_ms(hypha);
         break;
     case MYCO__STAGE_STREAM:
         again = member->acked < member->sent && silent_ms >= resend_ms;

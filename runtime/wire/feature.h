@@ -69,6 +69,7 @@
         "two nodes go from their connection to hubs, and back, without losing a message")          \
     X(POLICY_HISTORY, 55, 1, "policy_history", "policies with reasons, and back to any version")   \
     X(DRAIN, 38, 1, "drain", "members can be drained, and announce their shutdown")                \
+    X(TIMING, 40, 1, "timing", "latency is measured, and the lease can be changed")                \
     X(FLEET, 23, 1, "fleet", "policies for the workflows of daemons")                              \
     X(DELETION, 24, 1, "deletion", "septa and streams that are deleted, for ever")                 \
     X(REDIS, 36, 1, "redis", "commands of Redis' clients, which primaries run")                    \

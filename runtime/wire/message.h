@@ -13,6 +13,7 @@
     X(SUBMIT, 3, CONTROL, NONE, "consensus: a command for the leader's log")                       \
     X(SUBMIT_REFUSED, 4, CONTROL, NONE, "consensus: not the leader, or full")                      \
     X(LEASE, 5, CONTROL, NONE, "consensus: renewals, rounds, grants")                              \
+    X(LATENCY, 118, CONTROL, TIMING, "host: round-trip probes, with the state of the disk")        \
     X(RAFT_BULK, 6, BULK, NONE, "consensus: snapshots")                                            \
     X(TAIL, 10, CONTROL, TAIL, "consensus: what is committed, for nodes outside of the group")     \
     X(TAIL_BULK, 11, BULK, TAIL, "consensus: snapshots for them")                                  \

@@ -14,7 +14,9 @@ local DETECT_S <const>, RECOVER_S <const> = 30, 60
 local POLL <const> = "250ms"
 
 -- These findings describe the machine that runs the specs. They count only in the rows that are about them.
-local AMBIENT <const> = { open_files = true, disk_space = true, lease_lost = true, event_loop_lag = true }
+local AMBIENT <const> = {
+  open_files = true, disk_space = true, lease_lost = true, event_loop_lag = true, disk_slow = true, network_slow = true,
+}
 
 ---@class spec.fault
 ---@field name string

@@ -81,6 +81,7 @@ function M.checkup(context)
   reply.disk_free, reply.disk_total = files.space(context.node.data)
   reply.files_open, reply.files_max = files.open_files()
   reply.comparison = context.node:inspect("comparison")
+  reply.timing = context.node:inspect("timing")
   reply.listen = context.node.listen
   reply.store = context.node:inspect("store")
   reply.security = context.node:inspect("security")

@@ -19,6 +19,7 @@ local COMMANDS <const> = {
   ["backup claim"] = "admin:manage =store", ["backup release"] = "admin:manage =store",
 
   ["leaders"] = "nodosum:read", ["locks"] = "nodosum:read",
+  ["lease"] = "hypha:read =timing", ["lease set"] = "admin:manage =lease",
 
   ["septa"] = "mycel:read =septa", ["hyphae"] = "mycel:read =hyphae", ["septum"] = "mycel:read name",
   ["septum create"] = "mycel:manage name", ["septum alter"] = "mycel:manage name",
@@ -105,7 +106,7 @@ local TOPICS <const> = {
 }
 for _, topic in ipairs {
   "members", "leaders", "septa", "hyphae", "status", "metrics", "voters", "holdings", "events", "features", "locks",
-  "topology", "discovery", "elections", "store",
+  "topology", "discovery", "elections", "store", "timing",
 } do
   TOPICS[topic] = "hypha:read =" .. topic
 end

@@ -55,6 +55,7 @@ local FILES <const> = { -- in the order in which they are explained
   "nodosum",
   "stand",
   "transfer",
+  "lease",
   "discovery",
   "septum",
   "keys",

@@ -244,6 +244,16 @@ static int nodosum_sync(lua_State *L)
     return myco__started(L, myco_sync_async(node, timeout_ms, on_done, call), call);
 }
 
+/* set_lease(node, lease_ms, timeout_ms, callback): the lease in effect, in milliseconds. */
+static int nodosum_set_lease(lua_State *L)
+{
+    struct myco *node = myco__check_node(L, 1);
+    unsigned lease_ms = myco__optional_ms(L, 2), timeout_ms = myco__optional_ms(L, 3);
+    struct myco__call *call = myco__call_new(L, 4);
+    return myco__started(
+        L, myco_set_lease_async(node, lease_ms, timeout_ms, myco__give_version, call), call);
+}
+
 /* remove(node, member, force, timeout_ms, callback): true. */
 static int nodosum_remove(lua_State *L)
 {
@@ -373,4 +383,4 @@ const luaL_Reg myco__bind_nodosum[] = {{"campaign", nodosum_campaign}, {"observe
     {"sync", nodosum_sync}, {"remove", nodosum_remove}, {"drain", nodosum_drain},
     {"accept_loss", nodosum_accept_loss}, {"store_claim", nodosum_store_claim},
     {"store_release", nodosum_store_release}, {"restore_septum", nodosum_restore_septum},
-    {"trace", nodosum_trace}, {NULL, NULL}};
+    {"set_lease", nodosum_set_lease}, {"trace", nodosum_trace}, {NULL, NULL}};

@@ -37,6 +37,7 @@ struct myco_bootstrap {
     struct pledge pledge; /* nonce 0: none */
     uint64_t pledged;     /* bit i: ids[i] said OK (as proposer) */
     uint64_t since_ms, seen_hash;
+    unsigned timeouts; /* Each one doubles the time for the next proposal: disks may be slow. */
 };
 
 /* After the first four fields: u8 what, u8 size, bytes, to the end. What is not known is passed
@@ -256,10 +257,14 @@ static void drive(struct myco_bootstrap *bootstrap)
             send(bootstrap, pledge->ids[i], is_long(pledge) ? PROPOSE_LONG : PROPOSE, pledge->nonce,
                 pledge);
     }
-    if (bootstrap->pledged == all)
+    struct myco_env *env = bootstrap->options.env;
+    uint64_t attempt_ms = ATTEMPT_MS + 3 * myco_latency_write_ms(env->latency);
+    if (bootstrap->pledged == all) {
         form(bootstrap);
-    else if (myco_now_ms(bootstrap->options.env) - bootstrap->since_ms > ATTEMPT_MS)
+    } else if (myco_now_ms(env) - bootstrap->since_ms > attempt_ms << bootstrap->timeouts) {
+        if (bootstrap->timeouts < 3) bootstrap->timeouts++;
         withdraw(bootstrap);
+    }
 }
 
 /* A formed node tells those of its list that are still fresh: they may have missed it. */

@@ -196,6 +196,7 @@ static void tick(void *data)
 {
     struct myco_commands *commands = data;
     uint64_t now = myco_now_ns(commands->env);
+    uint64_t resend_ms = RESEND_MS + 2 * myco_latency_write_ms(commands->env->voter_latency);
     struct myco_command_result late = {.status = MYCO_EUNKNOWN,
         .message = "the consensus leader did not confirm it in time: it may yet be applied"};
     struct myco_command_result never = {
@@ -206,7 +207,7 @@ static void tick(void *data)
             finish(commands, pending, &pending->refused);
         else if (now >= pending->deadline_ns)
             finish(commands, pending, pending->sent_ns ? &late : &never);
-        else if (now - pending->sent_ns >= (uint64_t)RESEND_MS * 1000000)
+        else if (now - pending->sent_ns >= resend_ms * 1000000)
             dispatch(commands, pending);
     }
     if (commands->count == 0) myco_timer_stop(&commands->timer); /* until something is submitted */

@@ -99,9 +99,15 @@ static void look(struct myco_council *council)
     council->members_hash = hash_members(council);
 }
 
+static uint64_t write_ms(const struct myco_council *council)
+{
+    return myco_latency_write_ms(council->options.env->latency);
+}
+
 bool myco__council_gathers(const struct myco_council *council)
 {
-    return myco_now_ms(council->options.env) - council->reign_began_ms < GATHER_MS;
+    return myco_now_ms(council->options.env) - council->reign_began_ms <
+           GATHER_MS + 2 * write_ms(council);
 }
 
 bool myco__council_present(const struct myco_council *council, uint64_t id)
@@ -208,7 +214,7 @@ bool myco__council_gone(const struct myco_council *council, uint64_t id, uint64_
     if (!myco_lease_over(council->options.lease, id)) return false;
     const struct myco_member *member = myco_swim_get(council->options.swim, id);
     if (!member || member->state >= MYCO_MEMBER_DEAD) return true;
-    return silent_ms(council, id) > council->options.unresponsive_ms;
+    return silent_ms(council, id) > council->options.unresponsive_ms + 4 * write_ms(council);
 }
 
 void myco__council_propose(struct myco_council *council, uint8_t kind, struct myco_buf *body)
@@ -231,6 +237,7 @@ void myco_council_applied(struct myco_council *council, const struct myco_comman
     ours |= head->kind == MYCO_COMMAND_LEAVE; /* also in the place of who is gone */
     myco__council_summary_applied(council, head->kind);
     if (head->kind == MYCO_COMMAND_JOIN) myco__council_joined(council, head);
+    if (ours && head->kind == MYCO_COMMAND_LEASE) council->lease_proposed_ms = 0;
     if (ours && council->outstanding) council->outstanding--;
     if (myco_rlog_is_established(council->options.log)) myco_council_poke(council);
 }
@@ -283,12 +290,14 @@ static void sit(void *data)
         council->reign_began_ms = myco_now_ms(options->env);
         council->outstanding = council->placed_hash = council->elections_view = 0;
         council->wanted = (struct myco_council_group){0};
-        council->voters_hash = 0;
+        council->voters_hash = council->lease_proposed_ms = 0;
+        council->lease_needed_ms = council->reign_began_ms;
         council->summary.valid = false;
         forget_dead(council);
     }
-    uint64_t waited = myco_now_ns(options->env) - council->outstanding_ns;
-    if (council->outstanding && waited < (uint64_t)OUTSTANDING_MS * 1000000) return;
+    myco__council_adapt_lease(council); /* Nothing else helps while leases are too short. */
+    uint64_t waited_ms = (myco_now_ns(options->env) - council->outstanding_ns) / 1000000;
+    if (council->outstanding && waited_ms < OUTSTANDING_MS + 2 * write_ms(council)) return;
     council->outstanding = 0;
     if (leaves_out(council)) return;
     look(council);

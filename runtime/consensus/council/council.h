@@ -21,7 +21,8 @@ struct myco_council_options {
     struct myco_lease *lease;
     struct myco_policy_port policy;
     uint64_t self, generation;
-    const bool *slow;         /* is our own loop late; NULL: never. Of others gossip says so */
+    const bool *slow;             /* is our own loop late; NULL: never. Of others gossip says so */
+    const uint32_t *lease_rtt_ms; /* the longest round trip that a renewal takes; NULL: 0 */
     unsigned unresponsive_ms; /* a live node that renews no lease for so long loses what it holds;
                                  0: 3,000 */
     unsigned forget_ms;       /* a server that is dead for so long leaves the group; 0: 30,000 */
@@ -99,6 +100,8 @@ struct myco_council {
     uint64_t term, outstanding, outstanding_ns;
     uint64_t placed_hash, septa_placed; /* of what the placement policy was last asked about */
     uint64_t reign_began_ms;
+    uint64_t lease_needed_ms;   /* when the adaptive lease last matched the network */
+    uint64_t lease_proposed_ms; /* 0: no change of the lease is in flight */
     struct myco_council_summary summary;
     uint64_t shard_scans; /* Passes over all shards since the node started. */
     struct myco_map held; /* (node, generation) → struct myco_council_held */
@@ -134,6 +137,8 @@ void myco__council_shun(struct myco_council *council, uint64_t id);
 void myco__council_summarize(struct myco_council *council);
 void myco__council_summary_applied(struct myco_council *council, uint8_t kind);
 void myco__council_summary_free(struct myco_council *council);
+/* council/adapt.c: proposes a lease that fits the network. */
+void myco__council_adapt_lease(struct myco_council *council);
 /* council/book.c */
 bool myco__council_book(struct myco_council *council);
 void myco__council_book_free(struct myco_council *council);

@@ -13,7 +13,6 @@
 /* The leader's own lease, where the others' is not much longer: who chose a long one has nodes that
  * stand still now and then. */
 #define OWN_NS      150000000
-#define OWN_FROM_NS 300000000
 #define CALM_NS     10000000000 /* nothing was late for so long; twice that after each relapse … */
 #define CALM_MAX_NS 640000000000
 #define FORGIVEN_NS 3600000000000 /* … within so long */
@@ -38,7 +37,7 @@ void myco__grants_free(struct myco_lease *lease)
 {
     myco_timer_stop(&lease->widen);
     myco_defer_cancel(&lease->follow);
-    MYCO_MAP_EACH (uint64_t, granted, &lease->granted) myco_free(granted);
+    MYCO_MAP_EACH (struct granted, granted, &lease->granted) myco_free(granted);
     myco_map_free(&lease->granted);
     MYCO_MAP_EACH (uint64_t, until, &lease->denied) myco_free(until);
     myco_map_free(&lease->denied);
@@ -79,7 +78,7 @@ bool myco__grants_leading(struct myco_lease *lease)
         lease->safe_ns = UINT64_MAX;
         lease->heard_ns = 0;
         lease->established_ns = myco_now_ns(lease->env);
-        MYCO_MAP_EACH (uint64_t, granted, &lease->granted) *granted = 0;
+        MYCO_MAP_EACH (struct granted, granted, &lease->granted) *granted = (struct granted){0};
     }
     return true;
 }
@@ -141,6 +140,7 @@ static void begin_round(struct myco_lease *lease)
     lease->round_ns = myco_now_ns(lease->env);
     lease->answered_count = 0;
     lease->youngest_ms = UINT64_MAX;
+    lease->round_lease_ns = lease->lease_ns;
     lease->round_own_ns = own_length_ns(lease, lease->round_ns);
     if (ask < count) myco_timer_start(&lease->widen, lease->lease_ns / WIDEN / 1000000 + 1, 0);
     ask_voters(lease, voters, ask);
@@ -171,19 +171,25 @@ void myco_lease_deny(struct myco_lease *lease, uint64_t node)
         until = myco_alloc(sizeof *until);
         myco_map_put(&lease->denied, node, until);
     }
-    *until = myco_now_ns(lease->env) + 2 * lease->lease_ns;
+    *until = myco_now_ns(lease->env) + 2 * lease->bound_ns;
 }
 
 static void grant(struct myco_lease *lease, const struct renewal *renewal)
 {
     if (is_denied(lease, renewal->node)) return;
-    uint64_t *granted = myco_map_get(&lease->granted, renewal->node);
+    struct granted *granted = myco_map_get(&lease->granted, renewal->node);
     if (!granted) {
         granted = myco_alloc(sizeof *granted);
         myco_map_put(&lease->granted, renewal->node, granted);
     }
-    if (renewal->at_ns > *granted) *granted = renewal->at_ns;
-    uint64_t length_ms = renewal->node == lease->self ? lease->round_own_ns / 1000000 : 0;
+    uint64_t over_ns = renewal->at_ns + with_drift(renewal->length_ns);
+    if (over_ns > granted->over_ns) granted->over_ns = over_ns;
+    if (renewal->at_ns > granted->at_ns) {
+        granted->at_ns = renewal->at_ns;
+        granted->length_ns = renewal->length_ns;
+    }
+    bool own = renewal->node == lease->self;
+    uint64_t length_ms = (own ? lease->round_own_ns : renewal->length_ns) / 1000000;
     myco__lease_send(
         lease, renewal->node, GRANT, renewal->serial, myco_rlog_last_index(lease->log), length_ms);
 }
@@ -192,10 +198,11 @@ static void grant(struct myco_lease *lease, const struct renewal *renewal)
  * too little for those who hold most, while this node may be away for as long. */
 static bool has_time(struct myco_lease *lease, uint64_t node, uint64_t now)
 {
-    const uint64_t *granted = myco_map_get(&lease->granted, node);
+    const struct granted *granted = myco_map_get(&lease->granted, node);
     if (node == lease->self && lease->round_own_ns < lease->lease_ns) return false;
     if (now < lease->uneasy_ns && myco__lease_votes(lease, node)) return false;
-    return granted && *granted && now < *granted + lease->lease_ns / 2;
+    if (!granted || granted->length_ns != lease->lease_ns) return false;
+    return now < granted->at_ns + lease->lease_ns / 2;
 }
 
 /* To another voter, which asks with each heartbeat. */
@@ -242,9 +249,9 @@ static void follow(void *data)
 }
 
 /* When a lease is over for certain of which the youngest trace is so old. */
-static uint64_t safe_after(const struct myco_lease *lease, uint64_t now, uint64_t youngest_ms)
+static uint64_t safe_after(uint64_t length_ns, uint64_t now, uint64_t youngest_ms)
 {
-    uint64_t age = youngest_ms * 1000000, wait = with_drift(lease->lease_ns);
+    uint64_t age = youngest_ms * 1000000, wait = with_drift(length_ns);
     age -= age / 50;
     return now + (age < wait ? wait - age : 0);
 }
@@ -264,7 +271,9 @@ static void judge_last(struct myco_lease *lease, uint64_t now)
         uint64_t age_ms = knows ? answer->former_age_ms : answer->age_ms;
         if (age_ms < youngest_ms) youngest_ms = age_ms;
     }
-    lease->last_safe_ns = safe_after(lease, now, youngest_ms);
+    uint64_t whole_ns = lease->bound_ns > OWN_FROM_NS ? lease->bound_ns : OWN_FROM_NS;
+    lease->last_safe_ns = safe_after(whole_ns, now, youngest_ms);
+    if (lease->last_safe_ns > lease->safe_ns) lease->last_safe_ns = lease->safe_ns;
 }
 
 static void end_round(struct myco_lease *lease)
@@ -275,12 +284,13 @@ static void end_round(struct myco_lease *lease)
     lease->heard_ns = lease->round_ns;
     myco_timer_stop(&lease->widen);
     if (lease->safe_ns == UINT64_MAX) {
-        lease->safe_ns = safe_after(lease, now, lease->youngest_ms);
+        lease->safe_ns = safe_after(lease->bound_ns, now, lease->youngest_ms);
         judge_last(lease, now);
     }
     uint32_t count = lease->served_count;
     lease->served_count = 0;
     for (uint32_t i = 0; i < count; i++) {
+        lease->served[i].length_ns = lease->round_lease_ns;
         if (may_owe(lease, lease->served[i].node, now))
             owe(lease, &lease->served[i]);
         else
@@ -327,16 +337,16 @@ void myco__grants_renewal(struct myco_lease *lease, uint64_t from, uint64_t seri
         return;
     }
     if (!has_room(lease)) return; /* it asks again */
-    lease->waiting[lease->waiting_count++] = (struct renewal){from, serial, now};
+    lease->waiting[lease->waiting_count++] = (struct renewal){from, serial, now, 0};
     if (!lease->in_round && myco_rlog_is_established(lease->log)) next_round(lease);
 }
 
 uint64_t myco_lease_over_ns(struct myco_lease *lease, uint64_t node)
 {
     if (!myco__grants_leading(lease) || lease->safe_ns == UINT64_MAX) return 0;
-    const uint64_t *granted = myco_map_get(&lease->granted, node);
+    const struct granted *granted = myco_map_get(&lease->granted, node);
     uint64_t older = node && node == lease->last ? lease->last_safe_ns : lease->safe_ns;
-    uint64_t own = granted && *granted ? *granted + with_drift(lease->lease_ns) : 0;
+    uint64_t own = granted ? granted->over_ns : 0;
     return older > own ? older : own;
 }
 
@@ -344,6 +354,19 @@ bool myco_lease_over(struct myco_lease *lease, uint64_t node)
 {
     uint64_t over_ns = myco_lease_over_ns(lease, node);
     return over_ns && myco_now_ns(lease->env) > over_ns;
+}
+
+/* Each renewal that is granted with the old length has arrived by now. */
+void myco__grants_shorten(struct myco_lease *lease)
+{
+    uint64_t over_ns = myco_now_ns(lease->env) + with_drift(lease->lease_ns);
+    if (over_ns > lease->longer_over_ns) lease->longer_over_ns = over_ns;
+}
+
+bool myco_lease_longer_over(struct myco_lease *lease)
+{
+    uint64_t now = myco_now_ns(lease->env);
+    return myco__grants_leading(lease) && now > lease->safe_ns && now > lease->longer_over_ns;
 }
 
 bool myco_lease_heard(struct myco_lease *lease, uint64_t since_ns)
@@ -356,8 +379,8 @@ bool myco_lease_heard(struct myco_lease *lease, uint64_t since_ns)
 uint64_t myco_lease_silent_ms(struct myco_lease *lease, uint64_t node)
 {
     if (!myco__grants_leading(lease)) return 0;
-    const uint64_t *granted = myco_map_get(&lease->granted, node);
-    uint64_t since = granted && *granted ? *granted : lease->established_ns;
+    const struct granted *granted = myco_map_get(&lease->granted, node);
+    uint64_t since = granted && granted->at_ns ? granted->at_ns : lease->established_ns;
     return (myco_now_ns(lease->env) - since) / 1000000;
 }
 
@@ -367,6 +390,7 @@ void myco__grants_tick(struct myco_lease *lease, uint64_t now, bool away)
 {
     if (!myco__grants_leading(lease) || !myco_rlog_is_established(lease->log)) return;
     uint64_t patience_ns = away ? lease->lease_ns : lease->lease_ns / 3;
+    patience_ns += (uint64_t)lease->env->voter_latency.rtt_ms * 1000000;
     bool stuck = lease->in_round && now > lease->round_ns + patience_ns;
     bool wanted = lease->waiting_count > 0 || lease->safe_ns == UINT64_MAX;
     if (stuck || (!lease->in_round && wanted)) begin_round(lease);

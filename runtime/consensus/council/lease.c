@@ -79,10 +79,13 @@ static void answer_round(
     struct myco_lease *lease, uint64_t from, uint64_t term, uint64_t round, uint64_t own_ms)
 {
     if (!lease->log || term != myco_rlog_term(lease->log)) return;
+    /* A response promises to ignore earlier leaders, also after a restart. */
+    if (!myco_rlog_term_durable(lease->log)) return;
     uint64_t now = myco_now_ns(lease->env), own_ns = own_ms * 1000000;
     if (term != lease->answered_term) begin_term(lease, term, from);
     lease->answered_ns = now;
-    uint64_t short_ns = own_ms && own_ns < lease->lease_ns ? lease->lease_ns - own_ns : 0;
+    uint64_t whole_ns = lease->lease_ns < OWN_FROM_NS ? lease->lease_ns : OWN_FROM_NS;
+    uint64_t short_ns = own_ms && own_ns < whole_ns ? whole_ns - own_ns : 0;
     if (now - short_ns > lease->own_ns) lease->own_ns = now - short_ns;
     struct myco_buf out = {0};
     write_words(&out, ROUND_OK, term, round, (now - lease->other_ns) / 1000000);
@@ -117,6 +120,10 @@ static void take_grant(
         extend(lease, deadline);
         return;
     }
+    /* With slow disks, each new grant may name entries that are not committed yet. Replacing the
+     * waiting grant each time would keep a busy cluster's holder waiting permanently. */
+    uint64_t useful_ns = myco_now_ns(lease->env) + length_ns / 4;
+    if (lease->waiting_deadline_ns > useful_ns && index > lease->waiting_index) return;
     lease->waiting_deadline_ns = deadline;
     lease->waiting_index = index;
 }
@@ -250,12 +257,24 @@ void myco_lease_hold(struct myco_lease *lease, bool holding)
     if (holding && lease->log) tick(lease);
 }
 
-void myco_lease_start(struct myco_lease *lease, struct myco_rlog *log, uint32_t lease_ms)
+/* After a change, the running lease may end before the next tick of the new length, so the tick and
+ * with it the renewal are due immediately. */
+void myco_lease_start(
+    struct myco_lease *lease, struct myco_rlog *log, uint32_t lease_ms, uint32_t bound_ms)
 {
+    uint64_t lease_ns = (uint64_t)lease_ms * 1000000, was_ns = lease->lease_ns;
+    uint64_t every_ms = lease_ms >= TICK ? lease_ms / TICK : 1;
     lease->log = log;
-    lease->lease_ns = (uint64_t)lease_ms * 1000000;
-    uint64_t every = lease_ms / TICK;
-    myco_timer_tick(&lease->timer, every ? every : 1);
+    lease->bound_ns = (uint64_t)bound_ms * 1000000;
+    if (lease_ns == was_ns) return;
+    if (lease_ns < was_ns) myco__grants_shorten(lease);
+    lease->lease_ns = lease_ns;
+    lease->ticked_ns = was_ns ? myco_now_ns(lease->env) : 0;
+    MYCO_METRIC_SET(lease->env->metrics, LEASE_MS, lease_ms);
+    if (was_ns)
+        myco_timer_tick_now(&lease->timer, every_ms);
+    else
+        myco_timer_tick(&lease->timer, every_ms);
 }
 
 void myco_lease_receive(struct myco_lease *lease, uint64_t from, struct myco_slice payload)

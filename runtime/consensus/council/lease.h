@@ -15,7 +15,11 @@
  * The leader's own lease is shorter while its loop and the network are in time. It asks nobody else
  * for it, so no election has to fit into it; and when the leader dies, what it led is missed for
  * less long. Each ROUND says how long the leader's own lease is, and a voter also tells the next
- * leader when that of the last one ends. */
+ * leader when that of the last one ends.
+ *
+ * The length changes through the log (state/lease_length.h). Each GRANT states its own length: the
+ * one that the leader had applied when the round began. A new leader waits for the log's bound on
+ * all leases that may still be running, and not for the current length. */
 #ifndef MYCO_CONSENSUS_COUNCIL_LEASE_H
 #define MYCO_CONSENSUS_COUNCIL_LEASE_H
 
@@ -33,6 +37,13 @@ struct myco_lease_events {
     void (*extended)(uint64_t deadline_ns, void *data);
 };
 
+/* The shortest lease that can be renewed in time. A renewal takes up to three round trips (to the
+ * leader, the round in progress, its own round), and may begin when half of the lease is over. */
+static inline uint32_t myco_lease_needed_ms(uint32_t rtt_ms)
+{
+    return 7 * rtt_ms;
+}
+
 struct myco_lease *myco_lease_new(
     struct myco_env *env, uint64_t self, const struct myco_lease_events *events);
 void myco_lease_free(struct myco_lease *lease);
@@ -41,8 +52,12 @@ void myco_lease_free(struct myco_lease *lease);
 void myco_lease_clock(struct myco_lease *lease, const struct myco_quick_clock *clock);
 /* The machine stood still, and its clock with it: what is held may be another's. */
 void myco_lease_drop(struct myco_lease *lease);
-/* The cluster is born. */
-void myco_lease_start(struct myco_lease *lease, struct myco_rlog *log, uint32_t lease_ms);
+/* The cluster is born, or a change of the lease was applied. No running lease is longer than
+ * bound_ms. */
+void myco_lease_start(
+    struct myco_lease *lease, struct myco_rlog *log, uint32_t lease_ms, uint32_t bound_ms);
+/* Leader: every lease that was longer than the current length has ended, whoever granted it. */
+bool myco_lease_longer_over(struct myco_lease *lease);
 /* Holds something: renew; else let it end. */
 void myco_lease_hold(struct myco_lease *lease, bool holding);
 /* This node's loop, or what it asked the voters, was late: its own lease is a whole one for a while.

@@ -10,7 +10,7 @@
  *   ROUND_OK term, round, age_ms; to who said own_ms also u64 former, former_age_ms
  *
  * own_ms: so long the leader's own lease lasts at most, whatever granted it; length_ms: of this one.
- * 0, from older versions, and to others than the leader itself: a whole lease.
+ * 0, from older versions: a whole lease.
  *
  * index: the leader's last entry when it granted. The holder's lease begins once it has applied
  * that much: otherwise a node that was away for longer than its lease would get a new one, and take
@@ -31,8 +31,19 @@ enum { RENEW = 1, ROUND, ROUND_OK, GRANT }; /* from 16 on: core/member/nap.c */
 
 #define TICK 6 /* of the lease: between two ticks */
 
+/* The leader's own lease is shortened only if a whole lease is at most this long. Voters report the
+ * shortening relative to at most this length, and the next leader waits for at least this length, so
+ * they need not have applied the same change of the lease. */
+#define OWN_FROM_NS 300000000
+
 struct renewal {
     uint64_t node, serial, at_ns; /* when it came: the holder counts from before that */
+    uint64_t length_ns;           /* set by the round that covers it */
+};
+
+struct granted {
+    uint64_t at_ns, length_ns; /* of the last renewal; at_ns 0: none in this term */
+    uint64_t over_ns;          /* when all leases granted in this term have ended */
 };
 
 /* Of a voter to a round: how long ago it last answered one of another term; who led in that, and
@@ -46,6 +57,8 @@ struct myco_lease {
     struct myco_rlog *log;
     struct myco_lease_events events;
     uint64_t self, lease_ns, started_ns;
+    uint64_t bound_ns;            /* No running lease is longer. */
+    uint64_t longer_over_ns;      /* when this node's grants from before the last shortening end */
     struct myco_timer timer, end; /* end: when the lease runs out */
     const struct myco_quick_clock *clock;
 
@@ -67,6 +80,7 @@ struct myco_lease {
         safe_ns; /* safe_ns: when older leaders' grants are over; UINT64_MAX: unknown */
     uint64_t established_ns, youngest_ms;
     uint64_t last, last_safe_ns;  /* who led before this reign, and when its own lease is over */
+    uint64_t round_lease_ns;      /* of the other leases, by this round */
     uint64_t round_own_ns;        /* of this node's own lease, by this round */
     uint64_t calm_at_ns, calm_ns; /* nothing was late: from then on its own lease is short */
     uint64_t uneasy_ns;           /* something was late: until then no voter is kept waiting */
@@ -81,8 +95,8 @@ struct myco_lease {
     struct renewal *owed;             /* what the last round covered, to be granted at the tick */
     uint32_t waiting_count, served_count, owed_count;
     uint32_t room;           /* of each list: all may come to be in one */
-    struct myco_map granted; /* node → uint64_t * of ns */
-    struct myco_map denied;  /* the same: until when */
+    struct myco_map granted; /* node → struct granted */
+    struct myco_map denied;  /* node → uint64_t * of ns: until when */
 };
 
 static inline bool myco__lease_votes(const struct myco_lease *lease, uint64_t node)
@@ -101,7 +115,8 @@ bool myco__grants_leading(struct myco_lease *lease); /* forgets what was of an e
 void myco__grants_renewal(struct myco_lease *lease, uint64_t from, uint64_t serial);
 void myco__grants_answer(
     struct myco_lease *lease, uint64_t term, uint64_t round, const struct answer *answer);
-void myco__grants_owed(struct myco_lease *lease); /* a tick, before this node renews its own; */
+void myco__grants_shorten(struct myco_lease *lease); /* before lease_ns is lowered */
+void myco__grants_owed(struct myco_lease *lease);    /* a tick, before this node renews its own; */
 void myco__grants_tick(struct myco_lease *lease, uint64_t now, bool away); /* and after */
 
 #endif

@@ -162,6 +162,19 @@ static bool tell_term(
     return true;
 }
 
+/* libraft responds to entries only once they are durable, and a leader that keeps sending entries
+ * sends no heartbeats. A follower with a slow disk would seem dead, so it also responds as it would
+ * to a heartbeat. */
+static void respond_while_writing(
+    struct myco_rlog *log, const struct from *from, const struct myco__rlog_view *view)
+{
+    size_t count = view->entry_count;
+    if (log->failed != 0 || count == 0 || !log->store.busy) return;
+    if (log->now_ms < log->store.began_ms + log->heartbeat_ms / 2) return;
+    if (have(log, view->index + count, view->entries[count - 1].term))
+        step_part(log, from, view, count, 0);
+}
+
 static bool on_append(struct myco_rlog *log, const struct from *from, struct myco__rlog_view *view)
 {
     if (leads_this_term(log, view->term)) return refuse(log);
@@ -170,6 +183,7 @@ static bool on_append(struct myco_rlog *log, const struct from *from, struct myc
     /* after a cut the terms must still not fall */
     if (view->entry_count > 0 && view->entries[0].term < view->index_term) return refuse(log);
     step_parts(log, from, view);
+    respond_while_writing(log, from, view);
     return true;
 }
 
@@ -186,6 +200,8 @@ static bool on_append_result(
         leads_this_term(log, view->term) && raft_match_index(&log->raft, from->id, &match) == 0;
     if (known && view->rejected > 0) {
         if (view->rejected <= match) return refuse(log);
+        uint64_t rejected = myco__rlog_snapshot_rejected(log, from->id, view->rejected);
+        if (rejected > match) message.append_entries_result.rejected = rejected;
         if (message.append_entries_result.last_log_index < match)
             message.append_entries_result.last_log_index = match;
     }

@@ -7,7 +7,9 @@
  *     member.c        adding, promoting, removing; an election without waiting
  *     snapshot.c      taking, sending and installing snapshots
  *     notice.c        telling followers at once what is committed
- *     store.c         writing: segments, term and vote (asynchronous)
+ *     store.c         writing: segments (asynchronous)
+ *     vote.c          writing term and vote while messages are held back
+ *     backoff.c       the election timeout: measured latency and backoff
  *     load.c          reading all of that back (at the start)
  *     format.c        the bytes on disk
  *     message.c       the bytes on the wire; entries.c: of the entries in them
@@ -274,6 +276,7 @@ struct myco__rlog_store {
     uint64_t offset;      /* end of the current segment; all before it is durable */
     uint64_t next;        /* the first index that still has to be written */
     uint64_t first, last; /* being written; last < first: superseded since */
+    uint64_t began_ms;    /* of the last write of entries */
     bool busy;            /* one write, or one new segment, at a time */
     bool full;            /* there is no space: `again` tries once a second */
     bool torn;            /* behind `offset` lies what was not written whole */
@@ -283,6 +286,19 @@ struct myco__rlog_store {
     bool deleting;
 };
 
+#define MYCO__RLOG_HELD_MAX 64
+
+struct myco__rlog_vote {
+    bool writing;
+    struct myco__rlog_meta meta; /* being written */
+    struct myco__rlog_held {
+        uint64_t to;
+        bool bulk;
+        struct myco_buf payload;
+    } held[MYCO__RLOG_HELD_MAX]; /* oldest first */
+    unsigned held_count;
+};
+
 struct myco_rlog {
     struct myco_env *env;
     struct myco_disk *disk;
@@ -290,6 +306,12 @@ struct myco_rlog {
     uint64_t self;
     unsigned election_ms, heartbeat_ms, snapshot_threshold, snapshot_trailing;
     struct myco_rlog_events events;
+    struct {
+        unsigned base_ms; /* as configured; election_ms is what is in effect */
+        unsigned terms;   /* begun since a leader last held its place */
+        uint64_t term, term_ms;
+    } backoff;
+    struct myco__rlog_vote vote;
 
     struct raft raft;
     bool raft_open;
@@ -389,6 +411,19 @@ bool myco__rlog_only_voter(const struct myco_rlog *log);
 void myco__rlog_address(uint64_t id, char text[MYCO__RLOG_ADDRESS_SIZE]);
 int myco__rlog_code(int raft_code); /* ours, for one of libraft's */
 
+/* raft/vote.c */
+/* Blocking; for opening, bootstrap and recovery. */
+int myco__rlog_store_vote(struct myco_rlog *log, uint64_t term, uint64_t vote);
+void myco__rlog_vote_changed(struct myco_rlog *log); /* Starts writing libraft's term and vote. */
+/* Takes the payload, and sends it once term and vote are durable. */
+void myco__rlog_vote_hold(struct myco_rlog *log, uint64_t to, bool bulk, struct myco_buf *payload);
+void myco__rlog_vote_close(struct myco_rlog *log);
+
+/* raft/backoff.c */
+void myco__rlog_backoff_settle(struct myco_rlog *log); /* Updates election_ms. */
+/* How much longer than on fast hardware a request for a vote takes, with its response. */
+uint64_t myco__rlog_vote_latency_ms(const struct myco_rlog *log);
+
 /* raft/pump.c */
 void myco__rlog_pump_later(struct myco_rlog *log);
 
@@ -441,12 +476,12 @@ int myco__rlog_set_up(
 void myco__rlog_snapshot_maybe(struct myco_rlog *log);
 void myco__rlog_snapshot_send(struct myco_rlog *log, uint64_t to, uint64_t index);
 void myco__rlog_install_begin(struct myco_rlog *log, struct raft_update *update); /* takes */
+/* Returns the index that libraft is to see as rejected by `from`. */
+uint64_t myco__rlog_snapshot_rejected(struct myco_rlog *log, uint64_t from, uint64_t rejected);
 void myco__rlog_install_continue(struct myco_rlog *log);
 void myco__rlog_install_free(struct myco_rlog *log);
 
 /* raft/store.c */
-int myco__rlog_store_vote(
-    struct myco_rlog *log, uint64_t term, uint64_t vote); /* durable on return */
 /* The cache, from this index on. */
 void myco__rlog_store_changed(struct myco_rlog *log, uint64_t from);
 /* ENOSPC: true, and what is to be written is tried again in a second. */

@@ -20,6 +20,7 @@ int myco__rlog_set_up(
     log->disk = options->disk;
     log->self = options->self;
     log->election_ms = options->election_ms != 0 ? options->election_ms : ELECTION_MS;
+    log->backoff.base_ms = log->election_ms;
     log->heartbeat_ms = options->heartbeat_ms != 0 ? options->heartbeat_ms : HEARTBEAT_MS;
     log->snapshot_threshold =
         options->snapshot_threshold != 0 ? options->snapshot_threshold : SNAPSHOT_THRESHOLD;
@@ -85,6 +86,7 @@ void myco_rlog_close(struct myco_rlog *log)
     MYCO_LIST_EACH (link, &log->ios) {
         MYCO_CONTAINER(link, struct myco__rlog_io, link)->log = NULL;
     }
+    myco__rlog_vote_close(log);
     myco__rlog_store_close(log);
     if (log->raft_open) raft_close(&log->raft, NULL);
     myco__rlog_install_free(log);
@@ -97,7 +99,7 @@ void myco_rlog_close(struct myco_rlog *log)
 bool myco_rlog_empty(const struct myco_rlog *log)
 {
     return !log->tail.marked && log->snapshot.index == 0 && log->cache.count == 0 &&
-           log->store.saved.term <= 1 && log->store.saved.vote == 0;
+           log->store.saved.term <= 1 && log->store.saved.vote == 0 && !log->vote.writing;
 }
 
 static int write_first(

@@ -223,5 +223,5 @@ void myco_rlog_leader_died(struct myco_rlog *log, uint64_t leader)
     log->died.leader = leader;
     log->died.term = raft_current_term(&log->raft);
     log->died.at_ms = myco__rlog_now_ms(log);
-    myco_timer_start(&log->died.timer, place * STAGGER_MS, 0);
+    myco_timer_start(&log->died.timer, place * (STAGGER_MS + myco__rlog_vote_latency_ms(log)), 0);
 }

@@ -146,18 +146,36 @@ static void send_file(struct myco_rlog *log, int status, struct myco__rlog_io *i
     myco__rlog_send(log, io->to, true, &view);
 }
 
+static uint64_t resend_ms(const struct myco_rlog *log)
+{
+    return RESEND_MS + (log->snapshot.size >> 20) * RESEND_MIB_MS;
+}
+
+/* libraft resends a lost snapshot when the follower rejects that snapshot's index. Once a newer
+ * snapshot exists, heartbeats name the newer index, and libraft would wait for its timeout of 10 s. */
+uint64_t myco__rlog_snapshot_rejected(struct myco_rlog *log, uint64_t from, uint64_t rejected)
+{
+    if (rejected != log->snapshot.index) return rejected;
+    for (size_t i = 0; i < MYCO__RLOG_SERVERS_MAX; i++) {
+        uint64_t index = log->snapshot.sent[i].index;
+        if (log->snapshot.sent[i].to != from || index == 0 || index >= rejected) continue;
+        if (log->now_ms - log->snapshot.sent[i].at_ms < resend_ms(log)) break;
+        log->snapshot.sent[i].index = 0; /* Only once: libraft may not be waiting for it. */
+        return index;
+    }
+    return rejected;
+}
+
 /* libraft asks again with every heartbeat that finds the follower still without it. */
 static bool sent_lately(struct myco_rlog *log, uint64_t to, uint64_t index)
 {
-    uint64_t wait_ms = RESEND_MS;
     size_t free_at = 0;
     for (size_t i = 0; i < MYCO__RLOG_SERVERS_MAX; i++) {
         if (log->snapshot.sent[i].to == 0) free_at = i;
         if (log->snapshot.sent[i].to != to) continue;
         free_at = i;
-        wait_ms += (log->snapshot.size >> 20) * RESEND_MIB_MS;
         if (log->snapshot.sent[i].index == index &&
-            log->now_ms - log->snapshot.sent[i].at_ms < wait_ms)
+            log->now_ms - log->snapshot.sent[i].at_ms < resend_ms(log))
             return true;
         break;
     }
@@ -250,7 +268,7 @@ static void finish(struct myco_rlog *log)
 void myco__rlog_install_continue(struct myco_rlog *log)
 {
     if (!log->install.active || log->failed != 0 || log->snapshot.taking || log->store.busy) return;
-    if (myco_timer_active(&log->store.again)) return;
+    if (myco_timer_active(&log->store.again) || log->vote.writing) return;
     if (log->install.stage == MYCO__RLOG_INSTALL_WAIT) store_snapshot(log);
     if (log->install.stage == MYCO__RLOG_INSTALL_ROLL) delete_replaced(log);
     if (log->install.stage == MYCO__RLOG_INSTALL_DELETE && log->store.doomed_count == 0)

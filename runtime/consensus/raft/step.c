@@ -1,8 +1,9 @@
 /* One event into libraft, and its update carried out.
  *
  * raft_step() decides and does nothing else; what it hands out must be done in this order, and is,
- * before the next step: term and vote durable, then entries into the cache and towards the disk,
- * then messages out, then what follows from the new commit index. A leader's messages may overtake
+ * before the next step: term and vote towards the disk (raft/vote.c holds back all that depends on
+ * them), then entries into the cache and towards the disk, then messages out, then what follows
+ * from the new commit index. A leader's messages may overtake
  * its own write; a follower's acknowledgement can't, for libraft makes it only at
  * PERSISTED_ENTRIES.
  *
@@ -123,6 +124,8 @@ void myco__rlog_send(
     myco__rlog_view_write(&payload, view);
     if (payload.failed)
         myco_buf_free(&payload); /* as if the network had lost it */
+    else if (log->vote.writing)
+        myco__rlog_vote_hold(log, to, bulk, &payload);
     else
         log->events.send(to, bulk, &payload, log->events.data);
 }
@@ -270,12 +273,8 @@ static void leadership(struct myco_rlog *log)
 
 static void carry_out(struct myco_rlog *log, struct raft_update *update)
 {
-    if (update->flags & (RAFT_UPDATE_CURRENT_TERM | RAFT_UPDATE_VOTED_FOR)) {
-        int status =
-            myco__rlog_store_vote(log, raft_current_term(&log->raft), raft_voted_for(&log->raft));
-        if (status != 0)
-            myco__rlog_fail(log, status, "write term and vote: %s", myco_strerror(status));
-    }
+    if (update->flags & (RAFT_UPDATE_CURRENT_TERM | RAFT_UPDATE_VOTED_FOR))
+        myco__rlog_vote_changed(log);
     if (update->flags & RAFT_UPDATE_STATE) leadership(log);
     if (update->flags & RAFT_UPDATE_ENTRIES) take_entries(log, update);
     if (update->flags & RAFT_UPDATE_SNAPSHOT) myco__rlog_install_begin(log, update);
@@ -367,6 +366,10 @@ static bool may_stand(struct myco_rlog *log)
 
 static void arm_timer(struct myco_rlog *log)
 {
+    if (log->vote.writing && raft_state(&log->raft) != RAFT_LEADER) {
+        myco_timer_stop(&log->timer); /* Nobody can respond before the vote is written. */
+        return;
+    }
     uint64_t due_ms = raft_timeout(&log->raft);
     uint64_t floor_ms = log->timeout_ms + (log->heartbeat_ms < 8 ? 2 : log->heartbeat_ms / 4);
     if (due_ms < floor_ms) due_ms = floor_ms;
@@ -387,6 +390,7 @@ void myco__rlog_settle(struct myco_rlog *log)
     while (log->failed == 0 && commit_config(log)) continue;
     if (log->failed == 0) myco__rlog_member_settle(log);
     if (log->failed != 0) return;
+    myco__rlog_backoff_settle(log);
     arm_timer(log);
     myco__rlog_notice_settle(log);
     myco__rlog_store_pump(log);
@@ -473,7 +477,7 @@ static void on_timeout(void *data)
                log->own_vote_term != raft_current_term(raft)) {
         code = vote_for_self(log); /* and leader at the next time-out */
     } else {
-        if (raft_state(raft) == RAFT_CANDIDATE && raft->candidate_state.disrupt_leader) {
+        if (raft_state(raft) == RAFT_CANDIDATE) { /* Every new round begins with pre-votes. */
             raft->candidate_state.disrupt_leader = false;
             raft->candidate_state.in_pre_vote = raft->pre_vote;
         }

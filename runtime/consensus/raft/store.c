@@ -2,10 +2,7 @@
  * one go.
  *
  * A full disk is waited for: nothing is acknowledged meanwhile, what was written of the entries is
- * cut off, and they are written again. Any other error ends the log.
- *
- * Term and vote are the exception: libraft's messages may leave only after they are durable, so
- * they are written while the loop waits (one sync of one kilobyte, when a term changes). */
+ * cut off, and they are written again. Any other error ends the log. */
 #include "consensus/raft/internal.h"
 
 #include <stdio.h>
@@ -66,27 +63,6 @@ void myco__rlog_io_read(int status, struct myco_buf *bytes, void *data)
     struct myco__rlog_io *io = data;
     if (status == 0) myco_buf_move(&io->bytes, bytes);
     myco__rlog_io_done(status, io);
-}
-
-/* ── Term and vote ──────────────────────────────────────────────────────────────────────────── */
-
-int myco__rlog_store_vote(struct myco_rlog *log, uint64_t term, uint64_t vote)
-{
-    struct myco__rlog_store *store = &log->store;
-    struct myco__rlog_meta meta = {.sequence = store->saved.sequence + 1,
-        .self = log->self,
-        .term = term,
-        .vote = vote,
-        .segment = store->file_count > 0 ? store->files[store->file_count - 1].sequence : 0,
-        .synced = store->offset};
-    struct myco_buf bytes = {0};
-    myco__rlog_meta_write(&bytes, &meta);
-    int status = bytes.failed ? MYCO_ENOMEM : 0;
-    if (status == 0 && MYCO_FAULT("consensus.vote")) status = MYCO_EIO;
-    if (status == 0) status = log->disk->ops->write_sync(store->meta, 0, myco_buf_as_slice(&bytes));
-    myco_buf_free(&bytes);
-    if (status == 0) store->saved = meta;
-    return status;
 }
 
 /* ── Segments ───────────────────────────────────────────────────────────────────────────────── */
@@ -284,6 +260,7 @@ static void write_batch(struct myco_rlog *log)
     store->first = store->next;
     store->last = index - 1;
     store->next = index;
+    store->began_ms = log->now_ms;
     store->busy = true;
     if (current(store)->index_max < store->last) current(store)->index_max = store->last;
     if (io->bytes.failed || MYCO_FAULT("consensus.append")) {
@@ -299,7 +276,7 @@ static void write_batch(struct myco_rlog *log)
 void myco__rlog_store_pump(struct myco_rlog *log)
 {
     struct myco__rlog_store *store = &log->store;
-    if (log->failed != 0 || store->busy || log->install.active) return;
+    if (log->failed != 0 || store->busy || log->install.active || log->vote.writing) return;
     if (myco_timer_active(&store->again)) return;
     if (store->next > myco__rlog_cache_last(&log->cache)) return;
     if (!cut_torn(log)) return;

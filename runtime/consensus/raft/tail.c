@@ -41,6 +41,11 @@
 
 /* ── Where this node stands ─────────────────────────────────────────────────────────────────── */
 
+static uint64_t answer_ms(const struct myco_rlog *log)
+{
+    return ANSWER_MS + 2 * (uint64_t)log->env->latency.rtt_ms;
+}
+
 bool myco__tail_enabled(const struct myco_rlog *log)
 {
     return log->events.send_tail != NULL;
@@ -99,7 +104,9 @@ static bool wants_feeder(const struct myco_rlog *log)
 {
     if (log->failed != 0 || !myco__tail_enabled(log)) return false;
     if (!myco__tail_grouped(log)) return !myco_rlog_empty(log) || log->tail.hint != 0;
-    if (myco__tail_heard(log)) return log->config_seen < log->applied;
+    /* The leader stops sending entries to a follower that cannot store them. */
+    bool starved = log->env->disk_hung && !myco_rlog_is_leader(log);
+    if (myco__tail_heard(log)) return starved || log->config_seen < log->applied;
     uint64_t quiet = log->heard_ms > log->tail.started_ms ? log->heard_ms : log->tail.started_ms;
     return myco__rlog_now_ms(log) >= quiet + HEARD_MS;
 }
@@ -310,12 +317,12 @@ static void on_tick(void *data)
     if (!wants_feeder(log)) {
         if (tail->feeder != 0) myco__tail_stop(log);
     } else if (myco__tail_fed(log)) {
-        if (tail->asked && now_ms >= tail->asked_ms + ANSWER_MS) ask(log, tail->feeder);
-    } else if (tail->feeder != 0 && tail->asked && now_ms < tail->asked_ms + ANSWER_MS) {
-        next_ms = tail->asked_ms + ANSWER_MS - now_ms;
+        if (tail->asked && now_ms >= tail->asked_ms + answer_ms(log)) ask(log, tail->feeder);
+    } else if (tail->feeder != 0 && tail->asked && now_ms < tail->asked_ms + answer_ms(log)) {
+        next_ms = tail->asked_ms + answer_ms(log) - now_ms;
     } else {
         try_next(log);
-        next_ms = tail->feeder != 0 ? ANSWER_MS : patience(log);
+        next_ms = tail->feeder != 0 ? answer_ms(log) : patience(log);
     }
     myco__feed_tick(log, now_ms);
     if (myco__tail_grouped(log) && tail->cache.count > 0 && tail->feeder == 0)
@@ -449,7 +456,7 @@ static void take_refusal(struct myco_rlog *log, const struct myco__tail_view *vi
         tail->tries++;
         ask(log, next);
     }
-    myco_timer_start(&tail->timer, next != 0 ? ANSWER_MS : patience(log), 0);
+    myco_timer_start(&tail->timer, next != 0 ? answer_ms(log) : patience(log), 0);
     myco__rlog_pump_later(log);
 }
 

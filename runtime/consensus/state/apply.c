@@ -354,7 +354,7 @@ static int apply_init(struct myco__apply *apply)
     if (apply->in.bad || !cluster) return myco__refuse(apply, MYCO_EINVAL, "malformed");
     if (state->cluster) return myco__refuse(apply, MYCO_EEXISTS, "the cluster is born already");
     state->cluster = cluster;
-    state->lease_ms = lease_ms;
+    myco__lease_length_init(state, lease_ms);
     state->incarnation = incarnation;
     state->restored_from_epoch = epoch;
     state->restored_from_sequence = sequence;
@@ -417,6 +417,7 @@ int myco_state_apply(
     case MYCO_COMMAND_UNLOCK: return myco__apply_unlock(&apply);
     case MYCO_COMMAND_UNLOCK_NODE: return myco__apply_unlock_node(&apply);
     case MYCO_COMMAND_RELEASE: return apply_release(&apply);
+    case MYCO_COMMAND_LEASE: return myco__apply_lease(&apply);
     case MYCO_COMMAND_BARRIER: return 0;
     case MYCO_COMMAND_FEATURES: return myco__apply_features(&apply);
     case MYCO_COMMAND_REMOVE: return myco__apply_remove(&apply);

@@ -38,6 +38,7 @@ static const struct section sections[] = {
     {MYCO_FEATURE_STORE_IDENTITY, myco__backup_save, myco__backup_load},
     {MYCO_FEATURE_DRAIN, myco__drain_save, myco__drain_load},
     {MYCO_FEATURE_COMPARE_REPLICAS, myco__restarts_save, myco__restarts_load},
+    {MYCO_FEATURE_TIMING, myco__lease_length_save, myco__lease_length_load},
 };
 
 static void save_sections(const struct myco_state *state, struct myco_buf *out)
@@ -331,7 +332,7 @@ int myco_state_load(struct myco_state *state, struct myco_slice bytes, struct my
     state->features_active = active;
     state->cluster = myco_read_u64(&in);
     state->incarnation = myco_read_u64(&in);
-    state->lease_ms = myco_read_u32(&in);
+    myco__lease_length_init(state, myco_read_u32(&in));
     myco_read_str(&in, state->cluster_name, sizeof state->cluster_name);
     state->epoch_counter = myco_read_u64(&in);
     state->restored_from_epoch = myco_read_u64(&in);

@@ -39,6 +39,12 @@ void myco__candidate_read(struct myco_reader *in, struct myco_candidate_wish *wi
 void myco__candidates_save(const struct myco_state *state, struct myco_buf *out);
 void myco__candidates_load(struct myco_state *state, struct myco_reader *in);
 
+/* state/lease_length.c */
+int myco__apply_lease(struct myco__apply *apply);
+void myco__lease_length_init(struct myco_state *state, uint32_t lease_ms);
+void myco__lease_length_save(const struct myco_state *state, struct myco_buf *out);
+void myco__lease_length_load(struct myco_state *state, struct myco_reader *in);
+
 /* state/removal.c */
 extern const char myco__removed_text[];
 int myco__apply_remove(struct myco__apply *apply);

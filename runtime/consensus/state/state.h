@@ -16,6 +16,7 @@
 #include "base/addr.h"
 #include "base/map.h"
 #include "consensus/state/backup.h"
+#include "consensus/state/lease_length.h"
 #include "consensus/state/locks.h"
 #include "consensus/state/policy.h"
 #include "consensus/state/septum.h"
@@ -70,6 +71,7 @@
     X(LOCK, 30, LOCKS)                     /* asks for a lock, or comes to a barrier */            \
     X(UNLOCK, 31, LOCKS)                   /* gives it back, or waits no more */                   \
     X(UNLOCK_NODE, 32, LOCKS)          /* the leader's word: a node that is gone holds no locks */ \
+    X(LEASE, 108, TIMING)              /* changes the length of node leases */                     \
     X(SUBJECTS, 66, STREAMS)           /* what is published there is kept in a stream */           \
     X(REMOVE, 24, REMOVAL)             /* a member is removed for ever */                          \
     X(DRAIN, 100, DRAIN)               /* a member is to hold no data and no vote, or may again */ \
@@ -164,7 +166,7 @@ struct myco_policy_record {
 
 /* What changed, told after each command was applied; everything after a snapshot was restored. */
 struct myco_state_events {
-    void (*on_cluster)(void *data); /* born: cluster id and lease are known */
+    void (*on_cluster)(void *data); /* born: cluster id and lease are known; or the lease changed */
     void (*on_member)(uint64_t id, void *data);
     void (*on_election)(const struct myco_election_record *election, void *data);
     void (*on_septum)(struct myco_septum_record *septum, void *data);
@@ -214,7 +216,8 @@ struct myco_access {
 struct myco_state {
     uint64_t cluster; /* 0: not born */
     uint64_t incarnation;
-    uint32_t lease_ms;
+    uint32_t lease_ms; /* in effect: the larger of lease.minimum_ms and lease.adaptive_ms */
+    struct myco_lease_record lease;
     char cluster_name[MYCO_STATE_NAME_MAX + 1];
     uint64_t epoch_counter;
     uint64_t next_septum;

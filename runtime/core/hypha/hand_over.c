@@ -5,11 +5,12 @@
  * by a proposal to consensus. Between the offer and its end it does not serve at all: the other
  * may. A refused offer, or an heir that is gone, lets it go on as before.
  *
- * On a full disk what is pending stays so. Then the hypha is offered as it is, and this node leaves
+ * On a full or hung disk pending writes stay so. The hypha is offered as it is, and this node leaves
  * its set, so that the next primary need not wait for it: it has all that was acknowledged, as
  * every member has. What was under way ends as when a primary dies: it may have happened. */
 #include "core/hypha/active.h"
 #include "core/internal.h"
+#include "core/member/latency.h"
 #include "core/member/member.h"
 #include "core/serve/reads.h"
 
@@ -36,7 +37,7 @@ static bool may_inherit(struct myco_core *core, const struct myco_set *set, uint
     const struct myco_member_record *member = myco_state_member(core->state, node);
     return node != core->identity.id && member && !member->left && myco_set_has(set, node, 0) &&
            core_is_up(core, node) &&
-           (core->leaving || !(core_member_slow(core, node) || core_member_full(core, node)));
+           (core->leaving || (core_member_fitter(core, node) && !core_member_full(core, node)));
 }
 
 static uint64_t heir(struct myco_core *core, const struct core_hypha *copy, bool all)
@@ -58,7 +59,7 @@ static uint64_t heir(struct myco_core *core, const struct core_hypha *copy, bool
 /* A copy in memory alone needs no disk. */
 static bool must_go(struct myco_core *core, const struct core_hypha *copy, bool all)
 {
-    return all || (core_space_gone(core) && core_hypha_journals(copy));
+    return all || ((core_space_gone(core) || core_disk_hangs(core)) && core_hypha_journals(copy));
 }
 
 bool core_hypha_has_heir(struct myco_core *core, const struct core_hypha *copy)
@@ -108,8 +109,8 @@ bool core_hyphae_hand_over(struct myco_core *core, bool all)
     uint32_t sealed = 0, sealed_max = SEALED_MAX + core->copies->all.count / SEALED_PART;
     uint32_t visited = 0;
     bool left = false;
-    if (core->disk_full) sealed_max = FULL_MAX;
-    if (all || core_space_gone(core)) activate_movable(core, all);
+    if (core->disk_full || core_disk_hangs(core)) sealed_max = FULL_MAX;
+    if (all || core_space_gone(core) || core_disk_hangs(core)) activate_movable(core, all);
     CORE_EACH_ACTIVE (copy, core) {
         uint64_t next = heir(core, copy, must_go(core, copy, all));
         visited++;
@@ -120,7 +121,7 @@ bool core_hyphae_hand_over(struct myco_core *core, bool all)
         }
         sealed++;
         if (!myco_hypha_sealed(copy->hypha)) myco_hypha_seal(copy->hypha);
-        bool stuck = core->disk_full && core_hypha_journals(copy);
+        bool stuck = (core->disk_full || core_disk_hangs(core)) && core_hypha_journals(copy);
         if (core->copies->offering || !(stuck || myco_hypha_sealed_clean(copy->hypha))) continue;
         const struct myco_set *set = myco_hypha_set(copy->hypha);
         myco_command_set(&body, stuck ? MYCO_SET_REPLACE : MYCO_SET_PRIMARY, copy->septum,

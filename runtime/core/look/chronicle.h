@@ -40,6 +40,9 @@
     X(SNAPSHOT_INSTALLED, "snapshot.installed", INFO, "nodosum", EVENTS_CONSENSUS)                 \
     X(LEASE_LOST, "lease.lost", WARN, "nodosum", EVENTS_LEASE)                                     \
     X(LEASE_REGAINED, "lease.regained", INFO, "nodosum", EVENTS_LEASE)                             \
+    X(LEASE_CHANGED, "lease.changed", INFO, "nodosum", EVENTS_CLUSTER)                             \
+    X(DISK_HUNG, "disk.hung", WARN, "hypha", EVENTS_LEASE)                                         \
+    X(DISK_RECOVERED, "disk.recovered", INFO, "hypha", EVENTS_LEASE)                               \
     X(NODE_SLOW, "node.slow", WARN, "hypha", EVENTS_LEASE)                                         \
     X(NODE_RECOVERED, "node.recovered", INFO, "hypha", EVENTS_LEASE)                               \
     X(NODE_REJOINED, "node.rejoined", WARN, "hypha", EVENTS_MEMBER)                                \

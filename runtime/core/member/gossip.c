@@ -42,7 +42,7 @@ void core_gossip_tell(struct myco_core *core)
         .fresh = fresh,
         .seeks = fresh && core->options.expect > 1 && core->swim && myco_swim_seeks(core->swim),
         .leads = myco_rlog_is_leader(core->log),
-        .slow = core->member->lag.slow,
+        .slow = core->member->impaired,
         .full = core->copies->space.full,
         .memory_pressure = core_memory_reported(core),
         .embedded = core->options.embedded,

@@ -14,6 +14,7 @@
 #include "core/internal.h"
 #include "core/look/chronicle.h"
 #include "core/look/look.h"
+#include "core/member/latency.h"
 #include "core/member/member.h"
 
 #define LATE_TICKS_MIN 3
@@ -80,16 +81,23 @@ bool core_lag_sample(struct core_lag *lag, uint64_t now_ms, uint64_t lag_ms, uin
 bool core_member_slow(struct myco_core *core, uint64_t node)
 {
     struct myco_node_meta meta;
-    if (node == core->identity.id) return core->member->lag.slow;
+    if (node == core->identity.id) return core->member->impaired;
     const struct myco_member *member = myco_swim_get(core->swim, node);
     return member && myco_node_meta_read(member, &meta) && meta.slow;
+}
+
+/* A late loop is still better than a disk that hangs. */
+bool core_member_fitter(struct myco_core *core, uint64_t node)
+{
+    if (core_peer_stalled(core, node)) return false;
+    return core_disk_hangs(core) || !core_member_slow(core, node);
 }
 
 static bool is_well(struct myco_core *core, uint64_t node)
 {
     const struct myco_member *member = myco_swim_get(core->swim, node);
     return node != core->identity.id && member && member->state == MYCO_MEMBER_ALIVE &&
-           core_is_up(core, node) && !core_member_slow(core, node);
+           core_is_up(core, node) && core_member_fitter(core, node);
 }
 
 /* The group goes last. Its leader hands over the rest by words to itself, and renews its own lease
@@ -98,6 +106,7 @@ static bool is_well(struct myco_core *core, uint64_t node)
 static bool may_give_group(struct myco_core *core, uint64_t now_ms)
 {
     if (!myco_rlog_is_leader(core->log) || now_ms < core->member->transfer_at_ms) return false;
+    if (core->env->disk_hung) return true;
     const struct myco_election_record *own = myco_state_election(core->state, "nodosum");
     uint32_t duties = core_duties_held(core);
     if (own && own->holder == core->identity.id && duties > 0) duties--; /* goes with the group */
@@ -113,6 +122,7 @@ static void give_group_away(struct myco_core *core, uint64_t now_ms)
     core->member->transfer_at_ms = now_ms + TRANSFER_MS;
     for (size_t i = 0; i < count; i++) {
         if (servers[i].role != MYCO_ROLE_VOTER || !is_well(core, servers[i].id)) continue;
+        if (core->env->disk_hung) myco_lease_prepare(core->lease);
         if (myco_rlog_transfer(core->log, servers[i].id) == 0) return;
     }
 }
@@ -121,7 +131,7 @@ static void give_group_away(struct myco_core *core, uint64_t now_ms)
 static bool is_patient(struct myco_core *core)
 {
     struct myco_log_server servers[64];
-    size_t count = core->member->lag.slow ? myco_rlog_servers(core->log, servers, 64) : 0;
+    size_t count = core->member->impaired ? myco_rlog_servers(core->log, servers, 64) : 0;
     uint64_t leader = myco_rlog_leader(core->log);
     for (size_t i = 0; i < count; i++)
         if (servers[i].role == MYCO_ROLE_VOTER && servers[i].id != leader &&
@@ -173,8 +183,10 @@ void core_lag_tick(struct myco_core *core)
     uint64_t now_ms = myco_now_ms(core->env), lag_ms = myco_env_late_ns(core->env) / 1000000;
     uint32_t lease_ms = core->state->lease_ms ? core->state->lease_ms : core->options.lease_ms;
     if (lag_ms > uneasy_ms(core)) myco_lease_late(core->lease);
-    if (core_lag_sample(&core->member->lag, now_ms, lag_ms, lease_ms / 4)) {
-        say(core);
+    if (core_lag_sample(&core->member->lag, now_ms, lag_ms, lease_ms / 4)) say(core);
+    bool impaired = core->member->lag.slow || core->env->disk_hung;
+    if (impaired != core->member->impaired) {
+        core->member->impaired = impaired;
         core_refresh_soon(core); /* tells gossip */
         if (core->council) myco_council_poke(core->council);
     }
@@ -182,5 +194,5 @@ void core_lag_tick(struct myco_core *core)
     MYCO_METRIC_SET(core->env->metrics, LOOP_LAG_P99, core->member->lag.p99_ms);
     MYCO_METRIC_SET(core->env->metrics, LOOP_LAG_MAX, core->member->lag.max_ms);
     MYCO_METRIC_SET(core->env->metrics, SLOW, core->member->lag.slow);
-    if (core->member->lag.slow && core->joined && !core->leaving) give_group_away(core, now_ms);
+    if (impaired && core->joined && !core->leaving) give_group_away(core, now_ms);
 }

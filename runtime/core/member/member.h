@@ -34,6 +34,7 @@ struct core_member {
     bool labels_changed;        /* labels.c: the log may not have the new ones yet */
     struct core_policy *policy; /* policy.c */
     struct core_lag lag;
+    bool impaired;               /* Its loop is late, or its disk hangs: others should lead. */
     struct myco_timer lag_probe; /* there only to be late */
     char admin[MYCO_ADMIN_MAX + 1];
     uint64_t meta_hash; /* of what gossip says of this node */
@@ -156,6 +157,8 @@ void core_lag_tick(struct myco_core *core); /* of core->tick, but at rest */
 /* It was late within the last seconds, or since the last tick: late enough for a short lease. */
 bool core_lag_uneasy(const struct myco_core *core);
 bool core_member_slow(struct myco_core *core, uint64_t node); /* as it says, or as we know */
+/* Whether `node` is healthy enough to take over what this node leads. */
+bool core_member_fitter(struct myco_core *core, uint64_t node);
 
 /* ── policy.c ── puts itself before options.policy, so that one that fails is taken back */
 

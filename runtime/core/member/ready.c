@@ -9,6 +9,7 @@
 
 #include "core/hypha/compare.h"
 #include "core/internal.h"
+#include "core/member/latency.h"
 #include "core/member/member.h"
 #include "core/persist/store_check.h"
 
@@ -75,7 +76,8 @@ static void look(struct myco_core *core, char *why, size_t size)
         snprintf(why, size, "%u of %u members are there", members, core->options.expect);
     } else if (!was_placed(core)) {
         snprintf(why, size, "the leader has not said yet what it is to hold");
-    } else if (!core_compare_delays_ready(core, why, size)) {
+    } else if (!core_compare_delays_ready(core, why, size) &&
+               !core_latency_unready(core, why, size)) {
         for (uint32_t i = 0; !*why && i < core->state->septum_count; i++) {
             const struct myco_septum_record *septum = core->state->septa[i];
             if (core_septum_whole(core, septum, &missing)) continue;

@@ -22,7 +22,7 @@ static void tick(struct myco_core *core)
     uint64_t reads = core_reads_tick(core->reads, led);
     if (stood) {
         MYCO_WARN(core->env->log, "consensus", "the machine stood still: its lease is given up",
-            "lease_ms=%u", core->options.lease_ms);
+            "lease_ms=%u", core->state->lease_ms);
         myco_lease_drop(core->lease);
     }
     MYCO_METRIC_ADD(core->env->metrics, GETS, reads);

@@ -91,6 +91,24 @@ static void op_rename(
 
 /* ── Blocking calls: no virtual time passes ─────────────────────────────────────────────────── */
 
+static void pause_host(void *data)
+{
+    struct sim_disk *disk = data;
+    struct myco_sim *sim = sim_of(disk);
+    const struct sim_volume *volume = disk->volume;
+    uint64_t ns = volume->options.blocks ? volume->options.sync_min_ns : 0;
+    if (volume->hung_until > sim->now) ns += volume->hung_until - sim->now;
+    myco_sim_pause(sim, disk->host->index, ns / MYCO_SIM_MS);
+}
+
+/* On a slow or hung disk, the host pays for a blocking sync as soon as its current event ends. */
+static void block(struct sim_disk *disk)
+{
+    struct sim_volume *volume = disk->volume;
+    if (volume->options.blocks || volume->hung_until > sim_of(disk)->now)
+        myco_sim_at(sim_of(disk), 0, pause_host, disk);
+}
+
 static int op_open(struct myco_disk *base, const char *path, int flags, struct myco_file **file,
     struct myco_err *err)
 {
@@ -165,6 +183,7 @@ static int op_truncate(struct myco_file *base, uint64_t size)
     struct sim_disk *disk = disk_of(base->disk);
     if (!disk->host->up || file->broken) return MYCO_EIO;
     settle(file);
+    block(disk);
     return myco__sim_node_truncate(disk->volume, file->node, size);
 }
 
@@ -174,6 +193,7 @@ static int op_write_sync(struct myco_file *base, uint64_t offset, struct myco_sl
     struct sim_disk *disk = disk_of(base->disk);
     if (!disk->host->up || file->broken) return MYCO_EIO;
     settle(file);
+    block(disk);
     file->node->modified_ms = myco__sim_disk_clock_ms(disk);
     return myco__sim_node_write(disk->volume, file->node, offset, bytes, true);
 }
@@ -201,6 +221,7 @@ static int op_put_now(struct myco_disk *base, const char *path, struct myco_slic
     struct sim_disk *disk = disk_of(base);
     if (!myco__folder_path_ok(path)) return MYCO_EINVAL;
     if (!disk->host->up) return MYCO_EIO;
+    block(disk);
     return myco__sim_put(disk, path, bytes, flags);
 }
 
@@ -210,6 +231,18 @@ static uint64_t op_room(struct myco_disk *base)
     uint64_t most = volume->options.size_max;
     if (most == 0) return UINT64_MAX;
     return volume->size < most ? most - volume->size : 0;
+}
+
+static void op_latency(struct myco_disk *base, struct myco_disk_latency *latency)
+{
+    struct sim_disk *disk = disk_of(base);
+    *latency = disk->volume->latency;
+    MYCO_LIST_EACH (item, &disk->ops) {
+        const struct sim_op *op = MYCO_CONTAINER(item, struct sim_op, link);
+        if (op->kind != SIM_OP_WRITE || op->finished) continue;
+        latency->waiting_ms = (sim_of(disk)->now - op->began) / MYCO_SIM_MS;
+        return;
+    }
 }
 
 static const struct myco_disk_ops disk_ops = {
@@ -229,6 +262,7 @@ static const struct myco_disk_ops disk_ops = {
     .del = op_del,
     .room = op_room,
     .rename = op_rename,
+    .latency = op_latency,
 };
 
 void myco__sim_disk_init(
@@ -247,6 +281,12 @@ void myco__sim_disk_init(
 void myco_sim_disk_options(struct myco_disk *disk, const struct myco_sim_disk_options *options)
 {
     disk_of(disk)->volume->options = *options;
+}
+
+void myco_sim_disk_hang(struct myco_disk *base, uint64_t ms)
+{
+    struct sim_disk *disk = disk_of(base);
+    disk->volume->hung_until = sim_of(disk)->now + ms * MYCO_SIM_MS;
 }
 
 bool myco_sim_disk_flip(struct myco_disk *disk, const char *path, uint64_t offset, unsigned bit)

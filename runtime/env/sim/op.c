@@ -9,6 +9,7 @@
 #include "env/sim/private.h"
 
 #define UNREACHABLE_NS MYCO_SIM_SECOND
+#define HUNG_POLL_NS   (50 * MYCO_SIM_MS)
 
 uint64_t myco__sim_disk_clock_ms(struct sim_disk *disk)
 {
@@ -157,11 +158,33 @@ static void run_callback(struct sim_event *event)
     if (event->p != NULL) call_back(event->p);
 }
 
+static void plan(struct sim_op *op, uint64_t at);
+
+/* Writes to one file complete in order, also behind one that hangs. */
+static bool must_wait(const struct sim_op *op)
+{
+    if (op->ghost || op->volume->hung_until == 0) return false;
+    if (op->syncs && op->disk->host->sim->now < op->volume->hung_until) return true;
+    MYCO_LIST_EACH (item, &op->disk->ops) {
+        const struct sim_op *earlier = MYCO_CONTAINER(item, struct sim_op, link);
+        if (earlier == op) break;
+        if (op->node != NULL && earlier->node == op->node && !earlier->finished) return true;
+    }
+    return false;
+}
+
 static void run_op(struct sim_event *event)
 {
     struct sim_op *op = event->p;
     if (op == NULL) return;
     event->p = op->event = NULL;
+    if (must_wait(op)) {
+        plan(op, event->sim->now + HUNG_POLL_NS);
+        return;
+    }
+    op->finished = true;
+    if (op->kind == SIM_OP_WRITE && op->sync)
+        myco_disk_latency_add(&op->volume->latency, event->sim->now - op->began);
     if (!op->done) myco__sim_op_effect(op);
     if (op->ghost) {
         free_op(op);
@@ -227,6 +250,8 @@ void myco__sim_op_start(struct sim_op *op, bool sync)
     if (!op->disk->host->up) return; /* a dead host's call waits for its burial */
     uint64_t ns = op->unreachable ? UNREACHABLE_NS : duration(op->volume, sync);
     uint64_t at = op->disk->host->sim->now + ns;
+    op->syncs = sync;
+    op->began = op->disk->host->sim->now;
     if (op->node != NULL) {
         if (at < op->node->last_at) at = op->node->last_at;
         op->node->last_at = at;

@@ -83,6 +83,8 @@ struct sim_volume {
     uint64_t size;
     struct myco_sim_disk_options options;
     struct myco_sim_random random;
+    struct myco_disk_latency latency;
+    uint64_t hung_until;
 };
 
 /* One host's way to a volume. */
@@ -316,6 +318,9 @@ struct sim_op {
     bool done;  /* it took effect; `status` says how */
     bool ghost; /* its process is gone: an effect, and no callback */
     bool sync, unreachable;
+    bool finished;  /* Only its callback is left. */
+    bool syncs;     /* of any kind: a hung disk delays it */
+    uint64_t began; /* when it was called */
     int flags, status;
     uint64_t offset, size;
     char *path;

@@ -83,6 +83,7 @@ struct myco_sim_disk_options {
     uint32_t error_ppm;                  /* asynchronous calls that end with EIO: 0 */
     uint32_t flip_ppm;                   /* reads that return one wrong bit: 0 */
     uint64_t size_max;                   /* bytes of all files, then ENOSPC; 0: no limit */
+    bool blocks;                         /* A blocking sync pauses the host for sync_min_ns. */
     bool failure_shows; /* what a failed sync should have written is read as if it were there, and
                            is not written by later syncs: the power takes it, as on Linux */
 };
@@ -213,6 +214,9 @@ uint64_t myco_sim_shared_wall_ms(const struct myco_sim *sim); /* the clock of th
 
 /* On any disk of the two kinds above. */
 void myco_sim_disk_options(struct myco_disk *disk, const struct myco_sim_disk_options *options);
+/* A host's own disk completes no sync for the next `ms`, or until this is called again. A blocking
+ * call pauses the host meanwhile. */
+void myco_sim_disk_hang(struct myco_disk *disk, uint64_t ms);
 /* Rot: inverts one bit of what is stored, for good; false when there is no such byte. */
 bool myco_sim_disk_flip(struct myco_disk *disk, const char *path, uint64_t offset, unsigned bit);
 void myco_sim_disk_wipe(struct myco_disk *disk); /* an empty one; only while no host runs on it */

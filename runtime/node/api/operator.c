@@ -36,6 +36,29 @@ int myco_sync(struct myco *node, unsigned timeout_ms, struct myco_err *err)
     return node_waiter_wait(&waiter, rc, "sync");
 }
 
+struct setting_lease {
+    struct node_ask ask;
+    unsigned lease_ms, timeout_ms;
+};
+
+static void begin_set_lease(struct myco *node, struct node_ask *ask)
+{
+    const struct setting_lease *asked = MYCO_CONTAINER(ask, struct setting_lease, ask);
+    myco_core_set_lease(node->core, asked->lease_ms, asked->timeout_ms, ask->cb, ask->data);
+}
+
+int myco_set_lease_async(
+    struct myco *node, unsigned lease_ms, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    if (lease_ms < MYCO_LEASE_MS_MIN || lease_ms > MYCO_LEASE_MS_MAX)
+        return node_refuse(MYCO_EINVAL,
+            "cannot set the lease to %u ms: choose a length from 50ms to 60s", lease_ms);
+    struct setting_lease *asked = myco_alloc(sizeof *asked);
+    *asked = (struct setting_lease){
+        {.begin = begin_set_lease, .cb = cb, .data = data}, lease_ms, timeout_ms};
+    return node_ask(node, &asked->ask);
+}
+
 struct member_request {
     struct node_ask ask;
     unsigned timeout_ms, flags;

@@ -214,8 +214,7 @@ static void test_life(void)
     is_int(signals_of(pid, "SigIgn:\t") >> (SIGPIPE - 1) & 1, 0, "SIGPIPE, too");
     kill(pid, SIGTERM);
     is_int(finish(pid), 0, "SIGTERM ends it");
-    is_str(
-        said, "open name=api-1 listen=:0 join= timeout=5000 log=3\nclose\n", "by closing the node");
+    is_str(said, "open name=api-1 listen=:0 join= timeout=0 log=3\nclose\n", "by closing the node");
 
     pid = START(&myco_run_command, "--config", "good.lua", "--join=127.0.0.1:9", "--module",
         "metrics", "--module=s3");

@@ -289,8 +289,8 @@ static void test_names(void)
     char text[64], small[8];
     is_str(myco_feature_name(MYCO_FEATURE_TAIL), "tail", "a name");
     ok(!myco_feature_name(63), "none of a bit of a newer version");
-    is_str(myco_features_text(BIT(TAIL) | BIT(LOCKS) | UINT64_C(1) << 40, text, sizeof text),
-        "tail, locks, 40", "several");
+    is_str(myco_features_text(BIT(TAIL) | BIT(LOCKS) | UINT64_C(1) << 63, text, sizeof text),
+        "tail, locks, 63", "several");
     myco_features_text(~UINT64_C(0), small, sizeof small);
     is_int(strlen(small), sizeof small - 1, "cut to size");
     ok(myco_features_own() & BIT(FEATURES), "this build has features");

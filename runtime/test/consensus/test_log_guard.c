@@ -166,14 +166,22 @@ static bool see_vote(struct world *world, uint64_t from, uint64_t to, struct myc
     return true;
 }
 
-static int ask_vote(struct server *voter, uint64_t candidate, uint64_t term, uint64_t index)
+static bool has_voted(struct world *world, void *data)
 {
+    (void)world, (void)data;
+    return granted >= 0;
+}
+
+static int ask_vote(struct world *world, uint64_t candidate, uint64_t term, uint64_t index)
+{
+    struct server *voter = &world->servers[2];
     struct myco_buf buf = message(VOTE, term);
     myco_buf_u64(&buf, index);
     myco_buf_u64(&buf, index ? term - 1 : 0);
     myco_buf_u8(&buf, 1); /* its leader is to be dropped */
     granted = -1;
     receive(voter, candidate, &buf);
+    world_until(world, has_voted, NULL, 1000); /* The response waits for the disk. */
     return granted;
 }
 
@@ -185,15 +193,14 @@ static void votes_once(void)
     world_init(&world, 3, 3);
     world_bootstrap(&world, 3);
     ok(world_commit(&world, 3), "three voters");
-    struct server *voter = &world.servers[2];
     uint64_t term = myco_rlog_term(world_leader(&world)->log) + 5;
     world.cut[0][2] = world.cut[1][2] = true; /* it hears only what comes here */
     world.filter = see_vote;
-    is_int(ask_vote(voter, 1, term, 0), 0, "no vote for who lacks entries");
-    is_int(ask_vote(voter, 1, term, 1000), 1, "in the same term one for who has them");
+    is_int(ask_vote(&world, 1, term, 0), 0, "no vote for who lacks entries");
+    is_int(ask_vote(&world, 1, term, 1000), 1, "in the same term one for who has them");
     world_crash(&world, 2);
     ok(world_start(&world, 2, &err) == 0, "the voter starts again");
-    is_int(ask_vote(voter, 2, term, 1000), 0, "and does not vote for another in that term");
+    is_int(ask_vote(&world, 2, term, 1000), 0, "and does not vote for another in that term");
     world_free(&world);
 }
 

@@ -7,11 +7,19 @@
 #define SEEDS 20
 
 static struct core_trio trio;
+static unsigned made;
 
 static void on_made(const struct myco_result *result, void *data)
 {
     (void)data;
     if (result->status) bail_out("no septum: %s", result->message);
+    made++;
+}
+
+static bool all_made(void *data)
+{
+    (void)data;
+    return made == CORE_TRIO;
 }
 
 /* As soon as anybody knows a primary of it. */
@@ -43,6 +51,8 @@ int main(void)
         const struct myco_septum_record *septum = placed_septum();
         for (uint32_t h = 0; h < septum->options.hyphae; h++)
             single += septum->hyphae[h].set.in_sync_count < 2;
+        if (!myco_sim_run_until(trio.sim, all_made, NULL, 20000)) bail_out("a call never ends");
+        made = 0;
         myco_sim_free(trio.sim);
     }
     is_int(single, 0, "each hypha begins with its copies");

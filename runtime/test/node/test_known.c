@@ -14,6 +14,11 @@ static bool is_suspected(void *data)
     return member && member->state == MYCO_MEMBER_SUSPECT;
 }
 
+static bool is_saved(void *node)
+{
+    return !((struct myco *)node)->known_saving;
+}
+
 int main(void)
 {
     struct myco_known known[MYCO_KNOWN_MAX];
@@ -24,6 +29,7 @@ int main(void)
     node->core = trio.nodes[0].core;
     node->disk = myco_sim_disk(trio.sim, 0);
     node_known_save(node);
+    if (!myco_sim_run_until(trio.sim, is_saved, node, 5000)) bail_out("the write never ends");
     uint64_t written = node->known_hash;
     is_int(node_known_read(node, known), 2, "both others are written down");
     myco_sim_pause(trio.sim, 2, 5000);

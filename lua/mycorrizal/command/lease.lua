@@ -1,0 +1,45 @@
+-- pulse lease: shows the lease and the other timings in effect, and sets the minimum lease.
+
+local text <const> = require "mycorrizal.text"
+
+local JSON <const> = require("mycorrizal.command.flags").json
+
+local function show(context)
+  local timing, message, code = context.node:inspect("timing")
+  if not timing then return nil, message, code end
+  local adapted = timing.lease_ms > timing.lease_minimum_ms and " (adapted to round-trip times)" or ""
+  local lines = {
+    ("lease              %d ms%s\n"):format(timing.lease_ms, adapted),
+    ("minimum lease      %d ms\n"):format(timing.lease_minimum_ms),
+    ("election timeout   %d ms\n"):format(timing.election_timeout_ms),
+    ("operation timeout  %d ms\n"):format(timing.timeout_ms),
+  }
+  return { value = timing, text = table.concat(lines) }
+end
+
+local function set(context, args)
+  local wanted_ms, message, code = text.parse_duration(args.duration)
+  if not wanted_ms then return nil, "lease set: " .. message, code end
+  local lease_ms
+  lease_ms, message, code = context.node.nodosum:set_lease(args.duration)
+  if not lease_ms then return nil, message, code end
+  local reason = lease_ms > wanted_ms and ", because round-trip times need more than the minimum" or ""
+  return {
+    value = { lease_ms = lease_ms, lease_minimum_ms = wanted_ms },
+    text = ("the lease is %d ms%s\n"):format(lease_ms, reason),
+  }
+end
+
+---@type myco.command[]
+return {
+  {
+    name = "lease", summary = "Shows the lease and the timeouts in effect.",
+    args = {}, flags = { json = JSON }, run = show,
+  },
+  {
+    name = "lease set", summary = "Sets the minimum lease of the running cluster.",
+    doc = "DURATION is from 50ms to 60s. A longer lease tolerates longer pauses of a node, and makes failover slower. "
+      .. "The cluster uses more than the minimum while its round-trip times need that.",
+    args = { { "duration" } }, flags = { json = JSON }, run = set,
+  },
+}

@@ -1,0 +1,66 @@
+-- Rules of `pulse doctor` for slow and hung disks, long round trips and lost leases.
+
+local text <const> = require "mycorrizal.text"
+
+---@type pulse.rules
+local M <const> = { node = {}, cluster = {} }
+
+local HUNG_MS <const> = 3000
+local SLOW_FSYNC_US <const> = 250000
+local LEASE_MAX_MS <const> = 60000
+
+---@param node pulse.examined
+---@return table? timing nil if the node did not respond, or runs an older version
+local function timing_of(node) return node.said and node.said.timing end
+
+function M.node.disk_hung(report, node)
+  local timing = timing_of(node)
+  if not timing then return end
+  if timing.disk_wait_ms >= HUNG_MS then
+    report("problem", ("its disk has not completed a write for %s"):format(text.show_duration(timing.disk_wait_ms)),
+      "repair or reattach the volume of its data directory; if that is not possible, kill the node and replace it")
+  elseif timing.disk_hung then
+    report("warning", "its disk hung a few seconds ago, so other nodes lead instead",
+      "check the volume of its data directory, and the kernel log; the node leads again after 10s without a hang")
+  end
+end
+
+function M.node.disk_slow(report, node)
+  local timing = timing_of(node)
+  if not timing or timing.fsync_us < SLOW_FSYNC_US or timing.disk_hung then return end
+  report("warning", ("an fsync takes %d ms on its disk, which slows down durable writes and failover"):format(
+    timing.fsync_us // 1000), "move its data directory to a faster volume, or reduce other I/O on that volume")
+end
+
+function M.node.lease_lost(report, node)
+  local timing = timing_of(node)
+  local lost = timing and timing.leases_lost or node.said and node.said.metrics.mycorrizal_lease_lost_total or 0
+  if lost == 0 then return end
+  local advice = "find the times with pulse events --all --kind lease,node, and check the machine's load and network"
+  if timing and timing.lease_ms < LEASE_MAX_MS then
+    advice = ("%s; to tolerate longer pauses: pulse lease set %dms"):format(
+      advice, math.min(2 * timing.lease_ms, LEASE_MAX_MS))
+  end
+  report("warning", ("it has lost its lease %s %s"):format(
+    lost == 1 and "once" or lost .. " times", timing and "recently" or "since it started"), advice)
+end
+
+-- A wide-area cluster is healthy once its operator has accepted the longer lease.
+function M.cluster.network_slow(report, facts)
+  local slowest
+  for _, node in ipairs(facts.nodes) do
+    local timing = timing_of(node)
+    for _, peer in ipairs(timing and timing.lease_ms > timing.lease_minimum_ms and timing.peers or {}) do
+      if not slowest or peer.round_trip_us > slowest.peer.round_trip_us then
+        slowest = { name = node.member.name, peer = peer, timing = timing }
+      end
+    end
+  end
+  if not slowest then return end
+  report("warning", ("long round trips have raised the lease from %d ms to %d ms, which slows down failover; "
+    .. "the longest is now %d ms, between %s and %s"):format(slowest.timing.lease_minimum_ms, slowest.timing.lease_ms,
+    slowest.peer.round_trip_us // 1000, slowest.name, slowest.peer.name),
+    ("check the network; if this latency is expected: pulse lease set %dms"):format(slowest.timing.lease_ms))
+end
+
+return M

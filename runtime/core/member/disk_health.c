@@ -1,0 +1,149 @@
+/* Watches how long this node's disk takes to sync, and notices when it hangs.
+ *
+ * Ordinary writes provide the measurements. While there are none, the node syncs the file `probe`.
+ *
+ *     stalled   a write is overdue. Peers are told, and probe their own disks.
+ *     hung      it is still unfinished when the peers have had time to report a stall of their own.
+ *               Now the node hands over what it leads, but only to peers that reported none.
+ *
+ * So nothing moves when storage that all nodes share stops for a while. */
+#include "core/look/chronicle.h"
+#include "core/look/look.h"
+#include "core/member/latency.h"
+
+#define STALLED_MS    1200
+#define HUNG_MS       3000
+#define RECOVERED_MS  10000 /* without hanging, before the node leads again */
+#define PROBE_MS      10000 /* without any sync */
+#define SLOW_PROBE_MS 1000  /* the same, while syncs are slow */
+#define SLOW_US       20000
+
+/* Outlives the core if that is freed during a write. */
+struct core_disk_probe {
+    struct myco_core *core; /* NULL: freed */
+    struct myco_file *file;
+    uint64_t count; /* the bytes that are written */
+    bool writing, failed;
+};
+
+static void probed(int status, void *data)
+{
+    struct core_disk_probe *probe = data;
+    if (!probe->core) {
+        myco_free(probe);
+        return;
+    }
+    if (status && !probe->failed)
+        MYCO_WARN(probe->core->env->log, "hypha",
+            "cannot write the file probe in the data directory: check the disk", "error=%s",
+            myco_strerror(status));
+    probe->failed = status != 0;
+    probe->writing = false;
+}
+
+void core_disk_probe(struct myco_core *core)
+{
+    struct core_disk_probe *probe = core->latency->disk.probe;
+    if (!probe || probe->writing) return;
+    probe->writing = true;
+    probe->count++;
+    core->latency->disk.synced_ms = myco_now_ms(core->env);
+    core->options.disk->ops->write(
+        probe->file, 0, myco_bytes(&probe->count, sizeof probe->count), true, probed, probe);
+}
+
+void core_disk_health_open(struct myco_core *core)
+{
+    struct myco_disk *disk = core->options.disk;
+    struct myco_file *file;
+    struct myco_err err = {0};
+    if (!disk->ops->latency) return;
+    if (disk->ops->open(disk, "probe", MYCO_DISK_CREATE, &file, &err)) {
+        MYCO_WARN(core->env->log, "hypha", "the disk will not be measured while it is idle",
+            "reason=\"%s\"", err.message);
+        return;
+    }
+    core->latency->disk.probe = myco_alloc(sizeof(struct core_disk_probe));
+    *core->latency->disk.probe = (struct core_disk_probe){.core = core, .file = file};
+}
+
+void core_disk_health_close(struct myco_core *core)
+{
+    struct core_disk_probe *probe = core->latency->disk.probe;
+    core->latency->disk.probe = NULL;
+    if (!probe) return;
+    struct myco_file *file = probe->file;
+    probe->core = NULL;
+    if (!probe->writing) myco_free(probe);
+    core->options.disk->ops->close(file);
+}
+
+static uint64_t median_us(const struct myco_disk_latency *latency)
+{
+    uint64_t sorted[MYCO_DISK_SYNCS_KEPT] = {0};
+    size_t count = latency->syncs < MYCO_DISK_SYNCS_KEPT ? latency->syncs : MYCO_DISK_SYNCS_KEPT;
+    for (size_t i = 0; i < count; i++) {
+        size_t at = i;
+        for (; at > 0 && sorted[at - 1] > latency->sync_us[i]; at--) sorted[at] = sorted[at - 1];
+        sorted[at] = latency->sync_us[i];
+    }
+    return count ? sorted[(count - 1) / 2] : 0;
+}
+
+/* When the last sync differs much from the median, more samples tell whether the disk changed. */
+static uint64_t probe_after_ms(
+    const struct core_disk_health *health, const struct myco_disk_latency *latency)
+{
+    if (latency->syncs == 0) return SLOW_PROBE_MS;
+    uint64_t last_us = latency->sync_us[(latency->syncs - 1) % MYCO_DISK_SYNCS_KEPT];
+    bool differs =
+        last_us > 2 * health->fsync_us + SLOW_US || health->fsync_us > 2 * last_us + SLOW_US;
+    if (differs && !health->probe->failed) return 0;
+    return health->fsync_us >= SLOW_US ? SLOW_PROBE_MS : PROBE_MS;
+}
+
+bool core_disk_hangs(const struct myco_core *core)
+{
+    return core->latency->disk.waiting_ms >= HUNG_MS;
+}
+
+static void announce(struct myco_core *core)
+{
+    bool hung = core->env->disk_hung;
+    struct chronicle_note note =
+        chronicle_note(hung ? MYCO_EVENT_DISK_HUNG : MYCO_EVENT_DISK_RECOVERED, core->name);
+    if (hung)
+        chronicle_tell(core->look->chronicle, &note,
+            "this node's disk has not completed a write for %d s: other nodes take over what it "
+            "leads; check the disk",
+            HUNG_MS / 1000);
+    else
+        chronicle_tell(core->look->chronicle, &note, "this node's disk completes writes again");
+}
+
+void core_disk_health_tick(struct myco_core *core)
+{
+    struct core_disk_health *health = &core->latency->disk;
+    struct myco_disk *disk = core->options.disk;
+    struct myco_disk_latency latency;
+    uint64_t now_ms = myco_now_ms(core->env);
+    if (!disk->ops->latency) return;
+    disk->ops->latency(disk, &latency);
+    if (latency.syncs != health->syncs) health->synced_ms = now_ms;
+    health->syncs = latency.syncs;
+    health->fsync_us = median_us(&latency);
+    health->waiting_ms = latency.waiting_ms;
+    if (core_disk_hangs(core)) health->hung_ms = now_ms;
+    bool hung = health->hung_ms && now_ms < health->hung_ms + RECOVERED_MS;
+    health->stalled = hung || latency.waiting_ms >= STALLED_MS;
+    if (hung != core->env->disk_hung) {
+        core->env->disk_hung = hung;
+        announce(core);
+    }
+    if (health->probe && !latency.waiting_ms &&
+        now_ms >= health->synced_ms + probe_after_ms(health, &latency))
+        core_disk_probe(core);
+    MYCO_METRIC_SET(core->env->metrics, FSYNC, health->fsync_us);
+    MYCO_METRIC_SET(core->env->metrics, DISK_WAIT, health->waiting_ms);
+    MYCO_METRIC_SET(core->env->metrics, DISK_HUNG, hung);
+}

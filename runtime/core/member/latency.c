@@ -1,0 +1,260 @@
+/* Round-trip times over the connections to peers, and the latency of the cluster that follows from
+ * them and from the peers' disks.
+ *
+ * Each interval, a node pings the next of its links and its slowest peer. A holder of a lease also
+ * pings the leader when that may matter. So the traffic does not grow with the cluster. A sample that
+ * differs much from the estimate is followed by another ping immediately.
+ *
+ *     u8 PING or PONG, u64 time of the ping, u32 the sender's rtt_ms, u32 its fsync_ms, u8 flags */
+#include "core/member/latency.h"
+
+#include "core/member/nap.h"
+#include "core/room.h"
+
+enum { PING = 1, PONG };
+enum { STALLED = 1, HOLDS = 2 };
+
+#define PING_MS      1000
+#define IDLE_PING_MS 5000
+#define LOST_NS      UINT64_C(5000000000) /* A ping without a response is repeated. */
+#define FORGET_MS    30000
+#define GREETED_MAX  16 /* With more peers, a new one waits for its turn. */
+#define FAST_MS      20 /* The fixed timeouts allow for this much. */
+#define RTT_MS_MAX   2000
+#define FSYNC_MS_MAX 1000 /* Timeouts do not adapt to more: a slower replica leaves its sets. */
+#define TIMEOUT_MS   5000 /* of an operation */
+#define WRITES_MAX   8    /* replicated writes in sequence that one operation may wait for */
+
+/* ── Estimates ── */
+
+static uint32_t effective_ms(uint64_t ms, uint32_t most_ms)
+{
+    return ms < FAST_MS ? 0 : ms > most_ms ? most_ms : (uint32_t)ms;
+}
+
+static void raise_to(struct myco_latency *latency, struct myco_latency other)
+{
+    if (other.rtt_ms > latency->rtt_ms) latency->rtt_ms = other.rtt_ms;
+    if (other.fsync_ms > latency->fsync_ms) latency->fsync_ms = other.fsync_ms;
+}
+
+static void publish(struct myco_core *core)
+{
+    struct core_latency *latency = core->latency;
+    struct myco_latency all = {0, effective_ms(latency->disk.fsync_us / 1000, FSYNC_MS_MAX)};
+    struct myco_latency voters = all, holders = all;
+    const struct core_peer_latency *peer;
+    uint32_t cursor = 0;
+    uint64_t id;
+    latency->slowest = latency->rtt_us = 0;
+    while ((peer = myco_map_next(&latency->peers, &cursor, &id))) {
+        struct myco_latency one = {effective_ms(peer->rtt_us / 1000, RTT_MS_MAX),
+            effective_ms(peer->fsync_ms, FSYNC_MS_MAX)};
+        bool votes = myco_rlog_role(core->log, id) == MYCO_ROLE_VOTER;
+        raise_to(&all, one);
+        if (votes) raise_to(&voters, one);
+        if (votes || peer->holds) raise_to(&holders, one);
+        if (peer->rtt_us <= latency->rtt_us) continue;
+        latency->slowest = id;
+        latency->rtt_us = peer->rtt_us;
+    }
+    core->env->latency = all;
+    core->env->voter_latency = core->state->cluster ? voters : all; /* Roles are not known yet. */
+    latency->lease_rtt_ms = holders.rtt_ms;
+    if (latency->default_timeout)
+        core->options.timeout_ms = TIMEOUT_MS + WRITES_MAX * (uint32_t)myco_latency_write_ms(all);
+    MYCO_METRIC_SET(core->env->metrics, ROUND_TRIP, latency->rtt_us);
+}
+
+static bool differ(uint64_t a_us, uint64_t b_us)
+{
+    uint64_t low_us = a_us < b_us ? a_us : b_us, high_us = a_us < b_us ? b_us : a_us;
+    return high_us > low_us + low_us / 2 + FAST_MS * UINT64_C(1000);
+}
+
+static void add_sample(struct core_peer_latency *peer, uint64_t sample_us)
+{
+    peer->sample_us[peer->samples++ % CORE_RTT_SAMPLES] = sample_us ? sample_us : 1;
+    if (peer->samples < CORE_RTT_SAMPLES) return;
+    peer->rtt_us = UINT64_MAX;
+    for (size_t i = 0; i < CORE_RTT_SAMPLES; i++)
+        if (peer->sample_us[i] < peer->rtt_us) peer->rtt_us = peer->sample_us[i];
+}
+
+bool core_peer_stalled(const struct myco_core *core, uint64_t node)
+{
+    const struct core_peer_latency *peer = myco_map_get(&core->latency->peers, node);
+    return peer && peer->stalled;
+}
+
+/* ── Messages ── */
+
+static struct core_peer_latency *peer_of(struct myco_core *core, uint64_t id)
+{
+    struct core_peer_latency *peer = myco_map_get(&core->latency->peers, id);
+    if (peer) return peer;
+    peer = myco_alloc(sizeof *peer);
+    peer->heard_ms = myco_now_ms(core->env);
+    myco_map_put(&core->latency->peers, id, peer);
+    return peer;
+}
+
+static void send(struct myco_core *core, uint64_t to, uint8_t what, uint64_t pinged_ns)
+{
+    const struct core_disk_health *disk = &core->latency->disk;
+    const struct core_peer_latency *peer = myco_map_get(&core->latency->peers, to);
+    struct myco_buf out = {0};
+    myco_buf_u8(&out, what);
+    myco_buf_u64(&out, pinged_ns);
+    myco_buf_u32(&out, peer ? (uint32_t)(peer->rtt_us / 1000) : 0);
+    myco_buf_u32(&out, (uint32_t)(disk->fsync_us / 1000));
+    myco_buf_u8(&out, (disk->stalled ? STALLED : 0) | (core_holds(core) ? HOLDS : 0));
+    core_send(core, to, MYCO_MESSAGE_LATENCY, &out);
+}
+
+/* One at a time, so that a pause of the peer spoils only one sample. */
+static void ping(struct myco_core *core, uint64_t id)
+{
+    if (!core_peer_has(core, id, MYCO_FEATURE_TIMING)) return;
+    struct core_peer_latency *peer = peer_of(core, id);
+    uint64_t now_ns = myco_now_ns(core->env);
+    if (peer->pinged_ns && now_ns < peer->pinged_ns + LOST_NS) return;
+    peer->pinged_ns = now_ns;
+    send(core, id, PING, now_ns);
+}
+
+/* A PONG that answers no ping only reports the state of the disk. */
+static void report_to_all(struct myco_core *core)
+{
+    uint32_t cursor = 0;
+    uint64_t id;
+    while (myco_map_next(&core->up, &cursor, &id))
+        if (core_peer_has(core, id, MYCO_FEATURE_TIMING)) send(core, id, PONG, 0);
+}
+
+void core_latency_receive(struct myco_core *core, uint64_t from, struct myco_slice payload)
+{
+    struct myco_reader in = myco_reader(payload.data, payload.size);
+    uint8_t what = myco_read_u8(&in);
+    uint64_t pinged_ns = myco_read_u64(&in), their_rtt_us = myco_read_u32(&in) * UINT64_C(1000);
+    uint32_t fsync_ms = myco_read_u32(&in);
+    uint8_t flags = myco_read_u8(&in);
+    if (in.bad || (what != PING && what != PONG) || !core_is_up(core, from)) {
+        MYCO_METRIC_ADD(core->env->metrics, FRAMES_REFUSED, 1);
+        return;
+    }
+    struct core_peer_latency *peer = peer_of(core, from);
+    if ((flags & STALLED) && !peer->stalled) core_disk_probe(core);
+    peer->heard_ms = myco_now_ms(core->env);
+    peer->fsync_ms = fsync_ms;
+    peer->stalled = flags & STALLED;
+    peer->holds = flags & HOLDS;
+    if (what == PING) {
+        send(core, from, PONG, pinged_ns);
+        if (their_rtt_us && differ(their_rtt_us, peer->rtt_us)) ping(core, from);
+    } else if (pinged_ns && pinged_ns == peer->pinged_ns) {
+        uint64_t sample_us = (myco_now_ns(core->env) - pinged_ns) / 1000;
+        peer->pinged_ns = 0;
+        add_sample(peer, sample_us);
+        if (!peer->rtt_us || differ(sample_us, peer->rtt_us)) ping(core, from);
+    }
+}
+
+/* ── The room ── */
+
+static void forget_silent(struct myco_core *core, uint64_t now_ms)
+{
+    struct core_peer_latency *peer;
+    uint32_t cursor = 0;
+    uint64_t id;
+    while ((peer = myco_map_next(&core->latency->peers, &cursor, &id)))
+        if (!peer->stalled && now_ms >= peer->heard_ms + FORGET_MS)
+            myco_free(myco_map_del(&core->latency->peers, id));
+}
+
+static void ping_leader(struct myco_core *core)
+{
+    uint64_t leader = myco_commands_leader(core->commands);
+    const struct core_peer_latency *peer = myco_map_get(&core->latency->peers, leader);
+    bool near = peer && peer->rtt_us && peer->rtt_us < FAST_MS * UINT64_C(1000);
+    if (core_holds(core) && !(near && core_nap_leased(core))) ping(core, leader);
+}
+
+static void ping_next(struct myco_core *core)
+{
+    struct core_latency *latency = core->latency;
+    uint64_t id = myco_route_next_link(core->route, &latency->cursor);
+    if (!id) {
+        latency->cursor = 0;
+        id = myco_route_next_link(core->route, &latency->cursor);
+    }
+    ping(core, id);
+    if (core->env->latency.rtt_ms) ping(core, latency->slowest);
+    ping_leader(core);
+}
+
+static void tick(struct myco_core *core)
+{
+    struct core_latency *latency = core->latency;
+    uint64_t now_ms = myco_now_ms(core->env);
+    bool was_stalled = latency->disk.stalled;
+    uint64_t was_fsync_us = latency->disk.fsync_us;
+    core_disk_health_tick(core);
+    bool changed = differ(was_fsync_us, latency->disk.fsync_us) && core->up.count <= GREETED_MAX;
+    if (changed || latency->disk.stalled != was_stalled) report_to_all(core);
+    if (now_ms >= latency->ping_at_ms) {
+        latency->ping_at_ms = now_ms + (core->drowsy ? IDLE_PING_MS : PING_MS);
+        forget_silent(core, now_ms);
+        ping_next(core);
+    }
+    publish(core);
+    core_lease_tick(core);
+}
+
+static void open(struct myco_core *core)
+{
+    core->latency = myco_alloc(sizeof *core->latency);
+    core->latency->default_timeout = !core->options.timeout_ms;
+    if (core->latency->default_timeout) core->options.timeout_ms = TIMEOUT_MS;
+    core->env->latency = core->env->voter_latency = (struct myco_latency){0};
+    core->env->disk_hung = false;
+    core_disk_health_open(core);
+}
+
+static bool rests(struct myco_core *core)
+{
+    return !core->latency->disk.stalled;
+}
+
+static void peer_up(struct myco_core *core, uint64_t peer, uint64_t generation)
+{
+    (void)generation;
+    if (core->up.count <= GREETED_MAX || core->latency->disk.stalled) ping(core, peer);
+}
+
+static void peer_down(struct myco_core *core, uint64_t peer)
+{
+    myco_free(myco_map_del(&core->latency->peers, peer));
+}
+
+static void lease_changed(struct myco_core *core, bool valid)
+{
+    core_lease_note(core, valid);
+    if (!valid) core->latency->ping_at_ms = 0; /* The network may have become slower. */
+}
+
+static void free_all(struct myco_core *core)
+{
+    MYCO_MAP_EACH (struct core_peer_latency, peer, &core->latency->peers) myco_free(peer);
+    myco_map_free(&core->latency->peers);
+    myco_free(core->latency);
+}
+
+const struct core_room core_latency_room = {.open = open,
+    .tick = tick,
+    .rests = rests,
+    .peer_up = peer_up,
+    .peer_down = peer_down,
+    .lease = lease_changed,
+    .close = core_disk_health_close,
+    .free = free_all};

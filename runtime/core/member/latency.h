@@ -1,0 +1,65 @@
+/* Measures this node's disk and its round trips to peers, and publishes the results in the env, where
+ * every layer reads them to extend its timeouts. */
+#ifndef MYCO_CORE_MEMBER_LATENCY_H
+#define MYCO_CORE_MEMBER_LATENCY_H
+
+#include "core/internal.h"
+
+#define CORE_RTT_SAMPLES 3
+
+struct msgpack_packer;
+
+struct core_peer_latency {
+    uint64_t samples, sample_us[CORE_RTT_SAMPLES];
+    uint64_t rtt_us;    /* the smallest sample, so that pauses do not count; 0: too few samples */
+    uint64_t pinged_ns; /* 0: no ping is in flight */
+    uint64_t heard_ms;
+    uint32_t fsync_ms; /* This and the flags are as the peer reports them. */
+    bool stalled, holds;
+};
+
+struct core_disk_health {
+    struct core_disk_probe *probe; /* NULL: its file could not be opened */
+    uint64_t syncs, synced_ms;     /* when `syncs` last changed */
+    uint64_t fsync_us, waiting_ms;
+    uint64_t hung_ms; /* when the disk was last seen hanging */
+    bool stalled;     /* A write is overdue: peers must not hand anything to this node. */
+};
+
+struct core_latency {
+    struct core_disk_health disk;
+    struct myco_map peers; /* id → struct core_peer_latency: those heard from recently */
+    uint64_t ping_at_ms;
+    uint32_t cursor;       /* over the links, for the next ping */
+    uint64_t slowest;      /* the peer with the longest round trip; 0: none */
+    uint64_t rtt_us;       /* to that peer */
+    uint32_t lease_rtt_ms; /* the longest round trip to a voter or to a holder of a lease */
+    bool default_timeout;  /* The host set no timeout for operations, so it adapts. */
+    uint32_t lease_ms;     /* as last applied */
+    uint32_t leases_lost;  /* since the lease last grew, unless the last loss is long ago */
+    uint64_t lease_lost_ms;
+    uint64_t unleased_ms; /* since when the node has needed a lease without having one; 0: no */
+};
+
+/* latency.c */
+void core_latency_receive(struct myco_core *core, uint64_t from, struct myco_slice payload);
+bool core_peer_stalled(const struct myco_core *core, uint64_t node);
+
+/* disk_health.c */
+void core_disk_health_open(struct myco_core *core);
+void core_disk_health_close(struct myco_core *core);
+void core_disk_health_tick(struct myco_core *core);
+void core_disk_probe(struct myco_core *core); /* Starts one sync, unless the last is unfinished. */
+/* A write has been waiting for so long that its shards must move without it. env->disk_hung stays
+ * set for a while after that. */
+bool core_disk_hangs(const struct myco_core *core);
+
+/* timing.c */
+void core_lease_changed(struct myco_core *core); /* Puts the lease of the log into effect. */
+void core_lease_note(struct myco_core *core, bool valid);
+void core_lease_tick(struct myco_core *core);
+/* Whether the disk or the lease keeps this node from serving. If so, writes the reason. */
+bool core_latency_unready(struct myco_core *core, char *why, size_t size);
+void core_timing_pack(struct myco_core *core, struct msgpack_packer *pack);
+
+#endif

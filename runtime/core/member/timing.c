@@ -1,0 +1,147 @@
+/* The lease and the timeouts that are in effect: changes, readiness, and the document `timing`. */
+#include <stdio.h>
+
+#include "consensus/state/policy_docs.h"
+#include "core/look/chronicle.h"
+#include "core/look/look.h"
+#include "core/look/witness_internal.h"
+#include "core/member/latency.h"
+#include "core/member/nap.h"
+
+#define LOSS_RECENT_MS 600000
+#define UNLEASED_MS    1000 /* A shorter gap between two leases only delays requests. */
+
+void core_lease_changed(struct myco_core *core)
+{
+    struct core_latency *latency = core->latency;
+    uint32_t lease_ms = core->state->lease_ms, was_ms = latency->lease_ms;
+    myco_lease_start(core->lease, core->log, lease_ms, core->state->lease.bound_ms);
+    latency->lease_ms = lease_ms;
+    if (lease_ms > was_ms) latency->leases_lost = 0;
+    if (!core->joined || !was_ms || lease_ms == was_ms) return;
+    struct chronicle_note note = chronicle_note(MYCO_EVENT_LEASE_CHANGED, core->cluster);
+    chronicle_number(&note, "lease_ms", lease_ms);
+    chronicle_number(&note, "was_ms", was_ms);
+    chronicle_tell(
+        core->look->chronicle, &note, "the lease changed from %u ms to %u ms", was_ms, lease_ms);
+}
+
+void myco_core_set_lease(
+    struct myco_core *core, uint32_t lease_ms, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    struct myco_buf body = {0};
+    myco_command_lease(&body, MYCO_LEASE_MINIMUM, lease_ms);
+    myco_core_submit(core, MYCO_COMMAND_LEASE, &body, timeout_ms, cb, data);
+}
+
+static uint32_t recent_losses(const struct myco_core *core)
+{
+    bool recent = myco_now_ms(core->env) < core->latency->lease_lost_ms + LOSS_RECENT_MS;
+    return recent ? core->latency->leases_lost : 0;
+}
+
+void core_lease_note(struct myco_core *core, bool valid)
+{
+    if (valid) return;
+    core->latency->leases_lost = recent_losses(core) + 1;
+    core->latency->lease_lost_ms = myco_now_ms(core->env);
+}
+
+static bool lacks_lease(struct myco_core *core)
+{
+    return core_holds(core) && !core_nap_leased(core);
+}
+
+void core_lease_tick(struct myco_core *core)
+{
+    if (!lacks_lease(core))
+        core->latency->unleased_ms = 0;
+    else if (!core->latency->unleased_ms)
+        core->latency->unleased_ms = myco_now_ms(core->env);
+}
+
+/* On the leader itself: to its slowest voter. */
+static uint32_t leader_rtt_ms(const struct myco_core *core)
+{
+    if (myco_rlog_is_leader(core->log)) return core->env->voter_latency.rtt_ms;
+    const struct core_peer_latency *peer =
+        myco_map_get(&core->latency->peers, myco_rlog_leader(core->log));
+    uint32_t rtt_ms = peer ? (uint32_t)(peer->rtt_us / 1000) : 0;
+    return rtt_ms < core->env->voter_latency.rtt_ms ? rtt_ms : core->env->voter_latency.rtt_ms;
+}
+
+/* A voter that holds nothing has no lease, but knows whether the leases of the others can work. The
+ * leader adapts the lease well before this limit, so the two need not measure exactly the same. */
+static bool lease_too_short(struct myco_core *core)
+{
+    return myco_state_feature(core->state, MYCO_FEATURE_TIMING) &&
+           myco_rlog_role(core->log, core->identity.id) == MYCO_ROLE_VOTER &&
+           leader_rtt_ms(core) > core->state->lease_ms / 4;
+}
+
+static bool find_obstacle(struct myco_core *core, bool unleased, char *why, size_t size)
+{
+    if (core_disk_hangs(core))
+        snprintf(why, size, "its disk does not complete writes");
+    else if (lease_too_short(core))
+        snprintf(why, size, "the lease of %u ms has not adapted to round trips of %u ms yet",
+            core->state->lease_ms, leader_rtt_ms(core));
+    else if (unleased)
+        snprintf(why, size, "the leader has not granted it a lease");
+    else
+        return false;
+    return true;
+}
+
+bool core_latency_unready(struct myco_core *core, char *why, size_t size)
+{
+    return find_obstacle(core, lacks_lease(core), why, size);
+}
+
+static void pack_obstacle(struct myco_core *core, msgpack_packer *pack)
+{
+    char why[128];
+    uint64_t since_ms = core->latency->unleased_ms;
+    bool unleased = since_ms && myco_now_ms(core->env) >= since_ms + UNLEASED_MS;
+    if (find_obstacle(core, unleased, why, sizeof why))
+        myco_pack_str(pack, why);
+    else
+        msgpack_pack_nil(pack);
+}
+
+static void pack_peers(struct myco_core *core, msgpack_packer *pack)
+{
+    const struct core_peer_latency *peer;
+    uint32_t cursor = 0, count = 0;
+    uint64_t id;
+    MYCO_MAP_EACH (struct core_peer_latency, each, &core->latency->peers) count += each->rtt_us > 0;
+    msgpack_pack_array(pack, count);
+    while ((peer = myco_map_next(&core->latency->peers, &cursor, &id))) {
+        if (!peer->rtt_us) continue;
+        msgpack_pack_map(pack, 2);
+        myco_pack_key_str(pack, "name", witness_name(core, id));
+        myco_pack_key_u64(pack, "round_trip_us", peer->rtt_us);
+    }
+}
+
+void core_timing_pack(struct myco_core *core, msgpack_packer *pack)
+{
+    const struct core_latency *latency = core->latency;
+    const uint64_t *metrics = core->env->metrics->values;
+    msgpack_pack_map(pack, 12);
+    myco_pack_key_u64(pack, "lease_ms", core->state->lease_ms);
+    myco_pack_key_u64(pack, "lease_minimum_ms", core->state->lease.minimum_ms);
+    myco_pack_key_u64(pack, "lease_adaptive_ms", core->state->lease.adaptive_ms);
+    myco_pack_key_u64(pack, "leases_lost", recent_losses(core));
+    myco_pack_key_u64(pack, "election_timeout_ms",
+        __atomic_load_n(&metrics[MYCO_METRIC_ELECTION_TIMEOUT], __ATOMIC_RELAXED));
+    myco_pack_key_u64(pack, "timeout_ms", core->options.timeout_ms);
+    myco_pack_key_u64(pack, "fsync_us", latency->disk.fsync_us);
+    myco_pack_key_u64(pack, "disk_wait_ms", latency->disk.waiting_ms);
+    myco_pack_key_bool(pack, "disk_hung", core->env->disk_hung);
+    myco_pack_key_u64(pack, "round_trip_us", latency->rtt_us);
+    myco_pack_str(pack, "not_serving");
+    pack_obstacle(core, pack);
+    myco_pack_str(pack, "peers");
+    pack_peers(core, pack);
+}

@@ -1,0 +1,137 @@
+-- Rows of doctor's fault matrix: hung and slow disks, long round trips, and a lease that is too short.
+
+local helper = require "spec.support.helper"
+local matrix = require "spec.support.fault_matrix"
+local slow_network = require "spec.support.slow_network"
+local task = require "mycorrizal.task"
+
+local pulse = matrix.pulse
+
+local HANG_MS <const> = 600000
+local WRAPPER <const> = [[
+#!/bin/sh
+export LD_PRELOAD=%s SLOW_SYNC_FILE=%s ASAN_OPTIONS="$ASAN_OPTIONS:verify_asan_link_order=0"
+exec %s/bin/mycorrizal "$@"
+]]
+
+local function run(...)
+  local ran = helper.run_program { ... }
+  assert.equal(0, ran.status, ran.err)
+end
+
+local function delay_file(cluster) return cluster.folder .. "/sync_delay" end
+
+local function start_with_faulty_disk_on_c(cluster)
+  local library = cluster.folder .. "/slow_sync.so"
+  run("cc", "-shared", "-fPIC", "-o", library, "spec/support/slow_sync.c")
+  local script = WRAPPER:format(library, delay_file(cluster), helper.build)
+  local program = helper.write(cluster.folder .. "/slow_sync", script)
+  run("chmod", "+x", program)
+  cluster:spawn("c", { program = program })
+  cluster:start { "a", "b" }
+  cluster:wait_ready "c"
+end
+
+local function primaries_on(cluster, name)
+  local count = 0
+  for _, hypha in ipairs(assert(cluster:ask("a", "hyphae"))) do
+    if hypha.septum == "carts" and hypha.primary == name then count = count + 1 end
+  end
+  return count
+end
+
+local function create_septum(cluster)
+  pulse(cluster, "a", "septum", "create", "carts", "--hyphae", "32")
+  matrix.fill(cluster, "a", "carts", 100)
+end
+
+local function serves_all_keys(cluster)
+  assert.equal("100\n", pulse(cluster, "a", "count", "carts"))
+  matrix.fill(cluster, "a", "carts", 100)
+end
+
+local function repair_disk(cluster, finding)
+  assert.equal("c", finding.node)
+  assert.matches("volume", finding.advice)
+  assert(os.remove(delay_file(cluster)))
+end
+
+local function set_lease_as_advised(cluster, finding)
+  local lease_ms = assert(tonumber(finding.advice:match "pulse lease set (%d+)ms$"))
+  pulse(cluster, "a", "lease", "set", lease_ms .. "ms")
+  helper.wait_until("b to apply the lease", 30, function()
+    return assert(cluster:ask("b", "lease")).lease_minimum_ms == lease_ms
+  end)
+end
+
+local network
+
+local FAULTS = {
+  {
+    name = "a disk that hangs", start = start_with_faulty_disk_on_c, prepare = create_septum,
+    inject = function(cluster) helper.write(delay_file(cluster), tostring(HANG_MS)) end,
+    code = "disk_hung", finding = "has not completed a write", metric = { name = "mycorrizal_disk_hung", node = "c" },
+    repair = function(cluster, finding)
+      helper.wait_until("c to hand over its shards", 30, function() return primaries_on(cluster, "c") == 0 end)
+      helper.wait_until("writes", 30, function() return pcall(serves_all_keys, cluster) end)
+      repair_disk(cluster, finding)
+    end,
+    verify = serves_all_keys,
+  },
+  {
+    name = "a slow disk", start = start_with_faulty_disk_on_c, prepare = create_septum,
+    inject = function(cluster)
+      helper.write(delay_file(cluster), "500")
+      pulse(cluster, "a", "septum", "create", "users", "--hyphae", "1")
+    end,
+    code = "disk_slow", finding = "^an fsync takes %d+ ms",
+    metric = { name = "mycorrizal_fsync_us", node = "c", shows = function(us) return us >= 500000 end },
+    repair = repair_disk, verify = serves_all_keys,
+  },
+  {
+    name = "long round trips", prepare = create_septum,
+    start = function(cluster)
+      network = slow_network()
+      local addresses = {}
+      for i, name in ipairs(cluster.names) do addresses[i] = network:relay(cluster.nodes[name].listen) end
+      cluster.join = table.concat(addresses, ",")
+      for i, name in ipairs(cluster.names) do cluster:spawn(name, { args = { "--advertise", addresses[i] } }) end
+      for _, name in ipairs(cluster.names) do cluster:wait_ready(name) end
+    end,
+    inject = function() network.round_trip_ms = 300 end,
+    code = "network_slow", finding = "the longest is now %d%d%d ms",
+    metric = { name = "mycorrizal_round_trip_us", shows = function(us) return us >= 290000 end },
+    repair = set_lease_as_advised, verify = serves_all_keys, cleanup = function() network:close() end,
+  },
+  {
+    name = "a pause that is longer than the lease", prepare = create_septum,
+    options = { expect = 3, args = { "--lease", "3s", "--no-nap" } },
+    inject = function(cluster)
+      helper.wait_until("c to hold a shard", 30, function() return primaries_on(cluster, "c") > 0 end)
+      helper.pause(cluster.nodes.c.process)
+      task.sleep "3200ms" -- the fault itself
+      cluster.nodes.c.process:kill "sigcont"
+    end,
+    code = "lease_lost", metric = { name = "mycorrizal_lease_lost_total", node = "c" },
+    repair = set_lease_as_advised, verify = serves_all_keys,
+  },
+}
+
+describe("pulse doctor, on faults of timing", function()
+  for _, fault in ipairs(FAULTS) do
+    it("diagnoses " .. fault.name, function() matrix.run(fault) end)
+  end
+
+  it("reports fsync and round-trip times of a healthy cluster", function()
+    local cluster = require("spec.support.cluster").new({ "a", "b" }, { expect = 2 })
+    finally(function() cluster:close() end)
+    cluster:start(cluster.names)
+    helper.wait_until("both times", 30, function()
+      return cluster:pulse("a", "doctor").out:find "\nslowest fsync [%d.]+ ms %([ab]%), "
+        and cluster:pulse("a", "doctor").out:find "slowest round trip [%d.]+ ms %([ab] to [ab]%), lease %d+ ms\n$"
+    end)
+    local rejected = cluster:pulse("a", "lease", "set", "10ms")
+    assert.not_equal(0, rejected.status)
+    assert.matches("from 50ms to 60s", rejected.err)
+  end)
+end)

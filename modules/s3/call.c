@@ -331,6 +331,8 @@ static void attempt(void *data)
     struct s3_call *call = data;
     struct myco_buf path = {0}, url = {0};
     call->attempt++;
+    MYCO_METRIC_ADD(call->store->base.env->metrics, S3_REQUESTS, 1);
+    MYCO_METRIC_ADD(call->store->base.env->metrics, S3_SENT_BYTES, call->body.size);
     renew_credentials(call->store);
     path_of(call, &path);
     url_of(call, (const char *)path.data, &url);

@@ -1,6 +1,7 @@
 /* The object store that is a bucket: what the interface asks, as requests of S3. */
 #include "s3/store.h"
 
+#include <openssl/evp.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
@@ -156,6 +157,66 @@ static void s3_del(struct myco_object *base, const char *key, myco_object_cb cb,
     if (task->refused) return;
     struct s3_request request = {.method = "DELETE", .key = key};
     task->call = myco__s3_send(task->store, &request, on_deleted, task);
+}
+
+/* In quiet mode, the response lists only the keys that were not deleted. */
+static void on_deleted_many(
+    int status, const char *message, const struct myco_http_answer *http, void *data)
+{
+    char code[64];
+    if (status == 0) {
+        struct myco_slice body = myco_buf_as_slice(http->body);
+        if (!myco_s3_is_document(body, "DeleteResult") ||
+            myco_s3_read_element(body, "Code", code, sizeof(code)))
+            status = MYCO_EIO, message = "S3 DeleteObjects did not delete all keys";
+    }
+    on_done(status, message, http, data);
+}
+
+static void put_delete_key(const struct s3_store *store, const char *key, struct myco_buf *body)
+{
+    struct myco_buf full = {0};
+    myco__s3_full_key(store, key, &full);
+    myco_buf_printf(body, "<Object><Key>");
+    for (size_t i = 0; i + 1 < full.size; i++) {
+        if (strchr("<>&\"'", full.data[i]) != NULL)
+            myco_buf_printf(body, "&#%u;", full.data[i]);
+        else
+            myco_buf_u8(body, full.data[i]);
+    }
+    myco_buf_printf(body, "</Key></Object>");
+    body->failed |= full.failed;
+    myco_buf_free(&full);
+}
+
+/* DeleteObjects requires Content-MD5. The call fails where OpenSSL has no MD5, as in FIPS mode. */
+static void s3_del_many(
+    struct myco_object *base, const char *const *keys, size_t count, myco_object_cb cb, void *data)
+{
+    struct myco_buf body = {0};
+    unsigned char md5[16], md5_text[25];
+    bool valid = count <= MYCO_OBJECT_BATCH_MAX;
+    myco_buf_printf(&body, "<Delete><Quiet>true</Quiet>");
+    for (size_t i = 0; i < count; i++) {
+        valid &= myco_object_key_valid(keys[i]);
+        put_delete_key(store_of(base), keys[i], &body);
+    }
+    myco_buf_printf(&body, "</Delete>");
+    valid = valid && !body.failed && EVP_Digest(body.data, body.size, md5, NULL, EVP_md5(), NULL);
+    struct s3_task *task = new_task(base, valid ? NULL : "", data);
+    task->cb = cb;
+    if (!task->refused) {
+        EVP_EncodeBlock(md5_text, md5, sizeof(md5));
+        struct s3_request request = {.method = "POST",
+            .query = {{"delete", ""}},
+            .query_count = 1,
+            .headers = {{"content-md5", (const char *)md5_text}},
+            .header_count = 1,
+            .body = myco_buf_as_slice(&body),
+            .answer_max = LIST_MAX};
+        task->call = myco__s3_send(task->store, &request, on_deleted_many, task);
+    }
+    myco_buf_free(&body);
 }
 
 /* ── get ────────────────────────────────────────────────────────────────────────────────────── */
@@ -314,6 +375,7 @@ static const struct myco_object_ops s3_ops = {
     .list = s3_list,
     .del = s3_del,
     .close = s3_close,
+    .del_many = s3_del_many,
 };
 
 static char *text_of(struct myco_buf *buf)

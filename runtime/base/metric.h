@@ -189,6 +189,28 @@
     X(STORE_BEHIND_MS, "mycorrizal_store_behind_ms", GAUGE, "age of the oldest of them")           \
     X(STORE_ORPHANS, "mycorrizal_store_orphans_total", COUNTER,                                    \
         "objects deleted that no manifest ever named")                                             \
+    X(STORE_REQUEST_MS, "mycorrizal_store_request_ms", GAUGE,                                      \
+        "latency of the object store, at the leader of mycel")                                     \
+    X(BACKUP_CHECK_FAILING, "mycorrizal_backup_check_failing", GAUGE,                              \
+        "1 if this node's last check of the backup could not finish")                              \
+    X(S3_REQUESTS, "mycorrizal_store_s3_requests_total", COUNTER,                                  \
+        "HTTP requests to S3, including retries")                                                  \
+    X(S3_SENT_BYTES, "mycorrizal_store_s3_sent_bytes_total", COUNTER,                              \
+        "bytes in the bodies of those requests")                                                   \
+    X(BACKUP_DAMAGE_FOUND, "mycorrizal_backup_damage_found_total", COUNTER,                        \
+        "objects of the newest backup found missing or corrupted")                                 \
+    X(BACKUP_DAMAGED, "mycorrizal_backup_damaged_objects", GAUGE,                                  \
+        "damaged data objects that are not replaced yet")                                          \
+    X(BACKUP_HISTORY_LOST, "mycorrizal_backup_history_lost_objects", GAUGE,                        \
+        "objects of restore points found lost since the last full backup")                         \
+    X(BACKUP_SEGMENTS_LOST, "mycorrizal_backup_lost_segments", GAUGE,                              \
+        "missing or corrupted segments of streams that are primary here")                          \
+    X(BACKUP_UNDELETED, "mycorrizal_backup_undeleted_objects", GAUGE,                              \
+        "expired objects that could not be deleted")                                               \
+    X(BACKUP_HISTORY_OBJECTS, "mycorrizal_backup_history_objects", GAUGE,                          \
+        "objects that only older restore points need")                                             \
+    X(BACKUP_RESTORE_POINTS, "mycorrizal_backup_restore_points", GAUGE,                            \
+        "restore points in the object store")                                                      \
     X(MANIFESTS, "mycorrizal_store_manifests_total", COUNTER, "manifests written")                 \
     X(EVENTS_MEMBER, "mycorrizal_events_member_total", COUNTER, "events of members")               \
     X(EVENTS_ELECTION, "mycorrizal_events_election_total", COUNTER, "events of elections")         \

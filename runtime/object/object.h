@@ -3,10 +3,14 @@
 #ifndef MYCO_OBJECT_OBJECT_H
 #define MYCO_OBJECT_OBJECT_H
 
+#include <string.h>
+
 #include "env/disk.h"
 #include "env/env.h"
 
 enum { MYCO_OBJECT_IF_ABSENT = 1 }; /* put: EEXISTS when the key is there already */
+
+#define MYCO_OBJECT_BATCH_MAX 1000 /* Keys in one del_many, and in one page of an S3 listing. */
 
 struct myco_object_info {
     const char *key;
@@ -38,6 +42,12 @@ struct myco_object_ops {
     /* As put, but takes the bytes. NULL: see myco_object_put_buf(). */
     void (*put_buf)(struct myco_object *store, const char *key, struct myco_buf *bytes, int flags,
         myco_object_cb cb, void *data);
+    /* Optional. Deletes the keys in one request. After a failure, some of them may be deleted. */
+    void (*del_many)(struct myco_object *store, const char *const *keys, size_t count,
+        myco_object_cb cb, void *data);
+    /* Only in encrypted stores. Rewrites the object with the current encryption key. The status is
+     * EEXISTS if it has that key already, and ECORRUPT if no key decrypts it. */
+    void (*reseal)(struct myco_object *store, const char *key, myco_object_cb cb, void *data);
 };
 struct myco_object {
     const struct myco_object_ops *ops;
@@ -55,6 +65,22 @@ static inline void myco_object_put_buf(struct myco_object *store, const char *ke
     }
     store->ops->put(store, key, myco_buf_as_slice(bytes), flags, cb, data);
     myco_buf_free(bytes);
+}
+
+/* Finds a key in a listing. Returns NULL if it is not there. */
+static inline const struct myco_object_info *myco_object_find(
+    const struct myco_object_info *infos, size_t count, const char *key)
+{
+    for (size_t low = 0, high = count; low < high;) {
+        size_t middle = low + (high - low) / 2;
+        int order = strcmp(infos[middle].key, key);
+        if (order == 0) return &infos[middle];
+        if (order < 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return NULL;
 }
 
 /* What every driver takes as a key: 1 to 1,024 printable characters, no empty segment, no "." and

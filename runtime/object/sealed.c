@@ -342,6 +342,62 @@ static void sealed_del(struct myco_object *base, const char *key, myco_object_cb
     store->inner->ops->del(store->inner, key, cb, data);
 }
 
+static void sealed_del_many(
+    struct myco_object *base, const char *const *keys, size_t count, myco_object_cb cb, void *data)
+{
+    struct sealed *store = sealed_of(base);
+    store->inner->ops->del_many(store->inner, keys, count, cb, data);
+}
+
+/* ── Changing the key of an object ── The header shows whether it must be read and put again. */
+
+struct reseal {
+    struct sealed *store;
+    myco_object_cb cb;
+    void *data;
+    char key[];
+};
+
+static void resealed(int status, const char *message, void *data)
+{
+    struct reseal *reseal = data;
+    reseal->cb(status, message, reseal->data);
+    myco_free(reseal);
+}
+
+static void reseal_got(int status, const char *message, struct myco_buf *bytes, void *data)
+{
+    struct reseal *reseal = data;
+    if (status) /* The header was readable, so EDENIED is about the key and not the permissions. */
+        resealed(status == MYCO_EDENIED ? MYCO_ECORRUPT : status, message, reseal);
+    else
+        sealed_put(
+            &reseal->store->base, reseal->key, myco_buf_as_slice(bytes), 0, resealed, reseal);
+}
+
+static void reseal_got_head(int status, const char *message, struct myco_buf *bytes, void *data)
+{
+    struct reseal *reseal = data;
+    uint64_t id;
+    if (status)
+        resealed(status, message, reseal);
+    else if (bytes->size >= HEAD_SIZE && myco_object_is_sealed(myco_buf_as_slice(bytes), &id) &&
+             id == reseal->store->ids[0])
+        resealed(MYCO_EEXISTS, "", reseal);
+    else
+        sealed_get(&reseal->store->base, reseal->key, 0, 0, reseal_got, reseal);
+}
+
+static void sealed_reseal(struct myco_object *base, const char *key, myco_object_cb cb, void *data)
+{
+    struct sealed *store = sealed_of(base);
+    size_t size = strlen(key) + 1;
+    struct reseal *reseal = myco_alloc(sizeof *reseal + size);
+    *reseal = (struct reseal){.store = store, .cb = cb, .data = data};
+    memcpy(reseal->key, key, size);
+    store->inner->ops->get(store->inner, key, 0, HEAD_SIZE, reseal_got_head, reseal);
+}
+
 static void sealed_close(struct myco_object *base)
 {
     struct sealed *store = sealed_of(base);
@@ -361,7 +417,9 @@ struct myco_object *myco_object_sealed(
         .get = sealed_get,
         .list = sealed_list,
         .del = sealed_del,
-        .close = sealed_close};
+        .close = sealed_close,
+        .del_many = inner->ops->del_many ? sealed_del_many : NULL,
+        .reseal = sealed_reseal};
     store->base = (struct myco_object){.ops = &store->ops, .env = inner->env};
     store->inner = inner;
     store->keys = *keys;

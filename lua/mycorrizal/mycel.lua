@@ -10,6 +10,8 @@ local value <const> = require "mycorrizal.value"
 
 local M <const> = {}
 
+local check_backup_now <const> = known("backup_now", { "full" }, { "timeout" })
+local check_backup_check <const> = known("backup_check", { "everything" }, { "timeout" })
 local check_loss <const> = known("accept_loss", { "septum", "hyphae", "look", "away", "without_store" },
   { "reason", "timeout" })
 local check_delete <const> = known("delete_septum", {}, { "timeout" })
@@ -126,6 +128,35 @@ function Mycel.accept_loss(self, options)
     | (options.without_store and LOSS_WITHOUT_STORE or 0)
   return task.await(core.accept_loss, rawget(self, "node").handle, options.septum, options.hyphae, flags,
     options.reason, text.optional_ms(options, "timeout"))
+end
+
+local BACKUP_FULL <const>, BACKUP_CHECK <const>, BACKUP_VERIFY <const> = 1, 2, 3 -- MYCO_BACKUP_FULL and so on
+
+--- Backs up now, and waits until the object store holds every acknowledged write. With `full`, all data is uploaded
+--- again and older objects are re-encrypted with the current store key. Without `timeout`, it waits as long as there
+--- is progress. Returns {time_ms, hyphae, objects, bytes, reencrypted, unreadable}.
+---@param options { full: boolean?, timeout: any }?
+---@return table?
+---@return string? message
+---@return string? code
+function Mycel.backup_now(self, options)
+  options = options or {}
+  check_backup_now(options)
+  return task.await(core.backup, rawget(self, "node").handle, options.full and BACKUP_FULL or 0,
+    text.optional_ms(options, "timeout"))
+end
+
+--- Runs this node's check of the object store now, which starts any repair. With `everything`, all nodes read every
+--- object of the newest backup. The findings are in node:inspect("backup").
+---@param options { everything: boolean?, timeout: any }?
+---@return true?
+---@return string? message
+---@return string? code
+function Mycel.backup_check(self, options)
+  options = options or {}
+  check_backup_check(options)
+  return task.await(core.backup, rawget(self, "node").handle, options.everything and BACKUP_VERIFY or BACKUP_CHECK,
+    text.optional_ms(options, "timeout"))
 end
 
 -- mycel.NAME: a method, or the septum of that name.

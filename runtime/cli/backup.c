@@ -19,6 +19,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/text.h"
+#include "cli/backup_missing.h"
 #include "cli/backup_segments.h"
 #include "cli/run.h"
 #include "consensus/state/state.h"
@@ -29,7 +30,7 @@
 
 struct backup {
     char *url, *key, *to, *to_key, *at, *septum;
-    bool json, force, all, to_plain;
+    bool json, force, all, to_plain, skip_missing;
     struct backup_store store;
     struct backup_manifest *list;
     size_t count;
@@ -383,6 +384,7 @@ static int restore(struct backup *backup, struct myco_err *err)
         return myco_err(err, MYCO_EINVAL, "specify either --to-key or --to-plain, not both");
     int rc = load(backup, err);
     if (rc == 0) rc = choose(backup, &manifest, err);
+    if (rc == 0) rc = backup_check_missing(&backup->store, &manifest, backup->skip_missing, err);
     if (rc == 0 && backup->to) rc = backup_store_open(&other, backup->to, to_key, err);
     struct backup_store *target = backup->to ? &other : &backup->store;
     if (rc == 0) rc = check_target(backup, target, err);
@@ -430,6 +432,8 @@ static const struct myco_option restore_table[] = {STORE,
     {"to_key", MYCO_OPTION_TEXT, FIELD(to_key), .hint = "FILE",
         .doc = "Keys that encrypt the copy.", .shown = "those of --store-key"},
     {"to_plain", MYCO_OPTION_BOOL, FIELD(to_plain), .doc = "Write the copy without encryption."},
+    {"skip_missing", MYCO_OPTION_BOOL, FIELD(skip_missing),
+        .doc = "Restore a septum empty if its objects have expired or are lost."},
     {"force", MYCO_OPTION_BOOL, FIELD(force),
         .doc = "also when a cluster seems to write to the store: it is fenced"},
     {"json", MYCO_OPTION_BOOL, FIELD(json), .doc = "the outcome as one line of JSON"}, {0}};

@@ -204,14 +204,11 @@ int backup_last_heartbeat(struct backup_store *store, uint64_t *ms, struct myco_
 int backup_read_manifest(struct backup_store *store, const char *key,
     struct myco_manifest *manifest, struct myco_err *err)
 {
-    struct myco_buf bytes = {0};
-    int rc = backup_get(store, key, &bytes, err);
-    if (rc == 0) {
-        rc = myco_manifest_decode(manifest, myco_buf_as_slice(&bytes), err);
-        if (rc) myco_err_wrap(err, "%s", key);
-    }
-    myco_buf_free(&bytes);
-    return rc;
+    struct answer answer = {.err = err, .manifest = manifest};
+    memset(manifest, 0, sizeof *manifest);
+    myco_manifest_load(store->backing.object, key, on_chain, &answer);
+    wait_for(store, &answer);
+    return answer.status;
 }
 
 int backup_take_over(struct backup_store *store, struct myco_chain *chain, uint64_t of,

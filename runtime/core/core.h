@@ -307,6 +307,9 @@ void myco_core_remove(struct myco_core *core, const char *member, bool force, un
 void myco_core_drain(struct myco_core *core, const char *member, bool undo, unsigned timeout_ms,
     myco_result_cb cb, void *data);
 
+/* See myco_backup_async(). */
+void myco_core_backup(
+    struct myco_core *core, unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data);
 /* See myco_accept_loss_async(): `hyphae` NULL: all whose last in-sync members are gone. The
  * result's value is the report, lent for the callback. */
 void myco_core_accept_loss(struct myco_core *core, const char *septum, const uint32_t *hyphae,

@@ -8,7 +8,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "fuzz.h"
-#include "object/manifest.h"
+#include "object/catalog.h"
 
 static void use(const struct myco_manifest *manifest)
 {
@@ -24,8 +24,43 @@ static void use(const struct myco_manifest *manifest)
     }
 }
 
+/* A checkpoint at sequence 5, and the delta that follows it. */
+static void encode_sample(bool delta, struct myco_buf *out)
+{
+    char first[] = "d/1/1-1", second[] = "d/1/1-2", dropped[] = "d/0/1-1";
+    struct myco_manifest_object objects[] = {{first, 60}, {second, 40}};
+    struct myco_origin origins[] = {{{2, 5}, 8}, {{2, 6}, 8}};
+    struct myco_section sections[] = {
+        {0, true, 0, 60, 1, 1, 0, 10}, {1, false, 0, 40, 2, 2, 10, 12}};
+    struct myco_manifest_hypha hypha = {3, 4, 1u + delta, sections};
+    struct myco_drop drop = {.key = dropped, .dropped = {2, 6}};
+    struct myco_catalog catalog = {.manifest = {.epoch = 2,
+                                       .sequence = 5u + delta,
+                                       .objects = objects,
+                                       .object_count = 1u + delta,
+                                       .hyphae = &hypha,
+                                       .hypha_count = 1},
+        .checkpoint = 5,
+        .origins = origins,
+        .drops = &drop,
+        .drop_count = delta};
+    myco_catalog_encode(&catalog, 0, out);
+}
+
+static void try_apply(const uint8_t *bytes, size_t size)
+{
+    struct myco_catalog catalog = {0};
+    struct myco_buf base = {0};
+    encode_sample(false, &base);
+    assert(myco_catalog_apply(&catalog, myco_buf_as_slice(&base), NULL) == 0);
+    if (myco_catalog_apply(&catalog, myco_bytes(bytes, size), NULL) == 0) use(&catalog.manifest);
+    myco_catalog_free(&catalog);
+    myco_buf_free(&base);
+}
+
 static void try_decode(const uint8_t *bytes, size_t size)
 {
+    try_apply(bytes, size);
     struct myco_manifest manifest, again;
     struct myco_buf first = {0}, second = {0};
     if (myco_manifest_decode(&manifest, myco_bytes(bytes, size), NULL) == 0) {
@@ -70,7 +105,7 @@ size_t myco_fuzz_sample(unsigned index, uint8_t *bytes, size_t size_max)
     struct myco_manifest manifest = {
         .seal = index == 1, .sealed_by = 3, .epoch = 2, .sequence = 5, .nonce = 6};
     struct myco_buf buf = {0};
-    if (index > 1) return 0;
+    if (index > 3) return 0;
     if (index == 0) {
         manifest.previous = previous;
         manifest.objects = &object;
@@ -80,7 +115,10 @@ size_t myco_fuzz_sample(unsigned index, uint8_t *bytes, size_t size_max)
         manifest.dropped = drops;
         manifest.dropped_count = 1;
     }
-    myco_manifest_encode(&manifest, &buf);
+    if (index < 2)
+        myco_manifest_encode(&manifest, &buf);
+    else
+        encode_sample(index == 3, &buf);
     size_t size = buf.size <= size_max ? buf.size : 0;
     if (size > 0) memcpy(bytes, buf.data, size);
     myco_buf_free(&buf);

@@ -54,6 +54,23 @@ MYCO_API int myco_store_release_async(
 MYCO_API int myco_restore_septum_async(struct myco *node, const char *manifest, const char *septum,
     const char *name, unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data);
 
+/* For myco_backup_async(): uploads all data again, and gives all objects the current store key. */
+#define MYCO_BACKUP_FULL 1u
+/* For myco_backup_async(): only runs this node's background check of the object store now. */
+#define MYCO_BACKUP_CHECK 2u
+/* Like MYCO_BACKUP_CHECK, but all nodes read every object of the newest backup. */
+#define MYCO_BACKUP_VERIFY 3u
+
+/* Backs up now, outside the schedule. It succeeds once the object store holds every write to a
+ * durable septum that was acknowledged before the call, and a check has found the objects. The
+ * result's value is MessagePack: {time_ms, hyphae, objects, bytes, reencrypted, unreadable}.
+ * `flags` is 0 or one of the values above. The checks return no value: the topic "backup" of
+ * myco_inspect() has their findings. A `timeout_ms` of 0 waits as long as there is progress.
+ * ENOTSUP: the node has no store. EVERSION: a member runs an older release. EIO: the store fails.
+ * EUNAVAILABLE: a hypha has no primary. Any thread; calls back on the loop. */
+MYCO_API int myco_backup_async(
+    struct myco *node, unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data);
+
 #ifdef __cplusplus
 }
 #endif

@@ -15,6 +15,7 @@ struct myco_chain *myco_chain_new(struct myco_object *store)
     chain->grace_ms = MYCO_CHAIN_GRACE_MS;
     chain->nonce_first = myco_random_u64(store->env) & ~(uint64_t)0xfffff;
     chain->next_sequence = 1;
+    chain->drops_max = MYCO_CHAIN_DROPS_MAX;
     myco_list_init(&chain->tasks);
     return chain;
 }
@@ -24,13 +25,30 @@ void myco_chain_set_grace(struct myco_chain *chain, uint64_t grace_ms)
     chain->grace_ms = grace_ms;
 }
 
+void myco_chain_set_incremental(struct myco_chain *chain)
+{
+    chain->incremental = true;
+}
+
+bool myco_chain_is_incremental(const struct myco_chain *chain)
+{
+    return chain->incremental;
+}
+
+void myco_chain_salvage(struct myco_chain *chain)
+{
+    chain->salvages = true;
+}
+
 void myco_chain_free(struct myco_chain *chain)
 {
     if (chain == NULL) return;
     while (!myco_list_empty(&chain->tasks)) {
         myco__chain_task_cancel(MYCO_CONTAINER(chain->tasks.next, struct chain_task, link));
     }
-    myco__chain_drops_free(chain);
+    myco_catalog_free(&chain->catalog);
+    myco_map_free(&chain->dropped);
+    myco_free(chain->steps);
     myco_free(chain);
 }
 
@@ -50,22 +68,17 @@ static void write_next(struct chain_task *task)
     myco__chain_put(task, key, &task->own, written);
 }
 
-static void committed(struct myco_chain *chain, const struct myco_manifest *manifest)
+static void advance(struct myco_chain *chain)
 {
     myco_manifest_key(chain->last_key, chain->epoch, chain->next_sequence);
-    myco__chain_drops_add(chain, manifest, chain->next_sequence, 0);
     chain->next_sequence++;
 }
 
 /* An attempt of which we never heard the end is there: it counts, and this one goes behind it. */
 static void write_behind(struct chain_task *task)
 {
-    struct myco_err err = {0};
-    committed(task->chain, &task->found);
-    if (myco__chain_drops_carry(task->chain, &task->own, &err) != 0)
-        myco__chain_finish(task, err.code, err.message, NULL);
-    else
-        write_next(task);
+    advance(task->chain);
+    write_next(task);
 }
 
 static void write_fenced(struct chain_task *task)
@@ -85,10 +98,11 @@ static void write_fenced(struct chain_task *task)
 static void written(struct chain_task *task)
 {
     struct myco_chain *chain = task->chain;
+    if (task->status != 0 && task->checkpoint == task->own.sequence) chain->wants_checkpoint = true;
     if (task->status == 0) {
-        committed(chain, &task->own);
+        myco__chain_commit(task);
+        advance(chain);
         MYCO_METRIC_ADD(chain->store->env->metrics, MANIFESTS, 1);
-        myco__chain_collect(chain);
         myco__chain_finish(task, 0, "", NULL);
     } else if (task->status != MYCO_EEXISTS) {
         myco__chain_finish(task, task->status, task->message, NULL);
@@ -120,14 +134,16 @@ static void fill_in(const struct myco_chain *chain, struct myco_manifest *manife
     manifest->previous = myco_strdup(chain->last_key);
 }
 
-/* A copy of our own, by encoding and decoding: what is written can be read. */
+/* What is written must be readable. */
 static int copy_manifest(
     struct chain_task *task, const struct myco_manifest *manifest, struct myco_err *err)
 {
-    myco_manifest_encode(manifest, &task->bytes);
-    if (task->bytes.failed) return myco_err(err, MYCO_ENOMEM, "no memory for a manifest");
-    int status = myco_manifest_decode(&task->own, myco_buf_as_slice(&task->bytes), err);
-    return status == MYCO_ECORRUPT ? myco_err(err, MYCO_EINVAL, "%.200s", err->message) : status;
+    const char *fault = myco__manifest_fault(manifest);
+    if (fault != NULL) return myco_err(err, MYCO_EINVAL, "manifest: %s", fault);
+    myco_manifest_copy(&task->own, manifest);
+    if (manifest->definitions.failed || task->own.definitions.failed)
+        return myco_err(err, MYCO_ENOMEM, "no memory for a manifest");
+    return 0;
 }
 
 void myco_chain_write(
@@ -140,7 +156,7 @@ void myco_chain_write(
         fill_in(chain, manifest);
         status = copy_manifest(task, manifest, &err);
     }
-    if (status == 0) status = myco__chain_drops_carry(chain, &task->own, &err);
+    if (status == 0) status = myco__chain_stage(task, &err);
     if (status != 0) {
         myco__chain_fail_later(task, status, err.message);
         return;
@@ -233,4 +249,33 @@ void myco_chain_claim(struct myco_chain *chain, uint64_t cluster, myco_chain_cb 
     struct chain_task *task = myco__chain_task(chain, cb, NULL, data);
     task->own.cluster = cluster;
     myco__chain_probe(task, list_claims);
+}
+
+/* ── Claims that vanished ── */
+
+static void reclaimed(struct chain_task *task)
+{
+    int status = task->status == MYCO_EEXISTS ? 0 : task->status;
+    myco__chain_finish(task, status, task->message, NULL);
+}
+
+static void reclaim_epoch(struct chain_task *task)
+{
+    uint64_t epoch = task->chain->epoch;
+    struct myco_manifest claim = {.seal = true, .sealed_by = epoch, .epoch = epoch};
+    char key[64];
+    myco_manifest_key(key, epoch, 0);
+    if (task->status == 0 || task->status == MYCO_EEXISTS)
+        myco__chain_put(task, key, &claim, reclaimed);
+    else
+        reclaimed(task);
+}
+
+void myco_chain_reclaim(
+    struct myco_chain *chain, uint64_t cluster, uint64_t incarnation, myco_object_cb cb, void *data)
+{
+    struct myco_manifest claim = {.seal = true, .cluster = cluster, .incarnation = incarnation};
+    char key[64];
+    snprintf(key, sizeof(key), "cluster/%" PRIu64, incarnation);
+    myco__chain_put(myco__chain_task(chain, NULL, cb, data), key, &claim, reclaim_epoch);
 }

@@ -1,11 +1,9 @@
-/* What may be deleted, and when: keys that a committed manifest of ours lists as dropped, after a
- * later one is committed, once the store's clock says that the grace is over. Until then each
- * manifest carries them on, so that whoever takes over knows them too. */
-#include <stdio.h>
+/* The writer's record of dropped objects: which manifests name each of them. Every manifest carries
+ * the record on, so the next writer knows it too. chain_prune.c decides when an object is deleted. */
+#include <stdlib.h>
 
 #include "base/err.h"
 #include "base/hash.h"
-#include "base/map.h"
 #include "base/mem.h"
 #include "object/chain_private.h"
 
@@ -14,181 +12,268 @@ static uint64_t key_hash(const char *key)
     return myco_hash(key, strlen(key));
 }
 
-/* ── Knowing ────────────────────────────────────────────────────────────────────────────────── */
-
-void myco__chain_drops_free(struct myco_chain *chain)
+static uint64_t septum_bit(uint64_t septum)
 {
-    for (size_t i = 0; i < chain->drop_count; i++) myco_free(chain->drops[i].key);
-    myco_free(chain->drops);
-    chain->drops = NULL;
-    chain->drop_count = chain->drop_capacity = 0;
+    return UINT64_C(1) << (septum % 64);
 }
 
-static void add_drop(
-    struct myco_chain *chain, const char *key, uint64_t sequence, uint64_t since_ms)
+/* ── Dropped objects ── */
+
+void myco__chain_drops_index(struct myco_chain *chain)
 {
-    if (chain->drop_count == chain->drop_capacity) {
-        chain->drop_capacity = chain->drop_capacity > 0 ? 2 * chain->drop_capacity : 16;
-        chain->drops = myco_realloc(chain->drops, chain->drop_capacity * sizeof(*chain->drops));
+    struct myco_catalog *catalog = &chain->catalog;
+    size_t kept = 0;
+    myco_map_free(&chain->dropped);
+    for (size_t i = 0; i < catalog->drop_count; i++) {
+        if (!catalog->drops[i].key) continue;
+        myco_map_put(&chain->dropped, key_hash(catalog->drops[i].key), catalog->drops[i].key);
+        catalog->drops[kept++] = catalog->drops[i];
     }
-    chain->drops[chain->drop_count++] = (struct chain_drop){myco_strdup(key), sequence, since_ms};
+    catalog->drop_count = kept;
 }
 
-static void index_drops(const struct myco_chain *chain, struct myco_map *map)
+void myco__chain_drop_forget(struct myco_drop *drop)
 {
-    for (size_t i = 0; i < chain->drop_count; i++) {
-        myco_map_put(map, key_hash(chain->drops[i].key), chain->drops[i].key);
-    }
-}
-
-static bool holds(const struct myco_map *map, const char *key)
-{
-    const char *there = myco_map_get(map, key_hash(key));
-    return there != NULL && strcmp(there, key) == 0;
-}
-
-void myco__chain_drops_add(struct myco_chain *chain, const struct myco_manifest *manifest,
-    uint64_t sequence, uint64_t since_ms)
-{
-    struct myco_map known = {0};
-    index_drops(chain, &known);
-    for (uint32_t i = 0; i < manifest->dropped_count; i++) {
-        if (!holds(&known, manifest->dropped[i]))
-            add_drop(chain, manifest->dropped[i], sequence, since_ms);
-    }
-    myco_map_free(&known);
+    myco_free(drop->key);
+    drop->key = NULL;
 }
 
 bool myco_chain_dropped(const struct myco_chain *chain, const char *key)
 {
-    for (size_t i = 0; i < chain->drop_count; i++)
-        if (strcmp(chain->drops[i].key, key) == 0) return true;
-    return false;
+    const char *there = myco_map_get(&chain->dropped, key_hash(key));
+    return there != NULL && strcmp(there, key) == 0;
 }
 
 void myco_chain_keep(struct myco_chain *chain, const char *prefix)
 {
-    for (size_t i = chain->drop_count; i-- > 0;) {
-        if (strncmp(chain->drops[i].key, prefix, strlen(prefix)) != 0) continue;
-        myco_free(chain->drops[i].key);
-        chain->drops[i] = chain->drops[--chain->drop_count];
+    for (size_t i = 0; i < chain->catalog.drop_count; i++) {
+        struct myco_drop *drop = &chain->catalog.drops[i];
+        if (strncmp(drop->key, prefix, strlen(prefix)) == 0) myco__chain_drop_forget(drop);
     }
+    myco__chain_drops_index(chain);
+    chain->wants_checkpoint = true;
 }
 
-static void append_drops(const struct myco_chain *chain, struct myco_manifest *manifest)
+/* ── Staging the next manifest ── */
+
+static void index_objects(const struct myco_manifest *manifest, struct myco_map *map)
 {
-    struct myco_map listed = {0};
-    for (uint32_t i = 0; i < manifest->dropped_count; i++) {
-        myco_map_put(&listed, key_hash(manifest->dropped[i]), manifest->dropped[i]);
-    }
-    size_t count = manifest->dropped_count + chain->drop_count;
-    manifest->dropped = myco_realloc(manifest->dropped, count * sizeof(char *));
-    for (size_t i = 0; i < chain->drop_count; i++) {
-        if (holds(&listed, chain->drops[i].key)) continue;
-        manifest->dropped[manifest->dropped_count++] = myco_strdup(chain->drops[i].key);
-    }
-    myco_map_free(&listed);
+    for (uint32_t i = 0; i < manifest->object_count; i++)
+        myco_map_put(map, key_hash(manifest->objects[i].key), &manifest->objects[i]);
 }
 
-int myco__chain_drops_carry(
-    const struct myco_chain *chain, struct myco_manifest *manifest, struct myco_err *err)
+static const struct myco_manifest_object *find_object(const struct myco_map *map, const char *key)
 {
-    struct myco_map gone = {0};
-    const char *named = NULL;
-    if (chain->drop_count > 0) append_drops(chain, manifest);
-    for (uint32_t i = 0; i < manifest->dropped_count; i++) {
-        myco_map_put(&gone, key_hash(manifest->dropped[i]), manifest->dropped[i]);
-    }
-    for (uint32_t i = 0; i < manifest->object_count && named == NULL; i++) {
-        if (holds(&gone, manifest->objects[i].key)) named = manifest->objects[i].key;
-    }
-    myco_map_free(&gone);
-    if (named != NULL)
-        return myco_err(err, MYCO_EINVAL, "%.150s was dropped, and is named again", named);
-    if (manifest->dropped_count <= MYCO_CHAIN_DROPS_MAX) return 0;
-    return myco_err(err, MYCO_EFULL, "%u objects wait for their deletion", manifest->dropped_count);
+    const struct myco_manifest_object *object = myco_map_get(map, key_hash(key));
+    return object && strcmp(object->key, key) == 0 ? object : NULL;
 }
 
-/* ── Deleting ───────────────────────────────────────────────────────────────────────────────────
- * One after the other; what fails stays for the next time. task->at goes down through the drops. */
-
-static void collect_next(struct chain_task *task);
-
-static void finish(struct chain_task *task)
+static const char *named_again(
+    const struct myco_chain *chain, const struct myco_manifest *next, const struct myco_map *named)
 {
-    myco__chain_finish(task, 0, "", NULL);
+    for (uint32_t i = 0; i < next->object_count; i++)
+        if (myco_chain_dropped(chain, next->objects[i].key)) return next->objects[i].key;
+    for (uint32_t i = 0; i < next->dropped_count; i++)
+        if (find_object(named, next->dropped[i])) return next->dropped[i];
+    return NULL;
 }
 
-static void deleted(struct chain_task *task)
+/* Segments of streams are named by tables, so only their keys show which septum they belong to. */
+static struct myco_origin origin_of(
+    const struct myco_chain *chain, const struct myco_map *committed, const char *key)
 {
-    struct myco_chain *chain = task->chain;
-    if (task->status == 0) {
-        myco_free(chain->drops[task->at].key);
-        chain->drops[task->at] = chain->drops[--chain->drop_count];
+    const struct myco_manifest_object *object = find_object(committed, key);
+    if (object) return chain->catalog.origins[object - chain->catalog.manifest.objects];
+    bool is_segment = strncmp(key, "t/", 2) == 0;
+    return (struct myco_origin){
+        .septa = is_segment ? septum_bit(strtoull(key + 2, NULL, 16)) : UINT64_MAX};
+}
+
+static void stage_drop(struct myco_chain *chain, const struct myco_map *committed, const char *key)
+{
+    uint64_t epoch, sequence;
+    if (myco_chain_dropped(chain, key) || myco_manifest_key_parse(key, &epoch, &sequence)) return;
+    struct myco_drop drop = {
+        .key = myco_strdup(key), .origin = origin_of(chain, committed, key), .pending = true};
+    myco_catalog_add_drop(&chain->catalog, drop);
+    myco_map_put(&chain->dropped, key_hash(key), drop.key);
+}
+
+/* An object of the last manifest that the next one does not name is dropped, listed or not. */
+static void stage_drops(struct myco_chain *chain, const struct myco_map *committed,
+    struct myco_manifest *next, const struct myco_map *named)
+{
+    const struct myco_manifest *last = &chain->catalog.manifest;
+    for (uint32_t i = 0; i < next->dropped_count; i++) {
+        stage_drop(chain, committed, next->dropped[i]);
+        myco_free(next->dropped[i]);
     }
-    collect_next(task);
+    next->dropped_count = 0;
+    for (uint32_t i = 0; i < last->object_count; i++)
+        if (!find_object(named, last->objects[i].key))
+            stage_drop(chain, committed, last->objects[i].key);
 }
 
-/* A manifest goes only if it is one: a seal keeps an old writer out for ever. What can't be read
- * stays. */
-static void manifest_read(struct chain_task *task)
-{
-    bool ordinary = task->status == 0 && !task->found.seal;
-    if (ordinary)
-        myco__chain_del(task, task->chain->drops[task->at].key, deleted);
-    else
-        collect_next(task);
-}
-
-static bool is_due(const struct chain_task *task, const struct chain_drop *drop)
+static void stage_origins(struct chain_task *task, const struct myco_map *committed)
 {
     const struct myco_chain *chain = task->chain;
-    bool earlier = drop->sequence + 1 < chain->next_sequence;
-    return earlier && drop->since_ms <= task->now_ms &&
-           task->now_ms - drop->since_ms >= chain->grace_ms;
+    const struct myco_manifest *next = &task->own;
+    task->origins = myco_alloc((next->object_count + 1) * sizeof *task->origins);
+    for (uint32_t i = 0; i < next->object_count; i++) {
+        if (find_object(committed, next->objects[i].key))
+            task->origins[i] = origin_of(chain, committed, next->objects[i].key);
+        else
+            task->origins[i].added =
+                (struct myco_chain_position){chain->epoch, chain->first_attempt};
+    }
+    for (uint32_t h = 0; h < next->hypha_count; h++)
+        for (uint32_t s = 0; s < next->hyphae[h].section_count; s++)
+            task->origins[next->hyphae[h].sections[s].object].septa |=
+                septum_bit(next->hyphae[h].septum);
 }
 
-/* New drops are only ever added at the end, above task->at. */
-static void collect_next(struct chain_task *task)
+int myco__chain_stage(struct chain_task *task, struct myco_err *err)
 {
     struct myco_chain *chain = task->chain;
-    uint64_t epoch, sequence;
-    while (task->at > 0 && !is_due(task, &chain->drops[task->at - 1])) task->at--;
-    if (task->at == 0 || chain->fenced) {
-        finish(task);
-        return;
+    struct myco_map committed = {0}, named = {0};
+    index_objects(&chain->catalog.manifest, &committed);
+    index_objects(&task->own, &named);
+    const char *key = named_again(chain, &task->own, &named);
+    if (!key) {
+        stage_drops(chain, &committed, &task->own, &named);
+        stage_origins(task, &committed);
     }
-    const char *key = chain->drops[--task->at].key;
-    if (!myco_manifest_key_parse(key, &epoch, &sequence)) {
-        myco__chain_del(task, key, deleted);
-    } else if (strcmp(key, chain->last_key) == 0) {
-        collect_next(task);
-    } else {
-        myco__chain_read(task, key, manifest_read);
-    }
+    myco_map_free(&committed);
+    myco_map_free(&named);
+    return key ? myco_err(err, MYCO_EINVAL, "%.150s was dropped, and is named again", key) : 0;
 }
 
-/* The time of our newest manifest is the store's clock, as near as we can read it. */
-static void clock_read(struct chain_task *task)
+/* A delta can only replace the last sections of a hypha with sections in new objects. */
+static bool fits_delta(const struct chain_task *task, uint32_t index)
+{
+    const struct myco_manifest *last = &task->chain->catalog.manifest, *next = &task->own;
+    const struct myco_manifest_hypha none = {0}, *now = &next->hyphae[index];
+    const struct myco_manifest_hypha *was =
+        index < last->hypha_count ? &last->hyphae[index] : &none;
+    struct myco_chain_position committed = {last->epoch, last->sequence};
+    uint32_t kept = now->section_count;
+    if (was != &none && (was->septum != now->septum || was->hypha != now->hypha)) return false;
+    while (kept && myco_chain_position_before(
+                       committed, task->origins[now->sections[kept - 1].object].added))
+        kept--;
+    if (kept > was->section_count) return false;
+    if (kept == now->section_count && (was == &none || kept < was->section_count)) return false;
+    for (uint32_t i = 0; i < kept; i++) {
+        const struct myco_section *a = &was->sections[i], *b = &now->sections[i];
+        if (a->at != b->at || a->to != b->to || a->crc != b->crc ||
+            strcmp(last->objects[a->object].key, next->objects[b->object].key) != 0)
+            return false;
+    }
+    return true;
+}
+
+static bool needs_checkpoint(const struct chain_task *task)
+{
+    const struct myco_chain *chain = task->chain;
+    const struct myco_catalog *last = &chain->catalog;
+    if (chain->wants_checkpoint || !last->checkpoint || last->manifest.epoch != chain->epoch ||
+        last->manifest.sequence + 1 != task->own.sequence ||
+        task->own.sequence - last->checkpoint > MYCO_CATALOG_DELTAS_MAX ||
+        task->own.hypha_count < last->manifest.hypha_count)
+        return true;
+    for (uint32_t i = 0; i < task->own.hypha_count; i++)
+        if (!fits_delta(task, i)) return true;
+    return false;
+}
+
+static void encode_format_1(struct chain_task *task)
+{
+    const struct myco_catalog *catalog = &task->chain->catalog;
+    struct myco_manifest view = task->own;
+    view.dropped = myco_alloc((catalog->drop_count + 1) * sizeof *view.dropped);
+    for (size_t i = 0; i < catalog->drop_count; i++)
+        view.dropped[view.dropped_count++] = catalog->drops[i].key;
+    myco_manifest_encode(&view, &task->bytes);
+    myco_free(view.dropped);
+}
+
+static bool same_bytes(const struct myco_buf *a, const struct myco_buf *b)
+{
+    return a->size == b->size && (!a->size || memcmp(a->data, b->data, a->size) == 0);
+}
+
+void myco__chain_encode(struct chain_task *task)
 {
     struct myco_chain *chain = task->chain;
-    if (task->status != 0 || task->entry_count != 1) {
-        finish(task);
+    struct myco_catalog view = chain->catalog;
+    uint64_t sequence = task->own.sequence;
+    for (size_t i = view.drop_count; i-- > 0 && view.drops[i].pending;)
+        view.drops[i].dropped = (struct myco_chain_position){chain->epoch, sequence};
+    if (!chain->incremental) {
+        encode_format_1(task);
         return;
     }
-    task->now_ms = task->entries[0].modified_ms;
-    for (size_t i = 0; i < chain->drop_count; i++) {
-        if (chain->drops[i].since_ms == 0) chain->drops[i].since_ms = task->now_ms;
-    }
-    task->at = chain->drop_count;
-    collect_next(task);
+    if (!same_bytes(&view.manifest.definitions, &task->own.definitions))
+        chain->defined_sequence = sequence;
+    task->checkpoint = view.checkpoint = needs_checkpoint(task) ? sequence : view.checkpoint;
+    chain->wants_checkpoint = false;
+    view.manifest = task->own;
+    view.origins = task->origins;
+    myco_catalog_encode(&view, chain->defined_sequence, &task->bytes);
 }
 
-void myco__chain_collect(struct myco_chain *chain)
+void myco__chain_commit(struct chain_task *task)
 {
-    if (chain->collecting || chain->drop_count == 0) return;
-    struct chain_task *task = myco__chain_task(chain, NULL, NULL, NULL);
-    task->flag = &chain->collecting;
-    chain->collecting = true;
-    myco__chain_list(task, chain->last_key, clock_read);
+    struct myco_chain *chain = task->chain;
+    struct myco_catalog *catalog = &chain->catalog;
+    struct myco_chain_position position = {task->own.epoch, task->own.sequence};
+    for (size_t i = catalog->drop_count; i-- > 0 && catalog->drops[i].pending;)
+        catalog->drops[i].pending = false;
+    myco_manifest_free(&catalog->manifest);
+    myco_free(catalog->origins);
+    catalog->manifest = task->own;
+    catalog->origins = task->origins;
+    catalog->checkpoint = task->checkpoint;
+    task->own = (struct myco_manifest){0};
+    task->origins = NULL;
+    if (catalog->checkpoint == position.sequence) myco_catalog_add_checkpoint(catalog, position);
+    uint64_t distance = catalog->checkpoint ? position.sequence - catalog->checkpoint : 0;
+    chain->path_sizes[__builtin_popcountll(distance)] = task->bytes.size;
+    chain->first_attempt = position.sequence + 1;
+}
+
+/* ── What the newest manifest needs ── */
+
+const struct myco_manifest *myco_chain_committed(const struct myco_chain *chain)
+{
+    const struct myco_manifest *manifest = &chain->catalog.manifest;
+    return chain->epoch && manifest->epoch == chain->epoch ? manifest : NULL;
+}
+
+void myco_chain_each_needed(const struct myco_chain *chain,
+    void (*cb)(const char *key, uint64_t size, void *data), void *data)
+{
+    const struct myco_manifest *manifest = myco_chain_committed(chain);
+    uint64_t path[MYCO_CATALOG_DEPTH_MAX], checkpoint = chain->catalog.checkpoint;
+    char key[64];
+    if (!manifest) return;
+    unsigned count =
+        myco_catalog_path(checkpoint ? checkpoint : manifest->sequence, manifest->sequence, path);
+    for (unsigned i = 0; i < count; i++) {
+        myco_manifest_key(key, manifest->epoch, path[i]);
+        cb(key, chain->path_sizes[i], data);
+    }
+    for (uint32_t i = 0; i < manifest->object_count; i++)
+        cb(manifest->objects[i].key, manifest->objects[i].size, data);
+}
+
+void myco_chain_checkpoint(struct myco_chain *chain)
+{
+    chain->wants_checkpoint = true;
+}
+
+bool myco_chain_has_deltas(const struct myco_chain *chain)
+{
+    return chain->catalog.checkpoint &&
+           chain->catalog.checkpoint < chain->catalog.manifest.sequence;
 }

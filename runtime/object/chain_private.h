@@ -3,19 +3,13 @@
 #define MYCO_OBJECT_CHAIN_PRIVATE_H
 
 #include "base/list.h"
+#include "base/map.h"
 #include "object/chain.h"
 
 #define MYCO_CHAIN_GRACE_MS  (10 * 60 * 1000)
-#define MYCO_CHAIN_DROPS_MAX 65536
+#define MYCO_CHAIN_DROPS_MAX 262144 /* With more dropped objects, the history is thinned earlier. */
 #define MYCO_CHAIN_TRIES_MAX                                                                       \
     64 /* of numbers that others take before us; listings that change under us */
-
-/* An object that a committed manifest of ours (or the one we took over from) lists as dropped. */
-struct chain_drop {
-    char *key;
-    uint64_t sequence; /* of our manifest that dropped it; 0: dropped before we took over */
-    uint64_t since_ms; /* by the store's clock; 0: not known yet */
-};
 
 struct myco_chain {
     struct myco_object *store;
@@ -26,9 +20,17 @@ struct myco_chain {
     bool fenced;
     uint64_t next_sequence;
     char last_key[64]; /* of the newest committed manifest; "": none */
-    bool writing, taking_over, collecting, pruning;
-    struct chain_drop *drops;
-    size_t drop_count, drop_capacity;
+    bool writing, taking_over, pruning;
+    bool incremental, wants_checkpoint, salvages;
+    struct myco_catalog catalog; /* The newest committed manifest, and the current drops. */
+    struct myco_map dropped;     /* Hash of a key in catalog.drops → the key. */
+    size_t drops_max;
+    uint64_t first_attempt;    /* The first sequence at which an unconfirmed write may be stored. */
+    uint64_t defined_sequence; /* Where the definitions or retentions last changed. */
+    uint64_t path_sizes[MYCO_CATALOG_DEPTH_MAX]; /* Of the manifests that the newest one needs. */
+    struct myco_thinning *steps;
+    size_t step_count;
+    struct myco_history history;
 };
 
 /* What a listing says of one manifest. */
@@ -69,9 +71,13 @@ struct chain_task {
     /* of one kind of call each */
     uint64_t epoch, walk_epoch, seal_sequence; /* take-over */
     struct myco_manifest newest;
-    uint64_t newest_ms;
-    struct myco_manifest own; /* write: as it shall be; claim: cluster, incarnation */
-    uint64_t now_ms;          /* collect: the store's clock */
+    struct myco_catalog loaded;
+    struct myco_manifest own;    /* write: as it shall be; claim: cluster, incarnation */
+    struct myco_origin *origins; /* write: of the objects of `own` */
+    uint64_t checkpoint;         /* write: as in struct myco_catalog */
+    char **doomed;               /* sweep: the keys to delete, those already deleted first */
+    size_t doomed_count, deleted_count, batch;
+    bool one_by_one;
 };
 
 /* chain_task.c */
@@ -90,7 +96,10 @@ bool myco__chain_is_own(const struct myco_chain *chain, uint64_t nonce);
 void myco__chain_read(struct chain_task *task, const char *key, chain_step next); /* found */
 /* Entries, number_max. */
 void myco__chain_list(struct chain_task *task, const char *prefix, chain_step next);
-void myco__chain_del(struct chain_task *task, const char *key, chain_step next);
+void myco__chain_del(
+    struct chain_task *task, const char *const *keys, size_t count, chain_step next);
+/* `found` has only the header of a manifest in format 2. This reads all of it into `loaded`. */
+void myco__chain_load(struct chain_task *task, const char *key, chain_step next);
 /* 0: it is there, and it is ours. EEXISTS: something else is, in `found`. Else unknown. Sets
  * manifest->nonce. */
 void myco__chain_put(
@@ -103,12 +112,12 @@ void myco__chain_put_absent(
 void myco__chain_probe(struct chain_task *task, chain_step next);
 
 /* chain_gc.c */
-void myco__chain_drops_free(struct myco_chain *chain);
-void myco__chain_drops_add(struct myco_chain *chain, const struct myco_manifest *manifest,
-    uint64_t sequence, uint64_t since_ms);
-/* Adds to manifest->dropped what still waits. EINVAL: it names something that was dropped. */
-int myco__chain_drops_carry(
-    const struct myco_chain *chain, struct myco_manifest *manifest, struct myco_err *err);
-void myco__chain_collect(struct myco_chain *chain); /* after a commit: deletes what may go */
+/* Frees the key. Call myco__chain_drops_index() before the drops are used again. */
+void myco__chain_drop_forget(struct myco_drop *drop);
+void myco__chain_drops_index(struct myco_chain *chain);
+/* The steps of writing task->own. Staging fails with EINVAL if it names a dropped object. */
+int myco__chain_stage(struct chain_task *task, struct myco_err *err);
+void myco__chain_encode(struct chain_task *task);
+void myco__chain_commit(struct chain_task *task);
 
 #endif

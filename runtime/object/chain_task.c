@@ -31,6 +31,10 @@ static void free_task(struct chain_task *task)
     myco_manifest_free(&task->found);
     myco_manifest_free(&task->newest);
     myco_manifest_free(&task->own);
+    myco_catalog_free(&task->loaded);
+    for (size_t i = 0; i < task->doomed_count; i++) myco_free(task->doomed[i]);
+    myco_free(task->doomed);
+    myco_free(task->origins);
     myco_buf_free(&task->bytes);
     myco_free(task->entries);
     myco_free(task);
@@ -116,9 +120,10 @@ static void on_read(int status, const char *message, struct myco_buf *bytes, voi
 {
     struct chain_task *task = data;
     struct myco_err err = {0};
+    uint64_t checkpoint;
     if (!answered(task, status, message)) return;
     if (status == 0)
-        task->status = myco_manifest_decode(&task->found, myco_buf_as_slice(bytes), &err);
+        task->status = myco_catalog_peek(&task->found, &checkpoint, myco_buf_as_slice(bytes), &err);
     if (err.code != 0)
         snprintf(task->message, sizeof(task->message), "%s: %.150s", task->key, err.message);
     task->next(task);
@@ -134,18 +139,42 @@ void myco__chain_read(struct chain_task *task, const char *key, chain_step next)
     store->ops->get(store, task->key, 0, 0, on_read, task);
 }
 
+static void on_loaded(int status, const char *message, struct myco_catalog *catalog, void *data)
+{
+    struct chain_task *task = data;
+    if (!answered(task, status, message)) return;
+    if (catalog != NULL) {
+        task->loaded = *catalog;
+        memset(catalog, 0, sizeof *catalog);
+    }
+    task->next(task);
+}
+
+void myco__chain_load(struct chain_task *task, const char *key, chain_step next)
+{
+    myco_catalog_free(&task->loaded);
+    if (key != task->key) myco_text_copy(task->key, sizeof(task->key), key);
+    task->next = next;
+    task->in_store = true;
+    myco_catalog_load(task->chain->store, task->key, on_loaded, task);
+}
+
 static void on_done(int status, const char *message, void *data)
 {
     struct chain_task *task = data;
     if (answered(task, status, message)) task->next(task);
 }
 
-void myco__chain_del(struct chain_task *task, const char *key, chain_step next)
+void myco__chain_del(
+    struct chain_task *task, const char *const *keys, size_t count, chain_step next)
 {
     struct myco_object *store = task->chain->store;
     task->next = next;
     task->in_store = true;
-    store->ops->del(store, key, on_done, task);
+    if (count == 1)
+        store->ops->del(store, keys[0], on_done, task);
+    else
+        store->ops->del_many(store, keys, count, on_done, task);
 }
 
 static void take_entry(struct chain_task *task, const struct myco_object_info *info)
@@ -252,7 +281,10 @@ void myco__chain_put(
     manifest->nonce = task->nonce = myco__chain_nonce(task->chain);
     myco_text_copy(task->key, sizeof(task->key), key);
     myco_buf_clear(&task->bytes);
-    myco_manifest_encode(manifest, &task->bytes);
+    if (manifest->seal)
+        myco_manifest_encode(manifest, &task->bytes);
+    else
+        myco__chain_encode(task);
     task->after_put = next;
     if (task->bytes.failed) {
         task->status = MYCO_ENOMEM;

@@ -38,6 +38,9 @@ static bool says_its_key(const struct chain_task *task, uint64_t epoch, uint64_t
 static void latest_read(struct chain_task *task)
 {
     const struct chain_entry *entry = &task->entries[task->at];
+    myco_manifest_free(&task->found);
+    task->found = task->loaded.manifest;
+    task->loaded.manifest = (struct myco_manifest){0};
     if (task->status == MYCO_ENOTFOUND) {
         list_again(task);
     } else if (task->status != 0) {
@@ -61,7 +64,7 @@ static void latest_next(struct chain_task *task)
     }
     const struct chain_entry *entry = &task->entries[--task->at];
     myco_manifest_key(key, entry->epoch, entry->sequence);
-    myco__chain_read(task, key, latest_read);
+    myco__chain_load(task, key, latest_read);
 }
 
 static void latest_listed(struct chain_task *task)
@@ -88,27 +91,71 @@ static void fenced(struct chain_task *task, uint64_t by)
         task, MYCO_EFENCED, "epoch %" PRIu64 " is fenced by epoch %" PRIu64, task->epoch, by);
 }
 
-/* The newest manifest, if any, is in task->newest. */
-static void taken_over(struct chain_task *task)
+/* The header of the newest manifest, if any, is in task->newest. The catalog to continue from is in
+ * task->loaded. */
+static void adopt(struct chain_task *task)
 {
     struct myco_chain *chain = task->chain;
-    struct myco_manifest *newest = &task->newest;
-    bool own = newest->epoch == task->epoch;
+    const struct myco_manifest *newest = &task->newest;
     chain->epoch = task->epoch;
-    chain->next_sequence = own ? newest->sequence + 1 : 1;
+    chain->first_attempt = chain->next_sequence =
+        newest->epoch == task->epoch ? newest->sequence + 1 : 1;
     chain->last_key[0] = '\0';
     if (newest->epoch > 0) myco_manifest_key(chain->last_key, newest->epoch, newest->sequence);
-    myco__chain_drops_add(chain, newest, own ? newest->sequence : 0, task->newest_ms);
-    myco__chain_finish(task, 0, "", newest->epoch > 0 ? newest : NULL);
+    myco_catalog_free(&chain->catalog);
+    chain->catalog = task->loaded;
+    task->loaded = (struct myco_catalog){0};
+    myco__chain_drops_index(chain);
+    chain->incremental |= chain->catalog.checkpoint > 0;
+    chain->wants_checkpoint = true;
+    myco_manifest_copy(&task->own, &chain->catalog.manifest);
+    myco__chain_finish(task, 0, "", task->own.epoch > 0 ? &task->own : NULL);
 }
 
-static uint64_t listed_ms(const struct chain_task *task, uint64_t epoch, uint64_t sequence)
+static bool can_skip(const struct chain_task *task)
 {
-    for (size_t i = 0; i < task->entry_count; i++) {
-        const struct chain_entry *entry = &task->entries[i];
-        if (entry->epoch == epoch && entry->sequence == sequence) return entry->modified_ms;
+    int status = task->status;
+    return task->chain->salvages &&
+           (status == MYCO_ECORRUPT || status == MYCO_ENOTFOUND || status == MYCO_EDENIED);
+}
+
+static void newest_loaded(struct chain_task *task);
+
+/* Tries the listed manifest before the one that could not be used. */
+static void load_older(struct chain_task *task)
+{
+    struct myco_chain_position failed;
+    myco_catalog_free(&task->loaded);
+    myco_manifest_key_parse(task->key, &failed.epoch, &failed.sequence);
+    for (size_t i = task->entry_count; i-- > 0;) {
+        struct myco_chain_position listed = {task->entries[i].epoch, task->entries[i].sequence};
+        if (listed.sequence == 0 || !myco_chain_position_before(listed, failed)) continue;
+        myco_manifest_key(task->key, listed.epoch, listed.sequence);
+        myco__chain_load(task, task->key, newest_loaded);
+        return;
     }
-    return 0;
+    adopt(task);
+}
+
+static void newest_loaded(struct chain_task *task)
+{
+    if (task->status == 0 && !task->loaded.manifest.seal) {
+        adopt(task);
+    } else if (task->status == 0 || can_skip(task)) {
+        task->chain->history.lost += task->status != 0;
+        load_older(task);
+    } else {
+        myco__chain_finish(task, task->status, task->message, NULL);
+    }
+}
+
+static void taken_over(struct chain_task *task)
+{
+    myco_manifest_key(task->key, task->newest.epoch, task->newest.sequence);
+    if (task->newest.epoch > 0)
+        myco__chain_load(task, task->key, newest_loaded);
+    else
+        adopt(task);
 }
 
 static void keep_newest(struct chain_task *task)
@@ -116,7 +163,6 @@ static void keep_newest(struct chain_task *task)
     myco_manifest_free(&task->newest);
     task->newest = task->found;
     memset(&task->found, 0, sizeof(task->found));
-    task->newest_ms = listed_ms(task, task->newest.epoch, task->newest.sequence);
 }
 
 static void take_over_listed(struct chain_task *task);
@@ -136,6 +182,10 @@ static void look_again(struct chain_task *task)
  * again. */
 static bool readable(struct chain_task *task, uint64_t sequence)
 {
+    if (can_skip(task)) { /* It counts as a manifest, so that the seal follows it. */
+        task->found = (struct myco_manifest){.epoch = task->walk_epoch, .sequence = sequence};
+        return true;
+    }
     if (task->status == MYCO_ENOTFOUND) {
         look_again(task);
     } else if (task->status != 0) {

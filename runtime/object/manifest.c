@@ -20,7 +20,6 @@
 #include "object/sealed.h"
 
 #define MAGIC        0x4d43594d /* "MYCM", little-endian */
-#define VERSION      1
 #define KEY_SIZE_MAX 1024
 
 /* The least that one of each takes, so that a count can't ask for more memory than the bytes
@@ -43,6 +42,52 @@ void myco_manifest_free(struct myco_manifest *manifest)
     myco_free(manifest->previous);
     myco_buf_free(&manifest->definitions);
     memset(manifest, 0, sizeof(*manifest));
+}
+
+static void *copy_items(const void *items, size_t count, size_t size)
+{
+    return count ? myco_memdup(items, count * size) : NULL;
+}
+
+void myco_manifest_copy(struct myco_manifest *to, const struct myco_manifest *from)
+{
+    *to = *from;
+    to->previous = myco_strdup(from->previous ? from->previous : "");
+    to->definitions = (struct myco_buf){0};
+    myco_buf_bytes(&to->definitions, from->definitions.data, from->definitions.size);
+    to->objects = copy_items(from->objects, from->object_count, sizeof *to->objects);
+    for (uint32_t i = 0; i < to->object_count; i++)
+        to->objects[i].key = myco_strdup(from->objects[i].key);
+    to->hyphae = copy_items(from->hyphae, from->hypha_count, sizeof *to->hyphae);
+    for (uint32_t i = 0; i < to->hypha_count; i++)
+        to->hyphae[i].sections = copy_items(
+            from->hyphae[i].sections, from->hyphae[i].section_count, sizeof(struct myco_section));
+    to->dropped = copy_items(from->dropped, from->dropped_count, sizeof *to->dropped);
+    for (uint32_t i = 0; i < to->dropped_count; i++) to->dropped[i] = myco_strdup(from->dropped[i]);
+}
+
+void myco_manifest_drop_unused(struct myco_manifest *manifest)
+{
+    uint32_t *renumbered = myco_alloc((manifest->object_count + 1) * sizeof *renumbered), kept = 0;
+    for (uint32_t h = 0; h < manifest->hypha_count; h++)
+        for (uint32_t s = 0; s < manifest->hyphae[h].section_count; s++)
+            renumbered[manifest->hyphae[h].sections[s].object] = 1;
+    for (uint32_t i = 0; i < manifest->object_count; i++) {
+        if (renumbered[i]) {
+            renumbered[i] = kept;
+            manifest->objects[kept++] = manifest->objects[i];
+            continue;
+        }
+        manifest->dropped = myco_realloc(
+            manifest->dropped, (manifest->dropped_count + 1) * sizeof *manifest->dropped);
+        manifest->dropped[manifest->dropped_count++] = manifest->objects[i].key;
+    }
+    manifest->object_count = kept;
+    for (uint32_t h = 0; h < manifest->hypha_count; h++)
+        for (uint32_t s = 0; s < manifest->hyphae[h].section_count; s++)
+            manifest->hyphae[h].sections[s].object =
+                renumbered[manifest->hyphae[h].sections[s].object];
+    myco_free(renumbered);
 }
 
 /* ── Keys ───────────────────────────────────────────────────────────────────────────────────── */
@@ -92,10 +137,11 @@ static void put_hypha(struct myco_buf *out, const struct myco_manifest_hypha *hy
     for (uint32_t i = 0; i < hypha->section_count; i++) put_section(out, &hypha->sections[i]);
 }
 
-static void put_head(struct myco_buf *out, const struct myco_manifest *manifest)
+void myco__manifest_put_head(
+    struct myco_buf *out, const struct myco_manifest *manifest, unsigned version)
 {
     myco_buf_u32(out, MAGIC);
-    myco_buf_u16(out, VERSION);
+    myco_buf_u16(out, (uint16_t)version);
     myco_buf_u8(out, manifest->seal);
     myco_buf_u8(out, 0);
     myco_buf_u64(out, manifest->cluster);
@@ -125,7 +171,7 @@ static void put_body(struct myco_buf *out, const struct myco_manifest *manifest)
 void myco_manifest_encode(const struct myco_manifest *manifest, struct myco_buf *out)
 {
     size_t start = out->size;
-    put_head(out, manifest);
+    myco__manifest_put_head(out, manifest, MYCO_MANIFEST_WHOLE);
     if (!manifest->seal) put_body(out, manifest);
     if (out->failed) return;
     myco_buf_u32(out, myco_crc32c(0, out->data + start, out->size - start));
@@ -219,7 +265,7 @@ static const char *section_fault(const struct myco_manifest *manifest,
     return !section->snapshot && section->from == before->to ? NULL : "a gap between two sections";
 }
 
-static const char *find_fault(const struct myco_manifest *manifest)
+const char *myco__manifest_fault(const struct myco_manifest *manifest)
 {
     for (uint32_t i = 0; i < manifest->hypha_count; i++) {
         const struct myco_manifest_hypha *hypha = &manifest->hyphae[i];
@@ -234,7 +280,7 @@ static const char *find_fault(const struct myco_manifest *manifest)
 
 /* The checksum first: behind it nothing but a version that we do not know, or a bug, can
  * surprise. */
-static int check_frame(struct myco_slice bytes, struct myco_err *err)
+static int check_frame(struct myco_slice bytes, unsigned expected, struct myco_err *err)
 {
     struct myco_reader head = myco_reader(bytes.data, bytes.size);
     uint32_t magic = myco_read_u32(&head), version = myco_read_u16(&head);
@@ -249,19 +295,34 @@ static int check_frame(struct myco_slice bytes, struct myco_err *err)
     if (myco_read_u32(&tail) != myco_crc32c(0, bytes.data, bytes.size - 4)) {
         return myco_err(err, MYCO_ECORRUPT, "the checksum of the manifest does not match");
     }
-    if (version == VERSION) return 0;
+    if (version == expected) return 0;
     return myco_err(
-        err, MYCO_EVERSION, "manifest of version %u, we know %u", (unsigned)version, VERSION);
+        err, MYCO_EVERSION, "manifest of version %u, we know %u", (unsigned)version, expected);
+}
+
+unsigned myco__manifest_version(struct myco_slice bytes)
+{
+    struct myco_reader head = myco_reader(bytes.data, bytes.size);
+    return myco_read_u32(&head) == MAGIC ? myco_read_u16(&head) : 0;
+}
+
+int myco__manifest_read_head(struct myco_manifest *manifest, struct myco_slice bytes,
+    unsigned version, struct myco_reader *body, struct myco_err *err)
+{
+    memset(manifest, 0, sizeof(*manifest));
+    int status = check_frame(bytes, version, err);
+    if (status != 0) return status;
+    *body = myco_reader((const uint8_t *)bytes.data + 6, bytes.size - 10);
+    read_head(body, manifest);
+    return 0;
 }
 
 int myco_manifest_decode(
     struct myco_manifest *manifest, struct myco_slice bytes, struct myco_err *err)
 {
-    memset(manifest, 0, sizeof(*manifest));
-    int status = check_frame(bytes, err);
+    struct myco_reader reader;
+    int status = myco__manifest_read_head(manifest, bytes, MYCO_MANIFEST_WHOLE, &reader, err);
     if (status != 0) return status;
-    struct myco_reader reader = myco_reader((const uint8_t *)bytes.data + 6, bytes.size - 10);
-    read_head(&reader, manifest);
     if (!manifest->seal) read_body(&reader, manifest);
     const char *fault = NULL;
     if (manifest->definitions.failed)
@@ -269,7 +330,7 @@ int myco_manifest_decode(
     else if (!myco_read_done(&reader))
         fault = "its fields do not fill it";
     else
-        fault = find_fault(manifest);
+        fault = myco__manifest_fault(manifest);
     if (fault != NULL) status = myco_err(err, MYCO_ECORRUPT, "manifest: %s", fault);
     if (status != 0) myco_manifest_free(manifest);
     return status;

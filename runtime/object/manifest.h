@@ -42,12 +42,37 @@ struct myco_manifest {
     uint32_t dropped_count;
 };
 
+#define MYCO_MANIFEST_EACH_SECTION(section, manifest)                                              \
+    for (uint32_t section##_hypha = 0; section##_hypha < (manifest)->hypha_count;                  \
+         section##_hypha++)                                                                        \
+        for (struct myco_section *section = (manifest)->hyphae[section##_hypha].sections,          \
+                                 *section##_end =                                                  \
+                                     section                                                       \
+                                         ? section +                                               \
+                                               (manifest)->hyphae[section##_hypha].section_count   \
+                                         : NULL;                                                   \
+             section != section##_end; section++)
+
+enum { MYCO_MANIFEST_WHOLE = 1, MYCO_MANIFEST_INCREMENTAL = 2 }; /* Format versions. */
+
+void myco_manifest_copy(struct myco_manifest *to, const struct myco_manifest *from);
+/* Moves the objects that no section names to `dropped`. */
+void myco_manifest_drop_unused(struct myco_manifest *manifest);
 void myco_manifest_free(struct myco_manifest *manifest); /* what it points to; zeroes it */
-/* Magic, version, …, CRC32C. */
+/* Format 1 only. To read a manifest of any format from a store, see object/catalog.h. */
 void myco_manifest_encode(const struct myco_manifest *manifest, struct myco_buf *out);
 int myco_manifest_decode(struct myco_manifest *manifest, struct myco_slice bytes,
     struct myco_err *err); /* ECORRUPT, EVERSION */
 void myco_manifest_key(char key[64], uint64_t epoch, uint64_t sequence);
 bool myco_manifest_key_parse(const char *key, uint64_t *epoch, uint64_t *sequence);
+
+/* Shared with catalog.c. */
+unsigned myco__manifest_version(struct myco_slice bytes);
+void myco__manifest_put_head(
+    struct myco_buf *out, const struct myco_manifest *manifest, unsigned version);
+/* Checks the frame, and leaves `body` between the header and the checksum. */
+int myco__manifest_read_head(struct myco_manifest *manifest, struct myco_slice bytes,
+    unsigned version, struct myco_reader *body, struct myco_err *err);
+const char *myco__manifest_fault(const struct myco_manifest *manifest); /* NULL if it is valid. */
 
 #endif

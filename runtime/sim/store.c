@@ -21,9 +21,11 @@ struct walk {
     struct myco_disk *disk;
     char **keys;
     size_t count;
-    struct myco_map followed; /* hash of a manifest's key → it has a successor */
-    bool begun;               /* an older manifest is kept */
-    struct myco_map sound;    /* hash of (object, section) → its checksum was right */
+    struct myco_map followed;   /* hash of a manifest's key → it has a successor */
+    bool begun;                 /* an older manifest is kept */
+    bool is_checkpoint;         /* The manifest that was read last. */
+    bool tolerates, is_damaged; /* Damage is noted, and is not a violation. */
+    struct myco_map sound;      /* hash of (object, section) → its checksum was right */
 };
 
 static void keep(int status, const struct myco_disk_entry *entries, size_t count, void *data)
@@ -88,7 +90,8 @@ static void check_section(struct walk *walk, const struct myco_manifest *manifes
     struct myco_buf bytes = {0};
     if (myco_map_get(&walk->sound, hash)) return;
     int rc = read_object(walk, object, section->at, section->size, &bytes);
-    if (rc || myco_crc32c(0, bytes.data, bytes.size) != section->crc)
+    if (rc || myco_crc32c(0, bytes.data, bytes.size) != section->crc) walk->is_damaged = true;
+    if (walk->is_damaged && !walk->tolerates)
         sim_violated(walk->world, "%s names %s, which is %s", key, object,
             rc == MYCO_ENOTFOUND ? "not there" : "damaged");
     myco_map_put(&walk->sound, hash, walk);
@@ -133,7 +136,7 @@ static void check_place(struct walk *walk, const struct myco_manifest *manifest,
         sim_violated(walk->world, "%s is sealed by an older epoch", key);
     if (manifest->seal || !manifest->previous || !*manifest->previous) return;
     uint64_t previous = myco_hash(manifest->previous, strlen(manifest->previous));
-    bool first = !walk->begun; /* those before it may have been pruned */
+    bool first = !walk->begun || walk->is_checkpoint; /* those before it may have been pruned */
     walk->begun = true;
     if (!first && !has_key(walk, manifest->previous))
         sim_violated(walk->world, "%s follows %s, which is not there", key, manifest->previous);
@@ -143,14 +146,43 @@ static void check_place(struct walk *walk, const struct myco_manifest *manifest,
         sim_violated(walk->world, "two manifests follow %s", manifest->previous);
 }
 
-static bool read_manifest(struct walk *walk, size_t at, struct myco_manifest *manifest)
+static int read_catalog(
+    struct walk *walk, const char *key, struct myco_catalog *catalog, struct myco_err *err)
 {
     struct myco_buf bytes = {0};
-    struct myco_err err = {0};
-    int rc = read_object(walk, walk->keys[at], 0, 0, &bytes);
-    if (rc == 0) rc = myco_manifest_decode(manifest, myco_buf_as_slice(&bytes), &err);
+    struct myco_manifest head = {0};
+    uint64_t checkpoint = 0, path[MYCO_CATALOG_DEPTH_MAX];
+    int rc = read_object(walk, key, 0, 0, &bytes);
+    if (rc == 0) rc = myco_catalog_peek(&head, &checkpoint, myco_buf_as_slice(&bytes), err);
+    unsigned count = rc == 0 && checkpoint ? myco_catalog_path(checkpoint, head.sequence, path) : 1;
+    for (unsigned i = 0; rc == 0 && i < count; i++) {
+        char base[64];
+        if (i + 1 < count) myco_manifest_key(base, head.epoch, path[i]);
+        rc = read_object(walk, i + 1 < count ? base : key, 0, 0, &bytes);
+        if (rc == 0) rc = myco_catalog_apply(catalog, myco_buf_as_slice(&bytes), err);
+    }
+    myco_manifest_free(&head);
     myco_buf_free(&bytes);
-    if (rc) sim_violated(walk->world, "%s can't be read: %s", walk->keys[at], err.message);
+    return rc;
+}
+
+/* Its `dropped` has all objects that wait for their deletion, in either format. */
+static bool read_manifest(struct walk *walk, size_t at, struct myco_manifest *manifest)
+{
+    struct myco_catalog catalog = {0};
+    struct myco_err err = {0};
+    int rc = read_catalog(walk, walk->keys[at], &catalog, &err);
+    if (rc && !walk->tolerates)
+        sim_violated(walk->world, "%s can't be read: %s", walk->keys[at],
+            err.code ? err.message : myco_strerror(rc));
+    walk->is_checkpoint = catalog.checkpoint && catalog.checkpoint == catalog.manifest.sequence;
+    if (rc == 0) {
+        myco_manifest_copy(manifest, &catalog.manifest);
+        manifest->dropped = myco_alloc((catalog.drop_count + 1) * sizeof *manifest->dropped);
+        for (size_t i = 0; i < catalog.drop_count; i++)
+            manifest->dropped[manifest->dropped_count++] = myco_strdup(catalog.drops[i].key);
+    }
+    myco_catalog_free(&catalog);
     return rc == 0;
 }
 
@@ -160,6 +192,7 @@ void sim_store_check(struct sim_world *world)
     open_walk(&walk, world);
     for (size_t i = 0; i < walk.count && !world->violation[0]; i++) {
         struct myco_manifest manifest = {0};
+        if (strcmp(walk.keys[i], world->intact_from) < 0) continue;
         if (!read_manifest(&walk, i, &manifest)) break;
         check_place(&walk, &manifest, i);
         for (uint32_t h = 0; h < manifest.hypha_count; h++)
@@ -204,6 +237,26 @@ static bool holds_all(const struct sim_world *world, const struct myco_manifest 
         }
     }
     return true;
+}
+
+/* ── after objects vanished ── */
+
+/* From the newest manifest on, which is then the oldest one that must be intact. */
+bool sim_store_repaired(struct sim_world *world)
+{
+    struct walk walk;
+    struct myco_manifest manifest = {0};
+    if (myco_sim_events(world->sim) % 1024) return false;
+    open_walk(&walk, world);
+    walk.tolerates = true;
+    bool repaired = newest(&walk, &manifest) && holds_all(world, &manifest);
+    for (uint32_t h = 0; repaired && h < manifest.hypha_count; h++)
+        check_hypha(&walk, &manifest, &manifest.hyphae[h], "the newest manifest");
+    repaired &= !walk.is_damaged;
+    if (repaired) myco_manifest_key(world->intact_from, manifest.epoch, manifest.sequence);
+    myco_manifest_free(&manifest);
+    close_walk(&walk);
+    return repaired;
 }
 
 /* ── does anything lie around? ── */

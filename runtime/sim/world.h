@@ -29,6 +29,7 @@
  *   restarts.c   journals that are truncated, deleted or rolled back while nodes restart
  *   store.c      the manifests, and what a restore must bring back
  *   stores.c     nodes with another store, stray clusters, and losses that the store covers
+ *   vanish.c     objects that vanish from the store, and must be uploaded again
  *   failover.c   how long a dead leader or primary is missed
  *   scale/       what many nodes cost while they idle, and how they come back all at once */
 #ifndef MYCO_SIM_WORLD_H
@@ -117,9 +118,10 @@ struct sim_world {
     uint64_t reborn_after; /* the incarnation that was lost: what comes is higher */
     unsigned starved;      /* which host, while `starving` */
     bool starving;
-    bool closing;        /* what happens now is no violation */
-    bool wiping;         /* all nodes are down at once, and lose their disks */
-    char violation[512]; /* "" as long as all is well */
+    bool closing;         /* what happens now is no violation */
+    bool wiping;          /* all nodes are down at once, and lose their disks */
+    char intact_from[64]; /* Manifests with lower keys were damaged on purpose: vanish.c */
+    char violation[512];  /* "" as long as all is well */
 };
 
 /* Who uses the cluster, or does something to it: each file fills its row of the table in actors.c.
@@ -332,10 +334,14 @@ void sim_upgrade_check(struct sim_world *world);
 void sim_starved_start(struct sim_world *world);
 void sim_starved_stop(struct sim_world *world);
 
+/* vanish.c */
+void sim_vanish(struct sim_world *world);
+
 /* store.c */
 void sim_store_check(struct sim_world *world); /* every manifest that is kept, and what it names */
 bool sim_store_complete(struct sim_world *world);  /* all that is committed is in the newest one */
 size_t sim_store_orphans(struct sim_world *world); /* what no manifest names is gone, in time */
+bool sim_store_repaired(struct sim_world *world);  /* the newest one is complete and intact */
 void sim_store_restore(struct sim_world *world);   /* all nodes lose everything, and come back */
 
 #endif

@@ -76,6 +76,7 @@
     X(TYPES, 25, 1, "types", "hashes, lists, sets and sorted sets as values")                      \
     X(COMPARE_REPLICAS, 39, 1, "compare_replicas", "replicas are compared after a restart")        \
     X(LARGE_WRITES, 37, 1, "large_writes", "writes of several records; edits of strings; copies")  \
+    X(BACKUP_HISTORY, 44, 1, "backup_history", "incremental manifests and backups on demand")      \
     X(POLICY_IF, 56, 1, "policy_if", "policies that are only put in the place of one that was seen")
 
 enum myco_feature {

@@ -55,6 +55,8 @@ describe("every call", function()
   local function nothing() end
   -- Each call with the options it is given, and one that decides what it does, misspelt.
   local CALLS <const> = {
+    ["Mycel.backup_check"] = { function(o) node.mycel:backup_check(o) end, "everythin" },
+    ["Mycel.backup_now"] = { function(o) node.mycel:backup_now(o) end, "ful" },
     ["Mycel.accept_loss"] = { function(o) o.septum, o.look = "calls", true node.mycel:accept_loss(o) end, "hyphe" },
     ["Mycel.delete_septum"] = { function(o) node.mycel:delete_septum("none", o) end },
     ["Cytoplasm.delete_stream"] = { function(o) node.cytoplasm:delete_stream("none", o) end },

@@ -103,6 +103,31 @@ describe("persistence to S3", function()
     survives("v2", function() end, nil, "&signature=v2&single_writer=yes")
   end)
 
+  s3_it("deletes expired objects in batches", function()
+    local batches, single = 0, 0
+    s3.fault = function(head)
+      if head:match("^POST [^ ]*%?delete") then batches = batches + 1 end
+      if head:match("^DELETE /spec/batches/[dm]/") then single = single + 1 end
+    end
+    local node = start("batches")
+    local function pulse(...)
+      local ran = helper.pulse(node, { ... })
+      assert.equal(0, ran.status, ran.err)
+      return ran.out
+    end
+    pulse("septum", "create", "things", "--level", "object", "--replicas", "0", "--hyphae", "1")
+    for i = 1, 20 do pulse("put", "things", "k", i) end
+    local time = json.decode(pulse("backup", "verify", "--json")).time
+    pulse("policy", "apply", helper.write(folder .. "/none.lua", [[return { kind = "persistence", doc = "No history.",
+      plan = function() return { every_ms = 5000, snapshot_segments = 16, retain_ms = 0 } end,
+      examples = { { given = { septum = "s" }, expect = function(plan) return plan.retain_ms == 0 end } } }]]))
+    pulse("backup", "now", "--full")
+    assert.matches("nothing is kept of that time", helper.pulse(node, { "backup", "verify", "--at", time }).err)
+    assert.is_true(batches > 0 and single < 5, ("%d batches and %d single deletes"):format(batches, single))
+    assert.matches(" 0 damaged", pulse("backup", "verify"))
+    assert.equal(0, helper.stop_node(node))
+  end)
+
   for name, fault in pairs { busy = "busy", ["lost after the request was carried out"] = "lost",
     slow = "slow", damaged = "damaged" } do
     s3_it("goes on while answers are " .. name, function()

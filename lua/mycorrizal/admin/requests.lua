@@ -75,9 +75,13 @@ end
 
 --- What a doctor asks of a node and its machine.
 function M.checkup(context)
+  -- A check that is slow or fails shows in the document "backup"; a node without a store has nothing to check.
+  context.node.mycel:backup_check { timeout = "1500ms" }
+  local backup = context.node:inspect("backup")
   local reply, message, code = M.vitals(context)
   if not reply then return nil, message, code end
   reply.time_ms = loop.wall_ms()
+  reply.backup = backup
   reply.disk_free, reply.disk_total = files.space(context.node.data)
   reply.files_open, reply.files_max = files.open_files()
   reply.comparison = context.node:inspect("comparison")

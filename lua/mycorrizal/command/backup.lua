@@ -97,6 +97,12 @@ local function look(word)
     if not status then return nil, out, complaints end
     if status ~= 0 and (word == "list" or out == "") then return nil, table.concat(complaints, "\n"), "EIO" end
     for _, complaint in ipairs(complaints) do context.emit({ note = complaint }) end
+    if status ~= 0 and store.own then
+      local checked, why, failure = context.node.mycel:backup_check { everything = true, timeout = "1s" }
+      context.emit({ note = (checked or failure == "ETIMEDOUT")
+        and "the cluster checks its newest backup now and uploads again what it still has: see pulse doctor"
+        or "the repair could not be started: " .. why })
+    end
     local result = show(context, out, flags)
     result.status = status ~= 0 and DAMAGED or nil
     return result
@@ -150,9 +156,10 @@ local function restore(context, _, flags)
   local safe, why, busy = is_safe(context, store, flags)
   if not safe then return nil, why, busy end
   local status, out, complaints = run_beside(
-    command_line({ "restore" }, store, flags, { "at", "to", "to-key", "to-plain", "force" }))
+    command_line({ "restore" }, store, flags, { "at", "to", "to-key", "to-plain", "skip-missing", "force" }))
   if not status then return nil, out, complaints end
   if status ~= 0 then return nil, table.concat(complaints, "\n"), "EIO" end
+  for _, complaint in ipairs(complaints) do context.emit({ note = complaint }) end
   return { value = { restored = out:match("^restored the state of (%S+):") }, text = out }
 end
 
@@ -232,6 +239,7 @@ return {
       to = { "URL", "Copy the backup to this empty store. A cluster with any name can start from it." },
       ["to-key"] = { "FILE", "Keys that encrypt the copy. (default: the keys of the source)" },
       ["to-plain"] = { false, "Write the copy without encryption." },
+      ["skip-missing"] = { false, "Restore a septum empty if its objects have expired or are lost." },
       septum = { "NAME", "Restore only this septum, into the running cluster." },
       as = { "NAME", "With --septum: the name of the restored septum. (default: its own name)" },
       force = { false, "Fence a cluster that writes to the store. With --septum: replace the existing septum." },

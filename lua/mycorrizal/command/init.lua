@@ -80,6 +80,7 @@ local FILES <const> = { -- in the order in which they are explained
   "overview",
   "config",
   "backup",
+  "backup_now",
   "workflow",
   "position",
   "live",

@@ -364,6 +364,16 @@ static int nodosum_restore_septum(lua_State *L)
         call);
 }
 
+/* backup(node, flags, timeout_ms, callback): the report, or true after a check. */
+static int nodosum_backup(lua_State *L)
+{
+    struct myco *node = myco__check_node(L, 1);
+    unsigned flags = (unsigned)luaL_checkinteger(L, 2), timeout_ms = myco__optional_ms(L, 3);
+    struct myco__call *call = myco__call_new(L, 4);
+    myco_result_cb cb = flags <= MYCO_BACKUP_FULL ? on_report : on_done;
+    return myco__started(L, myco_backup_async(node, flags, timeout_ms, cb, call), call);
+}
+
 /* trace(node, septum or nil, key or subject, flags, timeout_ms, callback): the report. */
 static int nodosum_trace(lua_State *L)
 {
@@ -383,4 +393,5 @@ const luaL_Reg myco__bind_nodosum[] = {{"campaign", nodosum_campaign}, {"observe
     {"sync", nodosum_sync}, {"remove", nodosum_remove}, {"drain", nodosum_drain},
     {"accept_loss", nodosum_accept_loss}, {"store_claim", nodosum_store_claim},
     {"store_release", nodosum_store_release}, {"restore_septum", nodosum_restore_septum},
-    {"set_lease", nodosum_set_lease}, {"trace", nodosum_trace}, {NULL, NULL}};
+    {"set_lease", nodosum_set_lease}, {"backup", nodosum_backup}, {"trace", nodosum_trace},
+    {NULL, NULL}};

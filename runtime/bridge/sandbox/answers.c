@@ -175,6 +175,28 @@ static bool check_persistence_also(lua_State *L, int answer)
     return bytes || writes || cron;
 }
 
+#define THINNING_STEPS_MAX 8
+
+static void check_thinning(lua_State *L, int answer)
+{
+    lua_Integer after_ms = -1;
+    if (lua_getfield(L, answer, "thin") == LUA_TNIL) return;
+    size_t count = list_size(L, "thin");
+    if (count > THINNING_STEPS_MAX)
+        luaL_error(L, "thin has %d steps, more than %d", (int)count, THINNING_STEPS_MAX);
+    for (size_t i = 1; i <= count; i++) {
+        if (lua_geti(L, -1, (lua_Integer)i) != LUA_TTABLE)
+            luaL_error(L, "step %d of thin is not {after_ms, every_ms}", (int)i);
+        check_range(L, lua_gettop(L), "after_ms", 0, 3650 * DAY_MS);
+        check_range(L, lua_gettop(L), "every_ms", 1000, 3650 * DAY_MS);
+        lua_getfield(L, -1, "after_ms");
+        if (lua_tointeger(L, -1) <= after_ms)
+            luaL_error(L, "the steps of thin are not in ascending order of after_ms");
+        after_ms = lua_tointeger(L, -1);
+        lua_pop(L, 2);
+    }
+}
+
 static void check_persistence(lua_State *L, int world, int answer)
 {
     (void)world;
@@ -187,6 +209,7 @@ static void check_persistence(lua_State *L, int world, int answer)
     if (every) check_range(L, answer, "every_ms", 100, DAY_MS);
     check_range(L, answer, "snapshot_segments", 1, 1000000);
     check_range(L, answer, "retain_ms", 0, 3650 * DAY_MS);
+    check_thinning(L, answer);
 }
 
 /* The list `field` of the answer names a member by its number for each member; where it may, by 0

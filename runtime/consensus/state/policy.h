@@ -87,7 +87,8 @@ struct myco_policy_port {
  *                → {every_ms = 5000, snapshot_segments = 16, retain_ms = 600000}; also
  *                bytes, writes (so many new ones on a node: it uploads at once) and cron =
  *                "0 3 * * 1-5 Europe/Berlin" (base/cron.h). every_ms may be left out when
- *                another is there.
+ *                another is there. thin = {{after_ms, every_ms}, …} keeps one restore point
+ *                per every_ms among those older than after_ms.
  *   topics       {streams = {{name, subjects = "orders.> invoices.*"}, …}} → {streams = {{name =
  *                "orders", subjects = "orders.>", options = "ttl=7d replicas=2 hyphae=4 key=2"},
  *                …}}: what is kept where; options as for myco_stream(). Asked by the leader of

@@ -15,6 +15,7 @@
 #include "core/look/trace.h"
 #include "core/member/member.h"
 #include "core/member/nap.h"
+#include "core/persist/persist.h"
 #include "core/redis/redis.h"
 #include "core/serve/change.h"
 #include "core/serve/reads.h"
@@ -297,9 +298,22 @@ static void attempt(struct core_op *op)
 
 /* ── again, and too late ── */
 
+static bool waits_for_store(struct core_op *op)
+{
+    const struct myco_septum_record *septum = myco_state_septum(op->core->state, op->septum);
+    uint64_t allowance_ms = core_persist_allowance_ms(op->core);
+    if (!op->has_default_timeout || !op->deadline_ns || op->where == CORE_OP_WAITING || !septum ||
+        !septum->options.object || !core_op_writes(op) || allowance_ms <= op->extended_ms)
+        return false;
+    op->deadline_ns += (allowance_ms - op->extended_ms) * 1000000;
+    op->extended_ms = allowance_ms;
+    return true;
+}
+
 static void late(struct core_op *op)
 {
     char message[160];
+    if (waits_for_store(op)) return;
     if (op->is_busy && op->deadline_ns && op->where == CORE_OP_WAITING) {
         core_op_fail(op, MYCO_EBUSY, "the database is busy running a script or a long command");
         return;
@@ -432,6 +446,7 @@ struct core_op *core_op_new(struct myco_core *core, enum myco_request what, uint
     op->cb = cb;
     op->data = data;
     op->asker = data;
+    op->has_default_timeout = !timeout_ms;
     op->deadline_ns = myco_now_ns(core->env) +
                       (uint64_t)(timeout_ms ? timeout_ms : core->options.timeout_ms) * 1000000;
     myco_list_append(&core->ask->waiting, &op->link);

@@ -23,6 +23,7 @@ struct asked {
 struct many {
     struct myco_core *core;
     uint64_t septum, deadline_ns;
+    bool has_default_timeout;
     struct myco_fence fence; /* name owned */
     myco_results_cb cb;
     void *data;
@@ -115,6 +116,7 @@ static void send_part(struct many *many, struct part *part, const struct myco_ch
 {
     struct core_op *op = core_op_new(many->core, MYCO_REQUEST_MANY, many->septum, 0, on_part, part);
     op->deadline_ns = many->deadline_ns;
+    op->has_default_timeout = many->has_default_timeout;
     op->hypha = hypha;
     op->asker = many->data;
     op->writes = writes;
@@ -182,6 +184,7 @@ void myco_core_many(struct myco_core *core, uint64_t septum, struct myco_slice b
     struct many *many = myco_alloc(sizeof *many + count * sizeof many->items[0]);
     many->core = core;
     many->septum = septum;
+    many->has_default_timeout = !timeout_ms;
     many->deadline_ns = myco_now_ns(core->env) +
                         (uint64_t)(timeout_ms ? timeout_ms : core->options.timeout_ms) * 1000000;
     if (fence) many->fence.epoch = fence->epoch;

@@ -31,6 +31,8 @@ struct core_op {
     void *data;
     const void *asker; /* what the user calls it by, see myco_core_cancel(); at first: data */
     bool cancelled;
+    bool has_default_timeout; /* At level=object it is extended when the store is slow. */
+    uint64_t extended_ms;
     bool was_busy, is_busy;   /* REDIS: some attempt, and the last one, met a long run */
     bool is_last_try;         /* REDIS: it fails if it meets the long run again */
     void (*lost)(void *data); /* whom it was sent to does not answer it: asked again; may be NULL */

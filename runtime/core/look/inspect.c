@@ -11,7 +11,7 @@
 #include "core/member/latency.h"
 #include "core/member/member.h"
 #include "core/member/nap.h"
-#include "core/persist/persist.h"
+#include "core/persist/upkeep.h"
 #include "core/serve/hot.h"
 #include "core/serve/pass.h"
 #include "core/serve/reads.h"
@@ -444,8 +444,8 @@ int myco_core_inspect(struct myco_core *core, const char *topic, struct myco_buf
         {"locks", inspect_locks}, {"topology", inspect_topology},
         {"discovery", core_pack_discovery}, {"subscriptions", inspect_subscriptions},
         {"hot", core_hot_pack}, {"access", core_access_pack}, {"septum_names", septum_names},
-        {"health", inspect_health}, {"store", core_store_pack}, {"comparison", core_compare_pack},
-        {"timing", core_timing_pack}};
+        {"health", inspect_health}, {"backup", core_persist_inspect}, {"store", core_store_pack},
+        {"comparison", core_compare_pack}, {"timing", core_timing_pack}};
     static const struct {
         const char *prefix;
         int (*pack)(struct myco_core *core, const char *name, msgpack_packer *pack);

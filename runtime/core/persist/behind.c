@@ -9,7 +9,7 @@
 #include "core/hypha/active.h"
 #include "core/look/chronicle.h"
 #include "core/look/look.h"
-#include "core/persist/persist.h"
+#include "core/persist/upkeep.h"
 
 #define MEASURE_MS 1000
 
@@ -63,6 +63,7 @@ bool core_persist_owes(struct myco_core *core)
 {
     const struct core_persist *persist = core->persist;
     if (!persist || !persist->store) return false;
+    if (persist->upkeep->request_count || persist->upkeep->job.stage) return true;
     if (persist->epoch && (persist->dirty || persist->writing || !persist->took_over)) return true;
     CORE_EACH_ACTIVE (copy, core) {
         const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
@@ -93,6 +94,7 @@ void persist_measure(struct core_persist *persist)
     }
     MYCO_METRIC_SET(core->env->metrics, STORE_BEHIND_BYTES, bytes);
     MYCO_METRIC_SET(core->env->metrics, STORE_BEHIND_MS, now + 1 - oldest);
+    persist_report_metrics(persist);
     bool away = persist->failing_since_ms && now - persist->failing_since_ms >= PERSIST_AWAY_MS;
     if (away && !persist->away_told) tell_away(persist, bytes);
 }

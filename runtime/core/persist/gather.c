@@ -4,11 +4,13 @@
 #include <string.h>
 
 #include "base/hash.h"
-#include "core/hypha/copies.h"
-#include "core/persist/persist.h"
+#include "core/hypha/active.h"
+#include "core/persist/upkeep.h"
 #include "env/turn.h"
 
 #define OBJECT_SIZE_MAX (8u * 1024 * 1024) /* a section that is larger stands alone */
+#define PATIENCE_MAX_MS 500
+#define RUN_SECTIONS    16 /* Consecutive small sections are merged from this many on. */
 #define SEGMENTS_FACTOR 16 /* at most so many times as many sections as the plan says */
 
 /* A whole table, when the sections are many and weigh as much: so what is written stays in
@@ -50,7 +52,16 @@ static void end_section(struct core_persist *persist, struct core_hypha *copy)
     section->size = gather->bytes.size - section->at;
     section->crc = myco_crc32c(
         section->crc, gather->bytes.data + gather->summed, gather->bytes.size - gather->summed);
-    known->appended = section->snapshot ? 0 : known->appended + section->size;
+    bool appends = !section->snapshot && section->from == known->to;
+    if (section->snapshot) known->appended = 0;
+    if (appends) known->appended += section->size;
+    if (appends && !known->run_sections) known->run_from = section->from, known->run_bytes = 0;
+    known->run_sections =
+        appends && section->size < PERSIST_SMALL_SIZE / 4 ? known->run_sections + 1 : 0;
+    known->run_bytes += section->size;
+    vouch->rewrites |= section->to == known->to;
+    if (!vouch->count || gather->patience_ms < vouch->patience_ms)
+        vouch->patience_ms = (uint16_t)gather->patience_ms;
     vouch->sections = myco_realloc(vouch->sections, (vouch->count + 1) * sizeof *vouch->sections);
     vouch->sections[vouch->count++] =
         (struct persist_section){.septum = copy->septum, .hypha = copy->index, .section = *section};
@@ -80,30 +91,63 @@ static void go_on(struct core_persist *persist, struct core_hypha *copy)
     gather->hypha++;
 }
 
-static void begin_section(struct core_persist *persist, struct core_hypha *copy, uint32_t segments)
+/* Returns false if the records are no longer in memory. */
+static bool add_records(struct core_persist *persist, struct core_hypha *copy, uint64_t from)
 {
     struct persist_gather *gather = &persist->gather;
-    const struct persist_uploaded *known = known_of(persist, copy, false);
-    uint64_t from = known ? known->to : 0, to = myco_hypha_committed(copy->hypha);
-    if (to <= from) return;
-    bool snapshot = wants_snapshot(copy, known, segments);
-    gather->summed = gather->bytes.size;
-    gather->section = (struct myco_section){.snapshot = snapshot,
-        .at = gather->bytes.size,
-        .epoch = myco_hypha_epoch(copy->hypha),
-        .from = snapshot ? 0 : from,
-        .to = to};
-    int rc = snapshot ? MYCO_ENOTFOUND
-                      : myco_hypha_export(copy->hypha, from, false, &gather->bytes, &to);
-    if (rc && rc != MYCO_ENOTFOUND) return;
+    gather->section.from = from;
+    int rc = myco_hypha_export(copy->hypha, from, false, &gather->bytes, &gather->section.to);
+    if (rc) return rc != MYCO_ENOTFOUND;
     note_begun(copy);
-    if (rc == 0) {
-        end_section(persist, copy);
-        return;
-    }
+    end_section(persist, copy);
+    return true;
+}
+
+static void begin_snapshot(struct core_persist *persist, struct core_hypha *copy)
+{
+    struct persist_gather *gather = &persist->gather;
+    note_begun(copy);
     gather->section.snapshot = true;
     gather->section.from = 0;
     gather->image = myco_hypha_export_begin(copy->hypha, &gather->bytes);
+}
+
+/* Starts a section that replaces stored ones: those that the leader wants gone, or else a run of
+ * small ones, before its first records leave memory. Returns false if it replaces nothing. */
+static bool begin_rewrite(
+    struct core_persist *persist, struct core_hypha *copy, struct persist_uploaded *known)
+{
+    if (known->rewrite) {
+        bool is_small = myco_table_bytes(myco_hypha_table(copy->hypha)) < PERSIST_SMALL_SIZE;
+        if (known->rewrite_from && add_records(persist, copy, known->rewrite_from)) return true;
+        if (known->rewrite == PERSIST_REWRITE_REQUIRED || is_small) {
+            begin_snapshot(persist, copy);
+            return true;
+        }
+    }
+    bool is_long = known->run_sections >= RUN_SECTIONS && known->run_bytes >= PERSIST_SMALL_SIZE;
+    bool is_wanted = known->rewrite && known->run_sections > 1;
+    if (!persist->leader_rewrites || !(is_long || is_wanted)) return false;
+    /* Only the leader's request allows a section that adds no records. */
+    if (!is_wanted && myco_hypha_committed(copy->hypha) == known->to) return false;
+    known->run_sections = 0;
+    return known->run_from < known->to && add_records(persist, copy, known->run_from);
+}
+
+static void begin_section(struct core_persist *persist, struct core_hypha *copy, uint32_t segments)
+{
+    struct persist_gather *gather = &persist->gather;
+    struct persist_uploaded *known = known_of(persist, copy, false);
+    uint64_t from = known ? known->to : 0, to = myco_hypha_committed(copy->hypha);
+    if (to < from || (to == from && !(known && known->rewrite))) return;
+    core_activate(copy);
+    gather->summed = gather->bytes.size;
+    gather->section = (struct myco_section){
+        .at = gather->bytes.size, .epoch = myco_hypha_epoch(copy->hypha), .to = to};
+    if (to > from && wants_snapshot(copy, known, segments))
+        begin_snapshot(persist, copy);
+    else if (!begin_rewrite(persist, copy, known) && to > from && !add_records(persist, copy, from))
+        begin_snapshot(persist, copy);
 }
 
 static struct persist_plan *plan_of(struct core_persist *persist, uint64_t septum)
@@ -113,17 +157,31 @@ static struct persist_plan *plan_of(struct core_persist *persist, uint64_t septu
     return NULL;
 }
 
-/* The next septum that is due and was not looked at; false: there is none. */
+/* How long the leader may wait for other nodes: only scheduled uploads can wait. */
+static uint64_t patience_of(const struct core_persist *persist, const struct persist_plan *plan)
+{
+    bool is_scheduled = plan->due_ms && myco_now_ms(persist->core->env) >= plan->due_ms;
+    if (!is_scheduled || plan->is_hurried || persist->flushed || persist->held_count) return 0;
+    return plan->every_ms / 10 < PATIENCE_MAX_MS ? plan->every_ms / 10 : PATIENCE_MAX_MS;
+}
+
+/* Moves to the next septum that is due. Returns false at the end of the pass, or at a septum with
+ * another retention, which needs an object of its own so that it can expire separately. */
 static bool next_plan(struct core_persist *persist)
 {
     struct persist_gather *gather = &persist->gather;
     for (; gather->plan < persist->plan_count; gather->plan++) {
         struct persist_plan *plan = &persist->plans[gather->plan];
         if (!persist->flushed && !persist_plan_due(persist, plan)) continue;
+        if (gather->vouch.count && plan->retain_ms != gather->retain_ms) return false;
         gather->septum = plan->septum;
         gather->hypha = 0;
+        gather->retain_ms = plan->retain_ms;
+        gather->patience_ms = patience_of(persist, plan);
+        plan->is_hurried = false;
         return true;
     }
+    gather->all = true;
     return false;
 }
 
@@ -160,13 +218,13 @@ bool persist_gather_some(struct core_persist *persist)
     }
     gather->busy = true;
     while (gather->image || gather->bytes.size < OBJECT_SIZE_MAX) { /* the rest at the next tick */
-        gather->all = !gather->septum && !next_plan(persist);
-        if (gather->all) break;
+        if (!gather->septum && !next_plan(persist)) break;
         step(persist);
         size_t done = gather->bytes.size > before ? gather->bytes.size - before : 0;
         if (myco_turn_over(persist->core->env, began_ns, done)) return false;
     }
     gather->busy = false;
+    if (gather->bytes.size >= OBJECT_SIZE_MAX) gather->vouch.patience_ms = 0;
     return true;
 }
 
@@ -176,7 +234,8 @@ void persist_gather_next(struct core_persist *persist)
     struct persist_gather next = {.flushes = gather->flushes,
         .plan = gather->plan,
         .septum = gather->septum,
-        .hypha = gather->hypha};
+        .hypha = gather->hypha,
+        .retain_ms = gather->retain_ms};
     bool finished = gather->all;
     persist_gather_free(persist);
     if (!finished) persist->gather = next;

@@ -4,7 +4,8 @@
  * names its record. All that waits on a node shares the next upload, and what comes meanwhile the
  * one after it; the leader of `mycel` takes what several nodes vouched for into one manifest.
  *
- * How it fails. The store is away: what waits longer than HELD_MS ends EUNKNOWN and says why (it is
+ * How it fails. The store is away: what waits longer than HELD_MS, plus an allowance
+ * for the measured latency of the store, ends EUNKNOWN and says why (it is
  * on the disks, and comes into the store when that is back); new writes are refused with
  * EUNAVAILABLE before anything happened, as soon as the store has been away for PERSIST_AWAY_MS.
  * The copy is not primary in the same epoch any more: EUNKNOWN. */
@@ -38,7 +39,8 @@ bool persist_uploads_blocked(struct core_persist *persist, char *why, size_t siz
         return true;
     }
     if (core_store_problem(persist->core, why, size)) return true;
-    if (persist->vouched && now - persist->vouched_since_ms >= PERSIST_AWAY_MS) {
+    if (persist->vouched && now - persist->vouched_since_ms >=
+                                PERSIST_AWAY_MS + core_persist_allowance_ms(persist->core)) {
         snprintf(why, size,
             "the leader of mycel has not named an upload in the manifest for %llu s",
             (unsigned long long)(now - persist->vouched_since_ms) / 1000);
@@ -117,7 +119,7 @@ void persist_held_check(struct core_persist *persist)
         } else if (!still_primary(core, held)) {
             release(persist, held, MYCO_EUNKNOWN,
                 "another node became primary before it was in the object store");
-        } else if (now - held->since_ms >= HELD_MS) {
+        } else if (now - held->since_ms >= HELD_MS + core_persist_allowance_ms(core)) {
             if (!persist_uploads_blocked(persist, reason, sizeof reason))
                 snprintf(reason, sizeof reason, "the object store is slow");
             snprintf(why, sizeof why, "on disk, but not in the object store yet: %s", reason);

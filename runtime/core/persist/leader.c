@@ -3,12 +3,12 @@
 #include <string.h>
 
 #include "core/duty/duty.h"
-#include "core/persist/persist.h"
+#include "core/persist/upkeep.h"
 #include "object/chain.h"
 #include "stream/segment.h"
 
-#define PRUNE_MS 60000 /* between looks for what is not needed any more */
-#define AGAIN_MS 1000  /* between attempts to take the chain over, or to write */
+#define UNREADABLE_MAX 3    /* After this many takeovers fail on damage, it is skipped. */
+#define AGAIN_MS       1000 /* between attempts to take the chain over, or to write */
 
 static struct myco_manifest_hypha *find(
     struct myco_manifest *manifest, uint64_t septum, uint32_t hypha)
@@ -40,21 +40,24 @@ void persist_leader_tell(struct core_persist *persist, uint64_t to)
         myco_buf_u64(&out, held_to(&manifest->hyphae[i]));
         myco_buf_u32(&out, manifest->hyphae[i].section_count);
     }
+    persist_rounds_write(persist, &out);
     if (to) {
         persist_send(persist, to, &out);
         return;
     }
-    uint32_t cursor = 0;
-    uint64_t peer;
-    while (myco_map_next(&persist->core->up, &cursor, &peer)) {
-        struct myco_buf copy = {0};
-        myco_buf_bytes(&copy, out.data, out.size);
-        persist_send(persist, peer, &copy);
-    }
-    persist_send(persist, persist->core->identity.id, &out);
+    persist->upkeep->marks_changed = false;
+    persist_send_all(persist, &out);
 }
 
 /* ── merging what was vouched for ── */
+
+/* How many sections of the hypha precede records that start at `from`. 0 if none ends there. */
+static uint32_t sections_up_to(const struct myco_manifest_hypha *hypha, uint64_t from)
+{
+    uint32_t count = hypha ? hypha->section_count : 0;
+    while (count > 0 && hypha->sections[count - 1].to != from) count--;
+    return count;
+}
 
 static bool acceptable(
     struct core_persist *persist, uint64_t from, const struct persist_section *section)
@@ -65,8 +68,11 @@ static bool acceptable(
     const struct myco_set *set = &septum->hyphae[section->hypha].set;
     if (set->primary != from || set->epoch != section->section.epoch) return false;
     struct myco_manifest_hypha *hypha = find(&persist->manifest, section->septum, section->hypha);
-    if (section->section.to <= held_to(hypha)) return false;
-    return section->section.snapshot || section->section.from == held_to(hypha);
+    uint64_t wanted_from;
+    bool is_wanted = hypha && persist_rewrite_wanted(persist, hypha, &wanted_from) != PERSIST_KEEP;
+    if (section->section.to < held_to(hypha) + !is_wanted) return false;
+    if (section->section.snapshot || section->section.from == held_to(hypha)) return true;
+    return sections_up_to(hypha, section->section.from) > 0;
 }
 
 static uint32_t add_object(struct myco_manifest *manifest, const struct persist_vouch *vouch)
@@ -88,7 +94,8 @@ static void add_section(
         hypha = &manifest->hyphae[manifest->hypha_count++];
         *hypha = (struct myco_manifest_hypha){.septum = section->septum, .hypha = section->hypha};
     }
-    if (section->section.snapshot) hypha->section_count = 0;
+    hypha->section_count =
+        section->section.snapshot ? 0 : sections_up_to(hypha, section->section.from);
     hypha->sections =
         myco_realloc(hypha->sections, (hypha->section_count + 1) * sizeof *hypha->sections);
     hypha->sections[hypha->section_count] = section->section;
@@ -109,32 +116,6 @@ static void drop_deleted(struct core_persist *persist)
     manifest->hypha_count = kept;
 }
 
-/* Objects that no section names any more go to the list of what may be deleted once this manifest
- * is committed. */
-static void drop_unused(struct myco_manifest *manifest)
-{
-    uint32_t *renumbered = myco_alloc((manifest->object_count + 1) * sizeof *renumbered), kept = 0;
-    for (uint32_t h = 0; h < manifest->hypha_count; h++)
-        for (uint32_t s = 0; s < manifest->hyphae[h].section_count; s++)
-            renumbered[manifest->hyphae[h].sections[s].object] = 1;
-    for (uint32_t i = 0; i < manifest->object_count; i++) {
-        if (renumbered[i]) {
-            renumbered[i] = kept;
-            manifest->objects[kept++] = manifest->objects[i];
-            continue;
-        }
-        manifest->dropped = myco_realloc(
-            manifest->dropped, (manifest->dropped_count + 1) * sizeof *manifest->dropped);
-        manifest->dropped[manifest->dropped_count++] = manifest->objects[i].key;
-    }
-    manifest->object_count = kept;
-    for (uint32_t h = 0; h < manifest->hypha_count; h++)
-        for (uint32_t s = 0; s < manifest->hyphae[h].section_count; s++)
-            manifest->hyphae[h].sections[s].object =
-                renumbered[manifest->hyphae[h].sections[s].object];
-    myco_free(renumbered);
-}
-
 /* ── segments of streams that nobody names (core/stream/tier_tidy.c) ── */
 
 #define UNNAMED_SIZE_MAX (1024 * 1024) /* more are told of again */
@@ -142,7 +123,7 @@ static void drop_unused(struct myco_manifest *manifest)
 void persist_leader_unnamed(struct core_persist *persist, struct myco_reader *in)
 {
     char key[MYCO_SEGMENT_NAME_SIZE];
-    if (!persist->took_over) return;
+    if (!persist->took_over || myco_chain_history(persist->chain).is_full) return;
     for (uint32_t n = myco_read_u32(in); n > 0; n--) {
         myco_read_str(in, key, sizeof key);
         if (in->bad || persist->unnamed.size >= UNNAMED_SIZE_MAX) return;
@@ -197,13 +178,14 @@ static void enqueue(struct core_persist *persist, uint64_t from, struct persist_
 
 static void merge(struct core_persist *persist, uint64_t from, const struct persist_vouch *vouch)
 {
-    bool all = vouch->count > 0;
+    bool all = vouch->count > 0 && !myco_chain_dropped(persist->chain, vouch->key);
     for (uint32_t i = 0; i < vouch->count; i++)
         all &= acceptable(persist, from, &vouch->sections[i]);
     if (!all) {
         refuse(persist, from, vouch->serial);
         return;
     }
+    persist_round_join(persist, from, vouch, true);
     uint32_t object = add_object(&persist->manifest, vouch);
     for (uint32_t i = 0; i < vouch->count; i++)
         add_section(&persist->manifest, &vouch->sections[i], object);
@@ -225,6 +207,7 @@ void persist_leader_vouched(
 {
     if (!persist->took_over) return; /* it is said again */
     if (held_already(persist, vouch)) {
+        persist_round_join(persist, from, vouch, false);
         if (!persist->writing && !persist->dirty) persist_leader_tell(persist, from);
         return;
     }
@@ -245,9 +228,11 @@ void persist_leader_stop(struct core_persist *persist)
     persist->queued = 0;
     myco_buf_free(&persist->unnamed);
     persist->chain = NULL;
-    persist->epoch = persist->grace_ms = persist->grace_max_ms = 0;
+    persist->epoch = 0;
     persist->taking_over = persist->took_over = persist->writing = persist->fenced = false;
     myco_manifest_free(&persist->manifest);
+    persist_job_stop(persist);
+    persist_rounds_stop(persist);
     if (chain) myco_chain_free(chain);
 }
 
@@ -260,6 +245,8 @@ static void taken_over(int status, const char *message, struct myco_manifest *ma
     persist->take_over_at_ms = myco_now_ms(core->env);
     if (status) {
         persist->fenced = status == MYCO_EFENCED;
+        if (status == MYCO_ECORRUPT && ++persist->upkeep->unreadable_takeovers == UNREADABLE_MAX)
+            myco_chain_salvage(persist->chain);
         if (persist->fenced)
             MYCO_WARN(core->env->log, "mycel",
                 "fenced: the object store belongs to a newer cluster", "error=\"%s\"", message);
@@ -296,27 +283,16 @@ static void written(int status, const char *message, void *data)
         persist->manifest.dropped_count = 0;
         persist_succeeded(persist);
         core_store_wrote(core, true);
+        persist_round_committed(persist);
         persist_leader_tell(persist, 0);
-        if (myco_now_ms(core->env) >= persist->prune_at_ms) {
-            persist->prune_at_ms = myco_now_ms(core->env) + PRUNE_MS;
-            myco_chain_prune(persist->chain);
-            persist_orphans_collect(persist);
-        }
         merge_queue(persist);
         if (persist->dirty) persist_leader_tick(persist);
         return;
     }
-    if (status != MYCO_EFULL && status != MYCO_EFENCED)
+    if (status != MYCO_EFENCED)
         persist_failed(persist, "the manifest can't be written, it is tried again", message);
     persist->dirty = true;
     persist->write_again_ms = myco_now_ms(core->env) + AGAIN_MS;
-    if (status == MYCO_EFULL) {
-        persist->grace_max_ms = persist->grace_ms / 2 + 1;
-        MYCO_WARN(core->env->log, "mycel",
-            "too many replaced objects wait for their deletion: they stay half as long from now on",
-            "ms=%llu", (unsigned long long)persist->grace_max_ms);
-        return;
-    }
     if (status != MYCO_EFENCED) return;
     persist->fenced = true;
     persist->took_over = false;
@@ -324,26 +300,13 @@ static void written(int status, const char *message, void *data)
         "error=\"%s\"", message);
 }
 
-/* Replaced objects stay as long as the most careful of the policies says, within what the chain can
- * remember: when too many wait for their deletion, they wait half as long from then on. */
-static void set_grace(struct core_persist *persist)
-{
-    uint64_t grace_ms = 0;
-    for (uint32_t i = 0; i < persist->plan_count; i++)
-        if (persist->plans[i].retain_ms > grace_ms) grace_ms = persist->plans[i].retain_ms;
-    if (persist->grace_max_ms && grace_ms > persist->grace_max_ms) grace_ms = persist->grace_max_ms;
-    if (grace_ms == persist->grace_ms || !persist->plan_count) return;
-    persist->grace_ms = grace_ms;
-    myco_chain_set_grace(persist->chain, grace_ms);
-}
-
 static void write_manifest(struct core_persist *persist)
 {
     struct myco_core *core = persist->core;
     struct myco_manifest *manifest = &persist->manifest;
-    set_grace(persist);
+    persist->upkeep->writing_since_ms = myco_now_ms(core->env);
     drop_deleted(persist);
-    drop_unused(manifest);
+    myco_manifest_drop_unused(manifest);
     drop_unnamed(persist);
     myco_buf_clear(&manifest->definitions);
     myco_state_definitions(core->state, &manifest->definitions);
@@ -377,7 +340,11 @@ void persist_leader_tick(struct core_persist *persist)
         if (persist->take_over_at_ms && now - persist->take_over_at_ms < AGAIN_MS) return;
         persist->taking_over = true;
         myco_chain_take_over(persist->chain, persist->epoch, taken_over, persist);
-    } else if (persist->dirty && now >= persist->write_again_ms) {
-        write_manifest(persist);
+        return;
     }
+    persist_history_update(persist);
+    persist_rounds_tick(persist);
+    if (persist->dirty && !persist->writing && now >= persist->write_again_ms &&
+        !persist_round_waits(persist))
+        write_manifest(persist);
 }

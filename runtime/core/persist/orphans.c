@@ -4,18 +4,19 @@
  * Nobody can vouch for an object any more once the life of the node that uploaded it is over: what
  * a node vouches for, it knows from memory only. So an object is an orphan when the replicated
  * state knows a newer generation of its node (or none of it, or that it left), the newest manifest
- * does not name it, and it is not on the list of what was dropped. It goes after the grace of what
- * was dropped, by the store's clock. Orphans of a life that goes on stay until it ends.
+ * does not name it, and it is not on the list of what was dropped. It goes after ten
+ * minutes, by the store's clock. Orphans of a life that goes on stay until it ends.
  *
  * Segments of a stream that was deleted have no primary that would tell of them
  * (core/stream/tier_tidy.c): the leader looks for them, at one such stream each time. */
 #include <stdio.h>
 #include <string.h>
 
-#include "core/persist/persist.h"
+#include "core/persist/upkeep.h"
 #include "object/chain.h"
 
-#define ORPHAN_MS   (10 * 60 * 1000) /* also when the grace is shorter: a JOIN may be on its way */
+#define ORPHAN_MS   (10 * 60 * 1000) /* a JOIN may be on its way */
+#define SEGMENTS_MS 60000            /* Between listings of deleted streams. */
 #define ORPHANS_MAX 100              /* deleted at a time */
 
 static bool life_is_over(const struct myco_core *core, uint64_t node, uint64_t generation)
@@ -38,8 +39,8 @@ static bool is_orphan(const struct core_persist *persist, const char *key)
     int end = 0;
     if (sscanf(key, "d/%16llx/%llu-%llu%n", &node, &generation, &counter, &end) != 3 || key[end])
         return false;
-    return life_is_over(persist->core, node, generation) && !is_named(persist, key) &&
-           !myco_chain_dropped(persist->chain, key);
+    return life_is_over(persist->core, node, generation) &&
+           !myco_chain_dropped(persist->chain, key) && !is_named(persist, key);
 }
 
 static void deleted(int status, const char *message, void *data)
@@ -49,21 +50,15 @@ static void deleted(int status, const char *message, void *data)
     if (status == 0) MYCO_METRIC_ADD(persist->core->env->metrics, STORE_ORPHANS, 1);
 }
 
-static void listed(
-    int status, const char *message, const struct myco_object_info *infos, size_t count, void *data)
+static void delete_orphans(
+    struct core_persist *persist, const struct myco_object_info *infos, size_t count)
 {
-    struct core_persist *persist = data;
     uint64_t now = 0;
     unsigned found = 0;
-    (void)message;
-    persist->looking_for_orphans = false;
-    if (status || !persist->chain || !persist->took_over || persist->fenced) return;
     for (size_t i = 0; i < count; i++)
         if (infos[i].modified_ms > now) now = infos[i].modified_ms;
     for (size_t i = 0; i < count && found < ORPHANS_MAX; i++) {
-        uint64_t age = now - infos[i].modified_ms;
-        bool old = age >= ORPHAN_MS && age >= persist->grace_ms;
-        if (!old || !is_orphan(persist, infos[i].key)) continue;
+        if (now - infos[i].modified_ms < ORPHAN_MS || !is_orphan(persist, infos[i].key)) continue;
         found++;
         persist->store->ops->del(persist->store, infos[i].key, deleted, persist);
     }
@@ -79,7 +74,6 @@ static void listed_segments(
     (void)message;
     persist->looking_for_segments = false;
     if (status) return; /* it comes to this one again */
-    if (count > ORPHANS_MAX) count = ORPHANS_MAX;
     myco_buf_u32(&names, (uint32_t)count);
     for (size_t i = 0; i < count; i++) myco_buf_str(&names, infos[i].key);
     struct myco_reader in = myco_reader(names.data, names.size);
@@ -98,21 +92,23 @@ static uint64_t next_deleted(const struct core_persist *persist)
     return id;
 }
 
-static void look_for_segments(struct core_persist *persist)
+static bool look_for_segments(struct core_persist *persist)
 {
     char prefix[32];
-    uint64_t id = next_deleted(persist);
-    if (!id || persist->looking_for_segments) return;
+    uint64_t id = next_deleted(persist), now_ms = myco_now_ms(persist->core->env);
+    if (!id || persist->looking_for_segments || now_ms < persist->upkeep->segments_at_ms)
+        return false;
+    persist->upkeep->segments_at_ms = now_ms + SEGMENTS_MS;
     persist->looking_for_segments = true;
     persist->looked_deleted = id;
     snprintf(prefix, sizeof prefix, "t/%llx/", (unsigned long long)id);
     persist->store->ops->list(persist->store, prefix, listed_segments, persist);
+    return true;
 }
 
-void persist_orphans_collect(struct core_persist *persist)
+unsigned persist_orphans_collect(
+    struct core_persist *persist, const struct myco_object_info *infos, size_t count)
 {
-    look_for_segments(persist);
-    if (persist->looking_for_orphans) return;
-    persist->looking_for_orphans = true;
-    persist->store->ops->list(persist->store, "d/", listed, persist);
+    delete_orphans(persist, infos, count);
+    return look_for_segments(persist);
 }

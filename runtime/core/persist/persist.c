@@ -2,6 +2,7 @@
  * persistence policy. */
 #include "core/persist/persist.h"
 #include "core/hypha/copies.h"
+#include "core/persist/upkeep.h"
 #include "object/chain.h"
 
 #include <stdio.h>
@@ -62,6 +63,7 @@ bool persist_vouch_read(struct myco_reader *in, struct persist_vouch *vouch)
         section->section.size = myco_read_u64(in);
         section->section.crc = myco_read_u32(in);
     }
+    if (myco_read_left(in)) vouch->patience_ms = myco_read_u16(in);
     return myco_read_done(in);
 }
 
@@ -81,6 +83,18 @@ void persist_send(struct core_persist *persist, uint64_t to, struct myco_buf *pa
     myco_buf_free(payload);
 }
 
+void persist_send_all(struct core_persist *persist, struct myco_buf *payload)
+{
+    uint32_t cursor = 0;
+    uint64_t peer;
+    while (myco_map_next(&persist->core->up, &cursor, &peer)) {
+        struct myco_buf copy = {0};
+        myco_buf_bytes(&copy, payload->data, payload->size);
+        persist_send(persist, peer, &copy);
+    }
+    persist_send(persist, persist->core->identity.id, payload);
+}
+
 void core_persist_defined(struct myco_core *core)
 {
     if (core->persist) core->persist->dirty = true;
@@ -92,7 +106,7 @@ void core_persist_changed(struct myco_core *core)
     core_persist_defined(core);
 }
 
-static uint64_t leader_of(struct core_persist *persist)
+uint64_t persist_leader_of(const struct core_persist *persist)
 {
     const struct myco_election_record *election =
         myco_state_election(persist->core->state, "mycel");
@@ -103,13 +117,21 @@ static uint64_t leader_of(struct core_persist *persist)
 
 static void send_vouch(struct core_persist *persist)
 {
-    uint64_t leader = leader_of(persist);
+    uint64_t leader = persist_leader_of(persist);
     struct myco_buf out = {0};
     persist->vouch_at_ms = myco_now_ms(persist->core->env);
     if (!leader || !core_store_usable(persist->core)) return;
     myco_buf_u8(&out, PERSIST_VOUCH);
     persist_vouch_write(&out, &persist->vouch);
+    if (myco_state_feature(persist->core->state, MYCO_FEATURE_BACKUP_HISTORY))
+        myco_buf_u16(&out, persist->vouch.patience_ms);
     persist_send(persist, leader, &out);
+}
+
+/* Sections that do not reach the manifest leave no boundaries to merge from. */
+static void forget_runs(struct core_persist *persist)
+{
+    MYCO_MAP_EACH (struct persist_uploaded, known, &persist->uploaded) known->run_sections = 0;
 }
 
 static void uploaded(int status, const char *message, void *data)
@@ -124,6 +146,7 @@ static void uploaded(int status, const char *message, void *data)
         for (uint32_t i = 0; i < persist->plan_count; i++)
             persist->plans[i].due_ms = persist->backoff_until_ms;
         persist_vouch_free(&persist->vouch);
+        forget_runs(persist);
         persist_gather_free(persist); /* The pass starts again, to include what failed. */
         persist->flushing_last = false;
         return;
@@ -131,6 +154,7 @@ static void uploaded(int status, const char *message, void *data)
     MYCO_METRIC_ADD(core->env->metrics, STORE_PUTS, 1);
     persist_succeeded(persist);
     core_store_wrote(core, false);
+    persist_note_latency(persist, persist->uploading_since_ms);
     persist->vouched = true;
     persist->vouched_since_ms = myco_now_ms(core->env);
     send_vouch(persist);
@@ -145,6 +169,7 @@ static void upload(struct core_persist *persist)
     persist->vouch.serial = ++persist->counter;
     persist->vouch.size = gather->bytes.size;
     persist->uploading = true;
+    persist->uploading_since_ms = myco_now_ms(core->env);
     persist->vouched = false;
     snprintf(persist->vouch.key, sizeof persist->vouch.key, "d/%016llx/%llu-%llu",
         (unsigned long long)core->identity.id, (unsigned long long)core->identity.generation,
@@ -155,7 +180,7 @@ static void upload(struct core_persist *persist)
 
 static void ask_leader(struct core_persist *persist)
 {
-    uint64_t leader = leader_of(persist), now = myco_now_ms(persist->core->env);
+    uint64_t leader = persist_leader_of(persist), now = myco_now_ms(persist->core->env);
     if (!leader || now - persist->ask_at_ms < 200) return;
     struct myco_buf out = {0};
     persist->ask_at_ms = now;
@@ -173,6 +198,7 @@ uint64_t core_persist_offset(struct myco_core *core, uint64_t septum, uint32_t h
 
 static bool in_manifest(struct core_persist *persist)
 {
+    if (persist->vouch.rewrites && persist->leader_rewrites) return persist->vouch.is_named;
     for (uint32_t i = 0; i < persist->vouch.count; i++) {
         const struct persist_section *section = &persist->vouch.sections[i];
         if (myco_state_septum_gone(persist->core->state, section->septum)) continue;
@@ -190,7 +216,7 @@ struct myco_object *core_persist_store(struct myco_core *core)
 
 void core_persist_unnamed(struct myco_core *core, uint32_t count, struct myco_buf *names)
 {
-    uint64_t leader = leader_of(core->persist);
+    uint64_t leader = persist_leader_of(core->persist);
     struct myco_buf out = {0};
     myco_buf_u8(&out, PERSIST_UNNAMED);
     myco_buf_u32(&out, count);
@@ -214,7 +240,7 @@ static void settle(struct core_persist *persist)
         for (uint32_t i = 0; i < persist->vouch.count; i++)
             persist_caught_up(persist, &persist->vouch.sections[i]);
         forget_vouch(persist);
-        if (persist->held_count || persist->flushed) persist_soon(persist);
+        if (persist->held_count || persist->flushed || persist->gather.plan) persist_soon(persist);
     }
     bool done = persist->flushing_last && !persist->vouch.count;
     if (!persist->flushed || !(done || myco_now_ms(persist->core->env) >= persist->flush_until_ms))
@@ -258,10 +284,12 @@ static void tick(void *data)
     uint64_t now = myco_now_ms(core->env);
     if (core->rest > 0 && !core->drowsy) return; /* between two naps there is one tick */
     persist_held_check(persist);
+    persist_demand_tick(persist);
     if (!core->joined) return;
     persist_measure(persist);
     if (persist->plans_stale && !persist->gather.busy) persist_plans_make(persist);
     persist_leader_tick(persist);
+    persist_verify_tick(persist);
     persist_loads_tick(persist);
     const struct myco_election_record *election = myco_state_election(core->state, "mycel");
     if (!election || election->epoch != persist->known_epoch)
@@ -280,8 +308,10 @@ static void take_list(struct core_persist *persist, uint64_t from, struct myco_r
         myco_state_election(persist->core->state, "mycel");
     if (!election || election->holder != from || election->epoch != epoch) return;
     /* What an older leader said and this one does not, did not get into a manifest. */
-    MYCO_MAP_EACH (struct persist_uploaded, stale, &persist->uploaded)
+    MYCO_MAP_EACH (struct persist_uploaded, stale, &persist->uploaded) {
         stale->to = stale->sections = 0;
+        stale->rewrite = PERSIST_REWRITE_NO;
+    }
     for (uint32_t n = myco_read_u32(in); n > 0 && !in->bad; n--) {
         uint64_t septum = myco_read_u64(in);
         uint64_t key = persist_hypha_key(septum, myco_read_u32(in));
@@ -290,6 +320,8 @@ static void take_list(struct core_persist *persist, uint64_t from, struct myco_r
         known->to = myco_read_u64(in);
         known->sections = myco_read_u32(in);
     }
+    persist_rounds_read(persist, in);
+    if (epoch != persist->known_epoch) forget_runs(persist);
     if (!in->bad) persist->known_epoch = epoch;
     settle(persist);
     persist_held_check(persist);
@@ -320,6 +352,8 @@ void core_persist_receive(struct myco_core *core, uint64_t from, struct myco_sli
     } else if (kind == PERSIST_ASK) {
         /* What is not committed to the store yet, is told when it is. */
         if (!persist->dirty && !persist->writing) persist_leader_tell(persist, from);
+    } else if (kind >= PERSIST_BACKUP) {
+        persist_demand_receive(persist, from, kind, &in);
     }
 }
 
@@ -331,6 +365,8 @@ void core_persist_open(struct myco_core *core)
     persist->core = core;
     persist->store = core->options.store;
     persist->plans_stale = true;
+    persist->upkeep = myco_alloc(sizeof *persist->upkeep);
+    myco_list_init(&persist->upkeep->requests);
     myco_list_init(&persist->loads);
     myco_list_init(&persist->held);
     myco_timer_init(&persist->tick, core->env, tick, persist);
@@ -378,6 +414,9 @@ void core_persist_close(struct myco_core *core)
     myco_map_free(&persist->uploaded);
     persist_plans_free(persist);
     persist_held_close(persist);
+    persist_demand_close(persist);
+    persist_verify_close(persist);
+    myco_free(persist->upkeep);
     myco_free(persist);
     core->persist = NULL;
 }
@@ -385,7 +424,7 @@ void core_persist_close(struct myco_core *core)
 void core_persist_flush(struct myco_core *core, void (*done)(void *data), void *data)
 {
     struct core_persist *persist = core->persist;
-    uint64_t leader = leader_of(persist);
+    uint64_t leader = persist_leader_of(persist);
     bool reachable = leader && (leader == core->identity.id || core_is_up(core, leader));
     if (!persist->store || !core->joined || !core_hyphae_primary_count(core) || !reachable) {
         done(data);

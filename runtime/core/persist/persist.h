@@ -8,11 +8,15 @@
  * PERSIST messages: u8 kind, then
  *
  *     VOUCH     u64 serial, str key, u64 size, u32 n,
- *               n × (septum, hypha, snapshot, epoch, from, to, at, size, crc)
+ *               n × (septum, hypha, snapshot, epoch, from, to, at, size, crc), and with the feature
+ *               "backup_history" u16: how many ms the leader may wait for other uploads
  *     REFUSED   u64 serial: the leader does not take it; ask what the manifest holds
- *     UPLOADED  u64 epoch, u32 n, n × (u64 septum, u32 hypha, u64 to, u32 sections)
+ *     UPLOADED  u64 epoch, u32 n, n × (u64 septum, u32 hypha, u64 to, u32 sections), then what
+ *               rounds.c and rewrite.c add
  *     ASK       what does the manifest hold?
- *     UNNAMED   u32 n, n × str key: segments of streams that may be deleted */
+ *     UNNAMED   u32 n, n × str key: segments of streams that may be deleted
+ *
+ * on_demand.c describes the other kinds. */
 #ifndef MYCO_CORE_PERSIST_PERSIST_H
 #define MYCO_CORE_PERSIST_PERSIST_H
 
@@ -39,6 +43,9 @@ void core_persist_bury(struct myco_core *core,
     struct myco_chain *chain); /* frees it later, outside of its callbacks */
 void core_persist_flush(struct myco_core *core, void (*done)(void *data), void *data);
 
+/* How much longer a write at level=object may take, given the measured latency of the store. */
+uint64_t core_persist_allowance_ms(const struct myco_core *core);
+
 /* ── load.c ── */
 
 void core_persist_load(struct myco_core *core,
@@ -56,6 +63,9 @@ int core_object_ready(
 bool core_object_hold(struct core_hypha *copy, uint64_t token, uint64_t offset);
 
 enum { PERSIST_VOUCH = 1, PERSIST_REFUSED, PERSIST_UPLOADED, PERSIST_ASK, PERSIST_UNNAMED };
+enum { PERSIST_BACKUP = 16, PERSIST_OUTCOME, PERSIST_FLUSH, PERSIST_OFFSETS, PERSIST_VERIFY };
+
+#define PERSIST_STEPS_MAX 8
 
 /* The answer of the persistence policy for a septum. */
 struct persist_plan {
@@ -65,9 +75,13 @@ struct persist_plan {
     uint64_t bytes, writes;    /* so many new ones in the hyphae of this node: due; 0: no */
     bool has_cron;
     struct myco_cron cron;
-    struct myco_zone *zone;     /* NULL: UTC */
-    uint64_t done_ms, cron_ms;  /* last, and when it fires next, by the wall clock; 0: never */
-    uint64_t retain_ms;         /* how long replaced objects stay */
+    struct myco_zone *zone;    /* NULL: UTC */
+    uint64_t done_ms, cron_ms; /* last, and when it fires next, by the wall clock; 0: never */
+    uint64_t retain_ms;        /* How far back the septum can be restored. */
+    struct myco_thinning steps[PERSIST_STEPS_MAX];
+    uint32_t step_count;
+    bool is_fallback;           /* The policy failed, so these are the built-in values. */
+    bool is_hurried;            /* Due at once, whatever the schedule says. */
     uint32_t snapshot_segments; /* so many sections of a hypha, then a whole one */
 };
 
@@ -83,6 +97,9 @@ struct persist_vouch {
     uint64_t size;
     struct persist_section *sections;
     uint32_t count;
+    uint16_t patience_ms;
+    bool rewrites; /* A section may end where the manifest ends, so offsets do not confirm it. */
+    bool is_named; /* The leader has confirmed the key. */
 };
 
 /* What the manifest holds of a hypha. */
@@ -90,6 +107,11 @@ struct persist_uploaded {
     uint64_t to;
     uint32_t sections;
     uint64_t appended; /* bytes that this node uploaded since the last whole one, as it knows */
+    /* The last sections, which this node uploaded and can merge into one. */
+    uint64_t run_from, run_bytes;
+    uint32_t run_sections;
+    enum { PERSIST_REWRITE_NO, PERSIST_REWRITE_IF_CHEAP, PERSIST_REWRITE_REQUIRED } rewrite;
+    uint64_t rewrite_from; /* See rewrite.c. */
 };
 
 /* Vouched for while a manifest was being written: merged into the next one. One of each node. */
@@ -107,6 +129,8 @@ struct persist_gather {
     uint32_t plan;     /* the septum that is being looked at, and its hypha */
     uint64_t septum;
     uint32_t hypha;
+    uint64_t retain_ms;   /* Of all septa in the object. */
+    uint64_t patience_ms; /* Of the septum that is being looked at. */
     struct myco_buf bytes;
     struct persist_vouch vouch;
     struct myco_image *image;    /* of a table whose section is not whole yet */
@@ -135,6 +159,10 @@ struct core_persist {
     char failure[160];
     bool away_told;
     uint64_t measure_at_ms;
+    uint64_t uploading_since_ms, latency_ms, leader_latency_ms;
+    uint64_t clock_offset_ms; /* Added to this node's clock, modulo 2^64, it gives the leader's. */
+    bool leader_rewrites;     /* The leader accepts sections that replace others. */
+    struct persist_upkeep *upkeep;
     /* leader */
     struct persist_queued queue[PERSIST_QUEUE_MAX];
     uint32_t queued;
@@ -142,15 +170,12 @@ struct core_persist {
     struct myco_chain *chain;
     uint64_t epoch; /* of the chain; 0: not leading */
     bool taking_over, took_over, writing, dirty, fenced;
-    uint64_t take_over_at_ms, write_again_ms, prune_at_ms;
-    uint64_t grace_ms,
-        grace_max_ms; /* as the chain was told; what it can remember, 0: no limit met */
+    uint64_t take_over_at_ms, write_again_ms;
     struct myco_manifest manifest;
     /* loader */
     struct myco_list loads;       /* struct persist_load */
     struct myco_deferred loading; /* some of their work */
     bool manifest_asked;
-    bool looking_for_orphans;
     bool looking_for_segments; /* of the deleted stream `looked_deleted` */
     uint64_t looked_deleted;
     /* flush */
@@ -169,6 +194,8 @@ bool persist_vouch_read(struct myco_reader *in, struct persist_vouch *vouch);
 void persist_vouch_free(struct persist_vouch *vouch);
 /* To this node too. */
 void persist_send(struct core_persist *persist, uint64_t to, struct myco_buf *payload);
+void persist_send_all(struct core_persist *persist, struct myco_buf *payload);
+uint64_t persist_leader_of(const struct core_persist *persist); /* 0 if there is none. */
 uint64_t persist_hypha_key(uint64_t septum, uint32_t hypha);
 
 void persist_soon(struct core_persist *persist); /* looks for what is due on the next turn */
@@ -181,6 +208,7 @@ void persist_gather_free(struct core_persist *persist);
 
 /* persist/plan.c */
 void persist_plans_make(struct core_persist *persist);
+void persist_plans_hurry(struct core_persist *persist, uint64_t septum); /* 0: all septa. */
 void persist_plans_free(struct core_persist *persist);
 bool persist_plan_due(struct core_persist *persist, struct persist_plan *plan);
 void persist_plan_done(struct core_persist *persist, struct persist_plan *plan); /* when next */
@@ -208,7 +236,9 @@ void persist_leader_tell(struct core_persist *persist, uint64_t to); /* 0: all *
 void persist_leader_stop(struct core_persist *persist);
 
 /* persist/orphans.c */
-void persist_orphans_collect(struct core_persist *persist); /* as leader, after a commit */
+/* Given the leader's listing of "d/". Returns how many more listings it started. */
+unsigned persist_orphans_collect(
+    struct core_persist *persist, const struct myco_object_info *infos, size_t count);
 
 /* persist/load.c */
 void persist_loads_tick(struct core_persist *persist);

@@ -7,11 +7,13 @@
 #include "consensus/state/policy_docs.h"
 #include "core/hypha/active.h"
 #include "core/later/timed.h"
-#include "core/persist/persist.h"
+#include "core/member/nap.h"
+#include "core/persist/upkeep.h"
 
 #define EVERY_MS          5000
 #define SNAPSHOT_SEGMENTS 16
-#define RETAIN_MS         600000
+#define HOUR_MS           UINT64_C(3600000)
+#define RETAIN_MS         (7 * 24 * HOUR_MS)
 #define ZONES             "/usr/share/zoneinfo/"
 
 /* ── time zones ── read once for each plan; a node without the file goes by UTC, and says so */
@@ -55,10 +57,24 @@ static void plan_cron(struct core_persist *persist, struct persist_plan *plan,
 
 /* ── asking ── */
 
+static void read_thinning(struct persist_plan *plan, const msgpack_object *list)
+{
+    plan->step_count = 0;
+    if (!list || list->type != MSGPACK_OBJECT_ARRAY) return;
+    for (uint32_t i = 0; i < list->via.array.size && plan->step_count < PERSIST_STEPS_MAX; i++) {
+        struct myco_thinning *step = &plan->steps[plan->step_count];
+        plan->step_count +=
+            myco_doc_u64(myco_doc_get(&list->via.array.ptr[i], "after_ms"), &step->after_ms) &&
+            myco_doc_u64(myco_doc_get(&list->via.array.ptr[i], "every_ms"), &step->every_ms);
+    }
+}
+
 static void read_answer(struct core_persist *persist, struct persist_plan *plan,
     const msgpack_object *answer, const char *septum)
 {
     uint64_t number;
+    plan->is_fallback = false;
+    read_thinning(plan, myco_doc_get(answer, "thin"));
     plan_cron(persist, plan, myco_doc_get(answer, "cron"), septum);
     if (myco_doc_u64(myco_doc_get(answer, "bytes"), &number)) plan->bytes = number;
     if (myco_doc_u64(myco_doc_get(answer, "writes"), &number)) plan->writes = number;
@@ -83,6 +99,9 @@ static void ask_policy(struct core_persist *persist, const struct myco_septum_re
         .object = septum->options.object,
         .every_ms = EVERY_MS,
         .retain_ms = RETAIN_MS,
+        .steps = {{HOUR_MS, HOUR_MS / 6}, {6 * HOUR_MS, HOUR_MS}, {48 * HOUR_MS, 6 * HOUR_MS}},
+        .step_count = 3,
+        .is_fallback = true,
         .snapshot_segments = SNAPSHOT_SEGMENTS};
     if (!policy->ask) return;
     myco_pack_init(&pack, &world);
@@ -115,9 +134,18 @@ static uint64_t wall_ms(const struct core_persist *persist)
     return env->ops->wall_ms(env);
 }
 
+/* The next multiple of every_ms on the leader's clock, so that all nodes upload together. A multiple
+ * that is very near is the one that was just served, seen through clock drift. */
+static uint64_t next_round_ms(const struct core_persist *persist, uint64_t every_ms)
+{
+    uint64_t now_ms = myco_now_ms(persist->core->env);
+    uint64_t left_ms = every_ms - (now_ms + persist->clock_offset_ms) % every_ms;
+    return now_ms + left_ms + (left_ms < every_ms / 25 ? every_ms : 0);
+}
+
 void persist_plan_done(struct core_persist *persist, struct persist_plan *plan)
 {
-    plan->due_ms = plan->every_ms ? myco_now_ms(persist->core->env) + plan->every_ms : UINT64_MAX;
+    plan->due_ms = plan->every_ms ? next_round_ms(persist, plan->every_ms) : UINT64_MAX;
     plan->done_ms = wall_ms(persist);
     plan->cron_ms = plan->has_cron ? myco_cron_next(&plan->cron, plan->zone, plan->done_ms) : 0;
 }
@@ -150,13 +178,29 @@ static bool enough_is_new(struct core_persist *persist, const struct persist_pla
 
 bool persist_plan_due(struct core_persist *persist, struct persist_plan *plan)
 {
-    if (myco_now_ms(persist->core->env) >= plan->due_ms) return true;
+    if (plan->is_hurried || myco_now_ms(persist->core->env) >= plan->due_ms) return true;
     if (plan->object && persist->held_count) return true;
     if (cron_due(persist, plan)) return true;
     return enough_is_new(persist, plan);
 }
 
+void persist_plans_hurry(struct core_persist *persist, uint64_t septum)
+{
+    for (uint32_t i = 0; i < persist->plan_count; i++)
+        persist->plans[i].is_hurried |= !septum || persist->plans[i].septum == septum;
+    core_stir(persist->core);
+    persist_soon(persist);
+}
+
 /* ── life ── */
+
+/* Septa with the same retention are adjacent, so that they share objects. */
+static int compare_plans(const void *a, const void *b)
+{
+    const struct persist_plan *first = a, *second = b;
+    if (first->retain_ms != second->retain_ms) return first->retain_ms < second->retain_ms ? -1 : 1;
+    return (first->septum > second->septum) - (first->septum < second->septum);
+}
 
 void persist_plans_free(struct core_persist *persist)
 {
@@ -178,5 +222,12 @@ void persist_plans_make(struct core_persist *persist)
         struct persist_plan *plan = &persist->plans[persist->plan_count++];
         ask_policy(persist, state->septa[i], plan);
         persist_plan_done(persist, plan);
+    }
+    qsort(persist->plans, persist->plan_count, sizeof *persist->plans, compare_plans);
+    persist->upkeep->history_is_set = false;
+    MYCO_MAP_EACH (struct persist_uploaded, known, &persist->uploaded) {
+        if (known->rewrite != PERSIST_REWRITE_REQUIRED) continue;
+        persist_plans_hurry(persist, 0);
+        break;
     }
 }

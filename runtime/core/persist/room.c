@@ -2,7 +2,7 @@
 #include "core/room.h"
 
 #include "core/hypha/active.h"
-#include "core/persist/persist.h"
+#include "core/persist/upkeep.h"
 
 /* A new leader's manifest may hold less than the previous leader reported. */
 static void tick(struct myco_core *core)
@@ -20,7 +20,8 @@ static bool rests(struct myco_core *core)
     return !persist || !persist->store ||
            (myco_list_empty(&persist->held) && myco_list_empty(&persist->loads) &&
                !persist->uploading && !persist->vouched && !persist->plans_stale &&
-               !persist->gather.busy);
+               !persist->gather.busy && !persist->upkeep->defer_until_ms &&
+               !persist->upkeep->request_count && !persist->upkeep->job.stage);
 }
 
 static void septum_changed(struct myco_core *core, const struct myco_septum_record *septum)

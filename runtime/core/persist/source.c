@@ -4,25 +4,6 @@
 #include "core/persist/persist.h"
 #include "core/persist/store_internal.h"
 
-struct reading {
-    myco_chain_cb cb;
-    void *data;
-};
-
-static void on_read(int status, const char *message, struct myco_buf *bytes, void *data)
-{
-    struct reading *reading = data;
-    struct myco_manifest manifest = {0};
-    struct myco_err err = {0};
-    if (status == 0) {
-        status = myco_manifest_decode(&manifest, myco_buf_as_slice(bytes), &err);
-        message = err.message;
-    }
-    reading->cb(status, message, status ? NULL : &manifest, reading->data);
-    myco_manifest_free(&manifest);
-    myco_free(reading);
-}
-
 void persist_source_read(
     struct myco_core *core, uint64_t epoch, uint64_t sequence, myco_chain_cb cb, void *data)
 {
@@ -32,10 +13,8 @@ void persist_source_read(
         myco_chain_latest(core->store_check->chain, cb, data);
         return;
     }
-    struct reading *reading = myco_alloc(sizeof *reading);
-    *reading = (struct reading){cb, data};
     myco_manifest_key(key, epoch, sequence);
-    objects->ops->get(objects, key, 0, 0, on_read, reading);
+    myco_manifest_load(objects, key, cb, data);
 }
 
 bool persist_manifest_is_ours(const struct myco_core *core, const struct myco_manifest *manifest)

@@ -469,7 +469,10 @@ static void test_defaults(void)
     is_str(ask(MYCO_POLICY_VOTERS, "{voters_max=5,standbys_max=2,current={},members=" MEMBERS3 "}"),
         "{dead_voter_ms=5000,standbys={},voters={a,b,c}}", "three vote");
     is_str(ask(MYCO_POLICY_PERSISTENCE, "{septum='s',kind='durable',level='disk',hyphae=64}"),
-        "{every_ms=5000,retain_ms=600000,snapshot_segments=16}", "every five seconds");
+        "{every_ms=5000,retain_ms=604800000,snapshot_segments=16,thin={"
+        "{after_ms=3600000,every_ms=600000},{after_ms=21600000,every_ms=3600000},"
+        "{after_ms=172800000,every_ms=21600000}}}",
+        "every five seconds, and a thinned history of seven days");
     is_str(ask(MYCO_POLICY_DISCOVERY, "{}"), "there is no policy of kind 'discovery'",
         "none is said to be none");
     ok(strstr(ask(MYCO_POLICY_ELECTION, "7"), "the world is no map"), "a world that is none");

@@ -3,6 +3,7 @@
  * somebody may still read. */
 #include "object/chain.h"
 
+#include "chain_sweep.h"
 #include "object_conformance.h"
 #include "object_faulty.h"
 #include "object_world.h"
@@ -279,7 +280,7 @@ static void test_unclear(void)
     ok(latest(chain, &result) == 0 && says(&result, "b") && result.manifest.sequence == 2,
         "the failed one left no gap");
     faulty->next_put = FATE_LATE;
-    faulty->late_ms_max = 1;
+    faulty->late_ms_max = 1000; /* Long after the chain has looked for it. */
     is_int(write_text(chain, "late"), MYCO_ETIMEDOUT, "one that comes late is a time-out");
     object_world_settle(&world);
     is_int(write_text(chain, "c"), 0, "the next one goes behind it");
@@ -334,6 +335,20 @@ static void test_without_put_if_absent(void)
 
 /* ── Garbage ────────────────────────────────────────────────────────────────────────────────── */
 
+static int sweep(struct myco_chain *chain, struct myco_object *store)
+{
+    return chain_sweep(&world, chain, store, NULL);
+}
+
+/* Writes a manifest, so that the store's clock can be read, and sweeps twice: objects are deleted
+ * one sweep after their manifests. */
+static void collect(struct myco_chain *chain, struct myco_object *store)
+{
+    write_text(chain, "clock");
+    sweep(chain, store);
+    sweep(chain, store);
+}
+
 static void test_gc(void)
 {
     struct result result = {0};
@@ -345,31 +360,24 @@ static void test_gc(void)
     myco_chain_set_grace(chain, 60000);
     take_over(chain, 1, &result);
     is_int(write_dropping(chain, "a", keys[0]), 0, "a manifest drops an object");
-    object_world_settle(&world);
-    ok(exists(keys[0]), "which stays");
-    write_text(chain, "b");
-    object_world_settle(&world);
-    ok(exists(keys[0]), "also after the next one, until the grace is over");
+    collect(chain, store);
+    ok(exists(keys[0]), "which stays until the grace is over");
     myco_sim_run(world.sim, 61000);
-    ok(exists(keys[0]), "and then, until something is committed");
+    sweep(chain, store);
+    ok(exists(keys[0]), "and until a manifest shows that by the store's clock");
     write_dropping(chain, "c", keys[1]);
-    object_world_settle(&world);
+    sweep(chain, store);
     ok(!exists(keys[0]), "now it is gone");
     ok(exists(keys[1]) && exists(keys[2]), "what was dropped later, or never, is not");
-    latest(chain, &result);
-    ok(result.manifest.dropped_count == 2,
-        "a manifest carries on what was not deleted when it was written");
-    write_text(chain, "d");
-    latest(chain, &result);
-    ok(result.manifest.dropped_count == 1 && strcmp(result.manifest.dropped[0], keys[1]) == 0,
-        "and forgets what was");
 
+    write_text(chain, "d");
     struct myco_chain *heir = myco_chain_new(store);
     myco_chain_set_grace(heir, 60000);
     take_over(heir, 2, &result);
+    ok(myco_chain_dropped(heir, keys[1]) && !myco_chain_dropped(heir, keys[0]),
+        "a new writer knows what is dropped and not yet deleted");
+    is_int(sweep(heir, store), MYCO_EBUSY, "it deletes nothing before its own first manifest");
     write_text(heir, "e");
-    latest(heir, &result);
-    is_int(result.manifest.dropped_count, 1, "a new writer carries it on too");
     struct myco_manifest_object object = {.key = myco_strdup(keys[1]), .size = 4};
     manifest.objects = &object;
     manifest.object_count = 1;
@@ -379,33 +387,25 @@ static void test_gc(void)
     myco_free(object.key);
     myco_free(manifest.previous);
     myco_sim_run(world.sim, 61000);
-    is_int(write_text(chain, "lost"), MYCO_EFENCED, "the former writer is fenced");
-    object_world_settle(&world);
-    ok(exists(keys[1]), "and deletes nothing");
     write_text(heir, "f");
-    object_world_settle(&world);
+    is_int(sweep(chain, store), MYCO_EFENCED, "the former writer sees the newer epoch");
+    ok(exists(keys[1]), "and deletes nothing");
+    collect(heir, store);
     ok(!exists(keys[1]) && exists(keys[2]) && exists(keys[3]), "the new one does");
 
     myco_chain_set_grace(heir, 0);
     write_dropping(heir, "x", keys[2]);
-    object_world_settle(&world);
+    sweep(heir, store);
+    sweep(heir, store);
     ok(exists(keys[2]), "without any grace, still only a later manifest lets it go");
-    write_text(heir, "y");
-    object_world_settle(&world);
+    collect(heir, store);
     ok(!exists(keys[2]), "and that does");
-    write_dropping(heir, "g", "m/0000000000000001/0000000000000001");
     write_dropping(heir, "h", "m/0000000000000001/0000000000000005");
     write_dropping(heir, "i", "m/0000000000000001/0000000000000000");
-    write_dropping(heir, "j", "m/0000000000000002/0000000000000009");
-    object_world_settle(&world);
-    write_text(heir, "k");
-    object_world_settle(&world);
-    ok(!exists("m/0000000000000001/0000000000000001"), "an old manifest can be dropped");
-    ok(exists("m/0000000000000001/0000000000000005"), "a seal stays");
+    collect(heir, store);
+    ok(exists("m/0000000000000001/0000000000000005"), "a seal stays, even if it is dropped");
     ok(exists("m/0000000000000001/0000000000000000"), "so does a claim");
-    ok(exists("m/0000000000000002/0000000000000009"), "and the newest manifest");
-    ok(latest(heir, &result) == 0 && says(&result, "k") && result.manifest.sequence == 9,
-        "the chain is whole");
+    ok(latest(heir, &result) == 0 && says(&result, "clock"), "the chain is whole");
     reset(&result);
     myco_chain_free(chain);
     myco_chain_free(heir);
@@ -546,8 +546,7 @@ static void test_prune_backlog(void)
     myco_chain_set_grace(chain, 0);
     take_over(chain, 1, &result);
     for (int i = 0; i < 0x410; i++) write_text(chain, "x");
-    myco_chain_prune(chain);
-    myco_sim_run(world.sim, 60000);
+    sweep(chain, store);
     ok(!exists("m/0000000000000001/000000000000040f") &&
             exists("m/0000000000000001/0000000000000410"),
         "one pass deletes all replaced manifests, however many there are");
@@ -568,16 +567,14 @@ static void test_prune(void)
     for (int i = 0; i < 3; i++) write_text(old, "x");
     take_over(chain, 2, &result);
     for (int i = 0; i < 3; i++) write_text(chain, "y");
-    myco_chain_prune(chain);
-    object_world_settle(&world);
+    sweep(chain, store);
     ok(exists("m/0000000000000001/0000000000000001"), "what was just replaced stays");
-    myco_sim_run(world.sim, 8 * 60000);
+    myco_sim_run(world.sim, 10 * 60000 + 1000);
     write_text(chain, "z");
-    myco_chain_prune(chain);
-    object_world_settle(&world);
+    sweep(chain, store);
     ok(!exists("m/0000000000000001/0000000000000001") &&
             !exists("m/0000000000000001/0000000000000003"),
-        "two minutes before the grace is over, manifests of an old chain go");
+        "after the grace, manifests of an old chain go");
     ok(exists("m/0000000000000001/0000000000000000") &&
             exists("m/0000000000000001/0000000000000004"),
         "its claim and its seal stay");

@@ -1,11 +1,22 @@
 -- As steady, but the store is never more than about a second behind: more requests, smaller segments.
 
+local MINUTE <const>, HOUR <const>, DAY <const> = 60000, 3600000, 86400000
+
 return {
   kind = "persistence",
-  doc = "Uploads what is new every second; a snapshot after 64 segments; what it replaces stays for ten minutes.",
+  doc = "Uploads what is new every second, and keeps restore points for seven days, thinned with age.",
 
   plan = function()
-    return { every_ms = 1000, snapshot_segments = 64, retain_ms = 600000 }
+    return {
+      every_ms = 1000,
+      snapshot_segments = 64,
+      retain_ms = 7 * DAY,
+      thin = {
+        { after_ms = HOUR, every_ms = 10 * MINUTE },
+        { after_ms = 6 * HOUR, every_ms = HOUR },
+        { after_ms = 2 * DAY, every_ms = 6 * HOUR },
+      },
+    }
   end,
 
   examples = {

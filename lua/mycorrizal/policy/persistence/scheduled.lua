@@ -8,7 +8,7 @@ return {
     bytes = { type = "integer", default = 67108864, doc = "new bytes on a node after which it does not wait" },
     writes = { type = "integer", default = 1000000, doc = "new writes on a node after which it does not wait" },
     snapshot_segments = { type = "integer", default = 16, doc = "segments after which one snapshot replaces them" },
-    retain_ms = { type = "integer", default = 604800000, doc = "how long replaced objects stay" },
+    retain_ms = { type = "integer", default = 604800000, doc = "how far back a septum can be restored" },
   },
 
   plan = function(_, options)

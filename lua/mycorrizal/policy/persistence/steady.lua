@@ -1,12 +1,14 @@
--- When a septum goes to the object store: what is new every few seconds, and a snapshot now and then.
+-- The default: uploads every few seconds, and keeps a week of restore points that are thinned with age.
+
+local MINUTE <const>, HOUR <const>, DAY <const> = 60000, 3600000, 86400000
 
 return {
   kind = "persistence",
-  doc = "Uploads what is new every five seconds; a snapshot after 16 segments; what it replaces stays for ten minutes.",
+  doc = "Uploads what is new every five seconds, and keeps restore points for seven days, thinned with age.",
   options = {
     every_ms = { type = "integer", default = 5000, doc = "time between uploads" },
     snapshot_segments = { type = "integer", default = 16, doc = "segments after which one snapshot replaces them" },
-    retain_ms = { type = "integer", default = 600000, doc = "how long replaced objects stay" },
+    retain_ms = { type = "integer", default = 604800000, doc = "how far back a septum can be restored" },
   },
 
   plan = function(_, options)
@@ -14,13 +16,18 @@ return {
       every_ms = options.every_ms,
       snapshot_segments = options.snapshot_segments,
       retain_ms = options.retain_ms,
+      thin = {
+        { after_ms = HOUR, every_ms = 10 * MINUTE },
+        { after_ms = 6 * HOUR, every_ms = HOUR },
+        { after_ms = 2 * DAY, every_ms = 6 * HOUR },
+      },
     }
   end,
 
   examples = {
     {
       given = { septum = "carts", kind = "durable", level = "disk", hyphae = 64 },
-      expect = { every_ms = 5000, snapshot_segments = 16, retain_ms = 600000 },
+      expect = function(plan) return plan.every_ms == 5000 and plan.retain_ms == 7 * DAY and #plan.thin == 3 end,
     },
   },
 }

@@ -1,0 +1,32 @@
+-- pulse backup now: a backup outside the schedule.
+
+local function backup_now(context, _, flags)
+  local done, message, code = context.node.mycel:backup_now { full = flags.full }
+  if not done then return nil, "backup failed: " .. message, code end
+  local lines = {
+    ("backed up the state of %s: %d hyphae, %d objects, %d bytes\n"):format(
+      os.date("!%Y-%m-%dT%H:%M:%S", done.time_ms // 1000) .. (".%03dZ"):format(done.time_ms % 1000),
+      done.hyphae, done.objects, done.bytes),
+  }
+  if done.reencrypted > 0 then
+    lines[#lines + 1] = ("re-encrypted %d older objects with the current key\n"):format(done.reencrypted)
+  end
+  if done.unreadable > 0 then
+    lines[#lines + 1] = ("%d older objects are damaged or need a key that is not in --store-key\n"):format(
+      done.unreadable)
+  end
+  return { value = done, text = table.concat(lines) }
+end
+
+---@type myco.command[]
+return {
+  {
+    name = "backup now", summary = "Uploads all acknowledged writes, and waits until the object store has them.",
+    doc = "With --full, all data is uploaded again, and every object that has an older store key is re-encrypted. "
+      .. "The older keys can be removed afterwards.",
+    args = {}, limit = 0, run = backup_now,
+    flags = {
+      full = { false, "Upload all data again, and complete a key rotation." }, json = { false, "Print JSON." },
+    },
+  },
+}

@@ -1,0 +1,94 @@
+/* Finds the septa whose objects are missing before a restore changes anything. */
+#include "cli/backup_missing.h"
+
+#include <stdio.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "cli/backup_segments.h"
+#include "consensus/state/state.h"
+
+/* Sets missing[i] for each object of the manifest. */
+static int probe_objects(struct backup_store *store, const struct myco_manifest *manifest,
+    bool *missing, struct myco_err *err)
+{
+    for (uint32_t i = 0; i < manifest->object_count; i++) {
+        struct myco_buf bytes = {0};
+        struct myco_err failure = {0};
+        int rc = backup_get_part(store, manifest->objects[i].key, 0, 1, &bytes, &failure);
+        myco_buf_free(&bytes);
+        missing[i] = rc == MYCO_ENOTFOUND;
+        if (rc && !missing[i]) return myco_err(err, rc, "%s", failure.message);
+    }
+    return 0;
+}
+
+static int stop_if_missing(
+    int status, const char *message, const char *key, struct myco_slice bytes, void *data)
+{
+    (void)message, (void)key, (void)bytes, (void)data;
+    return status == MYCO_ENOTFOUND;
+}
+
+static bool lacks_segment(
+    struct backup_store *store, const struct myco_manifest *manifest, uint32_t hypha)
+{
+    struct myco_manifest view = *manifest;
+    view.hyphae += hypha;
+    view.hypha_count = 1;
+    return backup_segments(store, &view, stop_if_missing, NULL);
+}
+
+static bool lacks_object(const struct myco_manifest_hypha *hypha, const bool *missing)
+{
+    for (uint32_t i = 0; i < hypha->section_count; i++)
+        if (missing[hypha->sections[i].object]) return true;
+    return false;
+}
+
+/* Returns how many of the hyphae before `index` were removed. */
+static uint32_t remove_septum(struct myco_manifest *manifest, uint32_t index)
+{
+    uint64_t septum = manifest->hyphae[index].septum;
+    uint32_t kept = 0, before = 0;
+    for (uint32_t i = 0; i < manifest->hypha_count; i++) {
+        if (manifest->hyphae[i].septum != septum) {
+            manifest->hyphae[kept++] = manifest->hyphae[i];
+            continue;
+        }
+        myco_free(manifest->hyphae[i].sections);
+        before += i < index;
+    }
+    manifest->hypha_count = kept;
+    return before;
+}
+
+int backup_check_missing(
+    struct backup_store *store, struct myco_manifest *manifest, bool skip, struct myco_err *err)
+{
+    struct myco_state *state =
+        myco_state_from_definitions(myco_buf_as_slice(&manifest->definitions));
+    bool *missing = myco_alloc(manifest->object_count + 1);
+    int rc = probe_objects(store, manifest, missing, err);
+    for (uint32_t i = 0; rc == 0 && i < manifest->hypha_count;) {
+        const struct myco_septum_record *septum =
+            myco_state_septum(state, manifest->hyphae[i].septum);
+        const char *name = septum ? septum->name : "(deleted)";
+        if (!lacks_object(&manifest->hyphae[i], missing) &&
+            !(skip && septum && septum->options.stream && lacks_segment(store, manifest, i))) {
+            i++;
+        } else if (skip) {
+            fprintf(stderr, "septum %s is restored empty: its objects are missing\n", name);
+            i -= remove_septum(manifest, i);
+        } else {
+            rc = myco_err(err, MYCO_ENOTFOUND,
+                "nothing was restored: objects of septum %.64s have expired or are lost. Choose "
+                "another time, or pass --skip-missing to restore that septum empty",
+                name);
+        }
+    }
+    if (rc == 0) myco_manifest_drop_unused(manifest);
+    myco_free(missing);
+    myco_state_free(state);
+    return rc;
+}

@@ -1,0 +1,27 @@
+/* The public call for backups outside the schedule. */
+#include "base/mem.h"
+#include "core/core.h"
+#include "mycorrizal_backup.h"
+#include "node/call.h"
+
+struct backup_request {
+    struct node_ask ask;
+    unsigned flags, timeout_ms;
+};
+
+static void begin_backup(struct myco *node, struct node_ask *ask)
+{
+    const struct backup_request *request = MYCO_CONTAINER(ask, struct backup_request, ask);
+    myco_core_backup(node->core, request->flags, request->timeout_ms, ask->cb, ask->data);
+}
+
+int myco_backup_async(
+    struct myco *node, unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    if (flags > MYCO_BACKUP_VERIFY)
+        return node_refuse(MYCO_EINVAL, "unknown backup flags %u", flags);
+    struct backup_request *request = myco_alloc(sizeof *request);
+    *request = (struct backup_request){
+        {.begin = begin_backup, .cb = cb, .data = data}, .flags = flags, .timeout_ms = timeout_ms};
+    return node_ask(node, &request->ask);
+}

@@ -1,0 +1,96 @@
+/* A manifest together with the records that garbage collection needs, and manifest format 2, which
+ * stores both incrementally.
+ *
+ * A checkpoint holds the whole catalog. The manifests that follow it in the same epoch are deltas.
+ * The delta at distance n from its checkpoint holds the changes since distance n & (n - 1), so a
+ * reader needs at most CATALOG_DEPTH_MAX objects and can request them in parallel. */
+#ifndef MYCO_OBJECT_CATALOG_H
+#define MYCO_OBJECT_CATALOG_H
+
+#include "object/manifest.h"
+#include "object/object.h"
+
+#define MYCO_CATALOG_DELTAS_MAX 1023 /* After one checkpoint. */
+#define MYCO_CATALOG_DEPTH_MAX  11 /* The checkpoint, and one delta for each bit of the distance. */
+
+/* The position of a manifest in the chain. Zero precedes all manifests. */
+struct myco_chain_position {
+    uint64_t epoch, sequence;
+};
+
+static inline bool myco_chain_position_before(
+    struct myco_chain_position a, struct myco_chain_position b)
+{
+    return a.epoch < b.epoch || (a.epoch == b.epoch && a.sequence < b.sequence);
+}
+
+struct myco_origin {
+    struct myco_chain_position added; /* No earlier manifest names the object. Zero if unknown. */
+    uint64_t septa; /* Bit (id % 64) is set for each septum with data in the object. */
+};
+
+/* An object that only the manifests in [origin.added, dropped) name. */
+struct myco_drop {
+    char *key;
+    struct myco_origin origin;
+    struct myco_chain_position dropped;
+    uint64_t since_ms; /* By the store's clock. 0 until a listing has shown it. */
+    bool pending;      /* Not stored: the manifest that drops it is not committed yet. */
+    bool needed;       /* Not stored: the last sweep kept it for a restore point. */
+};
+
+struct myco_checkpoint {
+    struct myco_chain_position position;
+    uint64_t stored_ms; /* By the store's clock. 0 until a listing has shown it. */
+    bool needed;        /* Not stored: the last sweep found it and kept it. */
+};
+
+struct myco_retention {
+    uint64_t septum, retain_ms;
+    uint64_t deleted_ms; /* When the septum was deleted, by the store's clock. 0 while it exists. */
+};
+
+struct myco_catalog {
+    struct myco_manifest manifest; /* Its `dropped` is empty: see `drops`. */
+    uint64_t checkpoint;           /* The sequence of its checkpoint. 0 in format 1. */
+    struct myco_origin *origins;   /* One for each object of the manifest. */
+    struct myco_drop *drops;
+    size_t drop_count, drop_capacity;
+    struct myco_checkpoint *checkpoints; /* Oldest first. */
+    size_t checkpoint_count;
+    struct myco_retention *retentions;
+    size_t retention_count;
+};
+
+void myco_catalog_free(struct myco_catalog *catalog); /* Frees the contents and zeroes it. */
+void myco_catalog_add_drop(
+    struct myco_catalog *catalog, struct myco_drop drop); /* Takes the key. */
+void myco_catalog_add_checkpoint(struct myco_catalog *catalog, struct myco_chain_position position);
+
+/* The sequences that must be applied to read `sequence`, checkpoint first. Returns their count. */
+unsigned myco_catalog_path(
+    uint64_t checkpoint, uint64_t sequence, uint64_t path[MYCO_CATALOG_DEPTH_MAX]);
+/* Appends format 2. A delta includes the definitions and retentions only if they changed after its
+ * base, that is, if `defined_sequence` is later. */
+void myco_catalog_encode(
+    const struct myco_catalog *catalog, uint64_t defined_sequence, struct myco_buf *out);
+/* Checks the checksum and reads the header of either format. The body is read only in format 1,
+ * where *checkpoint is 0. Fails like myco_manifest_decode(). */
+int myco_catalog_peek(struct myco_manifest *manifest, uint64_t *checkpoint, struct myco_slice bytes,
+    struct myco_err *err);
+/* Applies a delta to the catalog of its base. Any other manifest replaces the catalog. The catalog
+ * is empty after a failure. */
+int myco_catalog_apply(struct myco_catalog *catalog, struct myco_slice bytes, struct myco_err *err);
+
+/* These read the manifest at `key` together with the manifests that it is based on. The result is
+ * lent; to keep it, copy the struct and zero it. It is NULL after a failure: ENOTFOUND if `key` is
+ * missing, ECORRUPT if it is damaged or a base is missing or damaged. */
+typedef void (*myco_catalog_cb)(
+    int status, const char *message, struct myco_catalog *catalog, void *data);
+void myco_catalog_load(struct myco_object *store, const char *key, myco_catalog_cb cb, void *data);
+typedef void (*myco_manifest_cb)(
+    int status, const char *message, struct myco_manifest *manifest, void *data);
+void myco_manifest_load(
+    struct myco_object *store, const char *key, myco_manifest_cb cb, void *data);
+
+#endif

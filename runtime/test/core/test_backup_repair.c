@@ -1,0 +1,248 @@
+/* The backup of a simulated cluster under faults of the store. Catches: damage that is not repaired,
+ * a backup on demand that lacks writes or hides a failure, a key rotation that leaves an object
+ * behind, compaction that loses records, and time limits that a slow store exceeds. */
+#include "backup_kit.h"
+
+#define KEYS 40
+
+static uint64_t septum;
+
+static int put(unsigned number, const char *value)
+{
+    struct backup_reply reply = {0};
+    char key[16];
+    snprintf(key, sizeof key, "k%u", number);
+    myco_core_put(kit.nodes[number % kit.count].core, septum, myco_str(key), myco_str(value), NULL,
+        backup_kit_on_reply, &reply);
+    return backup_kit_wait(&reply);
+}
+
+static unsigned fill(const char *value)
+{
+    unsigned failures = 0;
+    for (unsigned i = 0; i < KEYS; i++) failures += put(i, value) != 0;
+    return failures;
+}
+
+static bool restores(const char *value)
+{
+    backup_kit_restart(true);
+    for (unsigned i = 0; i < KEYS; i++) {
+        struct backup_reply reply = {0};
+        char key[16];
+        snprintf(key, sizeof key, "k%u", i);
+        myco_core_get(kit.nodes[0].core, septum, myco_str(key), 30000, backup_kit_on_reply, &reply);
+        if (backup_kit_wait(&reply) || strcmp(reply.value, value) != 0) return false;
+    }
+    return true;
+}
+
+static struct backup_reply backup(unsigned flags)
+{
+    struct backup_reply reply = {0};
+    myco_core_backup(kit.nodes[kit.count - 1].core, flags, 0, backup_kit_on_reply, &reply);
+    backup_kit_wait(&reply);
+    return reply;
+}
+
+static void begin(const char *spec)
+{
+    backup_kit_start(3);
+    septum = backup_kit_septum("carts", spec);
+    if (fill("first")) bail_out("a put failed");
+    myco_sim_run(kit.sim, 6000);
+}
+
+/* ── Damage ── */
+
+enum harm { REMOVE, TRUNCATE, FLIP };
+
+static void on_listed(int status, const struct myco_disk_entry *entries, size_t count, void *data)
+{
+    (void)status;
+    for (size_t i = 0; i < count; i++) myco_buf_str(data, entries[i].path);
+}
+
+static void harm(const char *prefix, enum harm how)
+{
+    struct myco_disk *disk = myco_sim_shared_disk(kit.sim, 0);
+    struct myco_buf keys = {0};
+    char key[128];
+    disk->ops->list_now(disk, prefix, on_listed, &keys);
+    for (struct myco_reader in = myco_reader(keys.data, keys.size); myco_read_left(&in);) {
+        myco_read_str(&in, key, sizeof key);
+        if (how == REMOVE) disk->ops->remove(disk, key);
+        if (how == TRUNCATE) disk->ops->put_now(disk, key, myco_str("MY"), 0);
+        if (how == FLIP) myco_sim_disk_flip(disk, key, 20, 1);
+    }
+    myco_buf_free(&keys);
+}
+
+static void test_background(const char *what, const char *prefix, enum harm how, uint64_t minutes)
+{
+    begin("kind=durable hyphae=8");
+    harm(prefix, how);
+    myco_sim_run(kit.sim, minutes * MINUTE_MS);
+    ok(backup_kit_metric(MYCO_METRIC_BACKUP_HISTORY_LOST, true) > 0 && restores("first"),
+        "%s: an idle cluster reports it and repairs it within %u min", what, (unsigned)minutes);
+    backup_kit_stop();
+}
+
+static void test_damage_while_down(const char *what, const char *prefix, enum harm how)
+{
+    begin("kind=durable hyphae=8");
+    harm(prefix, how);
+    backup_kit_restart(false);
+    myco_sim_run(kit.sim, 2 * MINUTE_MS);
+    ok(restores("first"), "%s: a new leader repairs it", what);
+    backup_kit_stop();
+}
+
+/* ── On demand ── */
+
+static void test_now(void)
+{
+    begin("kind=durable hyphae=8");
+    fill("second");
+    is_int(backup(0).status, 0, "a backup on demand succeeds");
+    ok(restores("second"), "and has the latest writes");
+    myco_sim_run(kit.sim, 10000);
+    harm("", REMOVE);
+    is_int(backup(MYCO_BACKUP_FULL).status, 0, "a full backup fills an emptied bucket");
+    myco_sim_run(kit.sim, 2 * MINUTE_MS);
+    is_int(backup_kit_metric(MYCO_METRIC_BACKUP_HISTORY_LOST, true), 0, "and clears the warning");
+    ok(restores("second"), "and can be restored");
+    for (unsigned i = 0; i < kit.count; i++) myco_sim_shared_cut(kit.sim, i, true);
+    struct backup_reply failed = backup(0);
+    is_int(failed.status, MYCO_EIO, "it fails without the store: %s", failed.message);
+    backup_kit_stop();
+}
+
+static void use_keys(unsigned host, uint8_t first, uint8_t second)
+{
+    kit.keys[host] = (struct myco_store_keys){.count = second ? 2 : 1};
+    memset(&kit.keys[host].keys[0], first, sizeof kit.keys[host].keys[0]);
+    memset(&kit.keys[host].keys[1], second, sizeof kit.keys[host].keys[1]);
+}
+
+static void count_old(int status, const struct myco_disk_entry *entries, size_t count, void *data)
+{
+    struct myco_disk *disk = myco_sim_shared_disk(kit.sim, 0);
+    (void)status;
+    for (size_t i = 0; i < count; i++) {
+        struct myco_file *file;
+        uint8_t head[32];
+        uint64_t id;
+        size_t got = 0;
+        if (disk->ops->open(disk, entries[i].path, 0, &file, NULL)) bail_out("open");
+        disk->ops->read(file, 0, head, sizeof head, &got);
+        disk->ops->close(file);
+        *(unsigned *)data += got == sizeof head &&
+                             myco_object_is_sealed(myco_bytes(head, got), &id) &&
+                             id != myco_seal_fingerprint(&kit.keys[0].keys[0]);
+    }
+}
+
+static void test_rotation(void)
+{
+    unsigned old = 0;
+    for (unsigned i = 0; i < 3; i++) use_keys(i, 1, 0);
+    begin("kind=durable hyphae=8");
+    use_keys(0, 1, 2);
+    for (unsigned i = 1; i < 3; i++) use_keys(i, 2, 1);
+    backup_kit_restart(false);
+    myco_sim_run(kit.sim, 30000);
+    struct backup_reply early = backup(MYCO_BACKUP_FULL);
+    is_int(
+        early.status, MYCO_ECONFLICT, "a rotation fails while nodes disagree: %s", early.message);
+    use_keys(0, 2, 1);
+    backup_kit_restart(false);
+    is_int(backup(MYCO_BACKUP_FULL).status, 0, "then a full backup completes it");
+    struct myco_disk *disk = myco_sim_shared_disk(kit.sim, 0);
+    disk->ops->list_now(disk, "", count_old, &old);
+    is_int(old, 0, "no object has the old key");
+    for (unsigned i = 0; i < 3; i++) use_keys(i, 2, 0);
+    ok(restores("first"), "and the new key alone restores the cluster");
+    backup_kit_stop();
+}
+
+/* ── Compaction, upgrades, and a slow store ── */
+
+static struct core_persist *leader(void)
+{
+    for (unsigned i = 0; i < kit.count; i++)
+        if (kit.nodes[i].core->persist->took_over) return kit.nodes[i].core->persist;
+    bail_out("nobody leads");
+    return NULL;
+}
+
+static void test_compaction(void)
+{
+    char value[16];
+    begin("kind=durable hyphae=8");
+    for (unsigned i = 0; i < 12 * 10; i++) {
+        snprintf(value, sizeof value, "v%u", i);
+        put(KEYS + i, "a key that is written once");
+        if (i % 12 == 11) fill(value);
+        myco_sim_run(kit.sim, 5000);
+    }
+    myco_sim_run(kit.sim, 2 * MINUTE_MS);
+    ok(leader()->manifest.object_count <= 12, "compaction leaves %u objects of 120 uploads",
+        leader()->manifest.object_count);
+    ok(restores(value), "with all writes");
+    backup_kit_stop();
+}
+
+static void test_upgrade(void)
+{
+    kit.masked[0] = MYCO_FEATURE_BIT(MYCO_FEATURE_BACKUP_HISTORY);
+    begin("kind=durable hyphae=8");
+    ok(!myco_chain_is_incremental(leader()->chain), "format 1 is written while a node is older");
+    is_int(backup(0).status, MYCO_EVERSION, "and a backup on demand is refused");
+    kit.masked[0] = 0;
+    backup_kit_restart(false);
+    fill("second");
+    myco_sim_run(kit.sim, 15000);
+    ok(myco_chain_is_incremental(leader()->chain) && restores("second"),
+        "after the upgrade, format 2 continues the chain");
+    backup_kit_stop();
+}
+
+static void test_slow_store(void)
+{
+    struct myco_sim_disk_options slow = {
+        .write_min_ns = 2 * MYCO_SIM_SECOND, .write_max_ns = 2 * MYCO_SIM_SECOND + MYCO_SIM_MS};
+    struct backup_reply replies[KEYS] = {0};
+    unsigned failures = 0;
+    begin("kind=durable level=object hyphae=8");
+    for (unsigned i = 0; i < kit.count; i++)
+        myco_sim_disk_options(myco_sim_shared_disk(kit.sim, i), &slow);
+    is_int(fill("second"), 0, "with 2 s per request, writes at level=object succeed");
+    for (unsigned i = 0; i < KEYS; i++) {
+        myco_core_put(kit.nodes[i % kit.count].core, septum, myco_bytes(&i, sizeof i),
+            myco_str("v"), NULL, backup_kit_on_reply, &replies[i]);
+        myco_sim_run(kit.sim, 300);
+    }
+    for (unsigned i = 0; i < KEYS; i++) failures += backup_kit_wait(&replies[i]) != 0;
+    is_int(failures, 0, "also when they overlap");
+    backup_kit_stop();
+}
+
+int main(void)
+{
+    test_background("data objects are deleted", "d/", REMOVE, 1);
+    test_background("manifests are deleted", "m/", REMOVE, 1);
+    test_background("the bucket is emptied", "", REMOVE, 1);
+    test_background("data objects are truncated", "d/", TRUNCATE, 1);
+    test_background("manifests are truncated", "m/", TRUNCATE, 1);
+    test_background("data objects rot", "d/", FLIP, 5);
+    test_damage_while_down("data objects are deleted", "d/", REMOVE);
+    test_damage_while_down("all manifests are deleted", "m/", REMOVE);
+    test_damage_while_down("all manifests rot", "m/", FLIP);
+    test_now();
+    test_rotation();
+    test_compaction();
+    test_upgrade();
+    test_slow_store();
+    return plan_done();
+}

@@ -431,6 +431,8 @@ static void lose_everything(struct sim_world *world)
     await(world, complete, SIM_HEALING_MS, "what is committed does not get into a manifest");
     if (world->violation[0]) return;
     sim_store_check(world);
+    if (!world->reborn_after) sim_vanish(world);
+    if (world->violation[0]) return;
     sim_store_restore(world);
     if (world->options.all_faults) disturb_restore(world);
     await(world, formed, SIM_HEALING_MS, "the cluster does not form from the object store");

@@ -4,6 +4,7 @@ local M <const> = {}
 
 local TOPICS <const> = {
   "backup",
+  "backup_upkeep",
   "consensus",
   "machine",
   "members",

@@ -1,0 +1,95 @@
+-- Rules of `pulse doctor` for the contents of the backup: damage, history and garbage collection. Each node reports the
+-- result of its check in `said.backup`. Older nodes do not, and only the leader of `mycel` checks manifests and data.
+
+local text <const> = require "mycorrizal.text"
+
+---@type pulse.rules
+local M <const> = { node = {}, cluster = {} }
+
+local SLOW_MS <const> = 1500
+
+---@param node pulse.examined
+---@return table
+local function backup_of(node) return node.said and node.said.backup or {} end
+
+---@param facts pulse.facts
+---@return table
+local function leader_of(facts)
+  for _, node in ipairs(facts.nodes) do
+    if backup_of(node).leader then return backup_of(node) end
+  end
+  return {}
+end
+
+-- The rules in backup.lua report a store that cannot be used at all, which also explains failed checks and deletes.
+---@param facts pulse.facts
+local function is_store_down(facts)
+  for _, node in ipairs(facts.nodes) do
+    local state = node.said and node.said.store and node.said.store.state
+    if state == "unreachable" or state == "taken_over" then return true end
+  end
+  return false
+end
+
+function M.cluster.backup_damaged(report, facts)
+  local counts = {}
+  for _, hypha in ipairs(leader_of(facts).damaged_hyphae or {}) do
+    counts[hypha.septum] = (counts[hypha.septum] or 0) + 1
+  end
+  for septum, count in pairs(counts) do
+    report("problem", ("%s: the newest backup of %d hyphae is damaged, and they are not uploaded again yet")
+      :format(septum, count), "start the nodes that hold them (pulse hyphae), then run pulse backup now --full")
+  end
+end
+
+function M.cluster.backup_history_lost(report, facts)
+  local backup = leader_of(facts)
+  if (backup.history_lost or 0) == 0 then return end
+  local example = backup.last_damage ~= "" and (" (%s)"):format(backup.last_damage) or ""
+  report("warning", ("the object store has lost or corrupted %d objects%s, so older restore points may be unusable")
+    :format(backup.history_lost, example),
+    "stop whatever deletes or changes objects, such as a lifecycle rule, then run pulse backup now --full")
+end
+
+function M.cluster.backup_history_crowded(report, facts)
+  local backup = leader_of(facts)
+  if (backup.crowded_window_ms or 0) == 0 then return end
+  report("warning", ("the backup history has %d objects, so restore points older than %s are thinned ahead of schedule")
+    :format(backup.history_objects, text.show_duration(backup.crowded_window_ms)),
+    "in the persistence policy, raise every_ms, or add thin steps that start earlier")
+end
+
+function M.cluster.store_deletes_refused(report, facts)
+  local backup = leader_of(facts)
+  if (backup.delete_error or "") == "" or is_store_down(facts) then return end
+  report("warning", ("the object store keeps growing, because %d expired objects cannot be deleted: %s")
+    :format(backup.undeleted, backup.delete_error),
+    "allow the nodes to delete objects (s3:DeleteObject, or write access to the directory), and deletion resumes")
+end
+
+function M.cluster.store_slow(report, facts)
+  local request_ms = leader_of(facts).request_ms or 0
+  if request_ms < SLOW_MS or is_store_down(facts) then return end
+  report("warning", ("a request to the object store takes %s, and a write at level=object needs at least two")
+    :format(text.show_duration(request_ms)), "check the store's load and the network path to it, or use a closer store")
+end
+
+function M.node.backup_check_failing(report, node, facts)
+  local reason = backup_of(node).check_error or ""
+  if reason == "" or is_store_down(facts) then return end
+  report("warning", "it cannot check the backup or delete expired objects: " .. reason,
+    "allow the node to list and read the object store (s3:ListBucket, s3:GetObject)")
+end
+
+function M.node.stream_segments_lost(report, node)
+  local backup = backup_of(node)
+  local segment = (backup.lost_segments or {})[1]
+  if not segment then return end
+  local more = backup.lost_segment_count > 1 and (" (and %d more)"):format(backup.lost_segment_count - 1) or ""
+  report("problem", ("stream %s has lost messages %d to %d of partition %d: their only copy, %s, %s%s")
+    :format(segment.stream, segment.first, segment.last, segment.partition, segment.object, segment.damage, more),
+    ("put the object back from an older version or a copy of the bucket. To give up these and all earlier messages, "
+      .. "run pulse stream trim %s %d --partition %d"):format(segment.stream, segment.last + 1, segment.partition))
+end
+
+return M

@@ -1,0 +1,167 @@
+-- Rows of doctor's fault matrix: objects that vanish or rot, and a store that is slow or refuses some requests.
+
+local helper = require "spec.support.helper"
+local matrix = require "spec.support.fault_matrix"
+local s3_module = require "spec.support.s3"
+local task = require "mycorrizal.task"
+
+local pulse = matrix.pulse
+
+local function start(...)
+  local names = { ... }
+  return function(cluster)
+    cluster:start(names, { expect = #cluster.names, args = { "--store", ("file:%s/store"):format(cluster.folder) } })
+  end
+end
+
+local function create_orders(cluster)
+  pulse(cluster, "a", "septum", "create", "orders", "--replicas", "0", "--hyphae", "12")
+  matrix.fill(cluster, "a", "orders", 100)
+  pulse(cluster, "a", "backup", "now")
+end
+
+-- The paths of the objects under a prefix, sorted.
+local function objects(cluster, prefix)
+  local paths = {}
+  local found = helper.run_program { "find", ("%s/store/%s"):format(cluster.folder, prefix), "-type", "f" }
+  for path in found.out:gmatch("[^\n]+") do paths[#paths + 1] = path end
+  table.sort(paths)
+  return paths
+end
+
+local function delete(prefix)
+  return function(cluster)
+    for _, path in ipairs(objects(cluster, prefix)) do os.remove(path) end
+  end
+end
+
+local function corrupt_data(cluster)
+  for _, path in ipairs(objects(cluster, "d")) do
+    local file <close> = assert(io.open(path, "r+b"))
+    file:write(("\xff"):rep(16))
+  end
+end
+
+local function full_backup_as_advised(cluster, finding)
+  assert.matches("run pulse backup now %-%-full$", finding.advice)
+  pulse(cluster, "a", "backup", "now", "--full")
+end
+
+local function restores_orders(cluster)
+  pulse(cluster, "a", "restore", "--at", "0s", "--septum", "orders", "--as", "restored")
+  assert.equal("100\n", pulse(cluster, "a", "count", "restored"))
+end
+
+local function lost_history(name, inject)
+  return {
+    name = name, nodes = { "a" }, start = start "a", prepare = create_orders, inject = inject,
+    code = "backup_history_lost", metric = { name = "mycorrizal_backup_history_lost_objects" },
+    repair = full_backup_as_advised, verify = restores_orders,
+  }
+end
+
+-- Only the leader of mycel has the metric, so that node is observed and another one is killed.
+local function damage_without_primary()
+  local metric, victim = { name = "mycorrizal_backup_damaged_objects" }, nil
+  local row = {
+    name = "lost objects whose only primary is down", start = start("a", "b", "c"),
+    code = "backup_damaged", finding = "^orders: ", metric = metric, verify = restores_orders,
+  }
+  function row.prepare(cluster)
+    create_orders(cluster)
+    for _, name in ipairs(cluster.names) do
+      local leads = pulse(cluster, name, "-e", 'return mycel.node:inspect("backup").leader')
+      if leads == "true\n" then metric.node = name end
+    end
+    victim = assert(metric.node) == "b" and "c" or "b"
+  end
+  function row.inject(cluster)
+    cluster:stop(victim, "sigkill")
+    delete "d" (cluster)
+  end
+  function row.repair(cluster, finding)
+    assert.matches("^start the nodes", finding.advice)
+    start(victim)(cluster)
+    full_backup_as_advised(cluster, finding)
+  end
+  return row
+end
+
+local FAULTS = {
+  lost_history("data objects that were deleted", delete "d"),
+  lost_history("data objects that were corrupted", corrupt_data),
+  lost_history("a bucket that was emptied under a running cluster", delete ""),
+  damage_without_primary(),
+  {
+    name = "a lost segment of a stream", nodes = { "a" }, start = start "a",
+    prepare = function(cluster)
+      pulse(cluster, "a", "-e", [[
+        local stream = assert(cytoplasm:stream("events", { memory = "64KiB", replicas = 0 }))
+        for _ = 1, 200 do assert(stream:publish("events", ("x"):rep(1000))) end
+        while stream:look()[1].segments < 2 do task.sleep("50ms") end]])
+    end,
+    inject = function(cluster) assert(os.remove(objects(cluster, "t")[1])) end,
+    code = "stream_segments_lost", finding = "^stream events has lost messages",
+    metric = { name = "mycorrizal_backup_lost_segments" },
+    repair = function(cluster, finding)
+      pulse(cluster, "a", "stream", "trim", finding.advice:match("pulse stream trim (%S+) (%d+) (%S+) (%d+)$"))
+    end,
+    verify = function(cluster)
+      pulse(cluster, "a", "backup", "now")
+      assert.matches(" 0 damaged", pulse(cluster, "a", "backup", "verify"))
+    end,
+  },
+}
+
+describe("pulse doctor, on damage to the backup,", function()
+  for _, fault in ipairs(FAULTS) do
+    it("diagnoses " .. fault.name, function() matrix.run(fault) end)
+  end
+end)
+
+describe("pulse doctor, on an S3 store that works in part,", function()
+  local why_not = s3_module.why_not()
+  local s3
+
+  setup(function() s3 = not why_not and s3_module.start() end)
+  teardown(function() if s3 then s3:stop() end end)
+
+  -- `fault.proxy` is given each request until the advice, which must match `fault.advice`, is followed.
+  local function row(prefix, fault)
+    if why_not then return pending(why_not) end
+    local function heal() s3.fault = function() end end
+    fault.nodes, fault.options = { "a" }, { expect = 1, args = { "--store", s3:url(prefix) .. "&attempts=1" } }
+    fault.prepare, fault.verify, fault.cleanup = fault.prepare or create_orders, restores_orders, heal
+    function fault.inject(cluster)
+      s3.fault = fault.proxy
+      if fault.meanwhile then fault.meanwhile(cluster) end
+    end
+    function fault.repair(cluster, finding)
+      assert.matches(fault.advice, finding.advice)
+      heal()
+      pulse(cluster, "a", "backup", "now")
+    end
+    matrix.run(fault)
+  end
+
+  it("diagnoses a store that takes 2 s for each request, and writes at level=object still succeed", function()
+    row("slow", {
+      prepare = function(cluster)
+        pulse(cluster, "a", "septum", "create", "safe", "--level", "object", "--replicas", "0", "--hyphae", "1")
+        create_orders(cluster)
+      end,
+      proxy = function() task.sleep("2s") end,
+      meanwhile = function(cluster) pulse(cluster, "a", "put", "safe", "k", "v") end,
+      code = "store_slow", advice = "^check the store's load",
+      metric = { name = "mycorrizal_store_request_ms", shows = function(ms) return ms >= 2000 end },
+    })
+  end)
+
+  it("diagnoses refused listings of data objects", function()
+    row("unlisted", {
+      proxy = function(head) return head:match("^GET [^ ]*prefix=unlisted%%2Fd%%2F") and "unable" or nil end,
+      code = "backup_check_failing", finding = "list the data objects", advice = "^allow the node to list",
+      metric = { name = "mycorrizal_backup_check_failing" },
+    })
+  end)
+end)

@@ -86,6 +86,19 @@ describe("pulse doctor, on faults of the object store", function()
   end
 end)
 
+local BRIEF_HISTORY <const> = [[
+return {
+  kind = "persistence", doc = "Keeps restore points for one second.",
+  plan = function() return { every_ms = 1000, snapshot_segments = 16, retain_ms = 1000 } end,
+  examples = { {
+    given = { septum = "orders", kind = "durable", level = "object", hyphae = 8 },
+    expect = function(plan) return plan.retain_ms == 1000 end,
+  } },
+}
+]]
+
+local function is_delete(head) return head:match("^DELETE ") or head:match("^POST %S*[?&]delete") end
+
 describe("pulse doctor, on faults of an S3 store", function()
   local why_not = s3_module.why_not()
   local s3
@@ -107,6 +120,26 @@ describe("pulse doctor, on faults of an S3 store", function()
       code = "store_unreachable", finding = "^backups fail on a: ", metric = { name = "mycorrizal_store_unreachable" },
       repair = function(_, finding)
         assert.matches("^restore access to the object store", finding.advice)
+        s3.fault = function() end
+      end,
+      verify = backup_works,
+    })
+  end)
+
+  it("diagnoses refused deletes", function()
+    row("deletes", {
+      prepare = function(cluster)
+        pulse(cluster, "a", "policy", "apply", helper.write(cluster.folder .. "/brief.lua", BRIEF_HISTORY))
+        create_orders(cluster)
+      end,
+      inject = function(cluster)
+        s3.fault = function(head) return is_delete(head) and "denied" or nil end
+        for _ = 1, 2 do pulse(cluster, "a", "backup", "now", "--full") end
+      end,
+      code = "store_deletes_refused", finding = "Access ?Denied",
+      metric = { name = "mycorrizal_backup_undeleted_objects" },
+      repair = function(_, finding)
+        assert.matches("^allow the nodes to delete objects", finding.advice)
         s3.fault = function() end
       end,
       verify = backup_works,

@@ -7,8 +7,6 @@ local json = require "mycorrizal.json"
 describe("pulse restore", function()
   local folder, key, node, time
 
-  local function start() node = helper.start_node(folder, "--store", "file:" .. folder .. "/store", "--store-key", key) end
-
   local function pulse(...)
     local ran = helper.pulse(node, { ... })
     assert.equal(0, ran.status, ran.err)
@@ -25,11 +23,22 @@ describe("pulse restore", function()
     return os.execute(("grep -rq secret-before %s/%s"):format(folder, directory)) == true
   end
 
+  -- Reads the key k from the newest restore point, without letting the node upload anything first.
+  local function backed_up(septum)
+    local below = helper.new_folder()
+    pulse("restore", "--at", "0s", "--to", "file:" .. below .. "/store")
+    local other = helper.start_node(below, "--store", "file:" .. below .. "/store", "--store-key", key)
+    local value = helper.pulse(other, { "get", septum, "k" }).out
+    helper.stop_node(other)
+    helper.remove(below)
+    return value
+  end
+
   before_each(function()
     folder = helper.new_folder()
     key = helper.write(folder .. "/store.key", helper.run({ "keygen" }).out)
     assert(os.execute("chmod 600 " .. key))
-    start()
+    node = helper.start_node(folder, "--store", "file:" .. folder .. "/store", "--store-key", key)
     pulse("septum", "create", "sessions", "--kind", "cache")
     for _, septum in ipairs { "orders", "carts" } do
       pulse("septum", "create", septum, "--level", "object", "--hyphae", "4")
@@ -51,10 +60,16 @@ describe("pulse restore", function()
     pulse("restore", "--at", time, "--septum", "orders", "--as", "old")
     assert.same({ "secret-before", "1\n" }, { pulse("get", "old", "k"), pulse("count", "old") })
     assert.equal("after", pulse("get", "orders", "k"))
-    helper.stop_node(node)
-    helper.remove(folder .. "/api-1.myco")
-    start()
-    assert.same({ "secret-before", "after" }, { pulse("get", "old", "k"), pulse("get", "orders", "k") })
+    assert.same({ "secret-before", "after" }, { backed_up("old"), backed_up("orders") })
+  end)
+
+  it("goes back to before a claim, whose own backup is complete when it returns", function()
+    pulse("restore", "--at", "0s", "--force")
+    pulse("backup", "claim")
+    assert.equal("after", backed_up("orders"))
+    pulse("backup", "now")
+    pulse("restore", "--at", time, "--septum", "orders", "--as", "old")
+    assert.equal("secret-before", pulse("get", "old", "k"))
   end)
 
   it("replaces a septum only with --force, and brings back a deleted one", function()

@@ -141,6 +141,11 @@ local function restore_septum(context, store, flags)
     flags.force and RESTORE_REPLACE or 0, nil)
   if ok then ok, message, code = wait_loaded(context.node, name) end
   if not ok then return nil, message, code end
+  -- Until this upload, the newest restore point has the new septum without its data.
+  local uploaded, why, failure = context.node.mycel:backup_now()
+  if not uploaded then
+    return nil, ("septum %s is restored, but not backed up yet: %s. Run pulse backup now"):format(name, why), failure
+  end
   return {
     value = { restored = backup.time, septum = name },
     text = ("restored septum %s from the backup of %s\n"):format(name, backup.time),
@@ -167,18 +172,16 @@ local function claim(context)
   local node = context.node
   local ok, message, code = task.await(core.store_claim, node.handle, nil)
   if not ok then return nil, message, code end
-  local resumed = task.deadline(RESUME_LIMIT, function()
-    repeat
-      task.sleep(POLL)
-      local store = assert(node:inspect("store"))
-    until store.state == "ok" and store.uploaded
+  local uploaded, why, failure = task.deadline(RESUME_LIMIT, function()
+    repeat task.sleep(POLL) until assert(node:inspect("store")).state == "ok"
     return true
   end)
-  return {
-    value = { claimed = true },
-    text = "this node's object store is now the cluster's store\n"
-      .. (resumed and "" or "the uploads have not finished yet: see pulse doctor\n"),
-  }
+  if uploaded then uploaded, why, failure = node.mycel:backup_now() end
+  if not uploaded then
+    return nil, ("the store is claimed, but its backup is incomplete: %s. See pulse doctor, then run pulse backup now")
+      :format(why), failure
+  end
+  return { value = { claimed = true }, text = "this node's object store is now the cluster's store\n" }
 end
 
 local function release(context)
@@ -220,7 +223,7 @@ return {
     name = "backup claim", summary = "Makes this node's object store the cluster's store.",
     doc = "Takes the store back after another cluster has taken it over, or finishes a move to another store. Any "
       .. "other cluster that writes to the store is fenced, and all data is uploaded again.",
-    args = {}, flags = { json = { false, "as JSON" } }, run = claim,
+    args = {}, flags = { json = { false, "as JSON" } }, limit = 0, run = claim,
   },
   {
     name = "backup release", summary = "Lets nodes join with another object store, or with none.",

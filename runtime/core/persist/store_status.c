@@ -145,13 +145,12 @@ void core_store_pack(struct myco_core *core, msgpack_packer *pack)
     char reason[200] = "";
     if (!core_store_problem(core, reason, sizeof reason) && core_persist_store(core))
         persist_uploads_blocked(core->persist, reason, sizeof reason);
-    msgpack_pack_map(pack, 8);
+    msgpack_pack_map(pack, 7);
     myco_pack_key_str(pack, "state", status_name(store));
     myco_pack_key_str(pack, "reason", reason);
     myco_pack_key_bool(pack, "bound", core->state->store.bound != 0);
     myco_pack_key_bool(pack, "released", core->state->store.released);
     myco_pack_key_bool(pack, "writer", store_is_writer(core));
-    myco_pack_key_bool(pack, "uploaded", !core_persist_owes(core));
     myco_pack_str(pack, "failing_loads");
     persist_pack_failing_loads(core->persist, pack);
     myco_pack_str(pack, "rejected");

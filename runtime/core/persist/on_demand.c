@@ -222,7 +222,8 @@ static void upload(struct core_persist *persist)
     job->is_marked = true;
     uint64_t lacking = count_lacking(persist, &septum, &hypha);
     if (lacking != job->lacking) job->lacking = lacking, job->progress_ms = now_of(persist);
-    if (!lacking && !persist->writing) {
+    /* After a claim, the offsets that were reported in an earlier epoch are not in the store. */
+    if (!lacking && !persist->writing && persist->known_epoch == persist->epoch) {
         if (job->is_full) myco_chain_checkpoint(persist->chain);
         persist->dirty = true;
         enter(persist, JOB_COMMIT);

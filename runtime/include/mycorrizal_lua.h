@@ -1,4 +1,4 @@
-/* A node in a Lua state of the host, on whatever thread that runs. */
+/* Using a node from a Lua state that your program owns. Include this header separately. */
 #ifndef MYCORRIZAL_LUA_H
 #define MYCORRIZAL_LUA_H
 
@@ -8,16 +8,22 @@
 extern "C" {
 #endif
 
+/* ── Lua states ──────────────────────────────────────────────────────────────────────────────── */
+
+/* A Lua 5.4 state, as lua.h defines it. */
 struct lua_State;
 
-/* Pushes `node` as Lua programs know it, and offers them `require "mycorrizal"`. The state stays on the
- * calling thread, where it turns luv's loop: myco.run() does. What the node answers comes to it there, as a
- * copy; so neither waits for the other, and both may be closed in any order, also while calls are under
- * way, which end with ECLOSED. The host closes the node. For Lua 5.4. Returns 1; raises as Lua's own
- * functions do: when the Lua layer is not installed, or without memory. */
+/* Pushes `node` onto the stack of a Lua 5.4 state, and makes `require "mycorrizal"` available
+ * there. Returns 1. It raises a Lua error if the Lua layer is not installed or memory is exhausted.
+ *
+ * The state must stay on the calling thread, where `myco.run()` runs its luv event loop. Results
+ * are copied to that thread, so the state and the node never block each other. Your program remains
+ * responsible for closing the node. The state and the node may be closed in either order, and
+ * pending calls then fail with MYCO_ECLOSED. */
 MYCO_API int myco_push(struct lua_State *L, struct myco *node);
 
 #ifdef __cplusplus
 }
 #endif
+
 #endif

@@ -1,5 +1,6 @@
-/* Streams, for a host that passes messages on between them and clients of its own, as the module
- * nats does: it has to tell those what became of a message, and they may answer at another node. */
+/* Stream access for a program that relays messages between streams and its own clients, as the
+ * `nats` module does. Such a program must report the outcome of each message, and its clients may
+ * acknowledge on another node. Include this header separately. */
 #ifndef MYCORRIZAL_RELAY_H
 #define MYCORRIZAL_RELAY_H
 
@@ -9,26 +10,37 @@
 extern "C" {
 #endif
 
-/* On the loop's thread: the name of the stream that keeps what is published there, lent until the
- * loop turns. NULL: none does. */
+/* ── Relaying streams ────────────────────────────────────────────────────────────────────────── */
+
+/* Returns the name of the stream that stores `subject`, or NULL if there is none. The string is
+ * valid until the next event-loop iteration. Call it only on the event-loop thread. */
 MYCO_API const char *myco_stream_keeper(struct myco *node, struct myco_slice subject);
-/* On the loop's thread: appends a message to that stream, only as offset `if_next` unless that is
- * 0; then subscribers hear it. Of msg count subject, data, reply, id, and headers as another
- * message had them; it is copied. `cb` runs once, perhaps before this returns: version is the
- * offset, with ECONFLICT the last one; the value is not empty when a message with this id was there
- * already. ENOTFOUND: no stream keeps the subject. */
+
+/* Appends a message to the stream that stores its subject, and then delivers it to subscribers. It
+ * copies the members `subject`, `data`, `reply`, `id` and `headers` of `msg`. The headers must be
+ * in the encoded form of a received message. Unless `if_next` is 0, the message is appended only if
+ * it gets that offset.
+ *
+ * `cb` runs once, possibly before this function returns. `result->version` is the message's offset,
+ * or the last offset with MYCO_ECONFLICT. `result->value` is not empty if the stream already had a
+ * message with this ID. Fails with MYCO_ENOTFOUND if no stream stores the subject. Call it only on
+ * the event-loop thread. */
 MYCO_API int myco_publish_kept(struct myco *node, const struct myco_msg *msg, uint64_t if_next,
     myco_result_cb cb, void *data, struct myco_err *err);
 
+/* How myco_stream_settle_async() acknowledges a message. */
 enum myco_verdict {
-    MYCO_VERDICT_ACK,
-    MYCO_VERDICT_NACK,
-    MYCO_VERDICT_WORKING,
-    MYCO_VERDICT_PUT_BACK
+    MYCO_VERDICT_ACK,      /* The message was processed, as with myco_ack(). */
+    MYCO_VERDICT_NACK,     /* Processing failed, as with myco_nack(). */
+    MYCO_VERDICT_WORKING,  /* Processing needs more time, as with myco_working(). */
+    MYCO_VERDICT_PUT_BACK, /* Processing has not started, as with myco_put_back(). */
 };
-/* On any thread: settles a message of a group, whichever member has it, as myco_ack(), myco_nack()
- * with `after_ms`, myco_working() and myco_put_back() do; and answers once that is committed.
- * ENOTFOUND: there is no such group. */
+
+/* Acknowledges a message of the consumer group `group`, regardless of which member received it.
+ * `after_ms` is the retry delay for MYCO_VERDICT_NACK. The call completes when the acknowledgement
+ * is committed. Fails with MYCO_ENOTFOUND if the group does not exist. A `timeout_ms` of 0 uses the
+ * node's default. May be called from any thread. The callback runs once on the event-loop thread,
+ * unless the call itself returns an error. */
 MYCO_API int myco_stream_settle_async(struct myco_stream *stream, const char *group,
     const struct myco_position *position, enum myco_verdict verdict, unsigned after_ms,
     unsigned timeout_ms, myco_result_cb cb, void *data);

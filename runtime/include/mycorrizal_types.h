@@ -1,14 +1,11 @@
-/* Mycel: hashes, lists, sets and sorted sets as the values of keys, in septa with types=yes.
- * A part of <mycorrizal.h>, which includes it: the same rules hold.
+/* Collections: hashes, lists, sets and sorted sets as the values of keys, in septa with types=yes.
+ * mycorrizal.h includes this header, and its rules for threads, errors and ownership apply.
  *
- *     struct myco_edit tea = {.kind = MYCO_EDIT_PUT, .element = {myco_str("tea"), myco_str("2")}};
- *     myco_edit(carts, myco_str("u:7"), MYCO_TYPE_HASH, &tea, 1, NULL, NULL, &err);
- *
- * An edit costs what it changes, however large the container is: so much is logged, and sent to
- * copies. A container comes with its first element, and goes with its last. Plain calls see one
- * key: del, expire and put (which replaces it) work as ever; a get ends EINVAL, and names the type.
- * */
-#include <mycorrizal.h> /* includes this one at its place */
+ * The cost of an edit depends on the size of the change, not of the collection, because only the
+ * change is logged and replicated. A collection is created with its first element, and deleted with
+ * its last. Delete, expire and put treat a collection as one key, and a put replaces it. A get
+ * fails with MYCO_EINVAL, and the message names the type. */
+#include <mycorrizal.h> /* Includes this header after the declarations that it needs. */
 
 #ifndef MYCORRIZAL_TYPES_H
 #define MYCORRIZAL_TYPES_H
@@ -17,94 +14,161 @@
 extern "C" {
 #endif
 
+/* ── Collections ─────────────────────────────────────────────────────────────────────────────── */
+
+/* The type of a key's value. */
 enum myco_type {
-    MYCO_TYPE_STRING, /* an ordinary value */
-    MYCO_TYPE_HASH,   /* fields with values; small ones in the order in which they came */
-    MYCO_TYPE_LIST,   /* values by place */
-    MYCO_TYPE_SET,    /* members */
-    MYCO_TYPE_SORTED, /* members with scores: by score, then by their bytes */
-    MYCO_TYPE_STREAM, /* as Redis' clients make them: entries by id, then what its groups keep */
+    /* An ordinary value. */
+    MYCO_TYPE_STRING,
+    /* Fields with values. A small hash preserves insertion order. */
+    MYCO_TYPE_HASH,
+    /* Values that are addressed by index. */
+    MYCO_TYPE_LIST,
+    /* Unique members. */
+    MYCO_TYPE_SET,
+    /* Members with scores, ordered by score and then by their bytes. */
+    MYCO_TYPE_SORTED,
+    /* A Redis stream: its entries in ID order, followed by the state of its consumer groups. */
+    MYCO_TYPE_STREAM,
 };
-/* "hash"; NULL: no such type. Static. */
+
+/* Returns the name of an `enum myco_type`, such as "hash", or NULL for an unknown type. The string
+ * is static. */
 MYCO_API const char *myco_type_name(unsigned type);
 
+/* One element of a collection. */
 struct myco_element {
-    struct myco_slice key;   /* a field or member; of lists empty */
-    struct myco_slice value; /* of hashes and lists */
-    double score;            /* of sorted sets; never NaN */
+    struct myco_slice key;   /* The field or member. It is empty in a list. */
+    struct myco_slice value; /* The value, in a hash or list. */
+    double score;            /* The score, in a sorted set. It is never NaN. */
 };
 
-/* Places are 0, 1, … from the first element, or -1, -2, … from the last. Beyond an end is that end;
- * but nothing is set there. */
+/* The operation that a `struct myco_edit` performs. */
 enum myco_edit_kind {
-    MYCO_EDIT_PUT = 1, /* hash, set, sorted: the element, in place of what its key had */
-    MYCO_EDIT_DROP,    /* hash, set, sorted: what the element's key has */
-    MYCO_EDIT_INSERT,  /* list: the value will stand at `place`; 0: first, -1: last */
-    MYCO_EDIT_SET,     /* list: the value, instead of what stands at `place` */
-    MYCO_EDIT_REMOVE,  /* list, sorted: `count` elements from `place` on; below 0: up to it */
-    MYCO_EDIT_CLEAR,   /* all elements; as the first edit it also replaces what has another type */
+    /* Adds or replaces an element of a hash, set or sorted set. */
+    MYCO_EDIT_PUT = 1,
+    /* Removes the element with this key from a hash, set or sorted set. */
+    MYCO_EDIT_DROP,
+    /* Inserts a value into a list, so that it has the index `place`. 0 prepends, and -1 appends. */
+    MYCO_EDIT_INSERT,
+    /* Replaces the value at the index `place` of a list. */
+    MYCO_EDIT_SET,
+    /* Removes `count` elements from a list or sorted set. The range starts at `place`, or ends
+     * there if `place` is negative. */
+    MYCO_EDIT_REMOVE,
+    /* Removes all elements. As the first edit, it also replaces a value of another type. */
+    MYCO_EDIT_CLEAR,
 };
+
+/* One edit of a collection. */
 struct myco_edit {
+    /* The operation. */
     enum myco_edit_kind kind;
+    /* The element to add, replace or remove. */
     struct myco_element element;
+    /* An index: 0 is the first element, and -1 is the last. An index beyond either end is clamped,
+     * but MYCO_EDIT_SET then sets nothing. */
     int64_t place;
+    /* The number of elements that MYCO_EDIT_REMOVE removes. */
     uint64_t count;
 };
 
-/* Elements as they are given: myco_elements_release(). */
+/* Elements that the caller owns. Release them with myco_elements_release(). */
 struct myco_elements {
-    enum myco_type type;
-    uint64_t total; /* elements of the container */
-    uint64_t place; /* where the first of these stands */
-    const struct myco_element *items;
-    size_t count;
-    void *owner; /* private */
+    enum myco_type type;              /* The type of the collection. */
+    uint64_t total;                   /* The number of elements in the whole collection. */
+    uint64_t place;                   /* The index of the first returned element. */
+    const struct myco_element *items; /* The returned elements. */
+    size_t count;                     /* The number of returned elements. */
+    void *owner;                      /* Private to the library. */
 };
+
+/* Frees the elements, and zeroes the struct. `elements` must not be NULL. May be called from any
+ * thread. */
 MYCO_API void myco_elements_release(struct myco_elements *elements);
 
-/* An element of a stream: the id of its entry, which is a time in ms and a number. false: it is no
- * entry, and none follows. */
+/* Decodes the ID of a Redis stream entry: `id[0]` is a time in milliseconds, and `id[1]` is a
+ * sequence number. Returns false if the element is not an entry. No further entries follow such an
+ * element. */
 MYCO_API bool myco_element_id(const struct myco_element *element, uint64_t id[2]);
-/* Takes the next field with its value from *rest, which is the entry's value at first, and lends
- * them as long as that. false: there is no more. */
+
+/* Iterates over the fields of a Redis stream entry. Set `*rest` to the entry's value before the
+ * first call. `*field` receives the next field and its value, and points into the entry. Returns
+ * false after the last field. */
 MYCO_API bool myco_element_field(struct myco_slice *rest, struct myco_element *field);
 
+/* The result of myco_edit(). */
 struct myco_edited {
+    /* The new version of the key. */
     uint64_t version;
-    uint64_t before, total;     /* elements; total: now */
-    struct myco_elements taken; /* given: what a REMOVE took, when it was the only edit */
+    /* The number of elements before the edits. */
+    uint64_t before;
+    /* The number of elements after the edits. */
+    uint64_t total;
+    /* The removed elements, if MYCO_EDIT_REMOVE was the only edit. The caller must release them
+     * with myco_elements_release(). */
+    struct myco_elements taken;
 };
-/* Several edits of one container as one. EINVAL: the key has another type, or the septum none;
- * EVERSION: a member is of a version before types. Other errors as of changes. `edited` may be
- * NULL. */
+
+/* Applies `count` edits atomically to the collection of the given `type` at `key`. `options` and
+ * `edited` may be NULL.
+ *
+ * Fails with MYCO_EINVAL if the key has another type, or if the septum does not have types=yes.
+ * Other errors are the same as for myco_change(). This function blocks, and fails with MYCO_EBUSY
+ * on the event-loop thread.
+ *
+ *     struct myco_edit tea = {.kind = MYCO_EDIT_PUT, .element = {myco_str("tea"), myco_str("2")}};
+ *     myco_edit(carts, myco_str("u:7"), MYCO_TYPE_HASH, &tea, 1, NULL, NULL, &err);
+ */
 MYCO_API int myco_edit(struct myco_septum *septum, struct myco_slice key, enum myco_type type,
     const struct myco_edit *edits, size_t count, const struct myco_change_options *options,
     struct myco_edited *edited, struct myco_err *err);
 
-/* What is asked of a container; all 0: its first elements. At most about 1 MiB comes at once: the
- * rest from place + count on. */
+/* Selects elements of a collection. A zeroed query selects all elements from the first one. */
 struct myco_query {
-    const struct myco_slice *keys; /* these fields or members, as far as they are there */
+    /* Fields or members to look up. Missing ones are omitted from the result. */
+    const struct myco_slice *keys;
+    /* The number of keys. With 0, the query selects a range instead. */
     size_t key_count;
-    int64_t from; /* else from this place on */
-    uint64_t max; /* so many; 0: all */
-    bool scored;  /* of a sorted set: only scores from `low` to `high`; `from` counts among them */
-    double low, high;
+    /* The index at which the range starts. */
+    int64_t from;
+    /* Maximum number of elements. 0 means no limit. */
+    uint64_t max;
+    /* True selects only the elements of a sorted set with scores from `low` to `high`. `from` then
+     * counts within those elements. */
+    bool scored;
+    /* The lowest score. */
+    double low;
+    /* The highest score. */
+    double high;
 };
-/* ENOTFOUND: no such key. EINVAL: it has an ordinary value. */
+
+/* Reads elements of a collection. One call returns at most about 1 MiB. To continue, query again
+ * from the index `place + count` of the result. The caller must release `*elements` with
+ * myco_elements_release().
+ *
+ * Fails with MYCO_ENOTFOUND if the key does not exist, and with MYCO_EINVAL if it has an ordinary
+ * value. This function blocks, and fails with MYCO_EBUSY on the event-loop thread. */
 MYCO_API int myco_elements(struct myco_septum *septum, struct myco_slice key,
     const struct myco_query *query, const struct myco_change_options *options,
     struct myco_elements *elements, struct myco_err *err);
 
-/* ── As changes ── for calls that do not wait, and for transactions: the value of a change of kind
- * MYCO_CHANGE_EDIT or MYCO_CHANGE_ELEMENTS, and what it answers. */
+/* ── Collections in asynchronous calls and transactions ──────────────────────────────────────── */
 
-/* *bytes is given. EINVAL: an edit that is none of this type. ENOMEM. */
+/* Encodes edits as the `value` of a change of kind MYCO_CHANGE_EDIT. The caller must release
+ * `*bytes` with myco_value_release(). Fails with MYCO_EINVAL if an edit does not apply to `type`,
+ * or with MYCO_ENOMEM. */
 MYCO_API int myco_edits_pack(enum myco_type type, const struct myco_edit *edits, size_t count,
     struct myco_value *bytes, struct myco_err *err);
+
+/* Encodes a query as the `value` of a change of kind MYCO_CHANGE_ELEMENTS. The caller must release
+ * `*bytes` with myco_value_release(). */
 MYCO_API int myco_query_pack(
     const struct myco_query *query, struct myco_value *bytes, struct myco_err *err);
-/* The value and the count of the answer; before may be NULL: elements before the edit. EPROTO. */
+
+/* Decodes the `value` and `count` of the result of MYCO_CHANGE_EDIT or MYCO_CHANGE_ELEMENTS. If
+ * `before` is not NULL, it receives the number of elements before the edit. The caller must release
+ * `*elements` with myco_elements_release(). Fails with MYCO_EPROTO if the value is malformed. */
 MYCO_API int myco_elements_unpack(
     struct myco_slice value, uint64_t count, struct myco_elements *elements, uint64_t *before);
 

@@ -1,0 +1,260 @@
+/* Cluster administration: events, policies, membership, tracing, and C functions that Lua and pulse
+ * can call. mycorrizal.h includes this header, and its rules for threads, errors and ownership
+ * apply. */
+#include <mycorrizal.h> /* Includes this header after the declarations that it needs. */
+
+#ifndef MYCORRIZAL_CLUSTER_H
+#define MYCORRIZAL_CLUSTER_H
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/* ── Gossip keys ─────────────────────────────────────────────────────────────────────────────── */
+
+/* Changes the gossip encryption keys on all nodes. To rotate a key, use these values of `verb` in
+ * order:
+ *
+ * - "install" adds a key. `key` is the 44 characters that `mycorrizal keygen` prints.
+ * - "use" makes a key the one that encrypts. `key` is its ID: 16 hexadecimal digits, as in the
+ *   topic `keys` of myco_inspect().
+ * - "remove" removes the key with that ID.
+ *
+ * Returns when the change has been submitted to the consensus log. Fails with MYCO_EINVAL,
+ * MYCO_EEXISTS or MYCO_ENOTFOUND for a wrong key, MYCO_EFULL if there are already 8 keys,
+ * MYCO_EBUSY on an attempt to remove the key that encrypts, and MYCO_EUNAVAILABLE if the cluster
+ * has no keys. Fails with MYCO_EVERSION while a member runs a version that lacks the feature. May
+ * be called from any thread. */
+MYCO_API int myco_keys_change(
+    struct myco *node, const char *verb, const char *key, struct myco_err *err);
+
+/* ── Cluster events ──────────────────────────────────────────────────────────────────────────── */
+
+/* An event that this node observed. The node retains the last 4,096 events in memory, unless its
+ * option `events_max` is set. docs/reference/events.md lists the kinds. */
+struct myco_event {
+    /* Sequence number on this node. It starts at 1 whenever the node starts. */
+    uint64_t sequence;
+    /* Unix time in milliseconds, by this node's clock. */
+    uint64_t time_ms;
+    /* The kind of event, such as "member.dead". */
+    const char *kind;
+    /* Name of the member, election or septum that the event concerns. */
+    const char *subject;
+    /* A human-readable description. */
+    const char *text;
+    /* A MessagePack map from strings to strings or numbers. */
+    struct myco_slice fields;
+};
+
+/* Receives an event on the event-loop thread. `event` is valid until the callback returns. */
+typedef void (*myco_event_cb)(const struct myco_event *event, void *data);
+
+/* An opaque handle for a subscription to cluster events. It is freed by myco_unfollow(), or when
+ * the node closes. */
+struct myco_follower;
+
+/* Calls `cb` for each event in order, starting at sequence number `from`. 0 starts with the oldest
+ * retained event, and UINT64_MAX with the next new one. A gap in the sequence numbers means that
+ * events were dropped while the follower was behind. The node need not have joined a cluster.
+ *
+ * Fails with MYCO_EFULL if the node already has 256 followers. May be called from any thread. */
+MYCO_API int myco_follow(struct myco *node, uint64_t from, myco_event_cb cb, void *data,
+    struct myco_follower **follower, struct myco_err *err);
+
+/* Stops a follower and frees it. No callback of the handle starts after this call. `done` may be
+ * NULL, and runs on the calling thread before the function returns. A NULL handle is ignored. May
+ * be called from any thread. */
+MYCO_API void myco_unfollow(struct myco_follower *follower, void (*done)(void *data), void *data);
+
+/* ── Policies ────────────────────────────────────────────────────────────────────────────────── */
+
+/* Activates a policy of the given `kind` in the whole cluster, through consensus. `source` is its
+ * Lua source code. `name` and `author` are recorded in the history. `result->version` is the
+ * version of the policy.
+ *
+ * The node first compiles the policy and runs its examples. If that fails, the call fails with
+ * MYCO_EPOLICY and the reason. A `timeout_ms` of 0 uses the node's default. May be called from any
+ * thread. The callback runs once on the event-loop thread, unless the call itself returns an error.
+ */
+MYCO_API int myco_policy_apply_async(struct myco *node, const char *kind, const char *name,
+    struct myco_slice source, const char *author, unsigned timeout_ms, myco_result_cb cb,
+    void *data);
+
+/* Rolls the policy of the given `kind` back to the one that was active before. Each call goes one
+ * step further back, and finally reaches the built-in policy. `result->version` is a new version
+ * that repeats the older one.
+ *
+ * Fails with MYCO_ENOTFOUND if the built-in policy is already active. A `timeout_ms` of 0 uses the
+ * node's default. May be called from any thread. The callback runs once on the event-loop thread,
+ * unless the call itself returns an error. */
+MYCO_API int myco_policy_rollback_async(struct myco *node, const char *kind, const char *author,
+    unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* A version number that denotes the built-in policy. */
+#define MYCO_POLICY_BUILT_IN UINT64_MAX
+
+/* Options for applying or rolling back a policy. */
+struct myco_policy_options {
+    /* Size of this struct, set by the initialiser. */
+    size_t size;
+    /* Author of the change, for the history. At most 63 bytes. */
+    const char *author;
+    /* Reason for the change, for the history, or NULL. At most 255 bytes. */
+    const char *reason;
+    /* The version to roll back to, or MYCO_POLICY_BUILT_IN. 0 selects the previous version. */
+    uint64_t version;
+    /* Roll back only if this version is active, and fail with MYCO_ECONFLICT otherwise. 0 means no
+     * condition. */
+    uint64_t failed;
+    /* Replace only this version, which may be MYCO_POLICY_BUILT_IN, and fail with MYCO_ECONFLICT
+     * otherwise. 0 means no condition. */
+    uint64_t if_version;
+};
+
+/* Initialiser for `struct myco_policy_options`. It sets the size and selects all defaults. */
+#define MYCO_POLICY_OPTIONS_INIT MYCO_SIZED(struct myco_policy_options)
+
+/* Like myco_policy_apply_async(), with options. `options` may be NULL. The cluster retains the last
+ * 16 versions of each kind, with author, time and reason: see the topic `policies` of
+ * myco_inspect(). Fails with MYCO_EVERSION while a member runs a version that lacks the feature.
+ * May be called from any thread. The callback runs once on the event-loop thread, unless the call
+ * itself returns an error. */
+MYCO_API int myco_policy_apply_with_async(struct myco *node, const char *kind, const char *name,
+    struct myco_slice source, const struct myco_policy_options *options, unsigned timeout_ms,
+    myco_result_cb cb, void *data);
+
+/* Like myco_policy_rollback_async(), with options. `options` may be NULL. Fails with MYCO_ENOTFOUND
+ * if the requested version is no longer retained. Fails with MYCO_EVERSION while a member runs a
+ * version that lacks the feature. May be called from any thread. The callback runs once on the
+ * event-loop thread, unless the call itself returns an error. */
+MYCO_API int myco_policy_rollback_with_async(struct myco *node, const char *kind,
+    const struct myco_policy_options *options, unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* ── Consensus and membership ────────────────────────────────────────────────────────────────── */
+
+/* Waits until this node has applied everything that the cluster agreed on before the call.
+ * Afterwards, reads of members, elections, septa, policies and locks are linearizable. The call
+ * writes a barrier to the consensus log, which costs one round trip and a disk write, and does not
+ * rely on clocks.
+ *
+ * A `timeout_ms` of 0 uses the node's default. Fails with MYCO_ETIMEDOUT or MYCO_EUNKNOWN if no
+ * quorum confirms the barrier in time, or with MYCO_EFULL or MYCO_ECLOSED. This function blocks,
+ * and fails with MYCO_EBUSY on the event-loop thread. */
+MYCO_API int myco_sync(struct myco *node, unsigned timeout_ms, struct myco_err *err);
+
+/* Asynchronous form of myco_sync(). May be called from any thread. The callback runs once on the
+ * event-loop thread, unless the call itself returns an error. */
+MYCO_API int myco_sync_async(struct myco *node, unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Flag for myco_remove_async(): remove the member even if it is running or has the last replica of
+ * durable data. */
+#define MYCO_REMOVE_FORCE 1u
+
+/* Removes a member permanently. `member` is its name, or its ID as 16 hexadecimal digits. Its vote,
+ * shards and leaderships move to other nodes. It is rejected if it returns with its old data
+ * directory. The cluster remembers the last 1,024 removed IDs.
+ *
+ * Fails with MYCO_ENOTFOUND if there is no such member. Without MYCO_REMOVE_FORCE, fails with
+ * MYCO_EBUSY if the member is running or has the last replica of durable data. While any member
+ * runs a version without permanent removal, only a dead member can be removed, and it may join
+ * again. The call must then be made on the consensus leader, and fails with MYCO_ENOTLEADER
+ * elsewhere. A `timeout_ms` of 0 uses the node's default. May be called from any thread. The
+ * callback runs once on the event-loop thread, unless the call itself returns an error. */
+MYCO_API int myco_remove_async(struct myco *node, const char *member, unsigned flags,
+    unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Flag for myco_drain_async(): make a drained member a normal member again. */
+#define MYCO_DRAIN_UNDO 1u
+
+/* Starts to drain a member. `member` is its name or ID. Its replicas and its vote move to other
+ * nodes while it continues to run. It receives no new ones, even after a restart. The call
+ * completes when the cluster has agreed, with the member's ID in `result->version`. The topics
+ * `holdings` and `members` of myco_inspect() show the progress.
+ *
+ * Fails with MYCO_ENOTFOUND if there is no such member, MYCO_EUNAVAILABLE if it is not running, and
+ * MYCO_EBUSY if too few nodes would remain. Fails with MYCO_EVERSION while a member runs a version
+ * that lacks the feature. A `timeout_ms` of 0 uses the node's default. May be called from any
+ * thread. The callback runs once on the event-loop thread, unless the call itself returns an error.
+ */
+MYCO_API int myco_drain_async(struct myco *node, const char *member, unsigned flags,
+    unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Sets the minimum duration of node leases for the whole cluster, from 50 to 60,000 ms. The cluster
+ * uses a longer lease while its round-trip times require one. On success, `result->version` is the
+ * duration in effect, in milliseconds.
+ *
+ * Fails with MYCO_EINVAL if `lease_ms` is out of range. Fails with MYCO_EVERSION while a member
+ * runs a version that lacks the feature. A `timeout_ms` of 0 uses the node's default. May be called
+ * from any thread. The callback runs once on the event-loop thread, unless the call itself returns
+ * an error. */
+MYCO_API int myco_set_lease_async(
+    struct myco *node, unsigned lease_ms, unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* ── Tracing an operation ────────────────────────────────────────────────────────────────────── */
+
+/* Flag for myco_trace_async(): trace a read instead of a write. */
+#define MYCO_TRACE_READ 1u
+
+/* Traces the path of one operation through the cluster, with timings. It changes no data and
+ * delivers no message. `result->value` is a MessagePack document.
+ *
+ * If `septum` is a name, the call traces a write of `key`. The document is `{septum, hypha, level,
+ * primary, in_sync, steps: [{step, node, at_ns}]}`. The steps are "asked", "sent", "taken" (by the
+ * primary), "logged", "reached" (a replica), "held" (as the durability level requires), "committed"
+ * and "answered". With MYCO_TRACE_READ, "found" replaces the steps of the write from "logged" on.
+ * `at_ns` counts from the start of the call. Times on other nodes are estimated from the midpoint
+ * of the round trip.
+ *
+ * If `septum` is NULL, the call traces a message on the subject `key`. The document is `{subject,
+ * stream, key, nodes: [{node, answered, took_ns, subscriptions: [{subject, queue, subscribers,
+ * waiting, dropped, blocked}]}]}`. `stream` names the stream that stores the subject, or is "".
+ * `key` selects the stream's partition, and `took_ns` is the round-trip time. Only one member of a
+ * queue group would receive the message.
+ *
+ * Fails with MYCO_ENOTFOUND if the septum does not exist. Fails with MYCO_EVERSION while a member
+ * runs a version that lacks the feature. A `timeout_ms` of 0 uses the node's default. May be called
+ * from any thread. The callback runs once on the event-loop thread, unless the call itself returns
+ * an error. */
+MYCO_API int myco_trace_async(struct myco *node, const char *septum, struct myco_slice key,
+    unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* ── Host functions ──────────────────────────────────────────────────────────────────────────── */
+
+/* An opaque handle for the return value of a host function. It is valid until that function
+ * returns. */
+struct myco_reply;
+
+/* A host function, which is a C function that Lua code and pulse can call. `arguments` is a
+ * MessagePack array. The function sets its return value with myco_reply_set(), and the default is
+ * nil. It returns 0 or a negative error code. It runs on the event-loop thread and must not block.
+ */
+typedef int (*myco_function_cb)(struct myco_slice arguments, struct myco_reply *reply, void *data);
+
+/* Registers a host function under `name`, and replaces any function with the same name. Fails with
+ * MYCO_EINVAL unless the name has 1 to 63 bytes, and with MYCO_EFULL if 1,024 functions are already
+ * registered. May be called from any thread. */
+MYCO_API int myco_expose(struct myco *node, const char *name, myco_function_cb cb, void *data);
+
+/* Sets the return value of a host function to one MessagePack value, which is copied. Call it only
+ * inside that function. Fails with MYCO_ENOMEM. */
+MYCO_API int myco_reply_set(struct myco_reply *reply, struct myco_slice msgpack);
+
+/* Calls the host function `name` with a MessagePack array of arguments. The caller must release
+ * `*value` with myco_value_release().
+ *
+ * Returns the function's error code, or MYCO_ENOTFOUND if there is no such function. Call it only
+ * on the event-loop thread. Elsewhere, it fails with MYCO_EINVAL. */
+MYCO_API int myco_call(struct myco *node, const char *name, struct myco_slice arguments,
+    struct myco_value *value, struct myco_err *err);
+
+/* Calls `cb` with the name of each host function, newest first, before it returns. Call it only on
+ * the event-loop thread. */
+MYCO_API void myco_functions(
+    struct myco *node, void (*cb)(const char *name, void *data), void *data);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif

@@ -1,0 +1,270 @@
+/* The key-value store (Mycel): opening septa, and reading and writing single keys. A septum is a
+ * key-value bucket, and a hypha is one of its shards. mycorrizal.h includes this header, and its
+ * rules for threads, errors and ownership apply. */
+#include <mycorrizal.h> /* Includes this header after the declarations that it needs. */
+
+#ifndef MYCORRIZAL_SEPTA_H
+#define MYCORRIZAL_SEPTA_H
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/* ── Septa ───────────────────────────────────────────────────────────────────────────────────── */
+
+/* An opaque handle for a septum. It is valid until the node closes, and the caller does not free
+ * it. */
+struct myco_septum;
+
+/* Maximum size of a key in bytes. */
+#define MYCO_KEY_SIZE_MAX (64 * 1024)
+
+/* Maximum size of a value in bytes. The node option `value_size_max` can lower the limit. */
+#define MYCO_VALUE_SIZE_MAX (8 * 1024 * 1024)
+
+/* Opens a septum (a key-value bucket). If it does not exist and `spec` is not NULL, the call
+ * creates it. `spec` contains space-separated options, such as "kind=durable ttl=30d replicas=1
+ * hyphae=64 idle=10m size=1GiB". `pulse septum NAME` shows all options. Opening a septum twice
+ * returns the same handle. In a cluster that was just bootstrapped, the call waits until the
+ * required features are active.
+ *
+ * Fails with MYCO_ENOTFOUND if `spec` is NULL and the septum does not exist. Fails with
+ * MYCO_EEXISTS if the septum has another kind, another number of shards, or a weaker durability
+ * level. Other differences from `spec` are not applied: the node logs a warning and emits the event
+ * `septum.differs`. This function blocks, and fails with MYCO_EBUSY on the event-loop thread. */
+MYCO_API int myco_septum(struct myco *node, const char *name, const char *spec,
+    struct myco_septum **septum, struct myco_err *err);
+
+/* Receives the result of myco_septum_async(). On failure, `septum` is NULL, and `message` is valid
+ * until the callback returns. */
+typedef void (*myco_septum_cb)(
+    struct myco_septum *septum, int status, const char *message, void *data);
+
+/* Asynchronous form of myco_septum(). A `timeout_ms` of 0 uses the node's default. May be called
+ * from any thread. The callback runs once on the event-loop thread, unless the call itself returns
+ * an error. */
+MYCO_API int myco_septum_async(struct myco *node, const char *name, const char *spec,
+    unsigned timeout_ms, myco_septum_cb cb, void *data);
+
+/* Maximum length of a fencing token's name in bytes. */
+#define MYCO_FENCE_NAME_SIZE_MAX 79
+
+/* A fencing token. It prevents a leader or lock holder that has been replaced, but does not know it
+ * yet, from changing data. Take the epoch from `struct myco_duty` or `struct myco_lock_state`, or
+ * use your own number that increases with every new holder.
+ *
+ * Each shard records the highest epoch that a read or write has presented for each name, as durably
+ * as its data. It rejects lower epochs with MYCO_EFENCED. If the name belongs to an election or a
+ * lock, the epoch is also checked against the cluster's consensus state. Messages accept tokens
+ * too: see myco_publish_with() and myco_stream_publish(). Uploads to the object store are fenced
+ * automatically.
+ *
+ * A shard records at most 1,024 names, and then fails with MYCO_ETOOBIG. A septum of kind cache can
+ * lose its state with its primary, so it rejects tokens with MYCO_ENOTSUP. Operations with a token
+ * fail with MYCO_EVERSION while a member runs a version without fencing. */
+struct myco_fence {
+    const char *name; /* Name of the election, lock or other resource. NULL means no token. */
+    uint64_t epoch;   /* The caller's epoch. It must not be 0. */
+};
+
+/* Options for myco_put() and myco_del(). Zero the members that you do not use. This struct cannot
+ * gain members: myco_change() offers more options. */
+struct myco_put_options {
+    /* Write only if the key has this version (compare-and-set). 0 means no condition. */
+    uint64_t if_version;
+    /* TTL in milliseconds. 0 uses the septum's default. */
+    uint64_t ttl_ms;
+    /* Write only if the key does not exist. */
+    bool if_absent;
+    /* Timeout in milliseconds. 0 uses the node's default. */
+    unsigned timeout_ms;
+    /* Optional fencing token, which is copied. */
+    struct myco_fence fence;
+};
+
+/* Options for myco_get_with(). This struct cannot gain members: myco_read() offers more options. */
+struct myco_get_options {
+    /* Timeout in milliseconds. 0 uses the node's default. */
+    unsigned timeout_ms;
+    /* Optional fencing token. After this read, the shard rejects older epochs. */
+    struct myco_fence fence;
+};
+
+/* Changes the options of a septum. `spec` has the same format as for myco_septum(), and options
+ * that it omits are unchanged. The update is atomic, so concurrent changes are not lost. New limits
+ * apply on each node as soon as it has applied the change.
+ *
+ * Fails with MYCO_EINVAL if an option is unknown, cannot be changed or contradicts another. `pulse
+ * septum NAME` shows which options can be changed. Fails with MYCO_ENOTFOUND if the septum does not
+ * exist. Fails with MYCO_EVERSION while a member runs a version that lacks the feature. This
+ * function blocks, and fails with MYCO_EBUSY on the event-loop thread. */
+MYCO_API int myco_septum_alter(
+    struct myco *node, const char *name, const char *spec, struct myco_err *err);
+
+/* Asynchronous form of myco_septum_alter(). `result->version` is the number of times that the
+ * options have been changed. A `timeout_ms` of 0 uses the node's default. May be called from any
+ * thread. The callback runs once on the event-loop thread, unless the call itself returns an error.
+ */
+MYCO_API int myco_septum_alter_async(struct myco *node, const char *name, const char *spec,
+    unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Like myco_septum_alter_async(), but fails with MYCO_ECONFLICT unless the options have been
+ * changed exactly `version` times. May be called from any thread. The callback runs once on the
+ * event-loop thread, unless the call itself returns an error. */
+MYCO_API int myco_septum_alter_if_async(struct myco *node, const char *name, uint64_t version,
+    const char *spec, unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Deletes a septum and all its data on every node. An offline node deletes its replicas when it
+ * returns. A new septum with the same name starts empty, and calls with an old handle fail with
+ * MYCO_ECLOSED. The object store retains the data for as long as the `persistence` policy retains
+ * replaced objects, so an earlier backup can restore it.
+ *
+ * Fails with MYCO_ENOTFOUND if the septum does not exist, and with MYCO_EINVAL if it is a stream or
+ * an internal septum. Fails with MYCO_EVERSION while a member runs a version that lacks the
+ * feature. This function blocks, and fails with MYCO_EBUSY on the event-loop thread. */
+MYCO_API int myco_septum_delete(struct myco *node, const char *name, struct myco_err *err);
+
+/* Asynchronous form of myco_septum_delete(). A `timeout_ms` of 0 uses the node's default. May be
+ * called from any thread. The callback runs once on the event-loop thread, unless the call itself
+ * returns an error. */
+MYCO_API int myco_septum_delete_async(
+    struct myco *node, const char *name, unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Returns true if this node knows that the septum was deleted. To use the name again, open a new
+ * handle with myco_septum(). May be called from any thread. */
+MYCO_API bool myco_septum_deleted(const struct myco_septum *septum);
+
+/* Returns the number of the shard that `key` belongs to. The topic `hyphae` of myco_inspect() uses
+ * the same numbers. Versions are comparable only within one shard. */
+MYCO_API uint32_t myco_septum_hypha(const struct myco_septum *septum, struct myco_slice key);
+
+/* ── Reading and writing keys ────────────────────────────────────────────────────────────────── */
+
+/* Asynchronous form of myco_put(). `result->version` is the new version of the key. The call itself
+ * can fail with MYCO_EINVAL, MYCO_ETOOBIG or MYCO_ECLOSED. May be called from any thread. The
+ * callback runs once on the event-loop thread, unless the call itself returns an error. */
+MYCO_API int myco_put_async(struct myco_septum *septum, struct myco_slice key,
+    struct myco_slice value, const struct myco_put_options *options, myco_result_cb cb, void *data);
+
+/* Asynchronous form of myco_get(). The result has `value`, `version` and `expires_in_ms`. The call
+ * itself can fail with MYCO_EINVAL, MYCO_ETOOBIG or MYCO_ECLOSED. A `timeout_ms` of 0 uses the
+ * node's default. May be called from any thread. The callback runs once on the event-loop thread,
+ * unless the call itself returns an error. */
+MYCO_API int myco_get_async(struct myco_septum *septum, struct myco_slice key, unsigned timeout_ms,
+    myco_result_cb cb, void *data);
+
+/* Asynchronous form of myco_get_with(). `options` may be NULL. May be called from any thread. The
+ * callback runs once on the event-loop thread, unless the call itself returns an error. */
+MYCO_API int myco_get_with_async(struct myco_septum *septum, struct myco_slice key,
+    const struct myco_get_options *options, myco_result_cb cb, void *data);
+
+/* Asynchronous form of myco_del(). The call itself can fail with MYCO_EINVAL, MYCO_ETOOBIG or
+ * MYCO_ECLOSED. May be called from any thread. The callback runs once on the event-loop thread,
+ * unless the call itself returns an error. */
+MYCO_API int myco_del_async(struct myco_septum *septum, struct myco_slice key,
+    const struct myco_put_options *options, myco_result_cb cb, void *data);
+
+/* Asynchronous form of myco_count(). The number of keys is in `result->count`. A `timeout_ms` of 0
+ * uses the node's default. May be called from any thread. The callback runs once on the event-loop
+ * thread, unless the call itself returns an error. */
+MYCO_API int myco_count_async(
+    struct myco_septum *septum, unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Stores `value` under `key`. `options` may be NULL. If `version` is not NULL, it receives the new
+ * version of the key.
+ *
+ * The write is acknowledged according to the septum's durability level. In a durable septum, it is
+ * by default on the disk of every in-sync replica. At level `object`, it is also in the object
+ * store. If that store is unreachable, the call fails with MYCO_EUNKNOWN, or with MYCO_EUNAVAILABLE
+ * once the outage is known.
+ *
+ * Fails with MYCO_ECONFLICT if a condition does not hold, MYCO_EFENCED if the fencing token is
+ * stale, and MYCO_ETOOBIG if the key or value is too large. After MYCO_ETIMEDOUT or
+ * MYCO_EUNAVAILABLE, nothing was written. After MYCO_EUNKNOWN, the write may have taken effect.
+ * This function blocks, and fails with MYCO_EBUSY on the event-loop thread. */
+MYCO_API int myco_put(struct myco_septum *septum, struct myco_slice key, struct myco_slice value,
+    const struct myco_put_options *options, uint64_t *version, struct myco_err *err);
+
+/* Reads the value of `key`. If this node is the key's primary, the read runs on the calling thread.
+ * Otherwise, it is sent to the primary. The read is linearizable, unless the septum's `read` option
+ * allows other nodes to answer.
+ *
+ * The caller must release `*value` with myco_value_release(). Fails with MYCO_ENOTFOUND if the key
+ * does not exist. This function blocks, and fails with MYCO_EBUSY on the event-loop thread. */
+MYCO_API int myco_get(struct myco_septum *septum, struct myco_slice key, struct myco_value *value,
+    struct myco_err *err);
+
+/* Like myco_get(), but reads only locally and never blocks. The caller must release `*value` with
+ * myco_value_release().
+ *
+ * Fails with MYCO_EUNAVAILABLE if this node cannot answer on its own, which is always the case
+ * before the first myco_get() on the septum. Use myco_get() or myco_get_async() then. May be called
+ * from any thread or callback. */
+MYCO_API int myco_get_now(
+    struct myco_septum *septum, struct myco_slice key, struct myco_value *value);
+
+/* Like myco_get(), with a timeout and a fencing token. `options` may be NULL. The caller must
+ * release `*value` with myco_value_release(). This function blocks, and fails with MYCO_EBUSY on
+ * the event-loop thread. */
+MYCO_API int myco_get_with(struct myco_septum *septum, struct myco_slice key,
+    const struct myco_get_options *options, struct myco_value *value, struct myco_err *err);
+
+/* Deletes `key`. `options` may be NULL. Fails with MYCO_ENOTFOUND if the key does not exist.
+ * Durability and the other errors are the same as for myco_put(). This function blocks, and fails
+ * with MYCO_EBUSY on the event-loop thread. */
+MYCO_API int myco_del(struct myco_septum *septum, struct myco_slice key,
+    const struct myco_put_options *options, struct myco_err *err);
+
+/* Stores the number of keys of the septum in `*count`. This function blocks, and fails with
+ * MYCO_EBUSY on the event-loop thread. */
+MYCO_API int myco_count(struct myco_septum *septum, uint64_t *count, struct myco_err *err);
+
+/* ── Scanning keys ───────────────────────────────────────────────────────────────────────────── */
+
+/* One key of a scan. */
+struct myco_scan_item {
+    /* The key. */
+    struct myco_slice key;
+    /* The value. It is empty for a collection, and in a scan with `keys_only`. */
+    struct myco_slice value;
+    /* The version of the key. */
+    uint64_t version;
+};
+
+/* One page of a scan. Everything that it points to is valid until the callback returns. */
+struct myco_page {
+    /* 0 on success, or a negative error code. */
+    int status;
+    /* The error message, if `status` is not 0. */
+    const char *message;
+    /* The keys of this page. */
+    const struct myco_scan_item *items;
+    /* The number of items. */
+    size_t count;
+    /* The cursor for the next page. It is empty after the last page. */
+    struct myco_slice cursor;
+    /* For each item, the remaining TTL in milliseconds, or 0 if the key does not expire. */
+    const uint64_t *expires_in_ms;
+    /* For each item, its `enum myco_type`. */
+    const uint8_t *types;
+};
+
+/* Receives one page of a scan on the event-loop thread. */
+typedef void (*myco_page_cb)(const struct myco_page *page, void *data);
+
+/* Reads one page of the keys that start with `prefix`, ordered by shard and then by key. Pass an
+ * empty `cursor` for the first page, and the previous page's cursor afterwards. A cursor remains
+ * valid when shards move. `keys_only` omits the values.
+ *
+ * A page has at most `limit` keys and about 4 MiB. A `limit` of 0 means 1,000, and the maximum is
+ * 10,000. A `timeout_ms` of 0 uses the node's default. May be called from any thread. The callback
+ * runs once on the event-loop thread, unless the call itself returns an error. */
+MYCO_API int myco_scan_async(struct myco_septum *septum, struct myco_slice prefix,
+    struct myco_slice cursor, unsigned limit, bool keys_only, unsigned timeout_ms, myco_page_cb cb,
+    void *data);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif

@@ -1,5 +1,11 @@
 -- The control plane of a cluster: what pulse can do, over HTTP, for programs and for people. Any node may have it, and
 -- all are alike: what they know lies in the cluster.
+--
+-- These routes are not part of the API, and need no authentication:
+--
+--     GET /                     Returns the web page of the control plane.
+--     GET /page/*file           Returns a script, style sheet or other file of the web page.
+--     GET /api/v1/openapi.json  Returns the OpenAPI 3.1 description of the API.
 
 local answer <const> = require "control.answer"
 local calls <const> = require "control.calls"

@@ -1,8 +1,8 @@
 -- Metrics and health of this node over HTTP, for Prometheus and whatever asks whether a node does well.
 --
---     GET /metrics   every metric, in Prometheus' text format
---     GET /health    200 while the node works, 503 once it gave up
---     GET /ready     200 while it serves in a cluster that has a leader, else 503 with the reason
+--     GET /metrics   Returns all metrics in the Prometheus text format.
+--     GET /health    Health check (liveness). Returns 200 while the node works, and 503 after a fatal error.
+--     GET /ready     Readiness check. Returns 200 while the node can serve and its cluster has a leader, else 503.
 --
 -- There is no authentication and no TLS: listen where only those who may know can reach.
 

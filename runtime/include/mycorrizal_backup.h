@@ -89,8 +89,8 @@ MYCO_API int myco_restore_septum_async(struct myco *node, const char *manifest, 
 /* Mode of myco_backup_async(): only run this node's background check of the backup now. */
 #define MYCO_BACKUP_CHECK 2u
 
-/* Mode of myco_backup_async(): like MYCO_BACKUP_CHECK, but all nodes read every object that they
- * check. */
+/* Mode of myco_backup_async(): like MYCO_BACKUP_CHECK, but all nodes read every object of the newest
+ * backup. */
 #define MYCO_BACKUP_VERIFY 3u
 
 /* Starts a backup now, outside the schedule. It succeeds once the object store has every write to a

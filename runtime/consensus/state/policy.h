@@ -6,7 +6,25 @@
 
 #include "base/buf.h"
 
-/* X(symbol, "kind", "function") — the function that is asked, with (world, options). */
+/* X(symbol, "kind", "function"): the function is called with (world, options). scripts/reference
+ * takes the description of each kind from this list:
+ *
+ * - discovery: Finds the addresses of other nodes before a node joins a cluster.
+ * - topology: Decides which nodes connect directly.
+ * - voters: Decides which nodes are voters and standbys in the consensus group.
+ * - election: Decides which candidate leads an election.
+ * - placement: Decides which nodes hold each shard.
+ * - balance: Sets the concurrency and speed of rebalancing.
+ * - persistence: Decides when a durable septum is uploaded to the object store, and how long
+ *   backups are retained.
+ * - topics: Decides which streams store which subjects.
+ * - queue: Sets the weights by which the members of a queue group receive messages.
+ * - slow_subscriber: Decides what happens when a subscriber's queue is full.
+ * - eviction: Decides which entries a full cache evicts.
+ * - authz: Determines a user's permissions.
+ * - processor: Defines entry processors, which update a value on its primary.
+ * - assignment: Decides which daemon runs a single-instance workflow.
+ * - rollout: Decides whether a new workflow version proceeds or is rolled back. */
 #define MYCO_POLICY_KINDS(X)                                                                       \
     X(DISCOVERY, "discovery", "discover")                                                          \
     X(TOPOLOGY, "topology", "links")                                                               \

@@ -20,7 +20,52 @@
 #define CHRONICLE_TEXT_MAX      255
 #define CHRONICLE_FIELDS_MAX    8
 
-/* X(symbol, "kind", level and subsystem of its line in the log, metric) */
+/* X(symbol, "kind", level and subsystem of its line in the log, metric). scripts/reference takes
+ * the description of each kind from this list:
+ *
+ * - member.joined: A node joined the cluster, or returned to it.
+ * - member.suspected: A member did not answer gossip probes, and is suspected to have failed.
+ * - member.refuted: A suspected member proved that it is running.
+ * - member.dead: A member was declared dead. The field `reason` gives the cause.
+ * - member.left: A member shut down gracefully.
+ * - election.gained: A vacant election got a leader.
+ * - election.moved: A leadership moved to another node.
+ * - election.lost: An election lost its leader.
+ * - leader.changed: The consensus (Raft) group has a new leader.
+ * - voter.added: A node joined the consensus group.
+ * - voter.changed: The role of a node in the consensus group changed.
+ * - voter.removed: A node left the consensus group.
+ * - quorum.lost: A majority of the voters is no longer reachable.
+ * - quorum.regained: A majority of the voters is reachable again.
+ * - snapshot.taken: This node took a snapshot of the consensus state.
+ * - snapshot.installed: This node installed a snapshot of the consensus state.
+ * - lease.lost: This node's lease expired, so it cannot act as a primary or leader.
+ * - lease.regained: This node has a valid lease again.
+ * - lease.changed: The duration of the cluster's leases changed.
+ * - node.slow: This node's event-loop lag is too high for its lease.
+ * - node.recovered: This node's event-loop lag is back to normal.
+ * - node.rejoined: This node found corrupt data, and joined again as a new member.
+ * - disk.hung: This node's disk has stopped completing writes, so other nodes take over its
+ *   work.
+ * - disk.recovered: This node's disk completes writes again.
+ * - hyphae.moved: Shards of a septum have a new primary.
+ * - hyphae.loss_accepted: An operator accepted the loss of data in shards of a septum.
+ * - septum.created: A septum was created.
+ * - septum.deleted: A septum was deleted.
+ * - septum.differs: A program opened a septum with options that differ from its actual options,
+ *   which remain unchanged.
+ * - policy.applied: A new version of a policy became active.
+ * - policy.rolled_back: A policy was rolled back to an earlier version.
+ * - policy.failed: An active policy failed, and the cluster rolled it back automatically.
+ * - feature.activated: Every member supports a new feature. Nodes without it can no longer join.
+ * - store.away: This node's uploads to the object store are failing.
+ * - store.back: The object store is reachable again.
+ * - keys.rotated: The gossip encryption keys changed.
+ * - workflow.started: A workflow started.
+ * - workflow.stopped: A workflow stopped.
+ * - workflow.failed: A workflow failed. The field `reason` gives the cause.
+ * - workflow.returned: A rollout was rolled back to the workflow's previous version.
+ * - workflow.moved: A single-instance workflow moved to another daemon. */
 #define MYCO_EVENT_KINDS(X)                                                                        \
     X(MEMBER_JOINED, "member.joined", INFO, "gossip", EVENTS_MEMBER)                               \
     X(MEMBER_SUSPECTED, "member.suspected", WARN, "gossip", EVENTS_MEMBER)                         \

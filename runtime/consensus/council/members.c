@@ -32,12 +32,15 @@ void myco__council_exclude_draining(struct myco_council *council)
 
 /* ── Replacement under another name ──
  *
- * A node that joins for the first time succeeds one member that is dead at that moment. Only the
+ * A node that joins for the first time succeeds one member that is down at that moment. Only the
  * leader remembers this. If it is forgotten, the dead member waits for an operator's removal. */
+
+#define VERDICT_MS 15000 /* Gossip declares a member dead within this time after it went down. */
 
 struct successor {
     uint64_t id;
-    uint64_t died_ms; /* Identifies the death: the member may come back and die again. */
+    uint64_t joined_ms;
+    uint64_t generation; /* Of the old member, which may come back and die again. */
 };
 
 static const struct myco_member *dead_member(const struct myco_council *council, uint64_t id)
@@ -46,13 +49,29 @@ static const struct myco_member *dead_member(const struct myco_council *council,
     return member && member->state == MYCO_MEMBER_DEAD ? member : NULL;
 }
 
-/* NULL if the member is not dead, or has no successor that is still a member. */
+/* A replacement can join before gossip has declared the old member dead. So a member also counts
+ * as down while the leader has no connection to it. */
+static const struct myco_member *down_member(const struct myco_council *council, uint64_t id)
+{
+    const struct myco_council_options *options = &council->options;
+    const struct myco_member_record *record = myco_state_member(options->state, id);
+    const struct myco_member *member = myco_swim_get(options->swim, id);
+    if (id == options->self || !record || record->left || !member) return NULL;
+    if (member->state >= MYCO_MEMBER_DEAD) return dead_member(council, id);
+    bool connected = !options->peer_features ||
+                     options->peer_features(id, member->generation, options->data) != 0;
+    return record->placed && !connected ? member : NULL;
+}
+
+/* NULL if the member is not down, or has no successor that is still a member. */
 static const struct myco_member_record *successor_of(
     const struct myco_council *council, uint64_t id)
 {
     const struct successor *successor = myco_map_get(&council->successors, id);
-    const struct myco_member *dead = successor ? dead_member(council, id) : NULL;
-    if (!dead || dead->changed_ms != successor->died_ms) return NULL;
+    const struct myco_member *down = successor ? down_member(council, id) : NULL;
+    if (!down || down->generation != successor->generation ||
+        down->changed_ms > successor->joined_ms + VERDICT_MS)
+        return NULL;
     const struct myco_member_record *record =
         myco_state_member(council->options.state, successor->id);
     return record && !record->left ? record : NULL;
@@ -76,16 +95,17 @@ void myco__council_joined(struct myco_council *council, const struct myco_comman
         record->placed || !joiner)
         return;
     MYCO_MAP_EACH (struct myco_member_record, other, &state->members) {
-        const struct myco_member *dead = other->left ? NULL : dead_member(council, other->id);
-        if (!dead) continue;
+        const struct myco_member *down = other == record ? NULL : down_member(council, other->id);
+        if (!down) continue;
         const struct myco_member_record *successor = successor_of(council, other->id);
         if (successor == record || strcmp(other->name, record->name) == 0) return;
-        if (!successor && is_same_kind(dead, joiner) &&
-            (!oldest || dead->changed_ms < oldest->changed_ms))
-            oldest = dead;
+        if (!successor && is_same_kind(down, joiner) &&
+            (!oldest || down->changed_ms < oldest->changed_ms))
+            oldest = down;
     }
     if (!oldest) return;
-    struct successor successor = {join->node, oldest->changed_ms};
+    struct successor successor = {
+        join->node, myco_now_ms(council->options.env), oldest->generation};
     myco_free(
         myco_map_put(&council->successors, oldest->id, myco_memdup(&successor, sizeof successor)));
 }
@@ -150,7 +170,8 @@ static const char *reason_to_retire(
     if (myco__council_replaced(council, record->id))
         return in_group(council, record->id) ? NULL
                                              : "a member was replaced by another of its name";
-    if (successor && myco__council_present(council, successor->id))
+    if (successor && dead_member(council, record->id) &&
+        myco__council_present(council, successor->id))
         return "a dead member was replaced by a new node";
     if (record->draining && dead_member(council, record->id))
         return "a drained member is down, and counts as having left";

@@ -84,8 +84,13 @@ static bool has_stopped(struct myco_core *core, uint64_t id)
     const struct myco_member_record *record = myco_state_member(core->state, id);
     const struct myco_member *member = myco_swim_get(core->swim, id);
     const uint64_t *announced = myco_map_get(&core->member->leave.stopping, id);
+    const struct core_peer *peer = myco_map_get(&core->up, id);
     uint64_t generation = member ? member->generation : 0;
-    if (id == core->identity.id || (member && member->state == MYCO_MEMBER_LEFT)) return true;
+    if (id == core->identity.id) return true;
+    if (peer && peer->generation > generation) /* Gossip has not heard of its restart yet. */
+        generation = peer->generation;
+    else if (member && member->state == MYCO_MEMBER_LEFT)
+        return true;
     return (announced && *announced >= generation) ||
            (record && record->left && record->generation >= generation);
 }

@@ -286,6 +286,27 @@ static void test_drain(void)
     is_int(access_keys(0, true), KEYS, "the power loss of drained nodes has no effect");
 }
 
+static bool has_left(void *id)
+{
+    return myco_state_member(core_of(0)->state, *(uint64_t *)id)->left;
+}
+
+/* Host 4 first leaves and loses its disk, so that it can join as a new node. */
+static void test_replacement(unsigned delay_ms)
+{
+    create_cluster(400, 1);
+    stop(1U << 4, 0);
+    myco_sim_disk_wipe(myco_sim_disk(cluster.sim, 4));
+    myco_sim_run(cluster.sim, 5000);
+    unsigned host = myco_rlog_is_leader(core_of(3)->log) ? 2 : 3;
+    uint64_t id = cluster.nodes[host].identity.id;
+    myco_sim_crash(cluster.sim, host, MYCO_SIM_KILL);
+    ok(!myco_sim_run_until(cluster.sim, has_left, &id, delay_ms), "a dead node stays a member");
+    ok(start(1U << 4) && myco_sim_run_until(cluster.sim, has_left, &id, SETTLE_MS),
+        "until a node with another name joins, %u ms after its death", delay_ms);
+    ok(start(1U << host) && access_keys(host, false) == KEYS, "the replaced node can return");
+}
+
 int main(void)
 {
     test_leaving_together();
@@ -293,6 +314,8 @@ int main(void)
     test_failed_hand_over();
     test_leaving_with_a_dead_peer();
     test_drain();
+    test_replacement(10);
+    test_replacement(60000);
     myco_sim_free(cluster.sim);
     return plan_done();
 }

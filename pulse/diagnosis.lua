@@ -39,6 +39,7 @@ local TOPICS <const> = {
 ---@field clock_ms number the median of the nodes' clocks
 ---@field voters table?
 ---@field hyphae table[]
+---@field holdings table[]?
 ---@field septa table[]
 ---@field policies table[]?
 ---@field workflows table[]?

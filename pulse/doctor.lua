@@ -113,7 +113,7 @@ local function gather(context)
     nodes = nodes, clock_ms = now_ms + offset_ms, voters = inspect(client, "voters", unread),
     hyphae = inspect(client, "hyphae", unread) or {}, septa = septa, workflows = workflows, daemons = daemons,
     rollouts = ask_fleet(client, septa, "workflow rollouts"), policies = inspect(client, "policies", unread) or {},
-    unread = unread,
+    holdings = inspect(client, "holdings", unread), unread = unread,
   }
 end
 

@@ -1,22 +1,77 @@
--- Rules of `pulse doctor` for membership: dead, unresponsive and outdated nodes.
+-- Rules of `pulse doctor` for membership: dead, unresponsive, draining and outdated nodes, and stranded data.
 
 ---@type pulse.rules
 local M <const> = { node = {}, cluster = {} }
 
+local NO_HOLDING <const> = { copies = 0, joining = 0, last_copies = 0 }
+
+-- A node of an older version reports neither last copies nor removals.
+local function holding_of(facts, member)
+  for _, holding in ipairs(facts.holdings or {}) do
+    if holding.id == member.id and holding.last_copies then return holding end
+  end
+  return NO_HOLDING
+end
+
+local function is_running(member) return member.state == "alive" or member.state == "suspect" end
+
+local function give_up_advice(name)
+  return ("pulse remove %s --force, then pulse hypha accept-loss SEPTUM --all-lost"):format(name)
+end
+
 function M.node.node_unresponsive(report, node)
-  if node.member.state ~= "alive" and node.member.state ~= "suspect" or node.said then return end
+  if not is_running(node.member) or node.said then return end
   report("problem", "it does not respond to pulse: " .. node.failed,
     "check whether the node is overloaded or paused, or runs without Lua")
 end
 
 function M.node.node_dead(report, node, facts)
-  local state = node.member.state
-  if state == "dead" and facts.living[node.member.name] then
+  local state, last_copies = node.member.state, holding_of(facts, node.member).last_copies
+  if state == "dead" and last_copies > 0 then
+    report("problem", ("it is dead, and holds the last copy of %d hyphae"):format(last_copies),
+      "start it again with its data directory; if that is lost: " .. give_up_advice(node.member.id))
+  elseif state == "dead" and facts.living[node.member.name] then
     report("warning", "a former node with this name is still a member", "pulse remove " .. node.member.id)
   elseif state == "dead" then
     report("problem", "it is dead", "start it again; if it will not return: pulse remove " .. node.member.name)
   elseif state == "suspect" then
     report("warning", "it does not answer pings", "check its machine and the network to it")
+  end
+end
+
+-- This is a cluster rule because node rules skip the members that have left.
+function M.cluster.data_stranded(report, facts)
+  for _, node in ipairs(facts.nodes) do
+    local member, holding = node.member, holding_of(facts, node.member)
+    if member.state == "left" and holding.last_copies > 0 and not holding.removed then
+      report("problem", ("it stopped without handing over the last copy of %d hyphae"):format(holding.last_copies),
+        "start it again with its data directory; if that is lost: " .. give_up_advice(member.id),
+        { node = member.name })
+    end
+  end
+end
+
+local function has_receiver(facts)
+  for _, node in ipairs(facts.nodes) do
+    if is_running(node.member) and not node.member.draining then return true end
+  end
+  return false
+end
+
+function M.node.node_draining(report, node, facts)
+  local member = node.member
+  if not member.draining or not is_running(member) then return end
+  local holding, undo = holding_of(facts, member), ("pulse drain %s --undo"):format(member.name)
+  local copies = holding.copies + holding.joining
+  if not has_receiver(facts) then
+    report("warning", "its drain cannot finish, because no other running node accepts data",
+      "start or add a node, or cancel the drain: " .. undo)
+  elseif copies > 0 or member.role == "voter" then
+    report("warning", ("it is being drained, and still holds %d copies"):format(copies),
+      ("wait for it with pulse drain %s, or cancel the drain: %s"):format(member.name, undo))
+  else
+    report("warning", "it is drained, and stores no data",
+      ("stop it and run pulse remove %s, or use it again: %s"):format(member.name, undo))
   end
 end
 

@@ -13,7 +13,11 @@ local OBSTACLES <const> = {
   },
   primary_down = {
     "are not served: their primary, $primary, is down",
-    "start $primary; if it is lost: pulse remove $primary, then pulse hypha accept-loss $septum",
+    "start $primary; if it is lost: pulse remove $primary --force, then pulse hypha accept-loss $septum --all-lost",
+  },
+  primary_removed = {
+    "are not served: their primary, $primary, was removed",
+    "pulse hypha accept-loss $septum --all-lost",
   },
   primary_unreachable = {
     "are not served on $node: it has no connection to their primary, $primary",
@@ -58,12 +62,20 @@ local function obstacles_in_state(facts)
   return list
 end
 
+local function was_removed(facts, name)
+  for _, holding in ipairs(facts.holdings or {}) do
+    if holding.name == name and holding.removed and holding.primaries > 0 then return true end
+  end
+  return false
+end
+
 -- Most obstacles are seen by every node and in many septa. They are grouped by cause, and each septum counts once.
 local function group_obstacles(facts)
   local groups, has_health = {}, false
   local function add(obstacle, node_name)
     local reason, primary = obstacle.reason, obstacle.primary or ""
     if reason == "primary_unreachable" and not facts.living[primary] then reason = "primary_down" end
+    if reason == "primary_down" and was_removed(facts, primary) then reason = "primary_removed" end
     local finding = OBSTACLES[reason][1]
     local key = table.concat({
       reason, finding:find "$primary" and primary or "", finding:find "$node" and node_name or "",

@@ -1,4 +1,5 @@
 /* Who takes part in a run: one table, in the order in which they act. */
+#include "sim/scale_in.h"
 #include "sim/world.h"
 
 static const struct sim_actor *const actors[] = {
@@ -9,6 +10,7 @@ static const struct sim_actor *const actors[] = {
     &sim_cache_actor,
     &sim_nearby_actor,
     &sim_deletion_actor,
+    &sim_scale_in_actor,
     &sim_events_actor,
     &sim_fence_actor,
     &sim_chronicle_actor,

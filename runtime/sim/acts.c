@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "sim/scale_in.h"
 #include "sim/world.h"
 
 #define LEAVE_MS        6000 /* mean times between two of a kind */
@@ -88,6 +89,7 @@ static void left(void *data)
     struct leave *leave = myco_alloc(sizeof *leave);
     *leave = (struct leave){acts, node, node->starts};
     acts->left++;
+    sim_scale_in_left(node);
     myco_sim_at(node->world->sim, 0, end_process, leave);
 }
 
@@ -100,20 +102,26 @@ static bool is_mixed(const struct sim_world *world)
     return false;
 }
 
-static void let_leave(void *data)
+void sim_acts_leave(struct sim_node *node)
 {
-    struct sim_acts *acts = data;
-    struct sim_world *world = acts->world;
-    if (over(acts)) return;
-    struct sim_node *node = some_node(acts);
-    later(acts, LEAVE_MS, let_leave);
-    if (!node || world->options.nodes < 2 || is_mixed(world)) return;
-    acts->leaves++;
+    struct sim_world *world = node->world;
+    if (world->options.nodes < 2 || is_mixed(world)) return;
+    world->acts->leaves++;
     node->leaving = true;
     myco_sim_note(world->sim, node->host, "leaves as planned");
     sim_events_node_down(node);
     sim_fence_node_down(node);
+    sim_scale_in_leaving(node);
     myco_core_leave(node->core, LEAVE_LIMIT_MS, left, node);
+}
+
+static void let_leave(void *data)
+{
+    struct sim_acts *acts = data;
+    if (over(acts)) return;
+    struct sim_node *node = some_node(acts);
+    later(acts, LEAVE_MS, let_leave);
+    if (node) sim_acts_leave(node);
 }
 
 /* ── policies ── */

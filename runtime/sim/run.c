@@ -6,6 +6,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "sim/scale_in.h"
 #include "sim/world.h"
 
 #define CHECK_NS    (2 * MYCO_SIM_MS)
@@ -356,6 +357,7 @@ static void disturb(struct sim_world *world)
     if (world->options.nodes == 1) nemesis.partition_ms = nemesis.loss_ms = 0;
     if (world->options.nodes < 3) nemesis.down_max = 1;
     if (world->options.all_faults) disturb_more(world, &nemesis);
+    if (world->options.all_faults) sim_scale_in_start(world, nemesis.until_ms);
     if (world->options.starved_ms) sim_starved_start(world);
     if (world->options.faults) myco_sim_nemesis(world->sim, &nemesis);
     if (world->options.all_faults) sim_acts_start(world, nemesis.until_ms);
@@ -462,6 +464,7 @@ static void run(struct sim_world *world)
     sim_latency_heal(world);
     sim_upgrade_finish(world);
     await(world, upgraded, SIM_HEALING_MS, "features do not become active after the upgrade");
+    sim_scale_in_finish(world);
     rest(world);
     lose_voter(world);
     /* Twice: the second restore starts from what the first one brought back. */

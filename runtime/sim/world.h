@@ -10,6 +10,7 @@
  *   clients.c    those who read and write a durable septum; judge.c judges what they saw
  *   policy.c     policies of the user's, and what they do
  *   acts.c       operators: planned leaves, changes of policies
+ *   scale_in.c   nodes that leave together or are drained, and data that they strand
  *   cache.c      those who use a cache; events.c those who publish, listen and campaign
  *   containers.c those who use hashes and lists, by their elements
  *   collections.c Redis transactions that edit, rename and copy collections
@@ -100,6 +101,7 @@ struct sim_world {
     struct sim_nearby *nearby;
     struct sim_deletion *deletion;
     struct sim_acts *acts;
+    struct sim_scale_in *scale_in;
     struct sim_events *events;
     struct sim_fence *fence;
     struct sim_chronicle *chronicle;
@@ -275,6 +277,7 @@ static inline bool sim_is_loose(const struct sim_world *world)
 
 /* acts.c */
 void sim_acts_start(struct sim_world *world, uint64_t ms);
+void sim_acts_leave(struct sim_node *node); /* The node starts again after its leave. */
 void sim_acts_stop(struct sim_world *world);
 bool sim_acts_sane(const struct sim_world *world); /* no policy is in force that fails */
 

@@ -1,0 +1,17 @@
+/* Nodes that leave together or are drained, and the invariants of both. */
+#ifndef MYCO_SIM_SCALE_IN_H
+#define MYCO_SIM_SCALE_IN_H
+
+#include "sim/world.h"
+
+extern const struct sim_actor sim_scale_in_actor;
+
+void sim_scale_in_start(struct sim_world *world, uint64_t ms);
+/* After healing: waits until the drains are complete, and then undoes them. */
+void sim_scale_in_finish(struct sim_world *world);
+
+/* acts.c reports the start and the end of every leave. */
+void sim_scale_in_leaving(struct sim_node *node);
+void sim_scale_in_left(struct sim_node *node);
+
+#endif

@@ -3,8 +3,8 @@
  * otherwise be waited for for ever. The log says LEAVE in its place. So it does at an operator's
  * word, of a dead member of an older version, for which all features wait.
  *
- * The same happens to a dead member that was drained, or that a new node with another name has
- * replaced, as happens where host names are generated. This file also applies drains to a round. */
+ * A dead member that a node with another name has replaced is only marked, because it may merely be
+ * cut off, and must then remain a member. This file also applies drains to a round. */
 #include <string.h>
 
 #include "base/err.h"
@@ -56,7 +56,7 @@ static const struct myco_member *down_member(const struct myco_council *council,
     const struct myco_council_options *options = &council->options;
     const struct myco_member_record *record = myco_state_member(options->state, id);
     const struct myco_member *member = myco_swim_get(options->swim, id);
-    if (id == options->self || !record || record->left || !member) return NULL;
+    if (id == options->self || !record || record->left || record->replaced || !member) return NULL;
     if (member->state >= MYCO_MEMBER_DEAD) return dead_member(council, id);
     bool connected = !options->peer_features ||
                      options->peer_features(id, member->generation, options->data) != 0;
@@ -162,33 +162,40 @@ static int log_leave(
     return rc;
 }
 
-/* Why the cluster need not wait for an absent member; NULL: it should. */
-static const char *reason_to_retire(
-    const struct myco_council *council, const struct myco_member_record *record)
+/* Sets or clears the mark `replaced`. Returns true if it proposed a command. */
+static bool update_replaced(struct myco_council *council, const struct myco_member_record *record)
 {
-    const struct myco_member_record *successor = successor_of(council, record->id);
-    if (myco__council_replaced(council, record->id))
-        return in_group(council, record->id) ? NULL
-                                             : "a member was replaced by another of its name";
-    if (successor && dead_member(council, record->id) &&
-        myco__council_present(council, successor->id))
-        return "a dead member was replaced by a new node";
-    if (record->draining && dead_member(council, record->id))
-        return "a drained member is down, and counts as having left";
-    return NULL;
+    const struct myco_state *state = council->options.state;
+    struct myco_buf body = {0};
+    if (record->replaced) {
+        if (!myco__council_lives(council, record->id)) return false;
+        myco_free(myco_map_del(&council->successors, record->id));
+    } else {
+        const struct myco_member_record *successor = successor_of(council, record->id);
+        if (!successor || !dead_member(council, record->id) ||
+            !myco__council_present(council, successor->id) ||
+            !myco_state_feature(state, MYCO_FEATURE_DRAIN) || holds_something(state, record->id))
+            return false;
+        MYCO_INFO(council->options.env->log, "nodosum", "a new node has replaced a dead member",
+            "name=%s by=%s", record->name, successor->name);
+    }
+    myco_command_replaced(&body, record->id, record->generation, !record->replaced);
+    myco__council_propose(council, MYCO_COMMAND_REPLACED, &body);
+    return true;
 }
 
 /* What it still holds is taken from it first, by the rules for that. */
 bool myco__council_bury(struct myco_council *council)
 {
     for (size_t i = 0; i < council->member_count; i++) {
-        const struct myco_member_record *record = council->members[i].record;
-        if (council->members[i].present ||
-            !myco__council_gone(council, record->id, record->generation))
+        const struct myco_council_member *member = &council->members[i];
+        uint64_t id = member->record->id;
+        if (update_replaced(council, member->record)) return true;
+        if (member->present || !myco__council_gone(council, id, member->record->generation) ||
+            !myco__council_replaced(council, id) || in_group(council, id) ||
+            holds_something(council->options.state, id))
             continue;
-        const char *reason = reason_to_retire(council, record);
-        if (!reason || holds_something(council->options.state, record->id)) continue;
-        log_leave(council, record, reason);
+        log_leave(council, member->record, "a member was replaced by another of its name");
         return true;
     }
     return false;

@@ -421,6 +421,7 @@ int myco_state_apply(
     case MYCO_COMMAND_BARRIER: return 0;
     case MYCO_COMMAND_FEATURES: return myco__apply_features(&apply);
     case MYCO_COMMAND_REMOVE: return myco__apply_remove(&apply);
+    case MYCO_COMMAND_REPLACED: return myco__apply_replaced(&apply);
     case MYCO_COMMAND_DRAIN: return myco__apply_drain(&apply);
     case MYCO_COMMAND_ACCEPT_LOSS: return myco__apply_loss(&apply);
     case MYCO_COMMAND_VERIFIED: return myco__apply_verified(&apply);

@@ -1,5 +1,6 @@
-/* Members that an operator drains. The mark survives restarts of the member, and lasts until it is
- * undone. The council acts on it (council/members.c). */
+/* Two marks on members that are on their way out (council/members.c uses both). An operator sets
+ * `draining`, which survives restarts of the member and lasts until it is undone. The leader sets
+ * `replaced`, which the member's next JOIN clears. */
 #include "consensus/state/internal.h"
 
 /* u64 id, u8 draining */
@@ -23,20 +24,47 @@ int myco__apply_drain(struct myco__apply *apply)
     return 0;
 }
 
-/* The snapshot section is the list of their ids. */
+/* u64 id, u64 generation, u8 replaced */
+void myco_command_replaced(struct myco_buf *out, uint64_t id, uint64_t generation, bool replaced)
+{
+    myco_buf_u64(out, id);
+    myco_buf_u64(out, generation);
+    myco_buf_u8(out, replaced);
+}
+
+int myco__apply_replaced(struct myco__apply *apply)
+{
+    struct myco_state *state = apply->state;
+    uint64_t id = myco_read_u64(&apply->in), generation = myco_read_u64(&apply->in);
+    bool replaced = myco_read_u8(&apply->in);
+    struct myco_member_record *member = myco_map_get(&state->members, id);
+    if (apply->in.bad || !member || member->generation != generation)
+        return myco__refuse(apply, MYCO_ENOTFOUND, "no such member");
+    member->replaced = replaced;
+    if (state->events.on_member) state->events.on_member(id, state->events.data);
+    return 0;
+}
+
+/* For each marked member: u64 id, u8 draining, u8 replaced. */
 void myco__drain_save(const struct myco_state *state, struct myco_buf *out)
 {
-    MYCO_MAP_EACH (struct myco_member_record, member, &state->members)
-        if (member->draining) myco_buf_u64(out, member->id);
+    MYCO_MAP_EACH (struct myco_member_record, member, &state->members) {
+        if (!member->draining && !member->replaced) continue;
+        myco_buf_u64(out, member->id);
+        myco_buf_u8(out, member->draining);
+        myco_buf_u8(out, member->replaced);
+    }
 }
 
 void myco__drain_load(struct myco_state *state, struct myco_reader *in)
 {
     while (myco_read_left(in) && !in->bad) {
         struct myco_member_record *member = myco_map_get(&state->members, myco_read_u64(in));
-        if (member)
-            member->draining = true;
-        else
+        if (!member) {
             in->bad = true;
+            return;
+        }
+        member->draining = myco_read_u8(in);
+        member->replaced = myco_read_u8(in);
     }
 }

@@ -53,6 +53,7 @@ void myco__removal_load(struct myco_state *state, struct myco_reader *in);
 
 /* state/drain.c */
 int myco__apply_drain(struct myco__apply *apply);
+int myco__apply_replaced(struct myco__apply *apply);
 void myco__drain_save(const struct myco_state *state, struct myco_buf *out);
 void myco__drain_load(struct myco_state *state, struct myco_reader *in);
 

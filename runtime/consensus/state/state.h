@@ -75,6 +75,7 @@
     X(SUBJECTS, 66, STREAMS)           /* what is published there is kept in a stream */           \
     X(REMOVE, 24, REMOVAL)             /* a member is removed for ever */                          \
     X(DRAIN, 100, DRAIN)               /* a member is to hold no data and no vote, or may again */ \
+    X(REPLACED, 101, DRAIN)            /* a new node has taken the place of a dead member */       \
     X(POLICY_WITH, 92, POLICY_HISTORY) /* a new version of a policy, with a reason */              \
     X(POLICY_BACK, 93, POLICY_HISTORY) /* an older version is in force again, as a new one */      \
     X(POLICY_IF, 94, POLICY_IF)        /* either of them, a compare-and-set */                     \
@@ -96,6 +97,7 @@ struct myco_member_record {
     struct myco_addr addr;
     bool left;
     bool draining;     /* Its data and its vote are to move to other members (drain.c). */
+    bool replaced;     /* It is dead, and a new node took its place. Only reports use this. */
     bool unverified;   /* It restarted, and may lack what it acknowledged (restarts.c). */
     uint64_t start_id; /* Of the process with this generation; 0: unknown. */
     /* Of this generation. Known for certain, and alike on all nodes, once FEATURES is active; until
@@ -368,6 +370,7 @@ void myco_command_init(struct myco_buf *out, uint64_t cluster, const char *name,
 void myco_state_recover(struct myco_state *state, const uint64_t *lost, size_t count);
 void myco_command_remove(struct myco_buf *out, uint64_t id);
 void myco_command_drain(struct myco_buf *out, uint64_t id, bool draining);
+void myco_command_replaced(struct myco_buf *out, uint64_t id, uint64_t generation, bool replaced);
 /* features: to be active, of all of these members; then each member by the other. */
 void myco_command_features(struct myco_buf *out, uint64_t features);
 void myco_command_features_member(

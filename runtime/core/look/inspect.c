@@ -71,7 +71,7 @@ static const char *state_of(const struct myco_state *state, const struct myco_me
     const struct myco_member_record *record)
 {
     bool retired =
-        member->state == MYCO_MEMBER_DEAD && record && record->left &&
+        member->state == MYCO_MEMBER_DEAD && record && (record->left || record->replaced) &&
         (record->generation >= member->generation || myco_state_removed(state, record->id));
     return myco_member_state_name(retired ? MYCO_MEMBER_LEFT : member->state);
 }
@@ -105,8 +105,8 @@ static void members(struct myco_core *core, msgpack_packer *pack)
     MYCO_MAP_EACH (struct myco_member_record, record, &core->state->members) {
         if (record->id == core->identity.id || myco_swim_get(core->swim, record->id)) continue;
         struct seen seen = {record->id, record->generation, record->name,
-            myco_member_labels(record), record->left ? "left" : "dead", record->addr, 0, {"", 0},
-            myco_str(record->version), record->features};
+            myco_member_labels(record), record->left || record->replaced ? "left" : "dead",
+            record->addr, 0, {"", 0}, myco_str(record->version), record->features};
         pack_member(pack, core, &seen);
     }
 }

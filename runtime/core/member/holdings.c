@@ -65,7 +65,8 @@ static void recount(struct myco_core *core)
         const struct myco_member *member = myco_swim_get(core->swim, record->id);
         bool running = core_member_running(core, record->id);
         away += !running;
-        dead += !running && !record->left && !(member && member->state == MYCO_MEMBER_LEFT);
+        dead += !running && !record->left && !record->replaced &&
+                !(member && member->state == MYCO_MEMBER_LEFT);
         draining += record->draining && !record->left;
     }
     for (uint32_t s = 0; (away || draining) && s < state->septum_count; s++) {

@@ -286,9 +286,9 @@ static void test_drain(void)
     is_int(access_keys(0, true), KEYS, "the power loss of drained nodes has no effect");
 }
 
-static bool has_left(void *id)
+static bool is_replaced(void *id)
 {
-    return myco_state_member(core_of(0)->state, *(uint64_t *)id)->left;
+    return myco_state_member(core_of(0)->state, *(uint64_t *)id)->replaced;
 }
 
 /* Host 4 first leaves and loses its disk, so that it can join as a new node. */
@@ -301,10 +301,29 @@ static void test_replacement(unsigned delay_ms)
     unsigned host = myco_rlog_is_leader(core_of(3)->log) ? 2 : 3;
     uint64_t id = cluster.nodes[host].identity.id;
     myco_sim_crash(cluster.sim, host, MYCO_SIM_KILL);
-    ok(!myco_sim_run_until(cluster.sim, has_left, &id, delay_ms), "a dead node stays a member");
-    ok(start(1U << 4) && myco_sim_run_until(cluster.sim, has_left, &id, SETTLE_MS),
+    ok(!myco_sim_run_until(cluster.sim, is_replaced, &id, delay_ms), "a dead node is not replaced");
+    ok(start(1U << 4) && myco_sim_run_until(cluster.sim, is_replaced, &id, SETTLE_MS),
         "until a node with another name joins, %u ms after its death", delay_ms);
     ok(start(1U << host) && access_keys(host, false) == KEYS, "the replaced node can return");
+    ok(!is_replaced(&id), "and loses the mark");
+}
+
+static void test_partition_is_no_departure(void)
+{
+    create_cluster(410, 1);
+    stop(1U << 4, 0);
+    myco_sim_disk_wipe(myco_sim_disk(cluster.sim, 4));
+    is_int(drain(0, "n3", false), 0, "a node is drained");
+    uint64_t id = cluster.nodes[3].identity.id;
+    myco_sim_run(cluster.sim, 20000);
+    myco_sim_isolate(cluster.sim, 3);
+    myco_sim_run(cluster.sim, 20000);
+    ok(start(1U << 4) && myco_sim_run_until(cluster.sim, is_replaced, &id, SETTLE_MS),
+        "it is cut off, and taken for replaced");
+    myco_sim_mend_all(cluster.sim);
+    myco_sim_run(cluster.sim, SETTLE_MS);
+    ok(!is_replaced(&id) && !myco_state_member(core_of(0)->state, id)->left,
+        "it is a full member again when the network heals");
 }
 
 int main(void)
@@ -316,6 +335,7 @@ int main(void)
     test_drain();
     test_replacement(10);
     test_replacement(60000);
+    test_partition_is_no_departure();
     myco_sim_free(cluster.sim);
     return plan_done();
 }

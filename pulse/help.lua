@@ -31,7 +31,7 @@ local TOPICS <const> = {
   { "Messages", "pub sub request topics services delayed cron" },
   { "Streams and jobs", "streams stream consumers lag fetch replay dlq jobs" },
   { "Workflows", "workflow failed daemon" },
-  { "Elections and locks", "leaders campaign transfer lock locks" },
+  { "Elections and locks", "leaders campaign transfer lock locks lease" },
   { "The cluster", "top doctor nodes members voters status events log metrics topology discovery features config "
     .. "drain remove" },
   { "Policies", "policy" },

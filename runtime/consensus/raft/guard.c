@@ -229,6 +229,21 @@ static bool knows_no_leader(struct myco_rlog *log, uint64_t candidate)
     return leader == candidate || now_ms >= log->heard_ms + log->election_ms;
 }
 
+/* With long round trips, two requests for pre-votes often cross, both succeed, and the vote is split.
+ * So for one round trip after its own request, a server ignores rivals with a higher id, unless their
+ * log is ahead. */
+static bool outranks(
+    struct myco_rlog *log, const struct from *from, const struct myco__rlog_view *view)
+{
+    struct raft *raft = &log->raft;
+    if (raft_state(raft) != RAFT_CANDIDATE || !raft->candidate_state.in_pre_vote) return false;
+    uint64_t rtt_ms = log->env->voter_latency.rtt_ms, term = myco__rlog_last_term(log);
+    bool ahead = view->index_term > term ||
+                 (view->index_term == term && view->index > raft_last_index(raft));
+    return from->id > log->self && !ahead &&
+           myco__rlog_now_ms(log) < raft->election_timer_start + rtt_ms * 5 / 4;
+}
+
 static bool on_vote(
     struct myco_rlog *log, const struct from *from, const struct myco__rlog_view *view)
 {
@@ -239,6 +254,7 @@ static bool on_vote(
         myco__rlog_send(log, from->id, false, &answer);
         return true;
     }
+    if (view->pre_vote && outranks(log, from, view)) return true;
     struct raft_message message = {.type = RAFT_REQUEST_VOTE,
         .request_vote = {.version = 2,
             .term = view->term,

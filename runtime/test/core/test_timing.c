@@ -130,12 +130,12 @@ static void test_slow(unsigned fsync_ms, unsigned rtt_ms)
     unsigned failed = 0, slowest_ms = 0;
     for (int i = 0; i < 30; i++) failed += put(i % CORE_TRIO) != 0;
     is_int(failed, 0, "no write fails");
-    for (int i = 0; i < 8; i++) {
+    for (int i = 0; i < 40; i++) {
         int victim = i % 4 < 2 ? leader() : core_trio_primary(&trio, septum);
         unsigned ms = fail_over(victim, i % 2 ? MYCO_SIM_POWER : MYCO_SIM_KILL);
         if (ms > slowest_ms) slowest_ms = ms;
     }
-    ok(slowest_ms <= 20000, "writes resume after each crash, within %u ms", slowest_ms);
+    ok(slowest_ms <= 15000, "writes resume after each crash, within %u ms", slowest_ms);
     set_latency(0, 0);
     myco_sim_run(trio.sim, 40000);
     is_int(core(0)->state->lease_ms, 300, "on fast hardware the lease returns to its minimum");

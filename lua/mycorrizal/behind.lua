@@ -10,8 +10,9 @@ local value <const> = require "mycorrizal.value"
 
 local check <const> = known("write_behind", { "prefix" }, { "size", "every" })
 
+--- A write-behind writer, as `septum:write_behind()` returns it.
 ---@class myco.behind
----@field name string
+---@field name string Name of the writer.
 ---@field private held userdata
 local Behind <const> = {}
 Behind.__index = Behind

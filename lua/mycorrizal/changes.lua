@@ -9,13 +9,14 @@ local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local value <const> = require "mycorrizal.value"
 
+--- The options of atomic updates such as `septum:incr()`.
 ---@class myco.change.options
 ---@field ttl number|string|false|nil how long it lives from now; false or 0: for ever
 ---@field keep_ttl boolean? what is there keeps its time
 ---@field if_version integer? only when this is its version
 ---@field if_absent boolean? only when there is no such key
 ---@field if_present boolean? only when there is one
----@field timeout number|string?
+---@field timeout number|string? Timeout of the call. (default: the node's timeout)
 ---@field fence any a duty, a lock, { name =, epoch = } or "NAME:EPOCH"
 
 local M <const> = {}
@@ -184,6 +185,7 @@ local function install(methods)
   end
 
   -- A put with what plain puts don't know.
+  ---@private
   function Septum:put_changed(key, bytes, options)
     local done, version, code = ask(self, M.of("put", key, bytes, options), options)
     if done == false then return nil, "not found", "ENOTFOUND" end

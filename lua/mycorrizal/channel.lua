@@ -7,8 +7,9 @@ local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
+--- An application channel, as `hypha:channel()` returns it.
 ---@class myco.channel
----@field name string
+---@field name string Name of the channel.
 ---@field private node myco.node
 ---@field private busy boolean?
 ---@field private waiting fun()?

@@ -16,13 +16,13 @@ local check_consume <const> = known("consume", {
 local check_fetch <const> = known("fetch", { "bytes" }, { "wait" })
 
 ---@class myco.kept a message of a stream
----@field subject string
----@field data any
----@field key string?
----@field id string?
----@field headers table<string, string>?
----@field partition integer
----@field offset integer
+---@field subject string The subject of the message.
+---@field data any The payload.
+---@field key string? The partition key.
+---@field id string? The message ID.
+---@field headers table<string, string>? Headers of the message.
+---@field partition integer The partition that stores the message.
+---@field offset integer The offset in that partition.
 ---@field time_ms integer since 1970
 ---@field publisher integer node id
 ---@field attempt integer? of a consumer: 1, then one more for each that failed
@@ -32,6 +32,7 @@ local check_fetch <const> = known("fetch", { "bytes" }, { "wait" })
 local Kept <const> = {}
 Kept.__index = Kept
 
+--- A member of a consumer group, as `stream:consume()` returns it.
 ---@class myco.consumer
 ---@field name string? of its group
 ---@field private stream myco.stream

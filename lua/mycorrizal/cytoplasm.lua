@@ -16,24 +16,27 @@ local check_publish <const> = known("publish", { "reply", "fence", "id", "header
 local check_request <const> = known("a request", { "headers" }, { "timeout", "count" })
 local check_flush <const> = known("flush", {}, { "timeout" })
 
+--- Messaging, available as `node.cytoplasm`: publish/subscribe, requests, streams and schedules.
 ---@class myco.cytoplasm
 ---@field private node myco.node
 local Cytoplasm <const> = {}
 Cytoplasm.__index = Cytoplasm
 Cytoplasm.__tostring = function() return "cytoplasm" end
 
+--- The options of `cytoplasm:publish()`.
 ---@class myco.publish.options
 ---@field reply string? subject where an answer is waited for
 ---@field fence any a duty, a lock, { name =, epoch = } or "NAME:EPOCH"
----@field id string?
----@field headers table<string, string>?
+---@field id string? Message ID for deduplication.
+---@field headers table<string, string>? Headers of the message.
 ---@field delay number|string? kept durably, and published so much later
 ---@field at number? the same, at this time: seconds since 1970
 ---@field timeout number|string? of one that is published later
 
+--- A message that a subscription received.
 ---@class myco.message
----@field subject string
----@field data any
+---@field subject string The subject on which it was published.
+---@field data any The payload.
 ---@field reply string? where an answer is waited for
 ---@field publisher integer node id
 ---@field fence myco.fence? that the publisher showed

@@ -4,6 +4,7 @@ local M <const> = {}
 
 local DIGITS_MAX <const> = 18 -- that a whole number always holds
 
+--- An exact decimal number.
 ---@class myco.decimal
 ---@field [1] integer without the point
 ---@field [2] integer digits behind it

@@ -3,6 +3,7 @@
 
 local M <const> = {}
 
+--- A fencing token. Operations that receive it as their option `fence` reject a stale epoch with EFENCED.
 ---@class myco.fence
 ---@field name string of an election, "lock/NAME" of a lock, or a name of your own
 ---@field epoch integer rises with every new holder

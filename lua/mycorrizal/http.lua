@@ -25,6 +25,7 @@ local check_serve <const> = known("serve", { "listen", "certificate", "key", "cl
 })
 local check_route <const> = known("route", {}, { "body", "patience" })
 
+--- The options of `http.serve()`.
 ---@class myco.http.options
 ---@field listen string numeric HOST:PORT; port 0 binds a free one
 ---@field certificate string? file in PEM, with those that signed it; without one it speaks without TLS
@@ -41,19 +42,21 @@ local DEFAULTS <const> = {
   connections = 1000, requests = 256, head = "16KiB", held = "64MiB", patience = "10s", idle = "75s",
 }
 
+--- An HTTP request, as the handler of a route receives it.
 ---@class myco.http.request
----@field method string
+---@field method string The method, such as "GET".
 ---@field path string as it was sent
 ---@field query table<string, string> what stands behind "?", decoded; of those with one name the last
 ---@field headers table<string, string> by their names in lower case; those that are there twice with ", " between
 ---@field params table<string, string> of the route: { name = "Ada" }
----@field body string
+---@field body string The request body.
 ---@field client string its address
 ---@field left fun()? a handler that waits for long sets it: called when the client hangs up before its answer
 
+--- The HTTP response that the handler of a route returns.
 ---@class myco.http.answer
 ---@field status integer? default: 200, or 204 without a body
----@field headers table<string, string>?
+---@field headers table<string, string>? The response headers.
 ---@field body string|fun(send: fun(bytes: string): true?)|nil a function sends it in parts, as fast as the client takes
 ---them; send() gives nil once that left
 ---@field later (fun(reply: fun(give: fun(): myco.http.answer)): fun())? in place of all others: the answer is what
@@ -64,10 +67,12 @@ local DEFAULTS <const> = {
 ---@field listener (fun(socket: myco.http.socket): myco.http.listener)? the same without a task that waits: thousands
 ---may talk so
 
+--- The limits of one route.
 ---@class myco.http.route_options
 ---@field body string|integer? bytes of a body; default 10MiB, more is answered 413
 ---@field patience string|number? for an answer to begin; default 30s, then 503
 
+--- An HTTP server, as `http.serve()` returns it.
 ---@class myco.http.server
 ---@field address string as bound
 ---@field private desk any
@@ -150,6 +155,7 @@ end
 --- For those who answer: waits until the client took most of what was sent.
 ---@param key any
 ---@return true?
+---@private
 function Server:wait_for_room(key)
   local is_there = task.await(function(callback)
     if self.closed then return nil end
@@ -188,6 +194,7 @@ end
 
 --- For a WebSocket: it has ended.
 ---@param key any
+---@private
 function Server:forget(key) self.sockets[key] = nil end
 
 local function talk(self, key, exchange, fn)

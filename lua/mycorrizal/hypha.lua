@@ -13,12 +13,14 @@ local M <const> = {}
 local check_trace <const> = known("trace", {}, { "septum", "key", "read", "subject", "timeout" })
 local check_events <const> = known("events", {}, { "from", "follow" })
 
+--- The local node, available as `node.hypha`: status, events, services, channels and host functions.
 ---@class myco.hypha
 ---@field private node myco.node
 local Hypha <const> = {}
 Hypha.__index = Hypha
 Hypha.__tostring = function(self) return ("hypha %s"):format(self.node.name) end
 
+--- A registered function, as `hypha:expose()` returns it.
 ---@class myco.exposed
 ---@field private held userdata?
 local Exposed <const> = {}
@@ -133,13 +135,14 @@ end
 
 -- ── What happens to the cluster ──
 
+--- A cluster event, as `hypha:events()` reports it.
 ---@class myco.event
 ---@field sequence integer of this node, from 1 with each start
 ---@field time_ms integer since 1970, by this node's clock
 ---@field kind string "member.dead", "election.moved", …
----@field subject string
+---@field subject string Name of the member, election or septum that the event concerns.
 ---@field text string a sentence
----@field fields table<string, string|integer>
+---@field fields table<string, string|integer> Details that depend on the kind.
 
 local WAITING_MAX <const> = 65536 -- events for one iterator; the oldest give way
 

@@ -20,16 +20,18 @@ local POLL_MS <const> = 5000 -- for a job that nobody told us of: its message wa
 local AGAIN <const> = 0.5 -- after a failure to ask
 local KEEP_SHARE <const> = 4 -- of a job's time-out: how often its worker says that it lives
 
+--- Job queues, available as `node.jobs`.
 ---@class myco.jobs
 ---@field private node myco.node
 local Jobs <const> = {}
 Jobs.__index = Jobs
 Jobs.__tostring = function() return "jobs" end
 
+--- One attempt at a job, as a worker's handler receives it.
 ---@class myco.job
----@field id string
----@field queue string
----@field data any
+---@field id string ID of the job.
+---@field queue string Name of its queue.
+---@field data any The payload.
 ---@field attempts integer which attempt this is, from 1
 ---@field note string what the attempt before said last, or why it failed
 ---@field epoch integer rises with each attempt: as a fence { name = …, epoch = job.epoch } it keeps out older ones
@@ -41,9 +43,10 @@ local Job <const> = {}
 Job.__index = Job
 Job.__tostring = function(self) return ("job %s of %s"):format(self.id, self.queue) end
 
+--- A worker that runs the jobs of a queue, as `jobs:work()` returns it.
 ---@class myco.worker
----@field queue string
----@field stopped boolean
+---@field queue string Name of the queue.
+---@field stopped boolean True once the worker has been stopped.
 ---@field private node myco.node
 ---@field private handler fun(job: myco.job): any, string?
 ---@field private limit (number|string)? how long a handler may take
@@ -179,6 +182,7 @@ function Worker:stop()
   while self.idle[1] do table.remove(self.idle)() end
 end
 
+--- An alias of `worker:stop()`.
 Worker.close = Worker.stop
 Worker.__close = Worker.stop
 
@@ -211,6 +215,7 @@ end
 
 -- ── Queues ──
 
+--- The options of `jobs:push()`.
 ---@class myco.job.options
 ---@field priority integer? higher ones first
 ---@field delay number|string? not before

@@ -57,9 +57,10 @@ function M.when(fields, options)
   return fields
 end
 
+--- A cron schedule, as `cytoplasm:cron()` returns it.
 ---@class myco.schedule
----@field name string
----@field node myco.node
+---@field name string Name of the schedule.
+---@field private node myco.node
 local Schedule <const> = {}
 Schedule.__index = Schedule
 Schedule.__tostring = function(self) return "schedule " .. self.name end
@@ -74,6 +75,7 @@ end
 
 --- It does not fire until it is resumed, and misses nothing.
 Schedule.pause = change("pause")
+--- Resumes a paused schedule.
 Schedule.resume = change("resume")
 --- Fires it now, besides its instants.
 Schedule.fire = change("now")

@@ -10,8 +10,9 @@ local value <const> = require "mycorrizal.value"
 
 local check <const> = known("a loader", { "ttl" }, { "timeout" })
 
+--- A read-through view of a septum, as `septum:loader()` returns it.
 ---@class myco.loader
----@field septum myco.septum
+---@field septum myco.septum The septum that caches the values.
 ---@field private held userdata
 local Loader <const> = {}
 Loader.__index = Loader

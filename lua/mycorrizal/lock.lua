@@ -11,8 +11,9 @@ local M <const> = {}
 local check <const> = known("a lock", { "on_lost" }, { "wait" })
 local check_barrier <const> = known("a barrier", {}, { "wait" })
 
+--- An acquired lock or semaphore permit, as `nodosum:lock()` returns it.
 ---@class myco.lock
----@field name string
+---@field name string Name of the lock.
 ---@field fence string what septa know it by: give the lock itself as their option `fence`
 ---@field epoch integer the fencing token
 ---@field held boolean false once it was given back or lost
@@ -28,6 +29,7 @@ function Lock:unlock()
   self.handle = nil
 end
 
+--- An alias of `lock:unlock()`.
 Lock.close = Lock.unlock
 Lock.__close = Lock.unlock
 
@@ -89,9 +91,10 @@ function M.lock(node, name, permits, options)
   return belongings.add(lock)
 end
 
+--- A barrier, as `nodosum:barrier()` returns it.
 ---@class myco.barrier
----@field name string
----@field parties integer
+---@field name string Name of the barrier.
+---@field parties integer Number of callers that must arrive before all continue.
 local Barrier <const> = {}
 Barrier.__index = Barrier
 Barrier.__tostring = function(self) return ("barrier %s of %d"):format(self.name, self.parties) end

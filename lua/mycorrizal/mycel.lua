@@ -20,14 +20,16 @@ local check_del <const> = known("del", { "if_version", "fence" }, { "timeout" })
 local check_count <const> = known("count", {}, { "timeout" })
 local check_scan <const> = known("scan", {}, { "limit", "keys_only", "timeout" })
 
+--- A handle for a septum (a key-value bucket), as `mycel:septum()` returns it.
 ---@class myco.septum
----@field name string
+---@field name string Name of the septum.
 ---@field private handle userdata
 ---@field private node myco.node
 local Septum <const> = {}
 Septum.__index = Septum
 Septum.__tostring = function(self) return ("septum %s"):format(self.name) end
 
+--- The key-value store, available as `node.mycel`.
 ---@class myco.mycel
 local Mycel <const> = {}
 
@@ -314,9 +316,10 @@ function Septum:count(prefix, options)
   return task.await(core.count, self.handle, prefix or "", text.optional_ms(options, "timeout"))
 end
 
+--- The options of `septum:scan()` and `septum:page()`.
 ---@class myco.scan.options
 ---@field limit integer? records of one page; default 512
----@field keys_only boolean?
+---@field keys_only boolean? Omits the values.
 ---@field timeout number|string? of each page
 
 --- One page of a scan by prefix: a flat list of key, value bytes, version; the cursor of the next page ("" at the end);

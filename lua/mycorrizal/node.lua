@@ -13,33 +13,34 @@ local traces <const> = require "mycorrizal.traces"
 
 local M <const> = {}
 
+--- A running node, as `myco.open()` returns it. Its fields lead to the subsystems.
 ---@class myco.node
----@field name string
+---@field name string Name of the node.
 ---@field id string 16 hex digits
 ---@field listen string address of its peers' port
 ---@field admin string TCP address for pulse, "" without
 ---@field data string path of its folder
 ---@field socket string path of pulse's socket, "" where it would be too long for one
----@field mycel myco.mycel
----@field cytoplasm myco.cytoplasm
----@field nodosum myco.nodosum
----@field hypha myco.hypha
----@field jobs myco.jobs
----@field traces myco.traces
+---@field mycel myco.mycel The key-value store.
+---@field cytoplasm myco.cytoplasm Messaging and streams.
+---@field nodosum myco.nodosum Membership, elections, locks and policies.
+---@field hypha myco.hypha The local node: status, events, services and host functions.
+---@field jobs myco.jobs Job queues.
+---@field traces myco.traces OpenTelemetry tracing.
 ---@field access myco.access who may do what by way of pulse
----@field modules table<string, myco.running_module>
+---@field modules table<string, myco.running_module> The running modules, by name.
 ---@field workflows myco.workflows? that its configuration names
----@field asks myco.asks? of daemons
----@field watched myco.daemon.watched? daemons whose numbers somebody looks at
----@field history table[]? of a control node: what the cluster did within the last hour
----@field everywhere myco.workflow.everywhere? once somebody looked at all workflows
----@field remote myco.daemon.remote what others may know of a daemon
----@field tries myco.workflow.tries? where one was asked for
----@field tunnels myco.tunnels? to the other nodes, for pulse
----@field kept myco.kept? connections by them that wait for who asks next
----@field audit myco.audit?
----@field tell_workflow fun(name: string, what: string, why: string?)? makes an event; in the node's own state
----@field ask_policy (fun(kind: string, world: table): any, string?, string?)? the one in force; there, too
+---@field private asks myco.asks? of daemons
+---@field private watched myco.daemon.watched? daemons whose numbers somebody looks at
+---@field private history table[]? of a control node: what the cluster did within the last hour
+---@field private everywhere myco.workflow.everywhere? once somebody looked at all workflows
+---@field private remote myco.daemon.remote what others may know of a daemon
+---@field private tries myco.workflow.tries? where one was asked for
+---@field private tunnels myco.tunnels? to the other nodes, for pulse
+---@field private kept myco.kept? connections by them that wait for who asks next
+---@field private audit myco.audit?
+---@field private tell_workflow fun(name: string, what: string, why: string?)? makes an event; in the node's own state
+---@field private ask_policy (fun(kind: string, world: table): any, string?, string?)? the one in force; there, too
 ---@field private handle userdata
 ---@field private owned boolean this program opened it
 ---@field private discovery myco.discovery?

@@ -21,20 +21,23 @@ local check_apply <const> = known("apply_policy", { "if_version" }, { "author", 
 local check_rollback <const> = known(
   "rollback_policy", { "to", "failed", "if_version" }, { "author", "reason", "timeout" })
 
+--- Membership, elections, locks and policies, available as `node.nodosum`.
 ---@class myco.nodosum
 ---@field private node myco.node
 local Nodosum <const> = {}
 Nodosum.__index = Nodosum
 Nodosum.__tostring = function() return "nodosum" end
 
+--- The state of an election, as one candidate sees it.
 ---@class myco.duty
----@field name string
+---@field name string Name of the election.
 ---@field held boolean this node leads
 ---@field epoch integer the fencing token
 ---@field leader string name of the node that leads, "" when none is known
 
+--- A candidacy in an election, as `nodosum:campaign()` returns it.
 ---@class myco.election
----@field name string
+---@field name string Name of the election.
 ---@field duty myco.duty as last heard
 ---@field private held userdata?
 ---@field private work myco.task? of on_gained
@@ -108,9 +111,11 @@ function Election:resign()
   self.duty = { name = self.name, held = false, epoch = self.duty.epoch, leader = "" }
 end
 
+--- An alias of `election:resign()`.
 Election.close = Election.resign
 Election.__close = Election.resign
 
+--- An observer of elections, as `nodosum:observe()` returns it.
 ---@class myco.observer
 ---@field private name string
 ---@field private held userdata?

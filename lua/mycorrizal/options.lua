@@ -5,6 +5,7 @@ local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
 
+--- The options of `myco.open()`.
 ---@class myco.options
 ---@field name string? of this node, unique; default: the host's name
 ---@field cluster string? default "default"
@@ -14,7 +15,7 @@ local M <const> = {}
 ---@field join string|table? where others are looked for: "HOST:PORT", { dns = "shop.internal" }, or a list of such
 ---@field data string? folder of this node's state; default "NAME.myco"
 ---@field store string? object store, "file:DIR"
----@field labels table<string,string>|string?
+---@field labels table<string,string>|string? Labels for policies, such as { zone = "a" }.
 ---@field tls string? folder with ca.pem, node.pem, node.key
 ---@field tls_mode "require"|"prefer"|"accept"? the last two also admit peers without TLS; default "require"
 ---@field insecure_network boolean? listen without TLS where other machines can come
@@ -23,7 +24,7 @@ local M <const> = {}
 ---@field expect integer? form one cluster once so many fresh nodes met
 ---@field timeout number|string? default deadline of every call
 ---@field lease number|string? of all that a node leads
----@field value_size_max integer|string?
+---@field value_size_max integer|string? Maximum size of a value. (default: "8MiB")
 ---@field disk_reserve integer|string? with less left on its disk, streams take no messages; default "64MiB"
 ---@field memory integer|string? limit for the whole process: near it, caches evict and other writes fail
 ---@field script_time number|string? that a script of Redis' clients gets; default "5s"

@@ -4,6 +4,7 @@
 -- run. Records go from bytes through steps to bytes in batches; only functions, and connectors in Lua,
 -- see single ones.
 
+--- The record engine for connectors, available as `require "mycorrizal.record"`.
 ---@class myco.record.module
 local record = {}
 
@@ -18,6 +19,7 @@ function record.engine(limits) end
 ---@return myco.record.bulk?, string? message, string? code
 function record.bulk(fd, size) end
 
+--- Creates the parsers, writers, steps and batches of one workflow.
 ---@class myco.record.engine
 local engine = {}
 
@@ -27,11 +29,13 @@ local engine = {}
 ---@return myco.record.parser?, string? message, string? code EINVAL: an option is wrong
 function engine:parser(format, options) end
 
+--- Creates a writer for a format, such as "jsonl".
 ---@param format string
 ---@param options? table
 ---@return myco.record.writer?, string? message, string? code
 function engine:writer(format, options) end
 
+--- Creates an empty batch.
 ---@param size_max? integer bytes that it may hold; 64 MiB without
 ---@return myco.record.batch
 function engine:batch(size_max) end
@@ -48,6 +52,7 @@ function engine:rows(rows) end
 ---@return myco.record.steps?, string? message, string? code
 function engine:steps(list) end
 
+--- Describes an input whose format `record.sniff()` detects.
 ---@class myco.record.input
 ---@field name? string a file's
 ---@field options? table what the user said of it
@@ -60,9 +65,11 @@ function engine:steps(list) end
 ---@return myco.record.sniff?, string? message, string? code EINVAL: an option is wrong
 function record.sniff(input) end
 
+--- Detects the encoding and format of an input.
 ---@class myco.record.sniff
 local sniff = {}
 
+--- Supplies the next bytes of the input.
 ---@param bytes string 64 KiB are mostly enough
 ---@param is_end? boolean nothing follows now
 ---@return boolean more it wants what follows
@@ -76,9 +83,10 @@ function sniff:feed(bytes, is_end) end
 ---@field begin integer where the first record lies
 ---@field lines integer before it
 ---@field dates? "dmy"|"mdy" what its rows showed
----@field decimal? "."|","
+---@field decimal? "."|"," The detected decimal separator.
 ---@field says string for a log: "UTF-16LE, separator ;, header in row 1"
 
+--- Returns the detected encoding and format.
 ---@return myco.record.found?
 ---@return string? message two readings are possible; which rows, and what to say
 ---@return string? code
@@ -88,15 +96,16 @@ function sniff:found() end
 --- them. Numbers keep their digits, also from field to field; lists and maps are tables. The methods are
 --- steps; a field of the same name comes before them.
 ---@class myco.record
----@field [string] any
----@field cast fun(record: myco.record, field: string, type: string, ...: string)
----@field clean fun(record: myco.record, ...: string)
----@field drop fun(record: myco.record, ...: string)
----@field keep fun(record: myco.record, ...: string)
----@field mask fun(record: myco.record, ...: string)
----@field rename fun(record: myco.record, from: string, to: string, ...: string)
----@field trim fun(record: myco.record, ...: string)
+---@field [string] any The value of the field with that name.
+---@field cast fun(record: myco.record, field: string, type: string, ...: string) Converts fields to other types.
+---@field clean fun(record: myco.record, ...: string) Applies the transform `clean` to these fields.
+---@field drop fun(record: myco.record, ...: string) Removes these fields.
+---@field keep fun(record: myco.record, ...: string) Removes all fields except these.
+---@field mask fun(record: myco.record, ...: string) Applies the transform `mask` to these fields.
+---@field rename fun(record: myco.record, from: string, to: string, ...: string) Renames fields.
+---@field trim fun(record: myco.record, ...: string) Applies the transform `trim` to these fields.
 
+--- A compiled list of transforms.
 ---@class myco.record.steps
 local steps = {}
 
@@ -110,6 +119,7 @@ function steps:run(batch, first, last) end
 ---@return { received: integer, sent: integer, failed: integer, took_ms: number }[]
 function steps:counts() end
 
+--- Encodes records in an output format.
 ---@class myco.record.writer
 local of_table = {}
 
@@ -117,6 +127,7 @@ local of_table = {}
 ---@return string[]
 function of_table:columns() end
 
+--- Parses input bytes into records.
 ---@class myco.record.parser
 local parser = {}
 
@@ -128,6 +139,7 @@ local parser = {}
 ---@return string? code
 function parser:parse(batch, is_end) end
 
+--- A batch of records, with the input bytes from which they were parsed.
 ---@class myco.record.batch
 local batch = {}
 
@@ -161,6 +173,7 @@ function batch:encoding(name) end
 ---@return string
 function batch:name(name) end
 
+--- Appends input bytes to the batch, for a parser to read.
 ---@param bytes string
 ---@return true?, string? message, string? code ENOMEM: more than it may hold
 function batch:fill(bytes) end
@@ -184,6 +197,7 @@ function batch:read_now(fd, offset, size) end
 ---@return integer
 function batch:begin() end
 
+--- Returns the number of input bytes that were parsed into whole records.
 ---@return integer
 function batch:used() end
 
@@ -227,6 +241,7 @@ function batch:names() end
 ---@return string
 function batch:json() end
 
+--- Encodes the records, and returns them as a string.
 ---@param writer myco.record.writer|string one that is kept, or a format
 ---@param options? table of that format
 ---@return string
@@ -251,6 +266,7 @@ function batch:write_now(fd, writer) end
 ---@return integer size
 function batch:write_bulk(bulk, writer) end
 
+--- Writes many records to a file in whole blocks.
 ---@class myco.record.bulk
 local bulk <const> = {}
 
@@ -269,14 +285,16 @@ function bulk:finish() end
 --- Nobody writes into the file any more, and what is not there yet is gone.
 function bulk:close() end
 
+--- A record that could not be parsed, or that a step rejected.
 ---@class myco.record.failure
 ---@field line string as it came
----@field reason string
+---@field reason string The error message.
 ---@field step integer which one refused it; 0: it could not be read
----@field row integer
+---@field row integer The record's row in the batch.
 ---@field offset? integer where its line lies in the input
 ---@field number? integer of the line
 
+--- Returns the records that failed.
 ---@return myco.record.failure[]
 function batch:failures() end
 

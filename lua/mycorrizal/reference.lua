@@ -1,5 +1,5 @@
 -- What the Lua layer offers, as its annotations say it: help(septum.put), help "septum", help(mycel).
--- Read from the files that are loaded, when somebody asks; nothing is kept.
+-- The annotations are read on demand from the loaded files. scripts/reference uses the same reader for the manual.
 
 local command <const> = require "mycorrizal.command"
 local help <const> = require "mycorrizal.command.help"
@@ -14,6 +14,8 @@ local PUBLIC <const> = { mycorrizal = "myco", ["mycorrizal.task"] = "task" }
 
 ---@class myco.reference.entry a function, or a class
 ---@field name string "septum:put", "septum"
+---@field class string? the full name of a class, such as "myco.septum"
+---@field owner string? the full name of the class to which a function belongs
 ---@field call string? "septum:put(key, item, options)"
 ---@field lines string[] of its comment
 ---@field params { name: string, type: string, doc: string }[]
@@ -49,15 +51,16 @@ local function named(list, rest)
   local name, after = rest:match("^(%S+)%s*(.*)$")
   local kind, doc = cut_type(after or "")
   list[#list + 1] = { name = name, type = kind, doc = doc }
+  return list[#list]
 end
 
-function tags.param(block, rest) named(block.params, rest) end
-function tags.field(block, rest)
-  if not rest:match("^private%s") then named(block.fields, rest) end
-end
+-- A tag returns the item whose description the following lines continue.
+function tags.param(block, rest) return named(block.params, rest) end
+function tags.field(block, rest) return named(rest:match("^private%s") and {} or block.fields, rest) end
 tags["return"] = function(block, rest)
   local kind, doc = cut_type(rest)
   block.returns[#block.returns + 1] = { type = kind, doc = doc }
+  return block.returns[#block.returns]
 end
 function tags.class(block, rest)
   block.class, block.about = rest:gsub("^([%w_.]+):%s*%S+", "%1"):match("^(%S+)%s*(.*)$") -- without what it is based on
@@ -66,8 +69,14 @@ function tags.private(block) block.private = true end
 
 local function read_comment(block, line)
   local tag, rest = line:match("^%s*%-%-%-@(%a+)%s*(.*)$")
-  if tag then return tags[tag] and tags[tag](block, rest) end
-  block.lines[#block.lines + 1] = line:match("^%s*%-%-%-%s?(.*)$")
+  local words = line:match("^%s*%-%-%-%s?(.*)$")
+  if tag then
+    block.continued = tags[tag] and tags[tag](block, rest)
+  elseif block.continued then
+    block.continued.doc = block.continued.doc .. " " .. words
+  else
+    block.lines[#block.lines + 1] = words
+  end
 end
 
 -- "Septum:put" → "septum:put"; what a module gives is called by the name of its file.
@@ -79,13 +88,20 @@ local function name_of(owner, separator, name, params, module)
   return owner:lower() .. separator .. name, params
 end
 
+-- Matches the definition of a function, or the assignment of a method such as `Lock.close = Lock.unlock`.
+local function match_function(line)
+  local class, method, value = line:match("^(%u%l+)%.(%l[%w_]*) = (.*)")
+  if class then return class, ".", method, value:match("^function(%b())") or "(self)" end
+  return line:match("^%s*function ([%w_]+)([.:])([%w_]+)(%b())")
+end
+
 local function add_function(entries, block, line, module)
-  local owner, separator, name, params = line:match("^%s*function ([%w_]+)([.:])([%w_]+)(%b())")
+  local owner, separator, name, params = match_function(line)
   if not owner or block.private or name:match("^_") then return end
   block.name, params = name_of(owner, separator, name, params:sub(2, -2), module)
   block.call = ("%s(%s)"):format(block.name, params)
   block.inside = owner == "M" and not PUBLIC[module] or module:match("^mycorrizal%.io%.") ~= nil
-  if #block.lines > 0 then entries[#entries + 1] = block end
+  entries[#entries + 1] = block
 end
 
 -- A file that adds methods to a class of another one names it again.
@@ -104,30 +120,45 @@ end
 
 local function read_file(path, module, entries)
   local file <close> = io.open(path)
-  local block, number = nil, 0
+  local block, number, class_by_variable = nil, 0, {}
   for line in file and file:lines() or function() end do
     number = number + 1
     if line:match("^%s*%-%-%-") then
       block = block or new_block()
       read_comment(block, line)
-    elseif block then
+    elseif block or match_function(line) then
+      block = block or new_block()
       block.file, block.line = path, number
+      local variable = line:match("^%s*local ([%w_]+)")
+      if block.class and variable then class_by_variable[variable] = block.class end
+      block.owner = class_by_variable[(match_function(line))]
       if block.class then add_class(entries, block) else add_function(entries, block, line, module) end
       block = nil
     end
   end
 end
 
--- All that the loaded files of the layer say.
+--- Returns the classes and functions of these modules in source order, including those without a description.
+---@param modules string[] names as for require
+---@return myco.reference.entry[]
+function M.read(modules)
+  local entries = {}
+  for _, name in ipairs(modules) do
+    local path = package.searchpath(name, package.path)
+    if path then read_file(path, name, entries) end
+  end
+  return entries
+end
+
+-- The classes and the described functions of all loaded modules of the layer.
 local function read_all()
   local entries, modules = {}, {}
   for name in pairs(package.loaded) do
     if name:match("^mycorrizal") then modules[#modules + 1] = name end
   end
   table.sort(modules)
-  for _, name in ipairs(modules) do
-    local path = package.searchpath(name, package.path)
-    if path then read_file(path, name, entries) end
+  for _, entry in ipairs(M.read(modules)) do
+    if entry.class or entry.lines[1] then entries[#entries + 1] = entry end
   end
   return entries
 end

@@ -15,23 +15,24 @@ local check_lookup <const> = known("a lookup of services", { "tag" }, { "timeout
 local check_watch <const> = known("watch_services", { "tag" })
 
 ---@class myco.service what this node offers
----@field name string
----@field well boolean
+---@field name string Name of the service.
+---@field well boolean True while the service is healthy.
 ---@field private held userdata?
 ---@field private checking myco.task?
 local Service <const> = {}
 Service.__index = Service
 Service.__tostring = function(self) return ("service %s"):format(self.name) end
 
+--- One instance of a service, as a lookup returns it.
 ---@class myco.offer
----@field name string
+---@field name string Name of the service.
 ---@field node string name of the node that offers it
 ---@field id string of that node
----@field address string
+---@field address string The advertised address.
 ---@field host string? of an address HOST:PORT
----@field port integer?
----@field version string
----@field tags string[]
+---@field port integer? The port, if the address has the form HOST:PORT.
+---@field version string The advertised version.
+---@field tags string[] The advertised tags.
 
 local CHECK_EVERY <const> = "5s"
 
@@ -126,8 +127,9 @@ end
 
 -- ── Watching ──
 
+--- A watch on the instances of a service, as `hypha:watch_services()` returns it.
 ---@class myco.service_watch
----@field name string?
+---@field name string? Name of the watched service.
 ---@field private handler fun(offers: myco.offer[])
 ---@field private held userdata?
 ---@field private latest myco.offer[]?

@@ -22,10 +22,11 @@ local check_settle <const> = known("settle", { "partition", "after" }, {})
 local check_delete <const> = known("delete_stream", {}, { "timeout" })
 local check_read <const> = known("read", { "partition", "from", "since", "at", "bytes" }, { "count", "wait" })
 
+--- A handle for a durable stream, as `cytoplasm:stream()` returns it.
 ---@class myco.stream
----@field name string
----@field handle userdata
----@field node myco.node
+---@field name string Name of the stream.
+---@field private handle userdata
+---@field private node myco.node
 local Stream <const> = {}
 Stream.__index = Stream
 Stream.__tostring = function(self) return ("stream %s"):format(self.name) end

@@ -9,14 +9,16 @@ local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
 
+--- The options of `cytoplasm:subscribe()`.
 ---@class myco.subscription.options
 ---@field queue string? shares the messages with the others of this group
----@field slow "block"|"drop_oldest"|"drop_newest"|"disconnect"|nil
+---@field slow "block"|"drop_oldest"|"drop_newest"|"disconnect"|nil What happens when the subscriber's queue is full.
 ---@field waiting integer|string|nil bytes that may wait for the handler
----@field on_gap fun(missed: integer, ended: boolean)?
+---@field on_gap fun(missed: integer, ended: boolean)? Called when messages were lost.
 
+--- A subscription, as `cytoplasm:subscribe()` returns it.
 ---@class myco.subscription
----@field subject string
+---@field subject string The subject, which may contain wildcards.
 ---@field group string? its queue group
 ---@field missed integer messages that were dropped because its handler, or its node, was too slow
 local Subscription <const> = {}
@@ -102,6 +104,7 @@ function Subscription:unsubscribe()
   self.held = nil
 end
 
+--- An alias of `subscription:unsubscribe()`.
 Subscription.close = Subscription.unsubscribe
 Subscription.__close = Subscription.unsubscribe
 

@@ -10,11 +10,12 @@ local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
 local text <const> = require "mycorrizal.text"
 
+--- A task is a coroutine that the event loop runs. It can wait without blocking other tasks.
 ---@class myco.task
----@field status "running"|"done"|"failed"|"cancelled"
+---@field status "running"|"done"|"failed"|"cancelled" The current state.
 ---@field results table? what its function returned, as table.pack
 ---@field error any what it raised
----@field traceback string?
+---@field traceback string? Stack trace of a task that failed.
 ---@field span myco.span? that it is in: see mycorrizal.traces
 ---@field private co thread
 ---@field private parent myco.task?
@@ -314,6 +315,7 @@ function Task:cancel(reason)
   wake(self, self.token)
 end
 
+--- An alias of `task:cancel()`.
 Task.close = Task.cancel
 
 --- Of a task that ended: what it returned; raises what it raised; nil, message, code when it was cancelled.

@@ -62,6 +62,7 @@ end
 
 -- ── Step by step ──
 
+--- The object that `septum:transaction()` passes to its function. Its writes are committed together.
 ---@class myco.transaction
 ---@field private septum myco.septum
 ---@field private seen table<string, { item: any, version: integer? }> what was read

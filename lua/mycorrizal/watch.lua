@@ -11,19 +11,21 @@ local check <const> = known("watch", { "from", "after", "bytes" })
 -- The token of a septum of one hypha (core/ask/watch.c): its form, the septum, 1, an epoch, a version.
 local TOKEN <const>, ANY_EPOCH <const> = "<I1i8I4i8i8", -1
 
+--- A change or notification that a watch passes to its handler.
 ---@class myco.watch.event
 ---@field kind string "put", "del", "expire", "edit" (a hash, list, set or sorted set has other elements); "resync":
 --- changes were missed, read anew; "end": it is over
----@field key string?
+---@field key string? The key that changed.
 ---@field value any of a put
----@field version integer?
----@field time_ms integer?
+---@field version integer? Version of the change.
+---@field time_ms integer? Unix time of the change in milliseconds.
 ---@field rest integer? how many came with it and follow: a token counts them as seen, too
 ---@field message string? of resync and end
----@field code string?
+---@field code string? The error code, if the event reports a failure.
 
+--- A running watch, as `septum:watch()` returns it.
 ---@class myco.watch
----@field prefix string
+---@field prefix string Prefix of the watched keys.
 ---@field private handler fun(event: myco.watch.event)
 ---@field private as_bytes boolean?
 ---@field private pages table[]

@@ -6,6 +6,7 @@ local value <const> = require "mycorrizal.value"
 
 local ATTEMPTS_MAX <const> = 100
 
+--- A hash of fields and values, as `septum:hash()` returns it.
 ---@class myco.hash: myco.container
 local Hash <const> = setmetatable({}, { __index = shared.Container })
 

@@ -3,6 +3,7 @@
 local shared <const> = require "mycorrizal.containers.shared"
 local value <const> = require "mycorrizal.value"
 
+--- A list of values, as `septum:list()` returns it.
 ---@class myco.list: myco.container
 local List <const> = setmetatable({}, { __index = shared.Container })
 
@@ -130,6 +131,7 @@ function List:range(first, last, options)
   return items
 end
 
+--- Returns all values of the list, in order.
 List.all = function(self, options) return self:range(1, -1, options) end
 
 return List

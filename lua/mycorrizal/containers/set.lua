@@ -2,6 +2,7 @@
 
 local shared <const> = require "mycorrizal.containers.shared"
 
+--- A set of unique members, as `septum:set()` returns it.
 ---@class myco.set: myco.container
 local Set <const> = setmetatable({}, { __index = shared.Container })
 

@@ -8,9 +8,10 @@ local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
 
+--- The fields and methods that hashes, lists, sets and sorted sets have in common.
 ---@class myco.container
----@field key string
----@field kind string
+---@field key string The key that holds the collection.
+---@field kind string The type of the collection.
 ---@field private septum myco.septum
 local Container <const> = {}
 M.Container = Container

@@ -2,6 +2,7 @@
 
 local shared <const> = require "mycorrizal.containers.shared"
 
+--- A set whose members are ordered by score, as `septum:sorted()` returns it.
 ---@class myco.sorted: myco.container
 local Sorted <const> = setmetatable({}, { __index = shared.Container })
 
@@ -62,6 +63,7 @@ end
 ---@return string? code
 function Sorted:range(first, last, options) return shared.range(self, first or 1, last or -1, options) end
 
+--- Returns the whole set, in the same form as `range()`.
 Sorted.all = function(self, options) return self:range(1, -1, options) end
 
 --- Members with scores from `low` to `high`, and a list of their scores.

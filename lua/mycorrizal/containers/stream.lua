@@ -6,15 +6,18 @@ local text <const> = require "mycorrizal.text"
 
 local ENTRY <const>, ID <const>, HEAD <const> = "\0", ">I8I8", "\1"
 
+--- A Redis stream that is stored under one key, as `septum:entries()` returns it.
 ---@class myco.entries: myco.container
 local Entries <const> = setmetatable({}, { __index = shared.Container })
 
+--- One entry of a Redis stream.
 ---@class myco.entries.entry
 ---@field id string "1700000000000-0"
 ---@field fields string[] field, value, field, value, …
 
+--- The complete contents of a Redis stream.
 ---@class myco.entries.whole
----@field entries myco.entries.entry[]
+---@field entries myco.entries.entry[] All entries, in ID order.
 ---@field state string its last id and its groups, in hexadecimal digits
 
 -- ── Bytes ── numbers have no sign
@@ -127,6 +130,7 @@ end
 ---@return table[]?
 ---@return string? message
 ---@return string? code
+---@private
 function Entries.edits_of(whole, edits)
   local state <const> = type(whole.state) == "string" and text.from_hex(whole.state)
   if not state or type(whole.entries) ~= "table" then return nil, "a stream has entries and a state", "EINVAL" end

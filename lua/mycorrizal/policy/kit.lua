@@ -27,11 +27,12 @@ local settings <const> = require "mycorrizal.policy.settings"
 
 local M <const> = {}
 
+--- A policy that is loaded for testing, as `kit.load()` returns it.
 ---@class myco.policy.tested
----@field kind string
----@field name string
----@field source string
----@field doc string
+---@field kind string The policy's kind.
+---@field name string The policy's name.
+---@field source string Its Lua source code.
+---@field doc string Its description.
 local Policy <const> = {}
 Policy.__index = Policy
 

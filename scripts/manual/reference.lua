@@ -1,0 +1,30 @@
+-- The main program of scripts/reference: runs each page's generator, and writes or compares the result.
+
+local source <const> = require "scripts.manual.source"
+
+local DIRECTORY <const> = "docs/reference"
+local is_check <const> = ... == "--check"
+
+local problems, expected, entries = {}, {}, 0
+
+---@param name string of the generator, which is also the name of its page
+local function process(name)
+  local path <const> = ("%s/%s.md"):format(DIRECTORY, name)
+  local page <const> = require("scripts.manual.pages." .. name)()
+  local text <const> = page:markdown()
+  expected[path], entries = true, entries + page.entries
+  for _, problem in ipairs(page.problems) do problems[#problems + 1] = ("%s: %s"):format(path, problem) end
+  if source.exists(path) and source.read(path) == text then return end
+  if not is_check then return source.write(path, text) end
+  problems[#problems + 1] = path .. ": the page is stale; run scripts/reference"
+end
+
+local generators <const> = source.find("scripts/manual/pages", "*.lua")
+for _, path in ipairs(generators) do process(path:match("([^/]+)%.lua$")) end
+for _, path in ipairs(source.find(DIRECTORY, "*")) do
+  if not expected[path] then problems[#problems + 1] = path .. ": no generator writes this file; delete or move it" end
+end
+
+for _, problem in ipairs(problems) do io.stderr:write(problem, "\n") end
+print(("reference: %d pages, %d entries, %d problems"):format(#generators, entries, #problems))
+os.exit(#problems == 0)

@@ -93,13 +93,35 @@ static bool is_skipped(int status, const struct myco_err *err)
     return true;
 }
 
+/* Bisects the history, which has about a thousand manifests. Returns the index of a manifest that
+ * was written after at_ms, or the count. The caller reports manifests that cannot be read. */
+static size_t find_later(struct backup *backup, uint64_t at_ms)
+{
+    size_t low = 0, high = backup->count, later = backup->count;
+    while (backup->at && low < high) {
+        struct myco_manifest manifest = {0};
+        struct myco_err err = {0};
+        size_t middle = low + (high - low) / 2;
+        int rc = backup_read_manifest(&backup->store, backup->list[middle].key, &manifest, &err);
+        if (rc == 0 && !manifest.seal && manifest.written_ms > at_ms)
+            later = high = middle;
+        else
+            low = middle + 1;
+        myco_manifest_free(&manifest);
+    }
+    return later;
+}
+
 /* The newest manifest of that time; from the end, since time rises along the chain. */
 static int choose(struct backup *backup, struct myco_manifest *manifest, struct myco_err *err)
 {
     uint64_t at_ms, oldest_ms = 0;
     char text[32];
     int rc = parse_time(backup, &at_ms, err);
+    size_t later = rc ? 0 : find_later(backup, at_ms);
     for (size_t i = backup->count; rc == 0 && i-- > 0;) {
+        /* The store's clock must agree, because a leader's clock may have been wrong. */
+        if (i > later && backup->list[i].modified_ms > at_ms) continue;
         rc = backup_read_manifest(&backup->store, backup->list[i].key, manifest, err);
         if (backup->at && is_skipped(rc, err)) { /* Otherwise only the newest one will do. */
             rc = 0;

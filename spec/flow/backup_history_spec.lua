@@ -64,6 +64,19 @@ describe("the history of a backup", function()
     assert.equal("0\n", pulse("count", "brief"))
   end)
 
+  it("finds each restore point by its time", function()
+    pulse("septum", "create", "safe", "--level", "object", "--replicas", "0", "--hyphae", "1")
+    for i = 1, 12 do pulse("put", "safe", "k", i) end
+    local times = {}
+    for line in pulse("backup", "list", "--json"):gmatch("[^\n]+") do times[#times + 1] = json.decode(line).time end
+    assert.is_true(#times > 12)
+    for _, time in ipairs { times[1], times[2], times[#times // 2], times[#times - 1], times[#times] } do
+      assert.equal(time, json.decode(helper.pulse(node, { "backup", "verify", "--at", time, "--json" }).out).time)
+    end
+    local refused = helper.pulse(node, { "backup", "verify", "--at", "1h" })
+    assert.matches("the oldest manifest is of " .. times[1], refused.err, 1, true)
+  end)
+
   it("gets an intact restore point after backup verify has found damage", function()
     assert.equal(0, helper.run_program({ "find", folder .. "/store/d", "-type", "f", "-delete" }).status)
     helper.wait_until("the repair", 20, function() return helper.pulse(node, { "backup", "verify" }).status == 0 end)

@@ -299,7 +299,8 @@ static bool add_joining(const struct core_comparison *comparison, const struct m
 {
     struct myco_core *core = comparison->copy->core;
     bool on_disk = septum_of(comparison->copy)->options.level == MYCO_LEVEL_DISK;
-    bool patient = myco_now_ms(core->env) - comparison->began_ms < JOINING_WAIT_MS;
+    uint64_t wait_ms = JOINING_WAIT_MS + myco_latency_write_ms(core->env->latency);
+    bool patient = myco_now_ms(core->env) - comparison->began_ms < wait_ms;
     for (uint8_t i = 0; i < set->joining_count; i++) {
         const struct core_copy_report *report = report_of(comparison, set->joining[i].node);
         if (!report && patient && core_is_up(core, set->joining[i].node)) return false;

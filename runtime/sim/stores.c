@@ -22,6 +22,8 @@
 #define NOTICE_MS 30000
 #define CALL_MS   15000
 
+#define HISTORY_MINUTES 14
+
 struct call {
     bool done;
     int status;
@@ -356,6 +358,16 @@ static void run_scenario(struct sim_stores *stores, void (*scenario)(struct sim_
     check_keys(stores);
 }
 
+/* Orphans are deleted after ten minutes. Objects of older restore points must not be among them. */
+static void check_history(struct sim_stores *stores)
+{
+    for (unsigned i = 0; i < HISTORY_MINUTES && !stores->world->violation[0]; i++) {
+        sim_kept_write_one(stores->kept);
+        run_until(stores, NULL, 60000);
+    }
+    if (!stores->world->violation[0]) sim_store_check(stores->world);
+}
+
 void sim_stores_run_seed(const struct sim_options *options, struct sim_outcome *outcome)
 {
     static void (*const scenarios[])(struct sim_stores *) = {
@@ -372,6 +384,7 @@ void sim_stores_run_seed(const struct sim_options *options, struct sim_outcome *
     if (sim_form(world)) await(&stores, has_septum, "the septum cannot be created");
     for (unsigned i = 0; i < count && !world->violation[0]; i++)
         run_scenario(&stores, scenarios[(options->seed + i) % count]);
+    if (options->seed % 8 == 2) check_history(&stores);
     sim_check_end(world, outcome);
     if (!options->quiet) sim_kept_report(stores.kept, stdout);
     sim_world_free(world);

@@ -54,7 +54,8 @@ static void on_message(uint64_t peer, uint8_t type, struct myco_slice payload, v
     if (core_home_refuses(core, peer)) return;
     /* Of a group that was recovered without it, it may believe in the old one; it may ask to join,
      * to be told. */
-    if (type != MYCO_MESSAGE_SUBMIT && myco_state_removed(core->state, peer)) return;
+    bool precedes_join = type == MYCO_MESSAGE_SUBMIT || type == MYCO_MESSAGE_STORE;
+    if (!precedes_join && myco_state_removed(core->state, peer)) return;
     if (stirs(type)) core_stir(core);
     switch (type) {
     case MYCO_MESSAGE_RAFT:

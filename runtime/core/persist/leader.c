@@ -236,14 +236,6 @@ void persist_leader_stop(struct core_persist *persist)
     if (chain) myco_chain_free(chain);
 }
 
-/* The objects stay listed, so the next manifest drops them and the history retains them. */
-static void discard_shards(struct core_persist *persist)
-{
-    struct myco_manifest *manifest = &persist->manifest;
-    while (manifest->hypha_count) myco_free(manifest->hyphae[--manifest->hypha_count].sections);
-    myco_chain_keep(persist->chain, "t/"); /* Our streams may still name these segments. */
-}
-
 static void taken_over(int status, const char *message, struct myco_manifest *manifest, void *data)
 {
     struct core_persist *persist = data;
@@ -264,10 +256,11 @@ static void taken_over(int status, const char *message, struct myco_manifest *ma
         return;
     }
     myco_manifest_free(&persist->manifest);
-    if (manifest) {
+    if (manifest && core_store_discards(core, manifest)) {
+        myco_chain_keep(persist->chain, "t/"); /* Our streams may still name these segments. */
+    } else if (manifest) {
         persist->manifest = *manifest;
         memset(manifest, 0, sizeof *manifest);
-        if (core_store_discards(core, &persist->manifest)) discard_shards(persist);
     }
     for (uint32_t i = 0; i < persist->manifest.dropped_count; i++)
         myco_free(persist->manifest.dropped[i]);

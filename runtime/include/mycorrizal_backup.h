@@ -12,7 +12,7 @@ extern "C" {
 /* ── Backup and recovery ─────────────────────────────────────────────────────────────────────── */
 
 /* Flag for myco_accept_loss_async(): also give up on members that are only unreachable, and might
- * return with the data. */
+ * return with the data. It is not needed for shards at level object that are in the backup. */
 #define MYCO_LOSS_AWAY 1u
 
 /* Flag for myco_accept_loss_async(): only report what would happen (a dry run). */

@@ -95,6 +95,17 @@ describe("a cluster's object store", function()
     assert.equal(100, count())
   end)
 
+  it("makes --yes unnecessary for an unreachable node, but only at level object", function()
+    start { "a", "b", "c" }
+    pulse(cluster, "a", "septum", "create", "carts", "--replicas", "0", "--hyphae", "8")
+    matrix.fill(cluster, "a", "carts", 100)
+    pulse(cluster, "a", "backup", "now")
+    cluster:stop("c", "sigkill")
+    accept_loss()
+    assert.equal(100, count())
+    assert.matches("%-%-yes", cluster:pulse("a", "hypha", "accept-loss", "carts", "--all-lost").err)
+  end)
+
   it("is ignored by accept-loss --without-store, which also ends a load that fails", function()
     start { "a", "b", "c" }
     lose_c()

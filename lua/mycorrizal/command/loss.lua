@@ -74,7 +74,8 @@ return {
     doc = "Of hyphae whose in-sync members never come back, the copy that goes furthest (EPOCH/OFFSET) becomes the "
       .. "primary. If the backup in the object store goes further, the hypha is loaded from it. With neither, the "
       .. "hypha begins empty. Look with --dry-run first. Refused while an in-sync member "
-      .. "lives; where they are away, but were neither removed nor replaced, --yes says that they will not come back.",
+      .. "lives; where they are away, but were neither removed nor replaced, --yes says that they will not come back. "
+      .. "At level=object the store has every acknowledged write, and --yes is not needed.",
     args = { { "septum" }, { "hypha", optional = true, rest = true } }, run = accept_loss,
     flags = {
       json = { false, "as JSON" },

@@ -433,10 +433,12 @@ static int objection(const struct core_loss *loss, const struct myco_septum_reco
                 index, septum->name);
             return MYCO_EBUSY;
         }
-        if (!lost->certain && !(loss->flags & MYCO_LOSS_AWAY)) {
+        /* At level object, a member that returns has no acknowledged write that the backup lacks. */
+        bool backup_is_complete = septum->options.object && lost->persisted_epoch;
+        if (!lost->certain && !backup_is_complete && !(loss->flags & MYCO_LOSS_AWAY)) {
             snprintf(message, size,
                 "the last in-sync members of hypha %u of %s are away and may come back with all "
-                "that they had: start them, `pulse remove` them, or say that they are lost (--yes)",
+                "that they had: start them, or confirm with --yes that they are lost",
                 index, septum->name);
             return MYCO_EBUSY;
         }

@@ -16,11 +16,11 @@ writes one table. LAG is how late the node's loop is, at p99 of ten seconds; BEH
     client = function(...) return require("pulse.top").run(...) end,
   },
   {
-    name = "doctor", summary = "Asks every node how it is, and says what to do about it.",
+    name = "doctor", summary = "Checks every node, and prints each problem with a remedy.",
     doc = [[
-It looks at who is dead, late or does not answer, voters, copies of hyphae, clocks, disks, limits of files,
-certificates, open addresses, versions, how far the object store is behind, workflows that do not run, and daemons that
-are away. A problem harms now, a warning may later.]],
+The checks cover membership, quorum, shard availability, failed operations, memory, disks, latency, clocks, backups,
+certificates, policies, workflows and daemons. A problem causes harm now, and a warning may cause harm later. With
+--json, each finding has a code that does not change between versions.]],
     args = {}, flags = { json = { false, "as JSON" } }, missing = "something was found",
     client = function(...) return require("pulse.doctor").run(...) end,
   },

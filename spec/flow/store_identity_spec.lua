@@ -21,7 +21,7 @@ describe("a cluster's object store", function()
   end
 
   local function count()
-    return helper.wait_until("all shards", 30, function() return tonumber(cluster:pulse("a", "count", "orders").out) end)
+    return helper.wait_until("shards", 30, function() return tonumber(cluster:pulse("a", "count", "orders").out) end)
   end
 
   local function has_finding(code)
@@ -32,7 +32,7 @@ describe("a cluster's object store", function()
 
   local function lose_c()
     cluster:stop("c", "sigkill")
-    helper.wait_until("the removal of c", 30, function() return cluster:pulse("a", "remove", "c", "--force").status == 0 end)
+    helper.wait_until("removal", 30, function() return cluster:pulse("a", "remove", "c", "--force").status == 0 end)
   end
 
   local function accept_loss(...)

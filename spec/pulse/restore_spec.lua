@@ -1,5 +1,6 @@
--- Restores that leave the running cluster in place: one septum, and copies for another cluster. Catches: a copy in plain
--- text, a copy that only the original cluster name can use, and a restored septum that harms others or is not backed up.
+-- Restores that leave the running cluster in place: one septum, and copies for another cluster. Catches: a copy in
+-- plain text, a copy that only the original cluster name can use, and a restored septum that harms others or is not
+-- backed up.
 
 local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"

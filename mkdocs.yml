@@ -22,7 +22,11 @@ plugins:
 markdown_extensions:
   - tables
   - pymdownx.highlight
-  - pymdownx.superfences
+  - pymdownx.superfences:
+      custom_fences:
+        - name: mermaid
+          class: diagram # With the class "mermaid", the theme would load the library from another host.
+          format: !!python/name:pymdownx.superfences.fence_div_format
   - toc:
       permalink: true
       # The same anchors as on GitHub, so that one link works in both places.

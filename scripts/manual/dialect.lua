@@ -35,7 +35,7 @@ function M.convert(text, follow)
     local starts_list <const> = marker and #columns == depth
     local starts_block <const> = starts_list or kind ~= previous and kind ~= "blank"
     if not in_code and previous ~= "blank" and starts_block then lines[#lines + 1] = "" end
-    line = ("    "):rep(#columns) .. line:sub(math.min(indent, columns[#columns] or 0) + 1)
+    line = ("    "):rep(line == "" and 0 or #columns) .. line:sub(math.min(indent, columns[#columns] or 0) + 1)
     lines[#lines + 1] = (in_code or is_fence) and line or convert_links(line, follow)
     columns[#columns + 1] = marker and #marker or nil
     in_code, previous = in_code ~= is_fence, kind

@@ -11,7 +11,8 @@
 --               `--> 42` at the end of a line is the expected first result.
 --   ```c        A program is compiled and run. A snippet is compiled inside the page's `around` block: the code above
 --               its `…` line replaces the first placeholder, and the code below it replaces the second.
---   ```text     Is not run. Use it for diagrams and excerpts.
+--   ```text     Is not run. Use it for plain diagrams and excerpts.
+--   ```mermaid  Is not run. GitHub and the site of scripts/docs draw it as a diagram.
 --
 -- All C and C++ is compiled with -Wall -Wextra -Werror, including files that a page compiles with its own command.
 --

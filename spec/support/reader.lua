@@ -241,6 +241,7 @@ function run.c(self, block, page)
 end
 
 function run.text() end
+function run.mermaid() end
 
 --- Does what a block says. Returns what is wrong, and in which line; nil when all is as printed.
 ---@param block spec.block

@@ -17,7 +17,8 @@ theme:
     - search.highlight
 
 plugins:
-  - search
+  - search:
+      separator: '[\s\-:(),]+' # A search for incr finds septum:incr().
 
 markdown_extensions:
   - tables

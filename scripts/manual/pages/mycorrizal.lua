@@ -10,11 +10,12 @@ To operate a running cluster, use [`pulse`](pulse.md). `mycorrizal COMMAND --hel
 
 -- Several commands accept the node options, which have their own page.
 local function without_node_options(command, node_options)
-  local own <const> = {}
+  local own, is_node_option = {}, {}
+  for _, row in ipairs(node_options) do is_node_option[row.name] = true end
   for _, row in ipairs(command.rows) do
-    if not node_options[row.name] then own[#own + 1] = row end
+    if not is_node_option[row.name] then own[#own + 1] = row end
   end
-  if #command.rows - #own < node_options.count then return false end
+  if #command.rows - #own < #node_options then return false end
   command.rows = own
   return true
 end
@@ -23,8 +24,7 @@ end
 return function()
   local page <const> = pages.new("mycorrizal command-line reference", "the help of mycorrizal", INTRODUCTION)
   local commands, rows = help.read("mycorrizal").rows, {}
-  local node_options <const> = { count = 0 }
-  for i, row in ipairs(help.read("mycorrizal run").rows) do node_options[row.name], node_options.count = true, i end
+  local node_options <const> = help.read("mycorrizal run").rows
   for i, row in ipairs(commands) do
     rows[i] = { ("[`%s`](#mycorrizal-%s)"):format(row.name, pages.anchor(row.name)), pages.inline(row.doc) }
   end

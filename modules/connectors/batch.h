@@ -11,7 +11,7 @@
 static inline struct rec_batch *connector_batch(lua_State *L, int index)
 {
     struct record_batch *owned = *(struct record_batch **)luaL_checkudata(L, index, MYCO_LUA_BATCH);
-    luaL_argcheck(L, !owned->is_busy, index, "something is being read into it");
+    luaL_argcheck(L, !owned->is_busy, index, "the batch is in use by a read in progress");
     return &owned->batch;
 }
 

@@ -399,7 +399,8 @@ static void put_row(struct effect *effect, const struct key *key)
         add(effect, partial ? ROWS_UPDATE : ROWS_PUT, rows->has, key);
     } else if (sent->what == ROWS_DELETE && partial) {
         if (!rows->about[CHANGE_COPYING])
-            refuse(effect, "its row was deleted, and it does not say all that was in it");
+            refuse(effect, "cannot apply the update: the row was deleted, and the change does not "
+                           "contain all of its columns");
     } else if (sent->what == ROWS_DELETE || has_all(rows, rows->sets[sent->set].has)) {
         if (sent->what == ROWS_DELETE || !partial) sent->what = ROWS_PUT;
         sent->may_miss =
@@ -459,12 +460,12 @@ static void take_change(struct effect *effect, enum operation operation)
         return;
     }
     if (operation == WRONG) {
-        refuse(effect, "_op is none of insert, copy, update, delete, truncate");
+        refuse(effect, "the field _op must be insert, copy, update, delete or truncate");
         return;
     }
     if (rows->key_count == 0 && operation != PUT) {
-        refuse(effect,
-            "the table has no primary key, and `key` names no columns: its row can't be found");
+        refuse(effect, "cannot identify the row to change: the table has no primary key, and the "
+                       "`key` option is not set");
         return;
     }
     if (!rows_is_whole(effect->L, rows, effect->batch, effect->row, effect->refused)) return;

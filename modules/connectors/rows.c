@@ -49,7 +49,7 @@ void *rows_room(lua_State *L, void *items, uint32_t count, uint32_t *capacity, s
     if (count < *capacity) return items;
     uint32_t wanted = *capacity ? *capacity * 2 : 64;
     void *larger = myco_try_realloc(items, wanted * size);
-    if (!larger) luaL_error(L, "no memory for the rows of a batch");
+    if (!larger) luaL_error(L, "out of memory while encoding a batch of rows");
     *capacity = wanted;
     return larger;
 }
@@ -246,7 +246,7 @@ static bool has_any(lua_State *L, struct rows *rows, uint32_t row, int refused)
     for (uint32_t i = 0; i < rows->words; i++)
         if (rows->has[i]) return true;
     if (rows->column_count == 0) return true; /* only its fields are asked for */
-    myco_buf_printf(&rows->reason, "it has no field that the table has");
+    myco_buf_printf(&rows->reason, "none of the record's fields matches a column of the table");
     rows_refuse(L, rows, refused, row, NULL, false);
     return false;
 }
@@ -258,7 +258,7 @@ static bool has_key(
         const struct column *column = &rows->columns[i];
         if (!column->is_key) continue;
         if (rows_has(rows->has, i) && batch->cells[rows->cell_of[i]].type != REC_NULL) continue;
-        myco_buf_printf(&rows->reason, "it has no %.*s, which is a key of the table",
+        myco_buf_printf(&rows->reason, "the record has no value for the key column %.*s",
             (int)column->name.size, (const char *)column->name.data);
         rows_refuse(L, rows, refused, row, NULL, false);
         return false;
@@ -341,7 +341,8 @@ bool rows_is_longer(struct myco_slice text, size_t most, struct myco_buf *reason
     if (!most || text.size <= most) return false;
     for (size_t i = 0; i < text.size; i++) count += (bytes[i] & 0xc0) != 0x80;
     if (count <= most) return false;
-    myco_buf_printf(reason, "has %zu characters, and the column takes %zu", count, most);
+    myco_buf_printf(
+        reason, "the value has %zu characters, but the column allows at most %zu", count, most);
     return true;
 }
 
@@ -409,7 +410,8 @@ static void write_all(lua_State *L, struct rows *rows, struct rec_batch *batch, 
         if (written) count += size;
     }
     rows->sent_count = count;
-    if (rows->text.failed || batch->failed) luaL_error(L, "no memory for the rows of a batch");
+    if (rows->text.failed || batch->failed)
+        luaL_error(L, "out of memory while encoding a batch of rows");
 }
 
 static void take_all(
@@ -523,7 +525,7 @@ static int source_row(lua_State *L)
 {
     const struct rows *rows = check(L);
     lua_Integer number = luaL_checkinteger(L, 2);
-    luaL_argcheck(L, number >= 1 && number <= rows->sent_count, 2, "there are less");
+    luaL_argcheck(L, number >= 1 && number <= rows->sent_count, 2, "row number out of range");
     lua_pushinteger(L, (lua_Integer)rows->sent[number - 1].row + 1);
     return 1;
 }
@@ -539,7 +541,8 @@ struct myco_slice rows_text(
     lua_State *L, const struct rows_format *format, int index, lua_Integer from, lua_Integer to)
 {
     const struct rows *rows = luaL_checkudata(L, index, format->type);
-    luaL_argcheck(L, from >= 1 && from <= to && to <= rows->sent_count, index, "there are less");
+    luaL_argcheck(
+        L, from >= 1 && from <= to && to <= rows->sent_count, index, "row number out of range");
     size_t begin = rows->sent[from - 1].at;
     size_t end = to < rows->sent_count ? rows->sent[to].at : rows->text.size;
     return (struct myco_slice){rows->text.data + begin, end - begin};

@@ -57,9 +57,10 @@ describe("a workflow with documents", function()
       [[return { { "file", path = "names.jsonl" }, { "documents", path = "out" } }]])
     local refused = helper.spawn(argv)
     assert.equal(1, refused:wait_end())
-    assert.truthy(refused.err:find("name: '../x' is no name below the folder", 1, true), refused.err)
-    assert.truthy(refused.err:find("name: '/tmp/x' is no name below the folder", 1, true))
-    assert.truthy(refused.err:find("it has no text or bytes in content", 1, true))
+    assert.truthy(refused.err:find("name: '../x' is not a valid file name inside the destination directory", 1, true),
+      refused.err)
+    assert.truthy(refused.err:find("name: '/tmp/x' is not a valid file name inside the destination directory", 1, true))
+    assert.truthy(refused.err:find("the field content is missing or is not a string or bytes", 1, true))
   end)
 
   it("has their names on the disk, and those of new folders, before it says that they are written", function()

@@ -199,7 +199,7 @@ describe("files as a source", function()
     logs:append("app.jsonl", lines(1, 1))
     tail:once()
     local unread <const> = #lines(1, 20000) - #lines(1, #tail.rows - 1)
-    local sentence <const> = "warn: %s is gone, and at least %d bytes of it were never read"
+    local sentence <const> = "warn: %s no longer exists, and at least %d bytes of it were never read"
     assert.same({ sentence:format(logs:path "app.jsonl", unread) }, { tail.said[2] })
   end)
 
@@ -265,7 +265,8 @@ describe("files as a source", function()
       local tail <const> = logs:reader("*.jsonl", { record_max = 100000 }):once():once()
       assert.same({ 1, 2 }, tail:field("n"))
       assert.equal(1, #tail.failures)
-      assert.equal(("line 2 of %s/a.jsonl has 300000 bytes: a record may have 100000 (record_max)"):format(logs.folder),
+      assert.equal(("line 2 of %s/a.jsonl has 300000 bytes, which exceeds record_max (100000 bytes)")
+        :format(logs.folder),
         tail.failures[1].reason)
       assert.matches('"begin":"yyy', tail.failures[1].line)
       assert.matches('"offset":8', tail.failures[1].line)

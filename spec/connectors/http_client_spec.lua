@@ -128,7 +128,8 @@ describe("over HTTP", function()
     local definition <const> = [[return { { "http-poll", url = "%s", token = "x" }, { "stdout" } }]]
     local started = run(definition:format(url .. "/orders"), "--once")
     assert.equal(1, started:wait_end())
-    assert.truthy(started.err:find("the next page is elsewhere: http://127.0.0.2:1/steal", 1, true), started.err)
+    assert.truthy(started.err:find("the next page points to a different server and is not followed: "
+      .. "http://127.0.0.2:1/steal", 1, true), started.err)
     started = run(definition:format(url .. "/other"), "--once")
     assert.equal(1, started:wait_end())
     assert.truthy(started.err:find("/other answers 404", 1, true), started.err)

@@ -119,7 +119,8 @@ describe("the source http", function()
         problem.reasons)
       assert.matches("\r\nContent%-Type: application/problem%+json\r\n", head)
       status, answer = send("<a/>", { ["Content-Type"] = "application/xml" })
-      assert.same({ 415, "application/xml is not read here: send JSON, CSV, a form or lines" },
+      assert.same({ 415, "the content type application/xml is not supported: send JSON, CSV, form data or "
+        .. "lines of text" },
         { status, json.decode(answer).detail })
       assert.same({}, kept)
     end)
@@ -190,8 +191,10 @@ describe("the source http", function()
       local right = sign("whsec", NOW .. "." .. BODY)
       local headers = { ["Stripe-Signature"] = ("t=%d,v1=%s,v1=%s,v0=x"):format(NOW, ("0"):rep(64), right) }
       assert.is_nil(check("stripe", "whsec", headers, NOW + 299))
-      assert.equal("the signature is too old, or a clock is wrong", check("stripe", "whsec", headers, NOW + 301))
-      assert.equal("the signature is too old, or a clock is wrong", check("stripe", "whsec", headers, NOW - 301))
+      assert.equal("the signature is too old, or the sender's clock differs from this server's",
+        check("stripe", "whsec", headers, NOW + 301))
+      assert.equal("the signature is too old, or the sender's clock differs from this server's",
+        check("stripe", "whsec", headers, NOW - 301))
       headers["Stripe-Signature"] = headers["Stripe-Signature"]:gsub(NOW, NOW + 1)
       assert.equal("the signature is wrong", check("stripe", "whsec", headers))
     end)
@@ -218,13 +221,13 @@ describe("the source http", function()
       local said_of_it = { header = "X-Sign", signed = "https://here.example/hook{body}" }
       assert.is_nil(check(said_of_it, "key", { ["X-Sign"] = sign("key", "https://here.example/hook" .. BODY):upper() }))
       for wrong, wanted in pairs {
-        gitlab = "signature: there is no 'gitlab'; there are github, shopify, slack, standard, stripe, "
-          .. "or say { header = … }",
-        [{ prefix = "x" }] = "signature.header is missing: where the signature stands",
-        [{ header = "x", algorithm = "md17" }] = "signature: there is no algorithm 'md17'",
-        [{ header = "x", encoding = "utf-8" }] = "signature.encoding is hex or base64",
-        [{ header = "x", tolerance = "soon" }] = 'signature.tolerance is no duration, such as "5m"',
-        [{ header = "x", key = "hex" }] = "secret is not written as hex",
+        gitlab = "signature: unknown scheme 'gitlab'; use one of github, shopify, slack, standard, stripe, "
+          .. "or describe a custom scheme with { header = … }",
+        [{ prefix = "x" }] = "signature.header is missing: set it to the request header that contains the signature",
+        [{ header = "x", algorithm = "md17" }] = "signature: unknown algorithm 'md17'",
+        [{ header = "x", encoding = "utf-8" }] = "signature.encoding must be hex or base64",
+        [{ header = "x", tolerance = "soon" }] = 'signature.tolerance must be a duration, such as "5m"',
+        [{ header = "x", key = "hex" }] = "secret is not valid hex, which signature.key requires",
       } do
         assert.same({ nil, wanted }, { signatures.new(library, wrong, { "secret" }) })
       end
@@ -233,10 +236,10 @@ describe("the source http", function()
 
   it("says what is wrong with its options", function()
     for wanted, options in pairs {
-      ["signature and secret belong together"] = { signature = "github" },
-      ["methods: POST, PUT and GET are read, and not 'DELETE'"] = { methods = { "DELETE" } },
-      ["path: it begins with a /"] = { path = "hook" },
-      ['headers: write { FIELD = "Header" }'] = { headers = { "X-Delivery" } },
+      ["the options signature and secret must be set together"] = { signature = "github" },
+      ["methods: 'DELETE' is not supported; use POST, PUT or GET"] = { methods = { "DELETE" } },
+      ["path: must start with /"] = { path = "hook" },
+      ['headers: expected a table of the form { FIELD = "Header" }'] = { headers = { "X-Delivery" } },
     } do
       assert.same({ nil, wanted, "EINVAL" }, { listen(options) })
     end

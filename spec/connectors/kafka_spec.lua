@@ -184,10 +184,11 @@ describe("kafka", function()
     broker:send(topic, '{"id":3}\n{"id":4}\n')
     assert.equal('{"id":3}\n{"id":4}\n', broker:read(topic, "-o", "stored", "-X", "group.id=" .. topic))
     broker:tell("trim", topic, 0, 3)
-    assert.matches("messages 2 to 2 were gone before they were read", go_on(), 1, true)
+    assert.matches("messages 2 to 2 were deleted before they were read", go_on(), 1, true)
     assert.equal('{"id":4}\n', go_on("--from", "start", "--yes"))
     broker:tell("topic", topic, 1)
-    assert.matches("has 0 messages, and 4 were read: it was made anew", go_on(), 1, true)
+    assert.matches("ends at offset 0, but the workflow has read up to offset 4: the topic was recreated", go_on(), 1,
+      true)
   end)
 
   it("begins now, or at a time, and finds new partitions", function()
@@ -242,13 +243,13 @@ describe("kafka", function()
       return not destination and ("%s (%s)"):format(message, code) or "ok"
     end
     assert.equal("ok", try {})
-    assert.matches("the user or the password is wrong.*EDENIED",
+    assert.matches("wrong user name or password.*EDENIED",
       try { password_file = helper.write(folder .. "/wrong", "hunter2") })
-    assert.matches("certificate is for another name", try { brokers = "127.0.0.1:" .. secure.port })
-    assert.matches("nobody who is trusted has signed", try { ca = false, tls = true })
-    assert.matches("there is no topic none: make it, or say create = true.*ENOTFOUND", try { topic = "none" })
+    assert.matches("certificate does not match the host name", try { brokers = "127.0.0.1:" .. secure.port })
+    assert.matches("is not signed by a trusted CA", try { ca = false, tls = true })
+    assert.matches("the topic none does not exist: create it, or set create = true.*ENOTFOUND", try { topic = "none" })
     assert.equal("ok", try { topic = "new", create = true })
-    assert.matches("the topic t forgets how far workflows are", try { positions = "t" })
+    assert.matches("the topic t is not compacted", try { positions = "t" })
     assert.matches("password_file: .*No such file", try { password_file = "none" })
     assert.matches("settings: .*no.such.thing", try { settings = { ["no.such.thing"] = "1" } })
     certificates.expire(folder, "localhost")

@@ -17,7 +17,7 @@ describe("packets of MQTT", function()
     assert.same({ 3, 2, 3, 3 + 127 }, look(0x32, 127))
     assert.same({ 3, 0, 6, 6 + 268435455 }, look(0x30, 0xff, 0xff, 0xff, 0x7f))
     assert.same({ nil, 0, 0, 0 }, look(0x30, 0xff, 0xff))
-    assert.has_error(function() look(0x30, 0xff, 0xff, 0xff, 0xff) end, "a size has no end")
+    assert.has_error(function() look(0x30, 0xff, 0xff, 0xff, 0xff) end, "a length field is malformed")
   end)
 
   it("say nothing of themselves that a sender could fake", function()
@@ -67,7 +67,7 @@ describe("the source mqtt", function()
       broker:stop()
       source:launch()
       helper.wait_until("a broker that is away", 10, function()
-        return source:said():find("nobody listens there; it is tried again", 1, true)
+        return source:said():find("nobody listens there; retrying", 1, true)
       end)
       broker:go_on()
       broker:publish(("away%d/b"):format(qos), '{"n":2}')
@@ -117,7 +117,7 @@ describe("the source mqtt", function()
       }
     end
     assert.same({}, contract.wrong(require "connectors.mqtt", new_place, function(heard, first, last)
-      helper.wait_until("a broker that knows it", 20, function() return heard.said:find "listening to" end)
+      helper.wait_until("a broker that knows it", 20, function() return heard.said:find "subscribed to" end)
       local wanted <const> = heard.kept + last - first + 1
       contract.say(first, last, line, function(lines)
         assert.equal(0, broker:publish_lines(topic, lines, 1):wait_end())
@@ -137,11 +137,13 @@ describe("the source mqtt", function()
   it("says what keeps it out, and no secret", function()
     local user <const> = 'user = "ana", password = "wrong word"'
     for reason, what in pairs {
-      ["the broker refuses: this user may not do that, or the password is wrong"] = { user, ca = broker.ca },
+      ["the broker rejected the connection: the user is not authorized, or the password is wrong"] = {
+        user, ca = broker.ca,
+      },
       ["TLS: nobody who is trusted has signed the certificate"] = { user },
       ["TLS: the certificate is for another name"] = { user, ca = broker.ca, host = "127.0.0.1" },
       ["topics: 'a/#/b' is none"] = { 'topics = "a/#/b"' },
-      ["url: write mqtt://HOST:PORT"] = { user, host = "ana:wrong word@localhost" },
+      ["url: expected mqtt://HOST:PORT"] = { user, host = "ana:wrong word@localhost" },
     } do
       local url <const> = broker.tls_url:gsub("localhost", what.host or "localhost")
       local folder <const> = helper.new_folder()

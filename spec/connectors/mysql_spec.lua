@@ -77,7 +77,7 @@ describe("mysql", function()
       { id = 4, mail = "c", name = "C" },
     }, nil, 1)
     assert.is_true(done, failures)
-    assert.equal("another row has the same in a column that is unique", failures[1].reason)
+    assert.equal("another row has the same value in a unique column", failures[1].reason)
     assert.equal("1|ana@x|Ana\n2|bo@x|Bob\n4|c|C", server:ask "select * from t order by id")
   end)
 
@@ -115,7 +115,7 @@ describe("mysql", function()
     local done, message, code = destination:write(
       '{"_op":"update","_table":"items","id":5,"name":"x","_unchanged":["note"]}\n', 1, 2)
     assert.same({ nil, "ERANGE" }, { done, code })
-    assert.matches("its row is not there", message, 1, true)
+    assert.matches("the row does not exist", message, 1, true)
     assert(destination:write('{"_op":"truncate","_table":"parts"}\n', 1, 2))
     assert.equal("0", server:ask "select count(*) from parts")
   end)
@@ -136,11 +136,11 @@ describe("mysql", function()
     end
     assert.equal("ok", try { ca = server.ca })
     assert.equal("ok", try {})
-    assert.matches("the user or the password is wrong.*EDENIED", try { tls = "off" })
-    assert.matches("the user or the password is wrong.*EDENIED",
+    assert.matches("wrong user name or password.*EDENIED", try { tls = "off" })
+    assert.matches("wrong user name or password.*EDENIED",
       try { password_file = helper.write(server.folder .. "/wrong", "hunter2") })
-    assert.matches("certificate is for another name", try { ca = server.ca, host = "127.0.0.1" })
-    assert.matches("nobody who is trusted has signed", try { tls = "require" })
+    assert.matches("certificate does not match the host name", try { ca = server.ca, host = "127.0.0.1" })
+    assert.matches("is not signed by a trusted CA", try { tls = "require" })
     certificates.expire((server.ca:gsub("/ca.pem$", "")), "localhost")
     server:ask "flush ssl"
     assert.matches("the server's certificate has expired", try { ca = server.ca })
@@ -295,14 +295,14 @@ describe("mysql", function()
     server:ask "create table t (id int, at datetime); insert into t values (1, null)"
     local function why(options) return select(2, open_source(options)) end
     assert.matches("Name a `table`, or give a `query`", why {}, 1, true)
-    assert.matches("nothing tells its rows apart", why { table = "t" }, 1, true)
+    assert.matches("cannot identify rows", why { table = "t" }, 1, true)
     assert.matches("there is no column 'att': did you mean 'at'?",
       why { table = "t", by = "att", key = { "id" } }, 1, true)
-    assert.matches("there are rows without at", why { table = "t", key = { "at" } }, 1, true)
+    assert.matches("some rows have a null at", why { table = "t", key = { "at" } }, 1, true)
     assert.matches("there is no table 'tt': did you mean 't'?", why { table = "tt" }, 1, true)
     server:ask("\ndelimiter //\n"
       .. "create function w() returns int modifies sql data begin delete from t; return 1; end //")
-    assert.matches("the server only reads", why { query = "select w() as id", key = { "id" } }, 1, true)
+    assert.matches("the server is read-only", why { query = "select w() as id", key = { "id" } }, 1, true)
   end)
 
   it("keeps all types as they were, and in records as the page says", function()

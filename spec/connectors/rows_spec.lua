@@ -135,8 +135,8 @@ describe("rows of PostgreSQL", function()
     assert.same({ '{"id":3,"at":"2026-12-24T11:00:00Z"}', '{"id":4,"at":"2026-12-24T12:00:00Z"}' },
       (read(open({ table = "t", by = "at" }, { positions = assert(since("at", 3)) }))))
     assert.same({}, since("at", 0))
-    assert.matches("^id says no time", select(2, since("id", 3)))
-    assert.matches("^without `by`", select(2, since(nil, 3)))
+    assert.matches("^cannot compare the column id with a time", select(2, since("id", 3)))
+    assert.matches("^starting from a time requires the `by` option", select(2, since(nil, 3)))
   end)
 
   it("are all read, anew with each run, where no column grows", function()
@@ -161,10 +161,10 @@ describe("rows of PostgreSQL", function()
     server:ask "create table t (id int, at timestamptz); insert into t values (1, null)"
     local function why(options, more) return select(2, open(options, more)) end
     assert.matches("Name a `table`, or give a `query`", why {}, 1, true)
-    assert.matches("nothing tells its rows apart", why { table = "t" }, 1, true)
+    assert.matches("cannot identify rows", why { table = "t" }, 1, true)
     assert.matches("there is no column 'att': did you mean 'at'?",
       why { table = "t", by = "att", key = { "id" } }, 1, true)
-    assert.matches("there are rows without at", why { table = "t", key = { "at" } }, 1, true)
+    assert.matches("some rows have a null at", why { table = "t", key = { "at" } }, 1, true)
     assert.matches("there is no table 'tt': did you mean 't'?", why { table = "tt" }, 1, true)
     assert.matches("it has read t by id until now", why({ table = "t", by = "at", key = { "id" } },
       { positions = { rows = { offset = 1, key = { "1" }, of = "t by id" } } }), 1, true)

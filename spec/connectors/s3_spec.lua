@@ -120,7 +120,7 @@ describe("objects of S3", function()
     local rest = read("over/", { positions = first.positions })
     assert.same({ 50001, 50002, 50003 }, rest.ids)
     assert.equal(1, #rest.failures)
-    assert.match("over/a.jsonl was overwritten while it was read: what came after %d+ bytes is lost",
+    assert.match("over/a.jsonl was overwritten while it was being read: the data after byte %d+ is lost",
       rest.failures[1].reason)
     assert(count > 100 and count < 30000)
   end)
@@ -163,7 +163,7 @@ describe("objects of S3", function()
     assert.same({ 1, 2, 3, 4, 5, 6, 7, 8 }, few)
     assert.equal(2, #got.failures)
     assert.match("odd/3.jsonl.gz: the compressed file is cut off", got.failures[1].reason)
-    assert.match("line 2 of odd/4.jsonl is longer than a record may be", got.failures[2].reason)
+    assert.match("line 2 of odd/4.jsonl is longer than record_max allows", got.failures[2].reason)
     assert.same({}, read("odd/", { positions = got.positions }, { match = "*.jsonl*" }).ids)
   end)
 
@@ -205,14 +205,15 @@ describe("objects of S3", function()
       return ("%s: %s"):format(code, message)
     end
     local elsewhere = direct:gsub("spec", "nowhere", 1):format ""
-    assert.equal("ENOTFOUND: there is no bucket nowhere: make it, or say another one", said(elsewhere))
-    assert.equal("EDENIED: the access key is not known there",
+    assert.equal("ENOTFOUND: the bucket nowhere does not exist: create it, or use another bucket", said(elsewhere))
+    assert.equal("EDENIED: the object store does not recognise the access key",
       said(direct:format "", { access_key = "AKID", secret_key = "hunter2" }))
-    assert.equal("EDENIED: the secret key does not belong to the access key",
+    assert.equal("EDENIED: the secret key does not match the access key",
       said(direct:format "", { access_key = "AKIDTEST", secret_key = "hunter2" }))
-    assert.match("^EINVAL: access_key and secret_key go together", said(direct:format "", { secret_key = "hunter2" }))
+    assert.match("^EINVAL: the options access_key and secret_key must be set together",
+      said(direct:format "", { secret_key = "hunter2" }))
     s3.fault = function() return "busy" end
-    assert.equal("EUNAVAILABLE: the store is busy, and asks for fewer requests (SlowDown)",
+    assert.equal("EUNAVAILABLE: the object store is limiting the request rate (SlowDown)",
       said(s3:url "" .. "&attempts=2"))
   end)
 

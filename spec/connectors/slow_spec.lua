@@ -105,7 +105,7 @@ describe("a server that is slow", function()
       running:kill "sigterm"
       running:wait_end()
     end })
-    helper.wait_until("the broker", 60, function() return running.err:find "listening to" end)
+    helper.wait_until("the broker", 60, function() return running.err:find "subscribed to" end)
     assert.equal(0, broker:publish_lines("orders", lines, 2):wait_end())
     helper.wait_until("all records", 120, function() return read() == wanted end)
   end)

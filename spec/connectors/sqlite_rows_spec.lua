@@ -171,25 +171,25 @@ describe("rows of SQLite", function()
 
   it("say what is wrong, and lose none in silence", function()
     local function why(options, more) return select(2, open(options, more)) end
-    assert.matches("the file can't be opened", why { table = "t" }, 1, true)
+    assert.matches("cannot open the database file", why { table = "t" }, 1, true)
     ask [[create table t (id integer primary key, at text); insert into t values (1, 'a'), (2, null), (3, 'c');
       create table loose (at text); insert into loose values ('a'), ('b'), ('c'); create view v as select * from t]]
     assert.matches("Name a `table`, or give a `query`", why {}, 1, true)
     assert.matches("there is no table 'tt': did you mean 't'?", why { table = "tt" }, 1, true)
     assert.matches("there is no column 'att': did you mean 'at'?", why { table = "t", by = "att" }, 1, true)
-    assert.matches("nothing tells its rows apart", why { table = "v" }, 1, true)
-    assert.matches("there are rows without at", why { table = "v", key = { "at" } }, 1, true)
+    assert.matches("cannot identify rows", why { table = "v" }, 1, true)
+    assert.matches("some rows have a null at", why { table = "v", key = { "at" } }, 1, true)
     helper.write(folder .. "/text", ("no database, but a text\n"):rep(100))
-    assert.matches("the file is no database", why { table = "t", path = folder .. "/text" }, 1, true)
+    assert.matches("the file is not an SQLite database", why { table = "t", path = folder .. "/text" }, 1, true)
     assert(open { table = "t", by = "at" })
     assert.matches("create index NAME on t (\"at\", \"id\")", opened.said, 1, true)
 
     local _, positions = read(open { table = "t", by = "id" })
     local _, loose = read(open { table = "loose", by = "rowid" })
     ask "delete from t where id = 3; delete from loose where at = 'a'; vacuum"
-    assert.matches("rows up to 3 were read, and now 2 is the last", select(3,
+    assert.matches("rows up to rowid 3 were read, but the highest rowid is now 2", select(3,
       read(open({ table = "t", by = "id" }, { positions = positions }))), 1, true)
-    assert.matches("loose has no `integer primary key`, and VACUUM", select(3,
+    assert.matches("loose has no `integer primary key`, so a VACUUM", select(3,
       read(open({ table = "loose", by = "rowid" }, { positions = loose }))), 1, true)
     ask "delete from t"
     _, positions = read(open({ table = "t", by = "id" }, { positions = positions }))
@@ -199,7 +199,7 @@ describe("rows of SQLite", function()
     local writer <const> = assert(sessions.open(folder .. "/shop.db", 20))
     local handle = open { table = "t", patience = 0.05 }
     assert(writer:ask "begin exclusive")
-    assert.same({ nil, "somebody else is writing: database is locked", "EBUSY" }, { side.read(handle) })
+    assert.same({ nil, "another writer has locked the database: database is locked", "EBUSY" }, { side.read(handle) })
     assert(writer:ask "rollback")
     writer:close()
     assert.same({ '{"id":1,"at":"new"}' }, (read(handle)))

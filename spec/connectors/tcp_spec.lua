@@ -84,7 +84,7 @@ describe("the source tcp", function()
     says "2 connections are there already: 127.0.0.1 was turned away"
     first:write(("x"):rep(20000))
     assert(is_closed(first))
-    says "127.0.0.1: a record is longer than 10240 bytes; the connection is closed"
+    says "127.0.0.1: a record is longer than 10240 bytes; closing the connection"
     second:write "fine\n"
     assert.same({ { line = "fine" } }, source:wait(1))
   end)

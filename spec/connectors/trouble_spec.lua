@@ -142,7 +142,7 @@ describe("an expired certificate", function()
     broker:stop()
     certificates.expire(broker.folder .. "/tls", "localhost")
     broker:go_on()
-    says("TLS: the certificate has expired; it is tried again", ([[{ "mqtt", url = %q, topics = "a", ca = %q,
+    says("TLS: the certificate has expired; retrying", ([[{ "mqtt", url = %q, topics = "a", ca = %q,
       user = "ana", password = "hunter2" }, { "stdout" }]]):format(broker.tls_url, broker.ca))
   end)
 

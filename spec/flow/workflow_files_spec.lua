@@ -179,7 +179,7 @@ describe("a workflow from files into files", function()
       PROGRAM, "workflow", "run", path "move.lua", "--once", "--from", "start", "--yes",
     }
     assert.equal(1, process:wait_end())
-    assert.matches("each needs a file of its own", process.err)
+    assert.matches("give each destination its own file", process.err)
   end)
 
   it("says what it took a file for", function()

@@ -52,7 +52,7 @@ describe("a workflow whose database is in trouble", function()
     local before = memory()
     server:kill()
     add("b", 300000) -- 8 MB that nobody takes
-    wait_for "postgres: the server is away: "
+    wait_for "postgres: the server is unreachable: "
     assert.is_true(memory() - before < 6, ("%.1f MB, and before %.1f"):format(memory(), before))
     server:start()
     wait_for_all()
@@ -64,7 +64,7 @@ describe("a workflow whose database is in trouble", function()
     wait_for_all()
 
     add "too long"
-    wait_for "name: has 8 characters, and the column takes 5"
+    wait_for "name: the value has 8 characters, but the column allows at most 5"
     add "d"
     assert.equal("0", server:ask(("select count(*) from orders where id = %d"):format(count))) -- not past the other
     server:ask "alter table orders alter name type text"

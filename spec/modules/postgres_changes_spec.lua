@@ -116,7 +116,7 @@ describe("changes of PostgreSQL", function()
     server:ask [[alter table t drop note; insert into t values (4, 'f')]]
     assert.same({ '{"_op":"insert","_table":"public.t","id":4,"name":"f"}' }, run())
     server:ask [[alter table t alter name type int using 0; insert into t values (5, 6)]]
-    assert.matches("public.t.name is of type integer now, no longer text", select(2, run()), 1, true)
+    assert.matches("public.t.name now has type integer instead of text", select(2, run()), 1, true)
   end)
 
   local function refused(pattern, ...)
@@ -124,7 +124,7 @@ describe("changes of PostgreSQL", function()
     assert.is_nil(lines)
     assert.matches(pattern, message, 1, true)
     assert.equal("ENOTSUP", code)
-    assert.matches("--from start copies the tables again, --from now goes on without them", message, 1, true)
+    assert.matches("--from start to copy the tables again, or --from now to continue without", message, 1, true)
   end
 
   it("names a gap, and goes on when somebody has decided", function()
@@ -133,24 +133,24 @@ describe("changes of PostgreSQL", function()
     local slot = server:ask "select slot_name from pg_replication_slots"
     assert.matches("^mycorrizal_shop_orders_%x+$", slot)
     server:drop_slots()
-    refused(("the slot %s is gone, and with it the changes since 0/"):format(slot))
+    refused(("the replication slot %s no longer exists, so the changes since 0/"):format(slot))
     server:ask [[insert into t values (2, 'b')]]
     context.positions, context.start = {}, "now"
     assert.same({}, run())
     context.start = nil
     server:ask("insert into t values (3, 'c')")
     server:ask(("select pg_replication_slot_advance('%s', pg_current_wal_lsn())"):format(slot))
-    refused(("somebody else read the slot %s: the changes from 0/"):format(slot))
+    refused(("another consumer read from the replication slot %s: the changes from 0/"):format(slot))
     context.positions, context.start = {}, "start"
     assert.equal(3, #run())
     context.positions.changes.system = "4711"
     context.start = nil
-    refused "this is another database than the one that was read"
+    refused "this is not the database that the workflow read before"
     context.positions, context.start = {}, "now"
     assert.same({}, run())
     context.start = nil
     server:ask [[drop table t; create table t (id int primary key); insert into t values (1)]]
-    refused "has lost public.t, perhaps as the table was made anew"
+    refused "no longer contains public.t, possibly because the table was recreated"
   end)
 
   it("leaves a table out, and copies it when it is wanted again", function()
@@ -177,7 +177,7 @@ describe("changes of PostgreSQL", function()
     server:ask "select pg_reload_conf()"
     for i = 1, 4 do server:ask(("insert into t values (%d); select pg_switch_wal()"):format(i)) end
     server:ask "checkpoint"
-    refused "the server threw the changes since 0/"
+    refused "the server discarded the changes since 0/"
   end)
 
   it("makes a slot anew that was made and not remembered", function()
@@ -202,13 +202,13 @@ describe("changes of PostgreSQL", function()
     assert.matches("alter table public.plain replica identity full;", message, 1, true)
     server:ask "alter table plain replica identity full"
     _, message = open { tables = { "plain" } }
-    assert.matches("public.plain has no primary key, by which its rows could be copied", message, 1, true)
+    assert.matches("public.plain has no primary key, which the initial copy requires", message, 1, true)
     _, message = open { tables = { "v" } }
-    assert.matches("public.v is no table", message, 1, true)
+    assert.matches("public.v is not a table", message, 1, true)
     _, message = open { tables = { "tt" } }
-    assert.matches("there is no table 'tt': did you mean 't'?", message, 1, true)
+    assert.matches("the table 'tt' does not exist: did you mean 't'?", message, 1, true)
     _, message = open { url = server.url:gsub("mycorrizal@", "reader:x@") }
-    assert.matches("let somebody who may run: create publication", message, 1, true)
+    assert.matches("ask a privileged user to run: create publication", message, 1, true)
     server:ask "create publication ready for table t"
     assert.same({}, run { url = server.url:gsub("mycorrizal@", "reader:x@"), publication = "ready", tables = false })
   end)
@@ -252,7 +252,7 @@ describe("changes of PostgreSQL", function()
     local function said(pattern)
       return function() return table.concat(log, "\n"):find(pattern, 1, true) end
     end
-    helper.wait_until("alarm", 10, said "more than wal_max (1.0MB)")
+    helper.wait_until("alarm", 10, said "exceeds wal_max (1.0MB)")
     finally(function()
       watching.every = every
       server:ask "alter system reset max_slot_wal_keep_size"
@@ -260,12 +260,13 @@ describe("changes of PostgreSQL", function()
     server:ask "alter system set max_slot_wal_keep_size = '64MB'"
     server:ask "select pg_reload_conf()"
     for i = 1, 4 do server:ask(("insert into t values (%d); select pg_switch_wal()"):format(-i)) end
-    helper.wait_until("loss that is near", 10, said "more (max_slot_wal_keep_size)")
+    helper.wait_until("loss that is near", 10, said "will discard them after another")
     side.close(handle)
     handle = open { copy = false, wal_max = 1 << 20, wal_full = "drop" }
-    helper.wait_until("dropped", 10, said "was dropped, as the server kept")
+    helper.wait_until("dropped", 10, said "was dropped because the server retained")
     local _, message, code = side.read(handle)
-    assert.same({ "ENOTSUP", true }, { code, message:find("is gone (dropped, as the server kept", 1, true) ~= nil })
+    assert.same({ "ENOTSUP", true },
+      { code, message:find("no longer exists (dropped because the server retained", 1, true) ~= nil })
     assert.equal("0", server:ask "select count(*) from pg_replication_slots")
   end)
 end)

@@ -161,15 +161,15 @@ describe("postgres", function()
     local destination = assert(open { table = "t" })
     local cases = {
       { "small", "32768", "too large" }, { "n", "2147483648", "too large" },
-      { "big", "9223372036854775808", "too large" }, { "n", "1.5", "no whole number" },
-      { "n", '"x"', "invalid input syntax" }, { "amount", "1.005", "3 digits behind the point" },
+      { "big", "9223372036854775808", "too large" }, { "n", "1.5", "not an integer" },
+      { "n", '"x"', "invalid input syntax" }, { "amount", "1.005", "3 decimal places" },
       { "amount", "12345.5", "overflow" }, { "ratio", "9007199254740993", "more digits" },
       { "thin", "16777217", "more digits" }, { "ratio", "1e999", "out of range" },
-      { "name", '"äöüß"', "4 characters" }, { "name", '"a\\u0000"', "zero character" },
+      { "name", '"äöüß"', "4 characters" }, { "name", '"a\\u0000"', "NUL character" },
       { "on_", '"01/02/2026"', "not a date" }, { "on_", '"2026-02-30"', "out of range" },
-      { "on_", '"2026-02-03T10:00"', "not a date" }, { "at", '"2026-12-24T18:30:00+01:00"', "has a zone" },
+      { "on_", '"2026-02-03T10:00"', "not a date" }, { "at", '"2026-12-24T18:30:00+01:00"', "has a time zone" },
       { "at", "1766600000", "not a time" }, { "at", '"now"', "not a time" },
-      { "tz", '"2026-12-24T18:30:00.1234Z"', "finer" }, { "doc", '"\\u0000"', "Unicode" },
+      { "tz", '"2026-12-24T18:30:00.1234Z"', "more precise" }, { "doc", '"\\u0000"', "Unicode" },
       { "feeling", '"bad"', "enum" }, { "even", "3", "check constraint" }, { "id", '"x"', "uuid" },
     }
     local lines = { '{"n":1}' }
@@ -237,7 +237,7 @@ describe("postgres", function()
     server:kill()
     local done, message, code = destination:write({ { id = 2 } }, 1, 2)
     assert.same({ nil, "ENOTCONN" }, { done, code })
-    assert.matches("^the server is away: ", message)
+    assert.matches("^the server is unreachable: ", message)
     server:start()
     assert(destination:write({ { id = 2 } }, 1, 2))
     assert.equal("1\n2", server:ask("select id from t order by id"))
@@ -256,9 +256,9 @@ describe("postgres", function()
     refused("ENOTFOUND", "there is no table 'order': did you mean 'orders'?", { table = "order" })
     refused("ENOTFOUND", "orders has no column 'idd': did you mean 'id'?", { table = "orders", key = "idd" })
     refused("EDENIED", "password is wrong", { table = "orders", url = server.url:gsub("mycorrizal@", "guest:y@") })
-    refused("EDENIED", "wants a password", { table = "orders", url = server.url:gsub("mycorrizal@", "guest@") })
-    refused("ENOTFOUND", "no such database", { table = "orders", url = server.url .. "2" })
-    refused("ENOTCONN", "the server is away", { table = "orders", url = "postgres://x@127.0.0.1:1/x" })
+    refused("EDENIED", "requires a password", { table = "orders", url = server.url:gsub("mycorrizal@", "guest@") })
+    refused("ENOTFOUND", "the database does not exist", { table = "orders", url = server.url .. "2" })
+    refused("ENOTCONN", "the server is unreachable", { table = "orders", url = "postgres://x@127.0.0.1:1/x" })
     local named = server.url:gsub("127%.0%.0%.1", "localhost")
     assert(connector.destination("postgres", { table = "orders", url = named })):close()
     local several = server.url:gsub("@", "@127.0.0.1:1,localhost:1,")
@@ -270,7 +270,7 @@ describe("postgres", function()
     } do
       local _, message, code = connector.destination("postgres", { table = "orders", url = url })
       assert.equal("EINVAL", code)
-      assert.matches("^url: .*what is written there", message)
+      assert.matches("^url: .*%(value hidden%)", message)
       assert.is_nil(message:find("hunter", 1, true), message)
     end
 
@@ -282,13 +282,14 @@ describe("postgres", function()
       assert.equal(wanted_code, code, message)
     end
     fails("ENOTFOUND", "orders has no column 'nam': did you mean 'name'?", { { id = 1, nam = "a" } })
-    fails("ERANGE", "name: has 4 characters, and the column takes 3", { { id = 1 }, { id = 2, name = "long" } })
-    fails("ERANGE", "it has no id", { { name = "a" } })
+    fails("ERANGE", "name: the value has 4 characters, but the column allows at most 3",
+      { { id = 1 }, { id = 2, name = "long" } })
+    fails("ERANGE", "no value for the key column id", { { name = "a" } })
     assert.equal("", server:ask("select * from orders"))
     server:ask("drop table orders")
     fails("ENOTFOUND", "there is no table 'orders'", { { id = 1 } })
     server:ask("create table orders (id int, name text)")
-    fails("ENOTFOUND", "the key has no unique index", { { id = 1 } })
+    fails("ENOTFOUND", "the key columns have no unique index", { { id = 1 } })
     server:ask("alter table orders add primary key (id)")
     assert(destination:write({ { id = 1, name = "a" }, { id = 2, name = "long" } }, nil, 1))
     assert.equal("1|a\n2|long", server:ask("select * from orders order by id"))
@@ -305,7 +306,8 @@ describe("postgres", function()
     end
     local result = try ""
     assert.equal(0, result.status)
-    assert.matches('"failed":"name: has 4 characters, and the column takes 3","step":"postgres"', result.out, 1, true)
+    assert.matches('"failed":"name: the value has 4 characters, but the column allows at most 3","step":"postgres"',
+      result.out, 1, true)
     assert.is_nil(result.out:match("^[^\n]*"):find("failed", 1, true))
     result = try '{ "rename", fields = { name = "nam" } },'
     assert.equal(1, result.status)

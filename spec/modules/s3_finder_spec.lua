@@ -136,6 +136,6 @@ describe("the objects of a bucket", function()
     bucket.put("logs/c.gz", 1)
     bucket.objects["logs/c.gz"].size = 0
     assert.equal("logs/a.gz", read(open(bucket, nil, { match = "*.gz" })))
-    assert.same({ "logs/b.gz and others are archived (GLACIER), and left out" }, bucket.log)
+    assert.same({ "skipping logs/b.gz and any other archived objects (storage class GLACIER)" }, bucket.log)
   end)
 end)

@@ -71,7 +71,7 @@ describe("sqlite", function()
     }
     local refused = {
       { '{"n":9223372036854775808}', "n: 9223372036854775808 has more digits" }, { '{"f":9007199254740993}', "f: " },
-      { '{"x":0.123456789012345678901}', "x: " }, { '{"n":"007"}', "n: '007' would become another number" },
+      { '{"x":0.123456789012345678901}', "x: " }, { '{"n":"007"}', "n: '007' would be altered" },
       { '{"even":3}', "CHECK constraint failed" }, { '{"x":1e999}', "x: " },
     }
     local lines = {}
@@ -106,11 +106,11 @@ describe("sqlite", function()
       assert.matches(wanted, message, 1, true)
       assert.equal(wanted_code, code, message)
     end
-    refused("ENOTFOUND", "the file can't be opened", { table = "orders" })
+    refused("ENOTFOUND", "cannot open the database file", { table = "orders" })
     ask("create table orders (id integer primary key, name text)")
     refused("ENOTFOUND", "there is no table 'order': did you mean 'orders'?", { table = "order" })
     helper.write(folder .. "/text", ("no database, but a text\n"):rep(100))
-    refused("EINVAL", "the file is no database", { table = "orders", path = folder .. "/text" })
+    refused("EINVAL", "the file is not an SQLite database", { table = "orders", path = folder .. "/text" })
 
     local destination = assert(open { table = "orders", key = "name", patience = 0.1 })
     local function fails(wanted_code, wanted, records)
@@ -119,13 +119,13 @@ describe("sqlite", function()
       assert.matches(wanted, message, 1, true)
       assert.equal(wanted_code, code, message)
     end
-    fails("ENOTFOUND", "the key has no unique index", { { name = "a" } })
+    fails("ENOTFOUND", "the key columns have no unique index", { { name = "a" } })
     ask("create unique index names on orders (name)")
     fails("ENOTFOUND", "orders has no column 'idd': did you mean 'id'?", { { name = "a", idd = 1 } })
     fails("ERANGE", "datatype mismatch", { { name = "b" }, { name = "a", id = "x" } })
     local other = assert(open({ table = "orders" }, { edge = "other" }))
     assert(other.handle.session:ask("begin immediate"))
-    fails("EBUSY", "somebody else is writing", { { name = "a" } })
+    fails("EBUSY", "another writer has locked the database", { { name = "a" } })
     assert(other.handle.session:ask("rollback"))
     assert.equal("", ask("select * from orders"))
     assert(destination:write({ { name = "a" } }, nil, 1))

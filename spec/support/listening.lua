@@ -49,7 +49,7 @@ function Listening:restart(port)
   end })
   self.port = helper.wait_until("a source that listens", 20, function()
     if self.process.status then error("it ended: " .. self.process.err, 0) end
-    if self.process.err:find("listening to ", 1, true) then return 0 end -- a client, which has no port
+    if self.process.err:find("subscribed to ", 1, true) then return 0 end -- a client, which has no port
     return math.tointeger(tonumber(self.process.err:match "listening on %a*:?/*[%d.]+:(%d+)"))
   end)
   is_there = true

@@ -102,7 +102,7 @@ return {
     assert.same({
       "orders.lua:2: there is no option 'shedule': did you mean schedule?",
       "orders.lua:3: file: there is no option 'pth': did you mean path?",
-      "orders.lua:3: file: path is missing: where they lie: a path, or a pattern with * ? [a-z] ** {a,b}; or several",
+      "orders.lua:3: file: path is missing: file path or glob pattern (* ? [a-z] ** {a,b}) to read, or a list of these",
       "orders.lua:4: there is no 'filtr': did you mean filter?",
       "orders.lua:6: filter: where is missing: the condition",
       "orders.lua:7: filter: there is no option 'wher': did you mean where?",

@@ -8,9 +8,15 @@ local M <const> = {}
 
 M.near = "machine"
 M.options = {
-  path = { type = "string", required = true, address = true, doc = "the folder; it is made when it is not there" },
-  name = { type = "string", default = "name", doc = "the field with a file's name, or its path below the folder" },
-  content = { type = "string", default = "content", doc = "the field with what is in it" },
+  path = {
+    type = "string", required = true, address = true,
+    doc = "directory to write the files to; it is created if it does not exist",
+  },
+  name = {
+    type = "string", default = "name",
+    doc = "field that contains the file name, or the file's path relative to the directory",
+  },
+  content = { type = "string", default = "content", doc = "field that contains the file's content" },
 }
 
 function M.open(options, context)
@@ -72,10 +78,11 @@ function M.write(self, batch)
     local name, content = fields[options.name], fields[options.content]
     if type(name) == "number" then name = tostring(name) end
     if is_wrong(name) then
-      local sentence = "%s: '%s' is no name below the folder"
+      local sentence = "%s: '%s' is not a valid file name inside the destination directory"
       failures[#failures + 1] = { row = row, reason = sentence:format(options.name, tostring(name)) }
     elseif type(content) ~= "string" then
-      failures[#failures + 1] = { row = row, reason = ("it has no text or bytes in %s"):format(options.content) }
+      failures[#failures + 1] = { row = row, reason = ("the field %s is missing or is not a string or bytes, so the "
+        .. "file has no content"):format(options.content) }
     else
       local done, message, code = write_file(self, name, content)
       if not done then return nil, message, code end

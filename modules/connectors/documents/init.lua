@@ -2,7 +2,8 @@
 
 return {
   name = "documents", title = "Documents", kind = "both",
-  doc = "Whole files, such as documents and images: each is a record, with its name, its hash and its content.",
+  doc = "Reads or writes whole files, such as documents and images. Each file is one record with its name, hash "
+    .. "and content.",
   source = require "connectors.documents.source",
   destination = require "connectors.documents.destination",
 }

@@ -16,10 +16,15 @@ M.near = "machine"
 M.options = {
   path = {
     type = "list", required = true, address = true,
-    doc = "where they lie: a folder, a file, or a pattern with * ? [a-z] ** {a,b}; or several",
+    doc = "directory, file or glob pattern (* ? [a-z] ** {a,b}) to read, or a list of these",
   },
-  size_max = { type = "size", default = "32MiB", max = 48 << 20, doc = "a larger one is a failed record" },
-  content = { type = "boolean", default = true, doc = "false: only what is known of it from outside" },
+  size_max = {
+    type = "size", default = "32MiB", max = 48 << 20, doc = "maximum file size; a larger file becomes a failed record",
+  },
+  content = {
+    type = "boolean", default = true,
+    doc = "include the file's content in the record; with false, the record has only metadata",
+  },
 }
 
 ---@class connectors.documents.source
@@ -101,7 +106,8 @@ end
 -- All that is in it; nil, and why not.
 local function content_of(self, found)
   if found.stat.size > self.options.size_max then
-    return nil, ("it has %d bytes, and size_max is %d"):format(found.stat.size, self.options.size_max)
+    return nil, ("the file has %d bytes, which exceeds size_max (%d bytes)")
+      :format(found.stat.size, self.options.size_max)
   end
   local descriptor <const>, message = file.open(found.path, "r")
   if not descriptor then return nil, message end
@@ -125,7 +131,7 @@ local function record_of(self, found)
   local content <const>, reason = content_of(self, found)
   row.content, row.hash = content, content
   local batch <const> = self.context.engine:rows { row }
-  if content then self.hash:run(batch) else batch:fail(1, reason or "it can't be read") end
+  if content then self.hash:run(batch) else batch:fail(1, reason or "the file cannot be read") end
   return batch
 end
 

@@ -200,7 +200,7 @@ local function resume(self, place)
   end
   if not opened or not opened:is_of(place.file) then
     if opened then opened:close() end
-    self.context.log("warn", place.file.path .. " is gone, or somebody changed it: another file begins")
+    self.context.log("warn", place.file.path .. " was deleted or modified by another program; starting a new file")
     return true
   end
   local ok
@@ -218,14 +218,15 @@ local writers <const> = {}
 local function check_place(path, folder)
   local writer, stat = writers[path], file.stat(folder)
   if writer then
-    return nil, ("%s is written by the workflow %s, on another way: each needs a file of its own"):format(
-      path, writer.name), "EINVAL"
+    return nil, ("%s is already written by a destination of workflow %s: give each destination its own file")
+      :format(path, writer.name), "EINVAL"
   end
   if glob.is_pattern(path) and not file.stat(path) then
-    return nil, path .. " is a pattern, and what is written has one name; a second source needs `after = {}`", "EINVAL"
+    return nil, path .. " is a glob pattern, but a destination needs a single file name. To use this step as a second "
+      .. "source, set `after = {}`", "EINVAL"
   end
   if stat and stat.type == "directory" then return true end
-  return nil, ("there is no folder %s: make it, or say another path"):format(folder), "ENOTFOUND"
+  return nil, ("the directory %s does not exist: create it, or change `path`"):format(folder), "ENOTFOUND"
 end
 
 -- What a crash left is as the stored place says.

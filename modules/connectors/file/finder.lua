@@ -173,7 +173,7 @@ local function look_beside(self, path, since, seen)
   end
   for _, found in ipairs(recall(self, strangers)) do
     if found.changed > since and names.is_generation(names.base(found.path), names.base(path)) then
-      self.log("info", ("%s was rotated before anybody read it: it is read now"):format(found.path))
+      self.log("info", ("%s was rotated before it was read; reading the rotated file now"):format(found.path))
       identify(self, found)
     else
       found:close()
@@ -188,7 +188,7 @@ local function look_for_vanished(self, seen)
       lane.is_known = true
       look_beside(self, position.path, position.changed, seen)
       if self.lanes:is_free(lane) and position.size > position.offset then
-        self.log("warn", ("%s is gone, and at least %d bytes of it were never read"):format(
+        self.log("warn", ("%s no longer exists, and at least %d bytes of it were never read"):format(
           position.path, position.size - position.offset))
       end
     end

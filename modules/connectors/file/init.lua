@@ -8,32 +8,44 @@ source.near = "machine"
 source.options = {
   path = {
     type = "list", required = true, address = true,
-    doc = "where they lie: a path, or a pattern with * ? [a-z] ** {a,b}; or several",
+    doc = "file path or glob pattern (* ? [a-z] ** {a,b}) to read, or a list of these",
   },
-  sheet = { type = "string", doc = "of a workbook: its name; without it the first that is shown" },
-  record_max = { type = "size", default = 16 << 20, doc = "a longer line is a failed record" },
+  sheet = { type = "string", doc = "name of the Excel worksheet to read (default: the first visible sheet)" },
+  record_max = {
+    type = "size", default = 16 << 20, doc = "maximum line length; a longer line becomes a failed record",
+  },
 }
 for name, option in pairs(form.options) do source.options[name] = option end
 
 destination.near = "machine"
 destination.options = {
-  path = { type = "string", required = true, address = true, doc = "where it is to lie; its folder must be there" },
+  path = {
+    type = "string", required = true, address = true, doc = "path of the output file; its directory must exist",
+  },
   format = {
     type = "string", choices = { "jsonl", "csv", "xlsx" },
-    doc = "how records are written. Default: jsonl; and xlsx, a workbook, where the path ends so",
+    doc = "output format (default: xlsx if the path ends in .xlsx, otherwise jsonl)",
   },
-  columns = { type = "list", doc = "of a table or a workbook; without them, the fields of the first record" },
-  separator = { type = "string", default = ",", doc = "of csv" },
-  size = { type = "size", default = 0, doc = "a full file gets its time into its name, and another one begins" },
-  every = { type = "duration", default = 0, doc = "the same by time" },
-  whole = { type = "boolean", default = false, doc = "a file is seen only once it is finished, as a workbook always" },
+  columns = {
+    type = "list", doc = "columns to write to a CSV or Excel file (default: the fields of the first record)",
+  },
+  separator = { type = "string", default = ",", doc = "column separator for CSV output" },
+  size = {
+    type = "size", default = 0,
+    doc = "size at which the file is rotated: it is renamed with a timestamp and a new file starts; 0 disables this",
+  },
+  every = { type = "duration", default = 0, doc = "interval at which the file is rotated; 0 disables this" },
+  whole = {
+    type = "boolean", default = false,
+    doc = "make a file visible only when it is complete; Excel files are always written this way",
+  },
 }
 
 destination.batch, destination.returns = "512KiB", true
 
 return {
   name = "file", title = "Files", kind = "both",
-  doc = "Records in files: read as they grow and are rotated, or written.",
+  doc = "Reads records from files, following growth and rotation, or writes records to files.",
   source = source,
   destination = destination,
 }

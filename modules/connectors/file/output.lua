@@ -169,7 +169,7 @@ function Output:sync()
   local size = math.min(self.size, identity.WINDOW)
   local head = size == 0 and "" or file.read(self.descriptor, size, 0)
   local last = size == 0 and "" or file.read(self.descriptor, size, self.size - size)
-  if not head or not last then return nil, self.path .. " can't be read", "EIO" end
+  if not head or not last then return nil, self.path .. " cannot be read", "EIO" end
   local head_hash, tail_hash = identity.hashes(head, last)
   return {
     path = self.path, began = self.began, device = self.device, inode = self.inode, offset = self.size,

@@ -60,7 +60,7 @@ local function seek(self, offset)
     local bytes
     bytes, message, code = self.stream:read(math.min(PIECE, offset - self.stream.at))
     if not bytes then return nil, message, code end
-    if bytes == "" then return nil, "it is shorter than it was", "ENOTFOUND" end
+    if bytes == "" then return nil, "the file was truncated while it was being read", "ENOTFOUND" end
   end
   return self.stream
 end

@@ -81,7 +81,7 @@ local function on_closed(self, tail, message, code)
   self.finder:rest(self.known:done())
   if code == "ENOTFOUND" then return look(self) end
   if self.context.once then return nil, message, code end
-  if not tail.is_refused then self.context.log("warn", message .. "; it is left out until it can be") end
+  if not tail.is_refused then self.context.log("warn", message .. "; skipping the file until it becomes readable") end
   tail.is_refused = true
 end
 

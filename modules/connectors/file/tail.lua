@@ -207,7 +207,7 @@ local function long_line(self, at, is_last)
     else
       local long = { file = self.path, offset = self.offset, size = at + (line_end or 1) - 1 - self.offset }
       long.begin = file.read(self.descriptor, LONG_HEAD, self.offset)
-      long.reason = ("line %d of %s has %d bytes: a record may have %d (record_max)"):format(
+      long.reason = ("line %d of %s has %d bytes, which exceeds record_max (%d bytes)"):format(
         self.lines + 1, self.path, long.size, self.record_max)
       self.searched = nil
       return advance(self, at + (line_end or 0), self.lines + 1) and "failed" or "emptied", long

@@ -47,7 +47,7 @@ local function open(options, context)
       local kinds = {}
       for known in pairs(KINDS) do kinds[#kinds + 1] = known end
       table.sort(kinds)
-      return nil, ("fields.%s: there is no kind '%s'; there are: %s"):format(
+      return nil, ("fields.%s: unknown kind '%s'; valid kinds: %s"):format(
         name, tostring(kind), table.concat(kinds, ", ")), "EINVAL"
     end
     names[#names + 1] = name
@@ -95,16 +95,17 @@ local function read(self)
 end
 
 return {
-  name = "generate", title = "Made-up records", kind = "source", is_inside = true,
-  doc = "Made-up records, for trying and for tests.",
+  name = "generate", title = "Test data", kind = "source", is_inside = true,
+  doc = "Generates synthetic records for trials and tests.",
   options = {
-    count = { type = "integer", default = 0, doc = "how many; 0: without end" },
-    rate = { type = "number", default = 0, doc = "how many a second; 0: as fast as they are taken" },
+    count = { type = "integer", default = 0, doc = "number of records to generate; 0 means unlimited" },
+    rate = { type = "number", default = 0, doc = "records per second; 0 means as fast as the workflow accepts them" },
     fields = {
       type = "table", default = { id = "number", at = "time", name = "word", value = "integer" },
-      doc = "name = kind: number (1, 2, …), integer, float, boolean, word, text, time, uuid",
+      doc = "fields to generate, as name = kind; the kinds are number (1, 2, …), integer, float, boolean, word, text, "
+        .. "time and uuid",
     },
-    seed = { type = "integer", default = 1, doc = "another one makes other records" },
+    seed = { type = "integer", default = 1, doc = "random seed; a different seed produces different records" },
   },
   open = open,
   read = read,

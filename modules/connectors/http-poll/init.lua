@@ -22,20 +22,28 @@ local PART <const> = "answers"
 local WORDS_MAX <const> = 200
 
 local OPTIONS <const> = {
-  url = { type = "string", required = true, address = true, doc = "http:// or https://, with the path" },
-  every = { type = "duration", default = "1m", min = 0.1, doc = "how often to ask" },
-  by = { type = "string", doc = "a field that grows with each record that is new: an id, or a time" },
-  since = { type = "string", doc = "the parameter behind the ? that gets the largest value of `by` so far" },
+  url = { type = "string", required = true, address = true, doc = "URL to poll, starting with http:// or https://" },
+  every = { type = "duration", default = "1m", min = 0.1, doc = "polling interval" },
+  by = { type = "string", doc = "field whose value increases with each new record, such as an ID or a timestamp" },
+  since = { type = "string", doc = "query parameter in which to send the largest `by` value read so far" },
   next = {
     type = "string",
-    doc = "where a page names the next one: meta.next; its address, or a value for `page`; else the header Link does",
+    doc = "response field, such as meta.next, that holds the next page's URL or a value for `page` (default: use the "
+      .. "Link header)",
   },
-  page = { type = "string", doc = "the parameter that gets such a value" },
-  headers = { type = "table", default = {}, address = true, doc = 'others that are sent: { ["X-Shop"] = "berlin" }' },
-  token = { type = "string", secret = true, address = true, doc = "of a bearer: secret \"FILE\"" },
-  ca = { type = "string", address = true, doc = "a file of certificates to trust instead of the system's" },
-  timeout = { type = "duration", default = "30s", min = 0.001, doc = "for an answer" },
-  page_max = { type = "size", default = "16MiB", max = 48 << 20, doc = "how large a page may be" },
+  page = { type = "string", doc = "query parameter in which to send the value of the `next` field" },
+  headers = {
+    type = "table", default = {}, address = true, doc = 'additional request headers, such as { ["X-Shop"] = "berlin" }',
+  },
+  token = {
+    type = "string", secret = true, address = true,
+    doc = 'bearer token for the Authorization header; use secret "FILE" to read it from a file',
+  },
+  ca = {
+    type = "string", address = true, doc = "file of CA certificates to trust (default: the system's CA certificates)",
+  },
+  timeout = { type = "duration", default = "30s", min = 0.001, doc = "maximum time to wait for a response" },
+  page_max = { type = "size", default = "16MiB", max = 48 << 20, doc = "maximum size of one response page" },
 }
 for name, option in pairs(form.options) do OPTIONS[name] = option end
 
@@ -110,7 +118,8 @@ local function next_of(self, url, response)
   end
   if not named then return nil end
   local address <const> = follow(url, named)
-  return address, not address and ("the next page is elsewhere: %s"):format(named) or nil
+  return address, not address and ("the link to the next page points to a different server and is not followed: %s")
+    :format(named) or nil
 end
 
 -- ── Asking ──
@@ -136,7 +145,7 @@ local function get(self, url)
   local wait <const> = tonumber(response.fields["retry-after"])
   if wait then self.due_ms = loop.now_ms() + math.min(wait, 3600) * 1000 end
   local is_passing <const> = status == 408 or status == 429 or status >= 500
-  return nil, ("%s answers %d: %s"):format(url, status, words), is_passing and "EBUSY" or "EDENIED"
+  return nil, ("%s returned status %d: %s"):format(url, status, words), is_passing and "EBUSY" or "EDENIED"
 end
 
 -- ── Records ──
@@ -149,7 +158,9 @@ local function parse(self, body)
   sniff:feed(body, true)
   local found
   found, message, code = sniff:found()
-  if not found then return nil, ("%s is not clear: %s"):format(self.options.url, message), code end
+  if not found then
+    return nil, ("cannot detect the format of the response from %s: %s"):format(self.options.url, message), code
+  end
   local batch <const> = self.batch
   batch:turn()
   batch:seek(0, 0)
@@ -235,8 +246,8 @@ local function read(self)
 end
 
 return {
-  name = "http-poll", title = "HTTP, asked", kind = "source",
-  doc = "Records that an address gives who asks for them, page by page, and again every so often.",
+  name = "http-poll", title = "HTTP polling", kind = "source",
+  doc = "Polls an HTTP API for records at a fixed interval, and follows its pagination.",
   options = OPTIONS,
   before = is_before,
   open = open,

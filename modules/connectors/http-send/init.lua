@@ -6,17 +6,32 @@ local core <const> = require "mycorrizal.core"
 local requests <const> = require "connectors.http-send.requests"
 
 local OPTIONS <const> = {
-  url = { type = "string", required = true, address = true, doc = "http:// or https://, with the path" },
-  method = { type = "string", default = "POST", choices = { "POST", "PUT", "PATCH" }, doc = "of the requests" },
+  url = {
+    type = "string", required = true, address = true,
+    doc = "URL to send the records to, starting with http:// or https://",
+  },
+  method = {
+    type = "string", default = "POST", choices = { "POST", "PUT", "PATCH" }, doc = "HTTP method of the requests",
+  },
   as = {
     type = "string", default = "record", choices = { "record", "list", "lines" },
-    doc = "what is in a request: one record; a list of many, as JSON; or a line for each",
+    doc = "request body format: one record, a JSON array of records, or one record per line",
   },
-  many = { type = "integer", default = 100, min = 1, max = 10000, doc = "records of a list, or lines, at most" },
-  headers = { type = "table", default = {}, address = true, doc = 'others that are sent: { ["X-Shop"] = "berlin" }' },
-  token = { type = "string", secret = true, address = true, doc = "of a bearer: secret \"FILE\"" },
-  ca = { type = "string", address = true, doc = "a file of certificates to trust instead of the system's" },
-  timeout = { type = "duration", default = "30s", min = 0.001, doc = "for an answer" },
+  many = {
+    type = "integer", default = 100, min = 1, max = 10000,
+    doc = "maximum number of records per request, for a JSON array or lines",
+  },
+  headers = {
+    type = "table", default = {}, address = true, doc = 'additional request headers, such as { ["X-Shop"] = "berlin" }',
+  },
+  token = {
+    type = "string", secret = true, address = true,
+    doc = 'bearer token for the Authorization header; use secret "FILE" to read it from a file',
+  },
+  ca = {
+    type = "string", address = true, doc = "file of CA certificates to trust (default: the system's CA certificates)",
+  },
+  timeout = { type = "duration", default = "30s", min = 0.001, doc = "maximum time to wait for a response" },
 }
 
 local KINDS <const> = { record = "application/json", list = "application/json", lines = "application/x-ndjson" }
@@ -81,8 +96,8 @@ local function write(handle, batch, at)
 end
 
 return {
-  name = "http-send", title = "HTTP, sent", kind = "destination",
-  doc = "Records for whoever takes them over HTTP: one with each request, or many.",
+  name = "http-send", title = "HTTP requests (outgoing)", kind = "destination",
+  doc = "Sends records to an HTTP endpoint, one per request or in batches.",
   options = OPTIONS,
   open = open,
   write = write,

@@ -36,17 +36,19 @@ end
 local function unpack_body(self, request)
   local encoding = (request.headers["content-encoding"] or "identity"):lower()
   if encoding == "identity" then return request.body end
-  if not PACKED[encoding] then return nil, "of Content-Encoding this knows gzip and zstd", 415 end
+  if not PACKED[encoding] then return nil, "unsupported Content-Encoding: use gzip or zstd", 415 end
   local unpack, parts, size, from = assert(core.unpack_open(PACKED[encoding])), {}, 0, 1
   local is_whole
   repeat
     local bytes, at, ends = core.unpack_next(unpack, request.body, from, 1 << 16)
-    if not bytes then return nil, "the body can't be unpacked: " .. at, 400 end
+    if not bytes then return nil, "cannot decompress the request body: " .. at, 400 end
     local is_stuck = bytes == "" and at == from
     parts[#parts + 1], size, from, is_whole = bytes, size + #bytes, at, ends
-    if size > self.size_max then return nil, ("unpacked, a body has at most %d bytes"):format(self.size_max), 413 end
+    if size > self.size_max then
+      return nil, ("the decompressed request body exceeds the limit of %d bytes"):format(self.size_max), 413
+    end
   until is_stuck
-  if not is_whole then return nil, "the packed body is cut off", 400 end
+  if not is_whole then return nil, "the compressed request body is truncated", 400 end
   return table.concat(parts)
 end
 
@@ -79,7 +81,7 @@ local function find_out(self, format, body)
   sniff:feed(body, true)
   local found
   found, message = sniff:found()
-  if not found or not found.format then return nil, message or "there is nothing in it" end
+  if not found or not found.format then return nil, message or "the request body is empty" end
   self.batch:encoding(found.encoding)
   self.batch:seek(found.begin, found.lines)
   return self.engine:parser(found.format, found.options), found.begin
@@ -133,7 +135,7 @@ function Reader:read(request)
   end
   if not body:find "%S" then return "", 0 end
   if format == nil and not self.said.format then
-    return nil, ("%s is not read here: send JSON, CSV, a form or lines"):format(kind), 415
+    return nil, ("the content type %s is not supported: send JSON, CSV, form data or lines of text"):format(kind), 415
   end
   return parse(self, format, rest:match 'charset="?([%w_-]+)', body)
 end

@@ -17,28 +17,50 @@ local RETRY_AFTER <const> = "10"
 local OPTIONS <const> = {
   listen = {
     type = "string", default = "127.0.0.1:8080",
-    doc = "numeric HOST:PORT; workflows of one node may share it, each with its own path. Port 0 is any free one",
+    doc = "address to listen on, as IP:PORT (port 0 picks a free port); workflows on one node can share it if their "
+      .. "paths differ",
   },
-  path = { type = "string", default = "/", doc = 'what is posted to; a part that begins with ":" is any one' },
-  methods = { type = "list", default = { "POST" }, doc = "with GET the fields are those behind the ?" },
-  certificate = { type = "string", doc = "file in PEM, for https; it is read again when it is renewed" },
-  key = { type = "string", doc = "of the certificate" },
-  clients = { type = "string", doc = "certificates: only who shows one that these signed may send" },
+  path = {
+    type = "string", default = "/",
+    doc = 'URL path that accepts requests; a segment that starts with ":" matches any value',
+  },
+  methods = {
+    type = "list", default = { "POST" },
+    doc = "HTTP methods to accept; for GET, the query parameters become the record's fields",
+  },
+  certificate = {
+    type = "string", doc = "TLS certificate file (PEM) that enables HTTPS; it is reloaded when it is renewed",
+  },
+  key = { type = "string", doc = "private key file for `certificate`" },
+  clients = {
+    type = "string",
+    doc = "file of CA certificates for mTLS; senders must present a client certificate signed by one of them",
+  },
   token = {
     type = "list", secret = true,
-    doc = "which the sender shows, as a bearer's or as a password; or several, while it changes",
+    doc = "token that senders must present as a bearer token or Basic password; give a list while rotating tokens",
   },
-  token_header = { type = "string", default = "Authorization", doc = "where the token stands" },
+  token_header = { type = "string", default = "Authorization", doc = "request header that contains the token" },
   signature = {
-    type = "any", doc = "how the sender signs: github, shopify, slack, standard, stripe, or a table that says it",
+    type = "any",
+    doc = "webhook signature scheme: github, shopify, slack, standard, stripe, or a table that describes a "
+      .. "custom scheme",
   },
-  secret = { type = "list", secret = true, doc = "that it signs with; or several, while it changes" },
-  headers = { type = "table", default = {}, doc = 'become fields: { delivery = "X-GitHub-Delivery" }' },
-  number = { type = "string", doc = "a field for the number of each record in its request: 1, 2, …" },
+  secret = {
+    type = "list", secret = true, doc = "secret for verifying signatures; give a list while rotating secrets",
+  },
+  headers = {
+    type = "table", default = {},
+    doc = 'request headers to copy into fields, such as { delivery = "X-GitHub-Delivery" }',
+  },
+  number = { type = "string", doc = "field in which to store each record's position in its request (1, 2, …)" },
   challenge = {
-    type = "string", doc = "a field that is sent back, and not kept: so some senders ask whether the address is theirs",
+    type = "string",
+    doc = "field to echo back instead of storing the request; some senders use this to verify an endpoint",
   },
-  body = { type = "size", default = "10MiB", min = 1, doc = "how large one may be, also unpacked" },
+  body = {
+    type = "size", default = "10MiB", min = 1, doc = "maximum size of a request body, before and after decompression",
+  },
 }
 for _, name in ipairs { "listen", "certificate", "key", "clients", "token", "secret" } do
   OPTIONS[name].address = true
@@ -134,19 +156,19 @@ end
 
 local function check(options)
   if (options.signature ~= nil) ~= (options.secret ~= nil) then
-    return nil, "signature and secret belong together", "EINVAL"
+    return nil, "the options signature and secret must be set together", "EINVAL"
   end
   for field, header in pairs(options.headers) do
     if type(field) ~= "string" or type(header) ~= "string" then
-      return nil, 'headers: write { FIELD = "Header" }', "EINVAL"
+      return nil, 'headers: expected a table of the form { FIELD = "Header" }', "EINVAL"
     end
   end
   for _, method in ipairs(options.methods) do
     if method ~= "POST" and method ~= "PUT" and method ~= "GET" then
-      return nil, ("methods: POST, PUT and GET are read, and not '%s'"):format(tostring(method)), "EINVAL"
+      return nil, ("methods: '%s' is not supported; use POST, PUT or GET"):format(tostring(method)), "EINVAL"
     end
   end
-  if not options.path:find "^/[^%s?#]*$" then return nil, "path: it begins with a /", "EINVAL" end
+  if not options.path:find "^/[^%s?#]*$" then return nil, "path: must start with /", "EINVAL" end
   return true
 end
 
@@ -155,7 +177,8 @@ local function tell(self, server)
   local scheme = options.certificate and "https" or "http"
   self.context.log("info", ("listening on %s://%s%s"):format(scheme, server.address, options.path))
   if not options.token and not options.signature and not options.clients and not server.address:find "^127%." then
-    self.context.log("warn", "whoever reaches this address may send: a token or a signature keeps others out")
+    self.context.log("warn", "this HTTP source accepts records from anyone who can reach its address; set `token` or "
+      .. "`signature` to restrict access")
   end
 end
 
@@ -190,8 +213,8 @@ local function listen(options, context)
 end
 
 return {
-  name = "http", title = "HTTP requests", kind = "source", keeps = "nothing",
-  doc = "Webhooks, and other records that are posted; each sender hears when they are durable.",
+  name = "http", title = "HTTP requests (incoming)", kind = "source", keeps = "nothing",
+  doc = "Receives webhooks and other records over HTTP. Each request is acknowledged once its records are durable.",
   options = OPTIONS,
   listen = listen,
   close = function(server) server:close() end,

@@ -55,17 +55,21 @@ local function known(signature)
   if type(signature) == "table" then return signature end
   local found = M.KNOWN[signature]
   if found then return found end
-  return nil, ("signature: there is no '%s'; there are %s, or say { header = … }"):format(
+  return nil, ("signature: unknown scheme '%s'; use one of %s, or describe a custom scheme with { header = … }"):format(
     tostring(signature), names(M.KNOWN))
 end
 
 local function wrong_field(signature)
   for name in pairs(signature) do
-    if not FIELDS[name] then return ("signature has no '%s'; it has %s"):format(tostring(name), names(FIELDS)) end
+    if not FIELDS[name] then
+      return ("signature: unknown setting '%s'; valid settings: %s"):format(tostring(name), names(FIELDS))
+    end
   end
-  if type(signature.header) ~= "string" then return "signature.header is missing: where the signature stands" end
-  if not ENCODINGS[signature.encoding or "hex"] then return "signature.encoding is hex or base64" end
-  if not KEYS[signature.key or "text"] then return "signature.key is text, hex or base64" end
+  if type(signature.header) ~= "string" then
+    return "signature.header is missing: set it to the request header that contains the signature"
+  end
+  if not ENCODINGS[signature.encoding or "hex"] then return "signature.encoding must be hex or base64" end
+  if not KEYS[signature.key or "text"] then return "signature.key must be text, hex or base64" end
 end
 
 --- What check() takes.
@@ -80,14 +84,14 @@ function M.new(library, said, secrets)
   if message then return nil, message end
   local algorithm, keys = signature.algorithm or "sha256", {}
   if not library.hmac(algorithm, "", "") then
-    return nil, ("signature: there is no algorithm '%s'"):format(algorithm)
+    return nil, ("signature: unknown algorithm '%s'"):format(algorithm)
   end
   for i, secret in ipairs(secrets) do
     keys[i] = KEYS[signature.key or "text"](secret)
-    if not keys[i] then return nil, ("secret is not written as %s"):format(signature.key) end
+    if not keys[i] then return nil, ("secret is not valid %s, which signature.key requires"):format(signature.key) end
   end
   local tolerance = text.parse_duration(signature.tolerance or "5m")
-  if not tolerance then return nil, 'signature.tolerance is no duration, such as "5m"' end
+  if not tolerance then return nil, 'signature.tolerance must be a duration, such as "5m"' end
   return {
     library = library, header = signature.header:lower(), prefix = signature.prefix or "", algorithm = algorithm,
     encode = ENCODINGS[signature.encoding or "hex"], is_hex = (signature.encoding or "hex") == "hex",
@@ -133,7 +137,9 @@ function M.check(signature, request, now)
     for _, value in ipairs(given) do is_right = signature.library.same(value, wanted) or is_right end
   end
   if not is_right then return "the signature is wrong" end
-  if not is_in_time(signature, request, header, now) then return "the signature is too old, or a clock is wrong" end
+  if not is_in_time(signature, request, header, now) then
+    return "the signature is too old, or the sender's clock differs from this server's"
+  end
 end
 
 --- Whether a request shows one of the tokens: as it is in a header, as `Bearer`, or as the password of `Basic`.

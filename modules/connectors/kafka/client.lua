@@ -74,7 +74,7 @@ end
 ---@return string? code
 function Client:ask(what, ...)
   if self.busy then self:close() end
-  if self.closed then return nil, "the client was cut off", "ENOTCONN" end
+  if self.closed then return nil, "the connection to Kafka was closed", "ENOTCONN" end
   self.handle[what](self.handle, ...)
   return answer(self)
 end

@@ -19,15 +19,16 @@ local TOGETHER <const> = 1000000 -- bytes, which is the library's own limit
 
 M.batch = "512KiB"
 M.options = {
-  topic = { type = "string", required = true, doc = "to which each record goes" },
-  key = { type = "string", doc = "a field: messages in which it is the same keep their order" },
-  value = { type = "string", doc = "a field that is the message; default: the whole record, as JSON" },
-  headers = { type = "string", doc = "a field with a map of headers" },
-  create = { type = "boolean", default = false, doc = "whether a topic that is not there is made" },
+  topic = { type = "string", required = true, doc = "topic to write the records to" },
+  key = { type = "string", doc = "field to use as the message key; messages with the same key stay in order" },
+  value = { type = "string", doc = "field to use as the message value (default: the whole record, as JSON)" },
+  headers = { type = "string", doc = "field that contains a map of message headers" },
+  create = { type = "boolean", default = false, doc = "create the topic if it does not exist" },
   compression = {
-    type = "string", default = "none", choices = { "none", "lz4", "zstd", "gzip", "snappy" }, doc = "of messages",
+    type = "string", default = "none", choices = { "none", "lz4", "zstd", "gzip", "snappy" },
+    doc = "compression codec for messages",
   },
-  largest = { type = "size", default = 1000000, min = 1024, doc = "how large a message may be" },
+  largest = { type = "size", default = 1000000, min = 1024, doc = "maximum message size" },
   positions = positions.OPTION,
   home = kept.OPTION,
 }
@@ -73,7 +74,7 @@ local function find_topic(self, client)
   local found, message, code = client:ask("look", name)
   if found or code ~= "ENOTFOUND" then return found, message, code end
   if not self.options.create then
-    return nil, ("there is no topic %s: make it, or say create = true"):format(name), code
+    return nil, ("the topic %s does not exist: create it, or set create = true"):format(name), code
   end
   found, message, code = client:ask("make", name, -1, {})
   if not found then return nil, message, code end
@@ -108,7 +109,8 @@ function M.connect(self)
   end
   if not found then return nil, message, code end
   if self.is_known and not found.epoch then
-    return nil, ("the topic %s lost how far this workflow is: start it again"):format(self.options.positions), "EIO"
+    return nil, ("the topic %s no longer contains this workflow's positions: restart the workflow")
+      :format(self.options.positions), "EIO"
   end
   self.epoch, self.parts = found.epoch or 0, found.parts
   message, code = kept.fenced(self.owner, self.epoch, not self.is_known)
@@ -156,7 +158,7 @@ end
 local function draft(self, batch)
   local failures <const> = {}
   for i, refused in ipairs(self.client.handle:draft(batch, self.options, self.options.largest)) do
-    local sentence <const> = "it is a message of %d bytes, and may have %d (`largest`)"
+    local sentence <const> = "the message has %d bytes, which exceeds the `largest` option (%d bytes)"
     failures[i] = { row = refused[1], reason = sentence:format(refused[2], self.options.largest) }
   end
   return failures
@@ -167,7 +169,10 @@ function M.write(self, batch, at)
   if not done then return nil, message, code end
   local verdict <const> = kept.judge(self.parts[at.part], at)
   if verdict == "done" then return true end
-  if verdict == "elsewhere" then return false, "somebody else wrote here, or the brokers lost what they had" end
+  if verdict == "elsewhere" then
+    return false, "the position stored in Kafka is not the expected one: another writer changed it, or the "
+      .. "brokers lost data"
+  end
   local failures <const> = draft(self, batch)
   if failures[1] then
     done, message, code = at.keep(failures, self.options.key and { self.options.key })

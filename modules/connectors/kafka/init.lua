@@ -4,7 +4,7 @@
 
 return {
   name = "kafka", title = "Kafka", kind = "both",
-  doc = "Messages of topics in Kafka.",
+  doc = "Reads or writes messages in Kafka topics.",
   source = require "connectors.kafka.source",
   destination = require "connectors.kafka.destination",
 }

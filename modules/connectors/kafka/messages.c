@@ -140,7 +140,8 @@ int ka_read(lua_State *L)
     lua_Integer stop = luaL_checkinteger(L, 6), next = -1;
     struct rec_batch *batch = connector_batch(L, 3);
     luaL_checktype(L, 4, LUA_TTABLE);
-    luaL_argcheck(L, place >= 1 && (size_t)place <= ka_count(bound->client), 2, "there is none");
+    luaL_argcheck(
+        L, place >= 1 && (size_t)place <= ka_count(bound->client), 2, "index out of range");
     struct names names = {name_of(L, 4, "key"), name_of(L, 4, "value"), name_of(L, 4, "topic"),
         name_of(L, 4, "partition"), name_of(L, 4, "offset"), name_of(L, 4, "time"),
         name_of(L, 4, "headers")};
@@ -164,7 +165,8 @@ int ka_read(lua_State *L)
             is_end = false;
             next = message->offset + 1;
             add_record(batch, &names, message, &bound->scratch);
-            if (batch->failed) return luaL_error(L, "messages are larger than a batch can be");
+            if (batch->failed)
+                return luaL_error(L, "the Kafka messages exceed the maximum batch size");
         }
         ka_pass(bound->client, (size_t)place - 1);
     }
@@ -259,7 +261,7 @@ int ka_draft(lua_State *L)
     lua_Integer most = luaL_checkinteger(L, 4), refused = 0;
     struct form form = {name_of(L, 3, "topic"), name_of(L, 3, "key"), name_of(L, 3, "value"),
         name_of(L, 3, "headers"), rec_declare(batch->keys, slice_of("_op"))};
-    luaL_argcheck(L, form.topic.data, 3, "it has no topic");
+    luaL_argcheck(L, form.topic.data, 3, "the topic is missing");
     myco_buf_clear(&bound->draft);
     lua_newtable(L);
     for (uint32_t i = 0; i < batch->row_count; i++) {
@@ -276,7 +278,7 @@ int ka_draft(lua_State *L)
         bound->draft.size = before;
     }
     if (bound->draft.failed || bound->scratch.failed || batch->failed)
-        return luaL_error(L, "no memory for the messages of a batch");
+        return luaL_error(L, "out of memory while encoding a batch of Kafka messages");
     return 1;
 }
 
@@ -296,6 +298,6 @@ int ka_add(lua_State *L)
     myco_buf_u8(&bound->draft, !lua_isnoneornil(L, 4));
     myco_buf_slice(&bound->draft, value);
     myco_buf_u32(&bound->draft, 0);
-    if (bound->draft.failed) return luaL_error(L, "no memory for a message");
+    if (bound->draft.failed) return luaL_error(L, "out of memory while encoding a Kafka message");
     return 0;
 }

@@ -35,7 +35,7 @@ static rd_kafka_conf_t *read_settings(lua_State *L, int table)
         if (value && !rd_kafka_conf_set(conf, name, value, why, sizeof why)) continue;
         rd_kafka_conf_destroy(conf);
         lua_pushnil(L);
-        lua_pushstring(L, value ? why : "a setting is neither text nor a number");
+        lua_pushstring(L, value ? why : "each value must be a string or a number");
         return NULL;
     }
     return conf;
@@ -53,14 +53,17 @@ static int open_client(lua_State *L)
     rd_kafka_conf_t *conf = read_settings(L, 3);
     if (!conf) return 2;
     bound->client = ka_open(conf, is_producer, (unsigned)patience_ms);
-    if (!bound->client) return luaL_error(L, "no thread for a client: %s", strerror(errno));
+    if (!bound->client)
+        return luaL_error(L, "cannot start a thread for the Kafka client: %s", strerror(errno));
     return 1;
 }
 
 static int copy_fd(lua_State *L, int fd)
 {
     fd = fcntl(fd, F_DUPFD_CLOEXEC, 0);
-    if (fd < 0) return luaL_error(L, "no descriptor for a client: %s", strerror(errno));
+    if (fd < 0)
+        return luaL_error(
+            L, "cannot create a file descriptor for the Kafka client: %s", strerror(errno));
     lua_pushinteger(L, fd);
     return 1;
 }
@@ -148,7 +151,8 @@ static int nudge(lua_State *L) /* nudge(place) */
     struct ka_bound *bound = ka_check(L);
     struct myco_buf words = {0};
     lua_Integer place = luaL_checkinteger(L, 2);
-    luaL_argcheck(L, place >= 1 && (size_t)place <= ka_count(bound->client), 2, "there is none");
+    luaL_argcheck(
+        L, place >= 1 && (size_t)place <= ka_count(bound->client), 2, "index out of range");
     myco_buf_u32(&words, (uint32_t)place - 1);
     ka_ask(bound->client, KA_NUDGE, &words);
     return 0;
@@ -263,7 +267,7 @@ static int behind(lua_State *L) /* behind(place, offset) */
 {
     struct ka_client *client = ka_check(L)->client;
     lua_Integer place = luaL_checkinteger(L, 2);
-    luaL_argcheck(L, place >= 1 && (size_t)place <= ka_count(client), 2, "there is none");
+    luaL_argcheck(L, place >= 1 && (size_t)place <= ka_count(client), 2, "index out of range");
     lua_pushinteger(L, ka_behind(client, (size_t)place - 1, luaL_checkinteger(L, 3)));
     return 1;
 }

@@ -22,8 +22,8 @@ local COMPACT <const> = { { "cleanup.policy", "compact" }, { "segment.bytes", "1
 
 M.OPTION = {
   type = "string", default = "mycorrizal-positions",
-  doc = "the topic that keeps how far workflows are; one that is not there is made. It must be compacted, and have one "
-    .. "partition",
+  doc = "topic that stores workflow positions; it must be compacted and have one partition, and is created if it "
+    .. "does not exist",
 }
 
 ---@class connectors.kafka.positions
@@ -60,7 +60,7 @@ local function read_all(client, own, last, patience_ms)
       local done, message, code = client:wait(1000)
       if not done then return nil, message, code end
       if loop.now_ms() - began_ms > patience_ms then
-        return nil, "somebody else's transaction is open in the topic of positions: it is waited for", "EBUSY"
+        return nil, "waiting for another producer's open transaction in the positions topic to end", "EBUSY"
       end
     end
   end
@@ -71,7 +71,8 @@ end
 local function check(client, topic)
   local found <const> = client:ask("judge", topic)
   if not found or not found[1] or found[1][1] == 1 then return client:find_new(topic) end
-  return nil, ("the topic %s forgets how far workflows are: give it cleanup.policy=compact"):format(topic), "ERANGE"
+  return nil, ("the topic %s is not compacted, so Kafka would delete stored workflow positions: set "
+    .. "cleanup.policy=compact on it"):format(topic), "ERANGE"
 end
 
 --- Makes the topic where it is not there. Asked for it before, some brokers would make one that forgets.
@@ -86,7 +87,7 @@ function M.make(client, topic)
   if code == "ENOTCONN" then return nil, message, code end
   done = client:ask("look", topic) -- who may not make one may use one that is there
   if done then return done end
-  return nil, ("the topic %s, which keeps positions, is not there, and can't be made: %s"):format(topic, message), code
+  return nil, ("the positions topic %s does not exist and cannot be created: %s"):format(topic, message), code
 end
 
 --- What is there of an edge, up to the message at `last`.

@@ -8,24 +8,27 @@ local M <const> = {}
 M.OPTIONS = {
   brokers = {
     type = "string", address = true, default = "127.0.0.1:9092",
-    doc = "HOST:PORT of some of the cluster's, with commas between them",
+    doc = "bootstrap brokers, as a comma-separated list of HOST:PORT",
   },
-  tls = { type = "boolean", address = true, doc = "whether to speak TLS; a `ca` or a `certificate` says so, too" },
-  ca = { type = "string", address = true, doc = "a file of certificates to trust instead of the system's" },
+  tls = { type = "boolean", address = true, doc = "connect with TLS (default: true if `ca` or `certificate` is set)" },
+  ca = {
+    type = "string", address = true, doc = "file of CA certificates to trust (default: the system's CA certificates)",
+  },
   certificate = {
     type = "string", address = true,
-    doc = "file in PEM, by which this client shows who it is, with the key behind it",
+    doc = "PEM file with the client certificate followed by its private key, for mTLS",
   },
-  user = { type = "string", address = true, doc = "who logs in" },
-  password_file = { type = "string", address = true, doc = "a file with the password" },
+  user = { type = "string", address = true, doc = "user name for authentication" },
+  password_file = { type = "string", address = true, doc = "file that contains the password" },
   mechanism = {
     type = "string", address = true, default = "SCRAM-SHA-512",
-    choices = { "SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN" }, doc = "how the password is shown",
+    choices = { "SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN" }, doc = "SASL mechanism for password authentication",
   },
   settings = {
-    type = "table", address = true, default = {}, doc = 'others, as librdkafka names them: { ["client.rack"] = "a" }',
+    type = "table", address = true, default = {},
+    doc = 'additional librdkafka settings, such as { ["client.rack"] = "a" }',
   },
-  timeout = { type = "duration", default = "30s", min = 1, doc = "for an answer" },
+  timeout = { type = "duration", default = "30s", min = 1, doc = "maximum time to wait for a response" },
 }
 
 ---@class connectors.kafka.server
@@ -64,7 +67,8 @@ end
 function M.read(options, context)
   for broker in (options.brokers .. ","):gmatch "%s*([^,]*),?" do
     if broker:find "[/@%s]" then
-      return nil, "brokers: write HOST:PORT, with commas between several; user and password stand beside it", "EINVAL"
+      return nil, "brokers: expected a comma-separated list of HOST:PORT; set credentials with `user` and "
+        .. "`password_file`", "EINVAL"
     end
   end
   local is_secure = options.tls
@@ -80,7 +84,7 @@ function M.read(options, context)
   end
   if options.user then
     settings["sasl.username"], settings["sasl.mechanisms"] = options.user, options.mechanism
-    if not options.password_file then return nil, "user: say password_file, too", "EINVAL" end
+    if not options.password_file then return nil, "user: password_file must also be set", "EINVAL" end
     local message, code
     settings["sasl.password"], message, code = passwords.read(options.password_file, context)
     if not settings["sasl.password"] then return nil, message, code end

@@ -15,24 +15,27 @@ local SETTINGS <const> = {
   ["enable.partition.eof"] = "true", ["auto.offset.reset"] = "error", ["queued.max.messages.kbytes"] = 2048,
   ["enable.auto.commit"] = "false",
 }
-local GONE <const> = "%s: messages %d to %d were gone before they were read%s. Decide: --from start goes on with the "
-  .. "oldest that are left, --from now with what comes"
-local ANEW <const> = "%s has %d messages, and %d were read: it was made anew, or lost what it had. Decide: --from "
-  .. "start reads all that it has, --from now what comes"
+local GONE <const> = "%s: messages %d to %d were deleted before they were read%s. Use --from start to continue with "
+  .. "the oldest remaining message, or --from now to read only new messages"
+local ANEW <const> = "%s ends at offset %d, but the workflow has read up to offset %d: the topic was recreated or lost "
+  .. "data. Use --from start to read all of its messages, or --from now to read only new messages"
 
 M.options = {
-  topic = { type = "list", required = true, doc = 'which is read; or several: { "orders", "returns" }' },
-  key = { type = "string", doc = "a field for the message's key, where the message itself does not have that field" },
-  headers = { type = "string", doc = "a field for its headers, as a map" },
-  time = { type = "string", doc = "a field for its time" },
-  from = { type = "string", doc = "a field for its topic" },
-  partition = { type = "string", doc = "a field for its partition" },
-  offset = { type = "string", doc = "a field for its place there" },
+  topic = {
+    type = "list", required = true, doc = 'topic to read, or a list of topics such as { "orders", "returns" }',
+  },
+  key = { type = "string", doc = "field in which to store the message key, unless the message already has that field" },
+  headers = { type = "string", doc = "field in which to store the message headers, as a map" },
+  time = { type = "string", doc = "field in which to store the message timestamp" },
+  from = { type = "string", doc = "field in which to store the topic name" },
+  partition = { type = "string", doc = "field in which to store the partition number" },
+  offset = { type = "string", doc = "field in which to store the message offset" },
   as = {
     type = "string", choices = { "json", "text" }, default = "json",
-    doc = "json: its fields, and what is no JSON is the field `value`; text: all is",
+    doc = "message format: json turns a JSON message into fields and puts any other message in the field `value`; text "
+      .. "puts every message in `value`",
   },
-  group = { type = "string", doc = "a group of consumers that is told how far this is, for tools that show lag" },
+  group = { type = "string", doc = "consumer group to commit offsets to, so that monitoring tools can show the lag" },
 }
 for name, option in pairs(servers.OPTIONS) do M.options[name] = option end
 
@@ -293,7 +296,7 @@ local function tell(self)
   task.sleep(TELL_EVERY)
   local done <const>, message = tell_now(self)
   if not done then
-    self.context.log("warn", ("the group %s does not hear how far this is: %s"):format(self.options.group, message))
+    self.context.log("warn", ("cannot commit offsets to consumer group %s: %s"):format(self.options.group, message))
   end
   self.telling = nil
 end

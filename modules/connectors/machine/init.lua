@@ -41,13 +41,13 @@ local function read(self)
 end
 
 return {
-  name = "machine", title = "This machine", kind = "source", near = "machine",
-  doc = "How the machine does: its processors, memory, disk and network, one record every so often.",
+  name = "machine", title = "Host metrics", kind = "source", near = "machine",
+  doc = "Samples the host's CPU, memory, disk and network usage, and emits one record per interval.",
   options = {
-    every = { type = "duration", default = "10s", min = 1, doc = "from one record to the next" },
-    path = { type = "string", default = "/", doc = "on the disk of which there may be room" },
+    every = { type = "duration", default = "10s", min = 1, doc = "sampling interval" },
+    path = { type = "string", default = "/", doc = "path on the file system whose disk usage is reported" },
   },
-  forgets = "how the machine did then is not kept here",
+  forgets = "past host metrics are not stored",
   open = open,
   read = read,
   close = function() end,

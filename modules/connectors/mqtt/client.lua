@@ -65,13 +65,16 @@ local function read_welcome(self)
     if not ok then return nil, message, code end
     packet, next_at = next_packet(self, 1)
   until packet
-  if packet.kind ~= packets.CONNACK then return nil, "it speaks, and does not answer", "EPROTO" end
+  if packet.kind ~= packets.CONNACK then
+    return nil, "the broker sent another packet before acknowledging the connection", "EPROTO"
+  end
   local is_known, refusal, reason = packets.read_connack(self.rest, packet.from, packet.to)
   self.rest = self.rest:sub(next_at)
   self.is_known = is_known
   if refusal == 0 then return true end
   local message, code = packets.explain(refusal, packet.to - packet.from == 2)
-  return nil, ("the broker refuses: %s%s"):format(message, reason and (" (%s)"):format(reason) or ""), code
+  return nil, ("the broker rejected the connection: %s%s"):format(message, reason and (" (%s)"):format(reason) or ""),
+    code
 end
 
 local function greet(self, options)
@@ -104,7 +107,7 @@ local function ping(self)
   while true do
     task.sleep(ALIVE / 2)
     if self.waiting and loop.now_ms() - self.heard_ms > 1500 * ALIVE then
-      self.silent = "the broker is silent"
+      self.silent = "the broker stopped responding"
       return self.connection:close()
     end
     if not self.connection:write(packets.PING) then return end
@@ -167,14 +170,14 @@ local function take_answer(self, packet, news)
     if codes[i] and codes[i] >= 0x80 then
       local message
       message, news.code = packets.explain(codes[i])
-      news.refusal = ("the broker refuses the topic %s: %s"):format(topic, message)
+      news.refusal = ("the broker rejected the subscription to %s: %s"):format(topic, message)
     end
   end
   self.asked[id] = nil
 end
 
 local function take_end(self, packet, news)
-  news.refusal, news.code = "the broker ended the connection", "ENOTCONN"
+  news.refusal, news.code = "the broker closed the connection", "ENOTCONN"
   if packet.to == packet.from then return end
   local message
   message, news.code = packets.explain(self.rest:byte(packet.from))
@@ -225,7 +228,7 @@ function Client:receive()
   while true do
     local news <const>, was_asked <const> = { messages = {}, answers = {} }, next(self.asked) ~= nil
     local is_right, wrong = pcall(take, self, news)
-    if not is_right then return nil, "the broker does not speak MQTT: " .. tostring(wrong), "EPROTO" end
+    if not is_right then return nil, "the broker sent an invalid MQTT packet: " .. tostring(wrong), "EPROTO" end
     if news.answers[1] then self.connection:write(table.concat(news.answers)) end
     if news.messages[1] or was_asked and not next(self.asked) and not news.refusal then return news.messages end
     if news.refusal then return nil, news.refusal, news.code end

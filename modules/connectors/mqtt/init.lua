@@ -40,7 +40,8 @@ end
 local function ask_for_topics(self, client)
   local wanted <const>, place = self.options.topics, self.context.place
   if place and not client.is_known then
-    self.context.log("warn", "the broker has forgotten this client: what was published meanwhile is lost")
+    self.context.log("warn", "the MQTT broker no longer has this client's session: messages published while it was "
+      .. "disconnected are lost")
     place, self.context.place = nil, nil
   end
   local has <const> = place and place.qos == self.options.qos and place.topics or {}
@@ -55,7 +56,7 @@ end
 -- The broker knows all topics now.
 local function begin(self)
   self.is_begun = true
-  self.context.log("info", ("listening to %s at %s"):format(table.concat(self.options.topics, ", "), self.server.name))
+  self.context.log("info", ("subscribed to %s at %s"):format(table.concat(self.options.topics, ", "), self.server.name))
   if not self.is_new or self.context.dry then return true end
   self.context.place = { topics = self.options.topics, qos = self.options.qos }
   return self.context.remember(self.context.place)
@@ -70,7 +71,7 @@ local function keep(self, messages)
       whole[#whole + 1] = message
     else
       self.context.lost(1)
-      self.context.log("warn", ("a message of %s is too large, and is passed over"):format(message.topic))
+      self.context.log("warn", ("skipped a message on topic %s because it is too large"):format(message.topic))
     end
   end
   return not whole[1] or self.keeper:keep(self.read(whole))
@@ -114,7 +115,7 @@ local function run(self)
     local message <const> = connect_and_follow(self)
     if self.is_closed then return end
     if message and message ~= self.said then
-      self.context.log("warn", ("%s: %s; it is tried again"):format(self.server.name, message))
+      self.context.log("warn", ("%s: %s; retrying"):format(self.server.name, message))
       self.said = message
     end
     if loop.now_ms() - began_ms > STEADY_MS then seconds = FIRST end
@@ -137,7 +138,7 @@ end
 
 return {
   name = "mqtt", title = "MQTT", kind = "source", remembers = true,
-  doc = "Messages of an MQTT broker.",
+  doc = "Subscribes to topics on an MQTT broker and reads their messages.",
   options = settings.OPTIONS,
   listen = listen,
   close = function(self)

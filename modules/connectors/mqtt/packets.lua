@@ -36,7 +36,7 @@ local function read_size(bytes, at)
     size = size | (byte & 127) << 7 * i
     if byte < 128 then return size, at + i + 1 end
   end
-  return error("a size has no end", 0)
+  return error("a length field is malformed", 0)
 end
 
 -- ── Properties (version 5) ──
@@ -55,7 +55,7 @@ local USER <const>, SUBSCRIPTION <const> = 0x26, 0x0B
 -- Those that have a name here, and those that a sender gave names to; nil: none. And what follows them.
 local function read_properties(bytes, at)
   local size <const>, from = read_size(bytes, at)
-  if not size then error("its properties have no size", 0) end
+  if not size then error("the length of the properties is missing", 0) end
   local stop <const>, properties, named = from + size, nil, {}
   at = from
   while at < stop do
@@ -66,7 +66,7 @@ local function read_properties(bytes, at)
     elseif kind == SUBSCRIPTION then
       at = select(2, read_size(bytes, at))
     else
-      value, at = string.unpack(FORMS[kind] or error(("there is no property %d"):format(kind), 0), bytes, at)
+      value, at = string.unpack(FORMS[kind] or error(("unknown property %d"):format(kind), 0), bytes, at)
       if NAMES[kind] then named[NAMES[kind]] = value end
     end
     if name then
@@ -195,20 +195,20 @@ end
 
 local OLD <const> = { 0x84, 0x85, 0x88, 0x86, 0x87 } -- what version 3.1.1 calls 1 … 5
 local WORDS <const> = {
-  [0x84] = { "it does not speak this version of MQTT", "ENOTSUP" },
-  [0x85] = { "it does not take the name of this client", "EINVAL" },
-  [0x86] = { "user or password are wrong", "EDENIED" },
-  [0x87] = { "this user may not do that, or the password is wrong", "EDENIED" },
-  [0x88] = { "it is not ready", "ENOTCONN" },
-  [0x89] = { "it is busy", "ENOTCONN" },
+  [0x84] = { "the broker does not support this MQTT version", "ENOTSUP" },
+  [0x85] = { "the client ID is not valid", "EINVAL" },
+  [0x86] = { "wrong user name or password", "EDENIED" },
+  [0x87] = { "the user is not authorized, or the password is wrong", "EDENIED" },
+  [0x88] = { "the broker is unavailable", "ENOTCONN" },
+  [0x89] = { "the broker is busy", "ENOTCONN" },
   [0x8A] = { "this client is banned", "EDENIED" },
-  [0x8B] = { "it shuts down", "ENOTCONN" },
-  [0x8D] = { "it heard nothing for too long", "ENOTCONN" },
-  [0x8E] = { "another client has connected with this one's name", "EBUSY" },
-  [0x8F] = { "it does not take this topic", "EINVAL" },
-  [0x97] = { "a quota is used up", "EFULL" },
-  [0x9E] = { "it knows no shared subscriptions", "ENOTSUP" },
-  [0xA2] = { "it knows no wildcards", "ENOTSUP" },
+  [0x8B] = { "the broker is shutting down", "ENOTCONN" },
+  [0x8D] = { "the keep-alive timeout expired", "ENOTCONN" },
+  [0x8E] = { "another client has connected with the same client ID", "EBUSY" },
+  [0x8F] = { "the topic filter is not valid", "EINVAL" },
+  [0x97] = { "a quota on the broker is exceeded", "EFULL" },
+  [0x9E] = { "the broker does not support shared subscriptions", "ENOTSUP" },
+  [0xA2] = { "the broker does not support wildcard subscriptions", "ENOTSUP" },
 }
 
 --- What a code above 0 means.
@@ -219,7 +219,7 @@ local WORDS <const> = {
 function M.explain(code, is_old)
   local known <const> = WORDS[is_old and OLD[code] or code]
   if known then return known[1], known[2] end
-  return ("it refuses, with code %d"):format(code), "EIO"
+  return ("MQTT reason code %d"):format(code), "EIO"
 end
 
 return M

@@ -10,17 +10,27 @@ local M <const> = {}
 M.OPTIONS = {
   url = {
     type = "string", address = true, default = "mqtt://127.0.0.1",
-    doc = "mqtt://HOST:PORT, or mqtts://HOST:PORT for TLS",
+    doc = "broker URL: mqtt://HOST:PORT, or mqtts://HOST:PORT for TLS",
   },
-  topics = { type = "list", required = true, doc = 'what is listened to: { "shop/+/orders", "alarms/#" }' },
-  qos = { type = "integer", default = 1, min = 0, max = 2, doc = "the quality of service" },
-  user = { type = "string", address = true, doc = "who logs in" },
-  password = { type = "string", address = true, secret = true, doc = 'of the user: secret "FILE"' },
-  ca = { type = "string", address = true, doc = "a file of certificates to trust instead of the system's" },
-  certificate = { type = "string", address = true, doc = "file in PEM, by which this client shows who it is" },
-  key = { type = "string", address = true, doc = "of the certificate" },
-  session = { type = "duration", default = "7d", doc = "for how long the broker keeps messages while nobody is here" },
-  client = { type = "string", doc = "the name of this client, of which a broker knows one; by default a random one" },
+  topics = {
+    type = "list", required = true, doc = 'topic filters to subscribe to, such as { "shop/+/orders", "alarms/#" }',
+  },
+  qos = { type = "integer", default = 1, min = 0, max = 2, doc = "MQTT quality of service (QoS) level" },
+  user = { type = "string", address = true, doc = "user name for authentication" },
+  password = {
+    type = "string", address = true, secret = true,
+    doc = 'password of the user; use secret "FILE" to read it from a file',
+  },
+  ca = {
+    type = "string", address = true, doc = "file of CA certificates to trust (default: the system's CA certificates)",
+  },
+  certificate = { type = "string", address = true, doc = "client certificate file (PEM) for mTLS" },
+  key = { type = "string", address = true, doc = "private key file for `certificate`" },
+  session = {
+    type = "duration", default = "7d",
+    doc = "session expiry: how long the broker retains messages while this client is disconnected",
+  },
+  client = { type = "string", doc = "MQTT client ID, which must be unique on the broker (default: a random ID)" },
 }
 
 ---@class connectors.mqtt.server
@@ -42,10 +52,11 @@ local function is_topic(text)
 end
 
 local function check_topics(topics)
-  if not topics[1] then return nil, "topics: there is none", "EINVAL" end
+  if not topics[1] then return nil, "topics: at least one topic is required", "EINVAL" end
   for _, topic in ipairs(topics) do
     if not is_topic(topic) then
-      return nil, ("topics: '%s' is none; + stands for one level between slashes, # for all that follow"):format(
+      return nil, ("topics: '%s' is not a valid topic filter; + matches exactly one level, and a final # matches all "
+        .. "remaining levels"):format(
         tostring(topic)), "EINVAL"
     end
   end
@@ -66,7 +77,8 @@ function M.read(options, context)
     secure, host, port = options.url:match "^mqtt(s?)://%[([%x:.]+)%]:?(%d*)/?$"
   end
   if not host then
-    return nil, "url: write mqtt://HOST:PORT or mqtts://HOST:PORT; user and password stand beside it", "EINVAL"
+    return nil, "url: expected mqtt://HOST:PORT or mqtts://HOST:PORT; set credentials with `user` and `password`",
+      "EINVAL"
   end
   local server <const> = {
     host = host, port = math.tointeger(tonumber(port)) or secure == "s" and 8883 or 1883, user = options.user,

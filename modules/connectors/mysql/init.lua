@@ -142,7 +142,7 @@ local destination <const> = {
 
 return {
   name = "mysql", title = "MySQL", kind = "both",
-  doc = "Rows of tables in MySQL and MariaDB.",
+  doc = "Reads or writes rows in MySQL and MariaDB tables.",
   source = require "connectors.mysql.source",
   destination = destination,
   lookup = require "connectors.mysql.lookup",

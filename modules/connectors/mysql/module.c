@@ -64,7 +64,8 @@ static int connect_to(lua_State *L)
     server.ca = copy_field(L, "ca");
     server.certificate = copy_field(L, "certificate");
     *session = my_open(&server);
-    if (!*session) return luaL_error(L, "no thread for a session: %s", strerror(errno));
+    if (!*session)
+        return luaL_error(L, "cannot start a thread for the MySQL session: %s", strerror(errno));
     return 1;
 }
 
@@ -72,7 +73,9 @@ static int connect_to(lua_State *L)
 static int copy_event(lua_State *L)
 {
     int fd = fcntl(my_event(check(L)), F_DUPFD_CLOEXEC, 0);
-    if (fd < 0) return luaL_error(L, "no descriptor for a session: %s", strerror(errno));
+    if (fd < 0)
+        return luaL_error(
+            L, "cannot create a file descriptor for the MySQL session: %s", strerror(errno));
     lua_pushinteger(L, fd);
     return 1;
 }
@@ -83,7 +86,7 @@ static struct myco_buf copy_sql(lua_State *L)
     size_t size;
     const char *text = luaL_checklstring(L, 2, &size);
     myco_buf_bytes(&sql, text, size);
-    if (sql.failed) luaL_error(L, "no memory for a statement");
+    if (sql.failed) luaL_error(L, "out of memory while building an SQL statement");
     return sql;
 }
 
@@ -138,7 +141,8 @@ static int write_rows(lua_State *L)
     struct myco_slice parts[PARTS];
     lua_Integer from = luaL_checkinteger(L, 4), to = luaL_checkinteger(L, 5), at = from;
     lua_Integer size = luaL_checkinteger(L, 6), most = luaL_checkinteger(L, 7);
-    luaL_argcheck(L, size > 0 && (to - from + 1) % size == 0, 6, "they are cut apart");
+    luaL_argcheck(L, size > 0 && (to - from + 1) % size == 0, 6,
+        "the number of rows is not a multiple of the group size");
     rows_text(L, &my_format, 3, from, to); /* what could raise does so here */
     for (int i = 0; i < PARTS; i++) {
         lua_rawgeti(L, 2, i + 1);
@@ -159,7 +163,7 @@ static int write_rows(lua_State *L)
     if (sql.failed || at == from) {
         bool failed = sql.failed;
         myco_buf_free(&sql);
-        if (failed) return luaL_error(L, "no memory for the rows of a batch");
+        if (failed) return luaL_error(L, "out of memory while encoding a batch of rows");
         return 0;
     }
     my_ask(session, &sql);
@@ -218,7 +222,7 @@ static int take(lua_State *L)
 static int fill(lua_State *L)
 {
     const struct my_answer *answer = my_answer(check(L));
-    luaL_argcheck(L, answer && !answer->code, 1, "it has no page");
+    luaL_argcheck(L, answer && !answer->code, 1, "no page of rows has been read");
     return my_fill(L, answer);
 }
 
@@ -226,7 +230,7 @@ static int fill(lua_State *L)
 static int list_columns(lua_State *L)
 {
     const struct my_answer *answer = my_answer(check(L));
-    luaL_argcheck(L, answer && !answer->code, 1, "it has no page");
+    luaL_argcheck(L, answer && !answer->code, 1, "no page of rows has been read");
     struct myco_reader columns = myco_reader(answer->columns.data, answer->columns.size);
     lua_createtable(L, (int)answer->column_count, 0);
     for (uint32_t i = 0; i < answer->column_count; i++) {

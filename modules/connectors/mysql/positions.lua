@@ -25,7 +25,7 @@ local function make(session)
   if rows then rows, failed = session:ask(TABLE) end
   if rows then return true end
   local message, code = trouble.explain(failed)
-  if code == "EDENIED" then message = message .. "; let its owner run: " .. TABLE:gsub("%s+", " ") end
+  if code == "EDENIED" then message = message .. "; ask the database owner to run: " .. TABLE:gsub("%s+", " ") end
   return nil, message, code
 end
 
@@ -76,7 +76,8 @@ function M.begin(session, owner, at)
     ("start transaction; select epoch from mycorrizal_positions where %s and %s for update"):format(owner.where, OWNER))
   if not locked then return nil, trouble.explain(failed) end
   if not locked[1] then
-    return nil, "the table mycorrizal_positions lost its rows of this workflow: start it again", "EIO"
+    return nil, "the table mycorrizal_positions no longer contains this workflow's positions: restart the workflow",
+      "EIO"
   end
   local message, code = kept.fenced(owner, math.tointeger(tonumber(locked[1][1])))
   if message then return nil, message, code end

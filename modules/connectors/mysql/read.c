@@ -122,7 +122,7 @@ int my_fill(lua_State *L, const struct my_answer *answer)
     struct rec_batch *batch = connector_batch(L, 2);
     lua_Integer apart = luaL_checkinteger(L, 3);
     luaL_checktype(L, 4, LUA_TTABLE);
-    luaL_argcheck(L, apart >= 0 && apart <= answer->column_count, 3, "there are fewer columns");
+    luaL_argcheck(L, apart >= 0 && apart <= answer->column_count, 3, "column count out of range");
     uint32_t count = answer->column_count - (uint32_t)apart;
     struct page_field *fields =
         lua_newuserdatauv(L, (answer->column_count + 1) * sizeof *fields, 0);
@@ -140,7 +140,7 @@ int my_fill(lua_State *L, const struct my_answer *answer)
     lua_createtable(L, (int)apart, 0);
     for (uint32_t row = 0; row < answer->row_count; row++) {
         page_add_row(batch, fields, count, write_value, &values);
-        if (batch->failed) return luaL_error(L, "rows are larger than a batch can be");
+        if (batch->failed) return luaL_error(L, "the rows exceed the maximum batch size");
         for (uint32_t i = 0; i < (uint32_t)apart; i++) {
             if (row + 1 < answer->row_count) {
                 skip_value(&values);

@@ -8,23 +8,30 @@ local M <const> = {}
 M.OPTIONS = {
   url = {
     type = "string", address = true, secret = true,
-    doc = "mysql://USER@HOST:PORT/DATABASE; or these by themselves, as below",
+    doc = "server URL, as mysql://USER@HOST:PORT/DATABASE; alternatively, set host, port, database and user",
   },
-  host = { address = true, type = "string", doc = "name, address, or path of a Unix socket; default: 127.0.0.1" },
-  port = { address = true, type = "integer", min = 1, max = 65535, doc = "of the server; default: 3306" },
-  database = { address = true, type = "string", doc = "its name" },
-  user = { address = true, type = "string", doc = "who logs in" },
-  password_file = { address = true, type = "string", doc = "a file with the password" },
+  host = {
+    address = true, type = "string",
+    doc = "host name, IP address or Unix socket path of the server (default: 127.0.0.1)",
+  },
+  port = { address = true, type = "integer", min = 1, max = 65535, doc = "server port (default: 3306)" },
+  database = { address = true, type = "string", doc = "database name" },
+  user = { address = true, type = "string", doc = "user name for authentication" },
+  password_file = { address = true, type = "string", doc = "file that contains the password" },
   tls = {
     address = true, type = "string", choices = { "prefer", "require", "off" },
-    doc = "prefer: where the server has it; require: always, and by a certificate that is good. Default: require "
-      .. "where there is a `ca`, else prefer",
+    doc = "TLS mode: prefer uses TLS if the server supports it; require always uses TLS and verifies the certificate "
+      .. "(default: require if `ca` is set, otherwise prefer)",
   },
-  ca = { address = true, type = "string", doc = "a file of certificates to trust instead of the system's" },
+  ca = {
+    address = true, type = "string", doc = "file of CA certificates to trust (default: the system's CA certificates)",
+  },
   certificate = {
-    address = true, type = "string", doc = "file in PEM, by which this client shows who it is, with the key behind it",
+    address = true, type = "string", doc = "PEM file with the client certificate followed by its private key, for mTLS",
   },
-  patience = { type = "duration", default = "5m", doc = "how long the server may work on one statement" },
+  patience = {
+    type = "duration", default = "5m", doc = "statement timeout: how long the server may take to run one statement",
+  },
 }
 
 ---@class connectors.mysql.server as the module in C takes it
@@ -38,7 +45,8 @@ M.OPTIONS = {
 ---@field verified boolean
 ---@field patience integer seconds
 
-local WANTED <const> = "url: write mysql://USER@HOST:PORT/DATABASE; all else stands beside it, as tls and ca"
+local WANTED <const> = "url: expected mysql://USER@HOST:PORT/DATABASE without parameters; use options such as `tls` "
+  .. "and `ca` for other settings"
 
 local function decode(text)
   return text and text ~= "" and (text:gsub("%%(%x%x)", function(digits) return string.char(tonumber(digits, 16)) end))
@@ -77,7 +85,9 @@ function M.read(options, context)
     verified = tls == "require", ca = beside(options.ca, context),
     certificate = beside(options.certificate, context), patience = math.max(1, math.ceil(options.patience)),
   }
-  if not server.database then return nil, "say `database`: its name", "EINVAL" end
+  if not server.database then
+    return nil, "the database name is missing: set `database`, or include the name in `url`", "EINVAL"
+  end
   if host and host:find "^/" then server.host, server.socket = nil, host end
   if options.password_file then
     local message, code

@@ -165,7 +165,7 @@ static void run_page(struct my_session *session)
     mysql_free_result(rows); /* reads what is left: a query has a limit */
     if (!answer->values.failed && !answer->columns.failed) return;
     answer->code = CR_OUT_OF_MEMORY;
-    snprintf(answer->message, sizeof answer->message, "no memory for the rows of a page");
+    snprintf(answer->message, sizeof answer->message, "out of memory while reading a page of rows");
 }
 
 static void work(struct worker *worker)

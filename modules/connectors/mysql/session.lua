@@ -89,7 +89,7 @@ function M.open(server, is_as_usual)
   return self
 end
 
-local CUT_OFF <const> = { code = 2013, state = "HY000", message = "the session was cut off" }
+local CUT_OFF <const> = { code = 2013, state = "HY000", message = "the database connection was closed" }
 
 --- Runs SQL: several statements by semicolons. The rows of the last one that has some, and how many rows the last other
 --- one found.

@@ -18,8 +18,8 @@ local MARGIN_MIN <const> = 0.2 -- so old may be what the server says of transact
 local OPTIONS <const> = {
   margin = {
     type = "duration", default = "5s",
-    doc = "how long a transaction may have its value of `by` before it first writes; for transactions that are open "
-      .. "it is waited, where the user may see them (`grant process`)",
+    doc = "longest time that a transaction may take between obtaining its `by` value and its first write; the source "
+      .. "also waits for open transactions if the user has the PROCESS privilege",
   },
 }
 for _, more in ipairs { server.OPTIONS, rows.OPTIONS } do
@@ -53,7 +53,7 @@ local function check_null(session, from, names)
   local some, failed = session:ask(("select 1 from %s where %s limit 1"):format(from, table.concat(conditions, " or ")))
   if not some then return nil, trouble.explain(failed) end
   if not some[1] then return true end
-  return nil, ("there are rows without %s: columns of `key` can't be null"):format(
+  return nil, ("some rows have a null %s: the columns in `key` must not be null"):format(
     table.concat(names, " or ")), "EINVAL"
 end
 
@@ -62,7 +62,10 @@ local function find_rows(handle)
   local from, keys, code = columns.from(session, options)
   if not from then return nil, keys, code end
   keys = options.key or keys
-  if not keys[1] then return nil, "nothing tells its rows apart: name the columns in `key`", "EINVAL" end
+  if not keys[1] then
+    return nil, "cannot identify rows without a primary key: set `key` to columns that are unique for each row",
+      "EINVAL"
+  end
   local there, message
   there, message, code = columns.find(session, from)
   if not there then return nil, message, code end
@@ -150,8 +153,8 @@ local function look_at_writers(handle)
   if found then return found[1] end
   if failed.code ~= NOT_ALLOWED then return nil, trouble.explain(failed) end
   handle.is_blind = true
-  handle.context.log("warn", "this user does not see transactions that are open: rows of one that lasts longer than "
-    .. "`margin` may be passed over. Let somebody run: grant process on *.* to …")
+  handle.context.log("warn", "this MySQL user cannot see open transactions, so rows of a transaction that lasts longer "
+    .. "than `margin` may be skipped. Ask an administrator to run: grant process on *.* to …")
   return {}
 end
 

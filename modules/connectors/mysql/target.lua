@@ -143,7 +143,10 @@ local function set_keys(target, rows, keys)
     if not column then return nil, fit.no_column(target, key), "ENOTFOUND" end
     column.key = true
   end
-  if not is_unique then return nil, ("the key has no unique index in %s"):format(target.table), "ENOTFOUND" end
+  if not is_unique then
+    return nil, ("the key columns have no unique index in table %s: create one, or change `key`"):format(target.table),
+      "ENOTFOUND"
+  end
   target.has_others = #indexes > 1
   return target
 end
@@ -175,7 +178,8 @@ function M.find(session, name, keys)
   local rows, engine = found[1], found[2][1]
   if #rows == 0 then return missing(session, database, name) end
   if engine and engine[1] and engine[2] ~= "YES" then
-    return nil, ("%s has no transactions, so that records would come twice: alter table %s engine = InnoDB"):format(
+    return nil, ("table %s does not support transactions, so records could be written twice. Run: alter table %s "
+      .. "engine = InnoDB"):format(
       name, M.quote(name)), "EINVAL"
   end
   local target <const>, is_json <const> = { table = name, sql = M.quote(name), columns = {} }, {}
@@ -227,7 +231,9 @@ function M.create(session, name, keys, types)
   local parts, is_key, quoted = {}, {}, {}
   for i, key in ipairs(keys) do
     local type <const> = NEW_KEY[types[key]] or NEW[types[key]]
-    if not type then return nil, ("no record has %s, the key"):format(key), "EINVAL" end
+    if not type then
+      return nil, ("cannot create the table: no record has a value for the key column %s"):format(key), "EINVAL"
+    end
     is_key[key], quoted[i] = true, sessions.name(key)
     parts[i] = ("%s %s"):format(quoted[i], type)
   end

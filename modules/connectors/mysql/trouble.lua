@@ -3,24 +3,24 @@
 
 local M <const> = {}
 
-local AWAY <const> = { "the server is away: %s", "ENOTCONN" }
-local NOT_IN <const> = { "the server does not let us in: %s", "EDENIED" }
-local NOT_ALLOWED <const> = { "this user may not do that: %s", "EDENIED" }
+local AWAY <const> = { "the server is unreachable: %s", "ENOTCONN" }
+local NOT_IN <const> = { "the server rejected the login: %s", "EDENIED" }
+local NOT_ALLOWED <const> = { "permission denied: %s", "EDENIED" }
 local CHANGED <const> = { "the table has changed: %s", "ENOTFOUND" }
 local FULL <const> = { "the server's disk is full: %s", "ENOSPC" }
-local BUSY <const> = { "the server has too many sessions: %s", "EUNAVAILABLE" }
-local READS <const> = { "the server only reads: %s", "EUNAVAILABLE" }
+local BUSY <const> = { "the server has too many connections: %s", "EUNAVAILABLE" }
+local READS <const> = { "the server is read-only: %s", "EUNAVAILABLE" }
 
 local KNOWN <const> = {
-  [1045] = { "the user or the password is wrong: %s", "EDENIED" }, [1130] = NOT_IN, [1129] = NOT_IN, [1698] = NOT_IN,
+  [1045] = { "wrong user name or password: %s", "EDENIED" }, [1130] = NOT_IN, [1129] = NOT_IN, [1698] = NOT_IN,
   [1044] = NOT_ALLOWED, [1142] = NOT_ALLOWED, [1143] = NOT_ALLOWED, [1227] = NOT_ALLOWED, [1370] = NOT_ALLOWED,
-  [1049] = { "there is no such database: %s", "ENOTFOUND" }, [1146] = { "there is no such table: %s", "ENOTFOUND" },
+  [1049] = { "the database does not exist: %s", "ENOTFOUND" }, [1146] = { "the table does not exist: %s", "ENOTFOUND" },
   [1054] = CHANGED, [1136] = CHANGED,
   [3] = FULL, [28] = FULL, [1021] = FULL, [1026] = FULL, [1114] = FULL, [1041] = BUSY, [1040] = BUSY, [1203] = BUSY,
   [1226] = BUSY,
   [1290] = READS, [1792] = READS, [1836] = READS,
-  [1205] = { "somebody else holds what we need: %s", "EBUSY" },
-  [1213] = { "the server took it back, as others changed the same: %s", "ECONFLICT" },
+  [1205] = { "timed out waiting for a lock that another session holds: %s", "EBUSY" },
+  [1213] = { "the server rolled back the transaction because it conflicted with another one: %s", "ECONFLICT" },
   [1053] = AWAY, [1927] = AWAY, [1152] = AWAY, [1158] = AWAY, [1159] = AWAY, [1160] = AWAY, [1161] = AWAY,
   [4031] = AWAY,
 }
@@ -33,12 +33,12 @@ local OF_DATA <const> = {
 local TOO_LARGE <const> = 1153
 
 -- Without a session the library says only that; by these words, what it was.
-local UNKNOWN <const> = "nobody who is trusted has signed the server's certificate: name them in `ca`"
+local UNKNOWN <const> = "the server's certificate is not signed by a trusted CA: set `ca` to the CA's certificate file"
 local CONNECTING <const> = {
   { "certificate has expired", "the server's certificate has expired", "ENOTCONN" },
   { "self%-signed certificate", UNKNOWN, "ENOTCONN" }, { "unable to get", UNKNOWN, "ENOTCONN" },
-  { "Validation of SSL server", "the server's certificate is for another name than host", "ENOTCONN" },
-  { "server does not support it", "the server has no TLS, and `tls` requires it", "ENOTCONN" },
+  { "Validation of SSL server", "the server's certificate does not match the host name", "ENOTCONN" },
+  { "server does not support it", "the server does not support TLS, but the `tls` option requires it", "ENOTCONN" },
 }
 
 --- Whether the session is gone with it.
@@ -65,7 +65,8 @@ function M.is_too_large(error) return error.code == TOO_LARGE end
 ---@param most integer
 ---@return table
 function M.too_large(most)
-  return { code = TOO_LARGE, message = ("it is larger than the server takes (max_allowed_packet is %d)"):format(most) }
+  return { code = TOO_LARGE, message = ("the row is larger than the server accepts (max_allowed_packet is %d)")
+    :format(most) }
 end
 
 --- The whole sentence of an error, of a row's, say.
@@ -81,7 +82,7 @@ function M.explain(error)
   local known <const> = KNOWN[error.code]
   if known then return known[1]:format(M.sentence(error)), known[2] end
   if M.is_data(error) then return M.sentence(error), "EINVAL" end
-  return ("the server refuses: %s (error %d)"):format(M.sentence(error), error.code), "EIO"
+  return ("the server returned an error: %s (error %d)"):format(M.sentence(error), error.code), "EIO"
 end
 
 --- The same of what the library says when it did not get a session.

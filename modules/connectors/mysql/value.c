@@ -97,7 +97,7 @@ static enum rows_verdict write_integer(
         return ROWS_WRITTEN;
     }
     myco_buf_printf(reason, "%.*s%s is %s", shown(text), (const char *)text.data, rest(text),
-        has_fraction ? "no whole number, as it must be" : "beyond what the column keeps");
+        has_fraction ? "not an integer, which the column requires" : "out of range for the column");
     return ROWS_TOO_WIDE;
 }
 
@@ -107,7 +107,7 @@ static enum rows_verdict write_decimal(
 {
     int behind = number_scale(text);
     if (behind > places) {
-        myco_buf_printf(reason, "%.*s%s has %d digits behind the point, and the column keeps %d",
+        myco_buf_printf(reason, "%.*s%s has %d decimal places, but the column stores only %d",
             shown(text), (const char *)text.data, rest(text), behind, places);
         return ROWS_TOO_WIDE;
     }
@@ -122,7 +122,7 @@ static enum rows_verdict write_float(
     struct myco_buf *out, struct myco_slice text, int bytes, struct myco_buf *reason)
 {
     if (number_floats(text, bytes)) return write_text(out, text);
-    myco_buf_printf(reason, "%.*s%s has more digits than a floating-point column keeps",
+    myco_buf_printf(reason, "%.*s%s has more digits than a floating-point column can store",
         shown(text), (const char *)text.data, rest(text));
     return ROWS_TOO_WIDE;
 }
@@ -181,19 +181,21 @@ static enum rows_verdict write_moment(struct myco_buf *out, struct myco_slice te
     bool is_known = rec_moment_read(&moment, text) && moment.date == (kind != MY_TIME) &&
                     !(kind == MY_DATE && moment.time);
     if (!is_known && !is_of_server(text, kind)) {
-        const char *wanted = kind == MY_DATE   ? "a date, as 2026-12-24"
-                             : kind == MY_TIME ? "a time, as 18:30:00"
-                                               : "a time, as 2026-12-24T18:30:00Z";
+        const char *wanted = kind == MY_DATE   ? "a date such as 2026-12-24"
+                             : kind == MY_TIME ? "a time such as 18:30:00"
+                                               : "a timestamp such as 2026-12-24T18:30:00Z";
         myco_buf_printf(reason, "'%.*s%s' is not %s", shown(text), from, rest(text), wanted);
         return ROWS_REFUSED;
     }
     if (kind != MY_DATE && count_fraction(text) > column->size) {
-        myco_buf_printf(reason, "%.*s is finer than the column keeps", shown(text), from);
+        myco_buf_printf(
+            reason, "%.*s is more precise than the column can store", shown(text), from);
         return ROWS_REFUSED;
     }
     if (!is_known) return write_text(out, text);
     if (kind != MY_TIMESTAMP && moment.zone && moment.offset != 0) {
-        myco_buf_printf(reason, "%.*s has a zone, and the column keeps none", shown(text), from);
+        myco_buf_printf(
+            reason, "%.*s has a time zone, which the column cannot store", shown(text), from);
         return ROWS_REFUSED;
     }
     if (moment.zone) moment = rec_moment_in(moment, 0);
@@ -218,7 +220,8 @@ static bool is_longer(
 {
     if (column->kind == MY_TEXT) return rows_is_longer(text, (size_t)column->size, reason);
     if (!column->size || text.size <= (size_t)column->size) return false;
-    myco_buf_printf(reason, "has %zu bytes, and the column takes %d", text.size, column->size);
+    myco_buf_printf(reason, "the value has %zu bytes, but the column allows at most %d", text.size,
+        column->size);
     return true;
 }
 
@@ -241,8 +244,8 @@ static enum rows_verdict write_value(struct myco_buf *out, struct rec_batch *bat
     case MY_BYTES: return write_bytes(out, text);
     case MY_FIXED:
         if (text.size >= (size_t)column->size) return write_bytes(out, text);
-        myco_buf_printf(
-            reason, "has %zu bytes, and would be filled up to %d", text.size, column->size);
+        myco_buf_printf(reason, "the value has %zu bytes, and the column would pad it to %d",
+            text.size, column->size);
         return ROWS_REFUSED;
     case MY_DATE:
     case MY_TIME:
@@ -250,12 +253,13 @@ static enum rows_verdict write_value(struct myco_buf *out, struct rec_batch *bat
     case MY_TIMESTAMP: return write_moment(out, text, column, reason);
     case MY_YEAR:
         if (!is_all_digits(text) || text.size == 4) return write_text(out, text);
-        myco_buf_printf(reason, "%.*s is no year, as 2026", shown(text), (const char *)text.data);
+        myco_buf_printf(reason, "%.*s is not a four-digit year such as 2026", shown(text),
+            (const char *)text.data);
         return ROWS_REFUSED;
     case MY_WORD:
         if (!is_all_digits(text)) return write_text(out, text);
-        myco_buf_printf(
-            reason, "%.*s is none of the column's words", shown(text), (const char *)text.data);
+        myco_buf_printf(reason, "%.*s is not one of the values that the column allows", shown(text),
+            (const char *)text.data);
         return ROWS_REFUSED;
     default:
         if (is_longer(text, column, reason)) return ROWS_TOO_WIDE;

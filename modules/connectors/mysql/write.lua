@@ -9,7 +9,8 @@ local M <const> = {}
 
 -- A row that must be there and is not: the server finds fewer, and does not mind.
 local MISSING <const> = {
-  code = 0, state = "23000", message = "its row is not there, and the change does not say all that was in it",
+  code = 0, state = "23000",
+  message = "cannot apply the update: the row does not exist, and the change does not contain all of its columns",
 }
 local DIVIDED <const> = 1365 -- statement.lua's way of asking
 
@@ -29,7 +30,7 @@ end
 
 local function reason_of(group, failed)
   if failed.code == DIVIDED and group.part.target.has_others then
-    return "another row has the same in a column that is unique"
+    return "another row has the same value in a unique column"
   end
   return trouble.sentence(failed)
 end

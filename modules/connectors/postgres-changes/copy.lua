@@ -77,7 +77,7 @@ local function select(session, changes, copy, mark, size)
   if kind ~= "rows" then
     session:rest()
     session:ask("rollback")
-    return nil, trouble.explain(value or { message = "the session was cut off" })
+    return nil, trouble.explain(value or { message = "the database connection was closed" })
   end
   local count, key = changes:hold(session.pq, copy.table, snapshot, mark, not copy.stops[1])
   session:rest()

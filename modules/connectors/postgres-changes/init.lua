@@ -23,15 +23,16 @@ local AGAIN_MS <const> = 10    -- until a piece is tried again at first; doubles
 local SAID_MS <const> = 10000  -- so long it may be tried before that is said
 
 local OPTIONS <const> = {
-  tables = { type = "list", doc = 'whose changes: { "orders", "shop.items" }' },
-  copy = { type = "boolean", default = true, doc = "whether the rows that are there already come first" },
+  tables = { type = "list", doc = 'tables to capture changes from, such as { "orders", "shop.items" }' },
+  copy = { type = "boolean", default = true, doc = "copy the existing rows before reading changes" },
   columns = {
     type = "string", default = "stop", choices = { "stop", "add", "ignore" },
-    doc = "what to do when a table gets a column, or another type",
+    doc = "action to take when a table gains a column or a column changes its type",
   },
-  slot = { type = "string", doc = "the name of the replication slot; by default made of the workflow's" },
+  slot = { type = "string", doc = "name of the replication slot (default: derived from the workflow's name)" },
   publication = {
-    type = "string", doc = "in the place of tables: one that somebody made. By default there is one of the slot's name",
+    type = "string",
+    doc = "existing publication to read instead of `tables` (default: a publication named after the slot is created)",
   },
 }
 for _, more in ipairs { servers.OPTIONS, watching.OPTIONS } do
@@ -64,7 +65,7 @@ local function connect(handle)
   handle.control, message, code = sessions.open(handle.parameters, handle.options.patience)
   if not handle.control then return nil, message, code end
   if handle.control:version() < 140000 then
-    return nil, "this server is too old: changes are read from PostgreSQL 14 on", "ENOTSUP"
+    return nil, "the server is too old: reading changes requires PostgreSQL 14 or later", "ENOTSUP"
   end
   local done, failed = handle.control:ask "set synchronous_commit = local" -- marks need no standby
   if not done then return nil, trouble.explain(failed) end
@@ -222,7 +223,8 @@ local function learn(handle, described)
   end
   local done
   if not handle.place.known[found.name] then -- somebody put it into a publication of theirs
-    handle.context.log("warn", found.name .. " is new in the publication: its rows are copied at the next start")
+    handle.context.log("warn", found.name
+      .. " was added to the publication; its existing rows will be copied when the workflow next starts")
     found.copying = true
   end
   done, message, code = note_columns(handle, found)
@@ -253,8 +255,8 @@ local function put_off(handle)
   handle.missing = missing
   if missing.said or now_ms - missing.since_ms < SAID_MS then return end
   missing.said = true
-  handle.context.log("info", ("the rows of %s are copied once transactions that had begun before have ended; some run "
-    .. "for long, or wait for a standby"):format(handle.copies[1].table.name))
+  handle.context.log("info", ("the initial copy of %s is waiting for older transactions to end; some are long-running "
+    .. "or are waiting for a standby"):format(handle.copies[1].table.name))
 end
 
 -- Has a piece under way where one is to be copied, and says how long to wait for what comes, in ms.
@@ -290,7 +292,7 @@ local function fail(handle)
   local kind, failed = stream.session:answer()
   stream:close()
   if kind == "error" then return nil, trouble.explain(failed) end
-  return nil, "the server ended the stream", "ENOTCONN"
+  return nil, "the server ended the replication stream", "ENOTCONN"
 end
 
 local function read_changes(handle)
@@ -301,7 +303,7 @@ local function read_changes(handle)
     if what == "ended" then return fail(handle) end
     if what == "broken" then
       handle.stream:close() -- nothing is passed over: it comes again
-      return nil, "the server sent something that is not pgoutput's", "EIO"
+      return nil, "the server sent a replication message that is not valid pgoutput", "EIO"
     end
     if what == "mark" then
       handle.is_due = true
@@ -354,14 +356,14 @@ local function read(handle)
 end
 
 return {
-  name = "postgres-changes", title = "Changes in PostgreSQL",
+  name = "postgres-changes", title = "PostgreSQL changes (CDC)",
   kind = "source",
   tells_changes = true,
   connection = "postgres",
-  doc = "Changes of tables in PostgreSQL, as they are committed.",
+  doc = "Reads inserts, updates and deletes from PostgreSQL tables as they are committed (change data capture).",
   options = OPTIONS,
   remembers = true,
-  forgets = "the server keeps changes only until they arrived",
+  forgets = "PostgreSQL discards changes once they have been delivered",
   before = is_before,
   open = open,
   read = read,
@@ -381,7 +383,8 @@ return {
 
   leaves = function(handle)
     if not handle.place then return nil end
-    return ("a replication slot of PostgreSQL, which keeps its log: select pg_drop_replication_slot('%s')"):format(
+    return ("a PostgreSQL replication slot, which makes the server retain WAL. To remove it, run: select "
+      .. "pg_drop_replication_slot('%s')"):format(
       handle.place.slot)
   end,
 }

@@ -41,13 +41,15 @@ local function names_of(session, options)
   local names, publication = options.tables, options.publication
   if not publication then
     if names and names[1] then return names end
-    return nil, 'tables is missing: say tables = { "orders" }', "EINVAL"
+    return nil, 'tables is missing: list the tables to read, such as tables = { "orders" }', "EINVAL"
   end
-  if names then return nil, "publication says already which tables are read: leave tables out", "EINVAL" end
+  if names then
+    return nil, "publication and tables cannot both be set: the publication determines which tables are read", "EINVAL"
+  end
   local found, message, code = list(session, publication)
   if found == nil then return nil, message, code end
   if found and found[1] then return found end
-  return nil, ("there is no publication '%s', or it has no tables"):format(publication), "ENOTFOUND"
+  return nil, ("the publication '%s' does not exist or contains no tables"):format(publication), "ENOTFOUND"
 end
 
 --- The tables that are read, as they are now.
@@ -88,7 +90,7 @@ local function run_or_say(session, sql)
   local done, failed = session:ask(sql)
   if done or failed.state == "42710" then return true end -- another one made it just now
   local message, code = trouble.explain(failed)
-  if failed.state == "42501" then message = ("%s; let somebody who may run: %s"):format(message, sql) end
+  if failed.state == "42501" then message = ("%s; ask a privileged user to run: %s"):format(message, sql) end
   return nil, message, code
 end
 

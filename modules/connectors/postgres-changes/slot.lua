@@ -76,20 +76,22 @@ end
 -- Why what follows a position is not there; nil: it is.
 local function find_gap(place, position, slot, system)
   if position.system ~= system.id then
-    return ("this is another database than the one that was read (system %s, not %s)"):format(
+    return ("this is not the database that the workflow read before (system identifier %s, expected %s)"):format(
       system.id, position.system)
   end
   local from = M.show(position.offset)
   if not slot then
-    return ("the slot %s is gone%s, and with it the changes since %s"):format(
+    return ("the replication slot %s no longer exists%s, so the changes since %s are lost"):format(
       place.slot, place.dropped and (" (%s)"):format(place.dropped) or "", from)
   end
-  if not slot.is_ours then return ("the slot %s is somebody else's (%s)"):format(place.slot, slot.whose) end
+  if not slot.is_ours then
+    return ("the replication slot %s belongs to another consumer (%s)"):format(place.slot, slot.whose)
+  end
   if slot.status == "lost" then
-    return ("the server threw the changes since %s away: they were more than max_slot_wal_keep_size"):format(from)
+    return ("the server discarded the changes since %s because they exceeded max_slot_wal_keep_size"):format(from)
   end
   if slot.confirmed > position.offset then
-    return ("somebody else read the slot %s: the changes from %s to %s are missing"):format(
+    return ("another consumer read from the replication slot %s: the changes from %s to %s are missing"):format(
       place.slot, from, M.show(slot.confirmed))
   end
 end
@@ -100,7 +102,8 @@ end
 ---@return string message
 ---@return string code
 function M.stop_at(gap)
-  return nil, gap .. ". Decide: --from start copies the tables again, --from now goes on without them", "ENOTSUP"
+  return nil, gap .. ". Use --from start to copy the tables again, or --from now to continue without the "
+    .. "missing changes", "ENOTSUP"
 end
 
 -- Slots that nobody reads fill a server's disk: they are shown until somebody dropped them.
@@ -109,8 +112,9 @@ local function show_debts(session, context, own)
     from pg_replication_slots where starts_with(slot_name, '%s') and not active and slot_name <> %s]]):format(
     PREFIX, session:text(own)))
   for _, row in ipairs(rows or {}) do
-    context.log("warn", ("nobody reads the slot %s, for which the server keeps %s. Is its workflow gone? Then run: "
-      .. "select pg_drop_replication_slot('%s')"):format(row[1], M.show_size(tonumber(row[2]) or 0), row[1]))
+    context.log("warn", ("the replication slot %s is inactive and makes the server retain %s of WAL. If its workflow "
+      .. "was removed, run: select pg_drop_replication_slot('%s')")
+      :format(row[1], M.show_size(tonumber(row[2]) or 0), row[1]))
   end
 end
 
@@ -138,9 +142,9 @@ local function create(session, name)
   if rows then return math.tointeger(tonumber(rows[1][1])) end
   local message, code = trouble.explain(failed)
   if failed.state == "42501" then
-    message = message .. "; let somebody who may run: alter role … replication"
+    message = message .. "; ask a superuser to run: alter role … replication"
   elseif failed.state == "55000" then
-    message, code = message .. "; set wal_level = logical in postgresql.conf, and start the server again", "ENOTFOUND"
+    message, code = message .. "; set wal_level = logical in postgresql.conf and restart the server", "ENOTFOUND"
   end
   return nil, message, code
 end
@@ -198,7 +202,7 @@ local function learn(context, options, place, found)
     place.tables[i] = name
     if not before[name] then
       if copy and #each.keys == 0 then
-        return nil, name .. " has no primary key, by which its rows could be copied: make one, or say copy = false",
+        return nil, name .. " has no primary key, which the initial copy requires: add one, or set copy = false",
           "EINVAL"
       end
       has_news = true
@@ -226,7 +230,8 @@ function M.check(session, place, position, system, wanted)
   local is_ours = place.publication == place.slot
   local missing = not gap and is_ours and publications.lacks(session, place.publication, wanted or place.tables)
   if missing then
-    gap = ("the publication %s has lost %s, perhaps as the table was made anew: its changes are missing"):format(
+    gap = ("the publication %s no longer contains %s, possibly because the table was recreated: its changes "
+      .. "are missing"):format(
       place.publication, missing)
   end
   if gap then return M.stop_at(gap) end

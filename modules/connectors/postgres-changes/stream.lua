@@ -48,7 +48,7 @@ local function start(session, place, lsn)
     if kind == "stream" then return true end
     session:rest()
     if not failed or failed.state ~= "55006" or attempt == BUSY_TRIES then
-      return nil, trouble.explain(failed or { message = "the server does not stream" })
+      return nil, trouble.explain(failed or { message = "the server did not start the replication stream" })
     end
     task.sleep("200ms")
   end

@@ -75,7 +75,7 @@ local function suggest(session, name)
   for i, row in ipairs(rows or {}) do names[i] = row[1] end
   local nearest = core.nearest(names, tostring(name))
   local hint = nearest and (": did you mean '%s'?"):format(nearest) or ""
-  return nil, ("there is no table '%s'%s"):format(name, hint), "ENOTFOUND"
+  return nil, ("the table '%s' does not exist%s"):format(name, hint), "ENOTFOUND"
 end
 
 --- A table as it is now.
@@ -96,7 +96,7 @@ function M.find(session, name)
   local row = rows[1]
   if not row then return suggest(session, name) end
   if row[5] ~= "r" and row[5] ~= "p" then
-    return nil, ("%s is no table: a view has no changes of its own, name the tables behind it"):format(row[2]), "EINVAL"
+    return nil, ("%s is not a table: to capture changes of a view, list its underlying tables"):format(row[2]), "EINVAL"
   end
   local found = { oid = math.tointeger(tonumber(row[1])), name = row[2], sql = row[3], identity = row[4], columns = {} }
   rows, failed = session:ask(COLUMNS:format(found.oid))
@@ -128,11 +128,11 @@ function M.compare(found, known, policy)
   local news = {}
   for _, column in ipairs(found.columns) do
     local name, type, before = column.name, column.type, known[column.name]
-    local what = before and ("%s.%s is of type %s now, no longer %s"):format(found.name, name, type, before)
+    local what = before and ("column %s.%s now has type %s instead of %s"):format(found.name, name, type, before)
       or ("%s has a new column %s (%s)"):format(found.name, name, type)
     if before ~= type and policy == "stop" then
-      return nil, ('%s: say columns = "add" to take it over, or "ignore"%s. Nothing was skipped'):format(
-        what, before and "" or " to leave it out"), "EINVAL"
+      return nil, ('%s: set columns = "add" to accept the change, or "ignore"%s. No changes were skipped'):format(
+        what, before and "" or " to omit the column"), "EINVAL"
     elseif not before and policy == "ignore" then
       column.ignore = true
     elseif before ~= type then
@@ -196,8 +196,8 @@ function M.find_all(session, names)
   for i, each in ipairs(without) do
     which[i], sql[i] = each.name, ("alter table %s replica identity full;"):format(each.sql)
   end
-  return nil, ("there is no primary key in %s: PostgreSQL would refuse to update and delete rows there once it is "
-    .. "published. Make one, or run: %s"):format(table.concat(which, ", "), table.concat(sql, " ")), "EINVAL"
+  return nil, ("there is no primary key in %s: PostgreSQL rejects updates and deletes on a published table without "
+    .. "one. Add a primary key, or run: %s"):format(table.concat(which, ", "), table.concat(sql, " ")), "EINVAL"
 end
 
 return M

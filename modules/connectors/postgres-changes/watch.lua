@@ -13,11 +13,12 @@ M.every = "60s"
 M.OPTIONS = {
   wal_max = {
     type = "size", default = "10GiB",
-    doc = "how much WAL the server may keep for changes that the destinations do not have",
+    doc = "maximum amount of WAL that the server may retain for changes that have not been delivered yet",
   },
   wal_full = {
     type = "string", default = "alarm", choices = { "alarm", "drop" },
-    doc = "what to do beyond that: say it, or drop the slot to save the server's disk, and stop with a gap",
+    doc = "action when wal_max is exceeded: alarm logs a warning; drop removes the slot to protect the server's disk, "
+      .. "which loses changes and stops the workflow",
   },
 }
 
@@ -25,10 +26,10 @@ M.OPTIONS = {
 local function drop(handle, session, held)
   local place = handle.place
   if handle.stream then handle.stream:close() end
-  place.dropped = ("dropped, as the server kept %s for it"):format(held)
+  place.dropped = ("dropped because the server retained %s of WAL for it"):format(held)
   local done, message = slots.drop(session, place.slot)
   if done then done, message = handle.context.remember(place) end
-  handle.context.log("error", done and ("the slot %s was %s"):format(place.slot, place.dropped) or message)
+  handle.context.log("error", done and ("the replication slot %s was %s"):format(place.slot, place.dropped) or message)
   return done
 end
 
@@ -36,13 +37,13 @@ end
 local function judge(handle, session, slot, said)
   local held, most = slots.show_size(slot.held), text.size_bytes(handle.options.wal_max)
   if slot.left and slot.left < slot.held // 3 then
-    handle.context.log("warn", ("the server keeps %s of changes, and throws them away after %s more "
+    handle.context.log("warn", ("the server retains %s of undelivered changes and will discard them after another %s "
       .. "(max_slot_wal_keep_size)"):format(held, slots.show_size(math.max(0, slot.left))))
   end
   if slot.held <= most or slot.held < 2 * said then return said end
   if handle.options.wal_full == "drop" then return drop(handle, session, held) and math.huge or said end
-  handle.context.log("warn", ("the server keeps %s of WAL for changes that the destinations do not have, more than "
-    .. "wal_max (%s)"):format(held, slots.show_size(most)))
+  handle.context.log("warn", ("the server retains %s of WAL for undelivered changes, which exceeds wal_max (%s)")
+    :format(held, slots.show_size(most)))
   return slot.held
 end
 

@@ -171,7 +171,7 @@ static int know(lua_State *L)
     struct changes *changes = check(L);
     struct rec_batch *batch = connector_batch(L, 2);
     luaL_checktype(L, 3, LUA_TTABLE);
-    luaL_argcheck(L, batch->keys == changes->keys, 2, "it is of another engine");
+    luaL_argcheck(L, batch->keys == changes->keys, 2, "the batch belongs to another engine");
     struct change_table *table =
         change_table_new(L, 3, changes->keys, changes->fields, (struct myco_slice){0});
     table->described = myco_buf_as_slice(&changes->scratch);
@@ -244,7 +244,7 @@ static int take(lua_State *L)
         enum end end = read_any(changes, batch, message, size);
         int results = end == GO_ON ? 0 : push_end(L, changes, end, message);
         PQfreemem(bytes);
-        if (batch->failed) return luaL_error(L, "a change is larger than a batch can be");
+        if (batch->failed) return luaL_error(L, "a change exceeds the maximum batch size");
         if (results) return results;
     }
 }
@@ -261,7 +261,7 @@ static int hold(lua_State *L)
     piece_free(piece);
     piece->table = change_table_new(L, 3, changes->keys, changes->fields, (struct myco_slice){0});
     piece->rows = pg_take_result(L, 2);
-    luaL_argcheck(L, piece->rows, 2, "it has no rows");
+    luaL_argcheck(L, piece->rows, 2, "the session has no result rows");
     piece->is_for_all = lua_toboolean(L, 6);
     snprintf(piece->mark, sizeof piece->mark, "%s", mark);
     lua_settop(L, 4);
@@ -277,7 +277,7 @@ static int rows(lua_State *L)
     change_begin_batch(changes, batch);
     change_add_piece(changes, batch);
     piece_free(piece);
-    if (batch->failed) return luaL_error(L, "rows are larger than a batch can be");
+    if (batch->failed) return luaL_error(L, "the rows exceed the maximum batch size");
     return 0;
 }
 

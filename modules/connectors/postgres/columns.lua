@@ -40,7 +40,7 @@ function M.find(session, from)
   local kind, value = session:answer(true)
   local columns = kind == "rows" and session.pq:columns()
   session:rest()
-  if not columns then return nil, trouble.explain(value or { message = "the session was cut off" }) end
+  if not columns then return nil, trouble.explain(value or { message = "the database connection was closed" }) end
   return tables.complete(session, { oid = 0, name = "", columns = columns, plain = true })
 end
 

@@ -126,7 +126,7 @@ local destination <const> = {
 
 return {
   name = "postgres", title = "PostgreSQL", kind = "both",
-  doc = "Rows of tables in PostgreSQL.",
+  doc = "Reads or writes rows in PostgreSQL tables.",
   source = require "connectors.postgres.source",
   destination = destination,
   lookup = require "connectors.postgres.lookup",

@@ -68,7 +68,7 @@ local function read(handle, keys)
     return handle.batch
   end
   session:rest()
-  local message, code = trouble.explain(value or { message = "the session was cut off" })
+  local message, code = trouble.explain(value or { message = "the database connection was closed" })
   return nil, message, OF_KEYS[value and value.state] and "EINVAL" or code == "EINVAL" and "EIO" or code
 end
 

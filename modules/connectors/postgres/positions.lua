@@ -24,7 +24,7 @@ local function make(session)
   if rows then rows, failed = session:ask(TABLE) end
   if rows or failed.state == "23505" or failed.state == "42P07" then return true end -- another one made it just now
   local message, code = trouble.explain(failed)
-  if failed.state == "42501" then message = message .. "; let its owner run: " .. TABLE:gsub("%s+", " ") end
+  if failed.state == "42501" then message = message .. "; ask the database owner to run: " .. TABLE:gsub("%s+", " ") end
   return nil, message, code
 end
 
@@ -80,7 +80,8 @@ end
 ---@return string? code
 function M.judge(owner, locked, found, at)
   if not locked[1] then
-    return nil, "the table mycorrizal_positions lost its rows of this workflow: start it again", "EIO"
+    return nil, "the table mycorrizal_positions no longer contains this workflow's positions: restart the workflow",
+      "EIO"
   end
   local message, code = kept.fenced(owner, math.tointeger(tonumber(locked[1][1])))
   if message then return nil, message, code end

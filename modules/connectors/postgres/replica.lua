@@ -5,13 +5,14 @@
 local M <const> = {}
 
 M.OPTION = {
-  type = "boolean", default = false, doc = "whether changes of a database go through the triggers and foreign keys of "
-    .. "the tables here, too. They always do when the user may not set session_replication_role",
+  type = "boolean", default = false,
+  doc = "apply the destination tables' triggers and foreign keys to change records; they always apply if the user may "
+    .. "not set session_replication_role",
 }
 
-local ALLOW <const> = "changes go through the triggers and foreign keys of the tables here, too, since this user may "
-  .. "not set session_replication_role. From PostgreSQL 15 on a superuser can let it: grant set on parameter "
-  .. "session_replication_role to %s"
+local ALLOW <const> = "the destination tables' triggers and foreign keys apply to change records, because this user "
+  .. "may not set session_replication_role. To bypass them on PostgreSQL 15 or later, ask a superuser to run: grant "
+  .. "set on parameter session_replication_role to %s"
 
 --- What a transaction begins with that does changes again; "" where nothing is to be said.
 ---@param session connectors.postgres.session

@@ -8,23 +8,25 @@ local M <const> = {}
 M.OPTIONS = {
   url = {
     type = "string", address = true, secret = true,
-    doc = "postgres://USER@HOST:PORT/DATABASE, with libpq's parameters behind a '?'; "
-      .. "or these as \"host=… dbname=…\". What it leaves out is in PGHOST, PGUSER and so on",
+    doc = "server URL, as postgres://USER@HOST:PORT/DATABASE with optional libpq parameters after a '?', or a libpq "
+      .. "string such as \"host=… dbname=…\"; omitted settings are read from PGHOST, PGUSER and so on",
   },
-  host = { address = true, type = "string", doc = "name, address, or folder of a Unix socket" },
-  port = { address = true, type = "integer", min = 1, max = 65535, doc = "of the server" },
-  database = { address = true, type = "string", doc = "its name" },
-  user = { address = true, type = "string", doc = "who logs in" },
+  host = { address = true, type = "string", doc = "host name, IP address or Unix socket directory of the server" },
+  port = { address = true, type = "integer", min = 1, max = 65535, doc = "server port" },
+  database = { address = true, type = "string", doc = "database name" },
+  user = { address = true, type = "string", doc = "user name for authentication" },
   password_file = {
-    address = true, type = "string", doc = "a file with the password; PGPASSFILE and ~/.pgpass work, too",
+    address = true, type = "string", doc = "file that contains the password; PGPASSFILE and ~/.pgpass also work",
   },
-  patience = { type = "duration", default = "5m", doc = "how long the server may work on one statement" },
+  patience = {
+    type = "duration", default = "5m", doc = "statement timeout: how long the server may take to run one statement",
+  },
 }
 
 -- What libpq says of a URL that it can't read. It quotes pieces of it, in which a password may stand.
 local function explain(url, message)
   if url:gsub("^%w+://", ""):find ":.*@" or url:find "password" then
-    message = message:gsub('"="', "="):gsub('".*"', "what is written there")
+    message = message:gsub('"="', "="):gsub('".*"', "(value hidden)")
   end
   return "url: " .. message:gsub("%s+$", "")
 end

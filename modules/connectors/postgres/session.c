@@ -67,7 +67,7 @@ static int connect_begin(lua_State *L)
     for (lua_pushnil(L); lua_next(L, 1); lua_pop(L, 1)) {
         luaL_argcheck(L, count < KEYWORDS, 1, "too many parameters");
         luaL_argcheck(L, lua_type(L, -2) == LUA_TSTRING && lua_type(L, -1) == LUA_TSTRING, 1,
-            "names and values are strings");
+            "parameter names and values must be strings");
         names[count] = lua_tostring(L, -2); /* the table keeps both */
         values[count++] = lua_tostring(L, -1);
     }
@@ -75,7 +75,7 @@ static int connect_begin(lua_State *L)
     memset(session, 0, sizeof *session);
     luaL_setmetatable(L, SESSION);
     session->conn = PQconnectStartParams(names, values, 0);
-    if (!session->conn) return luaL_error(L, "no memory for a session");
+    if (!session->conn) return luaL_error(L, "out of memory while opening a PostgreSQL session");
     if (PQstatus(session->conn) == CONNECTION_BAD) return push_trouble(L, session);
     PQsetNoticeReceiver(session->conn, ignore_notice, NULL);
     PQsetErrorVerbosity(session->conn, PQERRORS_VERBOSE); /* with codes: words are translated */
@@ -108,7 +108,8 @@ static int watch(lua_State *L)
     if (fd < 0) fd = epoll_create1(EPOLL_CLOEXEC);
     int rc = epoll_ctl(fd, EPOLL_CTL_MOD, socket, &event);
     if (rc && errno == ENOENT) rc = epoll_ctl(fd, EPOLL_CTL_ADD, socket, &event);
-    if (rc) return luaL_error(L, "the session's socket can't be watched: %s", strerror(errno));
+    if (rc)
+        return luaL_error(L, "cannot poll the PostgreSQL session's socket: %s", strerror(errno));
     lua_pushinteger(L, fd);
     return 1;
 }
@@ -231,7 +232,7 @@ static int take(lua_State *L)
 static int describe_columns(lua_State *L)
 {
     struct session *session = check_session(L);
-    luaL_argcheck(L, session->result, 1, "it has no rows");
+    luaL_argcheck(L, session->result, 1, "the session has no result rows");
     int count = PQnfields(session->result);
     lua_createtable(L, count, 0);
     for (int i = 0; i < count; i++) {
@@ -255,7 +256,7 @@ static int put(lua_State *L)
     struct myco_slice text =
         rows_text(L, &pg_format, 2, luaL_checkinteger(L, 3), luaL_checkinteger(L, 4));
     size_t done = (size_t)luaL_checkinteger(L, 5);
-    luaL_argcheck(L, done <= text.size, 5, "there is less");
+    luaL_argcheck(L, done <= text.size, 5, "offset out of range");
     size_t piece = text.size - done < PIECE_SIZE ? text.size - done : PIECE_SIZE;
     if (piece && PQputCopyData(session->conn, (const char *)text.data + done, (int)piece) != 1)
         return push_trouble(L, session);
@@ -324,7 +325,7 @@ static int parse(lua_State *L)
     PQconninfoOption *options = PQconninfoParse(luaL_checkstring(L, 1), &message);
     if (!options) {
         lua_pushnil(L);
-        lua_pushstring(L, message ? message : "no memory");
+        lua_pushstring(L, message ? message : "out of memory");
         PQfreemem(message);
         return 2;
     }

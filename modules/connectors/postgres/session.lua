@@ -71,7 +71,7 @@ local function resolve(parameters)
     local found, message
     if is_name(host) then
       found, message = look_up(host)
-      if not found then return nil, ("there is no host %s: %s"):format(host, message), "ENOTCONN" end
+      if not found then return nil, ("cannot resolve the host %s: %s"):format(host, message), "ENOTCONN" end
     end
     for _, address in ipairs(found or { "" }) do
       hosts[#hosts + 1], addresses[#addresses + 1], ports[#ports + 1] = host, address, given[i] or given[1]
@@ -87,7 +87,9 @@ local function step_until_ready(self, ends_ms)
   local can, message = self.pq:step()
   while can and can ~= "ready" do
     self.pq:watch(self.poll.fd, can == "write")
-    if not self.poll:wait(math.max(1, ends_ms - loop.now_ms())) then return nil, "the server does not answer" end
+    if not self.poll:wait(math.max(1, ends_ms - loop.now_ms())) then
+      return nil, "the server did not respond in time"
+    end
     can, message = self.pq:step()
   end
   return can, message
@@ -149,7 +151,7 @@ end
 local function lose(self, message)
   self.lost = true
   self:close()
-  return "error", { message = message or "the session was cut off" }
+  return "error", { message = message or "the database connection was closed" }
 end
 
 local function wait(self, write)
@@ -222,7 +224,7 @@ end
 --- After the answer "copy": there shall be no rows. The server answers with an error.
 function Session:refuse()
   if not enter(self) then return end
-  local done, message = self.pq:put_end("not now")
+  local done, message = self.pq:put_end("the client cancelled the copy")
   if done then done, message = flush(self) end
   self.busy = false
   if not done then self.why = message end
@@ -234,12 +236,12 @@ end
 ---@return string? message
 ---@return string? code ETIMEDOUT: nothing did
 function Session:more(ms)
-  if self.closed then return nil, "the session was cut off", "ENOTCONN" end
+  if self.closed then return nil, "the database connection was closed", "ENOTCONN" end
   local flushed = self.pq:flush()
   self.pq:watch(self.poll.fd, flushed == false)
   local can, message, code = self.poll:wait(ms)
   if not can then return nil, message, code end
-  if self.closed then return nil, "the session was cut off", "ENOTCONN" end
+  if self.closed then return nil, "the database connection was closed", "ENOTCONN" end
   return true
 end
 

@@ -17,8 +17,8 @@ local ROWS_FIRST <const>, ROWS_MOST <const> = 16, 50000
 local OPTIONS <const> = {
   margin = {
     type = "duration", default = "5s",
-    doc = "how long a transaction may have its value of `by` before it first writes; for transactions that are open "
-      .. "it is waited",
+    doc = "longest time that a transaction may take between obtaining its `by` value and its first write; the source "
+      .. "also waits for open transactions",
   },
 }
 for _, more in ipairs { server.OPTIONS, rows.OPTIONS } do
@@ -49,7 +49,7 @@ local function check_null(session, from, names)
   local some, failed = session:ask(("select 1 from %s where %s limit 1"):format(from, table.concat(conditions, " or ")))
   if not some then return nil, trouble.explain(failed) end
   if not some[1] then return true end
-  return nil, ("there are rows without %s: columns of `key` can't be null"):format(
+  return nil, ("some rows have a null %s: the columns in `key` must not be null"):format(
     table.concat(names, " or ")), "EINVAL"
 end
 
@@ -68,7 +68,10 @@ local function find_rows(handle)
   local from, keys, code = columns.from(session, options)
   if not from then return nil, keys, code end
   keys = options.key or keys
-  if not keys[1] then return nil, "nothing tells its rows apart: name the columns in `key`", "EINVAL" end
+  if not keys[1] then
+    return nil, "cannot identify rows without a primary key: set `key` to columns that are unique for each row",
+      "EINVAL"
+  end
   local found, message
   found, message, code = columns.find(session, from)
   if not found then return nil, message, code end
@@ -145,7 +148,7 @@ local function read_page(handle, from, stop, bound)
   local kind, value = session:answer(true)
   if kind ~= "rows" then
     session:rest()
-    return nil, trouble.explain(value or { message = "the session was cut off" })
+    return nil, trouble.explain(value or { message = "the database connection was closed" })
   end
   local count, key = handle.decoder:hold(session.pq, handle.rows, "", "", true)
   session:rest()
@@ -179,13 +182,15 @@ end
 
 -- Rows whose column says a time since then; a number says none.
 local function since(options, context, time_ms)
-  if not options.by then return nil, "without `by` all rows are read, whenever they came", "EINVAL" end
+  if not options.by then
+    return nil, "starting from a time requires the `by` option; without it, all rows are read", "EINVAL"
+  end
   local handle, message, code = open(options, context)
   if not handle then return nil, message, code end
   local key
   key, message, code = find_last(handle, ("< %s"):format(handle.session:text(text.show_time(time_ms))))
   close(handle)
-  if key == nil then return nil, ("%s says no time: %s"):format(options.by, message), code end
+  if key == nil then return nil, ("cannot compare the column %s with a time: %s"):format(options.by, message), code end
   return key and handle.source:behind(key) or {}
 end
 

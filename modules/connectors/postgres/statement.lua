@@ -125,7 +125,7 @@ end
 ---@return string?
 function M.reason(group, failed)
   if failed.state ~= MISSING or group.what ~= "update" and group.what ~= "move" then return nil end
-  return "its row is not there, and the change does not say all that was in it"
+  return "cannot apply the update: the row does not exist, and the change does not contain all of its columns"
 end
 
 return M

@@ -138,7 +138,9 @@ end
 function M.create(session, name, keys, types)
   local parts, is_key, quoted = {}, {}, {}
   for i, key in ipairs(keys) do
-    if not NEW[types[key]] then return nil, ("no record has %s, the key"):format(key), "EINVAL" end
+    if not NEW[types[key]] then
+      return nil, ("cannot create the table: no record has a value for the key column %s"):format(key), "EINVAL"
+    end
     is_key[key], quoted[i] = true, session:name(key)
     parts[i] = ("%s %s"):format(quoted[i], NEW[types[key]])
   end

@@ -5,30 +5,30 @@ local M <const> = {}
 -- By SQLSTATE, or by its first two characters. %s is what the server said.
 local KNOWN <const> = {
   ["28P01"] = { "the password is wrong: %s", "EDENIED" },
-  ["28"] = { "the server does not let us in: %s", "EDENIED" },
-  ["3D000"] = { "there is no such database: %s", "ENOTFOUND" },
-  ["42P01"] = { "there is no such table: %s", "ENOTFOUND" },
+  ["28"] = { "the server rejected the login: %s", "EDENIED" },
+  ["3D000"] = { "the database does not exist: %s", "ENOTFOUND" },
+  ["42P01"] = { "the table does not exist: %s", "ENOTFOUND" },
   ["42703"] = { "the table has changed: %s", "ENOTFOUND" },
-  ["42501"] = { "this user may not do that: %s", "EDENIED" },
-  ["42P10"] = { "the key has no unique index: %s", "ENOTFOUND" },
+  ["42501"] = { "permission denied: %s", "EDENIED" },
+  ["42P10"] = { "the key columns have no unique index: %s", "ENOTFOUND" },
   ["53100"] = { "the server's disk is full: %s", "ENOSPC" },
-  ["53200"] = { "the server has no memory: %s", "EUNAVAILABLE" },
-  ["53300"] = { "the server has too many sessions: %s", "EUNAVAILABLE" },
-  ["57P"] = { "the server is away: %s", "ENOTCONN" },
-  ["25006"] = { "the server only reads: it is a copy of another one: %s", "EUNAVAILABLE" },
-  ["55P03"] = { "somebody else holds what we need: %s", "EBUSY" },
-  ["25P03"] = { "the server ended the session, which was idle for too long: %s", "ENOTCONN" },
-  ["40"] = { "the server took it back, as others changed the same: %s", "ECONFLICT" },
-  ["08"] = { "the server is away: %s", "ENOTCONN" },
+  ["53200"] = { "the server is out of memory: %s", "EUNAVAILABLE" },
+  ["53300"] = { "the server has too many connections: %s", "EUNAVAILABLE" },
+  ["57P"] = { "the server is unreachable: %s", "ENOTCONN" },
+  ["25006"] = { "the server is a read-only replica: %s", "EUNAVAILABLE" },
+  ["55P03"] = { "timed out waiting for a lock that another session holds: %s", "EBUSY" },
+  ["25P03"] = { "the server closed the session because it was idle for too long: %s", "ENOTCONN" },
+  ["40"] = { "the server rolled back the transaction because it conflicted with another one: %s", "ECONFLICT" },
+  ["08"] = { "the server is unreachable: %s", "ENOTCONN" },
 }
 
 -- What libpq says without a SQLSTATE when it gets no session.
 local CONNECTING <const> = {
   { "no password supplied",
-    "the server wants a password, and there is none: give it in a file (password_file, PGPASSFILE)", "EDENIED" },
+    "the server requires a password: provide one with password_file or PGPASSFILE", "EDENIED" },
   { "certificate verify failed",
-    "the server's certificate has expired, or nobody in sslrootcert has signed it", "ENOTCONN" },
-  { "does not match host name", "the server's certificate is for another name than host", "ENOTCONN" },
+    "the server's certificate has expired or is not signed by a CA in sslrootcert", "ENOTCONN" },
+  { "does not match host name", "the server's certificate does not match the host name", "ENOTCONN" },
 }
 
 --- Whether it is about the rows, and not about the server: these classes are what halving a batch finds.
@@ -53,11 +53,11 @@ end
 ---@return string code
 function M.explain(error)
   local state = error.state
-  if not state then return "the server is away: " .. tostring(error.message):match("^[^\n]*"), "ENOTCONN" end
+  if not state then return "the server is unreachable: " .. tostring(error.message):match("^[^\n]*"), "ENOTCONN" end
   local known = KNOWN[state] or KNOWN[state:sub(1, 3)] or KNOWN[state:sub(1, 2)]
   if M.is_data(error) then return M.sentence(error), "EINVAL" end
   if known then return known[1]:format(M.sentence(error)), known[2] end
-  return ("the server refuses: %s (SQLSTATE %s)"):format(M.sentence(error), state), "EIO"
+  return ("the server returned an error: %s (SQLSTATE %s)"):format(M.sentence(error), state), "EIO"
 end
 
 --- The same of what libpq says when it did not get a session. Of several hosts the last one counts.
@@ -75,7 +75,7 @@ function M.connecting(message)
   for _, known in ipairs(CONNECTING) do
     if message:find(known[1], 1, true) then return known[2], known[3] end
   end
-  return "the server is away: " .. (last or ""):gsub("^connection to server ", ""), "ENOTCONN"
+  return "the server is unreachable: " .. (last or ""):gsub("^connection to server ", ""), "ENOTCONN"
 end
 
 return M

@@ -43,8 +43,8 @@ static enum rows_verdict write_text(
     struct myco_buf *out, struct myco_slice text, struct myco_buf *reason)
 {
     if (memchr(text.data, 0, text.size)) {
-        myco_buf_printf(
-            reason, "has a zero character (\\u0000), which PostgreSQL's text can't hold");
+        myco_buf_printf(reason,
+            "the value contains a NUL character (\\u0000), which PostgreSQL cannot store in text");
         return ROWS_REFUSED;
     }
     write_escaped(out, text);
@@ -75,7 +75,7 @@ static enum rows_verdict write_integer(
     size_t size = number_whole(text, whole);
     if (number_is_too_large(text, bytes) || number_scale(text) > 0) {
         myco_buf_printf(reason, "%.*s%s is %s for the type %s", shown, (const char *)text.data,
-            rest, number_scale(text) > 0 ? "no whole number, as it must be" : "too large", type);
+            rest, number_scale(text) > 0 ? "not an integer, as required" : "too large", type);
         return ROWS_TOO_WIDE;
     }
     if (!size) return write_text(out, text, reason); /* the server says what is wrong with it */
@@ -89,13 +89,13 @@ static bool number_fits(
     int shown = text.size < 40 ? (int)text.size : 40;
     const char *rest = text.size > 40 ? "…" : "", *from = text.data;
     if (column->kind == PG_FLOAT && !number_floats(text, column->size)) {
-        myco_buf_printf(
-            reason, "%.*s%s has more digits than a floating-point column keeps", shown, from, rest);
+        myco_buf_printf(reason, "%.*s%s has more digits than a floating-point column can store",
+            shown, from, rest);
         return false;
     }
     int behind = column->kind == PG_NUMERIC && column->size >= 0 ? number_scale(text) : 0;
     if (behind > 0 && behind > column->size) {
-        myco_buf_printf(reason, "%.*s%s has %d digits behind the point, and the column keeps %d",
+        myco_buf_printf(reason, "%.*s%s has %d decimal places, but the column stores only %d",
             shown, from, rest, behind, column->size);
         return false;
     }
@@ -203,21 +203,21 @@ static bool time_fits(
     if (column->kind != PG_TIME && scan.end - scan.at == 3 && memcmp(scan.at, " BC", 3) == 0)
         scan.at = scan.end;
     if (scan.bad || scan.at != scan.end) {
-        const char *wanted = column->kind == PG_DATE   ? "a date, as 2026-12-24"
-                             : column->kind == PG_TIME ? "a time, as 18:30:00"
-                                                       : "a time, as 2026-12-24T18:30:00Z";
+        const char *wanted = column->kind == PG_DATE   ? "a date such as 2026-12-24"
+                             : column->kind == PG_TIME ? "a time such as 18:30:00"
+                                                       : "a timestamp such as 2026-12-24T18:30:00Z";
         myco_buf_printf(reason, "'%.*s' is not %s", text.size < 40 ? (int)text.size : 40,
             (const char *)text.data, wanted);
         return false;
     }
     if (fraction > column->size) {
-        myco_buf_printf(
-            reason, "%.*s is finer than the column keeps", (int)text.size, (const char *)text.data);
+        myco_buf_printf(reason, "%.*s is more precise than the column can store", (int)text.size,
+            (const char *)text.data);
         return false;
     }
     if (zone && column->kind != PG_TIMESTAMP_ZONE) {
-        myco_buf_printf(reason, "%.*s has a zone, and the column keeps none", (int)text.size,
-            (const char *)text.data);
+        myco_buf_printf(reason, "%.*s has a time zone, which the column cannot store",
+            (int)text.size, (const char *)text.data);
         return false;
     }
     return true;

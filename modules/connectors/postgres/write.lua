@@ -49,7 +49,7 @@ local function expect(session, kind)
       session:rest()
       return nil, value
     end
-    if not found then return nil, { message = "the server answers something else", state = "XX000" } end
+    if not found then return nil, { message = "the server sent an unexpected response", state = "XX000" } end
   end
 end
 

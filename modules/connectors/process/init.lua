@@ -5,19 +5,22 @@ local form <const> = require "mycorrizal.workflow.form"
 local source <const> = require "connectors.process.source"
 
 local function command(example)
-  return { type = "list", required = true, address = true, doc = "the program and its arguments: " .. example }
+  return { type = "list", required = true, address = true,
+    doc = "program to run and its arguments, such as " .. example }
 end
-local MEMORY <const> = { type = "size", default = "512MiB", min = 1 << 20, doc = "what it may take" }
+local MEMORY <const> = { type = "size", default = "512MiB", min = 1 << 20, doc = "memory limit for the program" }
 
 source.options = {
   command = command '{ "python3", "read.py" }',
   memory = MEMORY,
   every = {
-    type = "duration", default = 0, doc = "it is started anew when it has ended, so long after its last start",
+    type = "duration", default = 0,
+    doc = "minimum time between two starts of the program, which is restarted after it exits (at least 1 s)",
   },
   position = {
     type = "string",
-    doc = "a field that says how far it is: what it was last, the program finds as POSITION in its environment",
+    doc = "field that holds the program's progress; on restart, its last value is passed in the environment "
+      .. "variable POSITION",
   },
 }
 for name, option in pairs(form.options) do source.options[name] = option end
@@ -28,14 +31,18 @@ destination.options = {
   memory = MEMORY,
   answers = {
     type = "boolean", default = false,
-    doc = "one program for all, which answers each record with a line: a text in quotes refuses it",
+    doc = "keep one program running and expect one reply line per record; a quoted string as the reply "
+      .. "rejects the record",
   },
-  timeout = { type = "duration", default = "10s", doc = "for such an answer; then it is started anew" },
+  timeout = {
+    type = "duration", default = "10s",
+    doc = "maximum time to wait for a reply when `answers` is set; after that, the program is restarted",
+  },
 }
 
 return {
   name = "process", title = "Programs", kind = "both",
-  doc = "Records that a program writes, or reads, in any language.",
+  doc = "Runs a program written in any language, and reads records from its output or writes records to its input.",
   source = source,
   destination = destination,
 }

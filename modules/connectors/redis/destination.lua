@@ -15,16 +15,20 @@ local EPOCH <const> = "" -- the field of the owner; the others are parts
 
 M.batch = "256KiB"
 M.options = {
-  stream = { type = "string", doc = "each record is an entry of this stream," },
-  list = { type = "string", doc = "or stands at the end of this list," },
-  key = { type = "string", doc = "or is a value under its key, which is in this field" },
-  prefix = { type = "string", default = "", doc = "what stands before such a key" },
+  stream = { type = "string", doc = "Redis stream to append each record to; set exactly one of stream, list and key" },
+  list = { type = "string", doc = "Redis list to append each record to" },
+  key = { type = "string", doc = "field that contains the Redis key under which each record is stored" },
+  prefix = { type = "string", default = "", doc = "prefix to add to each key" },
   as = {
     type = "string", choices = { "json", "fields" },
-    doc = "a text of JSON, or fields, as a hash and an entry of a stream have them; default: fields for a stream",
+    doc = "storage format: a JSON string, or separate fields of a hash or stream entry (default: fields for a stream, "
+      .. "otherwise JSON)",
   },
-  ttl = { type = "duration", default = 0, doc = "how long a value lives; 0: for ever" },
-  length = { type = "integer", default = 0, min = 0, doc = "about so many entries of a stream are kept; 0: all" },
+  ttl = { type = "duration", default = 0, doc = "TTL of each stored key; 0 means no expiry" },
+  length = {
+    type = "integer", default = 0, min = 0,
+    doc = "approximate maximum number of entries to retain in the stream; 0 retains all",
+  },
   home = kept.OPTION,
 }
 for name, option in pairs(servers.options) do M.options[name] = option end
@@ -38,7 +42,7 @@ for name, option in pairs(servers.options) do M.options[name] = option end
 
 function M.open(options, context)
   local count = (options.stream and 1 or 0) + (options.list and 1 or 0) + (options.key and 1 or 0)
-  if count ~= 1 then return nil, "say one of stream, list and key", "EINVAL" end
+  if count ~= 1 then return nil, "set exactly one of the options stream, list and key", "EINVAL" end
   local server <const>, message, code = servers.new(options, context)
   if not server then return nil, message, code end
   return {
@@ -90,12 +94,14 @@ local function judge(self, client, at)
   if not replies then return nil, message, code end
   local found <const>, type_there = replies[2], replies[3]
   if key and type_there ~= "none" and type_there ~= (self.options.stream and "stream" or "list") then
-    return nil, ("the key %s is there, and is a %s"):format(key, tostring(type_there)), "EEXISTS"
+    return nil, ("the Redis key %s already exists with a different type (%s)"):format(key, tostring(type_there)),
+      "EEXISTS"
   end
   message, code = clients.trouble(found)
   if message then return nil, message, code end
   if not found[1] then
-    return nil, ("the key %s is gone, with the positions in it: start the workflow again"):format(self.place), "EIO"
+    return nil, ("the Redis key %s, which stored this workflow's positions, no longer exists: restart the workflow")
+      :format(self.place), "EIO"
   end
   message, code = kept.fenced(self.owner, math.tointeger(tonumber(found[1])) or 0)
   if message then return nil, message, code end
@@ -121,11 +127,15 @@ local function commands_of(self, out, fields, line)
     local command = { "XADD", options.stream }
     if options.length > 0 then table.move({ "MAXLEN", "~", options.length }, 1, 3, 3, command) end
     command[#command + 1] = "*"
-    if next(fields) == nil and not as_json then return "an entry of a stream needs a field" end
+    if next(fields) == nil and not as_json then
+      return "the record has no fields, but a Redis stream entry requires at least one"
+    end
     out[#out + 1] = as_json and table.move({ "json", line }, 1, 2, #command + 1, command) or add_fields(command, fields)
   else
     local value <const> = fields[options.key]
-    if value == nil or type(value) == "table" then return ("it has no %s to be its key"):format(options.key) end
+    if value == nil or type(value) == "table" then
+      return ("the key field %s is missing, or is a list or map"):format(options.key)
+    end
     local key <const> = options.prefix .. tostring(value)
     if as_json then
       out[#out + 1] = { "SET", key, line }
@@ -166,7 +176,10 @@ function M.write(self, batch, at)
   verdict, message, code = judge(self, client, at)
   if verdict ~= "go" then client:ask { { "UNWATCH" } } end
   if verdict == "done" then return true end
-  if verdict == "elsewhere" then return false, "somebody else wrote here, or the server lost what it had" end
+  if verdict == "elsewhere" then
+    return false, "the position stored in Redis is not the expected one: another writer changed it, or the "
+      .. "server lost data"
+  end
   if not verdict then return nil, message, code end
   core.fault "redis.watched"
   local commands <const>, failures = prepare(self, batch, at)
@@ -180,7 +193,7 @@ function M.write(self, batch, at)
   core.fault "redis.done"
   if not replies then return nil, message, code end
   local done <const> = replies[#replies]
-  if not done then return nil, "somebody else wrote here meanwhile", "EBUSY" end
+  if not done then return nil, "another writer changed the position stored in Redis during this write", "EBUSY" end
   message, code = first_trouble(replies)
   if not message then message, code = first_trouble(done) end
   if message then return nil, message, code end

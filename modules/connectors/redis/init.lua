@@ -3,7 +3,7 @@
 
 return {
   name = "redis", title = "Redis", kind = "both",
-  doc = "Streams, lists and keys of Redis or Valkey.",
+  doc = "Reads or writes streams, lists and keys in Redis or Valkey.",
   source = require "connectors.redis.source",
   destination = require "connectors.redis.destination",
 }

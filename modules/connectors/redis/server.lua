@@ -9,11 +9,13 @@ local M <const> = {}
 M.options = {
   url = {
     type = "string", default = "redis://127.0.0.1", address = true,
-    doc = "redis://USER@HOST:PORT/DATABASE, or rediss:// for TLS",
+    doc = "server URL: redis://USER@HOST:PORT/DATABASE, or rediss://… for TLS",
   },
-  password_file = { type = "string", address = true, doc = "a file with the password" },
-  ca = { type = "string", address = true, doc = "a file of certificates to trust instead of the system's" },
-  timeout = { type = "duration", default = "30s", min = 0.001, doc = "for an answer" },
+  password_file = { type = "string", address = true, doc = "file that contains the password" },
+  ca = {
+    type = "string", address = true, doc = "file of CA certificates to trust (default: the system's CA certificates)",
+  },
+  timeout = { type = "duration", default = "30s", min = 0.001, doc = "maximum time to wait for a response" },
 }
 
 ---@class connectors.redis.server

@@ -16,10 +16,15 @@ local EACH <const>, MANY <const> = 128, 1000 -- bytes that one may take; at once
 local BLOCK <const> = 5 -- seconds that the server waits for something new
 
 M.options = {
-  stream = { type = "string", doc = "whose entries: fields as they are, or what is in a single field `json`;" },
-  list = { type = "string", doc = "or whose elements, which are taken out;" },
-  keys = { type = "string", doc = "or the values under keys like this, user:*, each time that the workflow runs" },
-  id = { type = "string", doc = "a field for the entry's id, or for the key" },
+  stream = {
+    type = "string",
+    doc = "Redis stream to read; an entry's fields become the record, or a single field `json` is parsed as the record",
+  },
+  list = { type = "string", doc = "Redis list to read; elements are removed from the list as they are read" },
+  keys = {
+    type = "string", doc = "pattern of keys, such as user:*, whose values are read each time the workflow runs",
+  },
+  id = { type = "string", doc = "field in which to store the stream entry's ID or the key" },
 }
 for name, option in pairs(servers.options) do M.options[name] = option end
 
@@ -228,10 +233,10 @@ local WAYS <const> = {
 function M.open(options, context)
   local way
   for name in pairs(WAYS) do
-    if options[name] and way then return nil, "say one of stream, list and keys", "EINVAL" end
+    if options[name] and way then return nil, "set exactly one of the options stream, list and keys", "EINVAL" end
     way = options[name] and name or way
   end
-  if not way then return nil, "say one of stream, list and keys", "EINVAL" end
+  if not way then return nil, "set exactly one of the options stream, list and keys", "EINVAL" end
   local server <const>, message, code = servers.new(options, context)
   if not server then return nil, message, code end
   local self = {

@@ -6,16 +6,27 @@ local M <const> = {}
 M.options = {
   url = {
     type = "string",
-    doc = "s3://BUCKET/PREFIX, with endpoint=, region= and the like behind a '?', as in `mycorrizal run --store`",
+    doc = "bucket URL, as s3://BUCKET/PREFIX with optional parameters such as endpoint= and region= after a '?' (the "
+      .. "syntax of `mycorrizal run --store`)",
   },
-  bucket = { type = "string", doc = "in place of the URL" },
-  endpoint = { type = "string", doc = "where the store is, when it is not Amazon's: https://s3.example.com" },
-  region = { type = "string", doc = "the bucket's region" },
-  path_style = { type = "boolean", doc = "the bucket in the path instead of the host's name" },
-  ca = { type = "string", doc = "a file of certificates to trust instead of the system's" },
-  profile = { type = "string", doc = "of ~/.aws/credentials; without it and a key, where AWS' own tools look" },
-  access_key = { type = "string", doc = "the key's id" },
-  secret_key = { type = "string", secret = true, doc = "the key: env \"NAME\"" },
+  bucket = { type = "string", doc = "bucket name, as an alternative to `url`" },
+  endpoint = {
+    type = "string", doc = "URL of an S3-compatible service, such as https://s3.example.com (default: Amazon S3)",
+  },
+  region = { type = "string", doc = "region of the bucket" },
+  path_style = {
+    type = "boolean",
+    doc = "use path-style addressing, which puts the bucket name in the URL path instead of the host name",
+  },
+  ca = { type = "string", doc = "file of CA certificates to trust (default: the system's CA certificates)" },
+  profile = {
+    type = "string",
+    doc = "profile in ~/.aws/credentials (default: the standard AWS credential lookup, unless access_key is set)",
+  },
+  access_key = { type = "string", doc = "access key ID" },
+  secret_key = {
+    type = "string", secret = true, doc = 'secret access key; use env "NAME" to read it from an environment variable',
+  },
 }
 for _, option in pairs(M.options) do option.address = true end
 
@@ -27,7 +38,7 @@ local function read_url(url)
   if not url then return {}, "" end
   local rest, query = url:match("^s3://([^?]*)%??(.*)$")
   if not rest or rest == "" or rest:match("^/") then
-    return nil, ("url: '%s' should be s3://BUCKET/PREFIX"):format(url)
+    return nil, ("url: '%s' must have the form s3://BUCKET/PREFIX"):format(url)
   end
   return { bucket = rest:match("^[^/]+"), prefix = rest:match("^[^/]+/(.*)$") }, query
 end
@@ -42,12 +53,13 @@ function M.read(options, base)
   local place, query = read_url(options.url)
   if not place then return nil, query, "EINVAL" end
   if options.bucket and place.bucket and options.bucket ~= place.bucket then
-    return nil, ("url names the bucket %s, and bucket %s"):format(place.bucket, options.bucket), "EINVAL"
+    return nil, ("the options url and bucket name different buckets (%s and %s)"):format(place.bucket, options.bucket),
+      "EINVAL"
   end
   local bucket = place.bucket or options.bucket
-  if not bucket then return nil, "which bucket? Say url = \"s3://BUCKET/PREFIX\", or bucket", "EINVAL" end
+  if not bucket then return nil, 'the bucket is missing: set url = "s3://BUCKET/PREFIX", or set bucket', "EINVAL" end
   if (options.access_key == nil) ~= (options.secret_key == nil) then
-    return nil, "access_key and secret_key go together", "EINVAL"
+    return nil, "the options access_key and secret_key must be set together", "EINVAL"
   end
   local pairs_of_query = { query ~= "" and query or nil }
   for _, name in ipairs { "endpoint", "region", "path_style", "ca", "profile" } do

@@ -36,7 +36,7 @@ local function request(self, object, offset)
   }, function(answer, message, code)
     piece.bytes, piece.message, piece.code = answer and answer.body, message, code
     if answer and #answer.body ~= piece.size then
-      piece.bytes, piece.message, piece.code = nil, object.key .. " came cut off", "EIO"
+      piece.bytes, piece.message, piece.code = nil, object.key .. " was truncated during the download", "EIO"
     end
     if piece.wake then piece.wake() end
   end)

@@ -26,31 +26,31 @@ Client.__index = Client
 
 -- %s: what was asked; %b: the bucket; %k: the key.
 local KNOWN <const> = {
-  AccessDenied = { "these credentials may not %s: their policy has to allow %r", "EDENIED" },
-  AllAccessDisabled = { "these credentials may not %s: their policy has to allow %r", "EDENIED" },
-  NoSuchBucket = { "there is no bucket %b: make it, or say another one", "ENOTFOUND" },
+  AccessDenied = { "these credentials are not allowed to %s: their policy must allow %r", "EDENIED" },
+  AllAccessDisabled = { "these credentials are not allowed to %s: their policy must allow %r", "EDENIED" },
+  NoSuchBucket = { "the bucket %b does not exist: create it, or use another bucket", "ENOTFOUND" },
   NoSuchKey = { "%k was deleted", "ECONFLICT" },
   PreconditionFailed = { "%k was overwritten", "ECONFLICT" },
-  InvalidAccessKeyId = { "the access key is not known there", "EDENIED" },
-  SignatureDoesNotMatch = { "the secret key does not belong to the access key", "EDENIED" },
-  ExpiredToken = { "the credentials have expired, and there are no new ones", "EDENIED" },
-  TokenRefreshRequired = { "the credentials have expired, and there are no new ones", "EDENIED" },
+  InvalidAccessKeyId = { "the object store does not recognise the access key", "EDENIED" },
+  SignatureDoesNotMatch = { "the secret key does not match the access key", "EDENIED" },
+  ExpiredToken = { "the credentials have expired, and no new ones are available", "EDENIED" },
+  TokenRefreshRequired = { "the credentials have expired, and no new ones are available", "EDENIED" },
   InvalidToken = { "the session token is not valid", "EDENIED" },
   RequestTimeTooSkewed = { "this machine's clock is off by more than 15 minutes", "EUNAVAILABLE" },
-  PermanentRedirect = { "the bucket %b is in another region: say region", "EDENIED" },
-  AuthorizationHeaderMalformed = { "the bucket %b is in another region: say region", "EDENIED" },
-  InvalidObjectState = { "%k is archived: it has to be restored before it can be read", "EDENIED" },
-  SlowDown = { "the store is busy, and asks for fewer requests (SlowDown)", "EUNAVAILABLE" },
-  ServiceUnavailable = { "the store is busy (ServiceUnavailable)", "EUNAVAILABLE" },
+  PermanentRedirect = { "the bucket %b is in another region: set the `region` option", "EDENIED" },
+  AuthorizationHeaderMalformed = { "the bucket %b is in another region: set the `region` option", "EDENIED" },
+  InvalidObjectState = { "%k is archived: restore it before reading it", "EDENIED" },
+  SlowDown = { "the object store is limiting the request rate (SlowDown)", "EUNAVAILABLE" },
+  ServiceUnavailable = { "the object store is busy (ServiceUnavailable)", "EUNAVAILABLE" },
   QuotaExceeded = { "the bucket %b is full", "ENOSPC" },
   XMinioAdminBucketQuotaExceeded = { "the bucket %b is full", "ENOSPC" },
-  XMinioStorageFull = { "the store's disks are full", "ENOSPC" },
-  NoSuchUpload = { "the upload of %k is gone", "EUNAVAILABLE" },
+  XMinioStorageFull = { "the object store's disks are full", "ENOSPC" },
+  NoSuchUpload = { "the multipart upload of %k no longer exists", "EUNAVAILABLE" },
 }
 local ASKED <const> = {
   GET = { "read %s", "s3:GetObject" }, HEAD = { "read %s", "s3:GetObject" },
   PUT = { "write %s", "s3:PutObject" }, POST = { "write %s", "s3:PutObject" },
-  DELETE = { "take back the upload of %s", "s3:AbortMultipartUpload" },
+  DELETE = { "abort the upload of %s", "s3:AbortMultipartUpload" },
 }
 
 local function explain(self, request, answer)
@@ -165,7 +165,7 @@ end
 ---@return string? code
 function Client:elements(answer, ...)
   local found = self.library.elements(answer.body, ...)
-  if not found then return nil, "the store's answer can't be read", "EPROTO" end
+  if not found then return nil, "cannot parse the object store's response", "EPROTO" end
   return found
 end
 

@@ -72,7 +72,7 @@ function Content:seek(offset)
   while self.at < offset do
     local bytes, message, code = self:read(math.min(PIECE, offset - self.at))
     if not bytes then return nil, message, code end
-    if bytes == "" then return nil, self.object.key .. " is shorter than it was", "ECORRUPT" end
+    if bytes == "" then return nil, self.object.key .. " is shorter than its listed size", "ECORRUPT" end
   end
   return true
 end

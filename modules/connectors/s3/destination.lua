@@ -104,8 +104,8 @@ end
 local function clean(self)
   local done, message = objects.clean(self.client, names.fixed(self.template), self.place.series)
   if done then return end
-  self.context.log("warn", ("%s. Parts of unfinished uploads may stay there, and cost money, until a rule of the "
-    .. "bucket (AbortIncompleteMultipartUpload) removes them"):format(message))
+  self.context.log("warn", ("%s. Parts of unfinished uploads may remain in the bucket and incur charges until a "
+    .. "lifecycle rule (AbortIncompleteMultipartUpload) removes them"):format(message))
 end
 
 -- Failed records that are sent again have a part of their own, @again, and no order.

@@ -83,7 +83,7 @@ local function is_wanted(self, object)
   if object.size == 0 or object.modified < self.since or not self.fits(object.key) then return false end
   if not ARCHIVED[object.class] then return true end
   if not self.has_archived then
-    self.log("warn", ("%s and others are archived (%s), and left out"):format(object.key, object.class))
+    self.log("warn", ("skipping %s and any other archived objects (storage class %s)"):format(object.key, object.class))
   end
   self.has_archived = true
   return false

@@ -8,32 +8,44 @@ local names <const> = require "connectors.s3.names"
 local source <const> = require "connectors.s3.source"
 
 source.options = {
-  prefix = { type = "string", address = true, doc = "what their keys begin with, as S3 has it: a folder ends in /" },
+  prefix = {
+    type = "string", address = true, doc = "key prefix of the objects to read; end it with / to select a directory",
+  },
   match = {
     type = "string",
-    doc = "a pattern of their names, with * ? [a-z] {a,b}; with a / in it, of whole keys, where ** is any folders",
+    doc = "glob pattern (* ? [a-z] {a,b}) for object names; a pattern with a / matches whole keys, and ** matches any "
+      .. "number of directories",
   },
-  every = { type = "duration", default = "1m", doc = "how often to look for new ones" },
+  every = { type = "duration", default = "1m", doc = "interval between checks for new objects" },
   late = {
     type = "duration", default = "24h",
-    doc = "how much later than others an upload may end that began before them; each object of that time takes "
-      .. "16 bytes of the position",
+    doc = "time window in which a slow upload is still detected after newer objects were read; each object in the "
+      .. "window adds 16 bytes to the stored position",
   },
-  record_max = { type = "size", default = 16 << 20, doc = "a longer line is a failed record" },
+  record_max = {
+    type = "size", default = 16 << 20, doc = "maximum line length; a longer line becomes a failed record",
+  },
 }
 for name, option in pairs(form.options) do source.options[name] = option end
 
 destination.options = {
   path = {
     type = "string", default = names.DEFAULT,
-    doc = "what objects are called, below the URL's prefix: {date} {year} {month} {day} {hour} {minute} {time} (UTC), "
-      .. "{workflow}, and {part}, by which they differ. .gz and .zst are compressed",
+    doc = "template for object keys, relative to the URL's prefix; it must contain {part} and can contain {workflow} "
+      .. "and, in UTC, {date} {year} {month} {day} {hour} {minute} {time}; a .gz or .zst extension enables compression",
   },
-  format = { type = "string", choices = { "jsonl", "csv" }, doc = "by the path's ending, without" },
-  columns = { type = "list", doc = "of csv; without them, the fields of an object's first record" },
-  separator = { type = "string", default = ",", doc = "of csv" },
-  size = { type = "size", default = 64 << 20, doc = "a larger object is finished, and another one begins" },
-  every = { type = "duration", default = "5m", doc = "the same by time" },
+  format = {
+    type = "string", choices = { "jsonl", "csv" },
+    doc = "output format (default: determined by the extension of `path`)",
+  },
+  columns = { type = "list", doc = "columns of CSV output (default: the fields of each object's first record)" },
+  separator = { type = "string", default = ",", doc = "column separator for CSV output" },
+  size = {
+    type = "size", default = 64 << 20, doc = "size at which the current object is completed and a new one starts",
+  },
+  every = {
+    type = "duration", default = "5m", doc = "interval at which the current object is completed and a new one starts",
+  },
 }
 destination.batch = "256KiB"
 
@@ -41,7 +53,7 @@ for name, option in pairs(address.options) do source.options[name], destination.
 
 return {
   name = "s3", kind = "both",
-  doc = "Records in objects of S3, and of stores that speak as it does.",
+  doc = "Reads or writes records in objects in Amazon S3 or an S3-compatible store.",
   source = source,
   destination = destination,
 }

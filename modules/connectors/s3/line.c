@@ -213,7 +213,8 @@ static int open_all(struct line *line, struct myco_err *err)
     if (rc) return rc;
     if (url.endpoint == NULL) url.endpoint = myco_s3_endpoint_find(url.profile);
     if (url.signature != 0)
-        rc = myco_err(err, MYCO_EINVAL, "signature=v2 is for a node's own store: here it is v4");
+        rc = myco_err(err, MYCO_EINVAL,
+            "the s3 connector supports only signature v4: remove signature=v2 from the URL");
     if (!rc)
         rc = myco_uv_env_open(&line->env, &line->loop, NULL, NULL, &line->log, &line->metrics, err);
     if (!rc)

@@ -17,7 +17,7 @@ MYCO_API int luaopen_bucket(lua_State *L);
 static struct line *check(lua_State *L)
 {
     struct line **line = luaL_checkudata(L, 1, LINE);
-    luaL_argcheck(L, *line, 1, "the line is closed");
+    luaL_argcheck(L, *line, 1, "the S3 client is closed");
     return *line;
 }
 
@@ -38,7 +38,8 @@ static int open_line(lua_State *L)
     *line = NULL;
     luaL_setmetatable(L, LINE);
     *line = line_open(url, key_id, secret);
-    if (!*line) return luaL_error(L, "no thread for a bucket: %s", strerror(errno));
+    if (!*line)
+        return luaL_error(L, "cannot start a thread for the S3 client: %s", strerror(errno));
     return 1;
 }
 
@@ -46,7 +47,9 @@ static int open_line(lua_State *L)
 static int copy_event(lua_State *L)
 {
     int fd = fcntl(line_event(check(L)), F_DUPFD_CLOEXEC, 0);
-    if (fd < 0) return luaL_error(L, "no descriptor for a bucket: %s", strerror(errno));
+    if (fd < 0)
+        return luaL_error(
+            L, "cannot create a file descriptor for the S3 client: %s", strerror(errno));
     lua_pushinteger(L, fd);
     return 1;
 }
@@ -67,7 +70,7 @@ static size_t read_pairs(
     if (lua_isnoneornil(L, index)) return 0;
     luaL_checktype(L, index, LUA_TTABLE);
     for (lua_Integer i = 1; lua_rawgeti(L, index, i) != LUA_TNIL; i += 2) {
-        luaL_argcheck(L, count < most, index, "too many");
+        luaL_argcheck(L, count < most, index, "too many entries");
         found[count][0] = names[luaL_checkoption(L, -1, NULL, names)];
         lua_rawgeti(L, index, i + 1);
         found[count++][1] = luaL_checkstring(L, -1);
@@ -82,7 +85,7 @@ static size_t read_pairs(
 static struct line_body *check_body(lua_State *L, int index)
 {
     struct line_body **body = luaL_checkudata(L, index, BODY);
-    luaL_argcheck(L, *body, index, "it is closed");
+    luaL_argcheck(L, *body, index, "the request body is closed");
     return *body;
 }
 
@@ -90,7 +93,7 @@ static struct line_body *check_body(lua_State *L, int index)
 static int new_body(lua_State *L)
 {
     lua_Integer size = luaL_checkinteger(L, 1);
-    luaL_argcheck(L, size > 0, 1, "not a size");
+    luaL_argcheck(L, size > 0, 1, "the size must be positive");
     struct line_body **body = lua_newuserdatauv(L, sizeof *body, 0);
     *body = NULL;
     luaL_setmetatable(L, BODY);
@@ -105,11 +108,11 @@ static int add_to_body(lua_State *L)
     size_t size, room = body->bytes.size_max - body->bytes.size;
     const char *text = luaL_checklstring(L, 2, &size);
     lua_Integer from = luaL_checkinteger(L, 3);
-    luaL_argcheck(L, from >= 1 && (size_t)from <= size + 1, 3, "not a place in the text");
+    luaL_argcheck(L, from >= 1 && (size_t)from <= size + 1, 3, "position out of range");
     size_t more = size - (size_t)from + 1;
     if (more > room) more = room;
     myco_buf_bytes(&body->bytes, text + from - 1, more);
-    if (body->bytes.failed) return luaL_error(L, "no memory for what is to be sent");
+    if (body->bytes.failed) return luaL_error(L, "out of memory while buffering an S3 upload");
     lua_pushinteger(L, from + (lua_Integer)more);
     return 1;
 }
@@ -152,7 +155,7 @@ static int ask(lua_State *L)
     const char *key = luaL_optstring(L, 4, NULL);
     size_t query_count = read_pairs(L, 5, queries, query, S3_QUERY_MAX);
     size_t header_count = read_pairs(L, 6, headers, header, S3_HEADERS_MAX - 1);
-    luaL_argcheck(L, id > 0, 2, "numbers begin at 1");
+    luaL_argcheck(L, id > 0, 2, "the request ID must be at least 1");
     struct line_body *sent = take_body(L, 7); /* nothing raises from here on */
 
     struct line_item *item = myco_alloc(sizeof *item);
@@ -169,7 +172,7 @@ static int ask(lua_State *L)
     item->sent = sent;
     if (sent && sent->bytes.failed) {
         line_item_free(item);
-        return luaL_error(L, "no memory for a request");
+        return luaL_error(L, "out of memory while creating an S3 request");
     }
     line_ask(line, item);
     return 0;

@@ -17,12 +17,12 @@ local TIMES <const> = {
 function M.check(template)
   for word in template:gmatch("{(.-)}") do
     if not TIMES[word] and word ~= "part" and word ~= "workflow" then
-      return nil, ("path: {%s} is not known; there are {date} {year} {month} {day} {hour} {minute} {time} {workflow} "
-        .. "{part}"):format(word), "EINVAL"
+      return nil, ("path: unknown placeholder {%s}; valid placeholders: {date} {year} {month} {day} {hour} {minute} "
+        .. "{time} {workflow} {part}"):format(word), "EINVAL"
     end
   end
   if template:find("{part}", 1, true) then return true end
-  return nil, ("path: '%s' has no {part}, by which objects differ: each would overwrite the one before"):format(
+  return nil, ("path: '%s' must contain {part}; otherwise each object would overwrite the previous one"):format(
     template), "EINVAL"
 end
 

@@ -155,10 +155,11 @@ local function complete(self)
   if answer and self.client:elements(answer, "ETag") then return true end
   -- The answer may have got lost, and then there is no such upload any more.
   if M.is_there(self.client, self.key, self.mark) then return true end
-  if code ~= "EUNAVAILABLE" or not message:find("is gone", 1, true) then
-    return nil, message or self.key .. ": the store did not say that the upload is complete", code or "EUNAVAILABLE"
+  if code ~= "EUNAVAILABLE" or not message:find("no longer exists", 1, true) then
+    return nil, message or self.key .. ": the object store did not confirm that the upload is complete",
+      code or "EUNAVAILABLE"
   end
-  return nil, message .. ", and only the source has its records now: run the workflow again", "EINVAL"
+  return nil, message .. ", so its records must be read from the source again: restart the workflow", "EINVAL"
 end
 
 --- Nothing more comes: puts it there. After an error it can be called again.

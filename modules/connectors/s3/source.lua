@@ -165,7 +165,7 @@ local function pass_line(self)
     if not bytes then return nil, message, code end
     rest = bytes == "" and bytes or bytes:match("\n(.*)$")
   until rest
-  local batch = failed(self, ("line %d of %s is longer than a record may be (record_max)"):format(
+  local batch = failed(self, ("line %d of %s is longer than record_max allows"):format(
     self.lines + 1, self.object.key))
   self.pending = rest ~= "" and rest or nil
   self.offset, self.lines = self.content.at - #rest, self.lines + 1
@@ -200,7 +200,7 @@ local function lose(self, message, code)
   if code ~= "ECONFLICT" and code ~= "ECORRUPT" then return nil, message, code end
   local is_begun = self.offset > 0 or code == "ECORRUPT"
   local batch = is_begun and failed(self, code == "ECORRUPT" and ("%s: %s"):format(self.object.key, message)
-    or ("%s while it was read: what came after %d bytes is lost"):format(message, self.offset))
+    or ("%s while it was being read: the data after byte %d is lost"):format(message, self.offset))
   finish(self)
   return batch
 end

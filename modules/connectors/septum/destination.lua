@@ -6,9 +6,12 @@ local kept <const> = require "mycorrizal.workflow.kept"
 local outboxes <const> = require "mycorrizal.daemon.outbox"
 
 local OPTIONS <const> = {
-  septum = { type = "string", required = true, doc = "its name; one that is not there is made, durable" },
-  key = { type = "string", required = true, doc = "the field that is the key" },
-  prefix = { type = "string", default = "", doc = "what stands before it" },
+  septum = {
+    type = "string", required = true,
+    doc = "name of the septum (key-value bucket) to write to; a missing septum is created as a durable one",
+  },
+  key = { type = "string", required = true, doc = "field that contains the key" },
+  prefix = { type = "string", default = "", doc = "prefix to add to each key" },
   as = items.OPTION,
   here = outboxes.HERE,
   buffer = outboxes.BUFFER,
@@ -28,7 +31,9 @@ end
 -- Its key; or nil, and what is wrong with it.
 local function key_of(options, fields)
   local value = fields[options.key]
-  if value == nil or type(value) == "table" then return nil, ("it has no %s to be its key"):format(options.key) end
+  if value == nil or type(value) == "table" then
+    return nil, ("the key field %s is missing, or is a list or map"):format(options.key)
+  end
   return options.prefix .. tostring(value)
 end
 

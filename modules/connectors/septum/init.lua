@@ -2,7 +2,7 @@
 
 return {
   name = "septum", title = "Septum", kind = "both",
-  doc = "Values of a septum of this cluster, by their key.",
+  doc = "Reads or writes values in a septum (a key-value bucket of this cluster).",
   source = require "connectors.septum.source",
   destination = require "connectors.septum.destination",
   lookup = require "connectors.septum.lookup",

@@ -7,9 +7,11 @@ return {
   is_inside = true,
   reads = function(options) return "septa/" .. options.septum end,
   options = {
-    septum = { type = "string", required = true, doc = "its name" },
+    septum = {
+      type = "string", required = true, doc = "name of the septum (key-value bucket) in which to look up keys",
+    },
     here = inside.HERE,
-    prefix = { type = "string", default = "", doc = "what stands before a key" },
+    prefix = { type = "string", default = "", doc = "prefix to add to each key before the lookup" },
   },
   open = function(options, context)
     local septum, message, code = context.node.mycel:septum(options.septum)

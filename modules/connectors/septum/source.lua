@@ -42,11 +42,13 @@ local KEYS_MAX <const> = 1000000 -- that wait; more are not listened to, and all
 
 M.is_inside, M.is_followed = true, true
 M.options = {
-  septum = { type = "string", required = true, doc = "its name" },
+  septum = { type = "string", required = true, doc = "name of the septum (key-value bucket) to read" },
   here = inside.HERE,
-  prefix = { type = "string", default = "", doc = "only keys that begin so" },
-  key = { type = "string", doc = "a field for the key" },
-  deleted = { type = "string", doc = "a field that is true when the key was deleted; without it that is not told" },
+  prefix = { type = "string", default = "", doc = "read only keys that start with this prefix" },
+  key = { type = "string", doc = "field in which to store the key" },
+  deleted = {
+    type = "string", doc = "field that is set to true when a key is deleted (default: deletions are not reported)",
+  },
 }
 
 function M.before(a, b) return a.number < b.number end
@@ -55,7 +57,7 @@ function M.before(a, b) return a.number < b.number end
 
 local function on_event(self, event)
   if event.kind == "resync" then
-    self.context.log("warn", "more changed than was kept for us: all values are read anew")
+    self.context.log("warn", "the workflow fell behind the septum's change history; reading all values again")
     self.is_behind = true
   elseif event.kind == "end" then
     self.trouble = { message = event.message, code = event.code }

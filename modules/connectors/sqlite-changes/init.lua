@@ -14,17 +14,26 @@ local BATCH_MAX <const> = 1 << 30
 local TRIM <const> = 10000 -- changes that all destinations have, and that are forgotten together
 
 local OPTIONS <const> = {
-  path = { type = "string", address = true, required = true, doc = "the file" },
-  tables = { type = "list", required = true, doc = 'whose changes: { "orders", "items" }; each has a primary key' },
+  path = { type = "string", address = true, required = true, doc = "path of the SQLite database file" },
+  tables = {
+    type = "list", required = true,
+    doc = 'tables to capture changes from, such as { "orders", "items" }; each must have a primary key',
+  },
   triggers = {
     type = "boolean",
-    doc = "the word of the file's owner that it may make what notes changes: for each table a table, and three "
-      .. "triggers that fill it",
+    doc = "allow the connector to create a change table and three triggers for each table; this must be true to "
+      .. "capture changes",
   },
-  copy = { type = "boolean", default = true, doc = "whether the rows that are there already come first" },
-  slot = { type = "string", doc = "what these are called: mycorrizal_changes_SLOT.…; default: the workflow's name" },
-  every = { type = "duration", default = "1s", doc = "how often to look for changes" },
-  patience = { type = "duration", default = "10s", doc = "how long to wait for others who write" },
+  copy = { type = "boolean", default = true, doc = "copy the existing rows before reading changes" },
+  slot = {
+    type = "string",
+    doc = "name used for the change tables and triggers, as in mycorrizal_changes_SLOT.TABLE (default: the "
+      .. "workflow's name)",
+  },
+  every = { type = "duration", default = "1s", doc = "interval between checks for changes" },
+  patience = {
+    type = "duration", default = "10s", doc = "maximum time to wait while another writer has locked the database",
+  },
 }
 
 ---@class connectors.sqlite.changes.at a position in one table
@@ -75,8 +84,8 @@ local function begin(handle, noted, is_noted)
   if is_noted then latest, message, code = notes.latest(session, noted) end
   if not latest then return nil, message, code end
   if known and (not is_noted or latest < known.number) then
-    return nil, ("%s: what noted its changes is gone, and with it what changed since. --from start copies the table "
-      .. "again, --from now goes on without"):format(noted.name), "EINVAL"
+    return nil, ("%s: its change table or triggers were removed, so changes may be missing. Use --from start to copy "
+      .. "the table again, or --from now to continue without the missing changes"):format(noted.name), "EINVAL"
   end
   if not is_noted and not context.dry then
     local done
@@ -116,7 +125,7 @@ local function check_parts(handle)
     local noted, is_noted, code = notes.find(handle.session, handle.slot, part.noted.name)
     if not noted then return nil, is_noted, code end
     if not is_noted then
-      return nil, ("%s: what notes its changes is gone"):format(noted.name), "EINVAL"
+      return nil, ("%s: its change table or triggers no longer exist"):format(noted.name), "EINVAL"
     end
     part.noted = noted
   end
@@ -158,8 +167,8 @@ local function open(options, context)
   if not library then return nil, message, code end
   local slot <const> = options.slot or context.name
   if not options.triggers and not context.dry then
-    return nil, ("SQLite tells nobody of changes: with triggers = true this makes, in %s, for each table a table "
-      .. "%sTABLE and three triggers that fill it"):format(options.path, notes.prefix(slot)), "EINVAL"
+    return nil, ("capturing SQLite changes requires triggers = true, which modifies %s: it adds a change table %sTABLE "
+      .. "and three triggers for each table"):format(options.path, notes.prefix(slot)), "EINVAL"
   end
   local path <const> = options.path:find("^/") and options.path or ("%s/%s"):format(context.base or ".", options.path)
   local handle <const> = {
@@ -291,14 +300,14 @@ local function read(handle)
 end
 
 return {
-  name = "sqlite-changes", title = "Changes in SQLite",
+  name = "sqlite-changes", title = "SQLite changes (CDC)",
   kind = "source",
   tells_changes = true,
   connection = "sqlite",
   near = "machine",
-  doc = "Changes of tables in a SQLite file, noted by triggers.",
+  doc = "Reads inserts, updates and deletes from SQLite tables by using triggers (change data capture).",
   options = OPTIONS,
-  forgets = "what was noted is forgotten once it arrived",
+  forgets = "captured changes are deleted once they have been delivered",
   before = is_before,
   open = open,
   read = read,
@@ -317,6 +326,7 @@ return {
   end,
 
   leaves = function(handle)
-    return ("triggers and tables in SQLite, which note changes: %s"):format(notes.removal(handle.slot, handle.path))
+    return ("triggers and change tables in SQLite. To remove them, run: %s")
+      :format(notes.removal(handle.slot, handle.path))
   end,
 }

@@ -72,8 +72,8 @@ function M.find(session, slot, name)
   local target, message, code = targets.find(session, name)
   if not target then return nil, message, code end
   if not target.keys[1] then
-    return nil, ("%s has no primary key, which would tell its rows apart; the connector sqlite reads rows that are "
-      .. 'new, with by = "rowid"'):format(name), "EINVAL"
+    return nil, ('%s has no primary key, which capturing changes requires; to read only new rows, use the sqlite '
+      .. 'connector with by = "rowid"'):format(name), "EINVAL"
   end
   local names = { sessions.text(M.prefix(slot) .. name) }
   for i, op in ipairs(OPS) do names[i + 1] = sessions.text(trigger_name(slot, name, op)) end

@@ -172,7 +172,8 @@ static void write_rows(struct sq_database *database)
         if (rc == SQLITE_DONE) rc = 0;
         if (!rc && database->must_find && sqlite3_changes(database->handle) == 0)
             note_failure(answer, row,
-                "its row is not there, and the change does not say all that was in it");
+                "cannot apply the update: the row does not exist, and the change does not contain "
+                "all of its columns");
         if (is_of_data(rc)) {
             note_failure(answer, row, sqlite3_errmsg(database->handle));
             rc = 0;
@@ -214,7 +215,8 @@ static void work(struct sq_database *database)
         run_sql(database);
     if (!answer->values.failed && !answer->failures.failed && !answer->columns.failed) return;
     answer->code = SQLITE_NOMEM;
-    snprintf(answer->message, sizeof answer->message, "no memory for the answer");
+    snprintf(
+        answer->message, sizeof answer->message, "out of memory while reading an SQLite result");
 }
 
 static void free_database(struct sq_database *database)

@@ -19,8 +19,10 @@ local targets <const> = require "connectors.sqlite.target"
 ---@field tables myco.workflow.tables
 
 local OPTIONS <const> = {
-  path = { type = "string", address = true, required = true, doc = "the file" },
-  patience = { type = "duration", default = "10s", doc = "how long to wait for others who write" },
+  path = { type = "string", address = true, required = true, doc = "path of the SQLite database file" },
+  patience = {
+    type = "duration", default = "10s", doc = "maximum time to wait while another writer has locked the database",
+  },
 }
 for name, option in pairs(fit.OPTIONS) do OPTIONS[name] = option end
 OPTIONS.home = kept.OPTION
@@ -179,7 +181,7 @@ local destination <const> = {
 
 return {
   name = "sqlite", title = "SQLite", kind = "both",
-  doc = "Rows of tables in a SQLite file.",
+  doc = "Reads or writes rows in the tables of an SQLite database.",
   source = require "connectors.sqlite.source",
   destination = destination,
   lookup = require "connectors.sqlite.lookup",

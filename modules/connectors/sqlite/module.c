@@ -39,7 +39,8 @@ static int open_database(lua_State *L)
     *database = NULL;
     luaL_setmetatable(L, DATABASE);
     *database = sq_open(path, flags, (int)luaL_checkinteger(L, 2));
-    if (!*database) return luaL_error(L, "no thread for a database: %s", strerror(errno));
+    if (!*database)
+        return luaL_error(L, "cannot start a thread for the SQLite database: %s", strerror(errno));
     return 1;
 }
 
@@ -47,7 +48,9 @@ static int open_database(lua_State *L)
 static int copy_event(lua_State *L)
 {
     int fd = fcntl(sq_event(check(L)), F_DUPFD_CLOEXEC, 0);
-    if (fd < 0) return luaL_error(L, "no descriptor for a database: %s", strerror(errno));
+    if (fd < 0)
+        return luaL_error(
+            L, "cannot create a file descriptor for the SQLite database: %s", strerror(errno));
     lua_pushinteger(L, fd);
     return 1;
 }
@@ -62,7 +65,7 @@ static int ask(lua_State *L)
 static int ask_page(lua_State *L)
 {
     lua_Integer size = luaL_checkinteger(L, 3);
-    luaL_argcheck(L, size > 0, 3, "of no size");
+    luaL_argcheck(L, size > 0, 3, "the size must be positive");
     sq_page(check(L), luaL_checkstring(L, 2), (size_t)size);
     return 0;
 }
@@ -70,7 +73,8 @@ static int ask_page(lua_State *L)
 static int fill(lua_State *L)
 {
     const struct sq_answer *answer = sq_answer(check(L));
-    luaL_argcheck(L, answer && answer->is_page && !answer->code, 1, "it has no page");
+    luaL_argcheck(
+        L, answer && answer->is_page && !answer->code, 1, "no page of rows has been read");
     return sq_fill(L, answer);
 }
 
@@ -78,7 +82,8 @@ static int fill(lua_State *L)
 static int push_columns(lua_State *L)
 {
     const struct sq_answer *answer = sq_answer(check(L));
-    luaL_argcheck(L, answer && answer->is_page && !answer->code, 1, "it has no page");
+    luaL_argcheck(
+        L, answer && answer->is_page && !answer->code, 1, "no page of rows has been read");
     struct myco_reader columns = myco_reader(answer->columns.data, answer->columns.size);
     lua_createtable(L, (int)answer->column_count, 0);
     for (uint32_t i = 0; i < answer->column_count; i++) {
@@ -98,11 +103,11 @@ static int write_rows(lua_State *L)
     const char *sql = luaL_checkstring(L, 2);
     lua_Integer from = luaL_checkinteger(L, 4), to = luaL_checkinteger(L, 5);
     lua_Integer columns = luaL_checkinteger(L, 6), size = luaL_checkinteger(L, 7);
-    luaL_argcheck(L, size > 0, 7, "of no rows");
+    luaL_argcheck(L, size > 0, 7, "the size must be positive");
     struct myco_slice rows = rows_text(L, &sq_format, 3, from, to);
     if (!sq_write(database, sql, rows, (uint32_t)((to - from + 1) / size),
             (uint32_t)(columns * size), lua_toboolean(L, 8)))
-        return luaL_error(L, "no memory for the rows of a batch");
+        return luaL_error(L, "out of memory while encoding a batch of rows");
     return 0;
 }
 

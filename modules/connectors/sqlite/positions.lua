@@ -53,7 +53,8 @@ function M.begin(session, owner, at)
     from mycorrizal_positions where %s and part = '']]):format(owner.where, sessions.text(at.part), owner.where))
   if not rows then return nil, message, code end
   if not rows[1] then
-    return nil, "the table mycorrizal_positions lost its rows of this workflow: start it again", "EIO"
+    return nil, "the table mycorrizal_positions no longer contains this workflow's positions: restart the workflow",
+      "EIO"
   end
   message, code = kept.fenced(owner, rows[1][1])
   if message then return nil, message, code end

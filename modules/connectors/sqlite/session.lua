@@ -15,25 +15,25 @@ Session.__index = Session
 
 -- What is wrong, in words for who has to mend it, by SQLite's primary result codes.
 local KNOWN <const> = {
-  [3] = { "this user may not do that: %s", "EDENIED" },
-  [5] = { "somebody else is writing: %s", "EBUSY" },
-  [6] = { "somebody else is writing: %s", "EBUSY" },
-  [8] = { "it can only be read: %s", "EDENIED" },
-  [10] = { "the disk does not do what it should: %s", "EIO" },
-  [11] = { "the file is damaged: %s", "ECORRUPT" },
+  [3] = { "permission denied: %s", "EDENIED" },
+  [5] = { "another writer has locked the database: %s", "EBUSY" },
+  [6] = { "another writer has locked the database: %s", "EBUSY" },
+  [8] = { "the database is read-only: %s", "EDENIED" },
+  [10] = { "cannot read or write the database file: %s", "EIO" },
+  [11] = { "the database file is corrupt: %s", "ECORRUPT" },
   [13] = { "the disk is full: %s", "ENOSPC" },
-  [14] = { "the file can't be opened: %s", "ENOTFOUND" },
-  [26] = { "the file is no database: %s", "EINVAL" },
+  [14] = { "cannot open the database file: %s", "ENOTFOUND" },
+  [26] = { "the file is not an SQLite database: %s", "EINVAL" },
 }
 
 local MOVED <const> = 8 | 4 << 8 -- SQLITE_READONLY_DBMOVED
 
 local function explain(failed)
-  if failed.code == MOVED then return "the file is another one now, or gone", "ENOTCONN" end
+  if failed.code == MOVED then return "the database file was replaced or deleted", "ENOTCONN" end
   local known = KNOWN[failed.code & 0xff]
   if known then return known[1]:format(failed.message), known[2] end
   if failed.message:find("ON CONFLICT clause does not match", 1, true) then
-    return "the key has no unique index", "ENOTFOUND"
+    return "the key columns have no unique index: create one, or change `key`", "ENOTFOUND"
   end
   if failed.message:find("^no such") or failed.message:find("has no column", 1, true) then
     return "the table has changed: " .. failed.message, "ENOTFOUND"

@@ -14,16 +14,18 @@ local ROWID <const> = { rowid = true, _rowid_ = true, oid = true }
 local VERSION <const> = "(select schema_version from pragma_schema_version)"
 
 local OPTIONS <const> = {
-  path = { type = "string", address = true, required = true, doc = "the file" },
-  patience = { type = "duration", default = "10s", doc = "how long to wait for others who write" },
+  path = { type = "string", address = true, required = true, doc = "path of the SQLite database file" },
+  patience = {
+    type = "duration", default = "10s", doc = "maximum time to wait while another writer has locked the database",
+  },
   margin = {
     type = "duration", default = "5s",
-    doc = "how much later than a row another one may come whose value of `by` is not larger; ids of SQLite's own come "
-      .. "in their order, and wait for nothing",
+    doc = "how long to wait for rows that are written out of `by` order; rowids are assigned in order and "
+      .. "need no margin",
   },
 }
 for name, option in pairs(rows.OPTIONS) do OPTIONS[name] = option end
-OPTIONS.by = { type = "string", doc = rows.OPTIONS.by.doc .. '. "rowid" will do' }
+OPTIONS.by = { type = "string", doc = rows.OPTIONS.by.doc .. '; "rowid" is also accepted' }
 OPTIONS.every = { type = "duration", default = "1s", doc = rows.OPTIONS.every.doc }
 
 ---@class connectors.sqlite.found what is read, as SQL; the rows are called r
@@ -84,7 +86,7 @@ local function check_null(session, from, names)
     ("select 1 from %s where %s limit 1"):format(from, table.concat(conditions, " or ")))
   if not some then return nil, message, code end
   if not some[1] then return true end
-  return nil, ("there are rows without %s: columns of `key` can't be null"):format(
+  return nil, ("some rows have a null %s: the columns in `key` must not be null"):format(
     table.concat(names, " or ")), "EINVAL"
 end
 
@@ -100,7 +102,10 @@ local function find_order(handle, tabled, from, there)
   if tabled.has_rowid then rowid = rowid_of(there) end
   if by and rowid and ROWID[by:lower()] then by = tabled.id or rowid end
   if not keys[1] and rowid then keys = { rowid } end
-  if not keys[1] then return nil, "nothing tells its rows apart: name the columns in `key`", "EINVAL" end
+  if not keys[1] then
+    return nil, "cannot identify rows without a primary key: set `key` to columns that are unique for each row",
+      "EINVAL"
+  end
   local is_own = by ~= nil and (by == tabled.id or by == rowid)
   local names = rows.order(by, is_own and {} or keys)
   local visible, order = {}, {}
@@ -123,8 +128,8 @@ local function look_for_index(handle)
     handle.found.from, table.concat(handle.found.order, ", ")))
   for _, row in ipairs(plan or {}) do
     if tostring(row[4]):find("TEMP B-TREE", 1, true) and handle.options.table then
-      handle.context.log("warn", ("no index begins with what %s is read by, so that each page sorts all rows: "
-        .. "create index NAME on %s (%s)"):format(handle.options.table, handle.options.table,
+      handle.context.log("warn", ("table %s has no index on the columns that it is read by, so each page sorts all "
+        .. "rows. Run: create index NAME on %s (%s)"):format(handle.options.table, handle.options.table,
         table.concat(handle.found.order, ", "):gsub("r%.", "")))
     end
   end
@@ -211,8 +216,8 @@ local function check_ids(handle, from)
   local now, message, code = handle.session:ask("pragma schema_version")
   if not now then return nil, message, code end
   if tostring(now[1][1]) == from[#found.order + 1] then return true end
-  return nil, ("%s has no `integer primary key`, and VACUUM, or a change of the file's tables, may have given its rows "
-    .. "other ids: --from start reads all of them, --from now goes on behind what is there"):format(
+  return nil, ("%s has no `integer primary key`, so a VACUUM or schema change may have renumbered its rows. Use --from "
+    .. "start to read all rows again, or --from now to read only new rows"):format(
     handle.options.table), "EINVAL"
 end
 
@@ -241,9 +246,9 @@ local function look_at_ids(handle)
   end
   if not read or latest > read then return tostring(latest) end
   if latest == read then return nil end
-  return nil, ("rows up to %d were read, and now %d is the last: new ones may get ids that were read. --from start "
-    .. "reads all, --from now goes on behind what is there; with `integer primary key autoincrement` no id comes "
-    .. "twice"):format(read, latest), "EINVAL"
+  return nil, ("rows up to rowid %d were read, but the highest rowid is now %d, so new rows may reuse IDs and be "
+    .. "skipped. Use --from start to read all rows again, or --from now to read only new rows. To prevent reuse, "
+    .. "declare the column `integer primary key autoincrement`"):format(read, latest), "EINVAL"
 end
 
 local function find_largest(handle)

@@ -64,7 +64,9 @@ function M.create(session, name, keys, types)
     parts[i] = ("%s %s"):format(sessions.name(field), NEW[types[field]] or "text")
   end
   for i, key in ipairs(keys) do
-    if not types[key] or types[key] == "null" then return nil, ("no record has %s, the key"):format(key), "EINVAL" end
+    if not types[key] or types[key] == "null" then
+      return nil, ("cannot create the table: no record has a value for the key column %s"):format(key), "EINVAL"
+    end
     quoted[i] = sessions.name(key)
   end
   if #quoted > 0 then parts[#parts + 1] = ("primary key (%s)"):format(table.concat(quoted, ", ")) end

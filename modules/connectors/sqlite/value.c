@@ -44,7 +44,7 @@ static enum rows_verdict write_number(
     }
     if (kind == SQ_BLOB) return write_bytes(out, SQ_IS_TEXT, text);
     myco_buf_printf(reason,
-        "%.*s%s has more digits than SQLite keeps of a number; a column of type TEXT does",
+        "%.*s%s has more digits than SQLite can store in a number; use a TEXT column",
         text.size < 40 ? (int)text.size : 40, (const char *)text.data, text.size > 40 ? "…" : "");
     return ROWS_REFUSED;
 }
@@ -68,7 +68,8 @@ static enum rows_verdict write_string(struct myco_buf *out, const struct rec_cel
     bool is_plain = number.size == text.size && *first != '+' &&
                     !(first[0] == '0' && first + 1 < end && first[1] >= '0' && first[1] <= '9');
     if (is_plain || cell->flags & REC_UNTYPED) return write_number(out, number, kind, reason);
-    myco_buf_printf(reason, "'%.*s' would become another number; a column of type TEXT keeps it",
+    myco_buf_printf(reason,
+        "'%.*s' would be altered if it were stored as a number; use a TEXT column",
         text.size < 40 ? (int)text.size : 40, (const char *)text.data);
     return ROWS_REFUSED;
 }

@@ -36,9 +36,9 @@ end
 
 return {
   name = "stdin", title = "Standard input", kind = "source", near = "program",
-  doc = "Records that another program writes: … | mycorrizal workflow run FILE.",
+  doc = "Reads records from standard input, as in: … | mycorrizal workflow run FILE.",
   options = form.options,
-  forgets = "each run has an input of its own",
+  forgets = "standard input cannot be read again",
   open = open,
   read = read,
   before = is_before,

@@ -20,9 +20,9 @@ end
 
 return {
   name = "stdout", title = "Standard output", kind = "destination", batch = "1MiB",
-  doc = "Records on standard output, a line each.",
+  doc = "Writes records to standard output, one per line.",
   options = {
-    format = { type = "string", default = "jsonl", choices = { "jsonl", "csv" }, doc = "how records are written" },
+    format = { type = "string", default = "jsonl", choices = { "jsonl", "csv" }, doc = "output format" },
   },
   open = open,
   write = write,

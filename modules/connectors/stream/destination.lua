@@ -15,9 +15,11 @@ local AT_ONCE <const> = 256 -- messages under way
 local PAGE <const> = 1000
 
 local OPTIONS <const> = {
-  stream = { type = "string", required = true, doc = "its name; one that is not there is made" },
-  subject = { type = "string", doc = "of the messages; default: the stream's name" },
-  key = { type = "string", doc = "a field: messages in which it is the same keep their order" },
+  stream = {
+    type = "string", required = true, doc = "name of the stream to write to; it is created if it does not exist",
+  },
+  subject = { type = "string", doc = "subject of the messages (default: the stream's name)" },
+  key = { type = "string", doc = "field to use as the message key; messages with the same key stay in order" },
   as = items.OPTION,
   here = outboxes.HERE,
   buffer = outboxes.BUFFER,

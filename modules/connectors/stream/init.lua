@@ -2,7 +2,7 @@
 
 return {
   name = "stream", title = "Stream", kind = "both",
-  doc = "Messages of a stream of this cluster; each record comes once.",
+  doc = "Reads or writes messages in a durable stream of this cluster, exactly once.",
   source = require "connectors.stream.source",
   destination = require "connectors.stream.destination",
 }

@@ -31,10 +31,10 @@ local LOOK_MS <const> = 1000 -- between two looks at how much there is
 M.is_inside = true
 M.reads = function(options) return "streams/" .. options.stream end
 M.options = {
-  stream = { type = "string", required = true, doc = "its name" },
+  stream = { type = "string", required = true, doc = "name of the stream to read" },
   here = inside.HERE,
-  subject = { type = "string", doc = "a field for the message's subject" },
-  time = { type = "string", doc = "a field for the time at which it was published" },
+  subject = { type = "string", doc = "field in which to store the message's subject" },
+  time = { type = "string", doc = "field in which to store the time at which the message was published" },
 }
 
 -- Where a partition begins for us.
@@ -42,7 +42,7 @@ local function find_start(context, part, found)
   local position = context.positions[part]
   if not position then return context.start == "now" and found.last + 1 or found.first end
   if position.offset < found.first then
-    local sentence = "%d messages of partition %s were gone before they were read"
+    local sentence = "%d messages of partition %s were deleted before they were read"
     context.log("warn", sentence:format(found.first - position.offset, part))
   end
   return math.max(position.offset, found.first)
@@ -178,7 +178,9 @@ local function tell(self)
     local number, offset = next(self.floors)
     self.floors[number] = nil
     local done, message = self.stream:reached(self.reader, offset - 1, number)
-    if not done then self.context.log("warn", "the stream does not hear how far we are: " .. message) end
+    if not done then
+      self.context.log("warn", "cannot report the workflow's read position to the stream: " .. message)
+    end
   end
   self.telling = nil
 end
@@ -189,7 +191,7 @@ function M.settled(self, part, position)
 end
 
 function M.leaves(self)
-  local sentence = "the stream %s keeps how far it read: pulse stream forget %s '%s'"
+  local sentence = "its read position in the stream %s. To remove it, run: pulse stream forget %s '%s'"
   return sentence:format(self.options.stream, self.options.stream, self.reader)
 end
 

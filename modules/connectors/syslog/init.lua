@@ -18,13 +18,17 @@ local FAREWELL <const> = "2s"    -- in which what has come is kept when the sour
 local options <const> = {
   listen = {
     type = "string", address = true, default = "127.0.0.1:514",
-    doc = "numeric HOST:PORT, with 0.0.0.0 for all that reach this machine. Ports below 1024 take a right",
+    doc = "address to listen on, as IP:PORT; 0.0.0.0 listens on all interfaces, and ports below 1024 "
+      .. "require privileges",
   },
   protocol = {
-    type = "string", choices = { "udp", "tcp" }, doc = "only this one; without: both, and with a certificate TCP",
+    type = "string", choices = { "udp", "tcp" },
+    doc = "protocol to accept (default: both UDP and TCP, or only TCP if `certificate` is set)",
   },
-  message_max = { type = "size", default = "256KiB", min = 480, doc = "a longer one is cut off there" },
-  sender = { type = "string", doc = "a field that gets the address from which a message came" },
+  message_max = {
+    type = "size", default = "256KiB", min = 480, doc = "maximum message size; a longer message is truncated",
+  },
+  sender = { type = "string", doc = "field in which to store the sender's address" },
 }
 for name, option in pairs(callers.options) do options[name] = option end
 
@@ -89,7 +93,9 @@ local function close(self)
 end
 
 local function listen(given, context)
-  if given.certificate and given.protocol == "udp" then return nil, "over UDP there is no TLS", "EINVAL" end
+  if given.certificate and given.protocol == "udp" then
+    return nil, 'TLS is not available over UDP: remove `certificate`, or set protocol = "tcp"', "EINVAL"
+  end
   local self = {
     options = given, context = context, keeper = keepers.new(context),
     reader = messages.reader(context.engine, given.sender),
@@ -113,7 +119,7 @@ end
 
 return {
   name = "syslog", kind = "source", near = "machine", keeps = "nothing",
-  doc = "Messages of syslog, from other machines and programs.",
+  doc = "Receives syslog messages over UDP, TCP or TLS.",
   options = options,
   listen = listen,
   close = close,

@@ -11,10 +11,13 @@ local text <const> = require "mycorrizal.text"
 local OPTIONS <const> = {
   listen = {
     type = "string", address = true, default = "127.0.0.1:5170",
-    doc = "numeric HOST:PORT, with 0.0.0.0 for all that reach this machine",
+    doc = "address to listen on, as IP:PORT; 0.0.0.0 listens on all interfaces",
   },
-  record_max = { type = "size", default = "1MiB", min = 1, doc = "who sends a longer one is cut off" },
-  sender = { type = "string", doc = "a field that gets the address from which a record came" },
+  record_max = {
+    type = "size", default = "1MiB", min = 1,
+    doc = "maximum record size; a client that sends a longer record is disconnected",
+  },
+  sender = { type = "string", doc = "field in which to store the sender's address" },
 }
 for name, option in pairs(form.options) do OPTIONS[name] = option end
 for name, option in pairs(callers.options) do OPTIONS[name] = option end
@@ -32,7 +35,7 @@ local function text_of(caller)
     read = function()
       local bytes, _, code = caller:read()
       if not bytes and caller.is_cut then return nil end
-      return bytes or code == "ECLOSED" and "" or nil, "the connection broke", code
+      return bytes or code == "ECLOSED" and "" or nil, "the connection was lost", code
     end,
     is_ready = function() return caller:is_ready() end,
   }
@@ -51,7 +54,7 @@ local function attend(self, caller)
     lines = batch and lines_of(batch)
     input:rest()
   until not lines or not self.keeper:keep(lines)
-  if message then self.context.log("warn", message .. "; the connection is closed") end
+  if message then self.context.log("warn", message .. "; closing the connection") end
 end
 
 -- Each format is said once, and not for each connection.
@@ -80,7 +83,7 @@ end
 
 return {
   name = "tcp", title = "TCP", kind = "source", near = "machine", keeps = "nothing",
-  doc = "Text from whoever connects: lines, JSON, tables.",
+  doc = "Receives lines of text, JSON or CSV from TCP clients.",
   options = OPTIONS,
   listen = listen,
   close = function(self) self.callers:close() end,

@@ -34,7 +34,7 @@ return {
       if point then uv.os_setenv("MYCO_DIE_AT", point) end
       local process <const> = helper.spawn { helper.build .. "/bin/mycorrizal", "workflow", "run", file }
       uv.os_unsetenv "MYCO_DIE_AT"
-      helper.wait_until("the broker", 20, function() return process.status or process.err:find "listening to" end)
+      helper.wait_until("the broker", 20, function() return process.status or process.err:find "subscribed to" end)
       return process
     end
 

@@ -6,13 +6,18 @@ local links <const> = require "mycorrizal.daemon.link"
 
 return {
   name = "daemon",
-  doc = "Runs the workflows of a control plane elsewhere.",
+  doc = "Runs the workflows that a remote control plane assigns to this node.",
   options = {
     control = {
-      type = "string", default = "", doc = "https://HOST[:PORT] of nodes with the module control; several with commas",
+      type = "string", default = "",
+      doc = "comma-separated URLs, as https://HOST[:PORT], of nodes that run the control module",
     },
-    token = { type = "string", default = "", doc = "of `pulse daemon invite`, to join with; later it is not needed" },
-    ca = { type = "string", default = "", doc = "file of certificates to trust in place of the system's" },
+    token = {
+      type = "string", default = "", doc = "invitation token from `pulse daemon invite`; it is needed only to join",
+    },
+    ca = {
+      type = "string", default = "", doc = "file of CA certificates to trust (default: the system's CA certificates)",
+    },
   },
   start = function(node, options)
     for url in (options.control .. ","):gmatch "([^,]*)," do

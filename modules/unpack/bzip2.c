@@ -30,8 +30,8 @@ static int next_bzip2(struct rec_unpack *unpack, struct myco_slice packed, size_
     if (unpack->is_whole) BZ2_bzDecompressEnd(stream);
     if (result == BZ_OK || result == BZ_STREAM_END) return 0;
     if (result == BZ_MEM_ERROR)
-        return myco_err(err, MYCO_ENOMEM, "there is no memory to unpack bzip2");
-    return myco_err(err, MYCO_ECORRUPT, "it is not what bzip2 writes, or damaged");
+        return myco_err(err, MYCO_ENOMEM, "out of memory while decompressing bzip2 data");
+    return myco_err(err, MYCO_ECORRUPT, "the data is corrupt or not in bzip2 format");
 }
 
 static void free_bzip2(struct rec_unpack *unpack)

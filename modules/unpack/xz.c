@@ -16,10 +16,11 @@ struct xz {
 static int fail(lzma_ret result, struct myco_err *err)
 {
     if (result == LZMA_MEM_ERROR)
-        return myco_err(err, MYCO_ENOMEM, "there is no memory to unpack xz");
+        return myco_err(err, MYCO_ENOMEM, "out of memory while decompressing xz data");
     if (result == LZMA_MEMLIMIT_ERROR)
-        return myco_err(err, MYCO_ECORRUPT, "it takes more than 256 MiB of memory to unpack it");
-    return myco_err(err, MYCO_ECORRUPT, "it is not what xz writes, or damaged");
+        return myco_err(err, MYCO_ECORRUPT,
+            "decompressing the xz data needs more than the limit of 256 MiB of memory");
+    return myco_err(err, MYCO_ECORRUPT, "the data is corrupt or not in xz format");
 }
 
 static int next_xz(struct rec_unpack *unpack, struct myco_slice packed, size_t *taken,

@@ -13,7 +13,7 @@ static int add(struct rec_columns *columns, struct rec_keys *keys, struct myco_s
     for (size_t i = 0; i + 1 < columns->count && !result; i++)
         if (columns->refs[i].whole.id == id)
             result =
-                myco_err(err, MYCO_EINVAL, "the column %s is there twice", columns->refs[i].name);
+                myco_err(err, MYCO_EINVAL, "the column %s is listed twice", columns->refs[i].name);
     return result;
 }
 
@@ -47,7 +47,8 @@ static bool learn(struct rec_columns *columns, struct rec_batch *batch, struct r
         struct myco_err err;
         if (cell.type == REC_GONE || !add(columns, batch->keys, rec_key(batch, &cell), &err))
             continue;
-        rec_fail(batch, row, "it can't be the header of a table: %s", err.message);
+        rec_fail(
+            batch, row, "cannot use this record's fields as the table header: %s", err.message);
         rec_columns_free(columns);
         return false;
     }
@@ -77,8 +78,8 @@ bool rec_columns_fit(struct rec_columns *columns, struct rec_batch *batch, struc
         if (cell.type == REC_GONE || cell.type == REC_NULL) continue;
         struct myco_slice name = rec_key(batch, &cell);
         rec_fail(batch, row,
-            "the table has no column %.*s: its columns were those of the first record; name them "
-            "by `columns`",
+            "the output has no column %.*s, because its columns were taken from the first record: "
+            "list all columns in `columns`",
             (int)name.size, (const char *)name.data);
         return false;
     }

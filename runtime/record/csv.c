@@ -39,7 +39,7 @@ static int set_columns(struct csv *csv, const struct myco_buf *names, struct myc
     uint32_t width = 0;
     for (; myco_read_left(&reader); width++) myco_read_slice(&reader);
     if (names->failed || !(csv->columns = myco_try_alloc((width + 1) * sizeof *csv->columns)))
-        return myco_err(err, MYCO_ENOMEM, "no memory for %u columns", width);
+        return myco_err(err, MYCO_ENOMEM, "out of memory for %u CSV columns", width);
     csv->width = width;
     csv->shape = REC_EMPTY;
     reader = myco_reader(names->data, names->size);
@@ -48,8 +48,10 @@ static int set_columns(struct csv *csv, const struct myco_buf *names, struct myc
         csv->columns[i] = (struct column){.id = rec_declare(csv->keys, name)};
         if (csv->columns[i].id == REC_NO_ID)
             return myco_err(err, MYCO_EINVAL,
-                "column %u, \"%.*s\": its name is too long, or there are more than %u names", i + 1,
-                (int)(name.size > 60 ? 60 : name.size), (const char *)name.data, REC_NAMES_MAX);
+                "column %u, \"%.*s\": the name is too long, or there are more than %u distinct "
+                "field names",
+                i + 1, (int)(name.size > 60 ? 60 : name.size), (const char *)name.data,
+                REC_NAMES_MAX);
         csv->shape = rec_shape_with(csv->keys, csv->shape, csv->columns[i].id);
     }
     return 0;
@@ -61,8 +63,8 @@ static int take_header(struct csv *csv, const struct rec_batch *batch, struct my
     uint32_t width = csv->row.count;
     while (width > 1 && !csv->row.fields[width - 1].size) width--;
     if (width > REC_COLUMNS_MAX)
-        return myco_err(
-            err, MYCO_EINVAL, "the header has %u columns; there may be %u", width, REC_COLUMNS_MAX);
+        return myco_err(err, MYCO_EINVAL, "the header has %u columns, but the limit is %u", width,
+            REC_COLUMNS_MAX);
     rec_csv_names(&names, &csv->row, width, batch->data, &csv->style);
     int result = set_columns(csv, &names, err);
     myco_buf_free(&names);
@@ -105,8 +107,8 @@ static void read_cells(struct csv *csv, struct rec_batch *batch, struct rec_row 
             [REC_MONTH_FIRST] = "date with the month first",
             [REC_DECIMAL_COMMA] = "number with a decimal comma",
             [REC_DECIMAL_POINT] = "number with a decimal point"};
-        rec_fail(batch, row, "%.*s: %.*s is no %s, as the column has them", (int)name.size,
-            (const char *)name.data, (int)(cell->size > 40 ? 40 : cell->size),
+        rec_fail(batch, row, "%.*s: %.*s is not a %s, which is this column's format",
+            (int)name.size, (const char *)name.data, (int)(cell->size > 40 ? 40 : cell->size),
             (const char *)batch->data + cell->at, whats[reading]);
         return;
     }
@@ -128,7 +130,7 @@ static void take_cells(
     if (!row) return;
     if (!is_ascii && !rec_is_utf8(batch->data + from, end - from)) {
         rec_fail(batch, row,
-            "this row is not in UTF-8; say how the file is written, such as encoding = "
+            "this row is not valid UTF-8; set the file's encoding, such as encoding = "
             "\"windows-1252\"");
         return;
     }
@@ -144,8 +146,8 @@ static void refuse_count(
 {
     struct rec_row *row = add_row(batch, from, end);
     if (row)
-        rec_fail(batch, row, "this row has %u field%s, the header %u", count, count == 1 ? "" : "s",
-            csv->width);
+        rec_fail(batch, row, "this row has %u field%s, but the header has %u", count,
+            count == 1 ? "" : "s", csv->width);
 }
 
 /* ── With care ── */
@@ -166,12 +168,13 @@ static int careful_row(
     uint32_t from = *at;
     int result = rec_csv_read(&csv->row, &csv->style, text, from, is_end, csv->width);
     if (result == REC_ROW_CUT) return 0;
-    if (result == REC_ROW_ENOMEM) return myco_err(err, MYCO_ENOMEM, "no memory for a row");
+    if (result == REC_ROW_ENOMEM)
+        return myco_err(err, MYCO_ENOMEM, "out of memory while reading a CSV row");
     *at = csv->row.end;
     if (result == REC_ROW_WHOLE && rec_csv_is_blank(&csv->row, &csv->style, batch->data)) return 1;
     if (result == REC_ROW_BROKEN) {
         if (!csv->columns)
-            return myco_err(err, MYCO_EINVAL, "the header is broken: %s", csv->row.wrong);
+            return myco_err(err, MYCO_EINVAL, "the CSV header is malformed: %s", csv->row.wrong);
         struct rec_row *row = add_row(batch, from, csv->row.end);
         if (row) rec_fail(batch, row, "%s", csv->row.wrong);
         return 1;
@@ -331,7 +334,7 @@ static int set_reading(struct csv *csv, const struct rec_option *option, struct 
     int reading = rec_reading_find(option->value);
     if (!column || column > csv->width || reading < 0)
         return myco_err(err, MYCO_EINVAL,
-            "read: %.*s = \"%.*s\" is not the number of a column with dmy, mdy, comma or point",
+            "read: %.*s = \"%.*s\" must map a column number to dmy, mdy, comma or point",
             (int)option->key.size, (const char *)digits, (int)option->value.size,
             (const char *)option->value.data);
     csv->columns[column - 1].reading = (uint8_t)reading;
@@ -352,15 +355,15 @@ static int check_letter(const char *value, struct myco_err *err)
 
 static const struct myco_option single[] = {
     {"separator", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct options, separator), .initial = ",",
-        .check = check_letter, .doc = "what stands between fields"},
+        .check = check_letter, .doc = "character that separates values"},
     {"quote", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct options, quote), .initial = "\"",
-        .doc = "what stands around a field with separators in it; empty: nothing does"},
+        .doc = "character that encloses a field containing separators; empty disables quoting"},
     {"escape", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct options, escape),
-        .doc = "what stands before a quote in such a field, instead of another one"},
+        .doc = "character that escapes a quote inside a quoted field, instead of a second quote"},
     {"trim", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct options, trim),
-        .doc = "there is a space behind each separator"},
+        .doc = "each separator is followed by a space"},
     {"quotes_all", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct options, quotes_all),
-        .doc = "all fields are in quotes: an empty one is null, too"},
+        .doc = "all fields are quoted, so an empty quoted field is also null"},
     {0}};
 static const char *const several[] = {"columns", "read", NULL};
 

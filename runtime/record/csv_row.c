@@ -44,7 +44,7 @@ static int end_quoted(struct walk *walk)
     }
     if (!left) return walk->is_end ? REC_ROW_WHOLE : REC_ROW_CUT;
     if (*at == walk->style->separator || *at == '\n') return REC_ROW_WHOLE;
-    walk->wrong = "a quote inside of a field in quotes is not written twice";
+    walk->wrong = "a quote inside a quoted field is not doubled";
     return REC_ROW_BROKEN;
 }
 
@@ -66,7 +66,7 @@ static int read_quoted(struct walk *walk, struct rec_csv_field *field)
         if (!next && !walk->is_end && walk->size <= walk->open_max) return REC_ROW_CUT;
         if (!next || next > walk->text + walk->open_max) {
             walk->at = walk->size < walk->open_max ? walk->size : (uint32_t)walk->open_max;
-            walk->wrong = "a quote is opened and never closed";
+            walk->wrong = "a quoted field has no closing quote";
             return REC_ROW_BROKEN;
         }
         walk->at = (uint32_t)(next - walk->text) + 1;

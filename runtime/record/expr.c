@@ -42,7 +42,7 @@ static __attribute__((noinline)) bool other_truth(struct rec_expr *expr, struct 
         if (text.size == 0 || (text.size == 5 && memcmp(text.data, "false", 5) == 0)) return false;
     }
     char shown[48];
-    rec_eval_fail(expr, "%s is neither true nor false", rec_show(expr->batch, value, shown));
+    rec_eval_fail(expr, "%s is not a boolean", rec_show(expr->batch, value, shown));
     return false;
 }
 
@@ -93,18 +93,18 @@ static struct rec_cell ordered(struct rec_expr *expr, const struct rec_node *nod
     default: break;
     }
     char left[48], right[48];
-    return rec_eval_fail(expr, "%s is neither less nor more than %s",
-        rec_show(expr->batch, a, left), rec_show(expr->batch, b, right));
+    return rec_eval_fail(expr, "cannot compare %s with %s", rec_show(expr->batch, a, left),
+        rec_show(expr->batch, b, right));
 }
 
 static bool as_number(struct rec_expr *expr, struct rec_cell value, struct rec_number *number)
 {
     char shown[48];
     if (!rec_cell_is_number(expr->batch, value))
-        rec_eval_fail(expr, "%s is no number", rec_show(expr->batch, value, shown));
+        rec_eval_fail(expr, "%s is not a number", rec_show(expr->batch, value, shown));
     else if (!rec_number_read(number, rec_cell_text(expr->batch, value)))
         rec_eval_fail(
-            expr, "%s has too many digits to calculate with", rec_show(expr->batch, value, shown));
+            expr, "%s has too many digits for arithmetic", rec_show(expr->batch, value, shown));
     return !expr->failed;
 }
 

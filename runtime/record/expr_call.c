@@ -190,7 +190,7 @@ static struct rec_cell replace(struct rec_expr *expr, const struct rec_node *nod
     }
     uint64_t size = text.size - count * what.size + count * with.size;
     uint8_t *out = size <= batch->size_max ? rec_batch_reserve(batch, (uint32_t)size) : NULL;
-    if (!out) return rec_eval_fail(expr, "the text becomes too large");
+    if (!out) return rec_eval_fail(expr, "the resulting string is too large");
     left = rec_cell_text(batch, text);
     wanted = rec_cell_text(batch, what);
     for (const uint8_t *at; (at = find(left, wanted));) {
@@ -215,7 +215,7 @@ static struct rec_cell masked(struct rec_expr *expr, const struct rec_node *node
         uint32_t kind = rec_hide_kind(rec_cell_text(expr->batch, name));
         char shown[48];
         if (!kind)
-            return rec_eval_fail(expr, "mask() knows " REC_HIDE_KINDS ", not %s",
+            return rec_eval_fail(expr, "mask() accepts " REC_HIDE_KINDS ", not %s",
                 rec_show(expr->batch, name, shown));
         kinds |= kind;
     }
@@ -247,7 +247,7 @@ static struct rec_cell as_number(struct rec_expr *expr, const struct rec_node *n
     char shown[48];
     if (value.type != REC_STRING || !rec_is_number(rec_cell_text(expr->batch, value)) ||
         !rec_number_read(&number, rec_cell_text(expr->batch, value)))
-        return rec_eval_fail(expr, "%s is no number", rec_show(expr->batch, value, shown));
+        return rec_eval_fail(expr, "%s is not a number", rec_show(expr->batch, value, shown));
     return rec_cell_number(expr->batch, &number);
 }
 
@@ -264,11 +264,11 @@ static struct rec_cell rounded(struct rec_expr *expr, const struct rec_node *nod
     struct rec_number number, digits = {0};
     if (rec_is_null(value) || expr->failed) return value;
     if (!rec_number_read(&number, rec_cell_text(expr->batch, value)))
-        return rec_eval_fail(expr, "it has too many digits to be rounded");
+        return rec_eval_fail(expr, "the number has too many digits to be rounded");
     if (!rec_is_null(places) && (places.type != REC_INTEGER ||
                                     !rec_number_read(&digits, rec_cell_text(expr->batch, places)) ||
                                     digits.negative || digits.digits > 30))
-        return rec_eval_fail(expr, "round() keeps 0 to 30 digits behind the point");
+        return rec_eval_fail(expr, "round() accepts 0 to 30 decimal places");
     number = rec_number_round(number, (int)digits.digits);
     return rec_cell_number(expr->batch, &number);
 }

@@ -65,7 +65,7 @@ static uint16_t add(struct parser *parser, enum rec_op op, enum rec_kind kind, c
 {
     struct rec_expr *expr = parser->expr;
     if (parser->failed) return 0;
-    if (expr->count == NODES_MAX) return wrong(parser, at, "it is too long");
+    if (expr->count == NODES_MAX) return wrong(parser, at, "the expression is too long");
     if (expr->count == expr->capacity) {
         expr->capacity *= 2;
         expr->nodes = myco_realloc(expr->nodes, expr->capacity * sizeof *expr->nodes);
@@ -96,11 +96,11 @@ static uint16_t constant(struct parser *parser, const char *at, enum rec_kind ki
 /* A value that can't be of this kind is refused here. */
 static void expect(struct parser *parser, uint16_t node, enum rec_kind kind, const char *who)
 {
-    static const char *const kinds[] = {"", "null", "true or false", "a number", "text"};
+    static const char *const kinds[] = {"", "null", "a boolean", "a number", "text"};
     enum rec_kind given = node_at(parser, node)->kind;
     if (given == REC_ANY || given == REC_NOTHING || given == kind || kind == REC_ANY) return;
-    wrong(parser, parser->text + node_at(parser, node)->at, "this is %s; %s takes %s", kinds[given],
-        who, kinds[kind]);
+    wrong(parser, parser->text + node_at(parser, node)->at, "this value is %s, but %s requires %s",
+        kinds[given], who, kinds[kind]);
 }
 
 static uint16_t join(struct parser *parser, enum rec_op op, enum rec_kind kind, uint16_t left,
@@ -149,7 +149,7 @@ static bool accept(struct parser *parser, const char *sign)
 
 static void demand(struct parser *parser, const char *sign, const char *why)
 {
-    if (!accept(parser, sign)) wrong(parser, parser->at, "here a `%s` is missing, %s", sign, why);
+    if (!accept(parser, sign)) wrong(parser, parser->at, "expected `%s` %s", sign, why);
 }
 
 /* ── Values ── */
@@ -163,7 +163,7 @@ static uint16_t text_constant(struct parser *parser)
         const char *end = memchr(parser->at, quote, (size_t)(parser->end - parser->at));
         if (!end) {
             myco_buf_free(&text);
-            return wrong(parser, begin, "this text does not end: its second %c is missing", quote);
+            return wrong(parser, begin, "unterminated string: the closing %c is missing", quote);
         }
         bool again = end + 1 < parser->end && end[1] == quote;
         myco_buf_bytes(&text, parser->at, (size_t)(end - parser->at) + again);
@@ -190,7 +190,7 @@ static uint16_t number_constant(struct parser *parser)
     const char *digits = begin + (*begin == '-');
     if (!rec_is_number(text) ||
         (digits[0] == '0' && text.size > 1 && isdigit((unsigned char)digits[1])))
-        return wrong(parser, begin, "this is no number");
+        return wrong(parser, begin, "invalid number");
     return constant(parser, begin, REC_NUMBER, whole ? REC_INTEGER : REC_DECIMAL, text);
 }
 
@@ -222,9 +222,10 @@ static size_t read_name(struct parser *parser, char name[FIELD_MAX])
     do {
         if (size) name[size++] = '.';
         const char *from = parser->at, *end = end_of_part(parser, &from);
-        if (!end) return wrong(parser, from - 1, "this name does not end: its second ` is missing");
+        if (!end)
+            return wrong(parser, from - 1, "unterminated field name: the closing ` is missing");
         if ((size_t)(end - from) + size + 2 > FIELD_MAX)
-            return wrong(parser, begin, "this name is too long");
+            return wrong(parser, begin, "the field name is too long");
         memcpy(name + size, from, (size_t)(end - from));
         size += (size_t)(end - from);
         parser->at = end + (end < parser->end && *end == '`');
@@ -233,8 +234,8 @@ static size_t read_name(struct parser *parser, char name[FIELD_MAX])
     name[size] = '\0';
     if (parser->at + 1 < parser->end && *parser->at == '-' && in_name(parser->at[1]) && size)
         return wrong(parser, begin,
-            "a name with - in it stands in ` `; what is subtracted has spaces around its -");
-    if (size == 0 || is_keyword(begin, size)) wrong(parser, begin, "here a value is missing");
+            "put a field name that contains - in backticks, or put spaces around - to subtract");
+    if (size == 0 || is_keyword(begin, size)) wrong(parser, begin, "expected a value");
     return size;
 }
 
@@ -257,7 +258,7 @@ static void compile_pattern(struct parser *parser, uint16_t node)
     struct rec_node *pattern = node_at(parser, second);
     const char *at = parser->text + pattern->at;
     if (pattern->op != REC_OP_CONSTANT) {
-        wrong(parser, at, "a pattern has to stand here as text, as '^a'");
+        wrong(parser, at, "the pattern must be a string literal, such as '^a'");
         return;
     }
     struct myco_err err;
@@ -271,8 +272,8 @@ static uint16_t call(struct parser *parser, const char *begin, const char *name)
     const struct rec_function *function = rec_function_find(name);
     if (!function) {
         const char *near = rec_function_near(name);
-        return wrong(parser, begin, "there is no function %s()%s%s%s", name, near ? "; is " : "",
-            near ? near : "", near ? "() meant?" : "");
+        return wrong(parser, begin, "unknown function %s()%s%s%s", name,
+            near ? "; did you mean " : "", near ? near : "", near ? "()?" : "");
     }
     uint16_t node = add(parser, REC_OP_CALL, function->gives, begin), last = 0;
     int count = 0;
@@ -292,10 +293,10 @@ static uint16_t call(struct parser *parser, const char *begin, const char *name)
             last = operand;
             count++;
         } while (accept(parser, ","));
-        demand(parser, ")", "after the values of a function");
+        demand(parser, ")", "after the function's arguments");
     }
     if (count < function->least || count > function->most)
-        return wrong(parser, begin, "%s() takes %d value%s%s, not %d", name, function->least,
+        return wrong(parser, begin, "%s() takes %d argument%s%s, not %d", name, function->least,
             function->least == 1 ? "" : "s", function->most > function->least ? " or more" : "",
             count);
     if (strcmp(name, "matches") == 0 && !parser->failed) compile_pattern(parser, node);
@@ -306,14 +307,14 @@ static uint16_t value(struct parser *parser)
 {
     skip_space(parser);
     const char *begin = parser->at;
-    if (begin == parser->end) return wrong(parser, begin, "here a value is missing");
+    if (begin == parser->end) return wrong(parser, begin, "expected a value");
     if (*begin == '\'' || *begin == '"') return text_constant(parser);
     if (isdigit((unsigned char)*begin) ||
         (*begin == '-' && begin + 1 < parser->end && isdigit((unsigned char)begin[1])))
         return number_constant(parser);
     if (accept(parser, "(")) {
         uint16_t node = either(parser);
-        demand(parser, ")", "for the `(` before");
+        demand(parser, ")", "to close the `(`");
         return node;
     }
     if (accept_word(parser, "true"))
@@ -350,12 +351,12 @@ static uint16_t calculated(
     const struct sign *sign;
     for (int count = 0; !parser->failed && (sign = accept_sign(parser, signs)); count++) {
         const char *at = parser->at - 1;
-        if (count == DEPTH_MAX) return wrong(parser, at, "it is too long");
+        if (count == DEPTH_MAX) return wrong(parser, at, "the expression is too long");
         uint16_t right = operand(parser);
         if (parser->failed) return 0;
         if (sign->op == REC_OP_ADD &&
             (node_at(parser, left)->kind == REC_TEXT || node_at(parser, right)->kind == REC_TEXT))
-            return wrong(parser, at, "+ adds numbers; texts are joined by concat(a, b)");
+            return wrong(parser, at, "+ only adds numbers; join strings with concat(a, b)");
         expect(parser, left, REC_NUMBER, sign->text);
         expect(parser, right, REC_NUMBER, sign->text);
         left = join(parser, sign->op, REC_NUMBER, left, right, at);
@@ -386,15 +387,15 @@ static uint16_t negated(struct parser *parser, uint16_t node, const char *at)
 /* Text is not compared with a number, as far as that is known. */
 static void expect_alike(struct parser *parser, uint16_t left, uint16_t right, const char *at)
 {
-    static const char *const kinds[] = {"", "null", "true or false", "a number", "text"};
+    static const char *const kinds[] = {"", "null", "a boolean", "a number", "text"};
     enum rec_kind a = node_at(parser, left)->kind, b = node_at(parser, right)->kind;
     if (a > REC_NOTHING && b > REC_NOTHING && a != b)
-        wrong(parser, at, "this compares %s with %s", kinds[a], kinds[b]);
+        wrong(parser, at, "cannot compare %s with %s", kinds[a], kinds[b]);
 }
 
 static uint16_t among(struct parser *parser, uint16_t left, const char *at)
 {
-    demand(parser, "(", "as in: country in ('DE', 'AT')");
+    demand(parser, "(", "to start the list, as in: country in ('DE', 'AT')");
     uint16_t last = left, node = add(parser, REC_OP_IN, REC_TRUTH, at);
     if (!node) return 0;
     node_at(parser, node)->first = left;
@@ -413,7 +414,7 @@ static uint16_t is_null(struct parser *parser, uint16_t left, const char *at)
 {
     bool unequal = accept_word(parser, "not");
     if (!accept_word(parser, "null"))
-        return wrong(parser, parser->at, "after `is` comes null, or not null");
+        return wrong(parser, parser->at, "expected `null` or `not null` after `is`");
     uint16_t nothing = constant(parser, at, REC_NOTHING, REC_NULL, (struct myco_slice){0});
     return join(parser, unequal ? REC_OP_UNEQUAL : REC_OP_EQUAL, REC_TRUTH, left, nothing, at);
 }
@@ -431,7 +432,7 @@ static uint16_t compared(struct parser *parser)
     if (accept_word(parser, "is")) return is_null(parser, left, at);
     if (accept_word(parser, "not")) {
         if (accept_word(parser, "in")) return negated(parser, among(parser, left, at), at);
-        return wrong(parser, at, "here and, or or a comparison is missing");
+        return wrong(parser, at, "expected `and`, `or` or a comparison");
     }
     const struct sign *sign = accept_sign(parser, signs);
     if (!sign) return left;
@@ -443,7 +444,7 @@ static uint16_t compared(struct parser *parser)
     skip_space(parser);
     const char *again = parser->at;
     if (accept_sign(parser, signs))
-        return wrong(parser, again, "compare two values at a time, with `and` between");
+        return wrong(parser, again, "comparisons cannot be chained: join them with `and`");
     return node;
 }
 
@@ -452,7 +453,8 @@ static uint16_t denied(struct parser *parser)
     skip_space(parser);
     const char *at = parser->at;
     if (!accept_word(parser, "not") && !accept(parser, "!")) return compared(parser);
-    if (++parser->depth > DEPTH_MAX) return wrong(parser, at, "it is too deep");
+    if (++parser->depth > DEPTH_MAX)
+        return wrong(parser, at, "the expression is nested too deeply");
     uint16_t node = denied(parser);
     parser->depth--;
     expect(parser, node, REC_TRUTH, "not");
@@ -486,7 +488,8 @@ static uint16_t both(struct parser *parser)
 
 static uint16_t either(struct parser *parser)
 {
-    if (++parser->depth > DEPTH_MAX) return wrong(parser, parser->at, "it is too deep");
+    if (++parser->depth > DEPTH_MAX)
+        return wrong(parser, parser->at, "the expression is nested too deeply");
     uint16_t node = chain(parser, REC_OP_OR, "or", "||", both);
     parser->depth--;
     return node;
@@ -499,8 +502,7 @@ static void parse(struct parser *parser, bool condition)
     uint16_t root = either(parser);
     skip_space(parser);
     if (!parser->failed && parser->at < parser->end)
-        wrong(
-            parser, parser->at, "this does not belong here; are and, or, or an operator missing?");
+        wrong(parser, parser->at, "unexpected text; is `and`, `or` or an operator missing?");
     if (!parser->failed && condition) expect(parser, root, REC_TRUTH, "a condition");
     parser->expr->root = root;
 }
@@ -517,7 +519,7 @@ int rec_expr_make(struct rec_expr **expr, struct rec_keys *keys, struct myco_sli
     parser.at = parser.text;
     parser.end = parser.text + text.size;
     if (text.size > UINT16_MAX)
-        wrong(&parser, parser.text, "it is too long");
+        wrong(&parser, parser.text, "the expression is too long");
     else
         parse(&parser, condition);
     if (parser.failed) {

@@ -55,7 +55,8 @@ static const uint8_t *string_wrong(struct rec_json *json, const uint8_t *at)
     if (*at == '\\') return wrong(json, at, "an escape such as \\n or \\u00e9");
     bool ends =
         (*at == '\n' && json->in_line) || (!*at && at == json->batch->data + json->batch->input);
-    return wrong(json, at, ends ? "the end of a string" : "control characters as \\u0000");
+    return wrong(
+        json, at, ends ? "the end of a string" : "an escaped control character such as \\u0000");
 }
 
 /* A string with escapes, from the first on. */
@@ -86,13 +87,13 @@ static inline const uint8_t *read_fraction(struct rec_json *json, const uint8_t 
     *type = REC_DECIMAL;
     if (*at == '.') {
         const uint8_t *end = rec_scan_digits(at + 1);
-        if (end == at + 1) return wrong(json, end, "a digit behind the point");
+        if (end == at + 1) return wrong(json, end, "a digit after the decimal point");
         at = end;
     }
     if (*at != 'e' && *at != 'E') return at;
     at += at[1] == '+' || at[1] == '-' ? 2 : 1;
     const uint8_t *end = rec_scan_digits(at);
-    return end > at ? end : wrong(json, end, "a digit of the exponent");
+    return end > at ? end : wrong(json, end, "a digit in the exponent");
 }
 
 static inline const uint8_t *read_number(struct rec_json *json, const uint8_t *at, uint8_t *type)
@@ -125,7 +126,7 @@ static const uint8_t *read_simple(struct rec_json *json, const uint8_t *at, uint
 static const uint8_t *read_inner_key(struct rec_json *json, const uint8_t *at)
 {
     uint8_t flags;
-    if (*at != '"') return wrong(json, at, "a name in quotes");
+    if (*at != '"') return wrong(json, at, "a quoted field name");
     if (!(at = read_string(json, at + 1, &flags))) return NULL;
     at++;
     SKIP_SPACE(json, at);
@@ -144,7 +145,7 @@ static const uint8_t *read_nested(struct rec_json *json, const uint8_t *at)
     for (;;) {
         bool is_map = *at == '{';
         if (is_map || *at == '[') {
-            if (depth == REC_DEPTH_MAX) return wrong(json, at, "at most 1,024 levels");
+            if (depth == REC_DEPTH_MAX) return wrong(json, at, "at most 1,024 levels of nesting");
             uint64_t bit = 1ull << (depth % 64), *word = &maps[depth / 64];
             *word = is_map ? *word | bit : *word & ~bit;
             depth++;
@@ -248,7 +249,7 @@ static const uint8_t *learn_key(
     uint8_t plain[REC_NAME_MAX];
     struct myco_slice name = {at, size};
     if (json->high && rec_utf8_size(at, size) < size)
-        return wrong(json, at + rec_utf8_size(at, size), "text in UTF-8");
+        return wrong(json, at + rec_utf8_size(at, size), "valid UTF-8");
     *id = REC_NO_ID;
     if (size > sizeof plain) return at;
     if (escaped) name = (struct myco_slice){plain, rec_unescape(plain, name)};
@@ -259,7 +260,7 @@ static const uint8_t *learn_key(
 static const uint8_t *read_key(struct rec_json *json, const uint8_t *at, uint16_t *id)
 {
     uint8_t flags;
-    if (*at != '"') return wrong(json, at, "a name in quotes");
+    if (*at != '"') return wrong(json, at, "a quoted field name");
     const uint8_t *end = read_string(json, at + 1, &flags);
     if (!end || !learn_key(json, at + 1, (size_t)(end - at - 1), flags & REC_ESCAPED, id))
         return NULL;
@@ -389,7 +390,7 @@ static inline const uint8_t *read_fields(struct rec_json *json, const uint8_t *a
     struct rec_batch *batch = json->batch;
     for (uint32_t count = 0;; count++) {
         if (!rec_cells_reserve(batch, count + CELLS_MORE + 1))
-            return wrong(json, at, "less for the memory there is");
+            return wrong(json, at, "a record that fits in memory");
         struct rec_cell *first = batch->cells + batch->cell_count;
         struct rec_cell *cell = read_expected(json, &at, first + count, first + count + CELLS_MORE);
         if (!at) return NULL;
@@ -417,7 +418,7 @@ uint32_t rec_json_object(struct rec_json *json, uint32_t from)
     if (!at) return 0;
     size_t size = (size_t)(at - brace);
     if (json->high && rec_utf8_size(brace, size) < size)
-        return wrong(json, brace + rec_utf8_size(brace, size), "text in UTF-8"), 0;
+        return wrong(json, brace + rec_utf8_size(brace, size), "valid UTF-8"), 0;
     return (uint32_t)(at - data);
 }
 

@@ -209,7 +209,7 @@ static bool read_value(struct going *going)
     if (is_aim && byte == '[' && !in_records) return open_level(going, RECORDS);
     if (in_records) return read_other(going);
     if (byte == '{' && document->rest != BESIDE) return open_level(going, MAP);
-    if (is_aim || !level) return stop(going, going->at, "an object {…} or a list of them");
+    if (is_aim || !level) return stop(going, going->at, "an object {…} or a list of objects");
     uint32_t end = pass_value(going);
     if (!end) return stop_or_wait(going);
     going->at = end;
@@ -222,7 +222,7 @@ static bool read_key(struct going *going)
     struct json_document *document = going->document;
     struct rec_batch *batch = going->batch;
     struct rec_cell key;
-    if (batch->data[going->at] != '"') return stop(going, going->at, "a name in quotes");
+    if (batch->data[going->at] != '"') return stop(going, going->at, "a quoted field name");
     uint32_t end = rec_json_value(&going->json, going->at, &key);
     if (!end) return stop_or_wait(going);
     end = rec_json_space(&going->json, end);
@@ -259,7 +259,7 @@ static bool close_level(struct going *going)
     }
     bool is_in_vain = document->is_whole && document->is_bare && document->path_size;
     if (document->depth == 1 && is_in_vain)
-        return stop(going, going->at, "the records that `path` leads to");
+        return stop(going, going->at, "records at the configured path");
     if (--document->depth == 0) {
         going->at = end;
         begin_document(document);
@@ -406,7 +406,8 @@ static int parse(
         (struct json_document *)parser, batch, {.batch = batch}, 0, is_end, false};
     char reason[256];
     if (!batch->data || read_all(&going) || going.is_cut) return 0;
-    if (batch->failed) return myco_err(err, MYCO_ENOMEM, "no memory for records");
+    if (batch->failed)
+        return myco_err(err, MYCO_ENOMEM, "out of memory while reading JSON records");
     rec_json_explain(&going.json, reason, sizeof reason);
     if (!batch->row_count) return myco_err(err, MYCO_EINVAL, "%s", reason);
     if (is_end) refuse_rest(&going, reason); /* else it is found again, behind the records */
@@ -415,7 +416,7 @@ static int parse(
 
 static const struct myco_option options_of[] = {
     {"path", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct json_document, path),
-        .doc = "where the records are: data.items"},
+        .doc = "path to the list of records, such as data.items"},
     {0}};
 
 static void free_document(struct rec_parser *parser)

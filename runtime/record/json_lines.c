@@ -70,7 +70,8 @@ static int parse(
         batch->used = 3;
     rec_lines_used(batch);
     while (batch->used < end) {
-        if (!read_line(batch, &json)) return myco_err(err, MYCO_ENOMEM, "no memory for records");
+        if (!read_line(batch, &json))
+            return myco_err(err, MYCO_ENOMEM, "out of memory while reading JSON records");
         if (batch->used > batch->input) break; /* the newline was none of its own */
         batch->counted = batch->used;
         batch->counted_lines++;
@@ -89,7 +90,8 @@ static int make(struct rec_parser **parser, struct rec_keys *keys, const struct 
 {
     (void)keys;
     if (count)
-        return myco_err(err, MYCO_EINVAL, "%s: JSON lines have no such option", options[0].name);
+        return myco_err(
+            err, MYCO_EINVAL, "%s: this option is not supported for JSON lines", options[0].name);
     *parser = myco_alloc(sizeof **parser);
     **parser = (struct rec_parser){&rec_format_jsonl, parse, free_lines};
     return 0;

@@ -21,8 +21,8 @@ int rec_reader_make(struct rec_reader **reader, const char *form, struct rec_key
         {"access", rec_access_make}, {"pattern", rec_pattern_make}};
     for (size_t i = 0; i < sizeof forms / sizeof *forms; i++)
         if (strcmp(forms[i].form, form) == 0) return forms[i].make(reader, keys, options, err);
-    return myco_err(
-        err, MYCO_EINVAL, "'%s' is no form of lines: logfmt, syslog, access, pattern", form);
+    return myco_err(err, MYCO_EINVAL,
+        "unknown line format '%s'; valid formats: logfmt, syslog, access, pattern", form);
 }
 
 struct myco_slice rec_rest_until(struct rec_rest *rest, uint8_t byte)
@@ -106,7 +106,7 @@ static void read_line(struct lines *lines, struct rec_batch *batch, uint32_t at,
     if (!row) return;
     if (!rec_is_utf8(batch->data + at, size)) {
         rec_fail(batch, row,
-            "this line is not in UTF-8; say how the file is written, such as encoding = "
+            "this line is not valid UTF-8; set the file's encoding, such as encoding = "
             "\"windows-1252\"");
         return;
     }

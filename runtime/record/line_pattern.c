@@ -55,8 +55,8 @@ int rec_pattern_make(struct rec_reader **reader, struct rec_keys *keys, struct r
         named += name.size > 0;
     }
     if (result == 0 && !named)
-        result =
-            myco_err(err, MYCO_EINVAL, "the pattern names no field: write a group as (?<name>…)");
+        result = myco_err(
+            err, MYCO_EINVAL, "the pattern has no named group: write each field as (?<name>…)");
     if (result < 0) {
         free_pattern(&pattern->reader);
         return result;

@@ -313,11 +313,12 @@ int rec_moment_check(struct myco_slice pattern, struct myco_err *err)
     for (; at < end; at++) {
         if (*at != '%') continue;
         if (++at == end)
-            return myco_err(err, MYCO_EINVAL, "after %% at the end a letter is missing");
+            return myco_err(
+                err, MYCO_EINVAL, "the time pattern ends with %% but no conversion letter");
         if (!*at || !strchr("FTRDYymbBedjHIMSfpaAzZsL%", *at))
-            return myco_err(err, MYCO_EINVAL, "%%%c is not known: see strftime(3)", *at);
+            return myco_err(err, MYCO_EINVAL, "unknown time conversion %%%c: see strftime(3)", *at);
     }
-    return pattern.size ? 0 : myco_err(err, MYCO_EINVAL, "the pattern is empty");
+    return pattern.size ? 0 : myco_err(err, MYCO_EINVAL, "the time pattern is empty");
 }
 
 /* ── Writing ── */

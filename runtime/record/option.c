@@ -22,12 +22,14 @@ static int unknown(const char *name, const struct myco_option *single, const cha
     struct myco_buf all = {0};
     for (; single && single->name && count < NAMES_MAX; single++) names[count++] = single->name;
     for (; *several && count < NAMES_MAX; several++) names[count++] = *several;
-    if (!count) return myco_err(err, MYCO_EINVAL, "there is no option '%s', nor any other", name);
+    if (!count)
+        return myco_err(
+            err, MYCO_EINVAL, "unknown option '%s': no options are accepted here", name);
     for (size_t i = 0; i < count; i++) myco_buf_printf(&all, "%s%s", i ? ", " : "", names[i]);
     const char *near = myco_nearest(names, name);
     int result =
-        near ? myco_err(err, MYCO_EINVAL, "there is no option '%s'; is '%s' meant?", name, near)
-             : myco_err(err, MYCO_EINVAL, "there is no option '%s'; there are: %.*s", name,
+        near ? myco_err(err, MYCO_EINVAL, "unknown option '%s': did you mean '%s'?", name, near)
+             : myco_err(err, MYCO_EINVAL, "unknown option '%s'; valid options: %.*s", name,
                    (int)all.size, (const char *)all.data);
     myco_buf_free(&all);
     return result;
@@ -37,9 +39,9 @@ static int set(const struct rec_option *option, const struct myco_option *single
     struct myco_err *err)
 {
     if (option->key.size)
-        return myco_err(err, MYCO_EINVAL, "%s takes one value, and no table", option->name);
+        return myco_err(err, MYCO_EINVAL, "%s must be a single value, not a table", option->name);
     if (memchr(option->value.data, 0, option->value.size))
-        return myco_err(err, MYCO_EINVAL, "%s has a zero in it", option->name);
+        return myco_err(err, MYCO_EINVAL, "%s must not contain a NUL byte", option->name);
     char *value = myco_alloc(option->value.size + 1);
     memcpy(value, option->value.data, option->value.size);
     int result = myco_options_set(single, object, option->name, value, err);

@@ -72,11 +72,11 @@ int rec_pack_new(struct rec_pack **made, const char *kind, struct myco_err *err)
     } else {
         myco_free(pack);
         return myco_err(
-            err, MYCO_EINVAL, "'%s' is not a way to compress: gzip, zstd, deflate", kind);
+            err, MYCO_EINVAL, "unknown compression '%s'; use gzip, zstd or deflate", kind);
     }
     *made = NULL;
     myco_free(pack);
-    return myco_err(err, MYCO_ENOMEM, "there is no memory to compress by %s", kind);
+    return myco_err(err, MYCO_ENOMEM, "out of memory while starting %s compression", kind);
 }
 
 void rec_pack_free(struct rec_pack *pack)
@@ -93,7 +93,7 @@ int rec_pack_next(struct rec_pack *pack, struct myco_slice bytes, bool is_end, s
         size_t size = ROOM;
         if (!myco_buf_reserve(out, size) ||
             pack->next(pack, &bytes, is_end, out->data + out->size, &size, &is_done) != 0)
-            return myco_err(err, MYCO_ENOMEM, "there is no memory for what is compressed");
+            return myco_err(err, MYCO_ENOMEM, "out of memory while compressing data");
         out->size += size;
     }
     return 0;

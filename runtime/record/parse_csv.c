@@ -25,11 +25,11 @@ static const char *fields(
     struct form *form = (struct form *)own;
     if (rec_csv_read(&form->row, &form->style, rec_cell_text(batch, text), 0, true, 0) !=
         REC_ROW_WHOLE)
-        return "this is no row of a table";
+        return "not a valid CSV row";
     if (form->row.count != form->count || form->row.end < text.size) {
-        snprintf(form->wrong, sizeof form->wrong, "this has %u values%s; there are %zu columns",
-            form->row.count, form->row.end < text.size ? " in the first of its lines" : "",
-            form->count);
+        snprintf(form->wrong, sizeof form->wrong,
+            "the row has %u values%s, but there are %zu columns", form->row.count,
+            form->row.end < text.size ? " in its first line" : "", form->count);
         return form->wrong;
     }
     for (size_t i = 0; i < form->count; i++) {
@@ -41,7 +41,7 @@ static const char *fields(
             value.at = rec_batch_made(batch, value.size);
         }
         struct rec_cell *cell = rec_field(batch, row, form->ids[i]);
-        if (!cell) return "there are too many fields";
+        if (!cell) return "the record has too many fields";
         cell->at = value.at;
         cell->size = value.size;
         cell->type = field.size || field.quoted ? REC_STRING : REC_NULL;
@@ -52,7 +52,7 @@ static const char *fields(
 
 static const struct myco_option table[] = {
     {"separator", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct settings, separator), .initial = ",",
-        .doc = "what stands between values"},
+        .doc = "character that separates values"},
     {0}};
 
 static void free_form(struct rec_parse_form *own)
@@ -67,15 +67,14 @@ static int read_columns(
     struct form *form, struct rec_keys *keys, struct rec_options options, struct myco_err *err)
 {
     const struct rec_option *option;
-    int result =
-        rec_options_need(options, "columns", "the names of the values, in their order", err);
+    int result = rec_options_need(options, "columns", "the column names, in order", err);
     for (size_t cursor = 0; !result && (option = rec_options_next(options, "columns", &cursor));) {
         form->ids[form->count] = rec_declare(keys, option->value);
         if (form->ids[form->count++] == REC_NO_ID)
-            result = myco_err(err, MYCO_EINVAL, "there are too many names");
+            result = myco_err(err, MYCO_EINVAL, "there are too many distinct field names");
     }
     if (!result && strlen(form->settings.separator) != 1)
-        result = myco_err(err, MYCO_EINVAL, "separator is one character, as ;");
+        result = myco_err(err, MYCO_EINVAL, "separator must be one character, such as ;");
     form->style =
         (struct rec_csv_style){.separator = (uint8_t)*form->settings.separator, .quote = '"'};
     return result;

@@ -17,7 +17,7 @@ struct form {
 
 static const char *explain(struct form *form, const struct rec_json *json, uint32_t begin)
 {
-    snprintf(form->wrong, sizeof form->wrong, "this is no JSON: expected %s at character %u",
+    snprintf(form->wrong, sizeof form->wrong, "invalid JSON: expected %s at character %u",
         json->expected, json->wrong - begin + 1);
     return form->wrong;
 }
@@ -38,7 +38,7 @@ static bool ends(struct rec_json *json, uint32_t at, uint32_t begin, uint32_t si
     if (!at) return false;
     at = rec_json_space(json, at);
     json->wrong = at;
-    json->expected = "nothing more";
+    json->expected = "the end of the string";
     return at == begin + size;
 }
 
@@ -70,15 +70,15 @@ static const char *fields(
     struct form *form = (struct form *)own;
     struct rec_json json = {.batch = batch};
     uint32_t begin = copy(batch, text), at = batch->failed ? 0 : rec_json_space(&json, begin);
-    if (batch->failed) return "there is no memory";
+    if (batch->failed) return "out of memory";
     if (!ends(&json, rec_json_object(&json, at), begin, text.size))
         return explain(form, &json, begin);
-    if (!set_aside(form, &json)) return "there is no memory";
+    if (!set_aside(form, &json)) return "out of memory";
     for (uint32_t i = 0; i < json.count; i++) {
         struct rec_cell *fresh = &form->cells[i];
         struct rec_cell *cell = fresh->id == REC_NO_ID ? rec_cell_add(batch, row, REC_NO_ID)
                                                        : rec_field(batch, row, fresh->id);
-        if (!cell) return "there are too many fields";
+        if (!cell) return "the record has too many fields";
         rec_cell_assign(cell, *fresh);
         cell->key = fresh->key;
     }
@@ -91,7 +91,7 @@ static const char *value(struct rec_parse_form *own, struct rec_batch *batch, st
 {
     struct rec_json json = {.batch = batch};
     uint32_t begin = copy(batch, text), at = batch->failed ? 0 : rec_json_space(&json, begin);
-    if (batch->failed) return "there is no memory";
+    if (batch->failed) return "out of memory";
     if (!ends(&json, rec_json_value(&json, at, cell), begin, text.size))
         return explain((struct form *)own, &json, begin);
     return NULL;

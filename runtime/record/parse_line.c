@@ -43,7 +43,7 @@ static int make(const char *name, const char *wrong, struct rec_parse_form **for
     }                                                                                              \
     const struct rec_parse_kind rec_parse_##name = {#name, make_##name}
 
-KIND(logfmt, "this is no logfmt, as level=info msg=\"it runs\"");
-KIND(syslog, "this is no line of syslog");
-KIND(access, "this is no line of a web server's log");
+KIND(logfmt, "not in logfmt format, such as level=info msg=\"started\"");
+KIND(syslog, "not a valid syslog line");
+KIND(access, "not a valid line of a web server access log");
 KIND(pattern, "the pattern does not match");

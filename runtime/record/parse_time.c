@@ -22,8 +22,9 @@ static const char *value(struct rec_parse_form *own, struct rec_batch *batch, st
     if (!form->settings.pattern
             ? !rec_moment_read(&moment, said)
             : !rec_moment_parse(&moment, myco_str(form->settings.pattern), said))
-        return form->settings.pattern ? "this is no time by that pattern"
-                                      : "this is no time; a pattern helps";
+        return form->settings.pattern
+                   ? "the value does not match the time pattern"
+                   : "not a recognised time format; set `pattern` to describe it";
     if (form->settings.zone && !moment.zone && moment.date && moment.time)
         moment = rec_moment_in(moment, form->offset);
     *cell = rec_text_copied(batch, myco_bytes(written, rec_moment_write(&moment, written)));
@@ -33,9 +34,9 @@ static const char *value(struct rec_parse_form *own, struct rec_batch *batch, st
 
 static const struct myco_option table[] = {
     {"pattern", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct settings, pattern),
-        .doc = "as strftime() has it"},
+        .doc = "time format, as for strftime()"},
     {"zone", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct settings, zone),
-        .doc = "of times that say none: +01:00, UTC"},
+        .doc = "time zone of times that have none, such as +01:00 or UTC"},
     {0}};
 
 static void free_form(struct rec_parse_form *form)
@@ -54,8 +55,8 @@ static int make(struct rec_parse_form **form, struct rec_keys *keys, struct rec_
     int result = rec_options_read(options, table, settings, NULL, err);
     if (!result && settings->pattern) result = rec_moment_check(myco_str(settings->pattern), err);
     if (!result && settings->zone && !rec_offset_read(myco_str(settings->zone), &fresh->offset))
-        result = myco_err(
-            err, MYCO_EINVAL, "zone is an offset, as +01:00, or UTC; not '%s'", settings->zone);
+        result = myco_err(err, MYCO_EINVAL,
+            "zone must be UTC or an offset such as +01:00, not '%s'", settings->zone);
     if (result)
         free_form(&fresh->form);
     else

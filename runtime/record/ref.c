@@ -12,10 +12,12 @@ int rec_place_init(
     memset(place, 0, sizeof *place);
     for (int i = 0; i < REC_SEEN_MAX; i++)
         place->seen[i].place = -1; /* the empty shape has no fields */
-    if (name.size == 0) return myco_err(err, MYCO_EINVAL, "a field has no name");
+    if (name.size == 0) return myco_err(err, MYCO_EINVAL, "a field name is empty");
     place->id = rec_declare(keys, name);
     if (place->id != REC_NO_ID) return 0;
-    return myco_err(err, MYCO_EINVAL, "the field %.40s… is one too many, or its name is too long",
+    return myco_err(err, MYCO_EINVAL,
+        "cannot add the field %.40s…: its name is too long, or there are too many distinct field "
+        "names",
         (const char *)name.data);
 }
 

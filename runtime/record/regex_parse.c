@@ -63,7 +63,7 @@ static struct rec_code *insert(struct parser *parser, size_t at, size_t more)
 {
     struct rec_program *program = parser->program;
     if (program->count + more > REC_CODE_MAX) {
-        wrong(parser, parser->at, "it is too large");
+        wrong(parser, parser->at, "the pattern is too large");
         return NULL;
     }
     if (program->count + more > program->capacity) {
@@ -163,7 +163,7 @@ static void add_ascii(struct parser *parser, const struct class *class)
     while (index < program->set_count && memcmp(&program->sets[index], &set, sizeof set) != 0)
         index++;
     if (index == SETS_MAX) {
-        wrong(parser, parser->at, "it has too many [ ]");
+        wrong(parser, parser->at, "too many character classes");
         return;
     }
     if (index == program->set_count) {
@@ -176,7 +176,7 @@ static void add_ascii(struct parser *parser, const struct class *class)
 static void add_to(struct parser *parser, struct class *class, unsigned from, unsigned to)
 {
     if (class->count == RANGES_MAX)
-        wrong(parser, parser->at, "there is too much in one [ ]");
+        wrong(parser, parser->at, "too many ranges in one character class");
     else
         class->ranges[class->count++] = (struct range){from, to};
 }
@@ -249,7 +249,7 @@ static void add_class(struct parser *parser, struct class *class)
         unsigned from = class->ranges[i].from < 0x80 ? 0x80 : class->ranges[i].from;
         if (class->ranges[i].to >= from) add_range(parser, begin, from, class->ranges[i].to);
     }
-    if (parser->program->count == begin) wrong(parser, parser->at, "nothing is in this [ ]");
+    if (parser->program->count == begin) wrong(parser, parser->at, "the character class is empty");
 }
 
 /* ── Reading ── */
@@ -293,7 +293,7 @@ static unsigned escaped(struct parser *parser)
 {
     const char *at = parser->at - 1;
     if (parser->at == parser->end) {
-        wrong(parser, at, "after \\ a character is missing");
+        wrong(parser, at, "expected a character after \\");
         return 0;
     }
     static const char letters[] = "nrtfv", bytes[] = "\n\r\t\f\v";
@@ -303,7 +303,7 @@ static unsigned escaped(struct parser *parser)
         return (unsigned char)bytes[letter - letters];
     }
     if (isalnum((unsigned char)*parser->at))
-        wrong(parser, at, "\\%c is not known here", *parser->at);
+        wrong(parser, at, "the escape \\%c is not supported", *parser->at);
     return next_point(parser);
 }
 
@@ -314,7 +314,7 @@ static void bracket(struct parser *parser)
     bool other = accept(parser, "^"), first = true;
     for (; !parser->failed && (first || !accept(parser, "]")); first = false) {
         if (parser->at == parser->end) {
-            wrong(parser, begin, "this [ has no ]");
+            wrong(parser, begin, "this [ has no closing ]");
             return;
         }
         bool slash = accept(parser, "\\");
@@ -327,7 +327,8 @@ static void bracket(struct parser *parser)
             parser->at++;
             to = accept(parser, "\\") ? escaped(parser) : next_point(parser);
         }
-        if (to < from) wrong(parser, begin, "in this [ ] a range ends before it begins");
+        if (to < from)
+            wrong(parser, begin, "a range in this character class ends before it starts");
         add_to(parser, &class, from, to);
     }
     if (parser->any_case && other) both_cases(parser, &class);
@@ -339,7 +340,7 @@ static void name_group(struct parser *parser, struct rec_group *group)
 {
     const char *begin = parser->at, *end = memchr(begin, '>', (size_t)(parser->end - begin));
     if (!end || end == begin) {
-        wrong(parser, begin, "this group's name does not end with >");
+        wrong(parser, begin, "the group name has no closing >");
         return;
     }
     group->name = (size_t)(begin - parser->text);
@@ -354,18 +355,17 @@ static void group(struct parser *parser)
     bool plain = accept(parser, "?:"),
          named = !plain && (accept(parser, "?<") || accept(parser, "?P<"));
     if (!plain && !named && accept(parser, "?"))
-        wrong(parser, begin, "of ( with ? there are (?: ) and (?<name> )");
+        wrong(parser, begin, "unsupported group type: only (?: ) and (?<name> ) are supported");
     uint8_t index = (uint8_t)program->group_count;
     if (!plain) {
-        if (program->group_count == REC_REGEX_GROUPS_MAX)
-            wrong(parser, begin, "it has too many groups");
+        if (program->group_count == REC_REGEX_GROUPS_MAX) wrong(parser, begin, "too many groups");
         if (parser->failed) return;
         program->groups[program->group_count++] = (struct rec_group){0};
         if (named) name_group(parser, &program->groups[index]);
         add(parser, (struct rec_code){.op = REC_CODE_SAVE, .to = (uint8_t)(2 * index)});
     }
     either(parser);
-    if (!accept(parser, ")")) wrong(parser, begin, "this ( has no )");
+    if (!accept(parser, ")")) wrong(parser, begin, "this ( has no closing )");
     if (!plain) add(parser, (struct rec_code){.op = REC_CODE_SAVE, .to = (uint8_t)(2 * index + 1)});
 }
 
@@ -386,7 +386,7 @@ static void one(struct parser *parser)
         negate(parser, &class);
         add_class(parser, &class);
     } else if (strchr("*+?", *begin)) {
-        wrong(parser, begin, "before %c there is nothing to repeat", *begin);
+        wrong(parser, begin, "there is nothing to repeat before %c", *begin);
     } else if (accept(parser, "\\")) {
         if (parser->at < parser->end && add_known(parser, &class, *parser->at)) {
             parser->at++;
@@ -424,11 +424,12 @@ static bool times(struct parser *parser, unsigned *least, unsigned *most)
     if (accept(parser, ",")) {
         bool open = parser->at < parser->end && *parser->at == '}';
         *most = open ? ENDLESS : number(parser);
-        if (*most < *least) wrong(parser, begin, "it ends before it begins");
+        if (*most < *least)
+            wrong(parser, begin, "the maximum repeat count is less than the minimum");
     }
-    if (!accept(parser, "}")) wrong(parser, begin, "this { has no }");
+    if (!accept(parser, "}")) wrong(parser, begin, "this { has no closing }");
     if (*least > TIMES_MAX || (*most > TIMES_MAX && *most != ENDLESS))
-        wrong(parser, begin, "{ } goes up to %d", TIMES_MAX);
+        wrong(parser, begin, "a repeat count must be at most %d", TIMES_MAX);
     return true;
 }
 
@@ -481,7 +482,7 @@ static void repeated(struct parser *parser)
         else if (!times(parser, &least, &most))
             return;
         if (again)
-            wrong(parser, sign, "this repeats what is repeated; (?: ) makes clear what is meant");
+            wrong(parser, sign, "a repetition cannot be repeated directly; enclose it in (?: )");
         if (*at == '^' || *at == '$') wrong(parser, sign, "there is nothing to repeat");
         bool lazy = accept(parser, "?");
         if (!parser->failed) repeat(parser, begin, least, most, lazy);
@@ -499,7 +500,7 @@ static void sequence(struct parser *parser)
  * before it is. */
 static void either(struct parser *parser)
 {
-    if (++parser->depth > DEPTH_MAX) wrong(parser, parser->at, "it is too deep");
+    if (++parser->depth > DEPTH_MAX) wrong(parser, parser->at, "the pattern is nested too deeply");
     struct rec_program *program = parser->program;
     size_t jump = 0;
     while (!parser->failed) {
@@ -529,7 +530,7 @@ int rec_program_make(struct rec_program *program, struct myco_slice pattern, str
     parser.any_case = accept(&parser, "(?i)");
     add(&parser, (struct rec_code){.op = REC_CODE_SAVE, .to = 0});
     either(&parser);
-    if (parser.at < parser.end) wrong(&parser, parser.at, "this ) has no (");
+    if (parser.at < parser.end) wrong(&parser, parser.at, "this ) has no opening (");
     add(&parser, (struct rec_code){.op = REC_CODE_SAVE, .to = 1});
     add(&parser, (struct rec_code){.op = REC_CODE_FOUND});
     if (!parser.failed) return 0;

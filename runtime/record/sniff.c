@@ -63,7 +63,7 @@ static int choose(const struct rec_sniff *sniff, const char *name, const char *c
     }
     if (*choice >= 0) return 0;
     return myco_err(
-        err, MYCO_EINVAL, "%s = \"%s\" is not possible; there are: %s", name, value, all);
+        err, MYCO_EINVAL, "%s = \"%s\" is not valid; valid values: %s", name, value, all);
 }
 
 static enum rec_reading dates_of(const char *name)
@@ -105,8 +105,8 @@ static int read_given(struct rec_sniff *sniff, struct myco_err *err)
     const char *encoding = given(sniff, "encoding", text);
     sniff->encoding = encoding ? rec_encoding_find(encoding) : -1;
     if (encoding && sniff->encoding < 0)
-        return myco_err(err, MYCO_EINVAL, "there is no encoding '%s'; there are: %s", encoding,
-            rec_encoding_names());
+        return myco_err(err, MYCO_EINVAL, "unknown encoding '%s'; supported encodings: %s",
+            encoding, rec_encoding_names());
     if ((result = choose(sniff, "header", headers, &choice, err))) return result;
     sniff->table.header = choice < 0    ? REC_HEADER_FIND
                           : choice == 0 ? REC_HEADER_IS_THERE
@@ -128,7 +128,8 @@ int rec_sniff_new(
     sniff->input = *input;
     int result = rec_keys_init(&sniff->keys);
     rec_batch_init(&sniff->batch, &sniff->keys, 0);
-    result = result ? myco_err(err, result, "no memory for names") : read_given(sniff, err);
+    result =
+        result ? myco_err(err, result, "out of memory for field names") : read_given(sniff, err);
     if (result < 0)
         rec_sniff_free(sniff);
     else
@@ -218,7 +219,7 @@ static int decode_head(struct rec_sniff *sniff, bool is_end)
     if (sniff->encoding < 0 || mark) {
         if (guess < 0)
             return myco_err(&sniff->err, MYCO_EINVAL,
-                "it is written neither in UTF-8 nor in Windows-1252; say encoding = …, one of %s",
+                "the encoding is neither UTF-8 nor Windows-1252; set `encoding` to one of %s",
                 rec_encoding_names());
         bool is_ascii = !mark && rec_ascii_size(head->data, head->size) == head->size;
         sniff->encoding = is_ascii ? REC_ASCII : guess;
@@ -227,7 +228,7 @@ static int decode_head(struct rec_sniff *sniff, bool is_end)
         sniff->batch.encoding = (uint8_t)sniff->encoding;
         rec_batch_seek(&sniff->batch, mark, 0);
         if (!fill(sniff, head->data + mark, head->size - mark))
-            return myco_err(&sniff->err, MYCO_ENOMEM, "no memory for its first rows");
+            return myco_err(&sniff->err, MYCO_ENOMEM, "out of memory while reading the first rows");
         if (!has_cr_ends((struct myco_slice){sniff->batch.data, sniff->batch.input})) break;
         if (sniff->encoding == REC_ASCII) sniff->encoding = REC_UTF8;
         sniff->encoding |= REC_CR_ENDS;
@@ -276,7 +277,7 @@ static int begin_rows(struct rec_sniff *sniff)
     if (result < 0) return result;
     sniff->study.separator = sniff->table.style.separator;
     if (rec_study_init(&sniff->study, sniff->table.width) < 0)
-        return myco_err(&sniff->err, MYCO_ENOMEM, "no memory for its columns");
+        return myco_err(&sniff->err, MYCO_ENOMEM, "out of memory while analysing the columns");
     sniff->batch.used = sniff->table.begin;
     rec_batch_turn(&sniff->batch);
     sniff->stage = ROWS;
@@ -293,7 +294,7 @@ static int look_at_head(struct rec_sniff *sniff, bool is_end)
     char asked[64];
     const char *format = find_format(sniff, text, is_end);
     if (!format && given(sniff, "format", asked))
-        return myco_err(&sniff->err, MYCO_EINVAL, "there is no format '%s'", asked);
+        return myco_err(&sniff->err, MYCO_EINVAL, "unknown format '%s'", asked);
     sniff->begin = sniff->batch.begin;
     bool is_table = format && strcmp(format, "csv") == 0;
     if (is_table || !format) {
@@ -328,12 +329,13 @@ static int feed(struct rec_sniff *sniff, struct myco_slice bytes, bool is_end)
 {
     if (sniff->stage == HEAD) {
         myco_buf_bytes(&sniff->head, bytes.data, bytes.size);
-        if (sniff->head.failed) return myco_err(&sniff->err, MYCO_ENOMEM, "no memory");
+        if (sniff->head.failed)
+            return myco_err(&sniff->err, MYCO_ENOMEM, "out of memory while detecting the format");
         if (!is_end && sniff->head.size < HEAD_SIZE) return 1;
         int result = look_at_head(sniff, is_end);
         if (result == 2 && sniff->head.size < HEAD_SIZE_MAX) return 1;
         if (result == 2)
-            return myco_err(&sniff->err, MYCO_EINVAL, "its first row has more than 8 MiB");
+            return myco_err(&sniff->err, MYCO_EINVAL, "the first row exceeds the limit of 8 MiB");
         if (result <= 0) return result;
         myco_buf_free(&sniff->head);
     } else {
@@ -396,7 +398,7 @@ static void say_readings(struct rec_found *found, const bool there[REC_READINGS]
     static const char *const words[REC_READINGS] = {[REC_DAY_FIRST] = "dates day first",
         [REC_MONTH_FIRST] = "dates month first",
         [REC_DECIMAL_COMMA] = "decimal comma",
-        [REC_DECIMAL_POINT] = "commas between thousands"};
+        [REC_DECIMAL_POINT] = "comma as thousands separator"};
     for (int i = REC_DAY_FIRST; i < REC_READINGS; i++)
         if (there[i]) say(found, ", %s", words[i]);
     found->dates = there[REC_DAY_FIRST] == there[REC_MONTH_FIRST] ? NULL
@@ -421,7 +423,8 @@ static int add_readings(struct rec_sniff *sniff, struct rec_found *found, struct
     }
     if (result == 0) say_readings(found, there);
     if (result == 0 && rec_study_keeps_commas(&sniff->study, readings))
-        say(found, ", numbers with commas as text (decimal = \".\" or \",\" reads them)");
+        say(found,
+            ", numbers with commas kept as strings (set decimal = \".\" or \",\" to parse them)");
     myco_free(readings);
     return result;
 }

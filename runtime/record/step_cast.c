@@ -175,7 +175,7 @@ static void cast(struct rec_changer *changer, struct rec_batch *batch, struct re
         *value = plain;
     else
         rec_unfit(((struct cast *)changer)->otherwise, batch, row, value,
-            "%s is %s, which is no %s", changer->values.refs[index].name,
+            "%s is %s, which is not a valid %s", changer->values.refs[index].name,
             rec_show(batch, *value, shown), types[type].name);
 }
 
@@ -187,8 +187,7 @@ static int ready(struct rec_changer *changer, struct rec_options given, struct m
         changer->values.codes[i] = (uint8_t)find_type(word);
         if (changer->values.codes[i] == TYPE_COUNT)
             return myco_err(err, MYCO_EINVAL,
-                "%s: there is no type '%.*s'; there are integer, number, boolean, text, date, "
-                "time, "
+                "%s: unknown type '%.*s'; valid types: integer, number, boolean, text, date, time, "
                 "timestamp, uuid",
                 changer->values.refs[i].name, (int)word.size, (const char *)word.data);
     }
@@ -200,7 +199,7 @@ static const struct myco_option table[] = {REC_OTHERWISE_OPTION(struct cast), {0
 static const struct rec_change change = {.kind = &rec_step_cast,
     .size = sizeof(struct cast),
     .table = table,
-    .need = "which ones, and their types, as { cents = \"integer\" }",
+    .need = "the fields and their types, such as { cents = \"integer\" }",
     .value = cast,
     .ready = ready};
 

@@ -103,7 +103,7 @@ static void run(struct rec_step *step, struct rec_batch *batch)
 
 static const struct myco_option table[] = {
     {"within", MYCO_OPTION_U64, MYCO_OPTION_AT(struct deduplicate, within), .initial = "10000",
-        .min = 1, .max = 10000000, .doc = "how many records are remembered"},
+        .min = 1, .max = 10000000, .doc = "number of distinct recent records to remember"},
     {0}};
 
 static void free_deduplicate(struct rec_step *step)
@@ -123,7 +123,8 @@ static int configure(
     const struct rec_option *name;
     int result = rec_options_read(given, table, step, several, err);
     if (!result)
-        result = rec_options_need(given, "by", "the fields that make a record, as { \"id\" }", err);
+        result = rec_options_need(
+            given, "by", "the fields that identify a record, such as { \"id\" }", err);
     if (result) return result;
     step->refs = myco_alloc(given.count * sizeof *step->refs);
     for (size_t cursor = 0; !result && (name = rec_options_next(given, "by", &cursor));)
@@ -133,7 +134,7 @@ static int configure(
     step->ring = myco_try_alloc(step->within * sizeof *step->ring);
     step->table = myco_try_alloc(step->table_size * sizeof *step->table);
     if (!step->ring || !step->table)
-        return myco_err(err, MYCO_ENOMEM, "no memory for %u records", step->within);
+        return myco_err(err, MYCO_ENOMEM, "out of memory for remembering %u records", step->within);
     memset(step->table, 0, step->table_size * sizeof *step->table);
     return result;
 }

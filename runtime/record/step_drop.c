@@ -31,7 +31,9 @@ static int make(struct rec_step **step, struct rec_keys *keys, const struct rec_
     static const char *const several[] = {"fields", NULL};
     struct rec_options given = {options, count};
     int result = rec_options_read(given, NULL, NULL, several, err);
-    if (!result) result = rec_options_need(given, "fields", "which ones, as { \"password\" }", err);
+    if (!result)
+        result = rec_options_need(
+            given, "fields", "the fields to remove, such as { \"password\" }", err);
     if (result) return result;
     struct drop *drop = myco_alloc(sizeof *drop + count * sizeof *drop->refs);
     drop->step = (struct rec_step){&rec_step_drop, run, free_drop};

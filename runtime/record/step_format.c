@@ -50,7 +50,7 @@ static bool write_time(struct format *format, const struct piece *piece, struct 
     char shown[48];
     if (value.type < REC_STRING || value.type > REC_TIMESTAMP ||
         !rec_moment_read(&moment, rec_cell_text(batch, value))) {
-        rec_fail(batch, row, "%s is %s, which is no time", piece->ref.name,
+        rec_fail(batch, row, "%s is %s, which is not a valid time", piece->ref.name,
             rec_show(batch, value, shown));
         return false;
     }
@@ -66,7 +66,7 @@ static bool write_number(struct format *format, const struct piece *piece, struc
     char shown[48], text[REC_NUMBER_TEXT_MAX];
     if (!rec_cell_is_number(batch, value) ||
         !rec_number_read(&number, rec_cell_text(batch, value))) {
-        rec_fail(batch, row, "%s is %s, which is no number", piece->ref.name,
+        rec_fail(batch, row, "%s is %s, which is not a number", piece->ref.name,
             rec_show(batch, value, shown));
         return false;
     }
@@ -152,7 +152,8 @@ static int read_how(struct piece *piece, struct myco_slice how, struct myco_err 
     }
     if (!memchr(text, '%', how.size))
         return myco_err(err, MYCO_EINVAL,
-            "behind the colon of {%s:…} stands a time's pattern, as %%H:%%M, or .2",
+            "the format in {%s:…} must be a time pattern such as %%H:%%M, or a precision such as "
+            ".2",
             piece->ref.name);
     piece->how = HOW_TIME;
     piece->text = myco_memdup(text, how.size);
@@ -182,7 +183,7 @@ static int read_template(
         const char *close = *at == '{' ? memchr(at, '}', (size_t)(end - at)) : NULL;
         if (!close)
             return myco_err(err, MYCO_EINVAL,
-                "a %c is alone in '%.*s'; written twice it means itself", *at, (int)text.size,
+                "unmatched %c in '%.*s'; write it twice for a literal brace", *at, (int)text.size,
                 (const char *)text.data);
         int result =
             read_field(template, keys, (struct myco_slice){at + 1, (size_t)(close - at) - 1}, err);
@@ -196,7 +197,7 @@ static int read_template(
 
 static const struct myco_option table[] = {
     {"zone", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct format, zone),
-        .doc = "where the clock stands: +01:00, UTC"},
+        .doc = "UTC offset in which to format times, such as +01:00 or UTC"},
     {0}};
 
 static void free_format(struct rec_step *step)
@@ -221,8 +222,8 @@ static int read_all(
     const struct rec_option *option;
     int result = 0;
     if (format->zone && !rec_offset_read(myco_str(format->zone), &format->offset))
-        return myco_err(
-            err, MYCO_EINVAL, "zone is an offset, as +01:00, or UTC; not '%s'", format->zone);
+        return myco_err(err, MYCO_EINVAL, "zone must be UTC or an offset such as +01:00, not '%s'",
+            format->zone);
     for (size_t cursor = 0; !result && (option = rec_options_next(given, "fields", &cursor));) {
         struct template *template = &format->templates[format->count++];
         result = rec_place_init(&template->place, keys, option->key, err);
@@ -240,8 +241,8 @@ static int make(struct rec_step **step, struct rec_keys *keys, const struct rec_
     format->step = (struct rec_step){&rec_step_format, run, free_format};
     int result = rec_options_read(given, table, format, several, err);
     if (!result)
-        result =
-            rec_options_need(given, "fields", "templates, as { label = \"{name} ({city})\" }", err);
+        result = rec_options_need(given, "fields",
+            "the fields and their templates, such as { label = \"{name} ({city})\" }", err);
     if (!result) result = read_all(format, keys, given, err);
     if (result)
         free_format(&format->step);

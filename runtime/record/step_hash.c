@@ -35,7 +35,7 @@ static int ready(struct rec_changer *changer, struct rec_options given, struct m
     (void)given;
     struct hash *step = (struct hash *)changer;
     step->digest = myco_digest_new(myco_str(step->key));
-    return step->digest ? 0 : myco_err(err, MYCO_ENOMEM, "no memory for a hash");
+    return step->digest ? 0 : myco_err(err, MYCO_ENOMEM, "out of memory while creating a hash");
 }
 
 static void free_hash(struct rec_changer *changer)
@@ -45,15 +45,15 @@ static void free_hash(struct rec_changer *changer)
 
 static const struct myco_option table[] = {
     {"key", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct hash, key), .secret = true,
-        .doc = "without it who knows what may be there finds out by trying"},
+        .doc = "secret key; without it, guessable values can be recovered by brute force"},
     {"digits", MYCO_OPTION_U64, MYCO_OPTION_AT(struct hash, digits), .initial = "64", .min = 16,
-        .max = 64, .doc = "how many are kept"},
+        .max = 64, .doc = "number of hexadecimal digits of the hash to keep"},
     {0}};
 
 static const struct rec_change change = {.kind = &rec_step_hash,
     .size = sizeof(struct hash),
     .table = table,
-    .need = "which ones, as { \"email\" }",
+    .need = "the fields to hash, such as { \"email\" }",
     .value = hash,
     .ready = ready,
     .free = free_hash};

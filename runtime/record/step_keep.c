@@ -55,7 +55,8 @@ static int make(struct rec_step **step, struct rec_keys *keys, const struct rec_
     struct rec_options given = {options, count};
     int result = rec_options_read(given, NULL, NULL, several, err);
     if (!result)
-        result = rec_options_need(given, "fields", "which ones, as { \"id\", \"name\" }", err);
+        result = rec_options_need(
+            given, "fields", "the fields to keep, such as { \"id\", \"name\" }", err);
     if (result) return result;
     struct keep *keep = myco_alloc(sizeof *keep + count * sizeof *keep->ids);
     keep->step = (struct rec_step){&rec_step_keep, run, free_keep};

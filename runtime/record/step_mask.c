@@ -22,8 +22,9 @@ static int ready(struct rec_changer *changer, struct rec_options given, struct m
     for (size_t cursor = 0; (option = rec_options_next(given, "what", &cursor));) {
         uint32_t kind = rec_hide_kind(option->value);
         if (!kind)
-            return myco_err(err, MYCO_EINVAL, "what: there is no '%.*s'; there are " REC_HIDE_KINDS,
-                (int)option->value.size, (const char *)option->value.data);
+            return myco_err(err, MYCO_EINVAL,
+                "what: unknown kind '%.*s'; valid kinds: " REC_HIDE_KINDS, (int)option->value.size,
+                (const char *)option->value.data);
         step->kinds |= kind;
     }
     return 0;
@@ -32,7 +33,7 @@ static int ready(struct rec_changer *changer, struct rec_options given, struct m
 static const struct rec_change change = {.kind = &rec_step_mask,
     .size = sizeof(struct mask),
     .list = "what",
-    .need = "which ones, as { \"message\" }",
+    .need = "the fields to mask, such as { \"message\" }",
     .value = mask,
     .ready = ready};
 

@@ -32,7 +32,7 @@ static const char *read_as_map(
     struct parse *parse, struct rec_batch *batch, struct rec_cell text, struct rec_cell *value)
 {
     struct rec_row *row = rec_row_add(batch, 0, 0);
-    if (!row) return "there is no memory";
+    if (!row) return "out of memory";
     const char *wrong = parse->form->fields(parse->form, batch, row, text);
     myco_buf_clear(&parse->json);
     if (!wrong) rec_write_json_row(&parse->json, batch, row);
@@ -94,7 +94,7 @@ static void parse_row(struct parse *parse, struct rec_batch *batch, uint32_t ind
     struct rec_cell was = rec_ref_value(&parse->from, batch, &batch->rows[index]), value = was;
     struct rec_cell text = rec_cell_plain(batch, was);
     bool is_text = text.type >= REC_INTEGER && text.type <= REC_LIST, spread_out = false;
-    const char *wrong = is_text ? NULL : "this is no text";
+    const char *wrong = is_text ? NULL : "the value is not a string";
     if (rec_is_null(text) || batch->failed) return;
     if (is_text && (spread_out = spreads(parse, batch, text)))
         wrong = spread(parse, batch, &batch->rows[index], text);
@@ -120,10 +120,13 @@ static void run(struct rec_step *step, struct rec_batch *batch)
 /* ── Making ── */
 
 static const struct myco_option table[] = {
-    {"field", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct options, field), .doc = "where the text is"},
-    {"as", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct options, as), .doc = "its form"},
-    {"into", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct options, into), .doc = "one field for all"},
-    {"keep", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct options, keep), .doc = "the text stays"},
+    {"field", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct options, field),
+        .doc = "field that contains the string to parse"},
+    {"as", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct options, as), .doc = "format of the string"},
+    {"into", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct options, into),
+        .doc = "field in which to store the parsed result"},
+    {"keep", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct options, keep),
+        .doc = "keep the original string in its field"},
     REC_OTHERWISE_OPTION(struct options), {0}};
 
 static void free_parse(struct rec_step *step)
@@ -145,7 +148,7 @@ static int make_form(
         if (strcmp(kinds[i]->name, parse->options.as) == 0)
             return kinds[i]->make(&parse->form, keys, given, err);
     return myco_err(err, MYCO_EINVAL,
-        "as: there is no form '%s'; there are json, logfmt, pattern, csv, time, access, syslog",
+        "as: unknown format '%s'; valid formats: json, logfmt, pattern, csv, time, access, syslog",
         parse->options.as);
 }
 
@@ -154,8 +157,10 @@ static int configure(struct parse *parse, struct rec_keys *keys, struct rec_opti
     struct rec_options others, struct myco_err *err)
 {
     int result = rec_options_read(own, table, &parse->options, NULL, err);
-    if (!result) result = rec_options_need(own, "field", "where the text is", err);
-    if (!result) result = rec_options_need(own, "as", "the text's form, such as json", err);
+    if (!result)
+        result = rec_options_need(own, "field", "field that contains the string to parse", err);
+    if (!result)
+        result = rec_options_need(own, "as", "the format of the string, such as json", err);
     if (!result) result = rec_ref_init(&parse->from, keys, myco_str(parse->options.field), err);
     if (!result && parse->options.into)
         result = rec_place_init(&parse->into, keys, myco_str(parse->options.into), err);

@@ -165,14 +165,15 @@ static int add(struct rename *rename, struct rec_keys *keys, const struct rec_op
     struct myco_err *err)
 {
     if (option->key.size == 0)
-        return myco_err(err, MYCO_EINVAL, "fields is a table: the old names, and the new ones");
+        return myco_err(
+            err, MYCO_EINVAL, "fields must be a table that maps old names to new names");
     struct renaming *renaming = &rename->renamings[rename->count++];
     int result = rec_ref_init(&renaming->from, keys, option->key, err);
     if (renaming->from.path.data) rename->has_inner = true;
     if (!result) result = rec_place_init(&renaming->to, keys, option->value, err);
     for (size_t i = 0; i + 1 < rename->count && !result; i++)
         if (rename->renamings[i].to.id == renaming->to.id)
-            result = myco_err(err, MYCO_EINVAL, "two fields get the name %.*s",
+            result = myco_err(err, MYCO_EINVAL, "two fields would be renamed to %.*s",
                 (int)option->value.size, (const char *)option->value.data);
     return result;
 }
@@ -184,9 +185,10 @@ static int make(struct rec_step **step, struct rec_keys *keys, const struct rec_
     struct rec_options given = {options, count};
     int result = rec_options_read(given, NULL, NULL, several, err);
     if (!result)
-        result = rec_options_need(given, "fields", "old and new names, as { ts = \"time\" }", err);
+        result =
+            rec_options_need(given, "fields", "old and new names, such as { ts = \"time\" }", err);
     if (!result && count > RENAMES_MAX)
-        result = myco_err(err, MYCO_EINVAL, "one step renames up to %d fields", RENAMES_MAX);
+        result = myco_err(err, MYCO_EINVAL, "one step can rename at most %d fields", RENAMES_MAX);
     if (result) return result;
     struct rename *rename = myco_alloc(sizeof *rename + count * sizeof *rename->renamings);
     rename->step = (struct rec_step){&rec_step_rename, run, free_rename};

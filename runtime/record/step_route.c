@@ -49,9 +49,9 @@ static void run(struct rec_step *step, struct rec_batch *batch)
 
 static const struct myco_option table[] = {
     {"into", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct router, into), .initial = "route",
-        .doc = "the field"},
+        .doc = "field in which to store the route's name"},
     {"otherwise", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct router, otherwise), .initial = "rest",
-        .doc = "for records for which none holds"},
+        .doc = "route name to use when no condition matches"},
     {0}};
 
 static void free_router(struct rec_step *step)
@@ -79,7 +79,8 @@ static int read_route(
     const char *begin = text.data, *colon = text.size ? memchr(begin, ':', text.size) : NULL;
     if (!colon || colon == begin)
         return myco_err(err, MYCO_EINVAL,
-            "a route is a name and a condition, as \"large: cents > 10000\"; not \"%.*s\"",
+            "a route must be a name and a condition, such as \"large: cents > 10000\", not "
+            "\"%.*s\"",
             (int)text.size, begin);
     struct myco_slice name = {begin, (size_t)(colon - begin)};
     struct route *route = add(router, name);
@@ -107,7 +108,9 @@ static int make(struct rec_step **step, struct rec_keys *keys, const struct rec_
     struct router *router = myco_alloc(sizeof *router + (count + 1) * sizeof *router->routes);
     router->step = (struct rec_step){&rec_step_route, run, free_router};
     int result = rec_options_read(given, table, router, several, err);
-    if (!result) result = rec_options_need(given, "routes", "as { \"large: cents > 10000\" }", err);
+    if (!result)
+        result = rec_options_need(
+            given, "routes", "a list of routes, such as { \"large: cents > 10000\" }", err);
     if (!result) result = read_all(router, keys, given, err);
     if (result)
         free_router(&router->step);

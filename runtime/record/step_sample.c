@@ -39,9 +39,9 @@ static void run(struct rec_step *step, struct rec_batch *batch)
 
 static const struct myco_option table[] = {
     {"one_in", MYCO_OPTION_U64, MYCO_OPTION_AT(struct sample, one_in), .min = 1, .max = UINT32_MAX,
-        .doc = "how many there are for each that is kept"},
+        .doc = "sampling ratio N: keep one in every N records"},
     {"by", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct sample, by),
-        .doc = "a field: all records with the same value stay or go together"},
+        .doc = "field to sample by; records with the same value are all kept or all dropped"},
     {0}};
 
 static void free_sample(struct rec_step *step)
@@ -60,7 +60,8 @@ static int make(struct rec_step **step, struct rec_keys *keys, const struct rec_
     sample->step = (struct rec_step){&rec_step_sample, run, free_sample};
     int result = rec_options_read(given, table, sample, NULL, err);
     if (!result)
-        result = rec_options_need(given, "one_in", "how many there are for each that is kept", err);
+        result =
+            rec_options_need(given, "one_in", "sampling ratio N: keep one in every N records", err);
     if (!result && sample->by) result = rec_ref_init(&sample->ref, keys, myco_str(sample->by), err);
     if (result)
         free_sample(&sample->step);

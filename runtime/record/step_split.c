@@ -109,9 +109,12 @@ static void run(struct rec_step *step, struct rec_batch *batch)
 }
 
 static const struct myco_option table[] = {
-    {"field", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct split, field), .doc = "where the list is"},
-    {"into", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct split, into), .doc = "the element's field"},
-    {"spread", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct split, spread), .doc = "maps become fields"},
+    {"field", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct split, field),
+        .doc = "field that contains the list"},
+    {"into", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct split, into),
+        .doc = "field in which to store each element"},
+    {"spread", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct split, spread),
+        .doc = "if an element is a map, add its entries as fields of the record"},
     {0}};
 
 static void free_split(struct rec_step *step)
@@ -130,7 +133,7 @@ static int make(struct rec_step **step, struct rec_keys *keys, const struct rec_
     struct split *split = myco_alloc(sizeof *split);
     split->step = (struct rec_step){&rec_step_split, run, free_split};
     int result = rec_options_read(given, table, split, NULL, err);
-    if (!result) result = rec_options_need(given, "field", "where the list is", err);
+    if (!result) result = rec_options_need(given, "field", "field that contains the list", err);
     if (!result) result = rec_ref_init(&split->ref, keys, myco_str(split->field), err);
     if (!result && split->into)
         result = rec_place_init(&split->place, keys, myco_str(split->into), err);

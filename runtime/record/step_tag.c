@@ -71,11 +71,11 @@ static void run(struct rec_step *step, struct rec_batch *batch)
 
 static const struct myco_option table[] = {
     {"input", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct tag, names[0]),
-        .doc = "gets the name of the input"},
+        .doc = "field in which to store the input's name, such as a file path"},
     {"line", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct tag, names[1]),
-        .doc = "gets the number of the line"},
+        .doc = "field in which to store the line number"},
     {"offset", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct tag, names[2]),
-        .doc = "gets how many bytes lie before it"},
+        .doc = "field in which to store the record's byte offset in the input"},
     {0}};
 
 static void free_tag(struct rec_step *step)
@@ -91,8 +91,8 @@ static int make(struct rec_step **step, struct rec_keys *keys, const struct rec_
     tag->step = (struct rec_step){&rec_step_tag, run, free_tag};
     int result = rec_options_read((struct rec_options){options, count}, table, tag, NULL, err);
     if (!result && count == 0)
-        result = myco_err(
-            err, MYCO_EINVAL, "nothing is asked for: say which field gets input, line or offset");
+        result = myco_err(err, MYCO_EINVAL,
+            "set at least one of the options input, line and offset to a field name");
     for (size_t i = 0; i < TAG_COUNT && !result; i++)
         if (tag->names[i])
             result = rec_place_init(&tag->places[i], keys, myco_str(tag->names[i]), err);

@@ -217,7 +217,8 @@ static int ask_order(const struct rec_example *date, const char *column, struct 
     unsigned first = 1, second = 1;
     sscanf(date->text, "%u%*c%u", &first, &second);
     return myco_err(err, MYCO_EINVAL,
-        "column %s, row %llu: %s may be %u %s or %u %s; say dates = \"dmy\" (day first) or \"mdy\"",
+        "column %s, row %llu: %s could be %u %s or %u %s; set dates = \"dmy\" (day first) or "
+        "\"mdy\"",
         column, (unsigned long long)date->line, date->text, first, months[(second - 1) % 12],
         second, months[(first - 1) % 12]);
 }
@@ -225,8 +226,8 @@ static int ask_order(const struct rec_example *date, const char *column, struct 
 static int ask_decimal(const struct rec_example *number, const char *column, struct myco_err *err)
 {
     return myco_err(err, MYCO_EINVAL,
-        "column %s, row %llu: %s may be a decimal or a number of thousands; say decimal = \".\" or "
-        "decimal = \",\"",
+        "column %s, row %llu: %s could have a decimal or a thousands separator; set decimal = "
+        "\".\" or decimal = \",\"",
         column, (unsigned long long)number->line, number->text);
 }
 
@@ -236,8 +237,8 @@ static int contradict(
     const struct rec_example *day = &study->first[REC_HINT_DAY_FIRST];
     const struct rec_example *month = &study->first[REC_HINT_MONTH_FIRST];
     return myco_err(err, MYCO_EINVAL,
-        "column %s: the day is first in row %llu (%s), the month in row %llu (%s); say dates = "
-        "\"dmy\", \"mdy\", or \"text\" to keep them",
+        "column %s: row %llu (%s) has the day first, but row %llu (%s) has the month first; set "
+        "dates = \"dmy\" or \"mdy\", or \"text\" to keep them as strings",
         column, (unsigned long long)day->line, day->text, (unsigned long long)month->line,
         month->text);
 }

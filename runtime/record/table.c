@@ -381,7 +381,7 @@ int rec_table_find(
     uint32_t from = read_sep_line(table, text);
     int result = find_separator(table, &looks, text, from, is_end);
     if (result == 0) result = find_quotes(table, &looks, text, from, is_end);
-    if (result < 0) return myco_err(err, result, "no memory for a row");
+    if (result < 0) return myco_err(err, result, "out of memory while reading a CSV row");
     if (!looks.count) {
         table->style = given;
         return 0;
@@ -395,6 +395,6 @@ int rec_table_find(
         table->is_sure &= table->header_line && is_above_values(&rows, first);
     rec_csv_release(&rows.row);
     if (table->width <= REC_COLUMNS_MAX) return 1;
-    return myco_err(err, MYCO_EINVAL, "the table has %u columns; there may be %u", table->width,
+    return myco_err(err, MYCO_EINVAL, "the table has %u columns, but the limit is %u", table->width,
         REC_COLUMNS_MAX);
 }

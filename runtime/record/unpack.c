@@ -41,7 +41,8 @@ static int next_gzip(struct rec_unpack *unpack, struct myco_slice packed, size_t
         inflateReset(stream);
     } else if (result != Z_OK && result != Z_BUF_ERROR) {
         return myco_err(err, result == Z_MEM_ERROR ? MYCO_ENOMEM : MYCO_ECORRUPT,
-            "it is not what gzip writes, or damaged: %s", stream->msg ? stream->msg : "no reason");
+            "the data is corrupt or not in gzip format: %s",
+            stream->msg ? stream->msg : "no details");
     }
     return 0;
 }
@@ -55,7 +56,7 @@ static int next_zstd(struct rec_unpack *unpack, struct myco_slice packed, size_t
     *taken = in.pos;
     *size = out.pos;
     if (ZSTD_isError(result))
-        return myco_err(err, MYCO_ECORRUPT, "it is not what zstd writes, or damaged: %s",
+        return myco_err(err, MYCO_ECORRUPT, "the data is corrupt or not in zstd format: %s",
             ZSTD_getErrorName(result));
     if (in.pos || out.pos) unpack->is_whole = result == 0;
     return 0;
@@ -98,8 +99,10 @@ int rec_unpack_new(struct rec_unpack **unpack, const char *kind, struct myco_err
     else if (strcmp(kind, "zstd") == 0)
         *unpack = new_zstd();
     else
-        return myco_err(err, MYCO_EINVAL, "'%s' is not a way to compress: gzip, zstd", kind);
-    return *unpack ? 0 : myco_err(err, MYCO_ENOMEM, "there is no memory to unpack %s", kind);
+        return myco_err(err, MYCO_EINVAL, "unknown compression '%s'; use gzip or zstd", kind);
+    return *unpack
+               ? 0
+               : myco_err(err, MYCO_ENOMEM, "out of memory while starting %s decompression", kind);
 }
 
 void rec_unpack_free(struct rec_unpack *unpack)
@@ -110,9 +113,9 @@ void rec_unpack_free(struct rec_unpack *unpack)
 int rec_unpack_next(struct rec_unpack *unpack, struct myco_slice packed, size_t *taken,
     size_t size_max, struct myco_buf *out, struct myco_err *err)
 {
-    if (unpack->is_broken) return myco_err(err, MYCO_ECORRUPT, "it is damaged");
+    if (unpack->is_broken) return myco_err(err, MYCO_ECORRUPT, "the compressed data is corrupt");
     if (!myco_buf_reserve(out, size_max))
-        return myco_err(err, MYCO_ENOMEM, "there is no memory for what is unpacked");
+        return myco_err(err, MYCO_ENOMEM, "out of memory while decompressing data");
     size_t size = size_max;
     int rc = unpack->next(unpack, packed, taken, out->data + out->size, &size, err);
     unpack->is_broken = rc != 0;

@@ -57,10 +57,11 @@ static const char *put_value(
     case REC_INTEGER:
     case REC_DECIMAL: myco_buf_bytes(out, text.data, text.size); return NULL;
     case REC_BYTES: put_bytes(out, text); return NULL;
-    case REC_UNCHANGED: return "did not change, and so is not known";
+    case REC_UNCHANGED: return "is unchanged, so the change record does not contain its value";
     default:
-        return put_text(out, text) ? NULL
-                                   : "has a zero character (\\u0000), which PostgreSQL can't hold";
+        return put_text(out, text)
+                   ? NULL
+                   : "contains a NUL character (\\u0000), which PostgreSQL cannot store";
     }
 }
 

@@ -79,7 +79,8 @@ static void put_row(
         if (i) myco_buf_u8(out, csv->separator);
         put_value(csv, out, batch, value);
         if (value.type != REC_UNCHANGED) continue;
-        rec_fail(batch, row, "%s did not change, and so is not known", csv->columns.refs[i].name);
+        rec_fail(batch, row, "%s is unchanged, so the change record does not contain its value",
+            csv->columns.refs[i].name);
         out->size = begin;
         return;
     }
@@ -107,11 +108,11 @@ static int check_separator(const char *value, struct myco_err *err)
 
 static const struct myco_option table[] = {
     {"separator", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct settings, separator), .initial = ",",
-        .check = check_separator, .doc = "what stands between values"},
+        .check = check_separator, .doc = "character that separates values"},
     {"header", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct settings, header), .initial = "true",
-        .doc = "the first line has the names"},
+        .doc = "write the column names in the first line"},
     {"strict", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct settings, strict),
-        .doc = "a record with other fields than the columns fails"},
+        .doc = "fail a record that has fields other than the columns"},
     {0}};
 
 static void free_csv(struct rec_writer *writer)

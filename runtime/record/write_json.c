@@ -196,7 +196,8 @@ static int make(struct rec_writer **writer, struct rec_keys *keys, const struct 
 {
     (void)keys;
     if (count)
-        return myco_err(err, MYCO_EINVAL, "%s: JSON lines have no such option", options->name);
+        return myco_err(
+            err, MYCO_EINVAL, "%s: this option is not supported for JSON lines", options->name);
     *writer = myco_alloc(sizeof **writer);
     **writer = (struct rec_writer){&rec_writer_json, write_all, free_writer, NULL};
     return 0;

@@ -111,7 +111,7 @@ static void put_text(struct myco_buf *out, enum style style, struct myco_slice t
 static const char *put_short(struct myco_buf *out, struct myco_slice text)
 {
     if (text.size > TEXT_MAX && utf16_size(text) > TEXT_MAX)
-        return "is too long for a cell of a workbook, which has 32767 letters at most";
+        return "is too long for an Excel cell, which holds at most 32767 characters";
     put_text(out, PLAIN, text);
     return NULL;
 }
@@ -207,7 +207,7 @@ static const char *put_value(
     case REC_NULL: put(out, "<c/>"); return NULL;
     case REC_TRUE: put(out, "<c t=\"b\"><v>1</v></c>"); return NULL;
     case REC_FALSE: put(out, "<c t=\"b\"><v>0</v></c>"); return NULL;
-    case REC_UNCHANGED: return "did not change, and so is not known";
+    case REC_UNCHANGED: return "is unchanged, so the change record does not contain its value";
     case REC_INTEGER:
     case REC_DECIMAL:
         if (!is_kept(value, text, &style)) break;
@@ -281,9 +281,9 @@ static void write_all(struct rec_writer *writer, struct myco_buf *out, struct re
 
 static const struct myco_option table[] = {
     {"header", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct settings, header), .initial = "true",
-        .doc = "the first row has the names"},
+        .doc = "write the column names in the first row"},
     {"strict", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct settings, strict),
-        .doc = "a record with other fields than the columns fails"},
+        .doc = "fail a record that has fields other than the columns"},
     {0}};
 
 static void free_sheet(struct rec_writer *writer)

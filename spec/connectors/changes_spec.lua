@@ -46,10 +46,11 @@ describe("the contract of connectors", function()
   end
 
   for _, name in ipairs {
-    "describes itself", "gives all records, as they are, and ends", "gives what comes later",
-    "goes on from each position", "has positions in their order", "ends a batch where a destination goes on",
-    "can be cancelled, and closes what it opened", "reads no more than is taken", "leaves the loop free",
-    "waits while the other side is away",
+    "declares its functions and options", "returns all records unchanged, then ends",
+      "returns records that arrive later",
+    "resumes from each position", "orders its positions", "ends a batch at a destination's position",
+    "can be cancelled, and releases its resources", "respects backpressure", "does not block the event loop",
+    "waits while the external system is unreachable",
   } do
     it("is held to by postgres-changes: " .. name, function()
       local found = conformance.source(new_place, name)

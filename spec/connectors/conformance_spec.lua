@@ -103,7 +103,9 @@ end)
 
 -- What it tells is of the moment: nobody feeds it, and nothing can be read again.
 check("machine", function()
-  local of_fed <const> = { ["gives all records, as they are, and ends"] = true, ["gives what comes later"] = true }
+  local of_fed <const> = {
+    ["returns all records unchanged, then ends"] = true, ["returns records that arrive later"] = true,
+  }
   return all_but(of_fed, "source", function()
     return {
       side = require "connectors.machine", options = { every = 1 }, id = "memory", forgets = true,
@@ -114,7 +116,7 @@ end)
 
 -- That it leaves the loop free takes 20,000 records to show, and so as many files: a minute.
 check("documents, as a source,", function()
-  return all_but({ ["leaves the loop free"] = true }, "source", function()
+  return all_but({ ["does not block the event loop"] = true }, "source", function()
     local folder <const> = helper.new_folder()
     return {
       side = require("connectors.documents").source, options = { path = { folder } }, id = "name", many = 200,
@@ -217,7 +219,8 @@ end)
 
 -- Of a record it keeps a name and a content, and no other values: documents_spec.lua has every byte.
 check("documents, as a destination,", function()
-  return all_but({ ["keeps values to the digit"] = true, ["leaves the loop free"] = true }, "destination", function()
+  return all_but({ ["preserves values exactly"] = true, ["does not block the event loop"] = true }, "destination",
+    function()
     local folder <const> = helper.new_folder()
     return {
       side = require("connectors.documents").destination, options = { path = folder, name = "id", content = "name" },

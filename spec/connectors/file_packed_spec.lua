@@ -86,7 +86,7 @@ describe("compressed files as a source", function()
       logs:run(("%s a.jsonl && printf damaged | dd of=a.jsonl.%s bs=1 seek=200 conv=notrunc status=none"):format(
         way, ending))
       local tail <const> = logs:reader("a.jsonl." .. ending):once()
-      assert.matches("it is not what %w+ writes, or damaged", tail.failures[1].reason)
+      assert.matches("the data is corrupt or not in %w+ format", tail.failures[1].reason)
       logs:run("rm a.jsonl." .. ending)
     end
   end)

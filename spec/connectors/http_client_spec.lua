@@ -51,7 +51,8 @@ describe("over HTTP", function()
     started:wait_end()
     started = run(definition, "--once")
     assert.equal(1, started:wait_end(), started.err)
-    assert.truthy(started.err:find("in.jsonl:4: http-send failed it: 422: no such customer", 1, true), started.err)
+    assert.truthy(started.err:find("in.jsonl:4: in step http-send, a record failed: 422: no such customer", 1, true),
+      started.err)
     local keys, count = {}, 0
     for _, key in pairs(by_id) do
       assert.is_nil(keys[key])
@@ -84,8 +85,10 @@ describe("over HTTP", function()
     local started <const> = run(([[return { { "file", path = "in.jsonl" },
       { "http-send", url = "%s/orders", as = "list", many = 50 } }]]):format(url), "--once")
     assert.equal(1, started:wait_end())
-    assert.truthy(started.err:find("in.jsonl:17: http-send failed it: 400: order 17", 1, true), started.err)
-    assert.truthy(started.err:find("in.jsonl:90: http-send failed it: 400: order 90", 1, true), started.err)
+    assert.truthy(started.err:find("in.jsonl:17: in step http-send, a record failed: 400: order 17", 1, true),
+      started.err)
+    assert.truthy(started.err:find("in.jsonl:90: in step http-send, a record failed: 400: order 90", 1, true),
+      started.err)
     assert.equal(118, #came)
     for i = 2, #came do assert.is_true(came[i] > came[i - 1]) end
   end)

@@ -115,7 +115,8 @@ describe("the source http", function()
       local problem = json.decode(answer)
       assert.same({ 400, "line 2, column 6: expected a value, found '}'" }, { status, problem.detail })
       problem = json.decode(select(2, send("a,b\n1,2\n3\n4\n", { ["Content-Type"] = "text/csv" })))
-      assert.same({ "line 3: this row has 1 field, the header 2", "line 4: this row has 1 field, the header 2" },
+      assert.same({ "line 3: this row has 1 field, but the header has 2",
+        "line 4: this row has 1 field, but the header has 2" },
         problem.reasons)
       assert.matches("\r\nContent%-Type: application/problem%+json\r\n", head)
       status, answer = send("<a/>", { ["Content-Type"] = "application/xml" })

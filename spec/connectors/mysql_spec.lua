@@ -294,12 +294,12 @@ describe("mysql", function()
   it("says what is wrong with what is asked for, and writes nothing", function()
     server:ask "create table t (id int, at datetime); insert into t values (1, null)"
     local function why(options) return select(2, open_source(options)) end
-    assert.matches("Name a `table`, or give a `query`", why {}, 1, true)
+    assert.matches("exactly one of the options `table` and `query`", why {}, 1, true)
     assert.matches("cannot identify rows", why { table = "t" }, 1, true)
-    assert.matches("there is no column 'att': did you mean 'at'?",
+    assert.matches("the column 'att' does not exist: did you mean 'at'?",
       why { table = "t", by = "att", key = { "id" } }, 1, true)
     assert.matches("some rows have a null at", why { table = "t", key = { "at" } }, 1, true)
-    assert.matches("there is no table 'tt': did you mean 't'?", why { table = "tt" }, 1, true)
+    assert.matches("the table 'tt' does not exist: did you mean 't'?", why { table = "tt" }, 1, true)
     server:ask("\ndelimiter //\n"
       .. "create function w() returns int modifies sql data begin delete from t; return 1; end //")
     assert.matches("the server is read-only", why { query = "select w() as id", key = { "id" } }, 1, true)

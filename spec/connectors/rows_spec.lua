@@ -160,13 +160,13 @@ describe("rows of PostgreSQL", function()
   it("say what is wrong with what is asked for", function()
     server:ask "create table t (id int, at timestamptz); insert into t values (1, null)"
     local function why(options, more) return select(2, open(options, more)) end
-    assert.matches("Name a `table`, or give a `query`", why {}, 1, true)
+    assert.matches("exactly one of the options `table` and `query`", why {}, 1, true)
     assert.matches("cannot identify rows", why { table = "t" }, 1, true)
-    assert.matches("there is no column 'att': did you mean 'at'?",
+    assert.matches("the column 'att' does not exist: did you mean 'at'?",
       why { table = "t", by = "att", key = { "id" } }, 1, true)
     assert.matches("some rows have a null at", why { table = "t", key = { "at" } }, 1, true)
-    assert.matches("there is no table 'tt': did you mean 't'?", why { table = "tt" }, 1, true)
-    assert.matches("it has read t by id until now", why({ table = "t", by = "at", key = { "id" } },
+    assert.matches("the table 'tt' does not exist: did you mean 't'?", why { table = "tt" }, 1, true)
+    assert.matches('the stored position is for "t by id"', why({ table = "t", by = "at", key = { "id" } },
       { positions = { rows = { offset = 1, key = { "1" }, of = "t by id" } } }), 1, true)
   end)
 end)

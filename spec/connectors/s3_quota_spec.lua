@@ -57,7 +57,7 @@ describe("a bucket that is over its quota", function()
     end
 
     helper.wait_until("the bucket to be full", 60, function()
-      return said "s3: the bucket spec is full; it is tried again"
+      return said "s3: the bucket spec is full; retrying"
     end)
     local held_kb, refused_ms = memory_kb(), nil
     helper.wait_until("longer pauses", 60, function()
@@ -70,7 +70,7 @@ describe("a bucket that is over its quota", function()
 
     s3:limit("spec", "100M")
     assert.equal(0, task.deadline(60, function() return workflow:wait_end() end))
-    assert(said "s3: goes on after")
+    assert(said "s3: recovered after")
     local ids <const> = ids_of(url)
     table.sort(ids)
     assert.equal(COUNT, #ids)

@@ -133,7 +133,7 @@ describe("the source syslog", function()
     source:signal "sigcont"
     local lost, came
     helper.wait_until("all that were sent", 20, function()
-      lost = tonumber(source:said():match ".*lost before they came here, (%d+) in all" or 0)
+      lost = tonumber(source:said():match ".*lost before they reached the buffer %((%d+) in total%)" or 0)
       came = #source:records()
       return lost + came == sent
     end)

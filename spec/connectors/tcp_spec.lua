@@ -72,7 +72,8 @@ describe("the source tcp", function()
     start ', format = "jsonl"'
     send '{"n":1}\n{"n":,}\n{"n":3}\n'
     assert.same({ { n = 1 }, { n = 3 } }, source:wait(2))
-    helper.wait_until("a failed record", 10, function() return source:said():find("tcp failed it: ", 1, true) end)
+    helper.wait_until("a failed record", 10,
+      function() return source:said():find("in step tcp, a record failed: ", 1, true) end)
   end)
 
   it("cuts off who sends a record without end, or more connections than may be", function()
@@ -81,7 +82,7 @@ describe("the source tcp", function()
     local second <close> = connect()
     local third <close> = connect()
     assert(is_closed(third))
-    says "2 connections are there already: 127.0.0.1 was turned away"
+    says "the limit of 2 connections is reached: rejected a connection from 127.0.0.1"
     first:write(("x"):rep(20000))
     assert(is_closed(first))
     says "127.0.0.1: a record is longer than 10240 bytes; closing the connection"
@@ -115,7 +116,7 @@ describe("the source tcp", function()
     local count <const>, line <const> = 20000, ("x"):rep(999) .. "\n"
     local sending = task.start(send, line:rep(count))
     helper.wait_until("a full buffer", 20, function()
-      return source:said():find("senders are refused: ", 1, true)
+      return source:said():find("rejecting senders: ", 1, true)
     end)
     assert.equal("running", sending.status)
     other:write "commit;\n"

@@ -97,7 +97,7 @@ describe("a source that listens with a certificate", function()
       ['certificate = "%s/localhost/node.pem", key = "%s/sensor/node.key"'] =
         "sensor/node.key: it does not belong to the certificate",
       ['certificate = "in.lua"'] = "in.lua: it is not PEM",
-      ['key = "node.key"'] = "key and clients belong to a certificate, which is missing",
+      ['key = "node.key"'] = "the options key and clients require the option certificate",
     } do
       local place = helper.new_folder()
       helper.write(place .. "/in.lua", ('return { { "tcp", %s }, { "stdout" } }'):format(what:gsub("%%s", folder)))

@@ -41,7 +41,7 @@ describe("a full disk", function()
     assert.equal(0, helper.run_program({ "fallocate", "-l", "150M", ballast }).status)
     helper.wait_until("a refusal", 20, function() return send() == 503 end)
     assert.matches("\r\nRetry%-After: %d+\r\n", refused)
-    helper.wait_until("a word", 5, function() return source:said():find("senders are refused: ", 1, true) end)
+    helper.wait_until("a word", 5, function() return source:said():find("rejecting senders: ", 1, true) end)
     assert(uv.fs_unlink(ballast))
     helper.wait_until("room", 20, function() return send() == 200 end)
     local ids <const> = {}

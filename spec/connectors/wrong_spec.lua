@@ -181,24 +181,24 @@ end
 describe("the checks of connectors", function()
   assert(record.engine())
   finds("destination", new_destination, {
-    ["the position is stored first"] = "survives an end at any point",
-    ["the position is stored after a while"] = "survives an end at any point",
-    ["the position is forgotten"] = "goes on after a restart",
-    ["an error is swallowed"] = "waits while the other side is away",
-    ["it gives up at once"] = "waits while the other side is away",
-    ["the loop is held up"] = "leaves the loop free",
-    ["numbers are rounded"] = "keeps values to the digit",
-    ["an older owner writes"] = "refuses an older owner",
-    ["what it can't hold is dropped"] = "gives back what it can't hold",
-    ["something stays open"] = "closes what it opened",
+    ["the position is stored first"] = "survives a crash at any point",
+    ["the position is stored after a while"] = "survives a crash at any point",
+    ["the position is forgotten"] = "resumes after a restart",
+    ["an error is swallowed"] = "waits while the external system is unreachable",
+    ["it gives up at once"] = "waits while the external system is unreachable",
+    ["the loop is held up"] = "does not block the event loop",
+    ["numbers are rounded"] = "preserves values exactly",
+    ["an older owner writes"] = "rejects a stale owner",
+    ["what it can't hold is dropped"] = "reports records that it cannot store",
+    ["something stays open"] = "releases its resources on close",
   })
   finds("source", new_source, {
-    ["its position lies behind"] = "goes on from each position",
-    ["its position lies ahead"] = "goes on from each position",
-    ["a stop is overrun"] = "ends a batch where a destination goes on",
-    ["it reads all ahead"] = "reads no more than is taken",
-    ["it can't be cancelled"] = "can be cancelled, and closes what it opened",
-    ["numbers are rounded"] = "gives all records, as they are, and ends",
-    ["what is no record is dropped"] = "gives back what is no record",
+    ["its position lies behind"] = "resumes from each position",
+    ["its position lies ahead"] = "resumes from each position",
+    ["a stop is overrun"] = "ends a batch at a destination's position",
+    ["it reads all ahead"] = "respects backpressure",
+    ["it can't be cancelled"] = "can be cancelled, and releases its resources",
+    ["numbers are rounded"] = "returns all records unchanged, then ends",
+    ["what is no record is dropped"] = "reports invalid input as failed records",
   })
 end)

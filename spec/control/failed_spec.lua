@@ -75,7 +75,7 @@ return { on = { site = "berlin" }, { "file", connection = "orders" },
     start_daemon "{}"
     local reason = wait_for_reason()
     assert.same({ "berlin", 1, true }, { reason.daemon, reason.count, reason.is_kept })
-    assert.matches("does not let its records leave", reason.reason)
+    assert.matches("does not allow remote access to its records", reason.reason)
     assert.equal(403, (api:ask("GET", "/failed?daemon=berlin")))
     assert.equal(403, (api:ask("POST", "/failed/try", { key = "orders/1", daemon = "berlin" })))
   end)

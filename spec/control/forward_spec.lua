@@ -225,7 +225,8 @@ describe("what a daemon forwards", function()
       { "septum", septum = "users" }, { "stream", stream = "orders" },
     }]])
     local refused <const> = cluster:pulse("n1", "workflow", "apply", file)
-    assert.truthy(refused.err:find("a daemon can't follow a septum of its cluster", 1, true), refused.err)
+    assert.truthy(refused.err:find("a daemon cannot watch a septum in the control plane's cluster", 1, true),
+      refused.err)
   end)
 
   it("is a copy's own, once that has another name", function()
@@ -281,7 +282,8 @@ describe("what a daemon forwards", function()
     end)
     assert.equal(0, mark)
     assert.equal("EDENIED", bring("streams/orders", "0123").code)
-    assert.equal("no workflow that berlin runs writes to streams/others", bring("streams/others", ticket).detail)
+    assert.equal("access denied: no workflow assigned to daemon berlin writes to streams/others",
+      bring("streams/others", ticket).detail)
     assert.equal("EDENIED", bring("septa/orders", ticket).code)
   end)
 

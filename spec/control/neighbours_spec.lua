@@ -40,7 +40,8 @@ describe("of neighbouring versions", function()
     assert.same(told.known, call(told.ticket, { hello = true, known = told.known, about = about }).known)
     local listed = json.decode(helper.pulse(node, { "daemon", "list", "--json" }).out)[1]
     assert.same({ "old", "connected", "0.0.9", true }, { listed.name, listed.state, listed.version, listed.is_older })
-    assert.matches("older version, which can't be asked", helper.pulse(node, { "daemon", "log", "old" }).err, 1, true)
+    assert.matches("older version that does not support remote requests",
+      helper.pulse(node, { "daemon", "log", "old" }).err, 1, true)
   end)
 
   it("a daemon can't bring back what was removed, nor what was never published", function()

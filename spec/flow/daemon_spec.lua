@@ -122,7 +122,7 @@ describe("a daemon", function()
 
   it("is let in by its own ticket alone", function()
     start_daemon("d1", "none")
-    says("d1", "refused: this invitation is not valid")
+    says("d1", "refused: the invitation token is invalid")
     kill "d1"
     start_daemon("d1", (pulse("daemon", "invite"):match "%x+"))
     says("d1", "daemon: connected")
@@ -152,7 +152,7 @@ describe("a daemon", function()
     kill "d1"
     assert.matches("\nticket     until 20", (pulse("daemon", "show", "d1")))
     start_daemon("d1", nil, "copy.myco")
-    says("d1", "refused: another machine goes on with this one's folder")
+    says("d1", "refused: another machine is using a copy of this daemon's data directory")
     kill "d1"
     pulse("daemon", "revoke", "d1")
     start_daemon "d1"

@@ -75,7 +75,7 @@ describe("a workflow that makes one record of many", function()
     local second = helper.spawn(argv)
     helper.wait_until("the first minute", 60, function() return second.out ~= "" end)
     add '{"at":"2026-12-24T08:00:04Z"}\n'
-    helper.wait_until("a refusal", 60, function() return second.err:find("late = … waits longer", 1, true) end)
+    helper.wait_until("a refusal", 60, function() return second.err:find("increase `late` to wait longer", 1, true) end)
     second:kill "sigterm"
     second:wait_end()
     assert.equal('{"at":"2026-12-24T08:00:00Z","n":3}\n', second.out)

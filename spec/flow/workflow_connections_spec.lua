@@ -53,8 +53,9 @@ describe("a connection", function()
       assert.equal(2, status)
       assert.equal(("%s/orders.lua:3: sqlite: %s\n"):format(folder, sentence), said)
     end
-    refuses("there is no connection 'warehose': did you mean warehouse?", "warehose")
+    refuses("unknown connection 'warehose': did you mean warehouse?", "warehose")
     refuses("the connection 'other' is for postgres", "other")
-    refuses("path is for the connection 'warehouse' to say", "warehouse", ', path = "mine.db"')
+    refuses("path cannot be set in a step that uses a connection: set it in the connection 'warehouse'", "warehouse",
+      ', path = "mine.db"')
   end)
 end)

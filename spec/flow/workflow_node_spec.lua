@@ -193,9 +193,9 @@ describe("a node with workflows", function()
 
   it("does not start with a declaration that is wrong", function()
     for declared, why in pairs {
-      ['"a/orders.lua", "b/orders.lua"'] = "a/orders.lua and b/orders.lua have one name",
-      ['"orders.lua", runner = 2'] = "there is no option runner",
-      ["runners = 0"] = "runners is a number from 1 to 64", ['stop = "soon"'] = "stop: ",
+      ['"a/orders.lua", "b/orders.lua"'] = "a/orders.lua and b/orders.lua define workflows with the same name",
+      ['"orders.lua", runner = 2'] = "unknown option runner",
+      ["runners = 0"] = "runners must be an integer from 1 to 64", ['stop = "soon"'] = "stop: ",
     } do
       local config = write("node.lua", "return { workflows = { %s } }", declared)
       local answer = helper.run { "run", "--name", "n", "--data", folder .. "/n.myco", "--config", config }

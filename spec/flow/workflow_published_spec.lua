@@ -65,15 +65,15 @@ describe("a workflow that is published", function()
     local function refuses(sentence, text)
       assert.matches(sentence, apply(text).err)
     end
-    refuses("path is for the connection 'out' to say",
+    refuses("path cannot be set in a step that uses a connection: set it in the connection 'out'",
       'return { { "generate" }, { "file", connection = "out", path = "/etc/passwd" } }')
-    refuses("has nothing of a machine but its connections",
+    refuses("cannot use env or secret",
       'return { { "generate" }, { "file", path = env "HOME" } }')
-    refuses("it takes too long", "while true do end")
+    refuses("the definition takes too long", "while true do end")
     local changes = "string.format = nil; getmetatable('').__index = nil; return {}"
     refuses("attempt to index a nil value", changes)
     assert.equal(0, cluster:pulse("n1", "workflow", "published").status, "what it did to its library is its own")
     assert.equal(0, apply('return { { "generate" }, { "file", path = "/tmp/out" } }').status)
-    assert.matches("is for the node's owner to say", wait_for("wrong").message)
+    assert.matches("only through a connection", wait_for("wrong").message)
   end)
 end)

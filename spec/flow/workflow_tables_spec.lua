@@ -50,8 +50,8 @@ describe("a workflow from a table", function()
     append 'a,b\n1,"open\n2,x\n3\n4,y\n'
     local status, out, said = run()
     assert.equal('{"a":"2","b":"x"}\n{"a":"4","b":"y"}\n', out)
-    assert.matches("a quote is opened and never closed", said, 1, true)
-    assert.matches("this row has 1 field, the header 2", said, 1, true)
+    assert.matches("a quoted field has no closing quote", said, 1, true)
+    assert.matches("this row has 1 field, but the header has 2", said, 1, true)
     assert.equal(1, status)
   end)
 
@@ -61,6 +61,6 @@ describe("a workflow from a table", function()
     append "05/02/2023\n"
     local status, out, said = run()
     assert.same({ 1, "" }, { status, out })
-    assert.matches('row 2: 05/02/2023 may be 5 February or 2 May; say dates = "dmy"', said, 1, true)
+    assert.matches('row 2: 05/02/2023 could be 5 February or 2 May; set dates = "dmy"', said, 1, true)
   end)
 end)

@@ -117,7 +117,7 @@ describe("real records", function()
     local other = helper.write(folder .. "/other.lua", 'return { { "file", path = "/etc/passwd" }, { "stdout" } }')
     status, out, err = pulse("workflow", "try", other)
     assert.same({ 2, "" }, { status, out })
-    assert.matches("what it reaches is for the node's owner to say", err, 1, true)
+    assert.matches("external systems only through a connection", err, 1, true)
   end)
 
   it("can be given, and then nothing outside is asked", function()

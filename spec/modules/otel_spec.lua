@@ -228,9 +228,9 @@ describe("traces of a program", function()
   it("refuse options that are wrong, and show no secret", function()
     for said, options in pairs {
       ["option ratio: '2' is not between"] = { ratio = 2 }, ["option queue"] = { queue = 0 },
-      ["is not http://"] = { endpoint = "collector:4318" }, ["option every"] = { every = "soon" },
+      ["must have the form http://"] = { endpoint = "collector:4318" }, ["option every"] = { every = "soon" },
       ["NAME=VALUE"] = { headers = "Bearer secret" }, ["no option 'rate'"] = { rate = 1 },
-      ["belong into the headers"] = { endpoint = "http://ada:secret@127.0.0.1" },
+      ["put credentials in the headers"] = { endpoint = "http://ada:secret@127.0.0.1" },
       ["option headers_file"] = { headers_file = folder .. "/none" },
     } do
       local _, message, code = traces:export(options)

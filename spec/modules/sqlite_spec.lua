@@ -108,7 +108,7 @@ describe("sqlite", function()
     end
     refused("ENOTFOUND", "cannot open the database file", { table = "orders" })
     ask("create table orders (id integer primary key, name text)")
-    refused("ENOTFOUND", "there is no table 'order': did you mean 'orders'?", { table = "order" })
+    refused("ENOTFOUND", "the table 'order' does not exist: did you mean 'orders'?", { table = "order" })
     helper.write(folder .. "/text", ("no database, but a text\n"):rep(100))
     refused("EINVAL", "the file is not an SQLite database", { table = "orders", path = folder .. "/text" })
 
@@ -121,7 +121,7 @@ describe("sqlite", function()
     end
     fails("ENOTFOUND", "the key columns have no unique index", { { name = "a" } })
     ask("create unique index names on orders (name)")
-    fails("ENOTFOUND", "orders has no column 'idd': did you mean 'id'?", { { name = "a", idd = 1 } })
+    fails("ENOTFOUND", "table orders has no column 'idd': did you mean 'id'?", { { name = "a", idd = 1 } })
     fails("ERANGE", "datatype mismatch", { { name = "b" }, { name = "a", id = "x" } })
     local other = assert(open({ table = "orders" }, { edge = "other" }))
     assert(other.handle.session:ask("begin immediate"))

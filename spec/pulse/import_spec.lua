@@ -195,8 +195,8 @@ describe("pulse import", function()
     local done <const>, named <const> = import(server.url, "--json"), {}
     for i, item in ipairs(json.decode(done.out).not_taken) do named[i] = item.key or item.what end
     table.sort(named)
-    assert.same({ 1, { "", "database 3", "half", "huge", "libraries of functions" } }, { done.status, named })
-    assert.matches("not taken: 'huge' of database 0: it has more than 8 MiB", done.err, 1, true)
+    assert.same({ 1, { "", "database 3", "half", "huge", "function libraries" } }, { done.status, named })
+    assert.matches("skipped key 'huge' in database 0: the value exceeds the limit of 8 MiB", done.err, 1, true)
     assert.same({ "fine" }, call(here, "KEYS", "*"))
   end)
 
@@ -214,7 +214,7 @@ describe("pulse import", function()
     assert.equal(0, cluster:pulse("n1", "septum", "create", "own", "--hyphae", "1", "--types", "yes").status)
     assert.equal(0, import(server.url .. "/1", "--into", "own").status)
     assert.equal("1", cluster:pulse("n1", "get", "own", "one").out)
-    assert.matches("no Redis", import("redis://127.0.0.1:" .. cluster.nodes.n1.port, "--replace").err)
+    assert.matches("not a Redis server", import("redis://127.0.0.1:" .. cluster.nodes.n1.port, "--replace").err)
   end)
 
   it("signs in by a file, over TLS, with no more rights than its page names", function()

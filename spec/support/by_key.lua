@@ -42,5 +42,5 @@ return function(kind, options, ask)
   assert.same({ Ada = '{"id":1}', ada = false, ["A'\\"] = false }, by_name:find(names))
   by_name:close()
   local _, message <const> = open("nam", { "id" })
-  assert.equal("there is no column 'nam': did you mean 'name'?", message)
+  assert.equal("the column 'nam' does not exist: did you mean 'name'?", message)
 end

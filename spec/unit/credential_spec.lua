@@ -47,7 +47,7 @@ describe("a daemon's ticket", function()
     assert.equal("good", show("b", 20))
     local code, message = show("a", 21, "c")
     assert.equal("EFENCED", code)
-    assert.matches("another machine goes on with this one's folder", message, 1, true)
+    assert.matches("another machine is using a copy of this daemon's data directory", message, 1, true)
     assert.equal("EFENCED", show("a", 400, "c"))
   end)
 

@@ -37,7 +37,7 @@ describe("a batch", function()
     assert.equal('{"id":1}\n{"id":3}\n', batch:json())
     assert.equal(2, batch:count())
     assert.same({ {
-      line = '{"id":2,}', reason = "line 2, column 9: expected a name in quotes, found '}'", step = 0, row = 2,
+      line = '{"id":2,}', reason = "line 2, column 9: expected a quoted field name, found '}'", step = 0, row = 2,
       offset = 9, number = 2,
     } }, batch:failures())
   end)
@@ -264,7 +264,7 @@ describe("a record", function()
       r:compute("mail", "mask(mail, 'email')", "many", "n > 3")
     end)
     assert.equal('{"n":5,"mail":"a***@example.com","many":true}\n', json)
-    assert.matches("'x' is neither less nor more than 3", failures[1].reason)
+    assert.matches("cannot compare 'x' with 3", failures[1].reason)
     -- a field of this name comes first
     assert.equal('{"mask":"a","is":"a"}\n', (through('{"mask":"a"}', function(r) r.is = r.mask end)))
   end)

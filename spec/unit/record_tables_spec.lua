@@ -22,7 +22,8 @@ describe("CSV", function()
     fill '{"id":1,"name":"Ada"}\n{"name":"Bo","id":2}\n{"id":3}\n{"id":4,"city":"Bonn"}\n{"id":5,"city":null}\n'
     assert.equal("id,name\n1,Ada\n2,Bo\n3,\n5,\n", batch:write "csv")
     assert.same({
-      "the table has no column city: its columns were those of the first record; name them by `columns`",
+      "the output has no column city, because its columns were taken from the first record: list all columns "
+        .. "in `columns`",
     }, reasons())
   end)
 
@@ -58,6 +59,6 @@ describe("COPY", function()
       {"id":3,"t":"\\N","n":12345678901234567890123,"ok":false}
     ]]
     assert.equal("1\ta\\tb\\\\c\\nd\\r\t\\N\tt\n3\t\\\\N\t12345678901234567890123\tf\n", batch:write "copy")
-    assert.same({ "t has a zero character (\\u0000), which PostgreSQL can't hold" }, reasons())
+    assert.same({ "t contains a NUL character (\\u0000), which PostgreSQL cannot store" }, reasons())
   end)
 end)

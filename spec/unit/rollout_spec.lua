@@ -87,7 +87,7 @@ describe("a roll-out", function()
     look()
     report("d1", 4, { refused = { version = 5, message = "there is no connection warehouse" } })
     assert.equal("back", look())
-    assert.equal("d1 can't run it: there is no connection warehouse", rollout.reason)
+    assert.equal("the daemon d1 cannot run this version: there is no connection warehouse", rollout.reason)
   end)
 
   it("is tried by another daemon when the first is away, unless that one was named", function()

@@ -59,10 +59,11 @@ describe("a workflow's definition", function()
         { "enrich", by = "id", from = { "http", port = 1 } },
         { "septum", septum = "out", key = "id" },
       }]], connections, "connections")
-    local wanted <const> = 'what it reaches is for the node\'s owner to say: connection = "NAME"'
+    local wanted <const> = 'this node allows published workflows to access external systems only through a connection: '
+      .. 'set connection = "NAME"'
     assert.same({
       "orders.lua:3: enrich: from: " .. wanted, "orders.lua:4: exec: " .. wanted,
-      "orders.lua:5: enrich-2: from: http waits for senders, and has nothing to look up",
+      "orders.lua:5: enrich-2: from: http only receives records from senders and cannot be used for lookups",
     }, problems)
   end)
 
@@ -82,8 +83,8 @@ describe("a workflow's definition", function()
     local definition <const> = [[return {
       { "file", path = "web.jsonl" }, { "file", path = "app.jsonl"%s }, { "stdout" } }]]
     local _, problems = read(definition:format "")
-    assert.same({ "orders.lua:2: 'file-2' may be a source or a destination: say after = {} if it is a source, else "
-      .. 'after = "file"' }, problems)
+    assert.same({ "orders.lua:2: 'file-2' could be a source or a destination: set after = {} for a source, or after = "
+      .. "\"file\" for a destination" }, problems)
     assert.same({ "file file-2", "file stdout" }, ways(assert(read(definition:format ', after = "file"'))))
     assert(read [[return { { "file", path = "in.jsonl" }, { "file", path = "out.jsonl" } }]])
   end)
@@ -100,12 +101,12 @@ return {
   { "stdout", name = "out", format = 5 },
 }]]
     assert.same({
-      "orders.lua:2: there is no option 'shedule': did you mean schedule?",
-      "orders.lua:3: file: there is no option 'pth': did you mean path?",
+      "orders.lua:2: unknown option 'shedule': did you mean schedule?",
+      "orders.lua:3: file: unknown option 'pth': did you mean path?",
       "orders.lua:3: file: path is missing: file path or glob pattern (* ? [a-z] ** {a,b}) to read, or a list of these",
-      "orders.lua:4: there is no 'filtr': did you mean filter?",
-      "orders.lua:6: filter: where is missing: the condition",
-      "orders.lua:7: filter: there is no option 'wher': did you mean where?",
+      "orders.lua:4: unknown connector or transform 'filtr': did you mean filter?",
+      "orders.lua:6: filter: where is missing: condition that a record must match",
+      "orders.lua:7: filter: unknown option 'wher': did you mean where?",
     }, table.move(problems, 1, 6, 1, {}))
     assert.matches("orders.lua:8: out: format must be", problems[#problems])
   end)
@@ -120,8 +121,8 @@ return {
         { "drop", fields = { "_op" } },
         { "sqlite", path = "log.db", table = "log", failures = "keep" },
       }]]
-    local why <const> = "what comes from %s are changes of a database. Later ones build on those before, so none can "
-      .. "be passed over: leave failures out"
+    local why <const> = "%s produces change records, which must be applied in order and cannot be skipped: remove the "
+      .. "`failures` option"
     assert.same({
       "orders.lua:3: sqlite: " .. why:format "sqlite-changes", "orders.lua:5: sqlite-2: " .. why:format "filter",
     }, problems)
@@ -129,14 +130,14 @@ return {
 
   it("wants a source before, and a destination behind", function()
     local _, problems = read 'return { { "filter", where = "a == 1" } }'
-    assert.matches("orders.lua:1: nothing comes to 'filter'", problems[1])
+    assert.matches("orders.lua:1: step 'filter' has no input", problems[1])
     _, problems = read 'return { { "file", path = "a" }, { "filter", where = "a == 1" } }'
-    assert.matches("orders.lua:1: what comes out of 'filter' goes nowhere", problems[1])
+    assert.matches("orders.lua:1: the output of step 'filter' is not used", problems[1])
     _, problems = read "return {}"
-    assert.matches("it has no steps", problems[1])
+    assert.matches("the workflow has no steps", problems[1])
     _, problems = read [[return {
       { "file", path = "a" }, { "filter", name = "f", after = "g", where = "a" }, { "stdout" } }]]
-    assert.matches("it follows 'g', which is no step: did you mean f?", problems[1], 1, true)
+    assert.matches("`after` refers to 'g', which is not a step: did you mean f?", problems[1], 1, true)
   end)
 
   it("is the same in JSON", function()
@@ -151,6 +152,6 @@ return {
     assert.matches("bad.lua:1: attempt to index a nil value %(global 'io'%)", message)
     found, message = definitions.read(helper.write(folder .. "/bad.lua", "return { { 'file', path = env 'NO_SUCH' } }"))
     assert.is_nil(found)
-    assert.matches("the environment has no NO_SUCH", message)
+    assert.matches("the environment variable NO_SUCH is not set", message)
   end)
 end)

@@ -70,7 +70,8 @@ local function post(self, part)
   end })
   local body = json.encode(part)
   if #body > SIZE_MAX then
-    body = json.encode { over = true, code = "ETOOBIG", message = "the answer is too long to be sent: ask for less" }
+    body = json.encode { over = true, code = "ETOOBIG",
+      message = "the response is too large to send: request less data" }
   end
   response = session:request("POST",
     ("/api/v1/daemons/%s/asks/%s"):format(self.link.node.name, self.id), body, { Authorization = "Bearer " .. ticket })
@@ -142,7 +143,8 @@ function Answers:take(asks)
     self.count = self.count + 1
     local answering <const> = task.start(function()
       if is_free then return work(answer, ask) end
-      send(answer, { over = true, code = "EBUSY", message = "too much is asked of this daemon: wait a moment" })
+      send(answer, { over = true, code = "EBUSY",
+        message = "this daemon has too many pending requests: retry shortly" })
     end)
     self.tasks[answering] = true
     answering.on_end[#answering.on_end + 1] = function()

@@ -77,11 +77,12 @@ end
 local function hand_over(self, told)
   local place <const> = self.places[told.daemon]
   if not place or not place.hanging and loop.now_ms() - place.left_ms > BETWEEN_MS then
-    return { message = ("the daemon %s is away"):format(told.daemon), code = "EUNAVAILABLE" }
+    return { message = ("the daemon %s is offline"):format(told.daemon), code = "EUNAVAILABLE" }
   end
   local waiting <const> = place.waiting or {}
   if #waiting >= WAITING_MAX then
-    return { message = ("too much is asked of the daemon %s: wait a moment"):format(told.daemon), code = "EBUSY" }
+    return { message = ("the daemon %s has too many pending requests: retry shortly"):format(told.daemon),
+      code = "EBUSY" }
   end
   place.waiting, waiting[#waiting + 1] = waiting, told.ask
   if place.hanging then place.hanging:come() end
@@ -148,14 +149,14 @@ function Asks:ask(daemon, what, on_item)
   local told = { id = id, what = what.what, args = what.args, flags = what.flags }
   local taken, message, code = self.node.cytoplasm:request(("_asks.%s.ask"):format(daemon.at or "none"),
     { daemon = daemon.name, ask = told }, { timeout = ANSWER })
-  if code == "ENORESPONDERS" then message = ("the daemon %s is away"):format(daemon.name) end
+  if code == "ENORESPONDERS" then message = ("the daemon %s is offline"):format(daemon.name) end
   if not taken then return nil, message, code == "ENORESPONDERS" and "EUNAVAILABLE" or code end
   if taken.message then return nil, taken.message, taken.code end
   local limit_ms = FIRST_MS
   while true do
     local part <const> = next_part(ask, limit_ms)
     limit_ms = SILENCE_MS
-    if not part then return nil, ("the daemon %s does not answer"):format(daemon.name), "ETIMEDOUT" end
+    if not part then return nil, ("the daemon %s did not respond in time"):format(daemon.name), "ETIMEDOUT" end
     for _, item in ipairs(part.items or {}) do on_item(item) end
     if part.over then return part.result, part.message, part.code end
   end

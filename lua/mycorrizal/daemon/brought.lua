@@ -49,7 +49,9 @@ function M.bring(fleet, daemon, body)
   if not is_awaited(fleet, daemon, owner, body.workflow) then return false end
   if owner.daemon == daemon.name and not body.has_left then return false end -- it may go on there
   local list = failures.parse_page(body.records, body.workflow)
-  if not list then return nil, "these are no failed records of that workflow", "EINVAL" end
+  if not list then
+    return nil, "the request does not contain a valid list of failed records for this workflow", "EINVAL"
+  end
   local last_ms = owner.late and owner.late[daemon.name]
   if last_ms then list = leave_out_repeated(list, last_ms) end
   local septum, message, code = open(fleet, OPTIONS)
@@ -92,7 +94,7 @@ function M.took(fleet, daemon, body)
   for i, key in ipairs(body.took) do
     keys[i] = tostring(key)
     if keys[i]:sub(1, #body.workflow + 1) ~= body.workflow .. "/" then
-      return nil, "that is no key of this workflow's", "EINVAL"
+      return nil, "a failed record in the request has a key that belongs to another workflow", "EINVAL"
     end
   end
   local done, message, code = septum:del_many(keys)

@@ -18,10 +18,10 @@ M.LASTS_MS = 30 * 24 * 3600 * 1000
 ---@field at string? the control node where it hangs
 ---@field about table?
 
-local UNKNOWN <const> = "this daemon was revoked, or is not known here"
-local COPIED <const> = "another machine goes on with this one's folder: "
-  .. "start this one with another --name and a --token"
-M.ENDED = "this ticket has ended: it is good for a fresh one alone"
+local UNKNOWN <const> = "this daemon was revoked, or is not registered with the control plane"
+local COPIED <const> = "another machine is using a copy of this daemon's data directory: start this daemon with a "
+  .. "different --name and a new --token"
+M.ENDED = "the daemon's credential has expired and can only be used to obtain a new one"
 
 --- What a ticket is good for.
 ---@param daemon myco.daemon.entry?

@@ -109,7 +109,7 @@ function Failures:stay(workflow) self.left[workflow] = nil end
 ---@return string? code
 function Failures:take(page, post)
   local list = M.parse_page(page.records, page.workflow)
-  if not list then return nil, ("failed records of %s can't be read"):format(page.workflow), "EPROTO" end
+  if not list then return nil, ("cannot decode the failed records of workflow %s"):format(page.workflow), "EPROTO" end
   local keys = {}
   for i, item in ipairs(list) do keys[i] = item[1] end
   local known, message, code = self.store.failed:get_many(keys)
@@ -124,7 +124,7 @@ function Failures:take(page, post)
   if done then done, message, code = stores.tell_again(self.store, page.workflow) end
   core.fault "failures.taken"
   if done then done, message, code = post { workflow = page.workflow, took = keys } end
-  if not done then return nil, tostring(message or "it does not hear of failed records"), code end
+  if not done then return nil, tostring(message or "the control plane did not accept the failed records"), code end
   return true
 end
 

@@ -21,7 +21,9 @@ local function ask(self, what)
   local answer, message, code = self.node.cytoplasm:request(M.SUBJECT, { part = self.part, what = what },
     { timeout = TIMEOUT })
   if not answer then
-    if code == "ENORESPONDERS" then message, code = "the daemon has no link to its cluster yet", "ENOTCONN" end
+    if code == "ENORESPONDERS" then
+      message, code = "the daemon is not connected to its control plane yet", "ENOTCONN"
+    end
     return nil, message, code
   end
   if answer.message then return nil, ("%s: %s"):format(self.part, answer.message), answer.code end

@@ -62,7 +62,8 @@ local function use(self, token)
     return { labels = found.labels, uses = found.uses - 1 }
   end)
   if found and not code then return found end
-  return nil, code and message or "this invitation is not valid, or not any more", code or "EDENIED"
+  return nil, code and message or "the invitation token is invalid or has expired: create a new one with `pulse "
+    .. "daemon invite`", code or "EDENIED"
 end
 
 --- Whether a daemon of this name has such a ticket, even one that ended; or it is an invitation.
@@ -86,7 +87,8 @@ function Fleet:join(token, name)
   if wrong then return nil, wrong, "EINVAL" end
   local before = self.septum:get("daemon " .. name)
   if before and not before.revoked then
-    return nil, ("there is a daemon %s: give this one another --name, or revoke that one"):format(name), "EEXISTS"
+    return nil, ("a daemon named %s already exists: choose another --name, or revoke the existing daemon"):format(name),
+      "EEXISTS"
   end
   local invitation, message, code = use(self, token)
   if not invitation then return nil, message, code end
@@ -139,7 +141,7 @@ function Fleet:who(name, ticket)
   if not daemon and code then return nil, tostring(message), code end
   local state = credentials.judge(daemon, core.digest(ticket), now_ms())
   if state == "good" then return daemon end
-  return nil, state and credentials.ENDED or "this ticket is not that of the daemon now", "EDENIED"
+  return nil, state and credentials.ENDED or "this is not the daemon's current credential", "EDENIED"
 end
 
 -- ── Who runs what ──
@@ -188,7 +190,7 @@ end
 function Fleet:move(workflow, name, by_force)
   local daemon, message, code = self.septum:get("daemon " .. name)
   if not daemon or daemon.revoked then
-    return nil, code and message or ("there is no daemon %s"):format(name), code or "ENOTFOUND"
+    return nil, code and message or ("the daemon %s does not exist"):format(name), code or "ENOTFOUND"
   end
   local owner
   owner, message, code = self.septum:update("workflow " .. workflow, function(before)
@@ -233,7 +235,7 @@ function Fleet:roll_out_again(name, options)
   end)
   if code then return nil, tostring(message), code end
   if not is_of_it then
-    return nil, ("version %d of %s has none before it that daemons could go back to"):format(
+    return nil, ("cannot roll back version %d of %s: there is no earlier version for daemons to return to"):format(
       publication.version, name), "ENOTFOUND"
   end
   return rollout
@@ -300,10 +302,11 @@ end
 function Fleet:ask(name, what, on_item)
   local daemon, message, code = self.septum:get("daemon " .. name)
   if not daemon and code then return nil, tostring(message), code end
-  if not daemon then return nil, ("there is no daemon %s"):format(name), "ENOTFOUND" end
+  if not daemon then return nil, ("the daemon %s does not exist"):format(name), "ENOTFOUND" end
   if daemon.revoked then return nil, ("the daemon %s was revoked"):format(name), "EUNAVAILABLE" end
   if daemon.about and not daemon.about.answers then
-    return nil, ("the daemon %s has an older version, which can't be asked: update it"):format(name), "ENOTSUP"
+    return nil, ("the daemon %s runs an older version that does not support remote requests: upgrade it"):format(name),
+      "ENOTSUP"
   end
   local own
   own, message, code = asks.of(self.node)
@@ -335,7 +338,7 @@ function Fleet:revoke(name)
     return daemon
   end)
   if not done then
-    return nil, code and tostring(message) or ("there is no daemon %s"):format(name), code or "ENOTFOUND"
+    return nil, code and tostring(message) or ("the daemon %s does not exist"):format(name), code or "ENOTFOUND"
   end
   local own
   own, message, code = asks.of(self.node)

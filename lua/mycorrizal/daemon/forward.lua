@@ -78,7 +78,9 @@ local function ask(self, body)
     { Authorization = "Bearer " .. ticket, ["Content-Type"] = "application/msgpack" })
   if not response then return nil, message, code end
   local answer = json.decode(response.body)
-  if type(answer) ~= "table" then return nil, ("it answers with status %d"):format(response.status), "EPROTO" end
+  if type(answer) ~= "table" then
+    return nil, ("the control plane returned HTTP status %d"):format(response.status), "EPROTO"
+  end
   if response.status ~= 200 then return nil, answer.detail or answer.title, answer.code end
   take(self, answer)
   return answer
@@ -151,7 +153,7 @@ local function send(self, page)
   local after, messages = self.mark, gather(self, page)
   local answer, message, code = ask(self, { after = after, messages = messages, proof = self.proof })
   if not answer then return nil, message, code end
-  if answer.mark == after then return nil, "the cluster took nothing", "EPROTO" end
+  if answer.mark == after then return nil, "the cluster accepted none of the forwarded records", "EPROTO" end
   self.count = self.count + #messages
   return settle(self)
 end
@@ -184,8 +186,8 @@ end
 local function say(self, message)
   if message == self.message then return end
   self.message = message
-  if message then return core.warned("daemon", ("%s: %s; it is tried again"):format(self.into, message)) end
-  core.note("daemon", self.into .. ": goes on")
+  if message then return core.warned("daemon", ("%s: %s; retrying"):format(self.into, message)) end
+  core.note("daemon", self.into .. ": forwarding resumed")
 end
 
 -- A node that has just started may need its time.

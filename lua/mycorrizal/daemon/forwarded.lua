@@ -65,7 +65,8 @@ local function check_right(self, daemon, part, does)
   for _, on in ipairs(named(self)[part] or {}) do
     if fits(on, daemon.labels) then return true end
   end
-  return nil, ("no workflow that %s runs %s %s"):format(daemon.name, does, part:gsub("^from ", "")), "EDENIED"
+  return nil, ("access denied: no workflow assigned to daemon %s %s %s")
+    :format(daemon.name, does, part:gsub("^from ", "")), "EDENIED"
 end
 
 --- Whether a daemon may read a part of the cluster.
@@ -120,7 +121,8 @@ function Forwarded:take(daemon, into, body)
   if not done then return nil, message, code end
   local after, messages = body.after or 0, read_messages(body.messages or {}, daemon.name)
   if not messages or math.type(after) ~= "integer" then
-    return nil, "messages are { number, subject, data, key }, and their numbers rise", "EPROTO"
+    return nil, "invalid request: each message must be { number, subject, data, key }, and the numbers must increase",
+      "EPROTO"
   end
   local kind, name = into:match "^(%l+)/(.+)$"
   local way = self.ways[kind]

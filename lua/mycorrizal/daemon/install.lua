@@ -70,7 +70,7 @@ local function place_for(user)
       data = "/var/lib/" .. SERVICE, control = { "systemctl" }, user = user or "mycorrizal",
     }
   end
-  if user then fail "--user is for root: others install a daemon for themselves" end
+  if user then fail "--user requires root; other users can install a daemon only for themselves" end
   local home = assert(uv.os_homedir())
   local config = os.getenv "XDG_CONFIG_HOME" or home .. "/.config"
   return {
@@ -87,17 +87,19 @@ local function make_folders(path)
   if not folder or files.exists(folder) then return end
   make_folders(folder)
   local made, message = uv.fs_mkdir(folder, 493) -- 0755
-  if not made then fail("can't make the folder: %s", message) end
+  if not made then fail("cannot create the directory: %s", message) end
 end
 
 local function write(path, content, mode)
   make_folders(path)
   local descriptor, message = uv.fs_open(path .. ".new", "w", mode)
-  if not descriptor then fail("can't write: %s", message) end
+  if not descriptor then fail("cannot write the file: %s", message) end
   local size = uv.fs_write(descriptor, content)
   uv.fs_fsync(descriptor)
   uv.fs_close(descriptor)
-  if size ~= #content or not uv.fs_rename(path .. ".new", path) then fail("can't write %s: is the disk full?", path) end
+  if size ~= #content or not uv.fs_rename(path .. ".new", path) then
+    fail("cannot write %s: check that the disk is not full", path)
+  end
 end
 
 local function read(path)
@@ -109,7 +111,7 @@ end
 
 local function run(argv)
   local started, message = process.spawn(argv)
-  if not started then fail("can't run %s: %s", argv[1], message) end
+  if not started then fail("cannot run %s: %s", argv[1], message) end
   local status = started:wait_end()
   return status == 0, (started.err .. started.out):match "^%s*(.-)%s*$"
 end
@@ -136,9 +138,9 @@ local function unit_of(place)
   if not place.user then return OWN_UNIT:format(command, check) end
   local here = debug.getinfo(1, "S").source:match "^@(.*)/lua/mycorrizal/daemon/[^/]*$"
   local unit = read(here .. "/service/mycorrizal.service")
-  if not unit then fail("%s/service/mycorrizal.service is missing: install Mycorrizal anew", here) end
+  if not unit then fail("%s/service/mycorrizal.service is missing: reinstall Mycorrizal", here) end
   local changed = {
-    Description = "Mycorrizal, a daemon of a control plane", ExecStart = command, User = place.user, Group = place.user,
+    Description = "Mycorrizal workflow daemon", ExecStart = command, User = place.user, Group = place.user,
     StateDirectory = SERVICE, WorkingDirectory = place.data,
   }
   unit = unit:gsub("ExecReload=mycorrizal check[^\n]*", function() return "ExecReload=" .. check end)
@@ -160,14 +162,14 @@ end
 local function make_user(place)
   if not place.user or run { "getent", "passwd", place.user } then return end
   must { "useradd", "--system", "--user-group", "--home-dir", place.data, "--shell", "/usr/sbin/nologin", place.user }
-  print("made the user " .. place.user)
+  print("created the user " .. place.user)
 end
 
 local function install(options)
   local place = place_for(options.user)
   if options.token == "-" then options.token = io.read "l" or "" end
   if options.control_ca and not files.exists(options.control_ca) then
-    fail("--control-ca: there is no file %s", options.control_ca)
+    fail("--control-ca: the file %s does not exist", options.control_ca)
   end
   local config, unit = config_of(place, options), unit_of(place)
   if options.print then
@@ -175,7 +177,7 @@ local function install(options)
     return
   end
   if files.exists(place.config) then
-    fail("%s is there already: edit it, or move it away to begin anew", place.config)
+    fail("%s already exists: edit it, or move it away and install again", place.config)
   end
   make_user(place)
   write(place.config, config, 384) -- 0600: it has a token, and may get passwords
@@ -184,12 +186,13 @@ local function install(options)
   if is_running(place) then
     must(control(place, "daemon-reload"))
     must(control(place, "enable", "--now", SERVICE))
-    print(("it runs. What workflows may reach here stands in %s"):format(place.config))
+    print(("the daemon is running. Define the connections that its workflows may use in %s"):format(place.config))
   else
     must(control(place, "enable", SERVICE))
-    print(("systemd does not run here: it begins with the machine. Its configuration is %s"):format(place.config))
+    print(("systemd is not running, so the daemon will start at the next boot. Its configuration is in %s")
+      :format(place.config))
   end
-  if not place.user then print "it ends when you log out, unless you say: loginctl enable-linger" end
+  if not place.user then print "the daemon stops when you log out; to keep it running, run: loginctl enable-linger" end
 end
 
 -- ── uninstall ──
@@ -202,14 +205,15 @@ local function ask_what_is_left(place)
   local reply = connected:request { op = "command", name = "workflow list", args = {}, flags = {} }
   connected:close()
   for _, workflow in ipairs(reply and reply.result.value or {}) do
-    for _, thing in ipairs(workflow.leaves or {}) do left[#left + 1] = ("%s (of %s)"):format(thing, workflow.name) end
+    for _, thing in ipairs(workflow.leaves or {}) do left[#left + 1] = ("%s (workflow %s)")
+      :format(thing, workflow.name) end
   end
   return left
 end
 
 local function uninstall()
   local place = place_for()
-  if not files.exists(place.unit) then fail("no daemon is installed here: there is no %s", place.unit) end
+  if not files.exists(place.unit) then fail("no daemon is installed on this machine: %s does not exist", place.unit) end
   place.user = place.user and (read(place.unit) or ""):match "\nUser=([^\n]*)"
   local left = ask_what_is_left(place)
   if is_running(place) then
@@ -219,14 +223,16 @@ local function uninstall()
   end
   assert(uv.fs_unlink(place.unit))
   if is_running(place) then must(control(place, "daemon-reload")) end
-  print "the service is gone. What it leaves:"
-  print(("  %s\n  %s\n    its configuration, and its positions and records: delete them when you need neither"):format(
-    place.config, place.data))
-  if place.user then print(("  the user %s: userdel %s"):format(place.user, place.user)) end
-  print(("  its place in the control plane: pulse daemon revoke %s"):format(left and left.name or "NAME"))
+  print "the service was removed. The following remain:"
+  print(("  %s\n  %s\n    the daemon's configuration, positions and records: delete them when you no longer need them")
+    :format(place.config, place.data))
+  if place.user then print(("  the user %s. To remove it, run: userdel %s"):format(place.user, place.user)) end
+  print(("  its registration in the control plane. To remove it, run: pulse daemon revoke %s")
+    :format(left and left.name or "NAME"))
   for _, thing in ipairs(left or {}) do print("  " .. thing) end
   if not left then
-    print "  and what its workflows left elsewhere, such as replication slots: it did not run, and can't say"
+    print("  anything that its workflows created elsewhere, such as replication slots (not listed, because the daemon "
+      .. "was not running)")
   end
 end
 

@@ -92,7 +92,7 @@ local function take(self, id, kind, bytes)
   local call <const> = self.calls[id]
   if not call then return end -- nobody waits for it any more
   call.answer[#call.answer + 1], call.size = bytes, call.size + #bytes
-  if call.size > ANSWER_MAX then return finish(self, "its answer is too long") end
+  if call.size > ANSWER_MAX then return finish(self, "the control node's response is too large") end
   if kind == pieces.LAST then call.callback(true) end
 end
 
@@ -101,7 +101,7 @@ local function hear(self)
     local message <const>, why = self.socket:receive()
     if not message then return finish(self, why) end
     local id <const>, kind <const>, bytes <const> = pieces.unpack(message)
-    if not id then return finish(self, "it says what a control node does not") end
+    if not id then return finish(self, "the control node sent an invalid message") end
     take(self, id, kind, bytes)
   end
 end
@@ -136,7 +136,9 @@ local function ask(self, queue, method, target, body, fields)
   if not call.is_answered then return nil, self.ended, "ENOTCONN" end
   self.has_heard = true
   local answer <const> = msgpack.unpack(table.concat(call.answer))
-  if type(answer) ~= "table" or type(answer[2]) ~= "string" then return nil, "its answer is none", "EPROTO" end
+  if type(answer) ~= "table" or type(answer[2]) ~= "string" then
+    return nil, "the control node sent an invalid response", "EPROTO"
+  end
   return { status = answer[1], body = answer[2], fields = {} }
 end
 
@@ -152,7 +154,7 @@ function Line:request(method, target, body, fields) return ask(self, self.urgent
 
 --- Ends it, with all that is under way.
 function Line:close()
-  finish(self, "it was closed")
+  finish(self, "the connection to the control node was closed")
   for _, each in ipairs(self.tasks) do each:cancel() end
 end
 

@@ -84,7 +84,7 @@ local function ca_of(self) return self.options.ca ~= "" and self.options.ca or n
 ---@return string? code
 function Link:dial(is_urgent)
   local session <const> = self.session ---@type any
-  if not session then return nil, "the link does not stand", "ENOTCONN" end
+  if not session then return nil, "the daemon is not connected to the control plane", "ENOTCONN" end
   if self.is_line then return session:lane(is_urgent) end
   return http.dial(self.urls[1], ca_of(self))
 end
@@ -119,7 +119,9 @@ local function ask(self, path, body, ticket)
     return nil, message, code
   end
   local answer = json.decode(response.body)
-  if type(answer) ~= "table" then return nil, ("it answers with status %d"):format(response.status), "EPROTO" end
+  if type(answer) ~= "table" then
+    return nil, ("the control plane returned HTTP status %d"):format(response.status), "EPROTO"
+  end
   self.is_refused = response.status >= 400 and response.status < 500
   self.packs = self.packs or answer.packs == true
   if response.status ~= 200 then return nil, answer.detail or answer.title, answer.code end
@@ -135,7 +137,7 @@ end
 function Link:ticket()
   local identity, message, code = self.own:get "identity"
   if identity then return identity.ticket end
-  return nil, code and message or "it has not joined yet", code or "EDENIED"
+  return nil, code and message or "the daemon has not joined the control plane yet", code or "EDENIED"
 end
 
 --- Waits until the link stands; for how many milliseconds it had not.
@@ -188,7 +190,8 @@ local function ticket_of(self)
   end
   if not identity and code then return nil, message, code end
   if self.options.token == "" then
-    return nil, "it is no daemon yet: `pulse daemon invite` of the control plane gives a token to join with", "EINVAL"
+    return nil, "this daemon has not joined a control plane yet: run `pulse daemon invite` on the control plane and "
+      .. "pass the result as --token", "EINVAL"
   end
   local answer
   answer, message, code = ask(self, "", { token = self.options.token, name = self.node.name })
@@ -333,7 +336,7 @@ local function insist(open, ...)
   while true do
     local found, message = open(...)
     if found then return found end
-    core.warned("daemon", ("%s; it is tried again"):format(message))
+    core.warned("daemon", ("%s; retrying"):format(message))
     task.sleep(1)
   end
 end

@@ -38,10 +38,10 @@ end
 function M.start(node, size)
   local file <const>, message = lines.open(path_of(node), { size_max = size // (OLDER + 1), keep = OLDER })
   if not file then
-    core.warned("daemon", "its log is not kept: " .. message)
+    core.warned("daemon", "cannot write the daemon's log file: " .. message)
     return nil
   end
-  file:on_error(function(why) core.warned("daemon", "its log is not kept: " .. why) end)
+  file:on_error(function(why) core.warned("daemon", "cannot write the daemon's log file: " .. why) end)
   local self <const> = setmetatable({ node = node, file = file, next = 0 }, Log)
   write(self)
   return self

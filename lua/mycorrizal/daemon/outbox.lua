@@ -22,11 +22,15 @@ local NAME_MAX <const> = 63
 --- What an outbox takes at most, as an option of destinations.
 M.BUFFER = {
   type = "size", default = "64MiB", min = 1 << 20,
-  doc = "on a daemon: how much waits there for the cluster; above it the workflow waits",
+  doc = "on a daemon, the maximum size of the buffer of records to forward to the cluster; the workflow pauses "
+    .. "while it is full",
 }
 
 --- Whether the destination is the daemon's own.
-M.HERE = { type = "boolean", default = false, doc = "on a daemon: its own, and not the cluster's" }
+M.HERE = {
+  type = "boolean", default = false,
+  doc = "on a daemon, use the daemon's local stream or septum instead of the one in the control plane's cluster",
+}
 
 ---@class myco.daemon.outbox
 ---@field private stream myco.stream
@@ -91,8 +95,8 @@ local function message_of(self, fields, item, number)
   if not subject then return nil, key end
   local bytes, why = value.encode(item)
   if not bytes then return nil, why end
-  if #bytes > VALUE_MAX then return nil, "it has more than 4 MiB" end
-  if key and #key > KEY_MAX then return nil, "its key has more than 255 bytes" end
+  if #bytes > VALUE_MAX then return nil, "the record exceeds the limit of 4 MiB" end
+  if key and #key > KEY_MAX then return nil, "the record's key exceeds the limit of 255 bytes" end
   return { number = number, subject = subject, key = key, data = bytes }
 end
 

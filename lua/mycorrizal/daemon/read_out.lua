@@ -11,7 +11,9 @@ local function is_count(value) return math.type(value) == "integer" and value >=
 
 -- As many as have SIZE bytes, and at least one.
 local function read(stream, asked)
-  if not is_count(asked.partition) or not is_count(asked.from) then return nil, "where is it to read?", "EPROTO" end
+  if not is_count(asked.partition) or not is_count(asked.from) then
+    return nil, "invalid read request: partition and from must be non-negative integers", "EPROTO"
+  end
   local page, message, code = stream:read {
     partition = asked.partition, from = asked.from, wait = asked.waits and WAIT or nil, bytes = true,
     count = is_count(asked.count) and math.min(asked.count, MANY) or MANY,
@@ -30,15 +32,17 @@ end
 local function reached(stream, asked)
   if type(asked.reader) ~= "string" or not asked.reader:find(READER) or not is_count(asked.offset)
     or not is_count(asked.partition) then
-    return nil, "who has read how much?", "EPROTO"
+    return nil, "invalid progress report: the reader, partition or offset is missing or invalid", "EPROTO"
   end
   return stream:reached(asked.reader, asked.offset, asked.partition)
 end
 
 local function values(septum, asked)
-  if type(asked.keys) ~= "table" or #asked.keys > MANY then return nil, "which keys?", "EPROTO" end
+  if type(asked.keys) ~= "table" or #asked.keys > MANY then
+    return nil, "invalid lookup request: keys is missing or has too many entries", "EPROTO"
+  end
   for _, key in ipairs(asked.keys) do
-    if type(key) ~= "string" then return nil, "a key is a text", "EPROTO" end
+    if type(key) ~= "string" then return nil, "invalid lookup request: each key must be a string", "EPROTO" end
   end
   return septum:get_many(asked.keys)
 end
@@ -58,7 +62,9 @@ local VERBS <const> = {
 function M.answer(node, part, asked)
   local kind <const>, name <const> = part:match "^(%l+)/(.+)$"
   local verb <const> = (VERBS[kind] or {})[asked.verb]
-  if not verb then return nil, ("nobody can do '%s' to %s here"):format(tostring(asked.verb), part), "ENOTSUP" end
+  if not verb then
+    return nil, ("the operation '%s' is not supported on %s"):format(tostring(asked.verb), part), "ENOTSUP"
+  end
   local thing, message, code
   if kind == "streams" then
     thing, message, code = node.cytoplasm:stream(name)

@@ -20,7 +20,7 @@ end
 ---@return string? message
 ---@return string? code
 local function pass(link, asked)
-  if link.state ~= "connected" then return nil, "the control plane is away", "ENOTCONN" end
+  if link.state ~= "connected" then return nil, "the daemon is not connected to the control plane", "ENOTCONN" end
   local ticket, message, code = link:ticket()
   if not ticket then return nil, message, code end
   local session
@@ -36,7 +36,7 @@ local function pass(link, asked)
   if response.status == 200 then return (msgpack.unpack(response.body)) end
   local problem <const> = json.decode(response.body)
   if type(problem) == "table" and problem.detail then return nil, problem.detail, problem.code end
-  return nil, ("the control plane answers with status %d"):format(response.status), "EPROTO"
+  return nil, ("the control plane returned HTTP status %d"):format(response.status), "EPROTO"
 end
 
 --- Begins to.
@@ -48,7 +48,8 @@ function M.start(link)
   return link.node.cytoplasm:subscribe(far.SUBJECT, function(msg)
     task.start(function() -- others need not wait for one that waits for messages
       local value, message, code = pass(link, msg.data)
-      msg:respond(value == nil and { message = message or "it says nothing", code = code or "EPROTO" }
+      msg:respond(value == nil and { message = message or "the control plane returned an empty response",
+        code = code or "EPROTO" }
         or { value = value })
     end)
   end)

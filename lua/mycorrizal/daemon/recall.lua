@@ -87,8 +87,9 @@ function M.take(fleet, given, daemon)
   local secret, message, code = secret_of(fleet)
   if not secret then return nil, message, code end
   if not is_from_here(secret, given) then
-    core.warned("control", ("%s runs a workflow that nobody here knows: publish it anew"):format(daemon))
-    return nil, "this definition is not from here", "EDENIED"
+    core.warned("control", ("the daemon %s runs a workflow that the control plane has no record of: publish the "
+      .. "workflow again"):format(daemon))
+    return nil, "the workflow definition was not published by this control plane", "EDENIED"
   end
   local publication = { on = given.on, into = given.into }
   for _, name in ipairs(SEALED) do publication[name] = given[name] end
@@ -97,7 +98,7 @@ function M.take(fleet, given, daemon)
   if done == nil then return nil, message, code end
   if not done then return true end
   fleet.told:learn(publication)
-  core.note("control", ("%s, version %d: %s still had it, and it is in force again"):format(
+  core.note("control", ("workflow %s, version %d, was recovered from daemon %s and is active again"):format(
     publication.name, publication.version, daemon))
   return true
 end

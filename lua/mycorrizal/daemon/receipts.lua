@@ -87,7 +87,7 @@ function Receipts:take(publication)
   publication.kept = nil
   if not publication.epoch or bytes == "" then return true end
   local records = bytes and value.decode(bytes)
-  if type(records) ~= "table" then return nil, ("the positions of %s can't be read"):format(name), "EPROTO" end
+  if type(records) ~= "table" then return nil, ("cannot decode the positions of workflow %s"):format(name), "EPROTO" end
   local own, own_epoch = read(self, name)
   local epoch = 0
   for _, record in pairs(records) do epoch = math.max(epoch, record.epoch or 0) end

@@ -36,16 +36,16 @@ function M.resolve(declared)
   local wanted <const> = declared or {}
   for name in pairs(wanted) do
     if name ~= "records" and name ~= "log" then
-      return nil, ("remote: there is no option %s: it has records and log"):format(tostring(name)), "EINVAL"
+      return nil, ("remote: unknown option %s; valid options: records, log"):format(tostring(name)), "EINVAL"
     end
   end
   if wanted.records ~= nil and type(wanted.records) ~= "boolean" then
-    return nil, "remote: records is true or false", "EINVAL"
+    return nil, "remote: records must be true or false", "EINVAL"
   end
   if wanted.log == false then return { records = wanted.records or false } end
   local known <const>, size = pcall(text.size_bytes, wanted.log or LOG)
   if not known or size < LOG_MIN then
-    return nil, 'remote: log is false, or a size from 64KiB on, such as "16MiB"', "EINVAL"
+    return nil, 'remote: log must be false or a size of at least 64KiB, such as "16MiB"', "EINVAL"
   end
   return { records = wanted.records or false, log = size }
 end
@@ -59,15 +59,17 @@ end
 ---@return string? code
 function M.may(remote, what, name)
   local takes <const> = TAKES[what]
-  if not takes then return nil, ("the daemon %s does not know '%s': it may be older"):format(name, what), "ENOTSUP" end
+  if not takes then
+    return nil, ("the daemon %s does not support '%s': it may run an older version"):format(name, what), "ENOTSUP"
+  end
   if takes == "nothing" or remote[takes] then return true end
   local way <const> = takes == "records" and "records = true" or 'log = "16MiB"'
-  local sentence <const> = "the owner of %s does not let its %s leave the machine; the configuration there would say "
-    .. "remote = { %s }"
+  local sentence <const> = "the daemon %s does not allow remote access to its %s; to allow it, set remote = { %s } in "
+    .. "the daemon's configuration"
   return nil, sentence:format(name, takes, way), "EDENIED"
 end
 
--- Sentences that quote a record: what stands behind these words.
+-- Sentences that quote a record: what stands behind these words. The first is in the log files of older versions.
 local QUOTES <const> = { "failed a record: ", "a record failed: " }
 
 --- What is told elsewhere, without what quotes records, unless those may leave the machine.
@@ -80,7 +82,7 @@ function M.veil(remote, value)
   if type(value) == "string" then
     for _, words in ipairs(QUOTES) do
       local _, last = value:find(words, 1, true)
-      if last then return value:sub(1, last) .. "its owner keeps why" end
+      if last then return value:sub(1, last) .. "(reason hidden by the daemon's configuration)" end
     end
   elseif type(value) == "table" then
     local out = {}

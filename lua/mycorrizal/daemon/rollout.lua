@@ -166,7 +166,7 @@ function STEPS.trying(world, rollout)
   if now.daemons == 0 then return nil end -- it was not told yet
   local refused = trier.workflows[name].refused
   if refused and refused.version == rollout.version then
-    return go_back(world, rollout, ("%s can't run it: %s"):format(trier.name, refused.message))
+    return go_back(world, rollout, ("the daemon %s cannot run this version: %s"):format(trier.name, refused.message))
   end
   if not rollout.began_ms then return copy(rollout, { began_ms = trier.seen_ms }) end
   local answer = judge(world, rollout, now, trier.seen_ms - rollout.began_ms)

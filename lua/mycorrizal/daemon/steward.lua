@@ -90,7 +90,7 @@ function M.decide(told, daemons, now_ms, ask)
     if not after then return end
     local went_back = after.state == "back"
     changes[#changes + 1] = { key = "rollout " .. name, before = rollout, after = after, say = went_back and {
-      name, "returned", ("from %d to %d: %s"):format(after.version, after.before.version, after.reason),
+      name, "returned", ("from version %d to %d: %s"):format(after.version, after.before.version, after.reason),
     } or nil }
   end
   for name, publication in pairs(told.publications) do
@@ -107,7 +107,7 @@ local function write(self, change)
     is_done = same(present, change.before)
     return is_done and change.after or nil
   end)
-  if code then return core.warned("control", ("%s: %s; it is tried again"):format(change.key, message)) end
+  if code then return core.warned("control", ("%s: %s; retrying"):format(change.key, message)) end
   if is_done and change.say then self.tell(table.unpack(change.say)) end
 end
 
@@ -166,7 +166,7 @@ local function live(self)
     if work then ok, raised = pcall(look, self) end
     if not ok then
       task.yield() -- ends here when it is not elected any more
-      core.warned("control", ("%s; it is tried again"):format(raised))
+      core.warned("control", ("%s; retrying"):format(raised))
     end
     local pause_ms = math.max(PAUSES[work] or 0, math.min(SHARE * (loop.now_ms() - began_ms), PAUSE_MAX_MS))
     wait(self, work and pause_ms)

@@ -71,7 +71,7 @@ local function ping(self)
     return true
   end)
   stop_timer()
-  if not is_answered then self.failure = "the server does not answer" end
+  if not is_answered then self.failure = "the Redis server is not responding" end
 end
 
 local function count_calls(source)
@@ -89,7 +89,7 @@ end
 function Changes:take()
   ping(self) -- the server tells at the end of a turn,
   ping(self) -- and this is answered in a later one
-  if self.failure then stop.now("changes are not heard any more: " .. self.failure, "ECLOSED") end
+  if self.failure then stop.now("lost the Redis server's change notifications: " .. self.failure, "ECLOSED") end
   local news <const>, before <const> = self.news, self.calls
   self.news, self.size = { keys = {} }, 0
   self.calls = count_calls(self.source)

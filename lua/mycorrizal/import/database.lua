@@ -52,7 +52,7 @@ function Database:ask(commands) return self.source:ask(self.number, commands) en
 ---@param said string
 function Database:refuse(key, said)
   if said:find "^WRONGTYPE" or said:find "^ERR no such key" then self.changed[key] = true end
-  self.target:refuse(key, "the server says: " .. said)
+  self.target:refuse(key, "the Redis server returned an error: " .. said)
 end
 
 -- ── Writing ──
@@ -83,7 +83,7 @@ local function put_whole(self, key, kind, value, left)
   local target <const> = self.target
   if sources.refusal(value) then return self:refuse(key, value.err) end
   if not kind.write and value then
-    if #value > VALUE_MAX then return target:refuse(key, "it has more than 8 MiB") end
+    if #value > VALUE_MAX then return target:refuse(key, "the value exceeds the limit of 8 MiB") end
     target:put(key, { "SET", key, value })
   else
     target:put(key, { "DEL", key })
@@ -109,7 +109,9 @@ local function check_fields(self, key, words)
   local lives <const> = self:ask { command }[1]
   if sources.refusal(lives) then return self:refuse(key, lives.err) end
   for _, left in ipairs(lives) do
-    if left >= 0 then return self.target:refuse(key, "fields of it have times to live of their own") end
+    if left >= 0 then
+      return self.target:refuse(key, "the hash has fields with their own TTL, which is not supported")
+    end
   end
 end
 
@@ -167,7 +169,7 @@ local function copy_once(self, keys)
     elseif sources.refusal(name) then
       self:refuse(key, name.err)
     elseif not kind then
-      self.target:refuse(key, ("its type is %s, which is not here"):format(name))
+      self.target:refuse(key, ("the type %s is not supported"):format(name))
     elseif is_small(self, kind, size) then
       group[#group + 1], kinds[#kinds + 1], group_size = key, kind, group_size + size
     else
@@ -196,14 +198,14 @@ function Database:copy(keys)
   for _ = 1, ATTEMPTS do
     count, message, code = stop.catch(copy_once, self, keys)
     if not count and code ~= "EUNKNOWN" or count and not next(self.changed) then break end
-    if not count then self.note(("%s; so %d keys are copied again"):format(message, #keys)) end
+    if not count then self.note(("%s; copying %d keys again"):format(message, #keys)) end
   end
   stop.unless(count, message, code)
   for _, key in ipairs(keys) do
     local why <const> = self.target.refused[key]
     if why and not self.missing[key] then
       local shown <const> = text.printable(key:sub(1, KEY_SHOWN_MAX), true)
-      self.note(("not taken: '%s' of database %d: %s"):format(shown, self.number, why))
+      self.note(("skipped key '%s' in database %d: %s"):format(shown, self.number, why))
     end
     self.missing[key] = why
   end

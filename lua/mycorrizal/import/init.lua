@@ -42,7 +42,7 @@ local function tell_progress(self, words)
 end
 
 local function leave_out(self, what, why)
-  if not self.others[what] then self.context.note(("not taken: %s: %s"):format(what, why)) end
+  if not self.others[what] then self.context.note(("skipped %s: %s"):format(what, why)) end
   self.others[what] = why
 end
 
@@ -52,7 +52,8 @@ local function open_database(self, number)
   local target <const> = targets.open(self.context.client, self.septa[number])
   local count <const> = target:call "DBSIZE"
   if count > 0 and not self.replaces then
-    stop.now(("the septum %s has %d keys: with --replace it becomes what database %d is, and loses all others"):format(
+    stop.now(("the septum %s already has %d keys: pass --replace to replace its contents with database %d, which "
+      .. "deletes all other keys"):format(
       target.septum, count, number), "EEXISTS")
   end
   return databases.new(self.source, number, target, self.context.note)
@@ -72,7 +73,7 @@ local function look_at_databases(self)
     if open[number] then
       open[number].fields_expire, total = facts.fields_expire, total + facts.count
     else
-      leave_out(self, "database " .. number, "the option databases of the module redis names no septum for it")
+      leave_out(self, "database " .. number, "the redis module's `databases` option does not map it to a septum")
     end
   end
   table.sort(self.databases, function(a, b) return a.number < b.number end)
@@ -82,7 +83,9 @@ end
 local function copy_all(self)
   local total <const>, done, was_stopped <const> = look_at_databases(self), 0, self.is_stopped
   local function on_page(count)
-    if self.is_stopped and not was_stopped then stop.now("it was stopped before all was copied", "ECANCELED") end
+    if self.is_stopped and not was_stopped then
+      stop.now("the import was stopped before all keys were copied", "ECANCELED")
+    end
     done = done + count
     tell_progress(self, ("%d of about %d keys read"):format(done, total))
   end
@@ -111,7 +114,7 @@ end
 local function round(self)
   local news <const>, count = self.changes:take(), 0
   if news.all then
-    self.context.note "a database was flushed or swapped, or very many keys changed: all is copied anew"
+    self.context.note "a database was flushed or swapped, or too many keys changed; copying all keys again"
     return math.max(1, copy_all(self))
   end
   if next(news.keys) then look_at_databases(self) end
@@ -129,12 +132,12 @@ local function follow(self)
     if not is_caught_up and behind_ms <= CAUGHT_UP_MS then
       is_caught_up = true
       context.show({ caught_up = true, behind_ms = behind_ms },
-        "caught up: to switch, stop who writes to the server, then end this by Ctrl-C")
+        "caught up. To switch over, stop all writers to the Redis server, then press Ctrl-C")
     elseif is_caught_up and behind_ms > BEHIND_MS then
       is_caught_up = false
-      context.show({ caught_up = false, behind_ms = behind_ms }, "behind again, by " .. behind)
+      context.show({ caught_up = false, behind_ms = behind_ms }, "the import has fallen behind by " .. behind)
     end
-    if count > 0 then tell_progress(self, ("following, %s behind: %d keys changed"):format(behind, count)) end
+    if count > 0 then tell_progress(self, ("following changes, %s behind: %d keys changed"):format(behind, count)) end
     task.sleep(ROUND_EVERY)
   end
 end
@@ -163,10 +166,10 @@ local function run(self)
   local source <close> = sources.open(self.settings)
   local heard <close>, message, code = changes.open(source, self.settings)
   self.source, self.changes, self.databases, self.others, self.told_ms = source, heard, {}, {}, self.context.now_ms()
-  if not heard and self.follows then stop.now("changes can't be followed: " .. message, code) end
-  if not heard then self.context.note("what is written meanwhile may be missed: " .. message) end
+  if not heard and self.follows then stop.now("cannot follow changes on the Redis server: " .. message, code) end
+  if not heard then self.context.note("writes made during the import may be missed: " .. message) end
   if (source:info "memory".number_of_libraries or "0") ~= "0" then
-    leave_out(self, "libraries of functions", "they are no keys: FUNCTION LIST WITHCODE shows them")
+    leave_out(self, "function libraries", "only keys are imported; export the libraries with FUNCTION LIST WITHCODE")
   end
   self.context.note(("%d keys read"):format(copy_all(self)))
   if not heard then return outcome(self, nil) end

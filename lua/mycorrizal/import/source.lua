@@ -81,10 +81,12 @@ Source.__close = Source.close
 
 local function check(self)
   if self:info "server".mycorrizal_version then
-    stop.now("this is a node of Mycorrizal, and no Redis: see pulse backup, or pulse scan and load", "EINVAL")
+    stop.now("the source is a Mycorrizal node, not a Redis server: use `pulse backup`, or `pulse scan` and "
+      .. "`pulse load`", "EINVAL")
   end
   if self:info "cluster".cluster_enabled == "1" then
-    stop.now("this is a node of a Redis Cluster, which has only some of its keys: such can't be imported", "ENOTSUP")
+    stop.now("the source is a Redis Cluster node, which holds only some of the keys: importing from Redis Cluster is "
+      .. "not supported", "ENOTSUP")
   end
   return self
 end

@@ -62,7 +62,7 @@ function Target:flush()
   local commands <const>, keys <const> = self.commands, self.keys
   self.commands, self.keys, self.size, self.words = {}, {}, 0, 0
   for i, reply in ipairs(commands[1] and self:ask(commands) or {}) do
-    if sources.refusal(reply) then self:refuse(keys[i], "the node says: " .. reply.err) end
+    if sources.refusal(reply) then self:refuse(keys[i], "the node returned an error: " .. reply.err) end
   end
 end
 
@@ -72,7 +72,7 @@ end
 function Target:put(key, command)
   local size = 0
   for _, word in ipairs(command) do size = size + WORD_SIZE + (type(word) == "string" and #word or 0) end
-  if size > COMMAND_SIZE_MAX then return self:refuse(key, "it has an element of more than 8 MiB") end
+  if size > COMMAND_SIZE_MAX then return self:refuse(key, "an element of the value exceeds the limit of 8 MiB") end
   self.commands[#self.commands + 1], self.keys[#self.keys + 1] = command, key
   self.size, self.words = self.size + size, self.words + #command
   if self.size >= ENOUGH_SIZE or self.words >= ENOUGH_WORDS then self:flush() end

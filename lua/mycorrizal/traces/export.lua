@@ -52,7 +52,7 @@ local function tell(self, trouble)
   if trouble == self.trouble then return end
   self.trouble = trouble
   if trouble then return core.report(("otel: %s: %s"):format(self.settings.shown, trouble)) end
-  core.note("otel", self.settings.shown .. " takes spans again")
+  core.note("otel", self.settings.shown .. " is accepting spans again")
 end
 
 local function drop(self, why, count) self.dropped[why] = self.dropped[why] + count end
@@ -91,19 +91,20 @@ local function is_protobuf(response) return (response.fields["content-type"] or 
 
 local function trouble_of(response)
   local said <const> = is_protobuf(response) and otlp.status(response.body) or response.body
-  return ("it answers %d%s"):format(response.status, words(said))
+  return ("the collector returned HTTP status %d%s"):format(response.status, words(said))
 end
 
 local function settle(self, response, count)
   if response.status // 100 ~= 2 then
     drop(self, "refused", count)
-    return tell(self, "spans are dropped, for " .. trouble_of(response))
+    return tell(self, "dropping spans because " .. trouble_of(response))
   end
   local rejected, said = otlp.response(is_protobuf(response) and response.body or "")
   rejected = math.max(0, math.min(rejected, count))
   self.sent = self.sent + count - rejected
   drop(self, "refused", rejected)
-  tell(self, rejected > 0 and "it rejects spans" .. words(said) or said ~= "" and "it warns" .. words(said) or nil)
+  tell(self, rejected > 0 and "the collector rejected some spans" .. words(said) or said ~= ""
+    and "the collector returned a warning" .. words(said) or nil)
 end
 
 local function deliver(self, body, count)
@@ -113,7 +114,8 @@ local function deliver(self, body, count)
     local is_last <const> = self.is_closing
     local response <const>, message = task.deadline(settings.timeout_ms / 1000, post, settings, body)
     if response and not PASSING[response.status] then return settle(self, response, count) end
-    tell(self, "spans wait, for " .. (response and trouble_of(response) or "there is no answer: " .. message))
+    tell(self, "spans are queued for retry because "
+      .. (response and trouble_of(response) or "the collector did not respond: " .. message))
     local wait_ms <const> = math.max(
       pause_ms * (0.5 + math.random()), response and (http.retry_after(response) or 0) * 1000 or 0)
     local left_ms <const> = ends_ms - loop.now_ms()
@@ -158,7 +160,9 @@ end
 function Export:take(span)
   if self.is_closing then return drop(self, "late", 1) end
   if #self.queue >= self.settings.queue or self.size >= QUEUE_SIZE_MAX then
-    if self.dropped.full == 0 then core.report("otel: more spans end than can be sent: some are dropped") end
+    if self.dropped.full == 0 then
+      core.report("otel: spans are produced faster than they can be exported; dropping some")
+    end
     return drop(self, "full", 1)
   end
   local bytes <const> = otlp.span(span)
@@ -188,7 +192,9 @@ function Export:close()
   task.deadline(CLOSING, sender.join, sender)
   sender:cancel()
   local lost <const> = self.dropped.late - late + self:counts().waiting
-  if lost > 0 then core.report(("otel: %s: %d spans were not sent in the end"):format(self.settings.shown, lost)) end
+  if lost > 0 then
+    core.report(("otel: %s: %d spans could not be exported before shutdown"):format(self.settings.shown, lost))
+  end
 end
 
 ---@param settings myco.traces.settings

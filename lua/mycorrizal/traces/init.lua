@@ -21,7 +21,7 @@ Traces.__tostring = function() return "traces" end
 local NO_SPAN <const> = setmetatable({
   set = function() end, event = function() end, fail = function() end, finish = function() end,
   headers = function(_, given) return given or {} end,
-}, { __close = function() end, __tostring = function() return "no span: traces are off" end })
+}, { __close = function() end, __tostring = function() return "no span: tracing is disabled" end })
 
 --- From now on spans are made in this state of Lua, and sent to a collector: what the module otel does in a node. The
 --- options are the module's; what is left out comes from the variables OTEL_*.
@@ -30,7 +30,7 @@ local NO_SPAN <const> = setmetatable({
 ---@return string? message
 ---@return string? code
 function Traces:export(options)
-  if self.on then return nil, "traces are exported already", "EEXISTS" end
+  if self.on then return nil, "trace export is already enabled", "EEXISTS" end
   local settings <const>, message, code = require("mycorrizal.traces.settings").read(options or {}, self.node)
   if not settings then return nil, message, code end
   if not settings.is_disabled then self.on = require("mycorrizal.traces.export").new(settings) end

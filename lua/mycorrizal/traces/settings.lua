@@ -11,20 +11,34 @@ local M <const> = {}
 --- As a module describes its own.
 M.OPTIONS = {
   endpoint = {
-    type = "string", default = "http://127.0.0.1:4318", doc = "of a collector that speaks OTLP over HTTP",
+    type = "string", default = "http://127.0.0.1:4318",
+    doc = "URL of an OpenTelemetry collector that accepts OTLP over HTTP",
   },
-  headers = { type = "string", default = "", doc = "of each request to it: NAME=VALUE, with commas between" },
-  headers_file = { type = "string", default = "", doc = "file with more of them, one a line: those that are secret" },
-  ca = { type = "string", default = "", doc = "file of certificates to trust instead of the system's" },
-  compression = { type = "string", default = "none", doc = "or gzip" },
-  service = { type = "string", default = "", doc = "service.name; without it the name of the cluster" },
-  attributes = { type = "string", default = "", doc = "of all spans' resource: NAME=VALUE, with commas between" },
-  ratio = { type = "number", default = 1, doc = "of the traces that begin here so many are sampled: 0 to 1" },
-  queue = { type = "integer", default = 2048, doc = "spans that may wait; more are dropped" },
-  batch = { type = "integer", default = 512, doc = "spans of one request at most" },
-  every = { type = "string", default = "5s", doc = "how long a span waits for a batch to become full" },
-  timeout = { type = "string", default = "10s", doc = "for the answer to a request" },
-  patience = { type = "string", default = "5m", doc = "how long a batch is tried again" },
+  headers = {
+    type = "string", default = "",
+    doc = "headers to send with each export request, as a comma-separated list of NAME=VALUE",
+  },
+  headers_file = {
+    type = "string", default = "", doc = "file with additional headers, one per line; use it for secrets",
+  },
+  ca = {
+    type = "string", default = "", doc = "file of CA certificates to trust (default: the system's CA certificates)",
+  },
+  compression = { type = "string", default = "none", doc = "compression of export requests: none or gzip" },
+  service = {
+    type = "string", default = "", doc = "value of the service.name attribute (default: the cluster's name)",
+  },
+  attributes = {
+    type = "string", default = "", doc = "resource attributes for all spans, as a comma-separated list of NAME=VALUE",
+  },
+  ratio = { type = "number", default = 1, doc = "fraction of the traces started on this node to sample, from 0 to 1" },
+  queue = {
+    type = "integer", default = 2048, doc = "maximum number of spans queued for export; further spans are dropped",
+  },
+  batch = { type = "integer", default = 512, doc = "maximum number of spans per export request" },
+  every = { type = "string", default = "5s", doc = "maximum time that a span waits for its batch to fill" },
+  timeout = { type = "string", default = "10s", doc = "maximum time to wait for the collector's response" },
+  patience = { type = "string", default = "5m", doc = "how long to retry a batch before dropping it" },
 }
 
 ---@class myco.traces.settings
@@ -66,7 +80,7 @@ end
 
 local function count(value, source)
   local number <const> = math.tointeger(tonumber(value))
-  if not number or number < 1 then refuse(source, "'%s' is no whole number above 0", value) end
+  if not number or number < 1 then refuse(source, "'%s' is not a positive integer", value) end
   return number
 end
 
@@ -74,7 +88,7 @@ end
 local function duration_ms(value, source)
   if source:find "^OTEL_" then return count(value, source) end
   local ms <const>, message = text.parse_duration(value)
-  if not ms or ms == 0 then refuse(source, "%s", message or "it is no time") end
+  if not ms or ms == 0 then refuse(source, "%s", message or "the duration must be greater than 0") end
   return ms
 end
 
@@ -82,7 +96,7 @@ end
 local function pairs_into(found, list, source)
   for item in list:gmatch "[^,\n]*[^,%s][^,\n]*" do
     local name, value = item:match "^%s*([^%s=]+)%s*=%s*(.-)%s*$"
-    if not name then refuse(source, "this is not NAME=VALUE, with commas between") end
+    if not name then refuse(source, "expected a comma-separated list of NAME=VALUE") end
     found[name] = value:gsub("%%(%x%x)", text.from_hex)
   end
   return found
@@ -93,16 +107,19 @@ end
 local function read_address(settings, given)
   local protocol <const>, named <const> = variable "OTEL_EXPORTER_OTLP_*PROTOCOL"
   if protocol and protocol ~= "http/protobuf" then
-    refuse(named, "of '%s' and its like this speaks http/protobuf, which collectors take on port 4318", protocol)
+    refuse(named, "the protocol '%s' is not supported: use http/protobuf, which collectors accept on port 4318",
+      protocol)
   end
   local url, source = setting(given, "endpoint", "OTEL_EXPORTER_OTLP_*ENDPOINT")
-  if url:find "^[^/]*//[^/]*@" then refuse(source, "a user and a password belong into the headers") end
+  if url:find "^[^/]*//[^/]*@" then
+    refuse(source, "the URL must not contain a user name or password: put credentials in the headers")
+  end
   local base <const>, query <const> = url:match "^([^?]*)(.*)$"
   if not source:find "_TRACES_" and not base:find "/v1/traces$" then
     url = base:gsub("/$", "") .. "/v1/traces" .. query
   end
   local address <const> = http.parse_url(url)
-  if not address then refuse(source, "'%s' is not http://HOST:PORT or https://HOST:PORT", base) end
+  if not address then refuse(source, "'%s' must have the form http://HOST:PORT or https://HOST:PORT", base) end
   settings.url, settings.shown, settings.target = url, url:match "^[^?]*", address.target
   local ca <const>, said <const> = setting(given, "ca", "OTEL_EXPORTER_OTLP_*CERTIFICATE")
   if ca == "" then return end
@@ -116,15 +133,17 @@ local function read_fields(settings, given)
   if (given.headers_file or "") ~= "" then
     local file <close>, message = io.open(given.headers_file, "rb")
     local content <const> = file and file:read "a"
-    if not content then refuse("option headers_file", "%s", message or "it can't be read") end
+    if not content then refuse("option headers_file", "%s", message or "the file cannot be read") end
     pairs_into(fields, content, "option headers_file")
   end
   for name, value in pairs(fields) do
-    if name:find "[^%w_.-]" or value:find "%c" then refuse("headers", "HTTP can't say one of them") end
+    if name:find "[^%w_.-]" or value:find "%c" then
+      refuse("headers", "a header name or value contains characters that HTTP does not allow")
+    end
   end
   local compression <const>, source <const> = setting(given, "compression", "OTEL_EXPORTER_OTLP_*COMPRESSION")
   if compression ~= "gzip" and compression ~= "none" then
-    refuse(source, "'%s' is neither gzip nor none", compression)
+    refuse(source, "'%s' is not supported: use gzip or none", compression)
   end
   settings.is_packed = compression == "gzip"
   fields["Content-Type"], fields["Content-Encoding"] = "application/x-protobuf", settings.is_packed and "gzip" or nil
@@ -150,7 +169,8 @@ local function read_sampler(settings, given)
   local root <const>, parents <const> = (sampler or "parentbased_always_on"):lower():gsub("^parentbased_", "")
   local ratio, source = given.ratio or RATIOS[root], "option ratio"
   if not RATIOS[root] then
-    refuse(named, "'%s' is none of always_on, always_off, traceidratio, or these after parentbased_", sampler)
+    refuse(named, "unknown sampler '%s': use always_on, always_off or traceidratio, optionally prefixed with "
+      .. "parentbased_", sampler)
   end
   if type(ratio) == "string" then ratio, source = variable(ratio) or 1, ratio end
   local number <const> = tonumber(ratio)

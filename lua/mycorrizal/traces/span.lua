@@ -104,9 +104,9 @@ function M.of_program(export, name, options)
   check(options)
   options = options or {}
   local kind <const> = options.kind or "internal"
-  if type(name) ~= "string" then error("a span has a name", 3) end
+  if type(name) ~= "string" then error("the span name must be a string", 3) end
   if not otlp.KINDS[kind] then
-    error(("kind: '%s' is none of internal, server, client, producer, consumer"):format(tostring(kind)), 3)
+    error(("kind: '%s' is not valid; use internal, server, client, producer or consumer"):format(tostring(kind)), 3)
   end
   local self <const> = M.begin(export, name, kind, contexts.read(options.parent) or M.current())
   for key, value in pairs(options.attributes or {}) do self:set(key, value) end

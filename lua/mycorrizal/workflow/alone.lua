@@ -26,23 +26,24 @@ end
 
 -- ── Beginning ──
 
-local BEGINS <const> = { start = "at the start", now = "with what comes from now on" }
+local BEGINS <const> = { start = "from the beginning", now = "with new records only" }
 
 -- "start", "now", or a time in ms.
 local function read_from(options)
   if not options.from or BEGINS[options.from] then return true end
   local time_ms, message = text.parse_time(options.from --[[@as string]], loop.wall_ms())
   options.from = time_ms
-  return time_ms ~= nil or complain("--from is start, now or a time; ", message)
+  return time_ms ~= nil or complain("--from must be start, now or a time; ", message)
 end
 
 local function may_begin_anew(plan, folder, options)
   if not options.from or options.yes or not files.exists(folder) then return true end
   if not tty.is_terminal(0) then
-    return complain("--from forgets the positions in ", folder, ": say --yes where nobody can be asked")
+    return complain("--from discards the positions stored in ", folder,
+      ": pass --yes to confirm when there is no terminal")
   end
-  local how = BEGINS[options.from] or ("where it was at %s"):format(text.show_time(options.from --[[@as integer]]))
-  return tty.confirm(("Forget where %s is, and begin %s?"):format(plan.name, how))
+  local how = BEGINS[options.from] or ("from its position at %s"):format(text.show_time(options.from --[[@as integer]]))
+  return tty.confirm(("Discard the stored positions of %s and start %s?"):format(plan.name, how))
 end
 
 local SETTLE_EVERY_MS <const> = 1000

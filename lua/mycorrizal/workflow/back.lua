@@ -40,9 +40,9 @@ local function recall(run, edges, time_ms)
 end
 
 local function refuse(step, time_ms, first_ms)
-  local why = first_ms and "what is known of it begins at " .. text.show_time(first_ms)
-    or "it has not run yet, and its source can't tell what came since"
-  return nil, ("%s: nobody knows where it was at %s: %s. It can begin at the start, or now"):format(
+  local why = first_ms and "its position history begins at " .. text.show_time(first_ms)
+    or "the workflow has not run yet, and this source cannot seek by time"
+  return nil, ("%s: cannot find the position at %s: %s. Use --from start or --from now"):format(
     step.name, text.show_time(time_ms), why), "EINVAL"
 end
 
@@ -60,7 +60,8 @@ end
 local function go_back(run, step, edges, time_ms)
   local side = step.side
   if side.forgets then
-    return nil, ("%s can't go back: %s. It can begin at the start, or now"):format(step.name, side.forgets), "EINVAL"
+    return nil, ("%s cannot rewind to a time: %s. Use --from start or --from now"):format(step.name, side.forgets),
+      "EINVAL"
   end
   local backs, first_ms, code = recall(run, edges, time_ms)
   if not backs then return nil, first_ms, code end

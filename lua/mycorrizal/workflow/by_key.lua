@@ -90,7 +90,8 @@ end
 -- A text in the place of a number, say: no row can have it.
 local function refuse(self, key, message)
   if not self.is_told then
-    self.log("warn", ("nothing is known of '%s': %s. Of others like it that is not said"):format(key, message))
+    self.log("warn", ("cannot look up the key '%s': %s. Further errors of this kind are not logged")
+      :format(key, message))
   end
   self.is_told = true
   return true

@@ -17,13 +17,19 @@ local FAREWELL <const> = "2s"        -- in which what has come is kept when the 
 
 --- What a source says of its connections.
 M.options = {
-  connections = { type = "integer", default = 1000, min = 1, doc = "how many may be there at once" },
-  idle = { type = "duration", default = 0, doc = "one that was quiet for so long is closed; 0: none" },
-  certificate = {
-    type = "string", address = true, doc = "file in PEM, for TLS; one that was renewed is the next connection's",
+  connections = { type = "integer", default = 1000, min = 1, doc = "maximum number of concurrent connections" },
+  idle = {
+    type = "duration", default = 0, doc = "close a connection after it has been idle for this long; 0 means no timeout",
   },
-  key = { type = "string", address = true, doc = "of the certificate" },
-  clients = { type = "string", address = true, doc = "certificates: only who shows one that these signed may send" },
+  certificate = {
+    type = "string", address = true,
+    doc = "TLS certificate file (PEM); a renewed certificate is used for new connections",
+  },
+  key = { type = "string", address = true, doc = "private key file for `certificate`" },
+  clients = {
+    type = "string", address = true,
+    doc = "file of CA certificates for mTLS; senders must present a client certificate signed by one of them",
+  },
 }
 
 ---@class myco.workflow.caller
@@ -92,7 +98,8 @@ local function welcome(self, connection)
     return
   end
   connection:close()
-  say(self, "full", "%d connections are there already: %s was turned away", self.count, connection.from)
+  say(self, "full", "the limit of %d connections is reached: rejected a connection from %s", self.count,
+    connection.from)
 end
 
 local function cut(caller)
@@ -119,7 +126,7 @@ end
 local function open_tls(options, context)
   if not options.certificate then
     if not options.key and not options.clients then return false end
-    return nil, "key and clients belong to a certificate, which is missing", "EINVAL"
+    return nil, "the options key and clients require the option certificate", "EINVAL"
   end
   local files <const> = {
     certificate = place(context, options.certificate), key = place(context, options.key),

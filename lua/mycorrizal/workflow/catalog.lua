@@ -148,7 +148,7 @@ local READERS <const> = {
   end,
 }
 local WORDS <const> = {
-  duration = 'a duration, such as "5s"', size = 'a size, such as "64MiB"', list = "a list", integer = "a whole number",
+  duration = 'a duration, such as "5s"', size = 'a size, such as "64MiB"', list = "a list", integer = "an integer",
   table = "a table", any = "something",
 }
 
@@ -158,13 +158,13 @@ local function read_value(option, value)
   if read == nil then
     local wanted = WORDS[option.type] or ("a %s"):format(option.type)
     local found = type(value) == "string" and ("'%s'"):format(value) or "a " .. type(value)
-    return ("must be %s, and is %s"):format(wanted, found)
+    return ("must be %s, not %s"):format(wanted, found)
   end
   if option.choices then
     for _, choice in ipairs(option.choices) do
       if choice == read then return nil, read end
     end
-    return ("must be one of %s, and is '%s'"):format(table.concat(option.choices, ", "), tostring(value))
+    return ("must be one of %s, not '%s'"):format(table.concat(option.choices, ", "), tostring(value))
   end
   if option.min and read < option.min then return ("must be at least %s"):format(option.min) end
   if option.max and read > option.max then return ("must be at most %s"):format(option.max) end
@@ -176,9 +176,9 @@ local function unknown(options, name)
   for known in pairs(options) do names[#names + 1] = known end
   table.sort(names)
   local nearest = core.nearest(names, tostring(name))
-  local hint = names[1] and "it has " .. table.concat(names, ", ") or "it has none"
+  local hint = names[1] and "valid options: " .. table.concat(names, ", ") or "this step takes no options"
   if nearest then hint = ("did you mean %s?"):format(nearest) end
-  return ("there is no option '%s': %s"):format(tostring(name), hint)
+  return ("unknown option '%s': %s"):format(tostring(name), hint)
 end
 
 --- The same options, none of which must be there.

@@ -15,7 +15,7 @@ local function read_zone(schedule)
   if not name then return nil, message, code end
   if name == "" then return false end
   local file <close> = io.open(ZONES .. name, "rb")
-  if not file then return nil, ("there is no %s%s"):format(ZONES, name), "ENOTFOUND" end
+  if not file then return nil, ("cannot load the time zone: %s%s does not exist"):format(ZONES, name), "ENOTFOUND" end
   return file:read("a")
 end
 

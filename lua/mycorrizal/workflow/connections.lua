@@ -26,9 +26,11 @@ M.REACHES = { connections = true, any = true }
 function M.resolve(declared)
   for name, connection in pairs(declared or {}) do
     if type(name) ~= "string" then
-      return nil, 'connections: each has a name: connections = { warehouse = { "postgres", … } }', "EINVAL"
+      return nil, 'connections: each connection needs a name, as in connections = { warehouse = { "postgres", … } }',
+        "EINVAL"
     elseif type(connection) ~= "table" or type(connection[1]) ~= "string" then
-      return nil, ('connections: %s begins with its connector: { "postgres", host = … }'):format(name), "EINVAL"
+      return nil, ('connections: %s must be a table that starts with a connector name, such as { '
+        .. '"postgres", host = … }'):format(name), "EINVAL"
     end
   end
   return declared or {}
@@ -36,14 +38,15 @@ end
 
 local function unknown(connections, name)
   if next(connections) == nil then
-    return ("there is no connection '%s': the node's configuration has them, which --config names"):format(name)
+    return ("unknown connection '%s': no connections are defined. Define them in the node's configuration "
+      .. "file (--config)"):format(name)
   end
   local names = {}
   for known in pairs(connections) do names[#names + 1] = known end
   table.sort(names)
   local nearest = core.nearest(names, name)
-  local hint = nearest and ("did you mean %s?"):format(nearest) or "there are " .. table.concat(names, ", ")
-  return ("there is no connection '%s': %s"):format(name, hint)
+  local hint = nearest and ("did you mean %s?"):format(nearest) or "defined connections: " .. table.concat(names, ", ")
+  return ("unknown connection '%s': %s"):format(name, hint)
 end
 
 -- Where something lies and who logs in there, a connection says alone: else a workflow could have a password sent to
@@ -71,7 +74,8 @@ function M.merge(connections, step, given, reach, wrong)
   if not step.side or options.connection then return given end
   if name == nil then
     if reach == "connections" and not step.side.is_inside then
-      wrong(nil, "what it reaches is for the node's owner to say: connection = \"NAME\"")
+      wrong(nil, 'this node allows published workflows to access external systems only through a connection: set '
+        .. 'connection = "NAME"')
     end
     return given
   end
@@ -81,7 +85,8 @@ function M.merge(connections, step, given, reach, wrong)
   merged.connection = nil
   for option in pairs(given) do
     if is_owners(options, option) then
-      wrong(option, ("%s is for the connection '%s' to say"):format(option, name))
+      wrong(option, ("%s cannot be set in a step that uses a connection: set it in the connection '%s'")
+        :format(option, name))
       return merged
     end
   end
@@ -89,15 +94,15 @@ function M.merge(connections, step, given, reach, wrong)
   if not connection then
     wrong("connection", unknown(connections, tostring(name)))
   elseif connection[1] ~= (step.side.connection or step.kind) then
-    wrong("connection", ("the connection '%s' is for %s"):format(name, connection[1]))
+    wrong("connection", ("the connection '%s' is for the %s connector"):format(name, connection[1]))
   else
     for option, value in pairs(connection) do
       if option ~= 1 and given[option] ~= nil then
-        wrong(option, ("%s is said by the connection '%s'"):format(option, name))
+        wrong(option, ("%s is already set by the connection '%s' and cannot be overridden"):format(option, name))
       elseif options[option] then
         merged[option] = value
       elseif option ~= 1 and not is_known(step.connector, option) then
-        wrong("connection", ("the connection '%s' has an option '%s', which %s does not know"):format(
+        wrong("connection", ("the connection '%s' has an option '%s', which the %s connector does not support"):format(
           name, tostring(option), step.kind))
       end
     end

@@ -21,10 +21,12 @@ end
 -- A file's first line; without one, that of $PULSE_TOKEN.
 local function read_token(path)
   path = path or os.getenv "PULSE_TOKEN"
-  if not path or path == "" then return nil, "--token-file FILE is missing: a user's credential is in it", "EINVAL" end
+  if not path or path == "" then
+    return nil, "--token-file FILE is missing: specify a file that contains a user's token", "EINVAL"
+  end
   local file <close>, message = io.open(path)
   local token = file and file:read "l"
-  if not token then return nil, message or path .. ": there is no token in it", "EINVAL" end
+  if not token then return nil, message or path .. ": the file does not contain a token", "EINVAL" end
   return token
 end
 
@@ -38,7 +40,7 @@ local function connect(options)
   local known, message = clients.use_token(options.token_file)
   local address
   if known then address, message = clients.find_address(options.connect) end
-  if not address then return nil, message .. "; or name a control plane: --control URL", "EINVAL" end
+  if not address then return nil, message .. "; or specify a control plane with --control URL", "EINVAL" end
   return clients.connect(address)
 end
 

@@ -46,14 +46,14 @@ end
 -- The same without metatables, whose functions would run while connectors look at it.
 local function plain(value, depth)
   if type(value) ~= "table" then return value end
-  if depth > DEPTH_MAX then error("it is nested too deeply, or holds itself", 0) end
+  if depth > DEPTH_MAX then error("the definition is nested too deeply or contains a reference to itself", 0) end
   local out = {}
   for key, item in next, value do out[key] = plain(item, depth + 1) end
   return out
 end
 
 local function of_machine()
-  error("a workflow that is published has nothing of a machine but its connections: connection = \"NAME\"", 2)
+  error('a published workflow cannot use env or secret: use connection = "NAME" instead', 2)
 end
 
 local function new_environment(folder)
@@ -68,12 +68,12 @@ local function new_environment(folder)
   function environment.env(name, otherwise)
     local value = os.getenv(name)
     if value and value ~= "" then return value end
-    if otherwise == nil then error(("the environment has no %s"):format(name), 2) end
+    if otherwise == nil then error(("the environment variable %s is not set"):format(name), 2) end
     return otherwise
   end
   function environment.secret(path)
     local place = path:sub(1, 1) == "/" and path or folder .. "/" .. path
-    local file <close> = io.open(place, "rb") or error(("there is no file %s"):format(place), 2)
+    local file <close> = io.open(place, "rb") or error(("cannot open the secret file %s"):format(place), 2)
     return (file:read("a"):gsub("%s+$", ""))
   end
   return environment
@@ -89,9 +89,11 @@ local function read_lua(file, source, folder)
   local chunk, message = load(source, "@" .. file, "t", new_environment(folder))
   if not chunk then return nil, message, "EINVAL" end
   local running = coroutine.create(chunk)
-  debug.sethook(running, function() error("it takes too long to read this", 0) end, "", INSTRUCTIONS_MAX)
+  debug.sethook(running, function() error("the definition takes too long to evaluate", 0) end, "", INSTRUCTIONS_MAX)
   local ok, content = coroutine.resume(running)
-  if ok and coroutine.status(running) ~= "dead" then ok, content = false, "it waits for something" end
+  if ok and coroutine.status(running) ~= "dead" then
+    ok, content = false, "the definition must not wait or yield while it is evaluated"
+  end
   if ok and not folder then ok, content = pcall(plain, content, 0) end
   if not ok then return nil, tostring(content), "EINVAL" end
   return content
@@ -114,7 +116,7 @@ function M.parse(file, source, folder)
   end
   if content == nil and message then return nil, message, code end
   if type(content) ~= "table" then
-    return nil, ("%s: it returns %s, where a list of steps belongs: return { { \"file\", … }, … }"):format(
+    return nil, ('%s: the file returns %s instead of a list of steps, such as return { { "file", … }, … }'):format(
       file, content == nil and "nothing" or "a " .. type(content)), "EINVAL"
   end
   return {
@@ -132,8 +134,8 @@ function M.read(file)
   local handle <close>, why = io.open(file, "rb")
   local source = handle and handle:read("a")
   if not source then
-    local reason = (why or "it is no file"):gsub("^.*: ", "")
-    return nil, ("can't read %s: %s"):format(file, reason), "EINVAL"
+    local reason = (why or "not a regular file"):gsub("^.*: ", "")
+    return nil, ("cannot read %s: %s"):format(file, reason), "EINVAL"
   end
   return M.parse(file, source, file:match("^(.*)/[^/]*$") or ".")
 end

@@ -22,7 +22,8 @@ local task <const> = require "mycorrizal.task"
 local M <const> = {}
 
 local LINES_MAX <const>, FAILURES_SAID <const> = 500, 10 -- the latter of one run; the others are counted
-local LEAVING <const> = "another daemon goes on with it; what senders brought here still arrives"
+local LEAVING <const> = "the workflow has moved to another daemon; records that were already received here are "
+  .. "still delivered"
 
 ---@alias myco.workflow.state
 ---| "running" | "stopping"
@@ -139,14 +140,14 @@ local function look_at_origin(self)
   local origin = self.origin
   local plan, message = origins.read(origin, self.connections)
   if plan and self.plan and plan.name ~= self.plan.name then
-    local sentence = "%s: it has another name now: that takes a new start of the node"
+    local sentence = "%s: the workflow's name has changed; restart the node to apply the new name"
     plan, message = nil, sentence:format(self.origin.file)
   end
   self.refused = not plan and { version = origin.version, message = message } or nil
   if plan then
     self.fresh = plan
   elseif self.plan then
-    self:log("error", message .. "; it goes on as it was")
+    self:log("error", message .. "; the previous version keeps running")
   else
     enter(self, "wrong", message)
   end
@@ -155,7 +156,7 @@ end
 
 local function take_fresh(self)
   local plan = self.fresh
-  if self.plan then self:log("info", "it changed: the new version starts") end
+  if self.plan then self:log("info", "the definition changed; starting the new version") end
   self.ended_counts, self.is_drained = { records = 0, failed = 0 }, false
   self.plan, self.fresh, self.ended, self.is_taken = plan, nil, nil, nil
   self.name, self.near = plan.name, plans.nearness(plan) ~= nil
@@ -223,7 +224,7 @@ local function start(self)
     on_failure = function(_, part, failure)
       said = said + 1
       if said > FAILURES_SAID then return end
-      self:log("warn", ("%s: %s failed a record: %s"):format(part, failure.step, failure.reason))
+      self:log("warn", ("%s: in step %s, a record failed: %s"):format(part, failure.step, failure.reason))
     end,
   })
   self.run, self.drains = run, drains
@@ -260,7 +261,7 @@ function Duty:remember(run, began_ms)
     due_ms = began_ms, began_ms = began_ms, took_ms = math.floor(loop.wall_ms()) - began_ms, status = ended.status,
     message = ended.message, records = run.counts.read, failed = run.counts.failed,
   })
-  if not done then self:log("warn", "this run is not remembered: " .. message) end
+  if not done then self:log("warn", "cannot save this run in the run history: " .. message) end
 end
 
 local function wait_for_time(self)

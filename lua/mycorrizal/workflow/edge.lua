@@ -151,7 +151,8 @@ local function write(self, batch, at, keep)
     if done == nil then return nil, failures, code end
     core.fault "workflow.written"
     if done == false then
-      return nil, type(failures) == "string" and failures or "somebody else wrote here meanwhile", "EFENCED"
+      return nil, type(failures) == "string" and failures
+        or "another writer changed the destination's position during this write", "EFENCED"
     end
     local message
     if failures and failures[1] then done, message, code = refused:take(failures) end

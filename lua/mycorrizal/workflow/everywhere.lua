@@ -183,7 +183,8 @@ function Everywhere:list(stays)
     end)
   end
   if not self.runs then
-    local message, code = table.unpack(self.failure or { "nobody knows where workflows run", "EUNAVAILABLE" })
+    local message, code = table.unpack(self.failure
+      or { "cannot determine which nodes run the workflows", "EUNAVAILABLE" })
     return nil, message, code
   end
   local changed <const> = ("%d %d"):format(self.changes, watcheds.of(self.fleet).heard)

@@ -13,28 +13,35 @@ local CHANGES_MAX <const> = 100 -- of a table for one batch
 
 M.OPTIONS = {
   table = {
-    type = "string", doc = "where the rows go; without it each change of a database goes to the table of its name",
+    type = "string",
+    doc = "destination table (default: for change records, the table with the same name as their source table)",
   },
   tables = {
-    type = "table", doc = "other names for the tables that changes go to: { [\"public.orders\"] = \"sales.orders\" }",
+    type = "table",
+    doc = 'map from source table names to destination table names for change records, such as { ["public.orders"] = '
+      .. '"sales.orders" }',
   },
   key = {
-    type = "list", doc = "columns with a unique index: a record whose key is there changes that row. Without it "
-      .. "records are added, and changes go by the table's primary key",
+    type = "list",
+    doc = "columns with a unique index to upsert on: a record with an existing key updates that row (default: records "
+      .. "are inserted, and change records use the table's primary key)",
   },
   changes = {
-    type = "boolean", default = true, doc = "records with a field _op are changes of a database, and are done again "
-      .. "here; false: they are like all others",
+    type = "boolean", default = true,
+    doc = "apply records that have an _op field as inserts, updates and deletes (CDC); with false, write them as "
+      .. "ordinary records",
   },
   failures = {
-    type = "string", choices = { "wait", "keep" }, doc = "what to do with a record that the table refuses. wait: "
-      .. "nothing passes it until the table is mended; keep: it lies in `failed`, and with a key later records of that "
-      .. "key with it. Default: wait where there is a key; changes of a database always do",
+    type = "string", choices = { "wait", "keep" },
+    doc = "action for a record that the table rejects: wait pauses the workflow until the table is fixed; keep stores "
+      .. "it as a failed record, along with later records that have the same key (default: wait if there is a key, "
+      .. "otherwise keep; change records always wait)",
   },
-  create = { type = "boolean", default = false, doc = "make the table when there is none" },
+  create = { type = "boolean", default = false, doc = "create the table if it does not exist" },
   columns = {
-    type = "string", choices = { "stop", "add", "ignore" }, doc = "what to do with a field that has no column, or that "
-      .. "is too wide for it; default: stop, and add where create is set",
+    type = "string", choices = { "stop", "add", "ignore" },
+    doc = "action for a field that has no column or is too wide for its column (default: add if `create` is set, "
+      .. "otherwise stop)",
   },
 }
 
@@ -84,8 +91,8 @@ function M.check(step)
   if step.options.failures ~= "keep" or not step.options.changes then return nil end
   for _, before in ipairs(step.after) do
     if gives_changes(before) then
-      return "failures", ("what comes from %s are changes of a database. Later ones build on those before, so none can "
-        .. "be passed over: leave failures out"):format(before.name)
+      return "failures", ("%s produces change records, which must be applied in order and cannot be skipped: remove "
+        .. "the `failures` option"):format(before.name)
     end
   end
 end
@@ -98,8 +105,8 @@ function M.no_column(target, name)
   local names = {}
   for i, column in ipairs(target.columns) do names[i] = column.name end
   local nearest = core.nearest(names, name)
-  return ("%s has no column '%s'%s"):format(target.table, name,
-    nearest and (": did you mean '%s'?"):format(nearest) or "; it has " .. table.concat(names, ", "))
+  return ("table %s has no column '%s'%s"):format(target.table, name,
+    nearest and (": did you mean '%s'?"):format(nearest) or "; its columns are " .. table.concat(names, ", "))
 end
 
 --- What there is to say of a table that is not there.
@@ -108,8 +115,8 @@ end
 ---@return string
 function M.no_table(names, name)
   local nearest = core.nearest(names, name)
-  return ("there is no table '%s': %s"):format(name,
-    nearest and ("did you mean '%s'?"):format(nearest) or "make it, or let it be made by create = true")
+  return ("the table '%s' does not exist: %s"):format(name,
+    nearest and ("did you mean '%s'?"):format(nearest) or "create it, or set create = true")
 end
 
 --- Names of fields whose type is known, in the order in which they came.
@@ -137,13 +144,16 @@ end
 
 local function create(self, batch, ...)
   if not self.options.key then
-    return nil, ("there is no table '%s', and changes do not say what its key is: make it, or say `key`"):format(
+    return nil, ("the table '%s' does not exist, and change records do not specify its primary key: create the table, "
+      .. "or set `key`"):format(
       self.options.table), "ENOTFOUND"
   end
   self.made = true
   local _, _, types = self.library.rows({}):take(batch, false, ...)
-  if #M.typed(types) == 0 then return nil, "no record has a field that says how to make the table", "ENOTFOUND" end
-  self.log("info", ("makes the table %s"):format(self.options.table))
+  if #M.typed(types) == 0 then
+    return nil, "cannot create the table: no record has a non-null field from which to infer a column type", "ENOTFOUND"
+  end
+  self.log("info", ("creating table %s"):format(self.options.table))
   return self.create(types)
 end
 
@@ -161,13 +171,13 @@ local function adapt(self, refused, unknown)
   if mode ~= "add" then return false end
   local names = M.typed(unknown)
   if #names > 0 then
-    self.log("info", ("adds to %s: %s"):format(self.target.table, table.concat(names, ", ")))
+    self.log("info", ("adding columns to table %s: %s"):format(self.target.table, table.concat(names, ", ")))
     return self.add(self.target, unknown)
   end
   for _, refusal in ipairs(refused) do
     local done, message, code = false, nil, nil
     if refusal.wide then done, message, code = self.widen(self.target, refusal.column) end
-    if done then self.log("info", ("widens the column %s of %s"):format(refusal.column, self.target.table)) end
+    if done then self.log("info", ("widened column %s of table %s"):format(refusal.column, self.target.table)) end
     if done ~= false then return done, message, code end
   end
   return false
@@ -217,7 +227,8 @@ function Fit:take(batch, ...)
     end
     self.target = nil
   end
-  return nil, ("%s does not fit, however often it is changed"):format(self.options.table), "EIO"
+  return nil, ("the records still do not fit table %s after repeated changes to its columns")
+    :format(self.options.table), "EIO"
 end
 
 return M

@@ -25,7 +25,7 @@ end
 local function read_file(path)
   local file <close>, message = io.open(path, "rb")
   local text = file and file:read "a"
-  if not text then return nil, message or path .. ": it can't be read", "EINVAL" end
+  if not text then return nil, message or path .. ": the file cannot be read", "EINVAL" end
   return text
 end
 
@@ -55,7 +55,9 @@ local function read_roles(folder)
       local text, message, code = read_file(path)
       if not text then return nil, message, code end
       local list = json.decode(text)
-      if type(list) ~= "table" then return nil, path .. ': it is no list of rights: ["mycel:read:carts"]', "EINVAL" end
+      if type(list) ~= "table" then
+        return nil, path .. ': expected a JSON list of permissions, such as ["mycel:read:carts"]', "EINVAL"
+      end
       for _, right in ipairs(list) do
         local known
         known, message, code = access.parse(right)
@@ -89,7 +91,7 @@ local function read(path)
   found.policies, message, code = read_policies(path .. "/policies")
   if not found.policies then return nil, message, code end
   if found.definitions[1] or found.roles[1] or found.policies[1] then return found end
-  return nil, path .. ": there are no definitions in it", "EINVAL"
+  return nil, path .. ": no workflow definitions, roles or policies were found", "EINVAL"
 end
 
 -- ── apply ──
@@ -214,7 +216,7 @@ local function write(self, folder, name, text)
   files.make_folder(folder)
   local file <close>, message = io.open(path, "wb")
   if not file or not file:write(text) or not file:close() then
-    return nil, message or path .. ": it can't be written", "EIO"
+    return nil, message or path .. ": the file cannot be written", "EIO"
   end
   self.rows[#self.rows + 1] = { file = path }
   return true
@@ -312,7 +314,9 @@ end
 function M.export(context, args)
   local self = { context = context, path = args.path:gsub("/+$", ""), rows = {}, taken = {} }
   local parent = self.path:match "^(.*)/[^/]*$" or "."
-  if parent ~= "" and not files.exists(parent) then return nil, ("there is no folder %s"):format(parent), "EINVAL" end
+  if parent ~= "" and not files.exists(parent) then
+    return nil, ("the directory %s does not exist"):format(parent), "EINVAL"
+  end
   files.make_folder(self.path)
   for _, part in ipairs { export_definitions, export_policies, export_roles, export_connections } do
     local done, message, code = part(self)

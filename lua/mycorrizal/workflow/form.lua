@@ -11,18 +11,40 @@ local PIECE <const> = 1 << 16
 M.options = {
   format = {
     type = "string",
-    doc = "jsonl, json, csv, tsv, logfmt, syslog, access, pattern, lines; found out without, like all that follows",
+    doc = "input format: jsonl, json, csv, tsv, logfmt, syslog, access, pattern or lines (default: detected "
+      .. "automatically)",
   },
-  encoding = { type = "string", doc = "utf-8, utf-16le, utf-16be, windows-1252, windows-1251, koi8-r, cp850, …" },
-  separator = { type = "string", doc = "between the columns of a table: , ; | or a tab" },
-  quote = { type = "string", doc = "around values of a table" },
-  escape = { type = "string", doc = "before a quote within such a value, where it is not written twice" },
-  header = { type = "boolean", doc = "whether the first row has the names of the columns" },
-  columns = { type = "list", doc = "the names of the columns" },
-  dates = { type = "string", choices = { "dmy", "mdy", "text" }, doc = "how to read 05/02/2023; text: not at all" },
-  decimal = { type = "string", choices = { ".", "," }, doc = "of numbers" },
-  pattern = { type = "string", doc = "of lines, with a name for each field: (?<time>\\S+) (?<text>.*)" },
-  records = { type = "string", doc = "where they lie in a JSON document: data.items" },
+  encoding = {
+    type = "string",
+    doc = "character encoding, such as utf-8, utf-16le, utf-16be, windows-1252, windows-1251, koi8-r or cp850 "
+      .. "(default: detected automatically)",
+  },
+  separator = {
+    type = "string",
+    doc = "CSV column separator, such as a comma, semicolon, | or tab (default: detected automatically)",
+  },
+  quote = { type = "string", doc = "character that encloses CSV values (default: detected automatically)" },
+  escape = {
+    type = "string",
+    doc = "character that escapes a quote inside a quoted CSV value, for files that do not double the quote",
+  },
+  header = {
+    type = "boolean", doc = "whether the first CSV row contains the column names (default: detected automatically)",
+  },
+  columns = { type = "list", doc = "column names for CSV input (default: the names in the header row)" },
+  dates = {
+    type = "string", choices = { "dmy", "mdy", "text" },
+    doc = "how to interpret dates such as 05/02/2023: dmy (day first), mdy (month first) or text (leave as strings)",
+  },
+  decimal = {
+    type = "string", choices = { ".", "," }, doc = "decimal separator of numbers (default: detected automatically)",
+  },
+  pattern = {
+    type = "string",
+    doc = "regular expression that parses each line, with a named group for each field, such as (?<time>\\S+) "
+      .. "(?<text>.*)",
+  },
+  records = { type = "string", doc = "path to the list of records in a JSON document, such as data.items" },
 }
 
 --- Only what was said.
@@ -57,7 +79,7 @@ function M.find_out(name, read, said, before, is_last, is_patient)
   local offset, more = 0, true
   while more do
     local bytes, why, which = read(PIECE, offset)
-    if not bytes then return nil, why or name .. " can't be read", which or "EIO" end
+    if not bytes then return nil, why or name .. " cannot be read", which or "EIO" end
     local is_end = #bytes < PIECE
     if is_end and not is_last then
       local whole = whole_lines(bytes)
@@ -69,7 +91,7 @@ function M.find_out(name, read, said, before, is_last, is_patient)
   end
   local found
   found, message, code = sniff:found()
-  if not found then return nil, ("%s is not clear: %s"):format(name, message), code end
+  if not found then return nil, ("cannot detect the format of %s: %s"):format(name, message), code end
   return found.format and found
 end
 

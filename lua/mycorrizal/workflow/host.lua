@@ -50,17 +50,17 @@ function M.resolve(declared)
   local wanted = { runners = declared.runners or 1, files = {} }
   for key, value in pairs(declared) do
     if math.type(key) == "integer" then
-      if type(value) ~= "string" then return refuse("an item is a %s, and not the name of a file", type(value)) end
+      if type(value) ~= "string" then return refuse("each list item must be a file name, not a %s", type(value)) end
     elseif key ~= "runners" and key ~= "stop" and key ~= "published" then
-      return refuse("there is no option %s: it has files, published, runners and stop", tostring(key))
+      return refuse("unknown option %s; valid options: files, published, runners, stop", tostring(key))
     end
   end
   if declared.published ~= nil and declared.published ~= "none" then
-    if not connections.REACHES[declared.published] then return refuse("published is none, connections or any") end
+    if not connections.REACHES[declared.published] then return refuse("published must be none, connections or any") end
     wanted.published = declared.published
   end
   if math.type(wanted.runners) ~= "integer" or wanted.runners < 1 or wanted.runners > RUNNERS_MAX then
-    return refuse("runners is a number from 1 to %d", RUNNERS_MAX)
+    return refuse("runners must be an integer from 1 to %d", RUNNERS_MAX)
   end
   local ok, stop_ms = pcall(text.duration_ms, declared.stop or STOP)
   if not ok then return refuse("stop: %s", stop_ms) end
@@ -68,7 +68,7 @@ function M.resolve(declared)
   local names = {}
   for i, file in ipairs(declared) do
     local name = file:match("([^/]+)%.%w+$") or file
-    if names[name] then return refuse("%s and %s have one name", names[name], file) end
+    if names[name] then return refuse("%s and %s define workflows with the same name", names[name], file) end
     names[name], wanted.files[i] = file, file
   end
   wanted.names = names
@@ -159,7 +159,8 @@ function Workflows:stop(callback)
   if self.running == 0 then return go_on() end
   self.on_end = go_on
   stop_waiting = loop.after(self.wanted.stop_ms, function()
-    core.report(("workflows: %d did not stop within %s; what was under way there is read again"):format(
+    core.report(("workflows: %d runners did not stop within %s; their in-flight records will be read again at "
+      .. "the next start"):format(
       self.running, text.show_duration(self.wanted.stop_ms)))
     go_on()
   end)
@@ -214,7 +215,7 @@ end
 ---@return string? code
 function Workflows:ask(verb, name, with)
   local runner = find(self, name)
-  if not runner then return nil, ("no workflow is called %s here"):format(name), "ENOTFOUND" end
+  if not runner then return nil, ("the workflow %s does not exist on this node"):format(name), "ENOTFOUND" end
   self.last_id = self.last_id + 1
   local id = self.last_id
   local message, why, code = task.deadline(ANSWER, task.await, function(callback)

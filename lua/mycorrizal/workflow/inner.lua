@@ -26,10 +26,12 @@ function M.settle(connected, reach, given, complain)
   local known, connector = pcall(catalog.connector, kind)
   local side = known and side_of(connector)
   if not side then
-    return complain(('a source is wanted, such as { "file", path = "customers.csv" }, and not %s'):format(
-      type(kind) == "string" and ("'%s'"):format(kind) or "this"))
+    return complain(('expected a source, such as { "file", path = "customers.csv" }, but got %s'):format(
+      type(kind) == "string" and ("'%s'"):format(kind) or "a table without a connector name"))
   end
-  if side.listens then return complain(("%s waits for senders, and has nothing to look up"):format(kind)) end
+  if side.listens then
+    return complain(("%s only receives records from senders and cannot be used for lookups"):format(kind))
+  end
   local own, is_wrong = {}, false
   for name, value in pairs(given) do
     if name ~= 1 and name ~= "use" then own[name] = value end

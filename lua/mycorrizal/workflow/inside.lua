@@ -4,7 +4,10 @@
 local M <const> = {}
 
 --- Whether a source is the daemon's own.
-M.HERE = { type = "boolean", default = false, doc = "on a daemon: its own, and not the cluster's" }
+M.HERE = {
+  type = "boolean", default = false,
+  doc = "on a daemon, use the daemon's local stream or septum instead of the one in the control plane's cluster",
+}
 
 --- Each side by which a workflow reads: its sources, and what its steps look up.
 ---@param steps myco.workflow.step[]
@@ -39,8 +42,8 @@ end
 function M.check_for_daemons(steps, wrong)
   for _, reader in ipairs(readers(steps)) do
     if reader.side and reader.side.is_followed and not (reader.options or {}).here then
-      local sentence <const> = "%s: a daemon can't follow a septum of its cluster: `enrich` looks its values up, or a "
-        .. "stream brings them. Say here = true if one of its own is meant"
+      local sentence <const> = "%s: a daemon cannot watch a septum in the control plane's cluster. Look up its values "
+        .. "with `enrich`, or read them from a stream. To use the daemon's local septum, set here = true"
       wrong(reader.step, sentence:format(reader.step.name))
     end
   end

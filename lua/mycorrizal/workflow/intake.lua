@@ -27,7 +27,8 @@ local NAME_MAX <const> = 63
 
 local BUFFER <const> = {
   type = "size", default = "1GiB", min = 1 << 20,
-  doc = "how much is kept until all destinations have it; above it senders are refused",
+  doc = "maximum size of the buffer that holds records until all destinations have them; senders are rejected "
+    .. "while it is full",
 }
 
 ---@class myco.workflow.intake
@@ -96,8 +97,8 @@ end
 local function say_full(self, is_full, message)
   if is_full == self.is_full then return end
   self.is_full = is_full
-  if is_full then return self.context.log("warn", "senders are refused: " .. message) end
-  self.context.log("info", "there is room again")
+  if is_full then return self.context.log("warn", "rejecting senders: " .. message) end
+  self.context.log("info", "the buffer has free space; accepting senders again")
 end
 
 local function write(self)
@@ -110,8 +111,10 @@ end
 
 -- Makes JSON lines durable: true, and the sender may forget them. Else it keeps them, and sends them again.
 local function keep(self, lines)
-  if self.is_closed then return nil, "the workflow ends", "ECLOSED" end
-  if self.waiting_size > WAITING_SIZE then return nil, "more comes than the disk takes", "EFULL" end
+  if self.is_closed then return nil, "the workflow is stopping", "ECLOSED" end
+  if self.waiting_size > WAITING_SIZE then
+    return nil, "records are arriving faster than they can be written to disk", "EFULL"
+  end
   if lines == "" then return true end
   if lines:byte(-1) ~= 10 then lines = lines .. "\n" end
   return task.await(function(callback)
@@ -131,7 +134,8 @@ local function lose(self, count)
     self.stop_saying = since > 0 and not self.is_closed and loop.after(SAY_EVERY_MS, say) or nil
     if since == 0 then return end
     self.lost_said = self.lost
-    self.context.log("warn", ("%d records were lost before they came here, %d in all"):format(since, self.lost))
+    self.context.log("warn", ("%d records were lost before they reached the buffer (%d in total)")
+      :format(since, self.lost))
   end
   say()
 end
@@ -167,7 +171,7 @@ local function trim(trimming)
     trimming.from = to
   else
     trimming.to = trimming.from -- the next position tries it again
-    trimming.log("warn", "what all destinations have stays in the buffer: " .. message)
+    trimming.log("warn", "cannot remove delivered records from the buffer: " .. message)
   end
 end
 
@@ -231,7 +235,7 @@ Shown.__index = Shown
 function Shown:publish_many(messages)
   self.lines = self.lines or messages[1][2]
   if self.callback then self.callback() end
-  return nil, "this is a try: it is shown, and not kept", "EFULL"
+  return nil, "this is a trial run: the records are displayed but not stored", "EFULL"
 end
 
 function Shown:read()
@@ -260,7 +264,9 @@ local function open_stream(context, limit)
   local name = stream_name(context)
   local status, message, code = context.node:inspect "status"
   if not status then return nil, message, code end
-  if not status.store then context.log("info", "this node has no object store: what waits lies in its memory") end
+  if not status.store then
+    context.log("info", "this node has no object store, so buffered records are held in memory")
+  end
   local options = { size = limit, eviction = "none", memory = status.store and MEMORY or 0 }
   local stream
   stream, message, code = context.node.cytoplasm:stream(name, options)
@@ -278,8 +284,8 @@ local function find_start(self)
   local position = self.context.positions[self.part]
   if not position then return self.context.start == "now" and self.now or part.first end
   if position.offset <= part.last + 1 then return math.max(position.offset, part.first) end
-  return nil, ("the destinations have %d messages of the buffer, and it had only %d: it is an older copy. Begin anew "
-    .. "with --from start"):format(position.offset - 1, part.last), "EINVAL"
+  return nil, ("the destinations have received %d messages from the buffer, but it has only %d, so it must be an older "
+    .. "copy. Restart with --from start"):format(position.offset - 1, part.last), "EINVAL"
 end
 
 local function listen(self, options)
@@ -343,7 +349,7 @@ function M.side(side)
   out.options = { buffer = BUFFER }
   for name, option in pairs(side.options or {}) do out.options[name] = option end
   out.listen, out.listens = nil, true
-  out.forgets = "its senders bring each record once, and what arrived is not kept here"
+  out.forgets = "senders deliver each record once, and delivered records are not retained"
   out.ahead = function(...) return ahead(side, ...) end
   out.open = function(...) return open(side, ...) end
   out.read, out.settled, out.close = read, settled, close

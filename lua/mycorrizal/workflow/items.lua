@@ -5,8 +5,9 @@ local json <const> = require "mycorrizal.json"
 local M <const> = {}
 
 M.OPTION = {
-  type = "string", choices = { "table", "json" }, default = "table", doc = "how a record is there: as Lua's table (its "
-    .. "null is nil, and a number that Lua would round is text), or as it came: a line of JSON",
+  type = "string", choices = { "table", "json" }, default = "table",
+  doc = "how each record is represented: table is a Lua table, in which null is nil and numbers that Lua would round "
+    .. "are strings; json is the unchanged line of JSON",
 }
 
 --- Each record: its fields, its number in the batch, and what is stored or sent of it.

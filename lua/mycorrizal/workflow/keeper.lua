@@ -23,7 +23,7 @@ end
 
 -- That the buffer is full, it says itself.
 local function say(self, message, code)
-  if code ~= "EFULL" and message ~= self.said then self.context.log("warn", message .. "; it is tried again") end
+  if code ~= "EFULL" and message ~= self.said then self.context.log("warn", message .. "; retrying") end
   self.said = message
 end
 

@@ -14,9 +14,10 @@ local same <const> = require "mycorrizal.same"
 local M <const> = {}
 
 M.OPTION = {
-  type = "string", doc = "the name under which its position is kept there. By default each data folder has its own, so "
-    .. "that one workflow can run on many machines; with a name it goes on though its folder was lost, and whoever "
-    .. "starts last goes on alone",
+  type = "string",
+  doc = "name under which the position is stored in the destination. With a fixed name, the workflow resumes even if "
+    .. "its data directory is lost, and only the instance that started last can write (default: a separate name for "
+    .. "each data directory, so the workflow can run on many machines)",
 }
 
 ---@class myco.workflow.kept.owner
@@ -50,7 +51,8 @@ function M.fenced(owner, found, takes_over)
   if owner.named and takes_over and not owner.drains then owner.epoch = math.max(owner.epoch, found + 1) end
   if owner.drains then owner.epoch = math.max(owner.epoch, found) end -- beside who has the workflow now
   if found <= owner.epoch then return nil end
-  return ("a newer owner (epoch %d) writes here; this one has %d"):format(found, owner.epoch), "EFENCED"
+  return ("a newer instance of the workflow (epoch %d) is writing to this destination; this instance has epoch %d")
+    :format(found, owner.epoch), "EFENCED"
 end
 
 --- Whether nothing may pass a record that fails, as the option `failures` says it.

@@ -128,7 +128,8 @@ local function add(self, records, batch, size)
     end
   end
   if size <= self.options.memory then return size end
-  local sentence = "%s has more than %sB of records: say memory = …, or look them up in a database or a septum"
+  local sentence = "%s has more than %sB of records: increase the `memory` option, or look the records up in a "
+    .. "database or a septum"
   return nil, sentence:format(self.kind, text.show_count(self.options.memory, 1024)), "EINVAL"
 end
 
@@ -157,7 +158,7 @@ local function read_again(self)
   self.reader = task.start(function()
     local done, message = read_whole(self)
     if not done then
-      self.context.log("warn", ("%s; it goes on with the records that it has"):format(message))
+      self.context.log("warn", ("%s; continuing with the lookup records that are already loaded"):format(message))
       self.until_ms = loop.now_ms() + self.options.fresh * 1000
     end
     self.reader = nil

@@ -43,7 +43,7 @@ local function choose(role, question, otherwise)
     if connector and connector[role] then return connector end
     if not answer then return nil end
     local nearest = core.nearest(names, answer)
-    say(("there is no %s '%s'%s\n"):format(role, answer, nearest and (": did you mean %s?"):format(nearest) or ""))
+    say(("unknown %s '%s'%s\n"):format(role, answer, nearest and (": did you mean %s?"):format(nearest) or ""))
   end
 end
 
@@ -63,7 +63,8 @@ local function ask_options(connector, role)
     local option = connector[role].options[name]
     local answer
     if option.secret then
-      answer = ask(("%s (%s); which environment variable has it"):format(name, option.doc), (name:upper()))
+      answer = ask(("%s (%s); name of the environment variable that contains it"):format(name, option.doc),
+        (name:upper()))
       if answer then out[#out + 1] = ("%s = env %q"):format(name, answer) end
     else
       repeat
@@ -90,11 +91,11 @@ end
 ---@return integer status
 return function(file)
   if files.exists(file) then
-    say(("mycorrizal: %s is there already\n"):format(text.printable(file)))
+    say(("mycorrizal: %s already exists\n"):format(text.printable(file)))
     return WRONG
   end
   local source = ask_step("source", "Where do the records come from?", "file")
-  local destination = source and ask_step("destination", "And where do they go?", "stdout")
+  local destination = source and ask_step("destination", "Where should the records go?", "stdout")
   if not destination then return FAILED end
   local handle, message = io.open(file, "w")
   if not handle then
@@ -103,7 +104,7 @@ return function(file)
   end
   handle:write("return {\n", source, "  -- { \"filter\", where = \"status == 'paid'\" },\n", destination, "}\n")
   handle:close()
-  say(("\n%s is written. Look at real records first:\n\n"):format(file))
+  say(("\nCreated %s. Preview it with real records, then run it:\n\n"):format(file))
   say(("  mycorrizal workflow try %s\n  mycorrizal workflow run %s\n"):format(file, file))
   return DONE
 end

@@ -12,10 +12,11 @@ end
 
 local function main(_, name)
   if not name:match "^%a[%w-]*$" then
-    return complain(WRONG, "a connector's name has letters, digits and -, such as my-shop, and not '%s'", name)
+    return complain(WRONG, "a connector name must start with a letter and contain only letters, digits and -, such as "
+      .. "my-shop; got '%s'", name)
   end
   local folder <const> = "connectors/" .. name
-  if files.exists(folder) then return complain(FAILED, "%s is there already", folder) end
+  if files.exists(folder) then return complain(FAILED, "%s already exists", folder) end
   local template <const> = assert(package.searchpath("mycorrizal.workflow.template", package.path)):match "^(.*)/"
   files.make_folder("connectors", true)
   files.make_folder(folder, true)

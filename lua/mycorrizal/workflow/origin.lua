@@ -76,7 +76,7 @@ function M.read(origin, connections)
   plan.version, plan.epoch, plan.home = origin.version, origin.epoch, origin.home
   local near, step = plans.nearness(plan)
   if near ~= "program" then return plan end
-  local sentence = "%s: a node has nothing for %s to read: that is for `mycorrizal workflow run`"
+  local sentence = "%s: the source %s is not available inside a node; use it with `mycorrizal workflow run`"
   return nil, sentence:format(origin.file, step.name)
 end
 

@@ -118,9 +118,9 @@ function Partner:epitaph()
   -- It may have closed its output, and go on.
   if not task.deadline(GRACE, self.process.wait_end, self.process) then kill(self.process, "sigkill") end
   local status = self.process:wait_end()
-  local how = status > 128 and ("by signal %d"):format(status - 128) or ("with status %d"):format(status)
+  local how = status > 128 and ("on signal %d"):format(status - 128) or ("with status %d"):format(status)
   self.listener:join()
-  return ("%s ended %s%s"):format(self.options.command[1], how, self.last_word and ": " .. self.last_word or "")
+  return ("%s exited %s%s"):format(self.options.command[1], how, self.last_word and ": " .. self.last_word or "")
 end
 
 --- What it writes, as it comes; "" when it has ended.
@@ -172,7 +172,7 @@ local function hear(self)
   if line then return line end
   local reason
   if code == "ETIMEDOUT" then
-    local sentence = "%s said nothing for %g s: it has to answer each line with a line, and at once"
+    local sentence = "%s did not reply within %g s: it must write one line for each input line and flush its output"
     reason = sentence:format(self.options.command[1], timeout)
     kill(self.process, "sigkill")
   end

@@ -14,7 +14,9 @@ function M.read(path, context)
   local place <const> = beside(path, context) --[[@as string]]
   local file <close>, message = io.open(place, "rb")
   local text = file and file:read("a")
-  if not text then return nil, ("password_file: %s"):format(message or place .. ": it can't be read"), "EINVAL" end
+  if not text then
+    return nil, ("password_file: %s"):format(message or place .. ": the file cannot be read"), "EINVAL"
+  end
   return (text:gsub("[\r\n]+$", ""))
 end
 

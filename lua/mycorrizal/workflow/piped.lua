@@ -73,7 +73,7 @@ local function find_out(self)
       sniff:feed(whole, true)
       local found
       found, message, code = sniff:found()
-      if not found then return nil, ("%s is not clear: %s"):format(self.name, message), code end
+      if not found then return nil, ("cannot detect the format of %s: %s"):format(self.name, message), code end
       if found.format then return found end
     elseif is_too_long(self, #self.head) then
       return too_long(self)

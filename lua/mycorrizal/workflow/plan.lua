@@ -51,13 +51,22 @@ local M <const> = {}
 ---@field message string
 
 local FIELDS <const> = {
-  doc = { type = "string", doc = "what it is for" },
-  name = { type = "string", doc = "by which its positions are kept; default: that of the file" },
-  schedule = { type = "string", doc = 'when to run one that ends, as cron writes it: "0 3 * * *"' },
-  examples = { type = "list", doc = "records that are given, and what is expected" },
-  failures = { type = "string", choices = { "keep", "stop" }, default = "keep", doc = "what a failed record means" },
-  on = { type = "table", doc = 'labels of the daemons that run it, once it is published: { site = "berlin" }' },
-  steps = { type = "list", doc = "the steps, where they don't stand in the table itself" },
+  doc = { type = "string", doc = "description of the workflow" },
+  name = {
+    type = "string", doc = "name of the workflow, under which its positions are stored (default: the file's name)",
+  },
+  schedule = {
+    type = "string", doc = 'cron expression, such as "0 3 * * *", that schedules runs of a workflow whose input ends',
+  },
+  examples = { type = "list", doc = "test cases, each with input records and the expected output" },
+  failures = {
+    type = "string", choices = { "keep", "stop" }, default = "keep",
+    doc = "action when a record fails: keep stores it as a failed record and continues; stop ends the workflow",
+  },
+  on = {
+    type = "table", doc = 'labels that select the daemons that run the published workflow, such as { site = "berlin" }',
+  },
+  steps = { type = "list", doc = "list of steps, as an alternative to listing them directly in the workflow's table" },
 }
 local OF_EVERY_STEP <const> = { [1] = true, use = true, name = true, after = true, doc = true }
 
@@ -84,13 +93,14 @@ local function unknown_kind(kind)
   local names = table.move(transforms, 1, #transforms, #connectors + 1, connectors)
   table.sort(names)
   local nearest = core.nearest(names, tostring(kind))
-  return ("there is no '%s': %s"):format(tostring(kind),
-    nearest and ("did you mean %s?"):format(nearest) or "there are " .. table.concat(names, ", "))
+  return ("unknown connector or transform '%s': %s"):format(tostring(kind),
+    nearest and ("did you mean %s?"):format(nearest) or "valid names: " .. table.concat(names, ", "))
 end
 
 local function find_kind(reading, step, kind)
   if type(kind) ~= "string" then
-    return wrong(reading, 'a step is a function, or a table that begins with its name: { "filter", … }', step.index)
+    return wrong(reading, 'a step must be a function, or a table that starts with a connector or transform name, such '
+      .. 'as { "filter", … }', step.index)
   end
   step.kind, step.name = kind, kind
   local ok, message = pcall(function()
@@ -108,12 +118,12 @@ local function read_step(reading, index, given)
     return step
   end
   if type(given) ~= "table" then
-    wrong(reading, ('a step is a function or a table, and not a %s'):format(type(given)), index)
+    wrong(reading, ("a step must be a function or a table, not a %s"):format(type(given)), index)
     return nil
   end
   if not find_kind(reading, step, given[1] or given.use) then return nil end
   if given.name ~= nil and (type(given.name) ~= "string" or given.name == "") then
-    wrong(reading, "name must be a text", index, "name")
+    wrong(reading, "name must be a string", index, "name")
   elseif given.name then
     step.name = given.name
   end
@@ -140,7 +150,7 @@ local function follow(reading, step, names)
   for _, name in ipairs(type(names) == "table" and names or { names }) do
     local before = reading.by_name[name]
     if before == step then
-      wrong(reading, ("'%s' follows itself"):format(step.name), step.index, "after")
+      wrong(reading, ("step '%s' lists itself in `after`"):format(step.name), step.index, "after")
     elseif before then
       step.after[#step.after + 1] = before
     else
@@ -148,7 +158,7 @@ local function follow(reading, step, names)
       for other in pairs(reading.by_name) do known[#known + 1] = other end
       table.sort(known)
       local nearest = core.nearest(known, tostring(name))
-      wrong(reading, ("it follows '%s', which is no step%s"):format(tostring(name),
+      wrong(reading, ("`after` refers to '%s', which is not a step%s"):format(tostring(name),
         nearest and (": did you mean %s?"):format(nearest) or ""), step.index, "after")
     end
   end
@@ -164,7 +174,8 @@ local function decide_role(reading, step)
   step.role = (#step.after == 0 and connector.source or not connector.destination) and "source" or "destination"
   step.side = connector[step.role]
   if step.role == "source" and #step.after > 0 and step.given.after ~= nil then
-    wrong(reading, ("%s is a source, and can't follow anything"):format(step.kind), step.index, "after")
+    wrong(reading, ("%s is a source and cannot take input from another step: remove `after`"):format(step.kind),
+      step.index, "after")
   end
 end
 
@@ -189,7 +200,8 @@ end
 local function ask_which(reading, step, last)
   if last.role ~= "source" or last.kind ~= step.kind or not step.connector.source then return end
   if reading.steps[#reading.steps].kind == step.kind then return end
-  local sentence = "'%s' may be a source or a destination: say after = {} if it is a source, else after = \"%s\""
+  local sentence = "'%s' could be a source or a destination: set after = {} for a source, or after = \"%s\" for a "
+    .. "destination"
   wrong(reading, sentence:format(step.name, last.name), step.index)
 end
 
@@ -226,17 +238,20 @@ end
 local function check_ways(reading)
   for _, step in ipairs(reading.steps) do
     if step.role ~= "source" and #step.after == 0 then
-      wrong(reading, ("nothing comes to '%s': a source belongs before it"):format(step.name), step.index)
+      wrong(reading, ("step '%s' has no input: add a source before it"):format(step.name), step.index)
     elseif step.role ~= "destination" and #step.next == 0 then
-      local sentence = "what comes out of '%s' goes nowhere: a destination belongs behind it"
+      local sentence = "the output of step '%s' is not used: add a destination after it"
       wrong(reading, sentence:format(step.name), step.index)
     elseif gatherings.is_one(step) and gatherings.count_ways(step) > 1 then
-      wrong(reading, ("'%s' follows several: each needs one of its own"):format(step.name), step.index)
+      wrong(reading, ("step '%s' has several inputs but supports only one: add a separate step for each input")
+        :format(step.name), step.index)
     elseif has_circle(step, {}) then
-      wrong(reading, ("'%s' follows what follows it"):format(step.name), step.index, "after")
+      wrong(reading, ("step '%s' is part of a cycle: check the `after` options"):format(step.name), step.index, "after")
     end
   end
-  if #reading.steps == 0 then wrong(reading, 'it has no steps: { "file", path = "in.jsonl" }, { "stdout" }') end
+  if #reading.steps == 0 then
+    wrong(reading, 'the workflow has no steps: add some, such as { "file", path = "in.jsonl" }, { "stdout" }')
+  end
 end
 
 -- ── Options ──

@@ -18,7 +18,7 @@ local function check(file, options)
   if options.json then
     io.stdout:write(json.encode(problems), "\n")
   elseif plans.open(file, options.connections) then
-    print(("%s: nothing is wrong"):format(file))
+    print(("%s: no problems found"):format(file))
   end
   return problems[1] and WRONG or DONE
 end

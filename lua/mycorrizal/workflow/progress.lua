@@ -45,8 +45,8 @@ function Progress:failure(_, part, failure)
   self.failures = self.failures + 1
   if self.failures > FAILURES_SHOWN then return end
   local place = failure.number and ("%s:%d"):format(part, failure.number) or part
-  self:log("error", ("%s: %s failed it: %s"):format(place, failure.step, failure.reason))
-  if self.failures == FAILURES_SHOWN then self:log("info", "further failed records are only counted") end
+  self:log("error", ("%s: in step %s, a record failed: %s"):format(place, failure.step, failure.reason))
+  if self.failures == FAILURES_SHOWN then self:log("info", "further failed records are counted but not logged") end
 end
 
 local function numbers(self)
@@ -62,7 +62,7 @@ end
 local function show(self)
   local now = numbers(self)
   if not self.in_place then return io.stderr:write(json.encode(now), "\n") end
-  local lag = now.lag and now.lag > 0 and (", %s to come"):format(text.show_count(now.lag)) or ""
+  local lag = now.lag and now.lag > 0 and (", lag %s"):format(text.show_count(now.lag)) or ""
   local records, rate = text.show_count(now.records), text.show_count(now.rate)
   if now.buffer then
     local used, limit = text.show_count(now.buffer.used, 1024), text.show_count(now.buffer.limit, 1024)

@@ -44,15 +44,16 @@ local function key_of(name, version) return ("%s %08d"):format(name, version) en
 ---@return string?
 function M.wrong_name(name)
   if name:find("^[%w_][%w._-]*$") and #name <= 63 then return nil end
-  return ("'%s' is no name: 1 to 63 letters, digits, dots, dashes and underscores"):format(name)
+  return ("'%s' is not a valid workflow name: use 1 to 63 letters, digits, dots, dashes and underscores"):format(name)
 end
 
 ---@param name string
 ---@return string
-function M.not_there(name) return ("no workflow %s was published"):format(name) end
+function M.not_there(name) return ("workflow %s has not been published"):format(name) end
 
 local function has_changed(now)
-  return ("workflow %s has version %d now: look at it again"):format(now.name, now.version)
+  return ("workflow %s has changed and is now at version %d: review that version and retry")
+    :format(now.name, now.version)
 end
 
 --- All that are in force, in the order of their names.
@@ -80,7 +81,7 @@ function Published:get(name, version)
     if not found and code then return nil, message, code end
   end
   if found then return found end
-  return nil, M.not_there(version and ("version %d of %s"):format(version, name) or name), "ENOTFOUND"
+  return nil, M.not_there(version and ("%s, version %d,"):format(name, version) or name), "ENOTFOUND"
 end
 
 --- All versions that are kept, the newest first.
@@ -116,7 +117,7 @@ end
 function Published:put(name, fresh, if_version)
   local wrong = M.wrong_name(name)
   if wrong then return nil, wrong, "EINVAL" end
-  if #fresh.source > SIZE_MAX then return nil, "a definition has at most 256 KiB", "ETOOBIG" end
+  if #fresh.source > SIZE_MAX then return nil, "the workflow definition exceeds the limit of 256 KiB", "ETOOBIG" end
   local before, version, code = self.septum:get(name)
   if not before and code then return nil, tostring(version), code end
   if if_version and if_version ~= (before and before.version or 0) then

@@ -194,7 +194,7 @@ function Batch:take(list, fields)
   local done, message, code = keep(self, table.move(followers, 1, #followers, #list + 1, { table.unpack(list) }))
   if not done or #followers == 0 then return done, message, code end
   self.again = true
-  return nil, "records of this batch are held back", "EBUSY"
+  return nil, "some records in this batch are held back behind an earlier failed record", "EBUSY"
 end
 
 -- What is kept is not written, too.

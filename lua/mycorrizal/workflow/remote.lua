@@ -38,7 +38,8 @@ local function ask(self, method, target, body)
   if response.status == 404 and type(answer) == "table" and answer.detail then return { missing = answer.detail } end
   if response.status >= 400 or type(answer) ~= "table" then
     local problem = type(answer) == "table" and answer or {}
-    return nil, problem.detail or problem.title or ("it answers with status %d"):format(response.status),
+    return nil, problem.detail or problem.title
+      or ("the control plane returned HTTP status %d"):format(response.status),
       problem.code or "EPROTO"
   end
   return { value = answer }
@@ -66,7 +67,9 @@ end
 ---@return string? code
 function Remote:request(request)
   local call = CALLS[request.name]
-  if not call then return nil, ("a control plane is not asked for %s here"):format(request.name), "ENOTSUP" end
+  if not call then
+    return nil, ("the command %s is not available through a control plane"):format(request.name), "ENOTSUP"
+  end
   local given = {}
   for _, values in ipairs { request.args, request.flags } do
     for name, value in pairs(values) do given[name] = value end

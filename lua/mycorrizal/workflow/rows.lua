@@ -10,17 +10,17 @@ local M <const> = {}
 local PART <const> = "rows"
 
 M.OPTIONS = {
-  table = { type = "string", doc = "whose rows; a view will do, with a `key`" },
-  query = { type = "string", doc = "in the place of a table: select …; it may read only" },
+  table = { type = "string", doc = "table or view to read; a view requires `key`" },
+  query = { type = "string", doc = "read-only SELECT statement to use instead of `table`" },
   by = {
     type = "string",
-    doc = "a column that grows with each row that is new, or changed: rows are read as they come. Without it all are "
-      .. "read once, anew with each run",
+    doc = "column whose value increases whenever a row is inserted or updated; the source polls for rows with higher "
+      .. "values (default: each run reads all rows once)",
   },
   key = {
-    type = "list", doc = "the columns that tell rows apart, none of them null; default: the table's primary key",
+    type = "list", doc = "non-null columns that uniquely identify a row (default: the table's primary key)",
   },
-  every = { type = "duration", default = "10s", doc = "how often to look for new ones" },
+  every = { type = "duration", default = "10s", doc = "interval between polls for new rows" },
 }
 
 ---@class myco.workflow.rows.at a position: of one column, or of one run over all rows
@@ -71,7 +71,7 @@ end
 ---@return string? code
 function M.check(options)
   if (options.table == nil) == (options.query == nil) then
-    return nil, "what is it to read? Name a `table`, or give a `query`", "EINVAL"
+    return nil, "set exactly one of the options `table` and `query`", "EINVAL"
   end
   return true
 end
@@ -88,7 +88,7 @@ function M.check_columns(there, names)
   for _, name in ipairs(names) do
     local nearest = not known[name] and core.nearest(there, name)
     if not known[name] then
-      return nil, ("there is no column '%s'%s"):format(
+      return nil, ("the column '%s' does not exist%s"):format(
         name, nearest and (": did you mean '%s'?"):format(nearest) or ""), "ENOTFOUND"
     end
   end
@@ -122,8 +122,8 @@ function M.new(options, context, batch, database)
   local at = context.positions[PART]
   local of = ("%s by %s"):format(options.query or options.table, options.by or "all")
   if at and at.of ~= of then
-    return nil, ("it has read %s until now, and is to read %s: --from start begins anew, --from now behind what is "
-      .. "there"):format(at.of, of), "EINVAL"
+    return nil, ('the stored position is for "%s", but the source now reads "%s". Use --from start to read all rows '
+      .. 'again, or --from now to read only new rows'):format(at.of, of), "EINVAL"
   end
   local stops = table.move(context.stops[PART] or {}, 1, #(context.stops[PART] or {}), 1, {})
   table.sort(stops, M.before)

@@ -348,7 +348,8 @@ function Run:stop()
   self:interrupt()
   self.stop_waiting = loop.after(FAREWELL_MS, function()
     if not self.work or self.work.status ~= "running" then return end
-    self.options.log("warn", "what was under way did not arrive in time: it comes again with the next start")
+    self.options.log("warn", "in-flight records were not delivered before the shutdown timeout; they will be read "
+      .. "again at the next start")
     self.work:cancel()
   end)
 end

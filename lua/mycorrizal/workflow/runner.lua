@@ -143,7 +143,7 @@ function Runner:answer(message)
       return self.tell { id = message.id, answer = answer, message = not answer and why or nil, code = code }
     end
   end
-  self.tell { id = message.id, message = ("no workflow is called %s"):format(message.name), code = "ENOTFOUND" }
+  self.tell { id = message.id, message = ("the workflow %s does not exist"):format(message.name), code = "ENOTFOUND" }
 end
 
 function Runner:add(origin, connections)
@@ -175,7 +175,8 @@ function Runner:follow(told)
     local known = found[name]
     if publication and publication.on and not publication.from_control then publication = nil end -- it is for daemons
     if told.own[name] then
-      core.warned("workflow", ("%s was published; here the one of the configuration runs: %s"):format(
+      core.warned("workflow", ("the published workflow %s is ignored on this node, because its configuration defines "
+        .. "one with the same name: %s"):format(
         name, told.own[name]))
     elseif not publication then
       found[name] = nil
@@ -204,7 +205,7 @@ end
 local function insist(act, ...)
   local done, message = act(...)
   while not done do
-    core.warned("workflow", message .. "; it is tried again")
+    core.warned("workflow", message .. "; retrying")
     task.sleep(1)
     done, message = act(...)
   end

@@ -77,7 +77,7 @@ local function take_once(self, key, epoch, home)
   if record == nil and version then return nil, version, code end
   record = record or { positions = {}, epoch = 0, is_new = true }
   record.home = record.home or home and core.hash(("%s %s"):format(key, home)) or new_home(key)
-  if epoch and epoch < record.epoch then return nil, "a newer owner runs it", "EFENCED" end
+  if epoch and epoch < record.epoch then return nil, "a newer instance of the workflow is running", "EFENCED" end
   record.epoch = epoch or record.epoch + 1
   record.key, record.version = key, version
   local taken, message, why = self:put(record)
@@ -112,7 +112,9 @@ function Store:put(record)
   for _, name in ipairs(KEPT) do kept[name] = record[name] end
   local condition = record.version and { if_version = record.version } or { if_absent = true }
   local version, message, code = self.positions:put(record.key, kept, condition)
-  if code == "ECONFLICT" or code == "EEXISTS" then return nil, "somebody else took this workflow over", "EFENCED" end
+  if code == "ECONFLICT" or code == "EEXISTS" then
+    return nil, "another instance has taken over this workflow", "EFENCED"
+  end
   if not version then return nil, message, code end
   record.version = version
   return record

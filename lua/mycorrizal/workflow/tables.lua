@@ -64,7 +64,8 @@ end
 local function plain(self)
   if self.plain then return self.plain end
   if not self.options.table then
-    return nil, "say `table`: these records are no changes of a database, which would say theirs", "EINVAL"
+    return nil, "the option `table` is required, because these records are not change records and do not name a table",
+      "EINVAL"
   end
   local options = {}
   for option, value in pairs(self.options) do options[option] = value end
@@ -78,7 +79,7 @@ local function parts_of(self, names)
   local fits, numbers, known = {}, {}, {}
   for i, name in ipairs(names) do
     local own = self.options.table or (self.options.tables or {})[name] or name ~= "" and self.name_of(name)
-    if not own then return nil, "a record says no table (_table), and the definition none", "EINVAL" end
+    if not own then return nil, "a record has no _table field, and the option `table` is not set", "EINVAL" end
     if not known[own] then
       fits[#fits + 1] = fit_of(self, own)
       known[own] = #fits

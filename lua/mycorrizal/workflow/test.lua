@@ -82,9 +82,9 @@ local function compare(example, got, failures)
   end
   if out[1] or #failures ~= (example.failed or 0) then
     for _, failure in ipairs(failures) do
-      out[#out + 1] = ("  %s failed it: %s"):format(failure.step, failure.reason)
+      out[#out + 1] = ("  in step %s, a record failed: %s"):format(failure.step, failure.reason)
     end
-    if not out[1] then out[1] = ("  expected %d failed records, and none came"):format(example.failed) end
+    if not out[1] then out[1] = ("  expected %d failed records, but got none"):format(example.failed) end
   end
   return out
 end
@@ -92,7 +92,7 @@ end
 local function run_example(plan, example)
   local source, destination = find(plan, "source", example.from), find(plan, "destination", example.at)
   if not source or not destination then
-    return { ("  there is no step '%s'"):format(tostring(not source and example.from or example.at)) }
+    return { ("  the step '%s' does not exist"):format(tostring(not source and example.from or example.at)) }
   end
   local arrived, failures = M.send(plan, source, function(engine) return engine:rows(example.given or {}) end)
   if not arrived then return { "  " .. failures } end

@@ -35,10 +35,12 @@ local function read_some(plan, engine, step, options)
   local context = context_of(plan, engine, step, options)
   local handle <const>, message = step.side.open(step.options, context)
   if not handle then return nil, message end
-  if step.side.listens then context.log("info", "listens for a minute; what comes is shown, and not kept") end
+  if step.side.listens then
+    context.log("info", "listening for one minute; received records are displayed but not stored")
+  end
   local batch, why = task.deadline(step.side.listens and WAIT_FOR_SENDER or WAIT, step.side.read, handle)
   if step.side.close then step.side.close(handle) end
-  return batch, why or "there are no records"
+  return batch, why or "the source returned no records"
 end
 
 --- A batch of records that somebody gives.

@@ -46,7 +46,7 @@ local function try(node, told)
     end
   end
   if told.failed and not is_there then
-    return nil, ("it has no source %s any more"):format(told.failed.source), "ENOTFOUND"
+    return nil, ("the workflow no longer has a source named %s"):format(told.failed.source), "ENOTFOUND"
   end
   return { records = records, messages = messages }
 end

@@ -37,7 +37,8 @@ local function open(self)
     end
     if self.runner ~= runner then return end
     self.runner = nil
-    for _, callback in pairs(self.asked) do callback { message = "its thread has ended", code = "ECLOSED" } end
+    for _, callback in pairs(self.asked) do callback { message = "the thread that runs workflow trials has stopped",
+      code = "ECLOSED" } end
   end)
   self.runner = runner
   return runner ~= nil, message, code
@@ -61,7 +62,9 @@ end
 ---@return string? message
 ---@return string? code
 function Tries:run(told)
-  if self.count >= AT_ONCE then return nil, "too many workflows are tried here at once: wait a moment", "EBUSY" end
+  if self.count >= AT_ONCE then
+    return nil, "too many workflow trials are running on this node: retry shortly", "EBUSY"
+  end
   local done, message, code = open(self)
   if not done then return nil, message, code end
   self.last_id, self.count = self.last_id + 1, self.count + 1

@@ -68,13 +68,13 @@ function Trouble:insist(name, fn, ...)
     if done ~= nil or message == nil then
       if said then
         local took = text.show_duration(loop.now_ms() - since)
-        self.log("info", ("%s: goes on after %s"):format(name, took))
+        self.log("info", ("%s: recovered after %s"):format(name, took))
       end
       return done, message, code
     end
     if is_over(self, since, code) then return nil, message, code end
     if message ~= said then
-      self.log("warn", ("%s: %s; it is tried again"):format(name, message))
+      self.log("warn", ("%s: %s; retrying"):format(name, message))
       said = message
     end
     pause(self, seconds * (0.75 + math.random() / 2))

@@ -13,9 +13,9 @@ end
 
 local function add(sum, value)
   local summand = decimal.read(digits_of(value))
-  if not summand then return nil, ("%s is no number that can be added"):format(value) end
+  if not summand then return nil, ("%s is not a number that can be summed"):format(value) end
   local total = decimal.add(sum or decimal.ZERO, summand)
-  if not total then return nil, "the sum has more digits than are held" end
+  if not total then return nil, "the sum has too many digits to be stored exactly" end
   return total
 end
 
@@ -71,9 +71,10 @@ function M.read(given)
     local word, of = tostring(text):match "^%s*(%a+)%s*%(%s*(.-)%s*%)%s*$"
     local known = FUNCTIONS[word]
     if not known then
-      return nil, ('%s: "%s" is none of %s, such as "sum(cents)"'):format(name, tostring(text), names())
+      return nil, ('%s: "%s" is not a valid aggregate: use one of %s, such as "sum(cents)"')
+        :format(name, tostring(text), names())
     elseif of == "" and word ~= "count" then
-      return nil, ("%s: %s() of which field?"):format(name, word)
+      return nil, ("%s: %s() requires a field name"):format(name, word)
     end
     fields[#fields + 1] = { name = name, of = of ~= "" and of or nil, next = known.next, show = known.show }
   end

@@ -50,7 +50,7 @@ function destination.write(self, batch)
   self.came_ms = loop.now_ms()
   local failures = self.windows:add(batch, math.floor(loop.wall_ms()))
   if failures then return true, failures end
-  return nil, ("more than %d groups are open: say groups = …, or a shorter time in every"):format(self.options.groups),
+  return nil, ("more than %d groups are open: increase `groups`, or shorten `every`"):format(self.options.groups),
     "EINVAL"
 end
 
@@ -146,19 +146,27 @@ function source.settled(self, _, position) gatherings[self.options].settled = po
 
 return {
   name = "aggregate",
-  doc = "Makes one record of many: of each value of some fields, and of each stretch of time.",
+  doc = "Groups records by field values and time windows, and emits one summary record for each group.",
   options = {
     fields = {
       type = "table", required = true,
-      doc = "what is calculated: { orders = \"count()\", total = \"sum(cents)\" }; also avg, min, max, first, last",
+      doc = 'aggregates to calculate, such as { orders = "count()", total = "sum(cents)" }; avg, min, max, first and '
+        .. 'last are also available',
     },
-    by = { type = "list", doc = "one record for each value of these fields" },
+    by = { type = "list", doc = "fields to group by" },
     every = {
-      type = "duration", default = 0, doc = "and for each such stretch of time; 0: one for all of an input that ends",
+      type = "duration", default = 0,
+      doc = "length of each time window; 0 uses a single window for the whole of a finite input",
     },
-    time = { type = "string", doc = "the field with a record's time; without it, when it came" },
-    late = { type = "duration", default = "5s", doc = "how much later than others a record may come" },
-    groups = { type = "integer", min = 1, max = 50000, default = 10000, doc = "how many may be open" },
+    time = { type = "string", doc = "field that contains the record's timestamp (default: the time of arrival)" },
+    late = {
+      type = "duration", default = "5s",
+      doc = "allowed lateness: how far a record's time may lag behind that of newer records",
+    },
+    groups = {
+      type = "integer", min = 1, max = 50000, default = 10000,
+      doc = "maximum number of groups that can be open at the same time",
+    },
   },
   check = function(options) return select(2, fields.read(options.fields)) end,
   gathers = {

@@ -1,11 +1,16 @@
 return {
   name = "apply",
-  doc = "Calls a function with the values of some fields, and gives others what it returns. Nothing returned drops the "
-    .. "record.",
+  doc = "Calls a Lua function with the values of selected fields and stores its results in fields. If the function "
+    .. "returns nothing, the record is dropped.",
   options = {
-    reads = { type = "list", required = true, doc = "what it gets, in this order" },
-    writes = { type = "list", required = true, doc = "what it returns, in this order; nil removes a field" },
-    call = { type = "function", required = true, doc = "faster than one that gets the record" },
+    reads = { type = "list", required = true, doc = "fields to pass to the function, in argument order" },
+    writes = {
+      type = "list", required = true, doc = "fields that receive the return values, in order; nil removes a field",
+    },
+    call = {
+      type = "function", required = true,
+      doc = "function to call; this is faster than a step function that receives the whole record",
+    },
   },
   examples = {
     {

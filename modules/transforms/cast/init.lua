@@ -1,14 +1,14 @@
 return {
   name = "cast",
-  doc = "Gives values another type, without loss: '12.0' is the integer 12, '12.5' is none.",
+  doc = "Converts values to another type without loss: '12.0' becomes the integer 12, but '12.5' cannot be converted.",
   options = {
     fields = {
       type = "table", required = true,
-      doc = "names, and their types: integer, number, boolean, text, date, time, timestamp, uuid",
+      doc = "map from field names to types: integer, number, boolean, text, date, time, timestamp or uuid",
     },
     otherwise = {
       type = "string", choices = { "fail", "null", "keep" }, default = "fail",
-      doc = "what becomes of a value that does not fit: the record fails, the value is null, or stays",
+      doc = "action for a value that cannot be converted: fail the record, set the value to null, or keep it",
     },
   },
   examples = {
@@ -21,7 +21,7 @@ return {
       given = { { n = "12.5" }, { n = "12.0" } },
       with = { fields = { n = "integer" } },
       expect = { { n = 12 } },
-      failed = { "n is '12.5', which is no integer" },
+      failed = { "n is '12.5', which is not a valid integer" },
     },
     { given = { n = "many" }, with = { fields = { n = "integer" }, otherwise = "keep" }, expect = { n = "many" } },
   },

@@ -1,11 +1,11 @@
 return {
   name = "clean",
-  doc = "Makes texts tidy: no control characters, one blank between words, none at the ends.",
+  doc = "Cleans up strings: removes control characters, collapses whitespace between words and trims both ends.",
   options = {
-    fields = { type = "list", doc = "of these fields; without it of all" },
+    fields = { type = "list", doc = "fields to clean (default: all fields)" },
     empty = {
       type = "string", choices = { "keep", "null", "drop" }, default = "keep",
-      doc = "what becomes of a text with nothing in it: it stays, is null, or its field goes",
+      doc = "action for an empty string: keep it, set it to null, or drop the field",
     },
   },
   examples = {

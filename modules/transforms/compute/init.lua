@@ -1,8 +1,11 @@
 return {
   name = "compute",
-  doc = "Gives fields the values of expressions.",
+  doc = "Sets fields to the results of expressions.",
   options = {
-    fields = { type = "table", required = true, doc = "names, and what is calculated from the record as it was" },
+    fields = {
+      type = "table", required = true,
+      doc = "map from field names to expressions; each expression sees the record as it was before this step",
+    },
   },
   examples = {
     {

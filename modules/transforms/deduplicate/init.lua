@@ -1,11 +1,11 @@
 return {
   name = "deduplicate",
-  doc = "Drops a record when one with the same values was among the latest ones.",
+  doc = "Drops a record if a recent record had the same values in the selected fields.",
   options = {
-    by = { type = "list", required = true, doc = "the fields whose values are compared" },
+    by = { type = "list", required = true, doc = "fields to compare" },
     within = {
       type = "integer", min = 1, max = 10000000, default = 10000,
-      doc = "how many different records are remembered, at 32 bytes each",
+      doc = "number of distinct recent records to remember; each uses 32 bytes of memory",
     },
   },
   examples = {

@@ -1,8 +1,10 @@
 return {
   name = "drop",
-  doc = "Takes fields out of records, also out of the maps in them.",
+  doc = "Removes fields from records, including fields of nested maps.",
   options = {
-    fields = { type = "list", required = true, doc = "their names; user.password is a field in a map" },
+    fields = {
+      type = "list", required = true, doc = "fields to remove; use a path such as user.password for a nested field",
+    },
   },
   examples = {
     {

@@ -27,7 +27,8 @@ local function miss(options, batch, row, key)
   if options.otherwise == "drop" then
     batch:drop(row)
   elseif options.otherwise == "fail" then
-    batch:fail(row, key and ("%s: nothing is known of '%s'"):format(options.by, key) or "it has no " .. options.by)
+    batch:fail(row, key and ("%s: the lookup found no match for '%s'"):format(options.by, key)
+      or "the record has no lookup field " .. options.by)
   end
 end
 
@@ -63,22 +64,26 @@ end
 
 return {
   name = "enrich",
-  doc = "Adds what another table knows of a value: a file, a septum, a database. What was found is remembered.",
+  doc = "Adds fields by looking up a value in a file, a septum or a database. Results are cached.",
   options = {
-    by = { type = "string", required = true, doc = "the field whose value is looked up" },
+    by = { type = "string", required = true, doc = "field whose value is looked up" },
     from = {
       type = "table", is_source = true, required = true,
-      doc = "where, as a source is written: { \"file\", path = \"users.csv\" }, { \"septum\", septum = \"users\" }",
+      doc = 'lookup source, written like a source step, such as { "file", path = "users.csv" } or { "septum", septum '
+        .. '= "users" }',
     },
-    key = { type = "string", doc = "the field there that has this value; without it, of the same name" },
-    fields = { type = "list", doc = "which ones are added; without it, all" },
-    into = { type = "string", doc = "one field for all of them; without it each becomes a field of the record" },
+    key = { type = "string", doc = "field of the lookup source to match against (default: the same name as `by`)" },
+    fields = { type = "list", doc = "fields of the matching record to add (default: all fields)" },
+    into = {
+      type = "string",
+      doc = "field in which to store the added fields as a map (default: add them directly to the record)",
+    },
     otherwise = {
       type = "string", choices = { "keep", "fail", "drop" }, default = "keep",
-      doc = "what becomes of a record of which nothing is known: it stays as it is, fails, or is dropped",
+      doc = "action for a record without a match: keep it unchanged, fail it, or drop it",
     },
-    fresh = { type = "duration", default = "1m", doc = "how long what was found counts" },
-    memory = { type = "size", default = "64MiB", min = 1 << 16, doc = "what may be remembered" },
+    fresh = { type = "duration", default = "1m", doc = "how long a lookup result is cached" },
+    memory = { type = "size", default = "64MiB", min = 1 << 16, doc = "memory limit for cached lookup results" },
   },
   examples = {
     {

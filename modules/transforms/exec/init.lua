@@ -28,7 +28,8 @@ local function obey(handle, batch, numbers, answers)
     elseif answer:match "^%s*null%s*$" then
       batch:drop(number)
     else
-      batch:fail(number, ("%s answered '%s', which is no record"):format(handle.options.command[1], answer:sub(1, 100)))
+      batch:fail(number, ("%s replied '%s', which is not a JSON record")
+        :format(handle.options.command[1], answer:sub(1, 100)))
     end
   end
   if not records[1] then return end
@@ -60,16 +61,19 @@ end
 
 return {
   name = "exec",
-  doc = "Sends records through a program in any language: it reads them as lines of JSON, and answers each with a "
-    .. "line: a record, null to drop it, or a text that says why it fails.",
+  doc = "Passes records through a program written in any language. The program reads JSON lines and replies to each "
+    .. "with one line: a record, null to drop it, or a string with the reason to fail it.",
   reaches = true,
   options = {
     command = {
       type = "list", required = true, address = true,
-      doc = "the program and its arguments: { \"python3\", \"geo.py\" }",
+      doc = 'program to run and its arguments, such as { "python3", "geo.py" }',
     },
-    timeout = { type = "duration", default = "10s", doc = "for an answer; then the program is started anew" },
-    memory = { type = "size", default = "512MiB", min = 1 << 20, doc = "what it may take" },
+    timeout = {
+      type = "duration", default = "10s",
+      doc = "maximum time to wait for a reply; after that, the program is restarted",
+    },
+    memory = { type = "size", default = "512MiB", min = 1 << 20, doc = "memory limit for the program" },
   },
   examples = {
     {

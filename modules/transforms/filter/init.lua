@@ -1,8 +1,8 @@
 return {
   name = "filter",
-  doc = "Keeps the records for which a condition holds.",
+  doc = "Keeps the records that match a condition and drops the others.",
   options = {
-    where = { type = "string", required = true, doc = "the condition" },
+    where = { type = "string", required = true, doc = "condition that a record must match" },
   },
   examples = {
     {

@@ -1,12 +1,15 @@
 return {
   name = "format",
-  doc = "Writes texts by templates, with fields in braces.",
+  doc = "Builds strings from templates that contain field names in braces.",
   options = {
     fields = {
       type = "table", required = true,
-      doc = "names, and their templates: {name}, {at:%d.%m.%Y}, {price:.2} with two digits behind the point",
+      doc = "map from field names to templates; placeholders look like {name}, {at:%d.%m.%Y} for a time, or {price:.2} "
+        .. "for two decimal places",
     },
-    zone = { type = "string", doc = "for times: where the clock stands, such as +01:00; else as they are" },
+    zone = {
+      type = "string", doc = "UTC offset in which to format times, such as +01:00 (default: each time's own offset)",
+    },
   },
   examples = {
     {

@@ -1,13 +1,16 @@
 return {
   name = "hash",
-  doc = "Puts in the place of values what they can be told apart by, but not read from.",
+  doc = "Replaces values with their hash, so that they can be compared but not read.",
   options = {
-    fields = { type = "list", required = true, doc = "which ones" },
+    fields = { type = "list", required = true, doc = "fields to hash" },
     key = {
       type = "string", secret = true,
-      doc = "of HMAC-SHA256; without it SHA-256, and who knows what may be there finds it by trying",
+      doc = "secret key for HMAC-SHA256; without it, plain SHA-256 is used and guessable values can be recovered by "
+        .. "brute force",
     },
-    digits = { type = "integer", min = 16, max = 64, default = 64, doc = "how many hexadecimal digits are kept" },
+    digits = {
+      type = "integer", min = 16, max = 64, default = 64, doc = "number of hexadecimal digits of the hash to keep",
+    },
   },
   examples = {
     {

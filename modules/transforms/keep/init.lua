@@ -2,7 +2,7 @@ return {
   name = "keep",
   doc = "Keeps only the named fields of each record.",
   options = {
-    fields = { type = "list", required = true, doc = "their names" },
+    fields = { type = "list", required = true, doc = "fields to keep" },
   },
   examples = {
     {

@@ -1,11 +1,12 @@
 return {
   name = "mask",
-  doc = "Hides what points to people, wherever it stands in a text.",
+  doc = "Masks personal data wherever it appears in a string.",
   options = {
-    fields = { type = "list", required = true, doc = "in which fields" },
+    fields = { type = "list", required = true, doc = "fields to mask" },
     what = {
       type = "list", default = { "all" },
-      doc = "email (a***@example.com), card (the last four digits stay), ip (its network stays); or all of the value",
+      doc = "kinds of data to mask: email (a***@example.com), card (keeps the last four digits), ip (keeps the network "
+        .. "part) or all (the whole value)",
     },
   },
   examples = {

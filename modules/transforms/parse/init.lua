@@ -1,24 +1,28 @@
 return {
   name = "parse",
-  doc = "Reads a text that has a form, such as JSON in a message, and makes fields of what it says.",
+  doc = "Parses a structured string, such as JSON inside a log message, into fields.",
   options = {
-    field = { type = "string", required = true, doc = "where the text is" },
+    field = { type = "string", required = true, doc = "field that contains the string to parse" },
     as = {
       type = "string", required = true, choices = { "json", "logfmt", "pattern", "csv", "time", "access", "syslog" },
-      doc = "its form",
+      doc = "format of the string",
     },
-    into = { type = "string", doc = "one field for all that it says; without it each becomes a field of the record" },
-    keep = { type = "boolean", default = false, doc = "the text stays in its field" },
+    into = {
+      type = "string",
+      doc = "field in which to store the parsed result (default: add the parsed fields directly to the record)",
+    },
+    keep = { type = "boolean", default = false, doc = "keep the original string in its field" },
     pattern = {
       type = "string",
-      doc = "of pattern: a regular expression with named groups, (?<name>…); of time: as strftime() has it, %d/%m/%Y",
+      doc = 'for as = "pattern", a regular expression with named groups, (?<name>…); for as = "time", a strftime() '
+        .. 'format such as %d/%m/%Y',
     },
-    columns = { type = "list", doc = "of csv: the names of the values, in their order" },
-    separator = { type = "string", doc = "of csv: what stands between values; a comma without it" },
-    zone = { type = "string", doc = "of time: for those that say none, such as +01:00 or UTC" },
+    columns = { type = "list", doc = 'for as = "csv", the column names, in order' },
+    separator = { type = "string", doc = 'for as = "csv", the separator between values (default: a comma)' },
+    zone = { type = "string", doc = 'for as = "time", the time zone of times that have none, such as +01:00 or UTC' },
     otherwise = {
       type = "string", choices = { "fail", "null", "keep" }, default = "fail",
-      doc = "what becomes of a text of another form: the record fails, the text is null, or stays",
+      doc = "action for a string that cannot be parsed: fail the record, set the value to null, or keep it",
     },
   },
   examples = {
@@ -51,7 +55,7 @@ return {
       given = { { message = "no JSON" }, { message = "[1, 2]" } },
       with = { field = "message", as = "json" },
       expect = { { message = { 1, 2 } } },
-      failed = { "message: this is no JSON: expected a value at character 1" },
+      failed = { "message: invalid JSON: expected a value at character 1" },
     },
   },
 }

@@ -1,8 +1,8 @@
 return {
   name = "rename",
-  doc = "Gives fields other names.",
+  doc = "Renames fields.",
   options = {
-    fields = { type = "table", required = true, doc = "old names, and the new ones" },
+    fields = { type = "table", required = true, doc = "map from old field names to new names" },
   },
   examples = {
     {

@@ -1,10 +1,13 @@
 return {
   name = "route",
-  doc = "Writes into a field which of several conditions is the first that holds.",
+  doc = "Evaluates conditions in order and stores the name of the first match in a field.",
   options = {
-    routes = { type = "list", required = true, doc = 'names and conditions in their order: "large: cents > 10000"' },
-    into = { type = "string", default = "route", doc = "the field" },
-    otherwise = { type = "string", default = "rest", doc = "the name when none holds" },
+    routes = {
+      type = "list", required = true,
+      doc = 'routes to test in order, each as "name: condition", such as "large: cents > 10000"',
+    },
+    into = { type = "string", default = "route", doc = "field in which to store the route's name" },
+    otherwise = { type = "string", default = "rest", doc = "route name to use when no condition matches" },
   },
   examples = {
     {

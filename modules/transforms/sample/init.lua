@@ -1,9 +1,9 @@
 return {
   name = "sample",
-  doc = "Keeps about one record in so many, after a restart the same ones.",
+  doc = "Keeps about one in every N records. The same records are selected after a restart.",
   options = {
-    one_in = { type = "integer", min = 1, required = true, doc = "how many there are for each that is kept" },
-    by = { type = "string", doc = "a field: all records with the same value stay or go together" },
+    one_in = { type = "integer", min = 1, required = true, doc = "sampling ratio N: keep one in every N records" },
+    by = { type = "string", doc = "field to sample by; records with the same value are all kept or all dropped" },
   },
   examples = {
     {

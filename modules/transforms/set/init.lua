@@ -1,8 +1,8 @@
 return {
   name = "set",
-  doc = "Gives fields a fixed value.",
+  doc = "Sets fields to constant values.",
   options = {
-    fields = { type = "table", required = true, doc = "names, and the values: texts, numbers, true or false" },
+    fields = { type = "table", required = true, doc = "map from field names to values: strings, numbers or booleans" },
   },
   examples = {
     {

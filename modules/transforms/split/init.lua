@@ -1,10 +1,14 @@
 return {
   name = "split",
-  doc = "Makes of a record with a list one for each of its elements; the other fields go into all of them.",
+  doc = "Splits a record into one record for each element of a list. The other fields are copied to each new record.",
   options = {
-    field = { type = "string", required = true, doc = "where the list is; a record without one stays as it is" },
-    into = { type = "string", doc = "the field for the element; without it that of the list" },
-    spread = { type = "boolean", default = false, doc = "elements that are maps become fields of the record" },
+    field = {
+      type = "string", required = true, doc = "field that contains the list; a record without a list passes unchanged",
+    },
+    into = { type = "string", doc = "field in which to store each element (default: the list's field)" },
+    spread = {
+      type = "boolean", default = false, doc = "if an element is a map, add its entries as fields of the record",
+    },
   },
   examples = {
     {

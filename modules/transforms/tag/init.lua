@@ -1,10 +1,10 @@
 return {
   name = "tag",
-  doc = "Writes into records where they came from.",
+  doc = "Adds fields that describe where each record came from.",
   options = {
-    input = { type = "string", doc = "the field for the input's name, such as a file's path" },
-    line = { type = "string", doc = "the field for the number of the line" },
-    offset = { type = "string", doc = "the field for how many bytes of the input lie before it" },
+    input = { type = "string", doc = "field in which to store the input's name, such as a file path" },
+    line = { type = "string", doc = "field in which to store the line number" },
+    offset = { type = "string", doc = "field in which to store the record's byte offset in the input" },
   },
   examples = {
     {

@@ -1,8 +1,8 @@
 return {
   name = "trim",
-  doc = "Takes the white space off both ends of texts.",
+  doc = "Removes leading and trailing whitespace from strings.",
   options = {
-    fields = { type = "list", doc = "of these fields; without it of all" },
+    fields = { type = "list", doc = "fields to trim (default: all fields)" },
   },
   examples = {
     { given = { name = " Ada\t", city = "Bonn " }, expect = { name = "Ada", city = "Bonn" } },

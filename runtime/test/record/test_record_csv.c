@@ -74,16 +74,17 @@ static const struct {
     {"rows of nothing", "\n\na,b\n1,2\n\n   \n,\n3,4\n\n", "1|2¶3|4¶"},
     {"a separator too many", "a,b\n1,2,\n3,4,,\n", "1|2¶3|4¶"},
     {"too many and too few fields", "a,b\n1,2,3\n4\n5,6\n",
-        "<this row has 3 fields, the header 2: 1,2,3><this row has 1 field, the header 2: 4>5|6¶"},
+        "<this row has 3 fields, but the header has 2: 1,2,3><this row has 1 field, but the header "
+        "has 2: 4>5|6¶"},
     {"a quote that is never closed costs one row", "a,b\n1,\"x\n2,y\n3,z\n",
-        "<a quote is opened and never closed: 1,\"x>2|y¶3|z¶"},
+        "<a quoted field has no closing quote: 1,\"x>2|y¶3|z¶"},
     {"… also when another one closes it", "a,b\n1,\"x\n2,\"y\"\n3,z\n",
-        "<a quote inside of a field in quotes is not written twice: 1,\"x>2|y¶3|z¶"},
+        "<a quote inside a quoted field is not doubled: 1,\"x>2|y¶3|z¶"},
     {"a quote inside of quotes", "a,b\n\"The \"big\" one\",1\n2,3\n",
-        "<a quote inside of a field in quotes is not written twice: \"The \"big\" one\",1>2|3¶"},
+        "<a quote inside a quoted field is not doubled: \"The \"big\" one\",1>2|3¶"},
     {"columns without a name, and twice the same", "a,,a\n1,2,3\n", "1|2|3¶"},
     {"not UTF-8", "a,b\n1,\xe9\n2,\xc3\xa9\n",
-        "<this row is not in UTF-8; say how the file is written, such as encoding = "
+        "<this row is not valid UTF-8; set the file's encoding, such as encoding = "
         "\"windows-1252\": 1,\xe9>2|é¶"},
     {"semicolons", "a;b\n1,5;2\n", "1,5|2¶", {OPTION("separator", "", ";")}},
     {"a space behind each separator", "a, b\n1, \"2, 3\"\n", "1|2, 3¶",
@@ -95,21 +96,21 @@ static const struct {
     {"columns that are given: the first row is one", "1,2\n", "1|2¶",
         {OPTION("columns", "", "a"), OPTION("columns", "", "b")}},
     {"dates with the day first", "05/02/2023\n28.2.2023 6:30 PM\n\nn/a\n02/28/2023\n",
-        "2023-02-05¶2023-02-28T18:30:00¶n/a¶<due: 02/28/2023 is no date with the day first, as the "
-        "column has them: 02/28/2023>",
+        "2023-02-05¶2023-02-28T18:30:00¶n/a¶<due: 02/28/2023 is not a date with the day first, "
+        "which is this column's format: 02/28/2023>",
         {OPTION("columns", "", "due"), OPTION("read", "1", "dmy")}},
     {"decimal commas", "1.234,50\n12\n-,5\n1 234,5\n1.5\nabc\n",
-        "1234.50¶12¶-0.5¶1234.5¶<n: 1.5 is no number with a decimal comma, as the column has them: "
-        "1.5>abc¶",
+        "1234.50¶12¶-0.5¶1234.5¶<n: 1.5 is not a number with a decimal comma, which is this "
+        "column's format: 1.5>abc¶",
         {OPTION("columns", "", "n"), OPTION("read", "1", "comma"), OPTION("separator", "", ";")}},
     {"an option that is none", "",
-        "there is no option 'color'; there are: separator, quote, escape, trim, quotes_all, "
+        "unknown option 'color'; valid options: separator, quote, escape, trim, quotes_all, "
         "columns, read",
         {OPTION("color", "", "red")}},
     {"a separator of two letters", "", "option separator: must be one character, such as ;",
         {OPTION("separator", "", "::")}},
     {"a reading of a column that is not there", "",
-        "read: 2 = \"dmy\" is not the number of a column with dmy, mdy, comma or point",
+        "read: 2 = \"dmy\" must map a column number to dmy, mdy, comma or point",
         {OPTION("columns", "", "a"), OPTION("read", "2", "dmy")}},
 };
 
@@ -159,7 +160,7 @@ static void try_long(void)
     struct myco_buf out = {0};
     read_table(&out, text, at, 64 * 1024, NULL, 0);
     myco_buf_u8(&out, 0);
-    const char *begin = "<a quote is opened and never closed: 1,\"x>2|y¶2|y¶";
+    const char *begin = "<a quoted field has no closing quote: 1,\"x>2|y¶2|y¶";
     ok(strncmp((const char *)out.data, begin, strlen(begin)) == 0, "an open quote over 8 MiB");
     is_int((long long)(out.size - 1 - strlen(begin)) % 5, 0, "and all rows behind it");
     myco_buf_free(&out);

@@ -132,13 +132,11 @@ int main(void)
     check("formats that have only text",
         (struct pair[]){{"csv == 42", "true"}, {"csv == '42'", "false"}, {"csv > 5", "true"},
             {"csv + 1", "43"}, {"empty < 5", "false"}, {"flag == true", "true"}, {"flag", "true"},
-            {"status > 5", "!!'paid' is neither less nor more than 5"}, {"status == 5", "false"},
-            {0}});
+            {"status > 5", "!!cannot compare 'paid' with 5"}, {"status == 5", "false"}, {0}});
     check("times",
         (struct pair[]){{"at > '2026-12-24' and at < '2026-12-25'", "true"},
             {"at == '2026-12-24T17:30Z'", "true"},
-            {"at < 'noon'", "!!2026-12-24T18:30:00+01:00 is neither less nor more than 'noon'"},
-            {0}});
+            {"at < 'noon'", "!!cannot compare 2026-12-24T18:30:00+01:00 with 'noon'"}, {0}});
     check("inside of maps and lists",
         (struct pair[]){{"customer.name", "Bo"}, {"customer.address.zip == '50667'", "true"},
             {"customer.address.zap", "null"}, {"customer.`a\"b`", "3"}, {"with.point", "7"},
@@ -149,11 +147,11 @@ int main(void)
             {"1 - 2 * 3", "-5"}, {"(1 - 2) * 3", "-3"}, {"10 / 3", "3.3333333333333333333"},
             {"2 / 3", "0.66666666666666666667"}, {"7 % 3", "1"}, {"-7 % 3", "-1"},
             {"big + 1", "9007199254740994"}, {"round(2.345, 2)", "2.35"}, {"round(-2.5)", "-3"},
-            {"1 / 0", "!!1 is divided by 0"}, {"abs(-3.5)", "3.5"}, {"5 / 1000", "0.005"},
+            {"1 / 0", "!!1 is a division by zero"}, {"abs(-3.5)", "3.5"}, {"5 / 1000", "0.005"},
             {"99999999999999999999 * 99999999999999999999",
-                "!!99999999999999999999 takes more than 38 digits"},
-            {"1e-4294967296 * 2", "!!1e-4294967296 has too many digits to calculate with"},
-            {"status + 1", "!!'paid' is no number"}, {"1e30 * 1e30", "1e60"}, {0}});
+                "!!99999999999999999999 needs more than 38 digits"},
+            {"1e-4294967296 * 2", "!!1e-4294967296 has too many digits for arithmetic"},
+            {"status + 1", "!!'paid' is not a number"}, {"1e30 * 1e30", "1e60"}, {0}});
     check("functions",
         (struct pair[]){{"lower(city)", "köln"}, {"upper('straße ж')", "STRAßE Ж"},
             {"length(city)", "4"}, {"starts_with(status, 'pa')", "true"},
@@ -163,36 +161,38 @@ int main(void)
             {"trim('  a b\t ')", "a b"}, {"mask(status)", "***"},
             {"mask(missing, 'email')", "null"},
             {"mask('ada@example.com at 10.1.2.3', 'email', 'ip')", "a***@example.com at 10.1.2.0"},
-            {"mask(status, 'mail')", "!!mask() knows all, email, card, ip, not 'mail'"},
+            {"mask(status, 'mail')", "!!mask() accepts all, email, card, ip, not 'mail'"},
             {"mask('378282246310005 is a card', 'card')", "***********0005 is a card"},
             {"before('a@b@c', '@')", "a"}, {"after('a@b@c', '@')", "b@c"},
             {"before('abc', '@')", "abc"},
             {"concat(status, '-', cents, '-', ok)", "paid-1250-true"},
             {"replace('a.b.c', '.', '::')", "a::b::c"}, {"if(cents > 5, 'much', 'little')", "much"},
             {"if(cents == 0, 1 / cents, 0)", "0"}, {"number('007')", "7"},
-            {"number(status)", "!!'paid' is no number"}, {0}});
+            {"number(status)", "!!'paid' is not a number"}, {0}});
     check("what is refused, and where",
-        (struct pair[]){{"", "!column 1, at the end: here a value is missing"},
-            {"status == ", "!column 11, at the end: here a value is missing"},
-            {"status = and", "!column 10, at `and`: here a value is missing"},
-            {"status 'paid'", "!column 8, at `'paid'`: this does not belong here; are and, or, or "
-                              "an operator missing?"},
-            {"'é' == 5", "!column 5, at `== 5`: this compares text with a number"},
-            {"5 and true", "!column 1, at `5 and true`: this is a number; and takes true or false"},
+        (struct pair[]){{"", "!column 1, at the end: expected a value"},
+            {"status == ", "!column 11, at the end: expected a value"},
+            {"status = and", "!column 10, at `and`: expected a value"},
+            {"status 'paid'",
+                "!column 8, at `'paid'`: unexpected text; is `and`, `or` or an operator missing?"},
+            {"'é' == 5", "!column 5, at `== 5`: cannot compare text with a number"},
+            {"5 and true",
+                "!column 1, at `5 and true`: this value is a number, but and requires a boolean"},
             {"'a' + 'b'",
-                "!column 5, at `+ 'b'`: + adds numbers; texts are joined by concat(a, b)"},
+                "!column 5, at `+ 'b'`: + only adds numbers; join strings with concat(a, b)"},
             {"lowr(status)",
-                "!column 1, at `lowr(status)`: there is no function lowr(); is lower() meant?"},
+                "!column 1, at `lowr(status)`: unknown function lowr(); did you mean lower()?"},
             {"matches(status, 'a(b')",
-                "!column 17, at `'a(b')`: at character 2 of the pattern: this ( has no )"},
-            {"lower()", "!column 1, at `lower()`: lower() takes 1 value, not 0"},
+                "!column 17, at `'a(b')`: at character 2 of the pattern: this ( has no closing )"},
+            {"lower()", "!column 1, at `lower()`: lower() takes 1 argument, not 0"},
             {"status == 'paid",
-                "!column 11, at `'paid`: this text does not end: its second ' is missing"},
-            {"(cents > 1", "!column 11, at the end: here a `)` is missing, for the `(` before"},
-            {"1 < 2 < 3", "!column 7, at `< 3`: compare two values at a time, with `and` between"},
-            {"user-agent == 'x'", "!column 1, at `user-agent == 'x'`: a name with - in it stands "
-                                  "in ` `; what is subtracted has spaces around its -"},
-            {"cents > 007", "!column 9, at `007`: this is no number"}, {0}});
+                "!column 11, at `'paid`: unterminated string: the closing ' is missing"},
+            {"(cents > 1", "!column 11, at the end: expected `)` to close the `(`"},
+            {"1 < 2 < 3",
+                "!column 7, at `< 3`: comparisons cannot be chained: join them with `and`"},
+            {"user-agent == 'x'", "!column 1, at `user-agent == 'x'`: put a field name that "
+                                  "contains - in backticks, or put spaces around - to subtract"},
+            {"cents > 007", "!column 9, at `007`: invalid number"}, {0}});
     struct rec_expr *expr;
     struct myco_err err;
     ok(rec_expr_make(&expr, &keys, myco_str("cents + 1"), true, &err) == MYCO_EINVAL,

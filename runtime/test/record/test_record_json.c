@@ -132,24 +132,25 @@ static void check_wrong_lines(void)
         {"{\"a\":", "column 6: expected a value, found the end"},
         {"{\"a\"::1}", "column 6: expected a value, found ':'"},
         {"{\"a\" 1}", "column 6: expected \":\", found '1'"},
-        {"{'a':1}", "column 2: expected a name in quotes, found '''"},
-        {"{\"a\":1,}", "column 8: expected a name in quotes, found '}'"},
+        {"{'a':1}", "column 2: expected a quoted field name, found '''"},
+        {"{\"a\":1,}", "column 8: expected a quoted field name, found '}'"},
         {"{\"a\":01}", "column 6: expected a number without a leading 0, found '0'"},
-        {"{\"a\":1.}", "column 8: expected a digit behind the point, found '}'"},
-        {"{\"a\":1e}", "column 8: expected a digit of the exponent, found '}'"},
+        {"{\"a\":1.}", "column 8: expected a digit after the decimal point, found '}'"},
+        {"{\"a\":1e}", "column 8: expected a digit in the exponent, found '}'"},
         {"{\"a\":-}", "column 7: expected a digit, found '}'"},
         {"{\"a\":+1}", "column 6: expected a value, found '+'"},
         {"{\"a\":tru}", "column 6: expected a value, found 't'"},
         {"{\"a\":\"x}", "column 9: expected the end of a string, found the end"},
         {"{\"a\":\"\\x\"}", "column 7: expected an escape such as \\n or \\u00e9, found '\\'"},
         {"{\"a\":\"\\u12g4\"}", "column 7: expected an escape such as \\n or \\u00e9, found '\\'"},
-        {"{\"a\":\"\t\"}", "column 7: expected control characters as \\u0000, found byte 0x09"},
+        {"{\"a\":\"\t\"}",
+            "column 7: expected an escaped control character such as \\u0000, found byte 0x09"},
         {"{\"a\":[1 2]}", "column 9: expected \",\" or \"]\", found '2'"},
         {"{\"a\":[1,]}", "column 9: expected a value, found ']'"},
         {"{\"a\":{\"b\":1]}", "column 12: expected \",\" or \"}\", found ']'"},
-        {"{\"a\":{1:1}}", "column 7: expected a name in quotes, found '1'"},
-        {"{\"a\":\"\xff\"}", "column 7: expected text in UTF-8, found byte 0xff"},
-        {"{\"\xc3\":1}", "column 3: expected text in UTF-8, found byte 0xc3"},
+        {"{\"a\":{1:1}}", "column 7: expected a quoted field name, found '1'"},
+        {"{\"a\":\"\xff\"}", "column 7: expected valid UTF-8, found byte 0xff"},
+        {"{\"\xc3\":1}", "column 3: expected valid UTF-8, found byte 0xc3"},
         {"[1]", "column 1: expected an object {…}, found '['"},
         {"{} {}", "column 4: expected the end of the line, found '{'"},
         {"nonsense", "column 1: expected an object {…}, found 'n'"},
@@ -194,9 +195,9 @@ static void check_wrong_documents(void)
     check("json", NULL, "{\"a\":", "!! line 1, column 6: expected a value, found the end\n");
     check("json", NULL, "{\"a\"\n::1}", "!! line 2, column 2: expected a value, found ':'\n");
     check("json", NULL, "12",
-        "!! line 1, column 1: expected an object {…} or a list of them, found '1'\n");
+        "!! line 1, column 1: expected an object {…} or a list of objects, found '1'\n");
     check("json", "b", "{\"a\":[{\"b\":1}]}",
-        "!! line 1, column 15: expected the records that `path` leads to, found '}'\n");
+        "!! line 1, column 15: expected records at the configured path, found '}'\n");
     struct source source = {.format = "json"};
     struct myco_buf out = read_by(&source, slice("[{\"a\":1},{\"a\":}]"), 100, false);
     ok(same(&out, "{\"a\":1}\n! line 1, column 15: expected a value, found '}'\n"),
@@ -221,7 +222,8 @@ static void check_deep(void)
         if (levels == 1024)
             ok(out.size == input.size + 1, "1,024 levels are read");
         else
-            ok(out.size && strstr((char *)out.data, "at most 1,024 levels"), "one more is refused");
+            ok(out.size && strstr((char *)out.data, "at most 1,024 levels of nesting"),
+                "one more is refused");
         myco_buf_free(&out);
     }
     myco_buf_free(&input);

@@ -45,7 +45,7 @@ static const struct {
     {"lines as they are, empty ones left out", "lines", "a \"b\"\r\n\n c\td",
         "{\"line\":\"a \\\"b\\\"\"}\n{\"line\":\" c\\td\"}\n"},
     {"a line that is not in UTF-8", "lines", "caf\xe9\n",
-        "<this line is not in UTF-8; say how the file is written, such as encoding = "
+        "<this line is not valid UTF-8; set the file's encoding, such as encoding = "
         "\"windows-1252\">"},
     {"logfmt", "logfmt", "level=info msg=\"it \\\"works\\\"\" n=007 cached\nempty= path=C:\\new\n",
         "{\"level\":\"info\",\"msg\":\"it \\\"works\\\"\",\"n\":\"007\",\"cached\":true}\n"
@@ -115,11 +115,11 @@ static const struct {
         "{\"level\":\"WARN\",\"ms\":\"17\",\"message\":\"slow\"}\n{\"line\":\"WARN none\"}\n",
         {"pattern", {"", 0}, TEXT("(?<level>\\w+) (?<ms>\\d+)(ms) (?<message>.*)")}},
     {"a pattern that names nothing", "pattern", "",
-        "the pattern names no field: write a group as (?<name>…)",
+        "the pattern has no named group: write each field as (?<name>…)",
         {"pattern", {"", 0}, TEXT("(a)")}},
     {"no pattern", "pattern", "",
         "pattern is missing: a regular expression with named groups, (?<name>…)"},
-    {"an option too many", "syslog", "", "there is no option 'pattern', nor any other",
+    {"an option too many", "syslog", "", "unknown option 'pattern': no options are accepted here",
         {"pattern", {"", 0}, TEXT("a")}},
 };
 

@@ -44,17 +44,21 @@ static void check_finds(void)
         {"(?<who>\\w+) (?P<what>\\w+)", "Ada codes", "Ada codes|Ada|codes"}, {"", "abc", ""},
         {"([0-9.]+) - (\\S+) \\[([^]]+)\\]", "10.0.0.1 - bob [now]",
             "10.0.0.1 - bob [now]|10.0.0.1|bob|now"},
-        {"a(b", "", "!at character 2 of the pattern: this ( has no )"},
-        {"é)", "", "!at character 2 of the pattern: this ) has no ("},
-        {"*a", "", "!at character 1 of the pattern: before * there is nothing to repeat"},
+        {"a(b", "", "!at character 2 of the pattern: this ( has no closing )"},
+        {"é)", "", "!at character 2 of the pattern: this ) has no opening ("},
+        {"*a", "", "!at character 1 of the pattern: there is nothing to repeat before *"},
         {"a**", "",
-            "!at character 3 of the pattern: this repeats what is repeated; (?: ) makes clear what "
-            "is meant"},
-        {"[a", "", "!at character 1 of the pattern: this [ has no ]"},
-        {"[z-a]", "", "!at character 1 of the pattern: in this [ ] a range ends before it begins"},
-        {"(?=a)", "", "!at character 1 of the pattern: of ( with ? there are (?: ) and (?<name> )"},
-        {"\\b", "", "!at character 1 of the pattern: \\b is not known here"},
-        {"((a{100}){100}){100}", "", "!at character 15 of the pattern: it is too large"}};
+            "!at character 3 of the pattern: a repetition cannot be repeated directly; enclose it "
+            "in (?: )"},
+        {"[a", "", "!at character 1 of the pattern: this [ has no closing ]"},
+        {"[z-a]", "",
+            "!at character 1 of the pattern: a range in this character class ends before it "
+            "starts"},
+        {"(?=a)", "",
+            "!at character 1 of the pattern: unsupported group type: only (?: ) and (?<name> ) are "
+            "supported"},
+        {"\\b", "", "!at character 1 of the pattern: the escape \\b is not supported"},
+        {"((a{100}){100}){100}", "", "!at character 15 of the pattern: the pattern is too large"}};
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++)
         is_str(find(cases[i].pattern, cases[i].text), cases[i].found, "%s in %s", cases[i].pattern,
             cases[i].text);

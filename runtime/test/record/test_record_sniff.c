@@ -70,9 +70,8 @@ static const struct sample samples[] = {
     {"commas in a text without quotes make no table", "a.csv", "x\nhello, world\nbye, moon\n",
         "ASCII, separator ,, header in row 1; trim=true columns=x @2"},
     {"a hundred thousands, and whole numbers", "a.csv", NULL,
-        "ASCII, separator ;, header in row 1, commas between thousands; columns=n columns=m "
-        "read1=point "
-        "@4"},
+        "ASCII, separator ;, header in row 1, comma as thousands separator; columns=n columns=m "
+        "read1=point @4"},
     {"Excel's line for the separator", "a.csv", "sep=|\r\na|b\r\nx|y\r\n",
         "ASCII, separator |, header in row 2; columns=a columns=b @12"},
     {"no header", "a.csv", "1101,Ana,30\n1102,Bo,26\n",
@@ -94,8 +93,7 @@ static const struct sample samples[] = {
     {"Windows-1252", "a.csv", "a,b\n1,caf\xe9\n",
         "windows-1252, separator ,, header in row 1; columns=a columns=b @4"},
     {"Cyrillic in a page of its own", "a.csv", "a,b\n1,\xcf\xf0\xe8\xe2\xe5\xf2\n",
-        "it is written neither in UTF-8 nor in Windows-1252; say encoding = …, one of utf-8, "
-        "utf-16le, "
+        "the encoding is neither UTF-8 nor Windows-1252; set `encoding` to one of utf-8, utf-16le, "
         "utf-16be, windows-1250 to 1254 and 1257, koi8-r, cp437, cp850, cp866, macintosh"},
     {"… that was named", "a.csv", "a,b\n1,\xcf\xf0\xe8\xe2\xe5\xf2\n",
         "windows-1251, separator ,, header in row 1; columns=a columns=b @4",
@@ -115,25 +113,22 @@ static const struct sample samples[] = {
         "ASCII, separator ,, header in row 1, dates month first; columns=due read1=mdy @4",
         {"dates", {"", 0}, TEXT("mdy")}},
     {"nothing shows the order", "a.csv", "n,due\n1,05/02/2023\n",
-        "column due, row 2: 05/02/2023 may be 5 February or 2 May; say dates = \"dmy\" (day first) "
-        "or "
-        "\"mdy\""},
+        "column due, row 2: 05/02/2023 could be 5 February or 2 May; set dates = \"dmy\" (day "
+        "first) or \"mdy\""},
     {"decimal commas in quotes, with points between thousands", "a.csv",
         "n,a,b\n1,\"1.234,56\",\"-0,35\"\n2,\"12,00\",\"0,00\"\n",
         "ASCII, separator ,, header in row 1, decimal comma; columns=n columns=a columns=b "
         "read2=comma "
         "read3=comma @6"},
     {"rows that contradict each other", "a.csv", "due\n28/02/2023\n02/28/2023\n",
-        "column due: the day is first in row 2 (28/02/2023), the month in row 3 (02/28/2023); say "
-        "dates = \"dmy\", \"mdy\", or \"text\" to keep them"},
+        "column due: row 2 (28/02/2023) has the day first, but row 3 (02/28/2023) has the month "
+        "first; set dates = \"dmy\" or \"mdy\", or \"text\" to keep them as strings"},
     {"thousands or a decimal", "a.csv", "town,people\nBonn,23.824\n",
-        "column people, row 2: 23.824 may be a decimal or a number of thousands; say decimal = "
-        "\".\" or "
-        "decimal = \",\""},
+        "column people, row 2: 23.824 could have a decimal or a thousands separator; set decimal = "
+        "\".\" or decimal = \",\""},
     {"commas between commas may be pairs", "a.csv", "at\n\"12,5\"\n\"3,7\"\n",
-        "ASCII, separator ,, header in row 1, numbers with commas as text (decimal = \".\" or "
-        "\",\" "
-        "reads them); columns=at @3"},
+        "ASCII, separator ,, header in row 1, numbers with commas kept as strings (set decimal = "
+        "\".\" or \",\" to parse them); columns=at @3"},
     {"another number shows the decimal point", "a.csv", "ms\n23.824\n9.5\n",
         "ASCII, separator ,, header in row 1; columns=ms @3"},
     {"… and so does a program's timestamp", "a.csv", "at,ms\n2026-12-24T18:30:00Z,23.824\n",
@@ -155,13 +150,13 @@ static const struct sample samples[] = {
     {"options go on to the parser", "a.log", "x\n", "ASCII, pattern pattern=(?<a>.)",
         {"pattern", {"", 0}, TEXT("(?<a>.)")}},
     {"an option that is wrong", "a.csv", "",
-        "dates = \"ymd\" is not possible; there are: dmy, mdy, text",
+        "dates = \"ymd\" is not valid; valid values: dmy, mdy, text",
         {"dates", {"", 0}, TEXT("ymd")}},
-    {"a format that is none", "a.csv", "x", "there is no format 'xml'",
+    {"a format that is none", "a.csv", "x", "unknown format 'xml'",
         {"format", {"", 0}, TEXT("xml")}},
     {"an encoding that is none", "a.csv", "",
-        "there is no encoding 'ebcdic'; there are: utf-8, utf-16le, utf-16be, windows-1250 to 1254 "
-        "and 1257, koi8-r, cp437, cp850, cp866, macintosh",
+        "unknown encoding 'ebcdic'; supported encodings: utf-8, utf-16le, utf-16be, windows-1250 "
+        "to 1254 and 1257, koi8-r, cp437, cp850, cp866, macintosh",
         {"encoding", {"", 0}, TEXT("ebcdic")}},
 };
 

@@ -88,7 +88,7 @@ int main(void)
     is_int((long long)out.size, 1, "…");
     is_int(unpack_all("zstd", myco_bytes("", 0), 5, 9, &out), 1, "an empty file is whole");
     is_int(rec_unpack_new(&unpack, "xz", &err), MYCO_EINVAL, "another kind is refused");
-    is_str(err.message, "'xz' is not a way to compress: gzip, zstd", "… by name");
+    is_str(err.message, "unknown compression 'xz'; use gzip or zstd", "… by name");
     myco_buf_free(&packed);
     myco_buf_free(&out);
     return plan_done();

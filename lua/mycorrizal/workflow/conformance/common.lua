@@ -82,7 +82,8 @@ function M.look_at_loop(fn)
   most = math.max(most, loop.now_ms() - last)
   beat:cancel()
   if most < HELD_MS then return nil end
-  return ("it held up the loop for %.0f ms: others on this runner stand still meanwhile"):format(most)
+  return ("the connector blocked the event loop for %.0f ms, which stalls other workflows on the same runner")
+    :format(most)
 end
 
 --- Closes a connector once; what a check leaves open when it fails is closed after it.
@@ -97,7 +98,7 @@ end
 ---@param place table
 function M.described(place)
   local side = place.side
-  M.expect(type(side.open) == "function", "it has no function 'open'")
+  M.expect(type(side.open) == "function", "the connector has no function 'open'")
   for name, option in pairs(side.options or {}) do
     M.expect(type(option) == "table" and option.type, "option %s has no type", name)
     M.expect(type(option.doc) == "string" and option.doc ~= "", "option %s has no doc", name)
@@ -124,7 +125,7 @@ function M.expect_closed(before)
     more = more_than(before)
     if #more == 0 then return end
   end
-  error(("after close() something is still open: %s"):format(table.concat(more, ", ")), 0)
+  error(("close() left resources open: %s"):format(table.concat(more, ", ")), 0)
 end
 
 return M

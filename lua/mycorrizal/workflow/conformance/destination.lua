@@ -34,7 +34,7 @@ local function open(place, state, epoch)
   local context = common.context(place, { place = common.stored(state.place), epoch = epoch })
   self.engine = context.engine
   local handle, begin, code = self.side.open(common.options(place), context)
-  expect(handle, "it does not open: %s (%s)", begin, code)
+  expect(handle, "open() failed: %s (%s)", begin, code)
   if type(begin) == "table" then state.place = begin end
   self.handle = handle
   table.insert(place.runners, self)
@@ -85,10 +85,11 @@ function Runner:insist(to)
   while true do
     local done, message, code = self:write(to)
     if done then return end
-    expect(done ~= false, "it says that a newer owner was there, and there was none")
-    expect(type(message) == "string" and type(code) == "string", "it failed, and gave no message and code")
+    expect(done ~= false, "write() reported a newer owner although there was none")
+    expect(type(message) == "string" and type(code) == "string",
+      "write() failed without returning a message and a code")
     local patience = self.place.patience or PATIENCE
-    expect(loop.now_ms() - began < patience * 1000, "it does not go on: %s (%s)", message, code)
+    expect(loop.now_ms() - began < patience * 1000, "the destination kept failing: %s (%s)", message, code)
     task.sleep(0.05)
   end
 end
@@ -117,7 +118,7 @@ end
 
 function Runner:keep()
   local done, message, code = self:make_safe()
-  expect(done, "what was written can't be made safe: %s (%s)", message, code)
+  expect(done, "cannot flush the written records: %s (%s)", message, code)
 end
 
 Runner.close = common.close
@@ -131,13 +132,14 @@ local function expect_records(place, count)
   local seen = {}
   for _, row in ipairs(place.read()) do
     local id = math.tointeger(tonumber(row.id))
-    expect(id and id >= 1 and id <= count, "there is a record %s that was never written", tostring(row.id))
+    expect(id and id >= 1 and id <= count, "the destination contains record %s, which was never written",
+      tostring(row.id))
     seen[id] = (seen[id] or 0) + 1
   end
   local is_once = place.side.positions or place.side.flush
   for id = 1, count do
-    expect(seen[id], "record %d is lost", id)
-    expect(seen[id] == 1 or not is_once, "record %d is there %d times", id, seen[id])
+    expect(seen[id], "record %d is missing from the destination", id)
+    expect(seen[id] == 1 or not is_once, "record %d is in the destination %d times", id, seen[id])
   end
 end
 
@@ -152,14 +154,15 @@ local function keeps_values(place)
   local runner, more = open(place, new_state()), {}
   for _, value in ipairs(VALUES) do more[#more + 1] = (',"%s":%s'):format(value[1], value[3] or value[2]) end
   local done, message = runner:write(1, table.concat(more))
-  expect(done, "it does not take a record: %s", message)
+  expect(done, "write() did not accept a valid record: %s", message)
   runner:keep()
   runner:close()
   local row = place.read()[1]
-  expect(row, "the record is lost")
+  expect(row, "the record is missing from the destination")
   for _, value in ipairs(VALUES) do
     local wanted = (place.expected or {})[value[1]] or value[2]
-    expect(row[value[1]] == wanted, "%s was %s, and is %s there", value[1], wanted, tostring(row[value[1]]))
+    expect(row[value[1]] == wanted, "%s was written as %s, but the destination contains %s", value[1], wanted,
+      tostring(row[value[1]]))
   end
 end
 
@@ -205,7 +208,8 @@ local function tells_positions(place)
   for i = 1, 3 do
     runner:insist(i * STEP)
     local positions = runner.side.positions(runner.handle)
-    expect(common.same(positions[PART], { offset = i * STEP }), "after a batch its position is not the one it had")
+    expect(common.same(positions[PART], { offset = i * STEP }),
+      "positions() did not return the position of the last batch written")
   end
   runner:close()
   expect_records(place, 3 * STEP)
@@ -218,7 +222,7 @@ local function refuses_older_owner(place)
   local new = open(place, state, 2)
   new:insist(2 * STEP)
   local done = old:write(2 * STEP)
-  expect(not done, "an older owner that woke up wrote over a newer one")
+  expect(not done, "a stale owner was able to write after a newer owner had taken over")
   old:close()
   new:close()
   expect_records(place, 2 * STEP)
@@ -236,10 +240,11 @@ local function waits_for_other_side(place)
     return { done = done, message = message, code = code }
   end)
   local answer = task.deadline(5, function() return writing:join() end)
-  expect(not answer or not answer.done, "nobody was there, and it says that all was written")
+  expect(not answer or not answer.done, "write() reported success while the destination was unreachable")
   if answer then
-    expect(type(answer.message) == "string" and answer.message ~= "", "it failed, and does not say why")
-    expect(answer.code ~= "EINVAL", "it says that the definition is wrong (EINVAL), so nobody would try again")
+    expect(type(answer.message) == "string" and answer.message ~= "", "write() failed without an error message")
+    expect(answer.code ~= "EINVAL",
+      "write() returned EINVAL for an unreachable destination; EINVAL means an invalid definition and is never retried")
   end
   place.back()
   writing:cancel()
@@ -255,15 +260,16 @@ local function gives_back_refused(place)
   local runner = open(place, new_state())
   runner:insist(1)
   local _, _, _, kept = runner:write(2, place.refused)
-  expect(next(kept), "a record that it can't hold is gone without a word")
-  for _, reason in pairs(kept) do expect(type(reason) == "string" and reason ~= "", "no reason is given") end
+  expect(next(kept), "a record that the destination cannot store was dropped without being reported")
+  for _, reason in pairs(kept) do expect(type(reason) == "string" and reason ~= "",
+    "a rejected record has no reason") end
   runner:insist(3)
   runner:keep()
   runner:close()
   local found = {}
   for _, row in ipairs(place.read()) do found[tostring(row.id)] = true end
-  expect(found["1"] and found["3"], "the records beside the one that it can't hold are lost")
-  expect(not found["2"], "a record was given back, and is there all the same")
+  expect(found["1"] and found["3"], "valid records in the same batch as a rejected record were lost")
+  expect(not found["2"], "a record was reported as rejected but was written anyway")
 end
 
 local function leaves_loop_free(place)
@@ -287,18 +293,18 @@ local function closes(place)
 end
 
 return {
-  { name = "describes itself", run = common.described },
-  { name = "keeps values to the digit", run = keeps_values },
-  { name = "goes on after a restart", run = goes_on },
-  { name = "survives an end at any point", run = survives_interruption },
-  { name = "tells the position that it keeps", run = function(place)
+  { name = "declares its functions and options", run = common.described },
+  { name = "preserves values exactly", run = keeps_values },
+  { name = "resumes after a restart", run = goes_on },
+  { name = "survives a crash at any point", run = survives_interruption },
+  { name = "returns its stored position", run = function(place)
     if place.side.positions then tells_positions(place) end
   end },
-  { name = "refuses an older owner", run = function(place)
+  { name = "rejects a stale owner", run = function(place)
     if place.side.positions then refuses_older_owner(place) end
   end },
-  { name = "waits while the other side is away", needs = "away", run = waits_for_other_side },
-  { name = "gives back what it can't hold", needs = "refused", run = gives_back_refused },
-  { name = "leaves the loop free", run = leaves_loop_free },
-  { name = "closes what it opened", run = closes },
+  { name = "waits while the external system is unreachable", needs = "away", run = waits_for_other_side },
+  { name = "reports records that it cannot store", needs = "refused", run = gives_back_refused },
+  { name = "does not block the event loop", run = leaves_loop_free },
+  { name = "releases its resources on close", run = closes },
 }

@@ -34,7 +34,7 @@ Runner.__index = Runner
 local function open(place, more)
   local self = setmetatable({ place = place, side = place.side, ids = {}, marks = {}, failures = {} }, Runner)
   local handle, message, code = self.side.open(common.options(place), common.context(place, more or {}))
-  expect(handle, "it does not open: %s (%s)", message, code)
+  expect(handle, "open() failed: %s (%s)", message, code)
   self.handle = handle
   table.insert(place.runners, self)
   return self
@@ -45,11 +45,11 @@ function Runner:take()
   local patience = self.place.patience or PATIENCE
   local batch, part, to = task.deadline(patience, self.side.read, self.handle)
   if not batch then
-    expect(to ~= "ETIMEDOUT", "after %g s nothing had come, and no end", patience)
+    expect(to ~= "ETIMEDOUT", "read() returned neither records nor the end of the input within %g s", patience)
     expect(not part, "read() failed: %s (%s)", part, to)
     return false
   end
-  expect(type(part) == "string" and type(to) == "table", "read() gives no part, or no position")
+  expect(type(part) == "string" and type(to) == "table", "read() did not return a part name and a position")
   for row in batch:rows() do self.ids[#self.ids + 1] = math.tointeger(tonumber(row[self.place.id or "id"])) end
   for _, failure in ipairs(batch:failures()) do self.failures[#self.failures + 1] = failure end
   self.first = self.first or batch:json()
@@ -59,7 +59,7 @@ function Runner:take()
 end
 
 function Runner:take_until(count)
-  while #self.ids < count do expect(self:take(), "it ended after %d records of %d", #self.ids, count) end
+  while #self.ids < count do expect(self:take(), "the source ended after %d of %d records", #self.ids, count) end
   return self
 end
 
@@ -73,7 +73,7 @@ local function expect_ids(ids, first, last)
   table.sort(sorted)
   for i = 1, math.max(#sorted, last - first + 1) do
     local wanted = first + i - 1
-    local what = not sorted[i] and "lost" or sorted[i] > wanted and "lost" or "there twice"
+    local what = not sorted[i] and "lost" or sorted[i] > wanted and "lost" or "duplicated"
     expect(sorted[i] == wanted, "record %d is %s", sorted[i] and math.min(sorted[i], wanted) or wanted, what)
   end
 end
@@ -93,9 +93,10 @@ local function gives_all(place)
   place.feed(1, 500)
   local runner = read_all(place)
   expect_ids(runner.ids, 1, 500)
-  for i = 2, #runner.ids do expect(runner.ids[i] > runner.ids[i - 1], "they come in another order") end
+  for i = 2, #runner.ids do expect(runner.ids[i] > runner.ids[i - 1], "the records arrived out of order") end
   for _, wanted in ipairs(place.has or {}) do
-    expect(runner.first:find(wanted, 1, true), "a record has not %s, but is %s", wanted, runner.first:match("[^\n]*"))
+    expect(runner.first:find(wanted, 1, true), "expected a record that contains %s, but got %s", wanted,
+      runner.first:match("[^\n]*"))
   end
 end
 
@@ -118,7 +119,7 @@ end
 local function goes_on_from_each(place)
   place.feed(1, 300)
   local first = read_all(place, { batch_size = 512 })
-  expect(#first.marks > 1, "all 300 records came at once, with batches of 512 bytes")
+  expect(#first.marks > 1, "all 300 records arrived in one batch although the batch size is 512 bytes")
   local step = math.max(1, #first.marks // 12)
   for count = step, #first.marks, step do
     local positions, seen = positions_after(first.marks, count)
@@ -132,8 +133,10 @@ local function orders_positions(place)
   local before = place.side.before or function(a, b) return a.offset < b.offset end
   for i = 2, #marks do
     if marks[i].part == marks[i - 1].part then
-      expect(before(marks[i - 1].to, marks[i].to), "a position is not before the next one of its part")
-      expect(not before(marks[i].to, marks[i - 1].to), "a position is before the one that it follows")
+      expect(before(marks[i - 1].to, marks[i].to),
+        "before() does not order a position before the next position of the same part")
+      expect(not before(marks[i].to, marks[i - 1].to),
+        "before() orders a position before the position that precedes it")
     end
   end
 end
@@ -148,7 +151,7 @@ local function ends_at_stops(place)
   for _, mark in ipairs(again.marks) do
     if mark.count == stop.count then return end
   end
-  error("no batch ended where a destination was already (context.stops)", 0)
+  error("no batch ended at a destination's stored position (context.stops)", 0)
 end
 
 local function can_be_cancelled(place)
@@ -163,7 +166,7 @@ local function can_be_cancelled(place)
     waiting:join()
     return true
   end)
-  expect(ended, "read() waits on, though it was cancelled")
+  expect(ended, "read() kept waiting after it was cancelled")
   runner:close()
   common.expect_closed(before)
 end
@@ -174,8 +177,8 @@ local function gives_wrong_ones(place)
   place.feed(3, 4)
   local runner = read_all(place)
   expect_ids(runner.ids, 1, 4)
-  expect(#runner.failures == 1, "what is no record is gone without a word")
-  expect(runner.failures[1].reason ~= "", "it does not say what is wrong with what is no record")
+  expect(#runner.failures == 1, "invalid input was dropped instead of being reported as a failed record")
+  expect(runner.failures[1].reason ~= "", "the failed record for invalid input has no reason")
 end
 
 -- Nobody takes what it reads: so it may not go on reading.
@@ -187,7 +190,8 @@ local function waits_for_runner(place)
   for _ = 1, 40 do task.sleep(0.01) end
   local grown = collectgarbage("count") * 1024 + loop.memory() - before
   runner:close()
-  expect(grown < MEMORY_MAX, "it read on though nobody took anything: it holds %d MiB", grown >> 20)
+  expect(grown < MEMORY_MAX, "the source ignored backpressure and buffered %d MiB while no records were consumed",
+    grown >> 20)
 end
 
 local function leaves_loop_free(place)
@@ -201,8 +205,9 @@ local function waits_for_other_side(place)
   place.away()
   local reading = task.spawn(runner.side.read, runner.handle)
   local batch, message, code = task.deadline(2, function() return reading:join() end)
-  expect(not batch, "nobody was there, and it gave records")
-  expect(code and code ~= "EINVAL", "nobody was there, and it says that %s", message or "all had come")
+  expect(not batch, "read() returned records while the external system was unreachable")
+  expect(code and code ~= "EINVAL", "expected a retryable error while the external system was unreachable, but got: %s",
+    message or "end of input")
   place.back()
   place.feed(6, 9)
   reading:cancel()
@@ -219,17 +224,17 @@ local function again(run)
 end
 
 return {
-  { name = "describes itself", run = common.described },
-  { name = "gives all records, as they are, and ends", run = gives_all },
-  { name = "gives what comes later", run = function(place)
+  { name = "declares its functions and options", run = common.described },
+  { name = "returns all records unchanged, then ends", run = gives_all },
+  { name = "returns records that arrive later", run = function(place)
     if not place.finish then gives_what_comes(place) end
   end },
-  { name = "goes on from each position", run = again(goes_on_from_each) },
-  { name = "has positions in their order", run = orders_positions },
-  { name = "ends a batch where a destination goes on", run = again(ends_at_stops) },
-  { name = "can be cancelled, and closes what it opened", run = can_be_cancelled },
-  { name = "gives back what is no record", needs = "feed_wrong", run = gives_wrong_ones },
-  { name = "reads no more than is taken", run = waits_for_runner },
-  { name = "leaves the loop free", run = leaves_loop_free },
-  { name = "waits while the other side is away", needs = "away", run = waits_for_other_side },
+  { name = "resumes from each position", run = again(goes_on_from_each) },
+  { name = "orders its positions", run = orders_positions },
+  { name = "ends a batch at a destination's position", run = again(ends_at_stops) },
+  { name = "can be cancelled, and releases its resources", run = can_be_cancelled },
+  { name = "reports invalid input as failed records", needs = "feed_wrong", run = gives_wrong_ones },
+  { name = "respects backpressure", run = waits_for_runner },
+  { name = "does not block the event loop", run = leaves_loop_free },
+  { name = "waits while the external system is unreachable", needs = "away", run = waits_for_other_side },
 }

@@ -6,7 +6,7 @@ local catalog <const> = require "mycorrizal.workflow.catalog"
 local conformance <const> = require "mycorrizal.workflow.conformance"
 local record <const> = require "mycorrizal.record"
 
-local connector <const> = assert(catalog.connector "NAME", "MYCORRIZAL_MODULE_PATH names no folder with it")
+local connector <const> = assert(catalog.connector "NAME", "the connector was not found in MYCORRIZAL_MODULE_PATH")
 
 -- Each check has a place of its own: say how records come there, and which ones lie there.
 local function new_place()

@@ -11,7 +11,7 @@ local PART <const> = "all" -- a source may have several parts, each with positio
 
 local source <const> = {
   options = {
-    path = { type = "string", required = true, address = true, doc = "where the records lie" },
+    path = { type = "string", required = true, address = true, doc = "path of the file to read" },
   },
 }
 
@@ -56,7 +56,7 @@ function source.close(self) file.close(self.file) end
 
 local destination <const> = {
   options = {
-    path = { type = "string", required = true, address = true, doc = "where the records are to lie" },
+    path = { type = "string", required = true, address = true, doc = "path of the file to write" },
   },
 }
 
@@ -91,7 +91,7 @@ function destination.close(self) file.close(self.file) end
 
 return {
   name = "NAME", kind = "both",
-  doc = "Lines of JSON in a file.",
+  doc = "Reads or writes JSON lines in a file.",
   source = source,
   destination = destination,
 }

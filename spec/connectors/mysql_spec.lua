@@ -299,7 +299,7 @@ describe("mysql", function()
     assert.matches("the column 'att' does not exist: did you mean 'at'?",
       why { table = "t", by = "att", key = { "id" } }, 1, true)
     assert.matches("some rows have a null at", why { table = "t", key = { "at" } }, 1, true)
-    assert.matches("the table 'tt' does not exist: did you mean 't'?", why { table = "tt" }, 1, true)
+    assert.matches("there is no table 'tt': did you mean 't'?", why { table = "tt" }, 1, true)
     server:ask("\ndelimiter //\n"
       .. "create function w() returns int modifies sql data begin delete from t; return 1; end //")
     assert.matches("the server is read-only", why { query = "select w() as id", key = { "id" } }, 1, true)

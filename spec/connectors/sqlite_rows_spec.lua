@@ -175,7 +175,7 @@ describe("rows of SQLite", function()
     ask [[create table t (id integer primary key, at text); insert into t values (1, 'a'), (2, null), (3, 'c');
       create table loose (at text); insert into loose values ('a'), ('b'), ('c'); create view v as select * from t]]
     assert.matches("exactly one of the options `table` and `query`", why {}, 1, true)
-    assert.matches("the table 'tt' does not exist: did you mean 't'?", why { table = "tt" }, 1, true)
+    assert.matches("there is no table 'tt': did you mean 't'?", why { table = "tt" }, 1, true)
     assert.matches("the column 'att' does not exist: did you mean 'at'?", why { table = "t", by = "att" }, 1, true)
     assert.matches("cannot identify rows", why { table = "v" }, 1, true)
     assert.matches("some rows have a null at", why { table = "v", key = { "at" } }, 1, true)

@@ -59,7 +59,7 @@ describe("a workflow whose database is in trouble", function()
 
     server:ask "alter table orders rename to other"
     add "c"
-    wait_for "postgres: the table 'orders' does not exist"
+    wait_for "postgres: there is no table 'orders'"
     server:ask "alter table other rename to orders"
     wait_for_all()
 

@@ -206,7 +206,7 @@ describe("changes of PostgreSQL", function()
     _, message = open { tables = { "v" } }
     assert.matches("public.v is not a table", message, 1, true)
     _, message = open { tables = { "tt" } }
-    assert.matches("the table 'tt' does not exist: did you mean 't'?", message, 1, true)
+    assert.matches("there is no table 'tt': did you mean 't'?", message, 1, true)
     _, message = open { url = server.url:gsub("mycorrizal@", "reader:x@") }
     assert.matches("ask a privileged user to run: create publication", message, 1, true)
     server:ask "create publication ready for table t"

@@ -253,7 +253,7 @@ describe("postgres", function()
     end
     server:ask [[create table orders (id int primary key, name varchar(3));
       drop role if exists guest; create role guest login password 'x']]
-    refused("ENOTFOUND", "the table 'order' does not exist: did you mean 'orders'?", { table = "order" })
+    refused("ENOTFOUND", "there is no table 'order': did you mean 'orders'?", { table = "order" })
     refused("ENOTFOUND", "table orders has no column 'idd': did you mean 'id'?", { table = "orders", key = "idd" })
     refused("EDENIED", "password is wrong", { table = "orders", url = server.url:gsub("mycorrizal@", "guest:y@") })
     refused("EDENIED", "requires a password", { table = "orders", url = server.url:gsub("mycorrizal@", "guest@") })
@@ -287,7 +287,7 @@ describe("postgres", function()
     fails("ERANGE", "no value for the key column id", { { name = "a" } })
     assert.equal("", server:ask("select * from orders"))
     server:ask("drop table orders")
-    fails("ENOTFOUND", "the table 'orders' does not exist", { { id = 1 } })
+    fails("ENOTFOUND", "there is no table 'orders'", { { id = 1 } })
     server:ask("create table orders (id int, name text)")
     fails("ENOTFOUND", "the key columns have no unique index", { { id = 1 } })
     server:ask("alter table orders add primary key (id)")

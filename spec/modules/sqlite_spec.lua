@@ -108,7 +108,7 @@ describe("sqlite", function()
     end
     refused("ENOTFOUND", "cannot open the database file", { table = "orders" })
     ask("create table orders (id integer primary key, name text)")
-    refused("ENOTFOUND", "the table 'order' does not exist: did you mean 'orders'?", { table = "order" })
+    refused("ENOTFOUND", "there is no table 'order': did you mean 'orders'?", { table = "order" })
     helper.write(folder .. "/text", ("no database, but a text\n"):rep(100))
     refused("EINVAL", "the file is not an SQLite database", { table = "orders", path = folder .. "/text" })
 

@@ -11,7 +11,8 @@ local DONE <const>, FAILED <const>, WRONG <const> = 0, 1, 2
 local SERVICE <const> = "mycorrizal-daemon"
 
 local CONFIG <const> = [[
--- The daemon that systemd runs here. Its owner says in this file what workflows of the control plane may reach:
+-- Configuration of the Mycorrizal daemon on this machine. The connections below determine what the control plane's
+-- workflows may access. After editing this file, check it and restart the service:
 --
 --     mycorrizal check %s
 --     %s restart %s
@@ -19,7 +20,7 @@ local CONFIG <const> = [[
 return {
   name = %q,
   control = { %s },%s
-  token = %q, -- to join with; later it is not needed
+  token = %q, -- invitation token; needed only to join
   data = %q,
 
   connections = {
@@ -31,7 +32,7 @@ return {
 
 local OWN_UNIT <const> = [[
 [Unit]
-Description=Mycorrizal, a daemon of a control plane
+Description=Mycorrizal workflow daemon
 Documentation=man:mycorrizal(1)
 
 [Service]

@@ -115,7 +115,7 @@ end
 ---@return string
 function M.no_table(names, name)
   local nearest = core.nearest(names, name)
-  return ("the table '%s' does not exist: %s"):format(name,
+  return ("there is no table '%s': %s"):format(name,
     nearest and ("did you mean '%s'?"):format(nearest) or "create it, or set create = true")
 end
 
@@ -144,7 +144,7 @@ end
 
 local function create(self, batch, ...)
   if not self.options.key then
-    return nil, ("the table '%s' does not exist, and change records do not specify its primary key: create the table, "
+    return nil, ("there is no table '%s', and change records do not specify its primary key: create the table, "
       .. "or set `key`"):format(
       self.options.table), "ENOTFOUND"
   end

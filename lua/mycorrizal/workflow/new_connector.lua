@@ -28,7 +28,7 @@ local function main(_, name)
     print(("%s/%s"):format(folder, file))
   end
   io.stderr:write(([[
-Workflows find it as { "%s", … } when MYCORRIZAL_MODULE_PATH names this folder. Check it:
+Workflows can use the connector as { "%s", … } when MYCORRIZAL_MODULE_PATH includes this directory. To test it, run:
   MYCORRIZAL_MODULE_PATH=. mycorrizal lua %s/check.lua
 ]]):format(name, folder))
   return DONE

@@ -85,11 +85,12 @@ function Requests:send(body, kind, key)
   local words <const> = words_of(response)
   if PASSING[status] or status >= 500 then
     self.until_ms = loop.now_ms() + (http.retry_after(response) or 0) * 1000
-    self.refusal = ("%s returned %s"):format(self.options.url, words)
+    self.refusal = ("the endpoint %s answers %s"):format(self.options.url, words)
     return nil, self.refusal, "EBUSY"
   elseif FOR_PEOPLE[status] or status < 400 then
     local to <const> = response.fields.location
-    return nil, ("%s returned %s%s"):format(self.options.url, words, to and ", with a redirect to " .. to or ""),
+    return nil, ("the endpoint %s answers %s%s")
+      :format(self.options.url, words, to and ", with a redirect to " .. to or ""),
       "EDENIED"
   end
   return false, words

@@ -75,7 +75,7 @@ local function suggest(session, name)
   for i, row in ipairs(rows or {}) do names[i] = row[1] end
   local nearest = core.nearest(names, tostring(name))
   local hint = nearest and (": did you mean '%s'?"):format(nearest) or ""
-  return nil, ("the table '%s' does not exist%s"):format(name, hint), "ENOTFOUND"
+  return nil, ("there is no table '%s'%s"):format(name, hint), "ENOTFOUND"
 end
 
 --- A table as it is now.

@@ -196,10 +196,10 @@ static void try_far(void)
         "read1=dmy @9",
         "a last row settles all");
     find_out(found, &input, text, unclear, 64 * 1024);
-    ok(strstr(found, "row 2: 05/02/2023 may be"), "without it: %s", found);
+    ok(strstr(found, "row 2: 05/02/2023 could be"), "without it: %s", found);
     input.once = true;
     find_out(found, &input, text, at, 64 * 1024);
-    ok(strstr(found, "row 2: 05/02/2023 may be"), "an input that is read once: %s", found);
+    ok(strstr(found, "row 2: 05/02/2023 could be"), "an input that is read once: %s", found);
     free(text);
 }
 

@@ -1,6 +1,6 @@
--- Whether the connector NAME holds to its contract:
+-- Runs the conformance tests against the connector NAME:
 --
---     MYCORRIZAL_MODULE_PATH=FOLDER mycorrizal lua FOLDER/connectors/NAME/check.lua
+--     MYCORRIZAL_MODULE_PATH=DIRECTORY mycorrizal lua DIRECTORY/connectors/NAME/check.lua
 
 local catalog <const> = require "mycorrizal.workflow.catalog"
 local conformance <const> = require "mycorrizal.workflow.conformance"
@@ -8,7 +8,7 @@ local record <const> = require "mycorrizal.record"
 
 local connector <const> = assert(catalog.connector "NAME", "the connector was not found in MYCORRIZAL_MODULE_PATH")
 
--- Each check has a place of its own: say how records come there, and which ones lie there.
+-- Each test gets its own storage. `feed` adds records for the source, and `read` returns what the destination wrote.
 local function new_place()
   local path <const> = os.tmpname()
   return path, function() os.remove(path) end

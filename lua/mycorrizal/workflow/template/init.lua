@@ -1,13 +1,13 @@
--- NAME: what it connects to, and the page of its documentation that says so. As it stands it reads and writes lines of
--- JSON in a file; put your own in the place of that. What a connector may have and has to hold to:
--- mycorrizal.workflow.catalog (its types) and mycorrizal.workflow.conformance (its checks, which check.lua runs).
+-- NAME: describe the external system here, and link to its documentation. This template reads and writes JSON lines
+-- in a file; replace that with your own code. The connector interface is defined by
+-- mycorrizal.workflow.catalog (the types) and mycorrizal.workflow.conformance (the tests that check.lua runs).
 
 local file <const> = require "mycorrizal.io.file"
 local task <const> = require "mycorrizal.task"
 
-local PART <const> = "all" -- a source may have several parts, each with positions of its own
+local PART <const> = "all" -- a source can have several parts, each with its own position
 
--- ── As a source ──
+-- ── Source ──
 
 local source <const> = {
   options = {
@@ -15,7 +15,7 @@ local source <const> = {
   },
 }
 
--- Opens it where the workflow was. What goes wrong is nil, a sentence, and a code: EINVAL if waiting does not mend it.
+-- Opens the source at the stored position. On failure, returns nil, a message and a code. EINVAL is not retried.
 function source.open(options, context)
   local opened <const>, message, code = file.open(options.path, "r")
   if not opened then return nil, message, code end
@@ -25,7 +25,7 @@ function source.open(options, context)
   return { file = opened, context = context, batch = batch, parser = assert(context.engine:parser "jsonl") }
 end
 
--- How much may be read: a batch ends where some destination is already.
+-- Returns how many bytes to read. A batch must end at each position that a destination has already stored.
 local function room(self, at)
   local most = self.context.batch_size
   for _, stop in ipairs(self.context.stops[PART] or {}) do
@@ -34,7 +34,7 @@ local function room(self, at)
   return most
 end
 
--- The next records, their part, and the position behind them. It may wait. nil alone: the input has ended.
+-- Returns the next batch, its part and the position after it, waiting if necessary. Returns only nil at the end.
 function source.read(self)
   local batch <const>, context <const> = self.batch, self.context
   batch:turn()
@@ -52,7 +52,7 @@ end
 
 function source.close(self) file.close(self.file) end
 
--- ── As a destination ──
+-- ── Destination ──
 
 local destination <const> = {
   options = {
@@ -60,18 +60,19 @@ local destination <const> = {
   },
 }
 
--- context.place is what flush() gave last.
+-- context.place is the value that flush() last returned.
 function destination.open(options, context)
   local opened <const>, message, code = file.open(options.path, "a")
   if not opened then return nil, message, code end
   local size <const> = context.place and context.place.size or 0
   local done
-  done, message, code = file.cut(opened, size) -- what came after the last position comes again
+  done, message, code = file.cut(opened, size) -- records after the last position are written again
   if not done then return nil, message, code end
   return { file = opened, size = size }
 end
 
--- true, and perhaps a list of { row =, reason = } that it refuses. nil, message, code: the same batch comes again soon.
+-- Returns true and, optionally, a list of rejected records as { row =, reason = }.
+-- After nil, a message and a code, the same batch is retried.
 function destination.write(self, batch)
   local lines <const> = batch:json()
   local done, message, code = file.append(self.file, lines)
@@ -80,7 +81,7 @@ function destination.write(self, batch)
   return true
 end
 
--- Makes safe what was written. What it gives is stored with the workflow's positions, in one record.
+-- Makes the written records durable. The return value is stored atomically with the workflow's positions.
 function destination.flush(self)
   local done, message, code = file.sync(self.file)
   if not done then return nil, message, code end

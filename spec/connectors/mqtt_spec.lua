@@ -142,7 +142,7 @@ describe("the source mqtt", function()
       },
       ["TLS: nobody who is trusted has signed the certificate"] = { user },
       ["TLS: the certificate is for another name"] = { user, ca = broker.ca, host = "127.0.0.1" },
-      ["topics: 'a/#/b' is none"] = { 'topics = "a/#/b"' },
+      ["topics: 'a/#/b' is not a valid topic filter"] = { 'topics = "a/#/b"' },
       ["url: expected mqtt://HOST:PORT"] = { user, host = "ana:wrong word@localhost" },
     } do
       local url <const> = broker.tls_url:gsub("localhost", what.host or "localhost")

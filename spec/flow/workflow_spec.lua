@@ -216,7 +216,7 @@ describe("mycorrizal workflow", function()
     local status, said = answer "fiel\n\nin.jsonl\n\n"
     assert.equal(0, status, said)
     assert.matches("did you mean file?", said, 1, true)
-    assert.matches("\n  sqlite%-changes  +Changes", said)
+    assert.matches("\n  sqlite%-changes  +Reads inserts", said)
     for row in said:gmatch "\n(  [^\n]+)" do assert.is_true(utf8.len(row) < 80, row) end
     assert.same({ 0, numbered(1, 2) }, { table.unpack({ call("run", folder .. "/first.lua", "--once") }, 1, 2) })
     local written = read "first.lua"

@@ -108,7 +108,7 @@ describe("changes of PostgreSQL", function()
     server:ask [[insert into t values (1, 'a'); alter table t add note text; insert into t values (2, 'b', 'c')]]
     local handle = open()
     local _, message, code = read(handle)
-    assert.matches("public.t has a new column note (text): say columns", message, 1, true)
+    assert.matches("public.t has a new column note (text): set columns", message, 1, true)
     assert.equal("EINVAL", code)
     assert.same({ '{"_op":"insert","_table":"public.t","id":2,"name":"b"}' }, run { columns = "ignore" })
     server:ask [[insert into t values (3, 'd', 'e')]]

@@ -77,7 +77,7 @@ describe("postgres", function()
     local done, message, code = old:write({ { id = 2 } }, 1, 2)
     assert.is_nil(done)
     assert.equal("EFENCED", code)
-    assert.matches("newer owner", message)
+    assert.matches("newer instance", message)
     assert(new:write({ { id = 3 } }, 1, 2))
     assert.equal("1\n3", server:ask("select id from t order by id"))
     local options = { table = "t", url = server.url }

@@ -115,7 +115,7 @@ describe("in this cluster", function()
     assert.same({ id = 2, price = 0.1, big = "1234567890123456789012" }, septum:get("o:2"))
     local done, message, code = destination:write({ { id = 3 }, { name = "x" } })
     assert.same({ nil, "ERANGE" }, { done, code })
-    assert.matches("record 2 .* no id", message)
+    assert.matches("record 2 .* key field id is missing", message)
     assert.is_nil(septum:get("o:3"))
   end)
 

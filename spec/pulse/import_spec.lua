@@ -195,7 +195,7 @@ describe("pulse import", function()
     local done <const>, named <const> = import(server.url, "--json"), {}
     for i, item in ipairs(json.decode(done.out).not_taken) do named[i] = item.key or item.what end
     table.sort(named)
-    assert.same({ 1, { "", "database 3", "half", "huge", "function libraries" } }, { done.status, named })
+    assert.same({ 1, { "", "database 3", "half", "huge", "libraries of functions" } }, { done.status, named })
     assert.matches("skipped key 'huge' in database 0: the value exceeds the limit of 8 MiB", done.err, 1, true)
     assert.same({ "fine" }, call(here, "KEYS", "*"))
   end)

@@ -169,7 +169,8 @@ local function run(self)
   if not heard and self.follows then stop.now("cannot follow changes on the Redis server: " .. message, code) end
   if not heard then self.context.note("writes made during the import may be missed: " .. message) end
   if (source:info "memory".number_of_libraries or "0") ~= "0" then
-    leave_out(self, "function libraries", "only keys are imported; export the libraries with FUNCTION LIST WITHCODE")
+    leave_out(self, "libraries of functions",
+      "only keys are imported; export the libraries with FUNCTION LIST WITHCODE")
   end
   self.context.note(("%d keys read"):format(copy_all(self)))
   if not heard then return outcome(self, nil) end

@@ -119,7 +119,9 @@ for _, path in ipairs(chosen_pages()) do
     end)
 
     for at, block in ipairs(page.blocks) do
-      if not block.marks.elsewhere then
+      -- A block that is only displayed has nothing to test, and the reference has hundreds of them.
+      local is_displayed = (block.language == "text" or block.language == "mermaid") and not next(block.marks)
+      if not block.marks.elsewhere and not is_displayed then
         it(("line %d, %s"):format(block.line, block.language), function()
           if block.marks.file then assert(is_used(page, at), "nothing on the page uses " .. block.marks.file) end
           if block.marks.as then return assert.is_nil(find_other(block, block.marks.as)) end

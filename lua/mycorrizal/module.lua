@@ -14,9 +14,10 @@ local _, FILE <const> = ... -- this file, as require found it
 local M <const> = {}
 
 ---@class myco.module what modules/NAME/init.lua returns
----@field name string
----@field doc string
+---@field name string Name of the module, which must match its directory.
+---@field doc string A short description.
 ---@field options table<string, { type: "string"|"number"|"integer"|"boolean", default: any, doc: string }>?
+--- The options, by name.
 ---@field start fun(node: myco.node, options: table, state: any): table?, string?, string? a handle with stop(); state:
 --- what stop() of the former version of a script returned
 ---@field file string? of a script

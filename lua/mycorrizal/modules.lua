@@ -15,11 +15,11 @@ local M <const> = {}
 local STOP_LIMIT <const> = "1s"
 
 ---@class myco.running_module in node.modules, by name
----@field name string
----@field doc string
----@field options table
+---@field name string Name of the module.
+---@field doc string Its description.
+---@field options table Its options, including the defaults.
 ---@field given table those of them that were given
----@field status "starting"|"running"|"failed"|"stopped"
+---@field status "starting"|"running"|"failed"|"stopped" The current state.
 ---@field error string? why it failed
 ---@field handle table? what its start returned
 ---@field file string? of a script, which is loaded anew when it changes

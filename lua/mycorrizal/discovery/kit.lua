@@ -55,18 +55,23 @@ local function read_file(path)
   return file:read(FILE_MAX) or ""
 end
 
+--- The I/O functions that a discovery policy receives as `world.kit`.
 ---@class myco.discovery.kit
 ---@field resolve fun(name: string, kind: "A"|"AAAA"|"SRV", server: string?): table[]?, string?, string?
+--- Looks up DNS records.
 ---@field addresses fun(name: string, port: integer, server: string?): string[]?, string?, string?
----@field udp fun(options: table): myco.udp?, string?, string?
+--- Resolves a name to a list of ADDRESS:PORT strings.
+---@field udp fun(options: table): myco.udp?, string?, string? Opens a UDP socket.
 ---@field http_get fun(url: string, fields: table?, ca: string?): myco.http.response?, string?, string?
+--- Sends an HTTP GET request, and returns the response with its `status` and `body`.
 ---@field http_put fun(url: string, body: string?, fields: table?, ca: string?): myco.http.response?, string?, string?
+--- Sends an HTTP PUT request, and returns the response with its `status` and `body`.
 ---@field store { list: function, get: function, put: function, del: function } below discovery/ of the node's store
----@field read_file fun(path: string): string?, string?, string?
----@field sleep fun(duration: number|string)
+---@field read_file fun(path: string): string?, string?, string? Returns the contents of a file.
+---@field sleep fun(duration: number|string) Waits for a duration.
 ---@field now_ms fun(): number of a clock that never goes back
 ---@field time fun(): integer seconds since 1970
----@field log fun(sentence: string)
+---@field log fun(sentence: string) Writes a line to the node's log.
 ---@field json table encode, decode
 
 --- A kit; close it when the run is over.

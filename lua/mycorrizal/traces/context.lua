@@ -11,11 +11,12 @@ local STATE_MAX <const> = 512 -- bytes that everybody has to pass on
 M.SAMPLED = 1
 M.RANDOM = 2 -- the last 7 bytes of the trace's id are
 
+--- A W3C trace context.
 ---@class myco.traces.context
 ---@field trace_id string 32 hex digits
 ---@field span_id string 16
----@field flags integer
----@field state string?
+---@field flags integer The trace flags.
+---@field state string? The value of the tracestate header.
 
 -- Clients of NATS that keep headers as HTTP's write "Traceparent".
 local function find(headers, wanted)

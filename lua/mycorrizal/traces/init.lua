@@ -10,6 +10,7 @@ local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
+--- OpenTelemetry tracing, available as `node.traces`.
 ---@class myco.traces
 ---@field on myco.traces.export|false whether spans are made
 ---@field private node myco.node

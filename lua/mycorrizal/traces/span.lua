@@ -15,22 +15,24 @@ local EVENTS_MAX <const> = 128
 
 local check <const> = known("span", { "parent" }, { "kind", "attributes" })
 
+--- The options of `traces:span()`.
 ---@class myco.span.options
----@field kind "internal"|"server"|"client"|"producer"|"consumer"|nil
----@field attributes table<string, string|number|boolean>?
+---@field kind "internal"|"server"|"client"|"producer"|"consumer"|nil The OpenTelemetry span kind.
+---@field attributes table<string, string|number|boolean>? The initial attributes.
 ---@field parent table<string, string>? headers with a traceparent
 
+--- One operation in a trace, as `traces:span()` returns it. It also has the fields of `traces.context`.
 ---@class myco.span: myco.traces.context
----@field name string
----@field kind string
----@field parent_id string?
----@field is_parent_remote boolean?
+---@field name string Name of the operation.
+---@field kind string The OpenTelemetry span kind.
+---@field parent_id string? ID of the parent span.
+---@field is_parent_remote boolean? True if the parent came from the headers of a message or request.
 ---@field began_ns integer since 1970
 ---@field took_ns integer? once it ended
 ---@field attributes table<string, any>? nil: it is not sampled
----@field events { name: string, at_ns: integer, attributes: table? }[]?
----@field dropped_events integer?
----@field failure string?
+---@field events { name: string, at_ns: integer, attributes: table? }[]? The recorded events.
+---@field dropped_events integer? Number of events that exceeded the limit.
+---@field failure string? The error message, if the span failed.
 ---@field private export myco.traces.export
 ---@field private began_ms number of the clock that never goes back
 ---@field private task myco.task?

@@ -24,7 +24,11 @@ local MODULES <const> = [[
   . options node task mycel changes many transaction watch loader behind containers containers.shared containers.hash
   containers.list containers.set containers.sorted containers.stream cytoplasm subscription stream consumer later jobs
   nodosum lock fence hypha services channel json http http.socket policy.kit record decimal
+  traces traces.span traces.context discovery.kit module modules
 ]]
+
+-- Classes that appear in public signatures, but have no section because their modules are internal.
+local INTERNAL <const> = "access workflows traces.export traces.counts udp http.response"
 
 local function public_modules()
   local names <const> = {}
@@ -47,6 +51,31 @@ local function check_modules(page, entries)
   end
 end
 
+-- Every class that a listed function or field uses must be listed too.
+local function check_types(page, sections)
+  local is_listed <const> = {}
+  for _, section in ipairs(sections) do is_listed["myco." .. section.name] = true end
+  for name in INTERNAL:gmatch("%S+") do is_listed["myco." .. name] = true end
+  local function check(owner, items)
+    for _, item in ipairs(items) do
+      for class in item.type:gmatch("myco%.[%w_.]+") do
+        if not is_listed[class] then page:problem("%s uses the class %s, which has no entry", owner, class) end
+      end
+    end
+  end
+  for _, section in ipairs(sections) do
+    if section.class then check(section.name, section.class.fields) end
+    for _, entry in ipairs(section.functions) do
+      check(entry.name, entry.params)
+      check(entry.name, entry.returns)
+    end
+  end
+end
+
+local function is_in_library(entry, name)
+  return LIBRARIES[name] ~= nil and entry.file == package.searchpath(LIBRARIES[name], package.path)
+end
+
 -- Groups the functions by their class or library.
 local function group(entries)
   local sections, by_name = {}, {}
@@ -63,7 +92,7 @@ local function group(entries)
       section_of(entry.name).class = entry
     elseif entry.owner then
       table.insert(section_of((entry.owner:gsub("^myco%.", ""))).functions, entry)
-    elseif not entry.inside or LIBRARIES[owner] then
+    elseif not entry.inside or is_in_library(entry, owner) then
       table.insert(section_of(owner).functions, entry)
     end
   end
@@ -112,6 +141,7 @@ return function()
   local entries <const> = reference.read(public_modules())
   local sections, links = group(entries), {}
   check_modules(page, entries)
+  check_types(page, sections)
   for i, section in ipairs(sections) do links[i] = ("[`%s`](#%s)"):format(section.name, pages.anchor(section.name)) end
   page:add("Contents: " .. table.concat(links, ", "))
   for _, section in ipairs(sections) do add_section(page, section) end

@@ -201,6 +201,7 @@ void sim_scale_in_start(struct sim_world *world, uint64_t ms)
 void sim_scale_in_finish(struct sim_world *world)
 {
     if (!world->scale_in->until_ns || world->violation[0]) return;
+    myco_sim_run(world->sim, 2 * COMMAND_MS); /* The last drain may still be in flight. */
     if (!myco_sim_run_until(world->sim, drains_are_complete, world, SIM_HEALING_MS))
         sim_violated(world, "a draining node keeps copies after healing");
     for (unsigned waited_ms = 0; !world->violation[0] && !undo_drains(world);) {

@@ -41,7 +41,7 @@ test("a daemon hangs on the node that it calls, by a thread as strong as its rec
   const { page, wrong } = await openPage(browser, cluster.url);
   await signIn(page, cluster.credential);
   const figure = page.getByRole("img", { name: /2 daemons/ });
-  await figure.locator(".tip", { hasText: /berlin: [1-9].*calls n2/ }).waitFor();
+  await figure.locator(".tip", { hasText: /berlin: [1-9].*connected to n2/ }).waitFor();
   const { knots, trunks } = await figure.evaluate((svg) => ({
     knots: [...svg.querySelectorAll(".knot")].map((knot) => knot.cx.baseVal.value),
     trunks: [...svg.querySelectorAll(".tip")].map((tip) => {
@@ -71,15 +71,15 @@ test("all that a search found are paused by keys, and that is undone", async () 
   await signIn(page, cluster.credential);
   await page.goto(`${cluster.url}/#/workflows?q=a-`);
   await page.getByText("3 found").waitFor();
-  await reach(page.getByLabel("Choose all that were found"));
+  await reach(page.getByLabel("Select all results"));
   await keyboard.press("Space");
-  await page.getByText("3 chosen").waitFor();
+  await page.getByText("3 selected").waitFor();
   assert.deepEqual(await barriers(page), []);
   await press(page.getByRole("button", { name: "Pause…" }));
   await page.getByRole("dialog").getByText("a-1, a-2, a-3.").waitFor();
   await press(page.getByRole("button", { name: "Pause 3 workflows" }));
   await press(page.getByRole("button", { name: "Undo" }).and(page.locator(":not(dialog *)")));
-  await page.getByText("They are as before.").first().waitFor();
+  await page.getByText("The changes were undone.").first().waitFor();
   await areNow("running", "running", "running", "running");
   const entries = await cluster.ask("GET", "/audit?limit=1000");
   const paused = JSON.stringify(entries.filter((entry) => JSON.stringify(entry).includes("workflow pause")));
@@ -99,8 +99,8 @@ test("of a range that is paused one is refused: it is named, and stays chosen", 
   const { page } = await openPage(browser, cluster.url, { viewport: { width: 390, height: 780 } });
   await signIn(page, credential);
   await page.goto(`${cluster.url}/#/workflows`);
-  await page.getByLabel("Choose a-2").click();
-  await page.getByLabel("Choose b-1").click({ modifiers: ["Shift"] });
+  await page.getByLabel("Select a-2").click();
+  await page.getByLabel("Select b-1").click({ modifiers: ["Shift"] });
   assert.deepEqual(await barriers(page), []);
   await page.getByRole("button", { name: "Pause…" }).click();
   await page.getByRole("button", { name: "Pause 3 workflows" }).click();
@@ -110,9 +110,9 @@ test("of a range that is paused one is refused: it is named, and stays chosen", 
     .waitFor();
   await areNow("running", "paused", "paused", "running");
   await page.keyboard.press("Escape");
-  await page.getByText("1 chosen").waitFor();
+  await page.getByText("1 selected").waitFor();
   assert.deepEqual(await page.locator(".box :checked").evaluateAll((all) => all.map((one) => one.ariaLabel)), [
-    "Choose b-1",
+    "Select b-1",
   ]);
   await page.context().close();
 });
@@ -127,13 +127,13 @@ test("an undo takes back the pause of one that had failed, and says of one that 
   const failed = await until("a failure", async () => (await stateOf("c-failed")).match(/failed|wrong/)?.[0]);
   const { page } = await openPage(browser, `${cluster.url}/#/workflows?q=c-`);
   await signIn(page, cluster.credential);
-  await page.getByLabel("Choose c-ended").click();
-  await page.getByLabel("Choose c-failed").click();
+  await page.getByLabel("Select c-ended").click();
+  await page.getByLabel("Select c-failed").click();
   await page.getByRole("button", { name: "Pause…" }).click();
   await page.getByRole("button", { name: "Pause 2 workflows" }).click();
   await page.getByRole("button", { name: "Undo" }).click();
   await page
-    .getByText(/^Not all are as before\. c-ended: it was done, and stays as it is now$/)
+    .getByText(/^Some changes could not be undone\. c-ended: its previous state \(done\) cannot be restored$/)
     .first()
     .waitFor();
   await until("the failure again", async () => (await stateOf("c-failed")) === failed);
@@ -150,8 +150,8 @@ test("daemons are revoked together; who may not has nothing to choose", async ()
 
   const { page, wrong } = await openPage(browser, `${cluster.url}/#/daemons`);
   await signIn(page, cluster.credential);
-  await page.getByLabel("Choose porto").click();
-  await page.getByLabel("Choose berlin").click();
+  await page.getByLabel("Select porto").click();
+  await page.getByLabel("Select berlin").click();
   await page.getByRole("button", { name: "Revoke…" }).click();
   await page.getByRole("button", { name: "Revoke 2 daemons" }).click();
   await page.getByText("2 daemons revoked.").first().waitFor();

@@ -22,7 +22,7 @@ test("a wrong token is refused with a reason, a right one shows the cluster", as
   await page.getByRole("button", { name: "Sign in" }).click();
   await page.getByText("This token is not valid").waitFor();
   await signIn(page, cluster.credential);
-  await page.getByRole("heading", { name: /^1 node serves/ }).waitFor();
+  await page.getByRole("heading", { name: /^1 node online/ }).waitFor();
   await page.getByRole("table", { name: "Nodes" }).getByText("n1").waitFor();
   assert.deepEqual(wrong, []);
   await page.context().close();
@@ -33,7 +33,7 @@ test("a session that has ended is renewed over the page", async () => {
   await signIn(page, cluster.credential);
   await page.getByRole("table", { name: "Nodes" }).getByText("n1").waitFor(); // the stream is there, and stays
   await page.context().clearCookies();
-  await page.getByRole("button", { name: "Find or do" }).first().click(); // asks for names
+  await page.getByRole("button", { name: "Search" }).first().click(); // asks for names
   const dialog = page.getByRole("dialog", { name: "Sign in again" });
   await dialog.getByLabel("Your token").fill(cluster.credential);
   await dialog.getByRole("button", { name: "Sign in" }).click();
@@ -61,10 +61,10 @@ test("while the connection is lost nothing can be changed; it is found again by 
     const add = page.getByRole("button", { name: "Add a user" }).first();
     await page.getByRole("table", { name: "Users" }).getByText("mira").waitFor();
     await own.stop("n1");
-    await page.getByText("The connection to n1 is lost.").waitFor();
+    await page.getByText("The connection to n1 was lost.").waitFor();
     assert.equal(await add.isDisabled(), true);
     await own.startAgain("n1");
-    await page.getByText("The connection to n1 is lost.").waitFor({ state: "hidden" });
+    await page.getByText("The connection to n1 was lost.").waitFor({ state: "hidden" });
     assert.equal(await add.isDisabled(), false);
     await page.context().close();
   } finally {

@@ -64,13 +64,13 @@ test("five thousand workflows are looked through, and the page holds those in si
   await page.getByText("100 found").waitFor();
   await row(4399).waitFor();
   await page.getByRole("searchbox", { name: "Name, node or daemon" }).fill("nothing like it");
-  await page.getByText("No workflow is like that.").waitFor();
+  await page.getByText("No workflows match the filters.").waitFor();
 
   // Other lists ask the API, too.
   await page.goto(`${cluster.url}/#/users`);
   await page.getByRole("searchbox", { name: "Name or role" }).fill("mir");
   await page.getByText("1 found").waitFor();
-  await page.getByRole("searchbox", { name: "Role or right" }).fill("mycel:read");
+  await page.getByRole("searchbox", { name: "Role or permission" }).fill("mycel:read");
   await page.getByRole("table", { name: "Roles" }).getByText("operator").waitFor({ state: "detached" });
   await page.getByRole("table", { name: "Roles" }).getByText("reader").waitFor();
   assert.deepEqual(wrong, []);

@@ -11,11 +11,11 @@ const NASTY = '<img src=x onerror="document.title=`taken`">';
 const SCREENS = {
   overview: "Nodes and their daemons",
   workflows: "visits",
-  "workflow/visits": "The workflow",
-  failed: "Nothing failed",
+  "workflow/visits": "Workflow settings",
+  failed: "No failed records",
   daemons: "berlin",
-  "data?septum=carts": "Where carts lies",
-  policies: "Who holds which hyphae",
+  "data?septum=carts": "Shard placement of carts",
+  policies: "Shard placement",
   audit: "septum create",
   users: "mira",
 };
@@ -65,7 +65,7 @@ test("the editor is no wider than a screen of 900 pixels, though its graph is", 
   await signIn(page, cluster.credential);
   await page.goto(`${cluster.url}/#/workflow/wide?step=s7`);
   await page.locator('.step.now[data-step="s7"]').waitFor();
-  assert.equal(await page.getByLabel("Step’s name").inputValue(), "s7");
+  assert.equal(await page.getByLabel("Step name").inputValue(), "s7");
   assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 900);
   assert.deepEqual([...(await barriers(page)), ...wrong], []);
   await page.context().close();
@@ -111,7 +111,7 @@ const byFinger = async (page) => {
 async function pullSteps(page, drag) {
   await signIn(page, cluster.credential);
   await page.goto(`${cluster.url}/#/workflow/visits?side=text`);
-  const text = page.getByRole("textbox", { name: "The workflow as text" });
+  const text = page.getByRole("textbox", { name: "Workflow source text" });
   const step = (/** @type {string} */ name) => page.locator(`.step[data-step="${name}"]`);
   const middle = async (/** @type {import("playwright-core").Locator} */ of, below = 0.5) => {
     const { x, y, width, height } = await of.boundingBox();

@@ -62,9 +62,9 @@ test("a workflow is built, tried, published, repaired, paused and taken back, by
 
   // Built: a source, a step, a destination; one that is not wanted goes, comes back, and goes.
   await keyboard.press("Control+k");
-  await keyboard.type("make a workflow");
+  await keyboard.type("create a workflow");
   await keyboard.press("Enter");
-  await page.getByRole("heading", { name: "Where do the records come from?" }).waitFor();
+  await page.getByRole("heading", { name: "Choose a source" }).waitFor();
   await add("source", "Files");
   await page.locator('.step.now[data-step="file"]').waitFor();
   await choose(connection, "orders");
@@ -91,8 +91,8 @@ test("a workflow is built, tried, published, repaired, paused and taken back, by
   await press(button("Publish…"));
   await write(page.getByLabel("Name", { exact: true }), "orders");
   await write(page.getByLabel("Note"), "orders in euros");
-  await press(button("Publish it"));
-  await page.getByText("Version 1 of orders is in force.").first().waitFor();
+  await press(button("Publish workflow"));
+  await page.getByText("Published version 1 of orders.").first().waitFor();
   await page.locator(".title .state", { hasText: "running" }).waitFor();
   await until("three records", () => written().length === 3);
   assert.equal(written()[2].euros, 7.5);
@@ -100,13 +100,13 @@ test("a workflow is built, tried, published, repaired, paused and taken back, by
   // A shop sends something else in a column: that record waits, the others go on.
   appendFileSync(join(cluster.folder, "orders.jsonl"), line({ id: 4, cents: "ten" }) + line({ id: 5, cents: 100 }));
   await press(page.getByRole("link", { name: "Failed records 1 records" }));
-  await page.getByRole("heading", { name: "What compute makes of it" }).waitFor();
+  await page.getByRole("heading", { name: "Output of compute" }).waitFor();
   await page.locator(".result .bad", { hasText: "'ten' is no number" }).waitFor();
   assert.deepEqual(await barriers(page), []);
-  await write(field("The record"), '{ "id": 4, "cents": 1000 }');
+  await write(field("Record content"), '{ "id": 4, "cents": 1000 }');
   await page.locator(".result .added", { hasText: "euros" }).waitFor();
-  await press(button("Send it again"));
-  await page.getByRole("heading", { name: "Nothing failed" }).waitFor();
+  await press(button("Retry record"));
+  await page.getByRole("heading", { name: "No failed records" }).waitFor();
   await until("the repaired record", () => written().some((order) => order.id === 4 && order.euros === 10));
 
   // It stands, and goes on.
@@ -115,7 +115,7 @@ test("a workflow is built, tried, published, repaired, paused and taken back, by
   await press(page.getByRole("table", { name: "Workflows" }).getByRole("link", { name: "orders" }));
   await press(button("Pause"));
   await page.locator(".title .state", { hasText: "paused" }).waitFor();
-  await press(button("Go on"));
+  await press(button("Resume"));
   await page.locator(".title .state", { hasText: "running" }).waitFor();
 
   // A second version, and back to the first.

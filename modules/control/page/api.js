@@ -18,7 +18,7 @@ export class Problem extends Error {
 
 /** @type {{ signIn: () => Promise<void>, isLost: () => boolean }} */
 const around = {
-  signIn: () => Promise.reject(new Problem("nobody is signed in", "EDENIED", 401)),
+  signIn: () => Promise.reject(new Problem("You are not signed in.", "EDENIED", 401)),
   isLost: () => false,
 };
 
@@ -51,7 +51,7 @@ async function read(response) {
  */
 export async function call(method, path, body) {
   if (method !== "GET" && path !== "/session" && around.isLost())
-    throw new Problem("Not connected: nothing was changed.", "ENOTCONN");
+    throw new Problem("The page is not connected, so nothing was changed.", "ENOTCONN");
   const own = session;
   let response;
   try {
@@ -61,7 +61,7 @@ export async function call(method, path, body) {
       body: body && JSON.stringify(body),
     });
   } catch {
-    throw new Problem("The node did not answer: nothing is known of what became of this.", "ENOTCONN");
+    throw new Problem("The node did not respond. The request may or may not have been applied.", "ENOTCONN");
   }
   if (response.status !== 401 || path === "/session") return read(response);
   // What was sent before somebody signed in again may be refused after that.

@@ -55,12 +55,12 @@ async function go() {
     screen = made(contextOf(at));
   } catch (error) {
     console.error(error);
-    const advice = "Other screens may work. Nothing in the cluster has changed.";
+    const advice = "Other screens may still work. Nothing in the cluster was changed.";
     screen = h(
       "div",
       { class: "sheetless" },
       h("h1", null, title),
-      failure(`This screen failed: ${error.message}`, advice, go),
+      failure(`Cannot display this screen: ${error.message}`, advice, go),
     );
   } finally {
     for (const f of before) f();
@@ -99,7 +99,7 @@ try {
   begin();
 } catch (error) {
   if (error.status !== 401) {
-    const advice = "The node may be starting, or have no majority. The program pulse says more: pulse doctor";
+    const advice = "The node may be starting, or the cluster may have no quorum. For details, run: pulse doctor";
     fill(
       app,
       h(

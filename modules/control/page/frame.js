@@ -44,7 +44,7 @@ export const isMenuOpen = () => app.classList.contains("open");
 /** @param {boolean} isPaused */
 export function hold(isPaused) {
   pause(isPaused);
-  say(isPaused ? "The page stands still." : "The page is live again.");
+  say(isPaused ? "Live updates are paused." : "Live updates have resumed.");
 }
 
 let heldAt = 0;
@@ -55,23 +55,23 @@ onConnection(() => {
   banner.hidden = !isLost;
   app.classList.toggle("stale", isLost);
   if (isLost) {
-    const sentence = ` What you see is from ${clock(live.lost)}. Nothing can be changed until we are back.`;
-    const lost = h("strong", null, `The connection to ${me.node || "the node"} is lost.`);
+    const sentence = ` The data shown is from ${clock(live.lost)}. You cannot make changes until the page reconnects.`;
+    const lost = h("strong", null, `The connection to ${me.node || "the node"} was lost.`);
     fill(
       banner,
       lost,
       h("span", null, sentence),
-      button("Try now", () => connect()),
+      button("Reconnect now", () => connect()),
     );
   }
   trouble.hidden = isLost || !live.trouble;
   fill(
     trouble,
-    h("strong", null, `Not all can be shown: ${live.trouble}.`),
-    h("span", null, "No data is in danger by that. It is asked again all the time, and comes by itself."),
+    h("strong", null, `Some data cannot be loaded: ${live.trouble}.`),
+    h("span", null, "This affects only the display. The page retries automatically."),
   );
   asking.hidden = isLost || !live.isSlow;
-  asking.textContent = asking.hidden ? "" : `Asking ${me.node}…`;
+  asking.textContent = asking.hidden ? "" : `Waiting for ${me.node}…`;
   drawHolding();
 });
 
@@ -79,8 +79,8 @@ function drawHolding() {
   const isLost = live.lost != null;
   holding.setAttribute("aria-pressed", String(live.isPaused));
   holding.className = `pulse ${isLost ? "lost" : live.isPaused ? "still" : ""}`.trim();
-  holding.title = live.isPaused ? "Go on" : "Hold all numbers still";
-  const word = isLost ? "Not connected" : live.isPaused ? `Held since ${clock(heldAt)}` : "Live";
+  holding.title = live.isPaused ? "Resume live updates" : "Pause live updates";
+  const word = isLost ? "Not connected" : live.isPaused ? `Paused at ${clock(heldAt)}` : "Live";
   fill(holding, h("i", { "aria-hidden": "true" }), word);
 }
 
@@ -109,7 +109,7 @@ function drawNavigation() {
       "button",
       { type: "button", class: "find", onclick: () => does.palette() },
       icon("search"),
-      "Find or do",
+      "Search",
       h("kbd", null, "Ctrl K"),
     ),
     h(
@@ -126,11 +126,15 @@ function drawNavigation() {
         { class: "row" },
         h(
           "p",
-          { class: "who", title: `Cluster ${me.cluster}, by way of ${me.node}` },
+          { class: "who", title: `Cluster ${me.cluster}, connected through ${me.node}` },
           me.name,
           h("small", null, `on ${me.cluster}`),
         ),
-        button("Light or dark", () => say(`${turn()} colours`), { sign: "light", only: true, kind: "quiet" }),
+        button("Switch theme", () => say(`Switched to the ${turn()} theme`), {
+          sign: "light",
+          only: true,
+          kind: "quiet",
+        }),
         button("Sign out", () => does.signOut(), { sign: "out", only: true, kind: "quiet turned" }),
       ),
     ),
@@ -169,7 +173,7 @@ export function build(given) {
     { class: "top" },
     menu,
     h("a", { href: address("overview"), class: "home" }, mark(), "Mycorrizal"),
-    button("Find or do", () => does.palette(), { sign: "search", only: true, kind: "quiet" }),
+    button("Search", () => does.palette(), { sign: "search", only: true, kind: "quiet" }),
   );
   fill(app, nav, veil, h("div", { class: "page" }, top, banner, trouble, main, asking));
   if (may("failed list")) {

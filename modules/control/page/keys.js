@@ -28,16 +28,21 @@ function commands() {
       act: goTo(address(id)),
       key: `G ${key.toUpperCase()}`,
     })),
-    may("workflow apply") && { kind: "Do", name: "Make a workflow", act: goTo(address("workflow", "new")) },
-    may("daemon invite") && { kind: "Do", name: "Add a daemon", act: goTo(address("daemons", "", { add: "1" })) },
-    { kind: "Do", name: "Light or dark", act: () => say(`${turn()} colours`), key: "T" },
+    may("workflow apply") && { kind: "Action", name: "Create a workflow", act: goTo(address("workflow", "new")) },
+    may("daemon invite") && { kind: "Action", name: "Add a daemon", act: goTo(address("daemons", "", { add: "1" })) },
     {
-      kind: "Do",
-      name: live.isPaused ? "Go on with live numbers" : "Hold all numbers still",
+      kind: "Action",
+      name: "Switch theme (light or dark)",
+      act: () => say(`Switched to the ${turn()} theme`),
+      key: "T",
+    },
+    {
+      kind: "Action",
+      name: live.isPaused ? "Resume live updates" : "Pause live updates",
       act: () => frame.hold(!live.isPaused),
       key: ".",
     },
-    { kind: "Do", name: "Keyboard shortcuts", act: shortcuts, key: "?" },
+    { kind: "Action", name: "Keyboard shortcuts", act: shortcuts, key: "?" },
   ].filter(Boolean);
 }
 
@@ -63,7 +68,7 @@ function findThings(take) {
 export function openPalette() {
   if (document.querySelector("dialog.palette")) return;
   const known = commands();
-  const list = h("ul", { role: "listbox", id: "found", "aria-label": "Found" });
+  const list = h("ul", { role: "listbox", id: "found", "aria-label": "Search results" });
   /** @type {Command[]} */
   let found = [];
   let at = 0;
@@ -72,8 +77,8 @@ export function openPalette() {
     role: "combobox",
     "aria-expanded": "true",
     "aria-controls": "found",
-    "aria-label": "Find a workflow, daemon, septum or command",
-    placeholder: "A workflow, daemon, septum, or what you want to do",
+    "aria-label": "Search for a workflow, daemon, septum (bucket) or command",
+    placeholder: "Workflow, daemon, septum (bucket) or command",
     autocomplete: "off",
     spellcheck: "false",
     oninput: () => look(),
@@ -82,7 +87,7 @@ export function openPalette() {
     "dialog",
     {
       class: "palette",
-      "aria-label": "Find or do",
+      "aria-label": "Search",
       onclose: () => box.remove(),
       onclick: (/** @type {Event} */ event) => event.target === box && box.close(),
     },
@@ -115,7 +120,7 @@ export function openPalette() {
       list,
       found.length
         ? found.map(line)
-        : h("li", { class: "none", role: "option", "aria-disabled": "true" }, "Nothing has that name."),
+        : h("li", { class: "none", role: "option", "aria-disabled": "true" }, "No results found."),
     );
     input.setAttribute("aria-activedescendant", found.length ? `o${at}` : "");
   }
@@ -145,17 +150,17 @@ export function openPalette() {
 
 function shortcuts() {
   const rows = [
-    ["Ctrl K", "Find or do anything"],
+    ["Ctrl K", "Search or run a command"],
     ["/", "Search this page"],
     ...Object.values(ROUTES)
       .filter((route) => route.key)
       .map((route) => [`G ${route.key.toUpperCase()}`, `Go to ${route.title}`]),
-    ["T", "Light or dark"],
-    [".", "Hold all numbers still"],
-    ["↑ ↓", "Through rows of a table, steps of a workflow"],
+    ["T", "Switch theme (light or dark)"],
+    [".", "Pause or resume live updates"],
+    ["↑ ↓", "Move between table rows or workflow steps"],
     ["A", "In a workflow: add a step"],
     ["C", "In a workflow: connect the selected step"],
-    ["Del", "In a workflow: remove it"],
+    ["Del", "In a workflow: remove the selected step"],
     ["Ctrl Z", "In a workflow: undo"],
     ["Ctrl ⏎", "In a workflow: dry run"],
   ];
@@ -171,7 +176,7 @@ function shortcuts() {
       { class: "keys" },
       rows.map(([key, text]) => h("div", null, h("dt", null, keys(key)), h("dd", null, text))),
     ),
-    h("label", { class: "switch" }, toggle, "Single keys do something. Turn this off if you speak to your computer."),
+    h("label", { class: "switch" }, toggle, "Enable single-key shortcuts. Turn this off if you use voice control."),
   ]);
 }
 
@@ -197,7 +202,7 @@ function press(event) {
   }
   const does = {
     g: () => (secondUntil = Date.now() + SECOND_KEY_MS),
-    t: () => say(`${turn()} colours`),
+    t: () => say(`Switched to the ${turn()} theme`),
     "?": shortcuts,
     ".": () => frame.hold(!live.isPaused),
     "/": () => /** @type {HTMLElement} */ (document.querySelector("[data-search]"))?.focus(),

@@ -41,7 +41,8 @@ export function makeCanvas(draft, around) {
   const canvas = h("div", {
     class: "canvas",
     role: "group",
-    "aria-label": "Steps of the workflow. Arrows go along the connections, C connects, Delete removes.",
+    "aria-label":
+      "Workflow steps. Use the arrow keys to move between steps, C to connect a step, and Delete to remove it.",
   });
   /** @type {Map<string, [number, number]>} where somebody moved steps to, until the page is left */
   const moved = new Map();
@@ -75,7 +76,9 @@ export function makeCanvas(draft, around) {
       h("b", null, step.name),
       h("small", null, wrong ? wrong.message : title),
       h("span", { class: "unseen" }, `, ${step.kind}`),
-      mayChange && step.kind !== "destination" && h("i", { class: "port", title: "Drag to another step" }),
+      mayChange &&
+        step.kind !== "destination" &&
+        h("i", { class: "port", title: "Drag to another step to connect them" }),
     );
   }
 
@@ -89,7 +92,7 @@ export function makeCanvas(draft, around) {
     if (!flow) return [h("span", null, draft.isChanged ? "not published" : ""), where];
     return [
       h("b", null, flow.rate == null ? short(flow.count) : `${count(flow.rate)}/s`),
-      flow.waits ? h("span", null, `${short(flow.waits)} wait`) : null,
+      flow.waits ? h("span", null, `${short(flow.waits)} queued`) : null,
       flow.failed ? h("span", { class: "bad" }, `${count(flow.failed)} failed`) : null,
       where,
     ];
@@ -257,9 +260,9 @@ export function makeCanvas(draft, around) {
       };
       return h("li", null, button(step.name, go, { kind: "quiet" }), h("small", null, titleOf(step)));
     };
-    const none = h("p", null, "It is connected to every step that it can be. Add another one first.");
+    const none = h("p", null, "This step is already connected to all possible steps. Add another step first.");
     const box = dialog(
-      `Where do records of ${name} go, too?`,
+      `Connect ${name} to another step`,
       can.length ? h("ul", { class: "links" }, can.map(line)) : none,
     );
   }

@@ -25,19 +25,19 @@ const TABS = /** @type {const} */ ([
 /** How a record ended. @param {Seen} seen @returns {[kind: string, text: string]} */
 function endOf({ steps }) {
   const last = steps.at(-1);
-  if (last.failed) return ["failed", `fails at ${last.step}`];
-  return last.json == null ? ["idle", `ends at ${last.step}`] : ["running", "goes through"];
+  if (last.failed) return ["failed", `failed at ${last.step}`];
+  return last.json == null ? ["idle", `dropped at ${last.step}`] : ["running", "passed"];
 }
 
 /** @param {[string, string, any][]} fields */
 function said(fields) {
-  const words = { added: "new", changed: "changed", gone: "gone" };
+  const words = { added: "added", changed: "changed", gone: "removed" };
   const counts = Object.entries(words).map(([mark, word]) => [fields.filter((one) => one[1] === mark).length, word]);
   return (
     counts
       .filter(([n]) => n)
       .map((pair) => pair.join(" "))
-      .join(", ") || "passes"
+      .join(", ") || "unchanged"
   );
 }
 
@@ -51,7 +51,7 @@ export function way({ steps }, chosen) {
     const before = i > 0 ? parse(steps[i - 1].json) : null;
     const after = sight.json == null ? null : parse(sight.json);
     const fields = after && changes(before || after, after);
-    const words = sight.failed ? "fails" : !after ? "ends here" : i === 0 ? "as it comes" : said(fields);
+    const words = sight.failed ? "failed" : !after ? "dropped" : i === 0 ? "input" : said(fields);
     return h(
       "article",
       { class: [sight.step === chosen && "now", sight.failed && "bad"].filter(Boolean).join(" ") || null },
@@ -59,7 +59,7 @@ export function way({ steps }, chosen) {
       sight.failed && h("p", { class: "bad" }, sight.failed),
       fields
         ? record(fields)
-        : before && !sight.failed && h("p", { class: "soft" }, `${sight.step} does not let this record pass.`),
+        : before && !sight.failed && h("p", { class: "soft" }, `The step ${sight.step} drops this record.`),
       sight.failed && before && record(changes(before, before)),
     );
   });
@@ -73,7 +73,7 @@ export function way({ steps }, chosen) {
 export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
   const panel = h("div", { class: "panel" });
   const tabs = h("div", { class: "tabs" });
-  const dock = h("section", { class: "dock", "aria-label": "Under the picture" }, tabs, panel);
+  const dock = h("section", { class: "dock", "aria-label": "Dry run, live records, log and problems" }, tabs, panel);
   let tab = "";
   /** @type {(() => void) | null} */
   let leave = null;
@@ -103,10 +103,9 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
   async function dryRun() {
     const own = ++turn;
     const first = draft.plan.steps.find((step) => step.kind === "source");
-    if (!first)
-      return fill(panel, h("p", { class: "lead" }, "Add a source first; then its records show what each step does."));
+    if (!first) return fill(panel, h("p", { class: "lead" }, "Add a source to see how each step changes its records."));
     if (!draft.isReadable) return undefined;
-    if (!panel.firstChild) fill(panel, h("p", { class: "lead", role: "status" }, `Asking ${me.node} for records…`));
+    if (!panel.firstChild) fill(panel, h("p", { class: "lead", role: "status" }, `Fetching records from ${me.node}…`));
     const body = { path: `${draft.file}\n${draft.text}`, records: SAMPLES_MAX, ...(samples ? { given: samples } : {}) };
     try {
       const answer = await post("/definitions/try", body);
@@ -125,7 +124,7 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
 
   function writeSamples() {
     const lines = samples || '{"id": 1}';
-    const editor = code(lines, { label: "Records, a line of JSON each", rows: 10 });
+    const editor = code(lines, { label: "Sample records, one JSON object per line", rows: 10 });
     const take = () => {
       samples = editor.area.value.trim() || null;
       box.close();
@@ -133,10 +132,10 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
     };
     const box = dialog(
       "Sample records",
-      [h("p", null, "One JSON object in each line. They stay in this page."), editor],
+      [h("p", null, "Enter one JSON object per line. The samples are not saved in the cluster."), editor],
       {
         kind: "wide",
-        actions: [button("Try these", take, { kind: "main" })],
+        actions: [button("Run samples", take, { kind: "main" })],
       },
     );
   }
@@ -152,8 +151,8 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
     const tools = h(
       "div",
       { class: "row" },
-      button("Write samples", writeSamples, { kind: "small" }),
-      mayTry && button("Read the sources", fromSources, { kind: "small" }),
+      button("Enter samples", writeSamples, { kind: "small" }),
+      mayTry && button("Sample the sources", fromSources, { kind: "small" }),
     );
     const sample = (/** @type {Seen} */ seen, /** @type {number} */ i) => {
       const first = Object.values(parse(seen.steps[0].json))[0];
@@ -199,10 +198,7 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
 
   function follow() {
     if (draft.isNew)
-      return fill(
-        panel,
-        h("p", { class: "lead" }, "Nothing flows yet. Publish the workflow, and look at its records here."),
-      );
+      return fill(panel, h("p", { class: "lead" }, "The workflow is not running yet. Publish it to see live records."));
     /** @type {{ at: number, seen: Seen }[]} */
     const taps = [];
     const rows = h("div", {
@@ -215,7 +211,7 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
     const note = h(
       "p",
       { class: "soft" },
-      "Some of them are shown. The list waits while you point at it; the records don’t.",
+      "This is a sample of the records. Hovering freezes the list, but does not pause the workflow.",
     );
     let filter = "";
     const line = ({ at, seen }) => {
@@ -227,7 +223,7 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
       ]);
       return h(
         "button",
-        { type: "button", title: "See its way", onclick: () => journey(seen) },
+        { type: "button", title: "Show this record after each step", onclick: () => journey(seen) },
         h("time", null, clock(at)),
         h("code", null, words),
       );
@@ -238,7 +234,7 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
         rows,
         list.length
           ? list.map(line)
-          : h("p", { class: "soft" }, taps.length ? "None has that text." : "No record comes by."),
+          : h("p", { class: "soft" }, taps.length ? "No records contain this text." : "No records have arrived yet."),
       );
     };
     const stream = new EventSource(`/api/v1${path`/workflows/${draft.name}`}/tap`);
@@ -251,13 +247,13 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
     };
     stream.onerror = () => {
       if (stream.readyState === EventSource.CLOSED)
-        note.textContent = "It does not run, or you may not see its records.";
+        note.textContent = "The workflow is not running, or you do not have permission to see its records.";
     };
     leave = () => stream.close();
     const search = h("input", {
       type: "search",
-      placeholder: "Has this text",
-      "aria-label": "Only records with this text",
+      placeholder: "Filter by text",
+      "aria-label": "Filter records by text",
       oninput: (/** @type {any} */ event) => {
         filter = event.target.value;
         draw();
@@ -276,11 +272,11 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
       open("dry");
     };
     const box = dialog(
-      "The way of a record",
+      "Record after each step",
       h("div", { class: "journey" }, h("div", { class: "ways" }, way(seen, null))),
       {
         kind: "wide",
-        actions: [button("Use it as a sample", take, { kind: "main" })],
+        actions: [button("Use as a sample", take, { kind: "main" })],
       },
     );
   }
@@ -303,7 +299,7 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
         panel,
         lines.length
           ? h("ul", { class: "loglines" }, lines.reverse().map(line))
-          : h("p", { class: "lead" }, "It has said nothing yet."),
+          : h("p", { class: "lead" }, "The log is empty."),
       );
     } catch (error) {
       if (tab === "log") fill(panel, h("p", { class: "lead" }, /** @type {Error} */ (error).message));
@@ -320,7 +316,7 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
         : where;
       return h("li", null, way, h("span", null, wrong.message));
     };
-    const none = steps.length ? "Nothing is wrong. It can be published." : "There are no steps yet.";
+    const none = steps.length ? "No problems found. The workflow is ready to publish." : "There are no steps yet.";
     fill(panel, problems.length ? h("ul", { class: "links" }, problems.map(line)) : h("p", { class: "lead" }, none));
   }
 

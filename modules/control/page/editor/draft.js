@@ -167,7 +167,7 @@ export class Draft {
         const isSame = after.length === wish.after.length && after.every((one) => wish.after.includes(one));
         const isNamed = name === wish.name;
         if (use === "function" && !(isSame && isNamed)) {
-          toast("A function follows the step before it: move it in the text.");
+          toast("A function step always follows the previous step. To move it, edit the source text.");
           continue;
         }
         if (!isNamed) right = text.setOption(right, index - 1, "name", text.write(wish.name, inJson));

@@ -24,9 +24,10 @@ import { tell } from "../screens/workflows.js";
 /** @type {Record<string, (rollout: any) => HTMLElement>} */
 const ROLLOUTS = {
   trying: ({ version, by }) =>
-    state("starting", by ? `${by} tries version ${version} first` : `Version ${version} waits for a daemon`),
-  spreading: ({ version }) => state("starting", `Version ${version} reaches all daemons`),
-  back: ({ version, before, reason }) => state("failed", `Version ${version} was taken back: ${before} runs`, reason),
+    state("starting", by ? `Testing version ${version} on ${by} first` : `Version ${version} is waiting for a daemon`),
+  spreading: ({ version }) => state("starting", `Rolling out version ${version} to all daemons`),
+  back: ({ version, before, reason }) =>
+    state("failed", `Version ${version} was rolled back to version ${before}`, reason),
 };
 
 /** @param {import("../routes.js").Context} context */
@@ -42,7 +43,7 @@ export default function editor(context) {
           "div",
           { class: "sheetless" },
           h("h1", null, draft.name),
-          failure(error.message, "The workflow itself is as it was.", again),
+          failure(error.message, "The workflow was not changed.", again),
         ),
       ),
   );
@@ -114,8 +115,8 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
     titleOf: (step) => (step.use === "function" ? "Function" : partOf(step)?.title || step.use),
     hint: () =>
       mayChange && [
-        h("h2", null, "Where do the records come from?"),
-        h("p", null, "Choose a source, here or at the left."),
+        h("h2", null, "Choose a source"),
+        h("p", null, "Select the source of the records here, or in the list on the left."),
         h(
           "div",
           { class: "row" },
@@ -141,7 +142,7 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
 
   const words = h("p", { class: "check", role: "status" });
   const area = code(draft.text, {
-    label: "The workflow as text",
+    label: "Workflow source text",
     oninput: (typed) => draft.change(typed, true),
     readOnly: !mayChange,
   });
@@ -166,7 +167,7 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
         draft.change(fresh);
       } else {
         language.set(isJson(draft.text) ? "json" : "lua");
-        toast("This workflow has what the other language can’t say.");
+        toast("This workflow uses features that cannot be converted to the other language.");
       }
     },
   );
@@ -191,16 +192,16 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
     words.className = first ? "check bad" : "check";
     const where = first?.line ? `Line ${first.line}: ` : "";
     const said = first
-      ? `${where}${first.message}${draft.isReadable ? "" : ". The picture waits."}`
-      : "In step with the picture.";
+      ? `${where}${first.message}${draft.isReadable ? "" : ". The diagram updates when this error is fixed."}`
+      : "The text and the diagram are in sync.";
     if (words.textContent !== said) words.textContent = said;
   }
 
   // ── Beside the picture ──
 
-  const sidebar = h("aside", { class: "side", "aria-label": "The chosen step" });
+  const sidebar = h("aside", { class: "side", "aria-label": "Selected step" });
   const tabs = chooser(
-    "Beside the picture",
+    "Side panel",
     [
       ["step", "Step"],
       ["text", "Text"],
@@ -241,18 +242,20 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
     const isPaused = flow.state === "paused";
     attempt(
       () => tell(draft.name, isPaused ? "start" : "pause"),
-      isPaused ? "It goes on from where it stopped." : "It stands. The source keeps its place.",
+      isPaused
+        ? "The workflow resumes from where it stopped."
+        : "The workflow is paused. Its sources keep their positions.",
     );
   };
   const go = () => {
     const [first] = draft.plan.problems;
     if (!first) return publish(draft, done);
     if (!dock.isOpen("problems")) dock.open("problems");
-    return toast(`First: ${first.message}`);
+    return toast(`Fix this problem first: ${first.message}`);
   };
   function drawTitle() {
     const { version } = draft.published;
-    const name = draft.isNew && draft.name === "new" ? "A new workflow" : draft.name;
+    const name = draft.isNew && draft.name === "new" ? "New workflow" : draft.name;
     const word = draft.isChanged ? `Draft of version ${version + 1}` : `Version ${version}`;
     const show = () => versions(draft, { mayChange, done });
     const said = JSON.stringify([name, word, flow?.state, flow?.message, rollout]);
@@ -261,7 +264,7 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
         title,
         h("a", { href: address("workflows") }, "Workflows"),
         h("h1", { title: name }, name),
-        flow && state(flow.state, flow.state, flow.message),
+        flow && state(flow.state, undefined, flow.message),
         version ? button(word, show, { kind: "small" }) : null,
         ROLLOUTS[rollout?.state]?.(rollout),
       );
@@ -270,7 +273,7 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
     undo.disabled = !draft.before.length;
     redo.disabled = !draft.undone.length;
     pause.hidden = !flow || draft.isNew || !may("workflow pause");
-    pause.textContent = flow?.state === "paused" ? "Go on" : "Pause";
+    pause.textContent = flow?.state === "paused" ? "Resume" : "Pause";
     send.hidden = !mayChange;
     if (send.dataset.held == null) send.disabled = !draft.plan.steps.length || !draft.isChanged;
   }

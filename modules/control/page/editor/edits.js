@@ -41,7 +41,7 @@ export async function add(draft, part, { after, before } = {}) {
   }
   wanted.splice(at, 0, { name, after: behind ? [behind] : [] });
   await draft.rewire(text.addStep(draft.text, at - 1, source), wanted);
-  say(`${part.title} is added${behind ? ` after ${behind}` : ""}.`);
+  say(`Added ${part.title}${behind ? ` after ${behind}` : ""}.`);
   return name;
 }
 
@@ -56,7 +56,7 @@ export async function remove(draft, name) {
   for (const one of wanted)
     one.after = [...new Set(one.after.flatMap((from) => (from === name ? step.after : [from])))];
   await draft.rewire(text.removeStep(draft.text, step.index - 1), wanted);
-  toast(`${name} is removed.`, () => draft.undo());
+  toast(`Removed ${name}.`, () => draft.undo());
 }
 
 /**
@@ -74,10 +74,10 @@ const reaches = (draft, from, to) => from === to || draft.next(from).some((step)
  */
 export function refusal(draft, from, to) {
   const [a, b] = [draft.step(from), draft.step(to)];
-  if (!a || !b || a === b || b.after.includes(from)) return "They are connected, or one and the same.";
-  if (b.kind === "source") return `${to} is a source: nothing goes into it.`;
-  if (a.kind === "destination") return `${from} is a destination: nothing comes out of it.`;
-  return reaches(draft, to, from) ? "That would make a circle." : null;
+  if (!a || !b || a === b || b.after.includes(from)) return "These steps are already connected, or are the same step.";
+  if (b.kind === "source") return `${to} is a source, so it cannot receive records.`;
+  if (a.kind === "destination") return `${from} is a destination, so it cannot send records to another step.`;
+  return reaches(draft, to, from) ? "This connection would create a cycle." : null;
 }
 
 /**
@@ -91,7 +91,7 @@ export async function connect(draft, from, to) {
   const wanted = asIs(draft);
   wanted.find((one) => one.name === to).after.push(from);
   await draft.rewire(draft.text, wanted);
-  say(`${from} leads to ${to} now.`);
+  say(`Connected ${from} to ${to}.`);
 }
 
 /**
@@ -102,7 +102,8 @@ export async function connect(draft, from, to) {
 export async function disconnect(draft, from, to) {
   const wanted = asIs(draft);
   const step = wanted.find((one) => one.name === to);
-  if (step.after.length === 1) return toast(`Nothing else leads to ${to}: remove it, or connect another step first.`);
+  if (step.after.length === 1)
+    return toast(`This is the only input of ${to}. Remove that step, or connect another input first.`);
   step.after = step.after.filter((one) => one !== from);
   return draft.rewire(draft.text, wanted);
 }
@@ -122,10 +123,10 @@ export async function reconnect(draft, [from, to], end, name) {
   const wanted = asIs(draft);
   const before = wanted.find((one) => one.name === to);
   before.after = before.after.filter((one) => one !== from);
-  if (b !== to && !before.after.length) return toast(`Nothing else leads to ${to}: connect another step first.`);
+  if (b !== to && !before.after.length) return toast(`This is the only input of ${to}. Connect another input first.`);
   wanted.find((one) => one.name === b).after.push(a);
   await draft.rewire(draft.text, wanted);
-  say(`${a} leads to ${b} now.`);
+  say(`Connected ${a} to ${b}.`);
 }
 
 /**
@@ -143,7 +144,7 @@ export async function putBetween(draft, name, [from, to]) {
     if (one.name === to) one.after = one.after.map((other) => (other === from ? name : other));
   }
   await draft.rewire(draft.text, wanted);
-  say(`${name} is between ${from} and ${to} now.`);
+  say(`Moved ${name} between ${from} and ${to}.`);
 }
 
 /**

@@ -61,7 +61,7 @@ export function makeForm(draft, { partOf, mayChange }) {
       draft.change(text.setOption(draft.text, step.index - 1, option.name, fresh.trim() || null), true);
     };
     const check = (/** @type {string} */ typed) =>
-      !typed.trim() || text.isWhole(typed) ? "" : "Go on: a bracket or a quote is open, or more than one value is here.";
+      !typed.trim() || text.isWhole(typed) ? "" : "Enter a single value, and close all brackets and quotes.";
     const rows = Math.min(12, Math.max(2, source.split("\n").length));
     const editor = code(source, { label: option.name, rows, oninput: set, readOnly: !mayChange });
     const note = text.isJson(draft.text) ? "JSON" : "Lua";
@@ -94,7 +94,7 @@ export function makeForm(draft, { partOf, mayChange }) {
       const set = (/** @type {string} */ chosen) => give(step, name, chosen || undefined);
       return field(
         name,
-        select([["", usual ? `${usual}, as usual` : "–"], ...choices], value ?? "", set, { disabled }),
+        select([["", usual ? `${usual} (default)` : "–"], ...choices], value ?? "", set, { disabled }),
         { doc, note },
       );
     }
@@ -118,13 +118,13 @@ export function makeForm(draft, { partOf, mayChange }) {
       oninput: (/** @type {any} */ event) => give(step, name, read(event.target.value)),
     });
     const check = (/** @type {string} */ typed) => {
-      if (typed === "") return option.required && !step.options.connection ? "This is needed." : "";
-      if (isNumber && Number.isNaN(+typed)) return "A number, please.";
+      if (typed === "") return option.required && !step.options.connection ? "This option is required." : "";
+      if (isNumber && Number.isNaN(+typed)) return "Enter a number.";
       if (type === "duration" && !/^\d+(\.\d+)?(ms|s|m|h|d)?$/.test(typed))
-        return "A number and ms, s, m, h or d, as in 30s.";
+        return "Enter a number with the unit ms, s, m, h or d, such as 30s.";
       return "";
     };
-    return field(name, input, { doc: type === "list" ? [doc, "; with commas between"] : doc, check, note });
+    return field(name, input, { doc: type === "list" ? [doc, " (comma-separated)"] : doc, check, note });
   }
 
   /**
@@ -143,8 +143,8 @@ export function makeForm(draft, { partOf, mayChange }) {
       place.value = value;
     });
     return field("connection", place, {
-      doc: "Where it is, and who logs in there: the owners of nodes and daemons say that, under this name.",
-      check: (name) => (name ? "" : "Choose one: a workflow that is published reaches nothing else."),
+      doc: "A named address and its credentials, as defined in the configuration of the node or daemon.",
+      check: (name) => (name ? "" : "Select a connection. Published workflows can use only named connections."),
     });
   }
 
@@ -159,7 +159,7 @@ export function makeForm(draft, { partOf, mayChange }) {
         from,
         mayChange &&
           step.after.length > 1 &&
-          button(`Take ${from} away`, () => edits.disconnect(draft, from, step.name), {
+          button(`Disconnect ${from}`, () => edits.disconnect(draft, from, step.name), {
             sign: "close",
             only: true,
             kind: "quiet",
@@ -170,13 +170,13 @@ export function makeForm(draft, { partOf, mayChange }) {
       "",
       (from) => from && edits.connect(draft, from, step.name),
       {
-        "aria-label": "Get records from another step, too",
+        "aria-label": "Add an input from another step",
       },
     );
     return h(
       "div",
       { class: "field" },
-      h("span", { class: "label" }, "Gets records from"),
+      h("span", { class: "label" }, "Inputs"),
       h("div", { class: "chips" }, step.after.map(chip), mayChange && can.length ? more : null),
     );
   }
@@ -197,8 +197,8 @@ export function makeForm(draft, { partOf, mayChange }) {
       if (NAME.test(fresh) && !draft.step(fresh)) edits.rename(draft, step.name, fresh);
     };
     const checkName = (/** @type {string} */ name) => {
-      if (name !== step.name && draft.step(name)) return "Another step has this name.";
-      return NAME.test(name) ? "" : "Letters, digits, dots, dashes and underscores.";
+      if (name !== step.name && draft.step(name)) return "Another step already has this name.";
+      return NAME.test(name) ? "" : "Use only letters, digits, dots, dashes and underscores.";
     };
     const name = h("input", { value: step.name, spellcheck: "false", disabled: !mayChange, onchange: rename });
     fill(
@@ -212,19 +212,14 @@ export function makeForm(draft, { partOf, mayChange }) {
       h(
         "p",
         { class: "doc" },
-        isFunction ? "A function of the record, in Lua. Its text is beside, under Text." : part?.doc,
+        isFunction ? "A Lua function that processes each record. Edit it in the Text tab." : part?.doc,
       ),
       draft.problemsOf(step).map(({ message }) => h("p", { class: "note bad" }, message)),
-      !isFunction && field("Step’s name", name, { check: checkName }),
+      !isFunction && field("Step name", name, { check: checkName }),
       part?.connection && held(`${step.name} connection`, () => connectionControl(step, part.connection)),
       main.map(one),
       rest.length
-        ? h(
-            "details",
-            { open: rest.length < 4 },
-            h("summary", null, `${rest.length} more options`),
-            rest.map(one),
-          )
+        ? h("details", { open: rest.length < 4 }, h("summary", null, `${rest.length} more options`), rest.map(one))
         : null,
       follows(step),
     );
@@ -259,11 +254,11 @@ export function makeForm(draft, { partOf, mayChange }) {
     });
     fill(
       form,
-      h("h2", null, "The workflow"),
-      field("What it is for", about),
-      field("Runs on daemons with", labels, {
-        doc: "Labels, with commas between. Without any, it is for the cluster’s own nodes.",
-        check: (typed) => (!typed || readLabels(typed) ? "" : "Labels, as in site=berlin."),
+      h("h2", null, "Workflow settings"),
+      field("Description", about),
+      field("Daemon labels", labels, {
+        doc: "Runs the workflow on daemons with these comma-separated labels. Leave empty to run it on cluster nodes.",
+        check: (typed) => (!typed || readLabels(typed) ? "" : "Enter labels such as site=berlin."),
       }),
     );
   }

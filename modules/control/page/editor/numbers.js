@@ -51,11 +51,11 @@ export function numbersOf(draft, watch) {
       const known = flow && [
         facts({
           Records: `${count(flow.rate)}/s`,
-          "Wait here": count(flow.waits ?? 0),
-          "Since it runs": count(flow.count),
+          Queued: count(flow.waits ?? 0),
+          "Total since start": count(flow.count),
           Failed: count(flow.failed),
         }),
-        chart(find(from, to).rates || [], "Records a second, the last minute", { room: SECONDS }),
+        chart(find(from, to).rates || [], "Records per second over the last minute", { room: SECONDS }),
         flow.failed
           ? h("div", { class: "row" }, link("Failed records", address("failed", "", { workflow: draft.name })))
           : null,
@@ -69,10 +69,10 @@ export function numbersOf(draft, watch) {
             "p",
             null,
             draft.isChanged
-              ? "This connection may be in your draft only. Publish to let records through."
-              : "No numbers come from where it runs.",
+              ? "This connection may exist only in your draft. Publish the draft to send records through it."
+              : "No metrics are available from the node or daemon that runs this workflow.",
           ),
-        mayChange && button("Take it away", take, { kind: "danger small" }),
+        mayChange && button("Remove connection", take, { kind: "danger small" }),
       );
     },
   };

@@ -40,7 +40,11 @@ export function makePalette(known, add, pull) {
     [event.target.tabIndex, next.tabIndex] = [-1, 0];
     next.focus();
   };
-  const found = h("div", { role: "group", "aria-label": "Parts: arrows go through them", onkeydown: move });
+  const found = h("div", {
+    role: "group",
+    "aria-label": "Available steps. Use the arrow keys to move between them.",
+    onkeydown: move,
+  });
   const one = (/** @type {Part} */ part) =>
     button(part.title, () => add(part), {
       kind: `part ${part.kind === "step" ? "transform" : part.kind}`,
@@ -55,13 +59,13 @@ export function makePalette(known, add, pull) {
       const list = known.filter((part) => part.kind === kind && fits(part));
       return list.length ? h("section", null, h("h2", null, title), list.map(one)) : null;
     });
-    fill(found, groups.some(Boolean) ? groups : h("p", { class: "doc" }, "Nothing is called so."));
+    fill(found, groups.some(Boolean) ? groups : h("p", { class: "doc" }, "No steps match your search."));
     found.querySelector("button")?.setAttribute("tabindex", "0");
   };
   draw("");
   return h(
     "aside",
-    { class: "parts", "aria-label": "What a workflow is made of" },
+    { class: "parts", "aria-label": "Sources, steps and destinations" },
     search("Add a step", "", draw),
     found,
   );

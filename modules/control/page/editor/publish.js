@@ -17,7 +17,7 @@ const NAME = /^[A-Za-z0-9_][\w.-]{0,62}$/;
 export function publish(draft, done) {
   const { isNew, published } = draft;
   const diff = diffView(published.source.trimEnd(), draft.text.trimEnd());
-  const note = h("input", { autocomplete: "off", placeholder: "What changes, for the others" });
+  const note = h("input", { autocomplete: "off", placeholder: "Describe this change" });
   const name = h("input", {
     value: isNew && draft.name === "new" ? "" : draft.name,
     autocomplete: "off",
@@ -25,17 +25,17 @@ export function publish(draft, done) {
     required: true,
   });
   const checkName = (/** @type {string} */ typed) =>
-    NAME.test(typed) && typed !== "new" ? "" : "1 to 63 letters, digits, dots, dashes and underscores.";
+    NAME.test(typed) && typed !== "new" ? "" : "Use 1 to 63 letters, digits, dots, dashes and underscores.";
   const version = published.version + 1;
   const labels = Object.entries(draft.plan.on || {})
     .map((pair) => pair.join("="))
     .join(", ");
   const where = labels
-    ? `It goes to the daemons with ${labels}.`
-    : "It is for the cluster’s own nodes, if their owners let them.";
+    ? `The workflow will run on daemons with the labels ${labels}.`
+    : "The workflow will run on cluster nodes that are configured to allow published workflows.";
   let pace = "one";
   const paces = choose(
-    "How it reaches the daemons",
+    "Rollout strategy",
     [
       ["one", "One daemon first"],
       ["all", "All at once"],
@@ -48,19 +48,19 @@ export function publish(draft, done) {
   const rollout = h(
     "div",
     { class: "field" },
-    h("span", { class: "label" }, "How it reaches the daemons"),
+    h("span", { class: "label" }, "Rollout strategy"),
     paces,
     h(
       "p",
       { class: "doc" },
-      "The others follow when it holds there. If it does not, the version before comes back by itself.",
+      "The other daemons are updated if the version works on the first. Otherwise it is rolled back automatically.",
     ),
   );
   const file = () => (isNew ? `${name.value}.${draft.file.split(".").pop()}` : draft.file);
   ask(
     isNew ? "Publish a new workflow" : `Publish version ${version}`,
     [
-      h("p", null, isNew ? where : `${diff.said}, against version ${published.version}. ${where}`),
+      h("p", null, isNew ? where : `Compared with version ${published.version}: ${diff.said}. ${where}`),
       isNew && field("Name", name, { check: checkName }),
       field("Note", note),
       labels && !isNew && rollout,
@@ -73,11 +73,11 @@ export function publish(draft, done) {
       ),
     ],
     {
-      no: "Not yet",
-      yes: isNew ? "Publish it" : `Publish version ${version}`,
+      no: "Cancel",
+      yes: isNew ? "Publish workflow" : `Publish version ${version}`,
       kind: "wide",
       async act() {
-        if (isNew && checkName(name.value)) throw new Error("It needs a name.");
+        if (isNew && checkName(name.value)) throw new Error("Enter a valid name.");
         const body = {
           path: `${file()}\n${draft.text}`,
           note: note.value || undefined,
@@ -88,8 +88,8 @@ export function publish(draft, done) {
         const before = published.version;
         if (isNew) forget(draft.name);
         const back = () =>
-          attempt(() => rollback(said.name, before), "It is as it was before.").then(() => done(said.name));
-        toast(`Version ${said.version} of ${said.name} is in force.`, before ? back : undefined);
+          attempt(() => rollback(said.name, before), "Restored the previous version.").then(() => done(said.name));
+        toast(`Published version ${said.version} of ${said.name}.`, before ? back : undefined);
         done(said.name);
       },
     },
@@ -116,22 +116,22 @@ export async function versions(draft, { mayChange, done }) {
         const { source } = await get(`${path`/definitions/${draft.name}`}?version=${version}`);
         draft.change(source);
         box.close();
-      }, `The draft is version ${version} now.`);
+      }, `Loaded version ${version} into the draft.`);
     const back = () =>
       ask(
         `Roll back to version ${version}?`,
         h(
           "p",
           null,
-          `It is published again as it was, as version ${draft.published.version + 1}. Nothing of the history is lost.`,
+          `This version will be published again as version ${draft.published.version + 1}. The history is preserved.`,
         ),
         {
-          no: "Not now",
+          no: "Cancel",
           yes: "Roll back",
           async act() {
             await rollback(draft.name, version);
             box.close();
-            toast(`${draft.name} is as in version ${version}.`);
+            toast(`Rolled back ${draft.name} to version ${version}.`);
             done(draft.name);
           },
         },
@@ -140,16 +140,21 @@ export async function versions(draft, { mayChange, done }) {
       "li",
       null,
       h("b", null, version),
-      h("div", null, note || "No note", h("small", null, [author || "somebody", `${day(at)} ${clock(at)}`].join(", "))),
+      h(
+        "div",
+        null,
+        note || "No note",
+        h("small", null, [author || "unknown author", `${day(at)} ${clock(at)}`].join(", ")),
+      ),
       isNow
-        ? state("running", "in force")
+        ? state("running", "active")
         : mayChange &&
             h(
               "div",
               { class: "row" },
-              button("Take into the draft", take, {
+              button("Load into draft", take, {
                 kind: "small",
-                "aria-label": `Take version ${version} into the draft`,
+                "aria-label": `Load version ${version} into the draft`,
               }),
               button("Roll back", back, {
                 kind: "small",

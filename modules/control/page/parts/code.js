@@ -127,7 +127,7 @@ export function diffView(before, after) {
   const rows = [];
   let hidden = 0;
   const fold = () => {
-    if (hidden) rows.push(h("div", { class: "fold" }, `${some(hidden, "equal line")}`));
+    if (hidden) rows.push(h("div", { class: "fold" }, `${some(hidden, "unchanged line")}`));
     hidden = 0;
   };
   lines.forEach((line, i) => {
@@ -202,7 +202,12 @@ export const record = (fields) =>
         "div",
         { class: mark === "same" ? null : mark },
         h("dt", null, name),
-        h("dd", null, shown(value), mark !== "same" && h("span", { class: "unseen" }, `, ${mark}`)),
+        h(
+          "dd",
+          null,
+          shown(value),
+          mark !== "same" && h("span", { class: "unseen" }, `, ${mark === "gone" ? "removed" : mark}`),
+        ),
       ),
     ),
   );

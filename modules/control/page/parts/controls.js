@@ -104,12 +104,18 @@ const STATES = {
   refused: "bad",
 };
 
+/** @type {Record<string, string>} */
+const STATE_LABELS = { away: "offline", wrong: "invalid", refused: "rejected" };
+
+/** The label for a state that the API reports. @param {string} name */
+export const stateLabel = (name) => STATE_LABELS[name] || name;
+
 /**
  * @param {string} name
  * @param {string} [word]
  * @param {string} [why] as tooltip
  */
-export const state = (name, word = name, why) =>
+export const state = (name, word = stateLabel(name), why) =>
   h("span", { class: `state ${STATES[name] || "idle"}`, title: why }, h("i", { "aria-hidden": "true" }), word);
 
 /**
@@ -132,7 +138,7 @@ export const failure = (text, advice, retry) =>
     { class: "blank bad", role: "alert" },
     h("h2", null, text),
     h("p", null, advice),
-    h("div", { class: "row" }, button("Try again", retry)),
+    h("div", { class: "row" }, button("Retry", retry)),
   );
 
 /**

@@ -91,7 +91,7 @@ export function toast(text, undo) {
   };
   const box = h(
     "section",
-    { class: "toast", "aria-label": "Just now" },
+    { class: "toast", "aria-label": "Notification" },
     h("span", null, text),
     undo && button("Undo", take, { kind: "quiet" }),
   );
@@ -123,9 +123,9 @@ export async function attempt(act, done) {
 export async function copy(text, what) {
   try {
     await navigator.clipboard.writeText(text);
-    toast(`${what} is copied.`);
+    toast(`${what} was copied.`);
   } catch {
-    toast("The browser doesn’t let this page copy. Select the text instead.");
+    toast("The browser blocked access to the clipboard. Select and copy the text manually.");
   }
 }
 

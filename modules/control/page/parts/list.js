@@ -4,7 +4,7 @@ import { all as everything } from "../api.js";
 import { h } from "../dom.js";
 import { watch } from "../live.js";
 import { count, some } from "../numbers.js";
-import { choose, search } from "./controls.js";
+import { choose, search, stateLabel } from "./controls.js";
 import { several } from "./several.js";
 import { ROWS_HELD, table } from "./table.js";
 
@@ -95,7 +95,7 @@ export function list({ path, thing, things, hint, states, as = "q", options, not
     const known = states?.filter((id) => counts[id] || id === wanted.state);
     filter?.offer([
       ["", "All"],
-      ...known.map((id) => /** @type {[string, string, number]} */ ([id, titled(id), counts[id] || 0])),
+      ...known.map((id) => /** @type {[string, string, number]} */ ([id, titled(stateLabel(id)), counts[id] || 0])),
     ]);
     grid.update(items, isOther, at, n);
     chosen?.see(items, n);

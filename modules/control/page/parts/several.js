@@ -89,11 +89,16 @@ export function several({ thing, deeds, found }) {
   const buttons = deeds.map((deed) =>
     button(`${deed.verb}…`, () => confirm(deed), { kind: deed.isDanger ? "danger" : "", changes: true }),
   );
-  const line = h("div", { class: "chosen", role: "group", "aria-label": "Those chosen", hidden: true }, said, buttons);
-  const input = h("input", { type: "checkbox", "aria-label": "Choose all that were found", onchange: chooseAll });
+  const line = h(
+    "div",
+    { class: "chosen", role: "group", "aria-label": "Selected items", hidden: true },
+    said,
+    buttons,
+  );
+  const input = h("input", { type: "checkbox", "aria-label": "Select all results", onchange: chooseAll });
 
   function draw() {
-    const text = chosen.size ? `${count(chosen.size)} chosen` : "";
+    const text = chosen.size ? `${count(chosen.size)} selected` : "";
     if (said.textContent !== text) fill(said, text);
     line.hidden = !chosen.size;
     input.checked = chosen.size > 0 && chosen.size >= total;
@@ -127,7 +132,7 @@ export function several({ thing, deeds, found }) {
       last = name;
       draw();
     };
-    const properties = { type: "checkbox", "aria-label": `Choose ${name}`, checked: chosen.has(name), onclick };
+    const properties = { type: "checkbox", "aria-label": `Select ${name}`, checked: chosen.has(name), onclick };
     return h("label", null, h("input", properties));
   }
 
@@ -137,7 +142,7 @@ export function several({ thing, deeds, found }) {
    */
   async function takeBack(deed, rows) {
     const { refusals } = await each(rows, deed.undo);
-    toast(refusals.length ? `Not all are as before. ${listed(refusals, "; ")}` : "They are as before.");
+    toast(refusals.length ? `Some changes could not be undone. ${listed(refusals, "; ")}` : "The changes were undone.");
   }
 
   /** What was done is not chosen any more: the button tries the rest again. Closing ends it. @param {Deed<T>} deed */
@@ -148,7 +153,7 @@ export function several({ thing, deeds, found }) {
     const body = [
       h("p", null, `${listed(names)}.`),
       h("p", null, deed.effect),
-      command(`pulse ${deed.command} ${names[0]}`, "The command for one"),
+      command(`pulse ${deed.command} ${names[0]}`, "The command"),
       progress,
     ];
     /** @type {T[]} */

@@ -45,7 +45,7 @@ export const ROWS_HELD = 150; // of a list of thousands
  * @param {Options<T>} options
  * @returns {HTMLElement & { update: (rows: T[], isOther?: boolean, from?: number, all?: number) => void, refresh: () => void }}
  */
-export function table({ label, columns, key, href, open, current, sort, blank = "Nothing here.", tall, ask, several }) {
+export function table({ label, columns, key, href, open, current, sort, blank = "No entries.", tall, ask, several }) {
   const order = { by: sort, isDown: false };
   /** @type {T[]} */
   let rows = [];

@@ -16,18 +16,18 @@ const shortTime = (/** @type {any} */ { time }) => {
 };
 
 const COLUMNS = [
-  { id: "time", title: "When", width: 158, thin: 150, cell: shortTime },
-  { id: "who", title: "Who", width: 120, thin: 80, cell: (row) => row.who },
+  { id: "time", title: "Time", width: 158, thin: 150, cell: shortTime },
+  { id: "who", title: "User", width: 120, thin: 80, cell: (row) => row.who },
   {
     id: "what",
-    title: "What",
+    title: "Action",
     grow: true,
     cell: (row) => h("span", { title: `${row.what} ${row.on}` }, row.what, " ", h("span", { class: "soft" }, row.on)),
   },
-  { id: "from", title: "From", width: 120, wide: true, cell: (row) => h("code", null, row.from) },
+  { id: "from", title: "Client", width: 120, wide: true, cell: (row) => h("code", null, row.from) },
   {
     id: "outcome",
-    title: "Answer",
+    title: "Result",
     width: 130,
     wide: true,
     cell: (row) =>
@@ -58,7 +58,7 @@ export default function audit({ query, keep }) {
     label: "Audit log",
     columns: COLUMNS,
     key: (row) => row.n,
-    blank: "Nobody did that.",
+    blank: "No entries match your search.",
     tall: true,
   });
   const draw = () => {
@@ -87,18 +87,18 @@ export default function audit({ query, keep }) {
     { class: "sheetless filled" },
     head(
       "Audit log",
-      "The last 1,000 changes and refusals, by way of this node.",
+      "The last 1,000 changes and rejected requests that this node handled.",
       button("Save as CSV", () => save(list)),
     ),
     h(
       "div",
       { class: "tools" },
-      search("Who, what, where from, or a day", wanted.q, type),
+      search("User, action, client or date", wanted.q, type),
       choose(
-        "Answer",
+        "Result",
         [
           ["", "All"],
-          ["refused", "Refused"],
+          ["refused", "Rejected"],
         ],
         wanted.only,
         pick,

@@ -11,7 +11,7 @@ import { may } from "../session.js";
 
 const STATES = ["away", "connected", "revoked"];
 const WHAT_THEY_ARE =
-  "A daemon is a small program that runs workflows where the data is. It calls home, behind any firewall, and goes on when the network doesn’t.";
+  "A daemon is a small program that runs workflows on the machine that has the data. It makes only outbound connections, so it works behind a firewall, and it keeps running during network outages.";
 
 const COLUMNS = [
   { id: "name", title: "Daemon", grow: true, by: "name", cell: (daemon) => daemon.name },
@@ -25,7 +25,7 @@ const COLUMNS = [
   },
   {
     id: "seen",
-    title: "Heard",
+    title: "Last seen",
     num: true,
     width: 116,
     wide: true,
@@ -33,7 +33,7 @@ const COLUMNS = [
     cell: (daemon) => (daemon.state === "connected" ? "now" : ago(daemon.seen_ms)),
   },
   { id: "labels", title: "Labels", width: 208, wide: true, cell: (daemon) => labels(daemon.labels) },
-  { id: "node", title: "Calls", width: 84, wide: true, by: "node", cell: (daemon) => daemon.node || "–" },
+  { id: "node", title: "Node", width: 84, wide: true, by: "node", cell: (daemon) => daemon.node || "–" },
   {
     id: "version",
     title: "Version",
@@ -53,7 +53,7 @@ const COLUMNS = [
   },
   {
     id: "lag",
-    title: "To come",
+    title: "Lag",
     num: true,
     width: 88,
     thin: 76,
@@ -80,13 +80,13 @@ const COLUMNS = [
   },
 ];
 
-const REVOKED = "What it runs goes on there until somebody ends it on that machine.";
+const REVOKED = "Running workflows continue until you stop them on the daemon’s machine.";
 
 /** @type {import("../parts/several.js").Deed<any>} */
 const REVOKE = {
   verb: "Revoke",
   done: "revoked",
-  effect: `Each gets in no more. ${REVOKED}`,
+  effect: `These daemons will no longer be able to connect. ${REVOKED}`,
   command: "daemon revoke",
   isDanger: true,
   act: ({ name }) => call("DELETE", path`/daemons/${name}`),
@@ -95,9 +95,7 @@ const REVOKE = {
 /** What waits there. @param {{ records: number, oldest_ms?: number, room: number, message?: string }} way */
 const backlog = ({ records, oldest_ms, room, message }) =>
   message ||
-  (records
-    ? `${some(records, "record")}, the oldest from ${ago(oldest_ms)}; room for ${bytes(room)} more`
-    : "nothing waits");
+  (records ? `${some(records, "record")} (oldest: ${ago(oldest_ms)}); ${bytes(room)} free` : "no buffered records");
 
 /**
  * @param {any} daemon
@@ -106,8 +104,8 @@ const backlog = ({ records, oldest_ms, room, message }) =>
 function show(daemon, onclose) {
   const body = h("div");
   const revoke = () =>
-    ask(`Revoke ${daemon.name}?`, h("p", null, `It gets in no more. ${REVOKED}`), {
-      no: "Keep it",
+    ask(`Revoke ${daemon.name}?`, h("p", null, `The daemon will no longer be able to connect. ${REVOKED}`), {
+      no: "Cancel",
       yes: `Revoke ${daemon.name}`,
       isDanger: true,
       async act() {
@@ -127,7 +125,7 @@ function show(daemon, onclose) {
         "li",
         null,
         h("a", { href: address("workflow", run.name) }, run.name),
-        state(run.state, run.state, run.message),
+        state(run.state, undefined, run.message),
       );
     fill(
       body,
@@ -136,20 +134,20 @@ function show(daemon, onclose) {
         h(
           "p",
           { class: "note warn" },
-          `It was heard last ${ago(now.seen_ms)}. It goes on with what it was told, and keeps what it can’t deliver.`,
+          `The daemon was last seen ${ago(now.seen_ms)}. While offline, it continues to run its workflows and buffers undelivered records.`,
         ),
       facts({
         Version: now.version,
         Labels: labels(now.labels),
-        Calls: now.node,
-        "Records a second": now.rate == null ? null : count(now.rate),
+        "Connected to": now.node,
+        "Records per second": now.rate == null ? null : count(now.rate),
         Connections: Object.keys(now.connections || {}).join(", ") || "none",
         Memory: bytes(now.memory),
-        "Free on its disk": bytes(now.disk_free),
-        "Heard last": ago(now.seen_ms),
+        "Free disk space": bytes(now.disk_free),
+        "Last seen": ago(now.seen_ms),
       }),
       now.forwards.length > 0 && [
-        h("h3", null, "On the way to the cluster"),
+        h("h3", null, "Records buffered for the cluster"),
         facts(Object.fromEntries(now.forwards.map((way) => [way.into, backlog(way)]))),
       ],
       h("h3", null, some(runs.length, "workflow")),
@@ -178,31 +176,37 @@ function add(watch) {
     );
     fill(
       lines,
-      h("h3", null, "1. On the machine that has the data, with mycorrizal installed"),
-      command(`mycorrizal daemon --control ${location.origin} \\\n  --token ${token}`, "The command, with its token,"),
-      h("p", { class: "doc" }, "The token is good once, for a day. Nobody can see it again here."),
-      h("h3", null, "2. It appears here"),
+      h("h3", null, "1. Install mycorrizal on the machine that has the data, and run this command"),
+      command(`mycorrizal daemon --control ${location.origin} \\\n  --token ${token}`, "The command with its token"),
+      h("p", { class: "doc" }, "The token is single-use and valid for one day. It will not be shown again."),
+      h("h3", null, "2. Wait for the daemon to connect"),
       waiting,
     );
     /** @type {number | null} when the one before did */
     let joined = null;
     watch("/daemons?sort=-joined_ms&limit=1&fields=name,joined_ms", (body, status) => {
       const newest = (status === 200 && body.items[0]) || { joined_ms: 0 };
-      if (joined != null && newest.joined_ms > joined) fill(waiting, state("connected", `${newest.name} is here.`));
+      if (joined != null && newest.joined_ms > joined)
+        fill(waiting, state("connected", `${newest.name} has connected.`));
       joined ??= newest.joined_ms;
     });
     return lines.querySelector("button")?.focus();
   };
   const wrong = h("p", { class: "wrong", role: "alert" });
-  const go = button("Make an invitation", () => invite().catch((error) => (wrong.textContent = error.message)), {
+  const go = button("Create an invitation", () => invite().catch((error) => (wrong.textContent = error.message)), {
     kind: "main",
     changes: true,
   });
   const check = (/** @type {string} */ typed) =>
-    isRight(typed) ? "" : "Labels, as in site=berlin, with commas between.";
+    isRight(typed) ? "" : "Enter comma-separated labels, such as site=berlin.";
   dialog(
     "Add a daemon",
-    [field("Labels", site, { doc: "Workflows say by them where they run.", check }), go, wrong, lines],
+    [
+      field("Labels", site, { doc: "Workflows use labels to select the daemons that run them.", check }),
+      go,
+      wrong,
+      lines,
+    ],
     { kind: "wide" },
   );
 }
@@ -225,9 +229,9 @@ export default function daemons(context) {
       href: (daemon) => address("daemons", daemon.name),
       current: (daemon) => daemon.name === part,
       sort: "state",
-      blank: "No daemon is like that. Take a filter away.",
+      blank: "No daemons match the filters.",
     },
-    nothing: empty("No daemon yet", WHAT_THEY_ARE, make()),
+    nothing: empty("No daemons yet", WHAT_THEY_ARE, make()),
     context,
     deeds: may(REVOKE.command) ? [REVOKE] : [],
   });

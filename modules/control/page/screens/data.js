@@ -17,9 +17,9 @@ const MESSAGES = 10;
 const TYPING_MS = 250;
 const NEARLY_FULL = 0.9; // of a limit: a cache drops something then, and a durable septum refuses
 const WHAT_THEY_ARE =
-  "A septum holds keys and values: a cache, which forgets, or a durable one, which doesn’t. It is cut into hyphae that lie on all nodes.";
-const TITLES = { septa: "Septa", streams: "Streams" };
-const LEVELS = { object: "object store", disk: "disk", replicated: "copies", memory: "memory" };
+  "A septum (plural: septa) is a key-value bucket: either a cache or a durable store. Each septum is divided into shards, called hyphae (singular: hypha), which are distributed across the nodes.";
+const TITLES = { septa: "Septa (buckets)", streams: "Streams" };
+const LEVELS = { object: "object store", disk: "disk", replicated: "replicated", memory: "memory" };
 
 const pretty = (/** @type {any} */ value) => (typeof value === "string" ? value : JSON.stringify(value, null, 2));
 
@@ -28,7 +28,7 @@ const pretty = (/** @type {any} */ value) => (typeof value === "string" ? value 
 const SEPTUM_COLUMNS = [
   { id: "name", title: "Septum", grow: true, by: "name", cell: (row) => row.name },
   { id: "kind", title: "Kind", width: 84, wide: true, by: "kind", cell: (row) => row.kind },
-  { id: "level", title: "Written to", width: 104, wide: true, cell: (row) => LEVELS[row.level] || row.level },
+  { id: "level", title: "Durability", width: 104, wide: true, cell: (row) => LEVELS[row.level] || row.level },
   {
     id: "keys",
     title: "Keys",
@@ -58,9 +58,9 @@ const SEPTUM_COLUMNS = [
   },
   {
     id: "hyphae",
-    title: "Hyphae",
+    title: "Hyphae (shards)",
     num: true,
-    width: 78,
+    width: 130,
     wide: true,
     by: "hyphae",
     cell: (row) => count(row.hyphae),
@@ -83,7 +83,10 @@ function keysOf(septum) {
     dialog(
       row.key,
       [
-        facts({ Version: row.version, Ends: row.expires_ms == null ? "never" : `in ${span(row.expires_ms / 1000)}` }),
+        facts({
+          Version: row.version,
+          Expires: row.expires_ms == null ? "never" : `in ${span(row.expires_ms / 1000)}`,
+        }),
         code(pretty(row.value), { label: "The value", rows: 16, readOnly: true }),
       ],
       { kind: "side" },
@@ -92,7 +95,7 @@ function keysOf(septum) {
     label: `Keys of ${septum}`,
     key: (row) => row.key,
     open: show,
-    blank: "No key begins so.",
+    blank: "No keys have this prefix.",
     columns: [
       { id: "key", title: "Key", grow: true, cell: (row) => row.key },
       {
@@ -104,7 +107,7 @@ function keysOf(septum) {
       },
       {
         id: "ends",
-        title: "Ends in",
+        title: "Expires in",
         num: true,
         width: 92,
         wide: true,
@@ -121,7 +124,7 @@ function keysOf(septum) {
     if (own !== turn || !found) return;
     const rows = found.filter(({ key }) => key != null);
     grid.update(rows, true);
-    said.textContent = rows.length < found.length ? `The first ${rows.length}` : some(rows.length, "key");
+    said.textContent = rows.length < found.length ? `First ${rows.length} keys` : some(rows.length, "key");
   };
   const type = (/** @type {string} */ text) => {
     clearTimeout(timer);
@@ -131,7 +134,7 @@ function keysOf(septum) {
   return h(
     "div",
     null,
-    h("div", { class: "keyhead" }, h("h2", null, "Keys"), search("Beginning of a key", "", type), said),
+    h("div", { class: "keyhead" }, h("h2", null, "Keys"), search("Key prefix", "", type), said),
     grid,
   );
 }
@@ -140,39 +143,39 @@ function create() {
   const name = h("input", { autocomplete: "off", spellcheck: "false", placeholder: "carts", required: true });
   const kind = select(
     [
-      ["durable", "Durable: on disks, never forgotten"],
-      ["cache", "Cache: in memory, drops what was used least"],
+      ["durable", "Durable: stored on disk, never evicted"],
+      ["cache", "Cache: in memory, evicts entries when full"],
     ],
     "durable",
   );
   const size = h("input", { placeholder: "none", autocomplete: "off" });
   const replicas = h("input", { type: "number", min: 0, max: 5, value: 1 });
   const checkName = (/** @type {string} */ typed) =>
-    !typed || /^[\w.-]{1,63}$/.test(typed) ? "" : "Letters, digits, dots, dashes and underscores.";
+    !typed || /^[\w.-]{1,63}$/.test(typed) ? "" : "Use only letters, digits, dots, dashes and underscores.";
   ask(
-    "Make a septum",
+    "Create a septum (key-value bucket)",
     [
       field("Name", name, { check: checkName }),
       field("Kind", kind),
       h(
         "div",
         { class: "pair" },
-        field("Limit", size, { doc: "Of all entries together, as in 1GiB." }),
-        field("Copies", replicas, { doc: "Besides the primary, on other nodes." }),
+        field("Size limit", size, { doc: "The maximum total size of all entries, such as 1GiB." }),
+        field("Replicas", replicas, { doc: "The number of copies on other nodes, in addition to the primary." }),
       ),
     ],
     {
       no: "Cancel",
-      yes: "Make it",
+      yes: "Create",
       async act() {
-        if (!name.value) throw new Error("It needs a name.");
+        if (!name.value) throw new Error("Enter a name.");
         await post("/septa", {
           name: name.value,
           kind: kind.value,
           replicas: replicas.value,
           size: size.value || undefined,
         });
-        toast(`${name.value} is there.`);
+        toast(`Created ${name.value}.`);
       },
     },
   );
@@ -190,7 +193,7 @@ function septa(context) {
     end();
     wanted = name;
     const place = h("div");
-    fill(detail, h("h2", null, `Where ${name} lies`), place, may("scan") && keysOf(name));
+    fill(detail, h("h2", null, `Shard placement of ${name}`), place, may("scan") && keysOf(name));
     end = watch(`/hyphae?${new URLSearchParams({ septum: name })}`, (hyphae, status) => {
       detail.hidden = status !== 200 || !hyphae.length;
       if (!detail.hidden) fill(place, matrix({ hyphae: hyphae.length }, hyphae));
@@ -208,7 +211,7 @@ function septa(context) {
       columns: SEPTUM_COLUMNS,
       key: (row) => row.name,
       sort: "name",
-      blank: "No septum is like that.",
+      blank: "No septa match your search.",
       current: (row) => row.name === wanted,
       open(row) {
         show(row.name);
@@ -216,7 +219,7 @@ function septa(context) {
         grid.refresh();
       },
     },
-    nothing: empty("No septum yet", WHAT_THEY_ARE),
+    nothing: empty("No septa yet", "Create a septum to store keys and values."),
     context,
     drawn([first]) {
       if (wanted || !first) return;
@@ -233,7 +236,7 @@ function septa(context) {
 const STREAM_COLUMNS = [
   { id: "name", title: "Stream", grow: true, by: "name", cell: (row) => row.name },
   { id: "partitions", title: "Partitions", num: true, width: 92, wide: true, cell: (row) => count(row.partitions) },
-  { id: "messages", title: "Kept", num: true, width: 100, by: "messages", cell: (row) => count(row.messages) },
+  { id: "messages", title: "Messages", num: true, width: 100, by: "messages", cell: (row) => count(row.messages) },
   { id: "bytes", title: "Size", num: true, width: 92, wide: true, by: "bytes", cell: (row) => bytes(row.bytes) },
 ];
 
@@ -260,11 +263,13 @@ async function messages(stream) {
     return h(
       "article",
       null,
-      h("h3", null, `${count(message.offset)}, ${clock(message.time_ms)}`),
+      h("h3", null, `Offset ${count(message.offset)}, ${clock(message.time_ms)}`),
       record(changes(fields, fields)),
     );
   };
-  dialog(stream.name, found.length ? found.reverse().map(one) : h("p", null, "It holds no message."), { kind: "side" });
+  dialog(stream.name, found.length ? found.reverse().map(one) : h("p", null, "This stream has no messages."), {
+    kind: "side",
+  });
 }
 
 /** @param {import("../routes.js").Context} context */
@@ -272,26 +277,26 @@ function streams(context) {
   const readers = list({
     path: "/consumers",
     thing: "consumer",
-    hint: "Consumer or stream",
+    hint: "Consumer group or stream",
     as: "reader",
     options: {
       tall: false,
-      label: "Who reads them",
+      label: "Consumer groups",
       key: (row) => row.id,
       sort: "stream",
-      blank: "Nobody reads them.",
+      blank: "No consumer groups match your search.",
       columns: [
-        { id: "group", title: "Consumers", grow: true, by: "group", cell: (row) => row.group },
+        { id: "group", title: "Consumer group", grow: true, by: "group", cell: (row) => row.group },
         { id: "stream", title: "Stream", width: 180, thin: 110, by: "stream", cell: (row) => row.stream },
         { id: "partition", title: "Partition", num: true, width: 92, wide: true, cell: (row) => count(row.partition) },
-        { id: "members", title: "Members", width: 120, wide: true, cell: (row) => row.members || "nobody now" },
-        { id: "lag", title: "Behind", num: true, width: 92, by: "lag", cell: (row) => count(row.lag) },
+        { id: "members", title: "Members", width: 120, wide: true, cell: (row) => row.members || "none" },
+        { id: "lag", title: "Lag", num: true, width: 92, by: "lag", cell: (row) => count(row.lag) },
       ],
     },
-    nothing: h("p", null, "Nobody reads them."),
+    nothing: h("p", null, "No consumer groups yet."),
     context,
   });
-  const place = h("section", { hidden: true }, h("h2", null, "Who reads them"), readers);
+  const place = h("section", { hidden: true }, h("h2", null, "Consumer groups"), readers);
   const rows = list({
     path: "/streams",
     thing: "stream",
@@ -301,13 +306,13 @@ function streams(context) {
       label: "Streams",
       key: (row) => row.name,
       sort: "name",
-      blank: "No stream is called so.",
+      blank: "No streams match your search.",
       open: may("replay") ? messages : undefined,
       columns: STREAM_COLUMNS,
     },
     nothing: empty(
-      "No stream yet",
-      "A stream keeps messages in their order, for any number of readers, each at its own pace.",
+      "No streams yet",
+      "A stream is an ordered log of messages. Any number of consumers can read it, each at its own pace.",
     ),
     context,
     drawn: (found) => found.length && (place.hidden = false),
@@ -340,13 +345,13 @@ export default function data(context) {
   const counts = {};
   const tabs = () =>
     Object.keys(views).map((id) => /** @type {[string, string, number]} */ ([id, TITLES[id], counts[id]]));
-  const which = choose("What", tabs(), view, pick);
+  const which = choose("Data type", tabs(), view, pick);
   for (const id of Object.keys(views)) {
     context.watch(`/${id}?skip=0&limit=1&fields=name`, (body, status) => {
       if (status === 200) counts[id] = body.found;
       which.offer(tabs());
     });
   }
-  const make = may("septum create") && button("Make a septum", create, { kind: "main", changes: true });
-  return h("div", { class: "sheetless" }, head("Data", null, make), h("div", { class: "tools" }, which), body);
+  const make = may("septum create") && button("Create a septum", create, { kind: "main", changes: true });
+  return h("div", { class: "sheetless" }, head("Data", WHAT_THEY_ARE, make), h("div", { class: "tools" }, which), body);
 }

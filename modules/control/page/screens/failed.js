@@ -39,7 +39,7 @@ export default function failed({ query, keep, watch }) {
 
   const list = h("ul", { class: "reasons", "aria-label": "Reasons" });
   const about = h("div", { class: "about" });
-  const detail = h("section", { class: "detail", "aria-label": "The record" });
+  const detail = h("section", { class: "detail", "aria-label": "Record details" });
   const title = h("p", null, "");
   const grid = table({
     label: "Records that failed for this reason",
@@ -53,8 +53,8 @@ export default function failed({ query, keep, watch }) {
   });
   const trio = h("div", { class: "trio" }, list, h("div", { class: "column" }, about, grid), detail);
   const calm = empty(
-    "Nothing failed",
-    "When a record still fails after its last try, it waits here, whole. You can change it, and send it again.",
+    "No failed records",
+    "A record that still fails after its last retry is stored here. You can then edit and retry it.",
   );
   calm.hidden = true;
   const screen = h("div", { class: "sheetless filled" }, headOf("h1", "Failed records", title), calm, trio);
@@ -90,7 +90,7 @@ export default function failed({ query, keep, watch }) {
         { class: "row" },
         mayChange &&
           !next.is_kept &&
-          button("Send all again", () => sendAll(next), {
+          button("Retry all", () => sendAll(next), {
             changes: true,
           }),
         mayChange && !next.is_kept && button("Discard…", () => discardAll(next), { kind: "quiet", changes: true }),
@@ -113,18 +113,18 @@ export default function failed({ query, keep, watch }) {
   /** @param {Reason} each */
   function sendAll(each) {
     ask(
-      `Send ${some(each.count, "record")} again?`,
+      `Retry ${some(each.count, "record")}?`,
       [
         h(
           "p",
           null,
-          `They go to ${placed(each.workflow)} again, from its source on, in the order in which they came. What fails again comes back here.`,
+          `The records will pass through ${placed(each.workflow)} again from its source, in their original order. Records that fail again return to this list.`,
         ),
         h("p", { class: "doc" }, "In a terminal: ", h("code", null, `pulse failed retry --all ${each.workflow}`)),
       ],
       {
-        no: "Not now",
-        yes: "Send them",
+        no: "Cancel",
+        yes: "Retry records",
         act: () => post("/failed/retry", { ...which(each), key: each.workflow, all: true, workflow: undefined }),
       },
     );
@@ -134,10 +134,14 @@ export default function failed({ query, keep, watch }) {
   function discardAll(each) {
     ask(
       `Discard ${some(each.count, "record")}?`,
-      h("p", null, "They are gone then. The audit log keeps that you did it, not what was in them."),
+      h(
+        "p",
+        null,
+        "The records will be deleted permanently. The audit log records this action, but not their contents.",
+      ),
       {
-        no: "Keep them",
-        yes: "Discard them",
+        no: "Cancel",
+        yes: "Discard records",
         isDanger: true,
         act: () => post("/failed/discard", { ...which(each), key: each.workflow, all: true, workflow: undefined }),
       },
@@ -174,9 +178,9 @@ export default function failed({ query, keep, watch }) {
       const at = steps.findIndex(({ step }) => step === row.step);
       const sight = steps[at] || steps.at(-1);
       if (!sight) return;
-      const title = h("h3", null, `What ${sight.step} makes of it`);
+      const title = h("h3", null, `Output of ${sight.step}`);
       if (sight.failed) fill(outcome, title, h("p", { class: "bad" }, sight.failed));
-      else if (!sight.json) fill(outcome, title, h("p", null, "It does not let this record pass."));
+      else if (!sight.json) fill(outcome, title, h("p", null, "This step drops the record."));
       else fill(outcome, title, record(changes(parse(steps[Math.max(0, at - 1)].json), parse(sight.json))));
     }
     const trySoon = (/** @type {string} */ text, /** @type {number} */ pause) => {
@@ -191,14 +195,14 @@ export default function failed({ query, keep, watch }) {
       try {
         const fields = changes(JSON.parse(row.record), JSON.parse(text));
         const isSame = fields.every(([, mark]) => mark === "same");
-        if (!isSame) fill(difference, h("h3", null, "What you changed"), record(fields));
+        if (!isSame) fill(difference, h("h3", null, "Your changes"), record(fields));
         trySoon(text, TYPING_MS);
       } catch (error) {
-        wrong.textContent = `This is no JSON yet: ${/** @type {Error} */ (error).message}`;
+        wrong.textContent = `Invalid JSON: ${/** @type {Error} */ (error).message}`;
       }
     };
     const editor = code(pretty, {
-      label: "The record",
+      label: "Record content",
       rows: Math.min(16, Math.max(5, pretty.split("\n").length)),
       oninput: look,
       readOnly: !mayChange,
@@ -210,15 +214,19 @@ export default function failed({ query, keep, watch }) {
         const fresh = wasJson ? JSON.stringify(JSON.parse(text)) : text;
         if (text !== pretty) await call("PUT", where, { record: fresh, ...keeper });
         await post("/failed/retry", { key: row.key, ...keeper });
-      }, "It is on its way. It leaves this list when it arrives.");
+      }, "Retrying the record. It is removed from this list when it has been delivered.");
     };
     const drop = () =>
       ask(
         "Discard this record?",
-        h("p", null, "It is gone then. The audit log keeps that you did it, not what was in it."),
+        h(
+          "p",
+          null,
+          "The record will be deleted permanently. The audit log records this action, but not its contents.",
+        ),
         {
-          no: "Keep it",
-          yes: "Discard it",
+          no: "Cancel",
+          yes: "Discard record",
           isDanger: true,
           act: () => post("/failed/discard", { key: row.key, ...keeper }),
         },
@@ -229,7 +237,7 @@ export default function failed({ query, keep, watch }) {
       h("p", { class: "bad why" }, row.reason),
       facts({
         Step: `${row.step} of ${placed(row.workflow)}`,
-        Failed: `${day(row.time_ms)} ${clock(row.time_ms)}${row.attempts ? `, after ${row.attempts} tries` : ""}`,
+        Failed: `${day(row.time_ms)} ${clock(row.time_ms)}${row.attempts ? `, after ${some(row.attempts, "attempt")}` : ""}`,
       }),
       editor,
       wrong,
@@ -239,7 +247,7 @@ export default function failed({ query, keep, watch }) {
         h(
           "div",
           { class: "row" },
-          button("Send it again", send, { kind: "main", changes: true }),
+          button("Retry record", send, { kind: "main", changes: true }),
           button("Discard…", drop, { kind: "quiet", changes: true }),
         ),
     );
@@ -254,9 +262,7 @@ export default function failed({ query, keep, watch }) {
     calm.hidden = all > 0;
     trio.hidden = !all;
     back();
-    title.textContent = all
-      ? `${some(all, "record")} wait${all === 1 ? "s" : ""}, for ${some(reasons.length, "reason")}`
-      : "";
+    title.textContent = all ? `${some(all, "failed record")}, ${some(reasons.length, "reason")}` : "";
     const said = JSON.stringify(reasons);
     if (!all || said === asked) return;
     asked = said;

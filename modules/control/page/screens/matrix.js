@@ -33,8 +33,13 @@ export function matrix(septum, hyphae) {
           : one.joining.includes(name)
             ? "coming"
             : "none";
-      const words = { first: "is the primary", copy: "has a copy", coming: "gets a copy", none: "" }[kind];
-      const title = words && h("title", null, `hypha ${one.hypha}: ${name} ${words}`);
+      const words = {
+        first: "is the primary",
+        copy: "has an in-sync replica",
+        coming: "is receiving a replica",
+        none: "",
+      }[kind];
+      const title = words && h("title", null, `Hypha (shard) ${one.hypha}: ${name} ${words}`);
       parts.push(
         h(
           "rect",
@@ -54,8 +59,8 @@ export function matrix(septum, hyphae) {
     h(
       "p",
       { class: "lead" },
-      "Full: the primary, which answers. Outlined: a copy in sync. ",
-      joining ? `${joining} copies are on their way.` : "",
+      "Each column is a hypha (shard). A filled cell is its primary, and an outlined cell is an in-sync replica. ",
+      joining ? `Replicas being copied: ${joining}.` : "",
     ),
     h(
       "svg",

@@ -15,7 +15,8 @@ const [ROW_MS, ROWS] = [10000, 360]; // of each chart: an hour
 const ROWS_MIN = 30; // what is known for a shorter time does not fill a chart
 const MINUTE = 6; // rows
 const NEEDS_MAX = 50; // of a kind
-const THREADS = "A thread is as strong as what flows through it. Broken: the daemon is away, and keeps its records.";
+const THREADS =
+  "Thicker lines carry more records. A dashed line means that the daemon is offline and buffers its records.";
 const byName = new Intl.Collator("en", { numeric: true }); // n2 comes before n10
 
 /**
@@ -43,32 +44,32 @@ function needs({ findings, flows, daemons, reasons }) {
   /** @type {Need[]} */
   const found = [...causes.values()].map(([{ level, node, finding, advice }, ...more]) => ({
     level,
-    what: `${node ? `${node}: ` : ""}${finding}${more.length ? `, and ${count(more.length)} more like it` : ""}`,
+    what: `${node ? `${node}: ` : ""}${finding}${more.length ? ` (and ${count(more.length)} similar)` : ""}`,
     why: advice,
-    act: node && ["See the node", address("overview", "", { node })],
+    act: node && ["View node", address("overview", "", { node })],
   }));
   for (const flow of flows) {
-    const why = flow.message || "It says more in its log.";
+    const why = flow.message || "See the workflow’s log for details.";
     found.push({
       level: "problem",
-      what: `${flow.name} does not run`,
+      what: `Workflow ${flow.name} is not running`,
       why,
-      act: ["See the workflow", address("workflow", flow.name)],
+      act: ["View workflow", address("workflow", flow.name)],
     });
   }
   for (const { workflow, step, reason, count: n } of reasons) {
-    const why = `${some(n, "record")} of ${placed(workflow)} wait${n === 1 ? "s" : ""} among the failed. None is lost; the others go on.`;
+    const why = `${some(n, "record")} of ${placed(workflow)} failed and can be retried. Other records are still processed.`;
     found.push({
       level: "problem",
       what: `${step}: ${reason}`,
       why,
-      act: ["See the records", address("failed", "", { workflow })],
+      act: ["View records", address("failed", "", { workflow })],
     });
   }
   for (const daemon of daemons) {
-    const what = `The daemon ${daemon.name} has been away for ${span((Date.now() - daemon.seen_ms) / 1000)}`;
-    const why = "It goes on with what it was told last, and keeps what it can’t deliver.";
-    found.push({ level: "warning", what, why, act: ["See the daemon", address("daemons", daemon.name)] });
+    const what = `Daemon ${daemon.name} has been offline for ${span((Date.now() - daemon.seen_ms) / 1000)}`;
+    const why = "While offline, a daemon continues to run its workflows and buffers undelivered records.";
+    found.push({ level: "warning", what, why, act: ["View daemon", address("daemons", daemon.name)] });
   }
   return found.sort((a, b) => Number(b.level === "problem") - Number(a.level === "problem"));
 }
@@ -78,7 +79,7 @@ const needLine = ({ level, what, why, act }) =>
   h(
     "li",
     { class: level },
-    state(level, level === "problem" ? "Problem" : "Soon"),
+    state(level, level === "problem" ? "Problem" : "Warning"),
     h("div", null, h("h2", null, what), h("p", null, why)),
     act && link(...act),
   );
@@ -87,7 +88,7 @@ const needLine = ({ level, what, why, act }) =>
 
 /** @type {{ id: string, title: string, unit: string, isBad?: boolean }[]} */
 const RATES = [
-  { id: "records", title: "Records moved", unit: "/s" },
+  { id: "records", title: "Records processed", unit: "/s" },
   { id: "delivered", title: "Messages delivered", unit: "/s" },
   { id: "uses", title: "Reads and writes", unit: "/s" },
   { id: "failed", title: "Records failed", unit: "/min", isBad: true },
@@ -110,7 +111,7 @@ function charts(history, { nodes, rate }) {
   for (const row of history) rows[rows.length - 1 - Math.round((last - row.time_ms) / ROW_MS)] = row;
   const live = { records: rate, delivered: sum(nodes, "delivered"), uses: sum(nodes, "gets") + sum(nodes, "puts") };
   const room = Math.max(ROWS_MIN, rows.length + 1);
-  const since = rows.length < ROWS - 1 ? `since ${clock(history[0]?.time_ms || Date.now())}` : "the last hour";
+  const since = rows.length < ROWS - 1 ? `since ${clock(history[0]?.time_ms || Date.now())}` : "last hour";
   const known = h("p", { class: "doc" }, since[0].toUpperCase() + since.slice(1));
   const drawn = RATES.map(({ id, title, unit, isBad }) => {
     const values = rows.map(
@@ -144,13 +145,13 @@ function showNode(node, leaders) {
       state(node.state),
       facts({
         Role: node.role,
-        Leads: leads.join(", ") || "nothing",
-        "Primary of": node.primaries != null && some(node.primaries, "hypha", "hyphae"),
+        "Leader of": leads.join(", ") || "none",
+        "Primary for": node.primaries != null && some(node.primaries, "hypha (shard)", "hyphae (shards)"),
         Memory: bytes(node.memory),
         Keys: count(node.keys),
-        "Loop delay, p99": node.lag_ms != null && `${node.lag_ms} ms`,
-        "Not in the object store yet": node.behind ? bytes(node.behind) : null,
-        Up: node.uptime_ms != null && span(node.uptime_ms / 1000),
+        "Event-loop lag (p99)": node.lag_ms != null && `${node.lag_ms} ms`,
+        "Pending upload to object store": node.behind ? bytes(node.behind) : null,
+        Uptime: node.uptime_ms != null && span(node.uptime_ms / 1000),
       }),
       h("h3", null, "In a terminal"),
       command("pulse doctor"),
@@ -163,11 +164,11 @@ const NODE_COLUMNS = [
   { id: "name", title: "Node", width: 110, thin: 90, cell: (node) => node.name },
   { id: "state", title: "State", width: 96, thin: 84, cell: (node) => state(node.state) },
   { id: "role", title: "Role", width: 84, wide: true, cell: (node) => node.role || "–" },
-  { id: "leads", title: "Leads", num: true, width: 62, wide: true, cell: (node) => count(node.leads) },
-  { id: "hyphae", title: "Hyphae", num: true, width: 72, cell: (node) => count(node.primaries) },
+  { id: "leads", title: "Leaderships", num: true, width: 100, wide: true, cell: (node) => count(node.leads) },
+  { id: "hyphae", title: "Primary shards", num: true, width: 116, cell: (node) => count(node.primaries) },
   {
     id: "cpu",
-    title: "Processor",
+    title: "CPU",
     num: true,
     width: 88,
     thin: 78,
@@ -176,7 +177,7 @@ const NODE_COLUMNS = [
   { id: "memory", title: "Memory", num: true, width: 86, wide: true, cell: (node) => bytes(node.memory) },
   {
     id: "lag",
-    title: "Loop delay",
+    title: "Loop lag",
     num: true,
     width: 92,
     wide: true,
@@ -184,7 +185,7 @@ const NODE_COLUMNS = [
   },
   {
     id: "up",
-    title: "Up",
+    title: "Uptime",
     num: true,
     width: 92,
     wide: true,
@@ -194,10 +195,10 @@ const NODE_COLUMNS = [
 
 const LEADER_COLUMNS = [
   { id: "name", title: "Election", width: 170, thin: 130, cell: (row) => row.name },
-  { id: "leader", title: "Leader", width: 100, thin: 74, cell: (row) => row.leader || "nobody" },
-  { id: "since", title: "Since", num: true, width: 100, cell: (row) => span(row.since && row.since / 1000) },
+  { id: "leader", title: "Leader", width: 100, thin: 74, cell: (row) => row.leader || "none" },
+  { id: "since", title: "Held for", num: true, width: 100, cell: (row) => span(row.since && row.since / 1000) },
   { id: "epoch", title: "Epoch", num: true, width: 160, wide: true, cell: (row) => h("code", null, row.epoch) },
-  { id: "why", title: "Why", grow: true, wide: true, cell: (row) => row.reason },
+  { id: "why", title: "Reason", grow: true, wide: true, cell: (row) => row.reason },
 ];
 
 /** @param {import("../routes.js").Context} context */
@@ -208,13 +209,13 @@ export default function overview({ query, watch }) {
   const calm = h(
     "p",
     { class: "lead", hidden: true },
-    "Nothing needs you. Problems will stand here, each with what to do about it.",
+    "No problems found. Any problem will appear here, with advice on how to fix it.",
   );
-  const first = h("section", { "aria-label": "What needs you" }, calm, list);
+  const first = h("section", { "aria-label": "Problems and warnings" }, calm, list);
   const rates = h("div", { class: "rates" });
   /** @type {any[]} daemons, with what the figure needs of them */
   let here = [];
-  const split = h("div", { class: "split" }, first, h("section", { "aria-label": "Rates of the last hour" }, rates));
+  const split = h("div", { class: "split" }, first, h("section", { "aria-label": "Rates over the last hour" }, rates));
   const figure = h("div", { class: "roots" });
   const nodes = table({
     label: "Nodes",
@@ -230,13 +231,12 @@ export default function overview({ query, watch }) {
     if (!known.nodes.length) return; // what was there stays until they have answered
     const alive = known.nodes.filter((node) => node.state === "alive" || node.state === "slow").length;
     const found = needs(known);
-    badge("overview", found.length, "things need you");
+    badge("overview", found.length, "issues");
     const said = JSON.stringify(found);
     if (said === drawn && title.dataset.alive === String(alive)) return;
     drawn = said;
     title.dataset.alive = String(alive);
-    const verb = found.length === 1 ? "needs" : "need";
-    title.textContent = `${some(alive, "node")} serve${alive === 1 ? "s" : ""}, ${found.length ? some(found.length, "thing") : "nothing"} ${found.length ? verb : "needs"} you`;
+    title.textContent = `${some(alive, "node")} online, ${found.length ? some(found.length, "issue") : "no issues"}`;
     calm.hidden = found.length > 0;
     split.classList.toggle("calm", !found.length);
     fill(list, found.map(needLine));
@@ -286,6 +286,6 @@ export default function overview({ query, watch }) {
     split,
     h("section", null, h("h2", null, "Nodes and their daemons"), h("p", { class: "lead" }, THREADS), figure),
     h("section", null, h("h2", null, "Nodes"), nodes),
-    h("section", null, h("h2", null, "Who leads"), leaders),
+    h("section", null, h("h2", null, "Leaders"), leaders),
   );
 }

@@ -14,19 +14,19 @@ const TYPING_MS = 300;
 
 /** @type {Record<string, string>} */
 const SAYS = {
-  placement: "Who holds which hyphae",
-  election: "Who leads",
-  voters: "Who votes",
-  balance: "How fast hyphae move",
-  persistence: "When the object store is written to",
-  topology: "Who connects to whom",
-  slow_subscriber: "What slow subscribers miss",
-  eviction: "What a full cache forgets",
-  topics: "Which messages a stream keeps",
-  queue: "Who of a group gets a message",
-  authz: "Who may do what",
-  assignment: "Which daemon runs a workflow",
-  rollout: "How new versions reach daemons",
+  placement: "Shard placement",
+  election: "Leader election",
+  voters: "Voter selection",
+  balance: "Rebalancing rate",
+  persistence: "Object store uploads",
+  topology: "Connections between nodes",
+  slow_subscriber: "Slow subscribers",
+  eviction: "Cache eviction",
+  topics: "Stream capture of messages",
+  queue: "Queue group delivery",
+  authz: "Authorization",
+  assignment: "Workflow assignment",
+  rollout: "Workflow rollout",
 };
 
 /** @type {Map<string, string>} what was written stays, while somebody looks elsewhere */
@@ -37,27 +37,33 @@ function moves(rows) {
   const moved = rows.reduce((sum, row) => sum + row.moved, 0);
   const size = rows.reduce((sum, row) => sum + row.bytes, 0);
   const grid = table({
-    label: "What would move",
+    label: "Shards that would move",
     key: (row) => row.septum,
     columns: [
       { id: "septum", title: "Septum", grow: true, cell: (row) => row.septum },
-      { id: "hyphae", title: "Hyphae", num: true, width: 84, wide: true, cell: (row) => count(row.hyphae) },
+      { id: "hyphae", title: "Shards", num: true, width: 84, wide: true, cell: (row) => count(row.hyphae) },
       { id: "moved", title: "Moved", num: true, width: 84, cell: (row) => count(row.moved) },
       {
         id: "primaries",
-        title: "Other primary",
+        title: "New primary",
         num: true,
         width: 120,
         wide: true,
         cell: (row) => count(row.primaries),
       },
-      { id: "bytes", title: "Sent", num: true, width: 96, cell: (row) => bytes(row.bytes) },
+      { id: "bytes", title: "Data to copy", num: true, width: 96, cell: (row) => bytes(row.bytes) },
     ],
   });
   grid.update(rows);
-  const said = moved ? `It would move ${count(moved)} hyphae, ${bytes(size)}` : "Nothing would move";
+  const said = moved
+    ? `This policy would move ${some(moved, "shard")} (${bytes(size)})`
+    : "This policy would not move any shards";
   say(said);
-  return [h("h2", null, said), moved > 0 && h("p", { class: "lead" }, "Nothing has moved yet."), grid];
+  return [
+    h("h2", null, said),
+    moved > 0 && h("p", { class: "lead" }, "This is a dry run. Nothing has been moved."),
+    grid,
+  ];
 }
 
 /** @param {import("../routes.js").Context} context */
@@ -65,7 +71,7 @@ export default function policies({ part, leaving }) {
   const kind = part || "placement";
   const kinds = h("ul");
   const rest = h("div", { class: "rest" });
-  const list = h("nav", { class: "kinds", "aria-label": "Kinds of policies" }, h("h1", null, "Policies"), kinds);
+  const list = h("nav", { class: "kinds", "aria-label": "Policy kinds" }, h("h1", null, "Policies"), kinds);
 
   attempt(async () => {
     const [known, policy, history] = await Promise.all([
@@ -109,8 +115,13 @@ function one(kind, policy, history, leaving) {
   const words = h("p", { class: "check", role: "status" });
   const result = h("section", { class: "trial", "aria-live": "polite" });
   const file = (/** @type {string} */ written) => ({ file: `${name}\n${written}` });
-  const editor = code(text, { label: `The policy ${kind}, in Lua`, rows: 20, readOnly: !mayChange, oninput: typed });
-  const tryIt = button("Try it", trial);
+  const editor = code(text, {
+    label: `Lua source of the ${kind} policy`,
+    rows: 20,
+    readOnly: !mayChange,
+    oninput: typed,
+  });
+  const tryIt = button("Dry run", trial);
   const apply = button("Apply…", applying, { kind: "main", changes: true });
   const isTried = kind === "placement";
   let timer = 0;
@@ -145,9 +156,9 @@ function one(kind, policy, history, leaving) {
         : wrong
       : isSame
         ? version
-          ? `Version ${version} is in force.`
-          : "It decides as it came."
-        : "Changed. Its examples pass.";
+          ? `Version ${version} is active.`
+          : "The default policy is active."
+        : "The policy is modified but not yet applied. Its examples pass.";
     editor.point(line ? [+line[1]] : []);
     tryIt.disabled = !!wrong;
     apply.disabled = !!wrong || isSame;
@@ -161,23 +172,23 @@ function one(kind, policy, history, leaving) {
   function applying() {
     const written = editor.area.value;
     const diff = diffView(source, written);
-    const reason = h("input", { autocomplete: "off", placeholder: "Why, for the others" });
+    const reason = h("input", { autocomplete: "off", placeholder: "Describe this change" });
     ask(
       `Apply ${kind}, version ${version + 1}`,
       [
-        h("p", null, `${diff.said}. If it fails, the cluster takes it back by itself.`),
+        h("p", null, `${diff.said}. If the policy fails, the cluster rolls it back automatically.`),
         diff.view,
-        field("Why", reason, { doc: "It stands in the history." }),
+        field("Reason", reason, { doc: "The reason is recorded in the policy’s history." }),
         h("p", { class: "doc" }, "In a terminal: ", h("code", null, `pulse policy apply ${name}.lua --reason "…"`)),
       ],
       {
-        no: "Not yet",
-        yes: "Apply it",
+        no: "Cancel",
+        yes: "Apply policy",
         kind: "wide",
         async act() {
           const said = await post("/policies/apply", { ...file(written), reason: reason.value || undefined });
           drafts.delete(kind);
-          toast(`Version ${said.version} is in force.`);
+          toast(`Version ${said.version} is now active.`);
           again();
         },
       },
@@ -188,14 +199,18 @@ function one(kind, policy, history, leaving) {
   function back(row) {
     ask(
       `Roll back to version ${row.version}?`,
-      h("p", null, `${row.name} decides again, as it did from ${day(row.time_ms)}. Nothing of the history is lost.`),
+      h(
+        "p",
+        null,
+        `The policy ${row.name} from ${day(row.time_ms)} will become active again. The history is preserved.`,
+      ),
       {
-        no: "Not now",
+        no: "Cancel",
         yes: "Roll back",
         async act() {
           await post(`${path`/policies/${kind}`}/rollback`, { to: row.version });
           drafts.delete(kind);
-          toast(`${row.name} is in force again.`);
+          toast(`Rolled back to ${row.name}.`);
           again();
         },
       },
@@ -207,12 +222,12 @@ function one(kind, policy, history, leaving) {
     key: (row) => row.version,
     columns: [
       { id: "version", title: "Version", num: true, width: 72, thin: 66, cell: (row) => row.version },
-      { id: "at", title: "When", width: 166, thin: 90, cell: (row) => `${day(row.time_ms)} ${clock(row.time_ms)}` },
+      { id: "at", title: "Time", width: 166, thin: 90, cell: (row) => `${day(row.time_ms)} ${clock(row.time_ms)}` },
       { id: "name", title: "Policy", width: 130, wide: true, cell: (row) => row.name },
-      { id: "by", title: "By", width: 100, wide: true, cell: (row) => row.author },
+      { id: "by", title: "Author", width: 100, wide: true, cell: (row) => row.author },
       {
         id: "event",
-        title: "What happened",
+        title: "Change",
         grow: true,
         cell: (row) =>
           h(
@@ -245,7 +260,7 @@ function one(kind, policy, history, leaving) {
     headOf(
       "h2",
       SAYS[kind] || kind,
-      `${kind} / ${name}, ${version ? `version ${version}` : "as it came"}`,
+      `${kind} / ${name}, ${version ? `version ${version}` : "default"}`,
       isTried && tryIt,
       mayChange && apply,
     ),

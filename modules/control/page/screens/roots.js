@@ -51,7 +51,7 @@ const strength = (daemons) => {
 
 /** @param {any} daemon */
 const told = ({ name, state, node, rate }) =>
-  state === "away" ? `${name}: away` : `${name}: ${count(rate)} records/s${node ? `, calls ${node}` : ""}`;
+  state === "away" ? `${name}: offline` : `${name}: ${count(rate)} records/s${node ? `, connected to ${node}` : ""}`;
 
 /** Two nodes that are linked: an arch over those between them. */
 function arch(
@@ -139,6 +139,6 @@ export function roots(nodes, daemons) {
   });
   const away = here.filter(({ state }) => state === "away").length;
   const height = sites.length ? top + 136 : top + 24;
-  const label = `${some(shown.length, "linked node")}; ${some(here.length, "daemon")}, ${away} of them away`;
+  const label = `${some(shown.length, "linked node")}; ${some(here.length, "daemon")}, ${away} offline`;
   return h("svg", { viewBox: `0 0 ${width} ${height}`, role: "img", "aria-label": label }, parts);
 }

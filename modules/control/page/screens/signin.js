@@ -29,7 +29,7 @@ function form(title, done) {
     } catch (error) {
       const { message, code } = /** @type {import("../api.js").Problem} */ (error);
       wrong.textContent =
-        code === "EDENIED" ? "This token is not valid, or not any more. Ask an operator for a new one." : message;
+        code === "EDENIED" ? "This token is not valid, or has been revoked. Ask an operator for a new one." : message;
       token.focus();
       token.select();
     }
@@ -45,7 +45,7 @@ function form(title, done) {
     field("Your token", token),
     wrong,
     go,
-    h("p", { class: "doc" }, "No token? An operator makes one under Users, or in a terminal:"),
+    h("p", { class: "doc" }, "An operator can create a token under “Users and roles”, or with this command:"),
     h("code", { class: "line" }, "pulse user set NAME --role reader"),
   );
 }
@@ -72,7 +72,7 @@ export function signInAgain() {
         oncancel: (/** @type {Event} */ event) => event.preventDefault(),
       },
       h("h2", null, "Your session has ended"),
-      h("p", null, "Sign in again. What you were doing is still here."),
+      h("p", null, "Sign in again to continue. Your unsaved work is still on this page."),
       form("", done),
     );
     document.body.append(box);

@@ -8,10 +8,10 @@ import { list } from "../parts/list.js";
 import { may, me } from "../session.js";
 
 const IN_SHORT = {
-  admin: "everything",
-  operator: "runs the cluster",
+  admin: "has full access",
+  operator: "operates the cluster",
   writer: "writes data and messages",
-  reader: "looks",
+  reader: "has read-only access",
 };
 const words = (/** @type {string} */ text) => text.split(",").filter(Boolean);
 
@@ -36,8 +36,8 @@ function ticks(roles, own) {
  * @param {string} credential
  */
 const showCredential = (name, credential) =>
-  dialog(`The token of ${name}`, [
-    h("p", null, "Copy it now: the cluster keeps only its hash, and can’t show it again."),
+  dialog(`Token for ${name}`, [
+    h("p", null, "Copy this token now. The cluster stores only its hash, so it cannot be shown again."),
     command(credential, "The token"),
   ]);
 
@@ -47,15 +47,15 @@ async function add() {
   const name = h("input", { autocomplete: "off", spellcheck: "false", required: true });
   const { box, chosen } = ticks(roles, ["reader"]);
   const check = (/** @type {string} */ typed) =>
-    !typed || /^[\w.-]{1,63}$/.test(typed) ? "" : "Letters, digits, dots, dashes and underscores.";
+    !typed || /^[\w.-]{1,63}$/.test(typed) ? "" : "Use only letters, digits, dots, dashes and underscores.";
   ask("Add a user", [field("Name", name, { check }), box], {
     no: "Cancel",
-    yes: "Make a token",
+    yes: "Create user",
     async act() {
-      if (!name.value) throw new Error("They need a name.");
+      if (!name.value) throw new Error("Enter a name.");
       const said = await call("PUT", path`/users/${name.value}`, { role: chosen() });
       if (said.credential) showCredential(name.value, said.credential);
-      else toast(`${name.value} was there already, and has these roles now.`);
+      else toast(`User ${name.value} already exists. The user’s roles were updated.`);
     },
   });
 }
@@ -67,8 +67,8 @@ async function edit(user) {
   const { box, chosen } = ticks(roles, words(user.roles));
   const set = (/** @type {object} */ body) => call("PUT", path`/users/${user.name}`, body);
   const remove = () =>
-    ask(`Remove ${user.name}?`, h("p", null, "They may do nothing more, from now on."), {
-      no: "Keep them",
+    ask(`Remove ${user.name}?`, h("p", null, "The user will lose all access immediately."), {
+      no: "Cancel",
       yes: `Remove ${user.name}`,
       isDanger: true,
       async act() {
@@ -77,9 +77,9 @@ async function edit(user) {
       },
     });
   const renew = () =>
-    ask(`A new token for ${user.name}?`, h("p", null, "The one that they have is not good any more."), {
-      no: "Not now",
-      yes: "Make it",
+    ask(`Create a new token for ${user.name}?`, h("p", null, "The user’s current token will stop working."), {
+      no: "Cancel",
+      yes: "Create token",
       async act() {
         const { credential } = await set({ secret: true });
         form.close();
@@ -103,7 +103,7 @@ async function edit(user) {
       yes: "Save",
       async act() {
         await set({ role: chosen() });
-        toast(`${user.name} may do that at once.`);
+        toast(`Updated the roles of ${user.name}.`);
       },
     },
   );
@@ -123,16 +123,16 @@ export default function users(context) {
       key: (user) => user.name,
       open: mayChange ? edit : undefined,
       sort: "name",
-      blank: "Nobody is called so.",
+      blank: "No users match your search.",
       columns: [
         { id: "name", title: "User", width: 180, thin: 130, by: "name", cell: (user) => user.name },
         { id: "roles", title: "Roles", grow: true, by: "roles", cell: (user) => words(user.roles).join(", ") },
-        { id: "by", title: "Made by", width: 140, wide: true, by: "by", cell: (user) => user.by || "–" },
+        { id: "by", title: "Created by", width: 140, wide: true, by: "by", cell: (user) => user.by || "–" },
       ],
     },
     nothing: empty(
-      "Nobody has a name here",
-      "Who starts the first node may do everything. Give others a token, and a role that says what they may do.",
+      "No users yet",
+      "Until users exist, whoever started the first node has full access. Add users to give each person a token and a role.",
       make(),
     ),
     context,
@@ -140,20 +140,20 @@ export default function users(context) {
   const rights = list({
     path: "/roles",
     thing: "role",
-    hint: "Role or right",
+    hint: "Role or permission",
     as: "role",
     options: {
       tall: false,
       label: "Roles",
       key: (role) => role.name,
       sort: "name",
-      blank: "No role is like that.",
+      blank: "No roles match your search.",
       columns: [
         { id: "name", title: "Role", width: 150, thin: 92, by: "name", cell: (role) => role.name },
-        { id: "short", title: "In short", width: 220, thin: 170, cell: (role) => IN_SHORT[role.name] || "made here" },
+        { id: "short", title: "Summary", width: 220, thin: 170, cell: (role) => IN_SHORT[role.name] || "custom role" },
         {
           id: "rights",
-          title: "Allows",
+          title: "Permissions",
           grow: true,
           wide: true,
           cell: (role) =>
@@ -165,7 +165,7 @@ export default function users(context) {
         },
       ],
     },
-    nothing: empty("No role yet", "A role says what somebody may do."),
+    nothing: empty("No roles yet", "A role is a set of permissions that you assign to users."),
     context,
   });
   return h(

@@ -25,7 +25,7 @@ const COLUMNS = [
     width: 104,
     thin: 88,
     by: "-urgency",
-    cell: (flow) => state(flow.state, flow.state, flow.message),
+    cell: (flow) => state(flow.state, undefined, flow.message),
   },
   { id: "places", title: "Runs on", width: 176, wide: true, cell: places },
   {
@@ -39,7 +39,7 @@ const COLUMNS = [
   },
   {
     id: "lag",
-    title: "To come",
+    title: "Lag",
     num: true,
     width: 96,
     wide: true,
@@ -75,7 +75,7 @@ const COLUMNS = [
  * @param {"start" | "pause"} verb
  */
 async function takeBack({ name, state }, verb) {
-  if (state === "stopped" || state === "done") throw new Error(`it was ${state}, and stays as it is now`);
+  if (state === "stopped" || state === "done") throw new Error(`its previous state (${state}) cannot be restored`);
   const back = state === "paused" ? "pause" : "start";
   if (back !== verb) await tell(name, back);
 }
@@ -96,16 +96,16 @@ const deed = (verb, done, effect) => ({
 });
 
 const DEEDS = [
-  deed("start", "started", "Each goes on from where it stopped."),
-  deed("pause", "paused", "They stand, and their sources keep their places."),
+  deed("start", "started", "Each workflow resumes from where it stopped."),
+  deed("pause", "paused", "The workflows stop processing records. Their sources keep their positions."),
 ];
 
 const WHAT_THEY_ARE =
-  "A workflow takes records from a source, changes them on the way, and brings them to one or more destinations. It runs on a daemon near the data, or on the cluster’s own nodes.";
+  "A workflow reads records from a source, transforms them, and writes them to one or more destinations. It runs on a daemon near the data, or on the cluster’s nodes.";
 
 /** @param {import("../routes.js").Context} context */
 export default function workflows(context) {
-  const make = () => may("workflow apply") && link("Make a workflow", address("workflow", "new"), "main");
+  const make = () => may("workflow apply") && link("Create a workflow", address("workflow", "new"), "main");
   const rows = list({
     path: flowsWith({}),
     thing: "workflow",
@@ -117,9 +117,9 @@ export default function workflows(context) {
       key: (flow) => flow.name,
       href: (flow) => address("workflow", flow.name),
       sort: "state",
-      blank: "No workflow is like that. Take a filter away.",
+      blank: "No workflows match the filters.",
     },
-    nothing: empty("No workflow yet", WHAT_THEY_ARE, make()),
+    nothing: empty("No workflows yet", WHAT_THEY_ARE, make()),
     context,
     deeds: DEEDS.filter(({ command }) => may(command)),
   });

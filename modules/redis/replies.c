@@ -1,6 +1,10 @@
 /* What the core says, as clients hear it. */
 #include "redis/server.h"
 
+#include <string.h>
+
+#define OUTCOME_UNKNOWN "outcome unknown"
+
 /* LOADING is what clients try again: so it is only said of what certainly did not happen. */
 static const char *code_of(int status)
 {
@@ -36,9 +40,12 @@ void redis_reply(
     }
     if (result->status == MYCO_ECLOSED) /* the node does, or its septum was deleted */
         redis_database_forget(connection->server, connection->asked_database);
+    /* Clients match on this prefix. The error code's default message already has it. */
+    bool lacks_prefix = result->status == MYCO_EUNKNOWN &&
+                        strncmp(message, OUTCOME_UNKNOWN, strlen(OUTCOME_UNKNOWN)) != 0;
     while (count--) {
-        if (result->status == MYCO_EUNKNOWN)
-            myco_resp_error(&connection->out, "ERR outcome unknown: %s", message);
+        if (lacks_prefix)
+            myco_resp_error(&connection->out, "ERR " OUTCOME_UNKNOWN ": %s", message);
         else
             myco_resp_error(&connection->out, "%s %s", code_of(result->status), message);
     }

@@ -97,7 +97,7 @@ async function count(name, increment) {
       sum = await increment();
       say(`${name} counted ${sum}`);
     } catch (error) {
-      assert.match(error.message, /^ERR outcome unknown/);
+      assert.match(error.message, /^ERR outcome unknown: (?!outcome unknown)/);
       unknown++;
     }
   }

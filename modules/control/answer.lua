@@ -27,7 +27,7 @@ function M.fields(call)
     if not call[2]:find("[:*]" .. argument[1] .. "%f[^%w_]") then
       local is_text = argument.file or argument.definition or call.is_text
       fields[argument[1]] = {
-        doc = is_text and "NAME, a newline, and the file's content" or argument[1],
+        doc = is_text and "The file name, a newline, and the file's content." or argument[1],
         needed = not argument.optional, list = argument.rest and true or nil, choices = argument.values,
       }
     end
@@ -47,10 +47,12 @@ local function given_in(request)
   if request.method == "GET" then return request.query end
   if request.body == "" then return {} end
   local kind = (request.headers["content-type"] or ""):match("^[^;%s]*")
-  if kind ~= "application/json" then return nil, "the body must be JSON: Content-Type: application/json", "EINVAL" end
+  if kind ~= "application/json" then
+    return nil, "the request body must be JSON: send Content-Type: application/json", "EINVAL"
+  end
   local given, message, code = json.decode(request.body)
   if type(given) ~= "table" or json.is_array(given) and next(given) then
-    return nil, "the body is no JSON object: " .. (message or "{ … } is expected"), code or "EINVAL"
+    return nil, "the request body is not a JSON object: " .. (message or "expected { … }"), code or "EINVAL"
   end
   return given
 end
@@ -60,7 +62,7 @@ local function as_word(field, value)
   if field.switch then
     if value == true or value == "true" or value == "" then return true end
     if value == false or value == "false" then return nil end
-    return nil, "is true or false"
+    return nil, "must be true or false"
   elseif field.list then
     if type(value) ~= "table" then value = { value } end
     for i, item in ipairs(value) do value[i] = tostring(item) end
@@ -70,7 +72,7 @@ local function as_word(field, value)
     for i, item in ipairs(value) do lines[i] = json.encode(item) end
     return table.concat(lines, "\n")
   elseif type(value) == "table" then
-    return nil, "is no list and no object"
+    return nil, "must be a single value, not a list or an object"
   end
   return tostring(value)
 end
@@ -80,9 +82,9 @@ local function unknown(fields, name)
   for known in pairs(fields) do names[#names + 1] = known end
   table.sort(names)
   local nearest = core.nearest(names, name)
-  local all = #names > 0 and "there are " .. table.concat(names, ", ")
+  local all = #names > 0 and "valid fields are " .. table.concat(names, ", ")
   local hint = nearest and ("did you mean %s?"):format(nearest) or all
-  return ("there is no field '%s'%s"):format(name, hint and ": " .. hint or "")
+  return ("unknown field '%s'%s"):format(name, hint and ": " .. hint or "")
 end
 
 -- "If-Match: …" is --if-version of the command.
@@ -92,7 +94,7 @@ local function read_condition(definition, request, values)
   if message then return nil, message, "EINVAL" end
   if not wanted then return true end
   if not (definition.flags or {})["if-version"] then
-    return nil, "this has no version that If-Match or If-None-Match could speak of", "EINVAL"
+    return nil, "this resource has no version, so it does not support If-Match or If-None-Match", "EINVAL"
   end
   values["if-version"] = wanted
   return true
@@ -181,7 +183,7 @@ local function shown(node, call, request, result)
   if result.missing then return problem.new("ENOTFOUND", result.missing) end
   local value = result.value
   if call.one then value = find_one(call, request, value) end
-  if value == nil then return problem.new("ENOTFOUND", "there is none of this name") end
+  if value == nil then return problem.new("ENOTFOUND", "no resource with this name exists") end
   if is_paged(call, request.query) then
     local message, code
     value, message, code = list.page(value or {}, call.by, request.query)

@@ -19,7 +19,7 @@ function M.answer(node, request)
   local daemon <const>, why, which = fleet:who(request.params.name, ticket or "")
   if not daemon then return problem.new(which, why) end
   local part <const> = json.decode(request.body)
-  if type(part) ~= "table" then return problem.new("EINVAL", "the body is no JSON object") end
+  if type(part) ~= "table" then return problem.new("EINVAL", "the request body is not a JSON object") end
   part.id, part.daemon = request.params.id, daemon.name
   local own <const>, wrong, reason = asks.of(node)
   if not own then return problem.new(reason, wrong) end

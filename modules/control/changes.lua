@@ -30,7 +30,9 @@ function M.answer(node, feeds, who, request)
   return pass.through(node, who, "watch", args, function()
     local last <const> = request.headers["last-event-id"] or request.query.after or ""
     local from <const> = place.read(last)
-    if last ~= "" and not from then return nil, "this is the id of no change: " .. last:sub(1, 64), "EINVAL" end
+    if last ~= "" and not from then
+      return nil, "Last-Event-ID (or `after`) is not a valid change ID: " .. last:sub(1, 64), "EINVAL"
+    end
     local septum <const>, message, code = node.mycel:septum(args.septum)
     if not septum then return nil, message, code end
     local feed <const>, why, which = feeds:open(pass.check(node, who, "watch", args))

@@ -39,7 +39,7 @@ local function place_behind(last)
   if not last or last == "" then return 0, 0 end
   local time, number, life = last:match "^(%d+)%-(%d+)%-(%x+)$"
   number = math.tointeger(tonumber(number or last))
-  if not number then return nil, "this is no id of an event: " .. last end
+  if not number then return nil, "Last-Event-ID (or `after`) is not a valid event ID: " .. last end
   if life and life ~= LIFE then return 0, math.tointeger(tonumber(time)) - EARLIER_MS end
   return number + 1, 0
 end

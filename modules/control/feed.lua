@@ -38,7 +38,8 @@ function M.new() return (setmetatable({ count = 0 }, Feeds)) end
 ---@return string? code
 function Feeds:open(stands)
   if self.count >= LISTENERS_MAX then
-    return nil, ("%d listen here: ask another node, or later"):format(self.count), "EFULL"
+    return nil, ("this node already has %d open event streams: use another node or retry later"):format(self.count),
+      "EFULL"
   end
   self.count = self.count + 1
   return (setmetatable({ feeds = self, stands = stands, waiting = {}, size = 0, full = {} }, Feed))

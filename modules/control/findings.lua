@@ -87,9 +87,9 @@ end
 local function read_secret(path)
   local file <close>, message = io.open(path)
   local secret = file and file:read "l"
-  if not secret then return nil, message or ("there is no secret in " .. path) end
+  if not secret then return nil, message or ("no secret was found in " .. path) end
   local key = base64.decode((secret:gsub("^whsec_", "")))
-  if not key then return nil, ("the secret in %s is not in base64"):format(path) end
+  if not key then return nil, ("the secret in %s is not valid base64"):format(path) end
   return key
 end
 
@@ -124,7 +124,7 @@ local function send(self, id, what, one)
   })
   if not response then return nil, message end
   if response.status >= 200 and response.status < 300 then return true end
-  return nil, ("it answers with status %d"):format(response.status)
+  return nil, ("the endpoint responded with HTTP status %d"):format(response.status)
 end
 
 -- One finding: first that it began, then that it ended.
@@ -154,7 +154,7 @@ local function tell_all(self)
     if not done then
       self.pause_ms = math.min(2 * self.pause_ms, PAUSE_MAX_MS)
       self.rest_until_ms = loop.now_ms() + self.pause_ms
-      return core.warned("control", ("the webhook for findings was not told, and is again later: %s"):format(message))
+      return core.warned("control", ("cannot deliver a health alert to the webhook (will retry): %s"):format(message))
     end
     self.pause_ms = 500
   end
@@ -164,7 +164,9 @@ local function watch(self)
   while true do
     local found, message = look(self)
     if found then found, message = note(self, found) end
-    if not found then core.warned("control", "nobody knows how the cluster is: " .. tostring(message)) end
+    if not found then
+      core.warned("control", "cannot check the cluster's health for the webhook: " .. tostring(message))
+    end
     tell_all(self)
     task.sleep(self.options.webhook_every)
   end

@@ -23,12 +23,14 @@ local function places_of(request, parts)
   local last <const>, from, places = request.headers["last-event-id"], request.query.from or "end", {}
   if last and last ~= "" then
     places = read_id(last, #parts)
-    if not places then return nil, "this is the id of no message here: " .. last:sub(1, 64), "EINVAL" end
+    if not places then
+      return nil, "Last-Event-ID is not a valid message ID for this stream: " .. last:sub(1, 64), "EINVAL"
+    end
     return places
   end
   local offset <const> = math.tointeger(tonumber(from))
   if from ~= "start" and from ~= "end" and not offset then
-    return nil, "from is start, end or an offset", "EINVAL"
+    return nil, "the parameter 'from' must be start, end or an offset", "EINVAL"
   end
   for _, part in ipairs(parts) do
     places[part.partition + 1] = offset or from == "end" and part.last + 1 or part.first

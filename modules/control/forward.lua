@@ -39,7 +39,7 @@ local function read(self, request)
   daemon, message, code = taker:who(request.params.name, ticket or "")
   if not daemon then return nil, problem.new(code, message) end
   local body = msgpack.unpack(request.body)
-  if type(body) ~= "table" then return nil, problem.new("EPROTO", "the body is no map of MessagePack") end
+  if type(body) ~= "table" then return nil, problem.new("EPROTO", "the request body is not a MessagePack map") end
   request.body = ""
   return daemon, body, taker
 end

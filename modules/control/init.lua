@@ -63,7 +63,7 @@ end
 local function report(node, options)
   node:ready "1h"
   local election <close>, message = findings.start(node, options)
-  if message then return core.report("control: findings can't be told to the webhook: " .. message) end
+  if message then return core.report("control: cannot send health alerts to the webhook: " .. message) end
   if election then task.await(function() return true end) end
 end
 
@@ -73,27 +73,37 @@ local function greet(node, address, who_asks)
   local token, message = who_asks:first_token()
   if token then
     local page_address = address:sub(1, -#API) -- with its last "/"
-    core.note("control", ("until there are users, one can sign in once at %s with the token %s"):format(
+    core.note("control", ("no users exist yet: you can sign in once at %s with the token %s"):format(
       page_address, token))
   elseif message then
-    core.note("control", "no token for the first sign-in could be kept: " .. message)
+    core.note("control", "cannot store the token for the first sign-in: " .. message)
   end
 end
 
 return {
   name = "control",
-  doc = "The control plane: all of pulse over HTTP, with an API for programs.",
+  doc = "The control plane: a web page, and an HTTP API for the pulse commands.",
   options = {
     listen = {
-      type = "string", default = "127.0.0.1:7949", doc = "numeric HOST:PORT; port 0 is any free one, see the log",
+      type = "string", default = "127.0.0.1:7949",
+      doc = "Listen address, as numeric HOST:PORT. Port 0 selects a free port, which is logged.",
     },
-    certificate = { type = "string", default = "", doc = "file in PEM; without one it speaks without TLS" },
-    key = { type = "string", default = "", doc = "file in PEM" },
-    webhook = { type = "string", default = "", doc = "URL that is told when something is wrong, and when it is over" },
-    webhook_secret = { type = "string", default = "", doc = "file with a secret in base64, which signs that" },
-    webhook_every = { type = "string", default = "15s", doc = "how often somebody looks: two looks have to agree" },
+    certificate = { type = "string", default = "", doc = "TLS certificate file (PEM). Without it, TLS is disabled." },
+    key = { type = "string", default = "", doc = "TLS private key file (PEM)." },
+    webhook = {
+      type = "string", default = "",
+      doc = "URL to notify when a health check finds a problem, and when the problem is resolved.",
+    },
+    webhook_secret = {
+      type = "string", default = "", doc = "File with the base64 secret that signs webhook requests.",
+    },
+    webhook_every = {
+      type = "string", default = "15s",
+      doc = "Interval between health checks for the webhook. Two consecutive checks must agree.",
+    },
     rate = {
-      type = "integer", default = 100, doc = "calls a second of one user, who may save up four seconds; 0: no limit",
+      type = "integer", default = 100,
+      doc = "Rate limit per user, in requests per second, with bursts of 4 times as many. 0 disables it.",
     },
   },
 

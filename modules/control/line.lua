@@ -96,8 +96,8 @@ end
 local function answer(self, id, call, give)
   local ok <const>, given = pcall(give)
   if not ok then
-    core.report("control: a daemon's call: " .. tostring(given))
-    given = problem.new("EIO", "the answer failed: see the log", 500)
+    core.report("control: cannot handle a request from a daemon: " .. tostring(given))
+    given = problem.new("EIO", "internal error while handling the request: see the node's log", 500)
   end
   if self.calls[id] ~= call then return end -- nobody waits for it any more
   if not given.later then return reply(self, id, call, given) end
@@ -113,8 +113,10 @@ local function handle(self, id, call)
   local request <const> = read(self, (msgpack.unpack(asked)))
   local route <const> = request and find(self, request)
   answer(self, id, call, function()
-    if not request or not route then return problem.new("ENOTFOUND", "there is no such call for daemons") end
-    if #request.body > body_max(route) then return problem.new("ETOOBIG", "the body is too long") end
+    if not request or not route then
+      return problem.new("ENOTFOUND", "the requested route does not exist for daemons")
+    end
+    if #request.body > body_max(route) then return problem.new("ETOOBIG", "the request body is too large") end
     return route[4](request)
   end)
 end
@@ -130,7 +132,9 @@ end
 local function begin(self, id)
   local call <const> = { parts = {}, size = 0 }
   self.calls[id], self.count, self.asked_ms = call, self.count + 1, loop.now_ms()
-  if self.count > CALLS_MAX then call.refusal = problem.new("EBUSY", "too many calls at once", 503) end
+  if self.count > CALLS_MAX then
+    call.refusal = problem.new("EBUSY", "too many concurrent requests from this daemon: retry later", 503)
+  end
   return call
 end
 
@@ -139,9 +143,9 @@ local function gather(self, call, bytes)
   call.parts[#call.parts + 1], call.size = bytes, call.size + #bytes
   self.lines.held = self.lines.held + #bytes
   if call.size > self.lines.size_max then
-    call.refusal = problem.new("ETOOBIG", "the call is too long")
+    call.refusal = problem.new("ETOOBIG", "the request is too large")
   elseif self.lines.held > HELD_MAX then
-    call.refusal = problem.new("EBUSY", "too much is under way here: wait a moment", 503)
+    call.refusal = problem.new("EBUSY", "the node is buffering too much request data from daemons: retry later", 503)
   end
   if call.refusal then drop(self, call) end
 end
@@ -201,7 +205,8 @@ function Lines:serve(request)
   local client <const> = request.client
   local secret <const> = (request.headers.authorization or ""):match "^Bearer (%S+)$"
   if not secret or not self.is_known(request.params.name, secret) then
-    return problem.new("EDENIED", "who asks? A daemon shows its ticket, or its invitation", 401)
+    return problem.new("EDENIED", "authentication failed: a daemon must present a valid ticket or invitation token",
+      401)
   end
   return { listener = function(socket)
     local line <const> = setmetatable(

@@ -125,7 +125,7 @@ function Link:join(request)
   local ticket
   ticket, message, code = fleet:join(tostring(body.token), tostring(body.name))
   if not ticket then return problem.new(code, message) end
-  core.note("control", ("the daemon %s joined"):format(body.name))
+  core.note("control", ("daemon %s joined the control plane"):format(body.name))
   return answer_with(ticket, {})
 end
 
@@ -222,7 +222,7 @@ function Link:receive(request)
   local daemon, body, why = admit(fleet, request)
   if not daemon then return problem.new(why, body) end
   if type(body.workflow) ~= "string" or math.type(body.epoch) ~= "integer" or type(body.kept) ~= "string" then
-    return problem.new("EINVAL", "a receipt has workflow, epoch and kept")
+    return problem.new("EINVAL", "invalid checkpoint: the fields 'workflow', 'epoch' and 'kept' are required")
   end
   local done
   done, message, code = fleet:receive(body.workflow, {
@@ -241,7 +241,9 @@ function Link:take_failed(request)
   if not fleet then return problem.new(code, message) end
   local daemon, body, why = admit(fleet, request)
   if not daemon then return problem.new(why, body) end
-  if type(body.workflow) ~= "string" then return problem.new("EINVAL", "whose records? There is no workflow") end
+  if type(body.workflow) ~= "string" then
+    return problem.new("EINVAL", "cannot store failed records: the field 'workflow' is required")
+  end
   local take = type(body.took) == "table" and brought.took or brought.bring
   local received
   received, message, code = take(fleet, daemon, body)

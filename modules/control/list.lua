@@ -18,12 +18,14 @@ local LIMIT <const>, LIMIT_MAX <const> = 100, 1000
 
 --- What each of them is, for the API's document.
 M.WORDS = {
-  limit = "at most so many: 1 to 1000, 100 unless said", after = "`next` of the page before",
-  q = "only with all these words in them", only = "FIELD:VALUE,…: only whose field is one of these",
-  sort = "by this field; -FIELD: the largest first",
-  skip = "without so many of the first ones; `found` says how many there are",
-  fields = "with these fields only: a,b", count = "of this field: how many rows there are of each value",
-  sum = "of these fields, over all that were found: a,b",
+  limit = "The maximum number of rows to return, from 1 to 1000 (default: 100).",
+  after = "The `next` cursor of the previous page.",
+  q = "Selects the rows that contain all of these words.",
+  only = "Selects the rows in which a field has one of the given values. Format: FIELD:VALUE,…",
+  sort = "Sorts by this field. Use -FIELD for descending order.",
+  skip = "The number of rows to skip. The response then has the total number of rows in `found`.",
+  fields = "A comma-separated list of the fields to return.", count = "Counts the rows for each value of this field.",
+  sum = "A comma-separated list of fields to sum over all matching rows.",
 }
 
 -- ── Which ──
@@ -62,7 +64,7 @@ end
 local function chosen(rows, only)
   if not only then return rows end
   local field, values = only:match "^([%w_]+):(.+)$"
-  if not field then return nil, "only is FIELD:VALUE, as in state:failed" end
+  if not field then return nil, "the parameter 'only' must be FIELD:VALUE, such as state:failed" end
   local wanted, found = {}, {}
   for value in values:gmatch "[^,]+" do wanted[value] = true end
   for _, row in ipairs(rows) do
@@ -174,7 +176,7 @@ end
 local function number(query, name, usual, least, most)
   local found = math.tointeger(tonumber(query[name] or usual))
   if found and found >= least and found <= most then return found end
-  return nil, ("%s is a number from %d to %d"):format(name, least, most)
+  return nil, ("the parameter '%s' must be a number from %d to %d"):format(name, least, most)
 end
 
 --- A page of a list: it begins where the one before ended, whatever came or went meanwhile.
@@ -194,7 +196,9 @@ function M.page(rows, by, query)
   if not found then return nil, wrong, "EINVAL" end
   local field, is_down = read_sort(query.sort)
   local rest, items = behind(by_key(found, by), by, field, is_down, query.after), {}
-  if not rest then return nil, "after is `next` of a page that had the same order", "EINVAL" end
+  if not rest then
+    return nil, "the parameter 'after' must be the `next` cursor of a page with the same sort order", "EINVAL"
+  end
   local sorted = field and by_field(rest, field, is_down) or rest
   table.move(sorted, skip + 1, skip + limit, 1, items)
   return {

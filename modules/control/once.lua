@@ -23,16 +23,19 @@ local function was_not_done(status) return status >= 400 and status < 500 or sta
 
 local function repeated(found, asked)
   if found.asked ~= asked then
-    return problem.new("EINVAL", "this Idempotency-Key was used with another request: each has its own", 422)
+    return problem.new("EINVAL",
+      "this Idempotency-Key was already used for a different request: use a new key for each request", 422)
   elseif found.status then
     return { status = found.status, headers = found.headers, body = found.body }
   elseif found.is_secret then
-    return problem.new("EEXISTS", "this was done, and its answer is told only once: ask anew with another key")
+    return problem.new("EEXISTS", "this request already succeeded, and its response contains a secret that is "
+      .. "returned only once: to repeat it, use a new Idempotency-Key")
   elseif loop.wall_ms() - found.begun_ms < PATIENCE_MS then
-    return problem.new("EBUSY", "this is under way: ask again in a second", 409, { ["Retry-After"] = "1" })
+    return problem.new("EBUSY", "a request with this Idempotency-Key is still in progress: retry in one second", 409,
+      { ["Retry-After"] = "1" })
   end
-  return problem.new("EUNKNOWN", "the node that did this is gone, and nobody knows how far it came: look, and ask anew "
-    .. "with another key", 409)
+  return problem.new("EUNKNOWN", "the node that handled this request did not finish it, so the outcome is unknown: "
+    .. "check whether it took effect, and if not, retry with a new Idempotency-Key", 409)
 end
 
 local function keep(septum, place, asked, answer, is_secret)
@@ -53,7 +56,7 @@ function M.answer(node, who, request, is_secret, act)
   local key = request.headers["idempotency-key"]
   if not key or request.method ~= "POST" then return act() end
   if key == "" or #key > KEY_MAX then
-    return problem.new("EINVAL", ("an Idempotency-Key has 1 to %d characters"):format(KEY_MAX))
+    return problem.new("EINVAL", ("the Idempotency-Key must have 1 to %d characters"):format(KEY_MAX))
   end
   local septum, message, code = node.mycel:septum(SEPTUM, OPTIONS)
   if not septum then return problem.new(code, message) end
@@ -67,7 +70,7 @@ function M.answer(node, who, request, is_secret, act)
   end
   local answer = act()
   local done, why = keep(septum, place, asked, answer, is_secret)
-  if done == nil then core.report("control: an answer could not be kept for an Idempotency-Key: " .. why) end
+  if done == nil then core.report("control: cannot store the response for an Idempotency-Key: " .. why) end
   return answer
 end
 

@@ -39,10 +39,12 @@ local function add_headers(call, definition, out)
   local function add(name, description)
     out[#out + 1] = { name = name, ["in"] = "header", schema = { type = "string" }, description = description }
   end
-  if call[1] == "POST" then add("Idempotency-Key", "sent again with the same one, it is done once") end
+  if call[1] == "POST" then
+    add("Idempotency-Key", "A unique key for the request. A retry with the same key is not executed again.")
+  end
   if (definition.flags or {})["if-version"] then
-    add("If-Match", "the ETag of what was read: 412 if somebody changed it meanwhile")
-    add("If-None-Match", "*: only if there is none")
+    add("If-Match", "The ETag of an earlier response. The request fails with 412 if the resource has changed.")
+    add("If-None-Match", "Set to * to write only if the resource does not exist.")
   end
   return out
 end
@@ -84,12 +86,12 @@ local function responses(call)
   local result = { description = "Done" }
   if SAFE[call[1]] then
     local found = call.by and not call.whole and { ["$ref"] = "#/components/schemas/Page" } or true
-    result = { description = "What there is", content = { ["application/json"] = { schema = found } } }
+    result = { description = "The result of the request.", content = { ["application/json"] = { schema = found } } }
   end
   return {
     ["200"] = result,
     default = {
-      description = "What is wrong",
+      description = "An error, in the problem details format.",
       content = { ["application/problem+json"] = { schema = { ["$ref"] = "#/components/schemas/Problem" } } },
     },
   }
@@ -141,11 +143,13 @@ local function described(route, names)
     fields[#fields + 1] = { name = name, ["in"] = "header", schema = { type = "string" }, description = doc }
   end
   local found = responses(route)
-  if route.talks then found["200"], found["101"] = nil, { description = "A WebSocket" } end
+  if route.talks then
+    found["200"], found["101"] = nil, { description = "The connection is upgraded to a WebSocket." }
+  end
   if route.gives == BYTES then
     found["200"].content = { [BYTES] = ANYTHING, ["application/json"] = ANYTHING }
   elseif route.gives then
-    found["200"] = { description = "As it happens", content = { [route.gives] = ANYTHING } }
+    found["200"] = { description = "A stream of events, sent as they occur.", content = { [route.gives] = ANYTHING } }
   end
   return {
     operationId = id_of(route), summary = route[3], tags = { route[2]:match "^/(%w+)" }, parameters = fields,
@@ -172,33 +176,42 @@ function M.document(calls, routes, version)
     openapi = "3.1.0",
     info = {
       title = "Mycorrizal", version = version,
-      description = "What pulse can do with a cluster, over HTTP. Rights are those of the user who asks.",
+      description = "The pulse commands, over HTTP. Each request runs with the permissions of the authenticated user.",
     },
     servers = { { url = "/api/v1" } },
     security = { { token = {} }, { session = {} } },
     paths = paths,
     components = {
       securitySchemes = {
-        token = { type = "http", scheme = "bearer", description = "a credential of `pulse user set`" },
-        ticket = { type = "http", scheme = "bearer", description = "a daemon's: it changes with each connection" },
-        session = { type = "apiKey", ["in"] = "cookie", name = "mycorrizal", description = "of POST /session" },
+        token = { type = "http", scheme = "bearer", description = "A user's credential, from `pulse user set`." },
+        ticket = {
+          type = "http", scheme = "bearer", description = "A daemon's ticket, which changes with each connection.",
+        },
+        session = {
+          type = "apiKey", ["in"] = "cookie", name = "mycorrizal",
+          description = "The session cookie from POST /session.",
+        },
       },
       schemas = {
         Page = {
           type = "object", required = { "items" },
           properties = {
             items = { type = "array" },
-            next = { type = "string", description = "`after` of the next page; the last one has none" },
-            found = { type = "integer", description = "with `skip`: how many rows there are" },
-            counts = { type = "object", description = "of `count`: how many rows have each value" },
-            sums = { type = "object", description = "of `sum`" },
+            next = {
+              type = "string", description = "The cursor to pass as `after` for the next page. The last page has none.",
+            },
+            found = { type = "integer", description = "The total number of matching rows, if `skip` was given." },
+            counts = { type = "object", description = "The number of rows for each value of the `count` field." },
+            sums = { type = "object", description = "The totals of the `sum` fields." },
           },
         },
         Problem = {
           type = "object", required = { "title", "status", "code" },
           properties = {
             type = { type = "string" }, title = { type = "string" }, status = { type = "integer" },
-            detail = { type = "string" }, code = { type = "string", description = "EINVAL, ENOTFOUND, …" },
+            detail = {
+              type = "string" }, code = { type = "string", description = "The error code, such as EINVAL or ENOTFOUND.",
+            },
           },
         },
       },

@@ -38,7 +38,7 @@ end
 function M.answer(name, request)
   local source, kind = read(name)
   if not source then
-    return { status = 404, headers = { ["Content-Type"] = "text/plain" }, body = "There is no such page.\n" }
+    return { status = 404, headers = { ["Content-Type"] = "text/plain" }, body = "Page not found.\n" }
   end
   local digest = core.digest(source):sub(1, 32)
   local headers = {

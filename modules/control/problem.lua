@@ -12,9 +12,10 @@ local STATUS <const> = {
   ETIMEDOUT = 504, EUNKNOWN = 504,
 }
 local TITLE <const> = {
-  [400] = "Not understood", [401] = "Who are you?", [403] = "Not allowed", [404] = "Not there", [409] = "Not now",
-  [412] = "It changed meanwhile", [413] = "Too large", [422] = "Refused", [429] = "Too often",
-  [500] = "It failed", [503] = "Not possible now", [504] = "No answer in time",
+  [400] = "Bad request", [401] = "Authentication required", [403] = "Permission denied", [404] = "Not found",
+  [409] = "Conflict",
+  [412] = "Precondition failed", [413] = "Content too large", [422] = "Unprocessable content", [429] = "Too many requests",
+  [500] = "Internal server error", [503] = "Service unavailable", [504] = "Request timed out",
 }
 
 --- The answer that says it.

@@ -31,7 +31,8 @@ function Rate:refusal(who)
   left.count = math.min(full, left.count + (now - left.at_ms) * self.each / 1000)
   left.at_ms = now
   if left.count < 1 then
-    return problem.new("EBUSY", ("more than %d calls a second: wait for one"):format(self.each), 429,
+    return problem.new("EBUSY",
+      ("rate limit of %d requests per second exceeded: retry in one second"):format(self.each), 429,
       { ["Retry-After"] = "1" })
   end
   left.count = left.count - 1

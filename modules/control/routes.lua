@@ -49,26 +49,34 @@ local function for_users(node, who_asks, calls)
   end
   return {
     {
-      "GET", "/events", "What happens to the cluster, as it happens.",
+      "GET", "/events", "Streams cluster events as they occur.",
       function(who, request) return events.answer(node, who, request) end,
-      who = "user", gives = STREAM, query = { after = "the id of the last one that was heard: as Last-Event-ID" },
+      who = "user", gives = STREAM, query = { after = "The ID of the last event received, as in Last-Event-ID." },
     },
     {
-      "GET", "/watch", "What other calls answer, now and whenever it changes.",
+      "GET", "/watch", "Streams the responses of other GET routes, initially and whenever they change.",
       function(who, request)
         return watch.answer(node, who, calls, request, function() return who_asks:who(request) ~= nil end)
       end,
-      who = "user", gives = STREAM, query = { calls = "1 to 16, with a blank between two: /nodes /workflows" },
+      who = "user", gives = STREAM, query = { calls = "1 to 16 paths separated by spaces, such as: /nodes /workflows" },
     },
     {
-      "GET", "/workflows/:name/tap", "Some of the records that pass a workflow, as they pass.",
+      "GET", "/workflows/:name/tap", "Streams a live sample of the records that pass through a workflow.",
       function(who, request) return tap.answer(node, who, request) end,
-      who = "user", gives = STREAM, query = { step = "only before and after this one", daemon = "that runs it" },
+      who = "user", gives = STREAM,
+      query = {
+        step = "Shows records only before and after this step.", daemon = "The daemon that runs the workflow.",
+      },
     },
-    { "GET", "/session", "Who asks, and which commands they may use.", session, who = "user" },
     {
-      "POST", "/session", "Signs in: the answer has a cookie.", function(request) return who_asks:begin(request) end,
-      limits = { body = "4KiB" }, body = { token = "a user's credential, or the token of the first start" },
+      "GET", "/session", "Returns the authenticated user and the commands that the user may run.", session,
+      who = "user",
+    },
+    {
+      "POST", "/session", "Signs in and sets a session cookie.", function(request) return who_asks:begin(request) end,
+      limits = {
+        body = "4KiB" }, body = { token = "A user's credential, or the token that was logged at the first start.",
+      },
     },
     { "DELETE", "/session", "Signs out.", function(request) return who_asks:finish(request) end },
   }
@@ -78,34 +86,39 @@ local function for_daemons(node)
   local link, forward = links.new(node), forwards.new(node)
   local routes <const> = {
     {
-      "POST", "/daemons", "A machine becomes a daemon.", function(request) return link:join(request) end,
-      limits = { body = "4KiB" }, body = { token = "of `pulse daemon invite`", name = "the daemon's" },
+      "POST", "/daemons", "Registers a machine as a daemon.", function(request) return link:join(request) end,
+      limits = {
+        body = "4KiB" }, body = { token = "The token from `pulse daemon invite`.", name = "The name of the daemon.",
+      },
     },
     {
-      "POST", "/daemons/:name/link", "A daemon says how it is, and hears what it is to do: the answer waits for news.",
+      "POST", "/daemons/:name/link",
+      "Reports a daemon's status, and waits for changes to its assignments (long polling).",
       function(request) return link:serve(request) end, who = "daemon", limits = { body = "1MiB", patience = "50s" },
     },
     {
-      "POST", "/daemons/:name/asks/:id", "What a daemon answers to who asked it.",
+      "POST", "/daemons/:name/asks/:id",
+      "Submits a daemon's response to a request that the control plane forwarded to it.",
       function(request) return asks.answer(node, request) end, who = "daemon", limits = { body = "1MiB" },
     },
     {
-      "POST", "/daemons/:name/receipts", "How far a workflow is that another daemon may have next.",
+      "POST", "/daemons/:name/receipts",
+      "Stores a workflow's checkpoint, so that another daemon can resume the workflow.",
       function(request) return link:receive(request) end, who = "daemon", limits = { body = "4MiB" },
     },
     {
-      "POST", "/daemons/:name/failed", "Failed records of a workflow that another daemon has next.",
+      "POST", "/daemons/:name/failed", "Hands over the failed records of a workflow that moves to another daemon.",
       function(request) return link:take_failed(request) end, who = "daemon", limits = { body = "1MiB" },
     },
   }
   for _, kind in ipairs { "streams", "septa" } do
     routes[#routes + 1] = {
-      "POST", ("/daemons/:name/%s/*part"):format(kind), ("Records of a daemon for the cluster's %s."):format(kind),
+      "POST", ("/daemons/:name/%s/*part"):format(kind), ("Writes a daemon's records to the cluster's %s."):format(kind),
       function(request) return forward:serve(kind, request) end, who = "daemon", limits = { body = "5MiB" },
     }
   end
   routes[#routes + 1] = {
-    "POST", "/daemons/:name/reads/*part", "What a daemon's workflows read of the cluster.",
+    "POST", "/daemons/:name/reads/*part", "Reads data from the cluster for a daemon's workflows.",
     function(request) return forward:read_out(request) end, who = "daemon",
     limits = { body = "1MiB", patience = "30s" }, gives = "application/msgpack",
   }
@@ -113,7 +126,7 @@ local function for_daemons(node)
     return link:knows(name, secret)
   end)
   routes[#routes + 1] = {
-    "GET", "/daemons/:name/link", "All that a daemon asks, over one WebSocket.",
+    "GET", "/daemons/:name/link", "Opens a WebSocket that carries all requests of a daemon.",
     function(request) return line:serve(request) end, who = "daemon", talks = true,
   }
   return routes

@@ -41,7 +41,7 @@ local function refuse_guessing(self, client)
   local wrong = self.wrong[client]
   if not wrong or wrong.until_ms < loop.now_ms() or wrong.count < WRONG_MAX then return nil end
   local headers = { ["Retry-After"] = tostring(WRONG_MS // 1000) }
-  return problem.new("EBUSY", "too many wrong credentials: wait a minute", 429, headers)
+  return problem.new("EBUSY", "too many failed sign-in attempts: retry in one minute", 429, headers)
 end
 
 local function count_wrong(self, client)
@@ -122,7 +122,7 @@ local function of_session(self, request, client)
   local secret = cookie_of(request)
   if not secret then return nil, unauthorized(self.node.access.STRANGER, "EDENIED") end
   if request.method ~= "GET" and is_foreign(request) then
-    return nil, problem.new("EDENIED", "another site's page asked for this")
+    return nil, problem.new("EDENIED", "cross-site request rejected: the request came from another site's page")
   end
   local septum, message, code = open(self)
   if not septum then return nil, problem.new(code, message) end
@@ -131,7 +131,7 @@ local function of_session(self, request, client)
   if not found and code then return nil, problem.new(code, message) end
   local users = self.node.access
   if not found or found.is_first and users:is_secured() or found.since ~= users:since(found.name) then
-    return nil, unauthorized("the session has ended: sign in again", "EDENIED")
+    return nil, unauthorized("the session has expired or was revoked: sign in again", "EDENIED")
   end
   return { name = found.name, since = found.since, from = client, all = found.is_first }
 end
@@ -154,9 +154,11 @@ end
 function Sessions:begin(request)
   local given = json.decode(request.body)
   if type(given) ~= "table" or type(given.token) ~= "string" then
-    return problem.new("EINVAL", 'a token belongs here: {"token": "…"}')
+    return problem.new("EINVAL", 'the request body must contain a token: {"token": "…"}')
   end
-  if is_foreign(request) then return problem.new("EDENIED", "another site's page asked for this") end
+  if is_foreign(request) then
+    return problem.new("EDENIED", "cross-site request rejected: the request came from another site's page")
+  end
   local found, refusal = take_first(self, given.token), nil
   if not found then found, refusal = log_in(self, given.token, request.client) end
   if not found then return refusal --[[@as myco.http.answer]] end

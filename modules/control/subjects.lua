@@ -87,7 +87,7 @@ function M.listen(node, feeds, who, request)
   local hears <const>, takes <const> = may "sub", may "pub"
   return pass.through(node, who, "sub", args, function()
     if queue and not takes() then -- what comes here does not come to the others of the group
-      return nil, "with a queue that takes the right to write", "EDENIED"
+      return nil, "joining a queue group requires permission to publish to the subject", "EDENIED"
     end
     local feed <const>, message, code = feeds:open(function() return hears() and (not queue or takes()) end)
     if not feed then return nil, message, code end

@@ -100,7 +100,9 @@ local function answer_new(self, request, septum, prefix, look)
   local found
   found, message, code = look()
   if found and known and limit_ms > 0 and not is_new(found) then
-    if self.waiting >= WAITING_MAX then return nil, "too many wait here: ask another node, or later", "EFULL" end
+    if self.waiting >= WAITING_MAX then
+      return nil, "this node has too many long polls in progress: use another node or retry later", "EFULL"
+    end
     self.waiting = self.waiting + 1
     local _ <close> = setmetatable({}, { __close = function() self.waiting = self.waiting - 1 end })
     found, message, code = look_again(septum, prefix, limit_ms, look, is_new)
@@ -129,7 +131,7 @@ function Values:get(who, request)
       local bytes, number, expires_ms = septum:get_bytes(key)
       if bytes then return shown(bytes, number, expires_ms) end
       if number then return nil, number, expires_ms end
-      return problem.new("ENOTFOUND", ("%s has no such key"):format(septum.name))
+      return problem.new("ENOTFOUND", ("key not found in septum %s"):format(septum.name))
     end)
   end)
 end
@@ -163,12 +165,12 @@ function Values:del(who, request)
   return with(self, who, request, "del", function(septum, key)
     local only, message, code = condition(request)
     if not only then return nil, message, code end
-    if only.version == 0 then return nil, "what is not there can't be deleted", "EINVAL" end
+    if only.version == 0 then return nil, "If-None-Match: * cannot be used to delete a key", "EINVAL" end
     local done
     done, message, code = septum:del(key, { if_version = only.version })
     if done == nil then return nil, message, code end
     if done then return answer({ deleted = true }, {}) end
-    return problem.new("ENOTFOUND", ("%s has no such key"):format(septum.name))
+    return problem.new("ENOTFOUND", ("key not found in septum %s"):format(septum.name))
   end)
 end
 
@@ -177,7 +179,7 @@ end
 -- Pages of a scan, until there are as many as asked for, or enough bytes.
 local function page_of(septum, query, limit)
   local cursor, items, size = text.from_hex(query.after or ""), {}, 0
-  if not cursor then return nil, "after: this is the `next` of no page", "EINVAL" end
+  if not cursor then return nil, "the parameter 'after' must be the `next` cursor of a previous page", "EINVAL" end
   local options <const> = { keys_only = query.keys == "true" }
   repeat
     options.limit = limit - #items
@@ -204,7 +206,7 @@ end
 function Values:list(who, request)
   return with(self, who, request, "scan", function(septum)
     local limit <const> = math.tointeger(tonumber(request.query.limit or PAGE))
-    if not limit or limit < 1 then return nil, "limit is a number from 1 on", "EINVAL" end
+    if not limit or limit < 1 then return nil, "the parameter 'limit' must be a number of at least 1", "EINVAL" end
     return answer_new(self, request, septum, request.query.prefix or "", function()
       local page, message, code = page_of(septum, request.query, math.min(limit, PAGE_MAX))
       if not page then return nil, message, code end

@@ -31,7 +31,7 @@ function M.wanted(headers)
   local tag = match:match '^%s*W?/?"([%x-]+)"%s*$' or "" -- a proxy that compresses makes weak ones of them
   local version = tag:match "^(%d+)%-%x+$" or tag:match "^%d+$"
   if version then return version end
-  return nil, "If-Match is the ETag of an answer to GET, and one: " .. match
+  return nil, "If-Match must be a single ETag from a GET response, but is: " .. match
 end
 
 return M

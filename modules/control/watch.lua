@@ -52,11 +52,12 @@ local function read(calls, request)
   local watched = {}
   for word in (request.query.calls or ""):gmatch "%S+" do
     local found = find(calls, word, request.client)
-    if not found then return nil, ("there is no call GET %s"):format(word), "ENOTFOUND" end
+    if not found then return nil, ("cannot watch GET %s: the route does not exist"):format(word), "ENOTFOUND" end
     watched[#watched + 1] = found
   end
   if not watched[1] or #watched > CALLS_MAX then
-    return nil, ("calls has 1 to %d of them, with a blank between two: /nodes /workflows"):format(CALLS_MAX), "EINVAL"
+    return nil, ("the parameter 'calls' must list 1 to %d paths separated by spaces, such as: "
+      .. "/nodes /workflows"):format(CALLS_MAX), "EINVAL"
   end
   return watched
 end

@@ -146,7 +146,9 @@ static int read_address(
 {
     int rc = uv_ip4_addr(options->host, options->port, (struct sockaddr_in *)address);
     if (rc) rc = uv_ip6_addr(options->host, options->port, (struct sockaddr_in6 *)address);
-    return rc ? myco_err(err, MYCO_EINVAL, "'%s' is no numeric address", options->host) : 0;
+    return rc ? myco_err(err, MYCO_EINVAL,
+                    "cannot listen on '%s': the host must be a numeric IP address", options->host)
+              : 0;
 }
 
 static int listen_at(
@@ -161,7 +163,7 @@ static int listen_at(
         int code = rc == UV_EADDRINUSE ? MYCO_EADDRINUSE
                    : rc == UV_EACCES   ? MYCO_EDENIED
                                        : MYCO_EINVAL;
-        return myco_err(err, code, "listen on %s port %d: %s", door->options.host,
+        return myco_err(err, code, "cannot listen on %s port %d: %s", door->options.host,
             door->options.port, uv_strerror(rc));
     }
     door->options.port = name_address(&bound, door->address, sizeof door->address);

@@ -29,7 +29,8 @@ struct door_tls *door_tls_new(
     const char *certificate, const char *key, const char *clients, struct myco_err *err)
 {
     if (!key) {
-        myco_err(err, MYCO_EINVAL, "there is a certificate, and no key");
+        myco_err(err, MYCO_EINVAL,
+            "cannot enable TLS: the option 'certificate' also requires the option 'key'");
         return NULL;
     }
     struct door_tls *tls = myco_alloc(sizeof *tls);
@@ -39,7 +40,7 @@ struct door_tls *door_tls_new(
     tls->context = SSL_CTX_new(TLS_server_method());
     bool right = tls->context && SSL_CTX_set_min_proto_version(tls->context, TLS1_2_VERSION) == 1;
     int rc = right ? http_certificate_load(&tls->certificate, tls->context, err)
-                   : myco_err(err, MYCO_ENOMEM, "no memory for TLS");
+                   : myco_err(err, MYCO_ENOMEM, "cannot enable TLS: out of memory");
     if (rc == 0) {
         http_certificate_register(&tls->certificate);
         return tls;

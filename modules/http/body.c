@@ -70,7 +70,8 @@ size_t http_body_take(struct http_body *body, struct myco_slice bytes, struct my
         size_t size = line_end ? (size_t)(line_end - at) : (size_t)(end - at);
         if (size > LINE_SIZE_MAX || (line_end && (!size || line_end[-1] != '\r')) ||
             (line_end && !take_line(body, at, size - 1))) {
-            *refusal = (struct http_refusal){400, "the chunks of the body are none"};
+            *refusal =
+                (struct http_refusal){400, "the chunked encoding of the request body is malformed"};
             break;
         }
         if (!line_end) break;

@@ -25,7 +25,8 @@ static int refuse(const char *path, struct myco_err *err)
     unsigned long code = ERR_get_error();
     const char *reason = code ? ERR_reason_error_string(code) : NULL;
     ERR_clear_error();
-    return myco_err(err, MYCO_EINVAL, "%s: %s", path, reason ? reason : "no reason was given");
+    return myco_err(err, MYCO_EINVAL, "%s: %s", path,
+        reason ? reason : "cannot load the TLS certificate or key");
 }
 
 static int load(const struct http_certificate *certificate, SSL_CTX *tls, struct myco_err *err)

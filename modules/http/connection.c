@@ -108,7 +108,7 @@ static void hand_over(struct http_connection *connection)
     http_socket_timer(connection->socket, connection->patience_ms);
     exchange->is_told = http_desk_tell(exchange->desk, HTTP_REQUEST, exchange);
     if (!exchange->is_told)
-        refuse_for(connection, (struct http_refusal){503, "this is being closed"});
+        refuse_for(connection, (struct http_refusal){503, "the server is shutting down"});
 }
 
 static void take_body(struct http_connection *connection)
@@ -121,8 +121,10 @@ static void take_body(struct http_connection *connection)
     ptrdiff_t grown = (ptrdiff_t)(exchange->body.size - exchange->counted);
     exchange->counted = exchange->body.size;
     if (!http_server_count(connection->server, grown))
-        refusal = (struct http_refusal){503, "too much is under way"};
-    if (exchange->body.failed) refusal = (struct http_refusal){413, "the body is too large"};
+        refusal = (struct http_refusal){
+            503, "the server is buffering too much request data: retry later"};
+    if (exchange->body.failed)
+        refusal = (struct http_refusal){413, "the request body is too large"};
     if (refusal.status)
         refuse_for(connection, refusal);
     else if (connection->body.state == HTTP_BODY_DONE)
@@ -142,7 +144,8 @@ static void begin_body(struct http_connection *connection, const struct http_rou
     char detail[80];
     struct http_exchange *exchange = connection->exchange;
     if (exchange->head.length > route->body_max) {
-        snprintf(detail, sizeof detail, "a body has at most %zu bytes", route->body_max);
+        snprintf(detail, sizeof detail, "the request body exceeds the limit of %zu bytes",
+            route->body_max);
         refuse_for(connection, (struct http_refusal){413, detail});
         return;
     }
@@ -172,11 +175,13 @@ static void answer_without_route(
             &lines, "Allow: %.*s, OPTIONS\r\n", (int)methods->size, (char *)methods->data);
     switch (status) {
     case 204: refuse(connection, 204, "", myco_buf_as_slice(&lines)); break;
-    case 404: refuse(connection, 404, "there is nothing at this path", none); break;
+    case 404: refuse(connection, 404, "no route matches this path", none); break;
     case 405:
-        refuse(connection, 405, "this path has other methods", myco_buf_as_slice(&lines));
+        refuse(connection, 405,
+            "this path does not support the request method: see the Allow header",
+            myco_buf_as_slice(&lines));
         break;
-    default: refuse(connection, status, "too many requests are under way", none);
+    default: refuse(connection, status, "too many requests are in progress: retry later", none);
     }
     myco_buf_free(&lines);
 }
@@ -195,7 +200,8 @@ static void begin_request(struct http_connection *connection)
                         !http_server_limits(connection->server)->is_closing;
     exchange->head.keeps = connection->keeps;
     if (connection->is_refused) {
-        refuse_for(connection, (struct http_refusal){503, "too many connections"});
+        refuse_for(connection,
+            (struct http_refusal){503, "the server has too many open connections: retry later"});
         return;
     }
     int status = http_server_route(connection->server, exchange, &route, &methods);
@@ -216,7 +222,7 @@ static bool take_head(struct http_connection *connection)
     size_t size = http_head_end(in->data, in->size, &connection->looked, &refusal);
     size_t size_max = http_server_limits(connection->server)->head_max;
     if (!refusal.status && (size ? size : in->size) > size_max)
-        refusal = (struct http_refusal){431, "the headers are too long"};
+        refusal = (struct http_refusal){431, "the request headers are too large"};
     if (refusal.status) {
         refuse_for(connection, refusal);
         return true;
@@ -352,7 +358,7 @@ static bool is_moving(struct http_connection *connection)
 
 bool http_connection_late(struct http_connection *connection)
 {
-    static const struct http_refusal late = {408, "the request did not come whole in time"};
+    static const struct http_refusal late = {408, "timed out waiting for the complete request"};
     switch (connection->phase) {
     case HTTP_IN_HEAD:
         if (!connection->in.size) return false;
@@ -365,7 +371,8 @@ bool http_connection_late(struct http_connection *connection)
         if (connection->out) return is_moving(connection);
         if (connection->is_answered) return false; /* it does not leave the system */
         if (connection->is_begun) return true;     /* who answers in parts takes its time */
-        refuse_for(connection, (struct http_refusal){503, "no answer came in time"});
+        refuse_for(connection,
+            (struct http_refusal){503, "timed out waiting for the request handler to respond"});
         return true;
     case HTTP_IN_TALK: return connection->out ? is_moving(connection) : http_talk_late(connection);
     default: return false;

@@ -209,7 +209,8 @@ void http_desk_close(struct http_desk *desk)
     desk->is_closed = true;
     pthread_mutex_unlock(&desk->lock);
     while (http_desk_take(desk, &event)) {
-        if (event.kind == HTTP_REQUEST) http_refuse(event.exchange, 503, "this is being closed");
+        if (event.kind == HTTP_REQUEST)
+            http_refuse(event.exchange, 503, "the server is shutting down");
         http_exchange_drop(event.exchange);
         myco_buf_free(&event.data);
     }

@@ -17,7 +17,9 @@ size_t http_head_end(
 {
     if (size && (bytes[0] < 'A' || bytes[0] > 'Z')) {
         refuse(refusal, 400,
-            bytes[0] == 0x16 ? "this is TLS, and is spoken to without" : "this is not HTTP");
+            bytes[0] == 0x16
+                ? "received a TLS handshake on a plain HTTP port: use http:// instead of https://"
+                : "the request is not valid HTTP");
         return 0;
     }
     size_t at = *looked;
@@ -25,7 +27,7 @@ size_t http_head_end(
     while ((end = memchr(bytes + at, '\n', size - at))) {
         size_t line_end = (size_t)(end - bytes);
         if (!line_end || bytes[line_end - 1] != '\r') {
-            refuse(refusal, 400, "lines end with CR and LF");
+            refuse(refusal, 400, "the request line and headers must end with CRLF");
             return 0;
         }
         at = line_end + 1;
@@ -130,12 +132,12 @@ static bool read_first(struct http_head *head, struct myco_slice line, struct ht
     head->method = take(&line, ' ');
     struct myco_slice target = take(&line, ' ');
     if (!head->method.data || !target.data || !is_token(head->method))
-        return refuse(refusal, 400, "the first line is not METHOD PATH HTTP/1.1");
+        return refuse(refusal, 400, "the request line must have the form METHOD PATH HTTP/1.1");
     if (line.size != 8 || memcmp(line.data, "HTTP/1.", 7) != 0)
-        return refuse(refusal, 505, "this speaks HTTP/1.1");
+        return refuse(refusal, 505, "unsupported HTTP version: use HTTP/1.1");
     head->is_old = ((const char *)line.data)[7] == '0';
     head->keeps = !head->is_old;
-    if (!read_target(head, target)) return refuse(refusal, 400, "the path is none");
+    if (!read_target(head, target)) return refuse(refusal, 400, "the request path is invalid");
     return true;
 }
 
@@ -145,12 +147,12 @@ static bool add_field(struct http_head *head, struct myco_slice line, struct htt
 {
     struct http_field field = {.name = take(&line, ':')};
     if (!field.name.data || !is_token(field.name))
-        return refuse(refusal, 400, "a header is not NAME: VALUE");
+        return refuse(refusal, 400, "each header must have the form NAME: VALUE");
     field.value = trim(line);
     if (!is_text(field.value))
-        return refuse(refusal, 400, "the value of a header has control characters");
+        return refuse(refusal, 400, "a header value contains control characters");
     if (head->field_count == HTTP_FIELDS_MAX)
-        return refuse(refusal, 431, "a request has at most 100 headers");
+        return refuse(refusal, 431, "the request has more than 100 headers");
     char *name = (char *)field.name.data; /* the caller's text */
     for (size_t i = 0; i < field.name.size; i++) {
         if (name[i] >= 'A' && name[i] <= 'Z') name[i] = (char)(name[i] + 'a' - 'A');
@@ -193,16 +195,18 @@ static bool heed(struct http_head *head, const struct http_field *field, struct 
     if (is(field->name, "connection")) read_connection(head, field->value);
     if (is(field->name, "content-length")) {
         if (seen->length++ || !read_length(&head->length, field->value))
-            return refuse(refusal, 400, "Content-Length is no number, or is there twice");
+            return refuse(
+                refusal, 400, "Content-Length is not a number, or appears more than once");
     }
     if (is(field->name, "transfer-encoding")) {
         if (seen->encoding++ || !is(field->value, "chunked"))
-            return refuse(refusal, 501, "of transfer encodings this knows chunked alone");
+            return refuse(refusal, 501, "unsupported Transfer-Encoding: only chunked is supported");
         head->is_chunked = true;
     }
     if (is(field->name, "expect")) {
         if (!is(field->value, "100-continue"))
-            return refuse(refusal, 417, "what is expected can't be met");
+            return refuse(
+                refusal, 417, "unsupported Expect header: only 100-continue is supported");
         head->waits = true;
     }
     return true;
@@ -219,9 +223,10 @@ bool http_head_read(struct http_head *head, char *text, size_t size, struct http
         if (!heed(head, &head->fields[head->field_count - 1], &seen, refusal)) return false;
     }
     if (seen.host > 1 || (!seen.host && !head->is_old))
-        return refuse(refusal, 400, "there is no host field, or more than one");
+        return refuse(refusal, 400, "the request must have exactly one Host header");
     if (head->is_chunked && (seen.length || head->is_old))
-        return refuse(refusal, 400, "the length of the body is said in two ways");
+        return refuse(
+            refusal, 400, "chunked encoding cannot be combined with Content-Length or HTTP/1.0");
     return true;
 }
 

@@ -39,7 +39,7 @@ static int push_error(lua_State *L, const struct myco_err *err)
 static struct answering *check_exchange(lua_State *L)
 {
     struct answering *answering = luaL_checkudata(L, 1, EXCHANGE);
-    luaL_argcheck(L, answering->exchange, 1, "it was answered");
+    luaL_argcheck(L, answering->exchange, 1, "the response was already sent");
     return answering;
 }
 
@@ -71,13 +71,14 @@ static void give_up(struct answering *answering, int status, const char *detail)
 /* fail(): whoever should answer can't; nothing when the answer is whole. */
 static int fail_exchange(lua_State *L)
 {
-    give_up(luaL_checkudata(L, 1, EXCHANGE), 500, "the answer failed: see the log");
+    give_up(luaL_checkudata(L, 1, EXCHANGE), 500,
+        "internal error while handling the request: see the node's log");
     return 0;
 }
 
 static int forget_exchange(lua_State *L)
 {
-    give_up(luaL_checkudata(L, 1, EXCHANGE), 503, "nobody answered");
+    give_up(luaL_checkudata(L, 1, EXCHANGE), 503, "the request handler did not send a response");
     return 0;
 }
 
@@ -149,7 +150,7 @@ static int answer(lua_State *L)
     if (http_answer_has_body(head, status)) myco_buf_bytes(&bytes, body.data, body.size);
     if (bytes.failed) {
         myco_buf_free(&bytes);
-        return luaL_error(L, "no memory for an answer of %d bytes", (int)body.size);
+        return luaL_error(L, "out of memory for an HTTP response of %d bytes", (int)body.size);
     }
     http_server_note(answering->exchange->server, status);
     http_exchange_say(answering->exchange, &bytes, true, false);
@@ -162,7 +163,7 @@ static int begin_answer(lua_State *L)
 {
     struct answering *answering = check_exchange(L);
     struct myco_buf bytes = {0};
-    luaL_argcheck(L, !answering->is_begun, 1, "its answer was begun");
+    luaL_argcheck(L, !answering->is_begun, 1, "the response has already started");
     int status = (int)luaL_checkinteger(L, 2);
     answering->closes = http_answer_head(
         &bytes, &answering->exchange->head, status, check_bytes(L, 3), HTTP_IN_PARTS);
@@ -177,7 +178,7 @@ static int upgrade(lua_State *L)
 {
     struct answering *answering = check_exchange(L);
     struct myco_buf bytes = {0};
-    luaL_argcheck(L, !answering->is_begun, 1, "its answer was begun");
+    luaL_argcheck(L, !answering->is_begun, 1, "the response has already started");
     bool talks = http_answer_upgrade(&bytes, &answering->exchange->head);
     answering->talks = answering->is_begun = talks;
     if (talks)
@@ -193,7 +194,7 @@ static int send_part(lua_State *L)
     struct answering *answering = check_exchange(L);
     struct http_exchange *exchange = answering->exchange;
     struct myco_buf bytes = {0};
-    luaL_argcheck(L, answering->is_begun, 1, "its answer was not begun");
+    luaL_argcheck(L, answering->is_begun, 1, "the response has not started yet");
     if (atomic_load(&exchange->is_gone)) return 0;
     if (answering->talks)
         http_frame_write(
@@ -280,7 +281,8 @@ static int open_desk(lua_State *L)
     *desk = http_desk_new(server, requests_max);
     if (*desk) return 1;
     http_server_leave(server, NULL);
-    return luaL_error(L, "no descriptor for a server: %s", strerror(errno));
+    return luaL_error(
+        L, "cannot create a file descriptor for the HTTP server: %s", strerror(errno));
 }
 
 /* close(): answers that are under way are still sent. */
@@ -299,7 +301,9 @@ static int close_desk(lua_State *L)
 static int copy_event(lua_State *L)
 {
     int fd = fcntl(check_desk(L)->event, F_DUPFD_CLOEXEC, 0);
-    if (fd < 0) return luaL_error(L, "no descriptor for a server: %s", strerror(errno));
+    if (fd < 0)
+        return luaL_error(
+            L, "cannot create a file descriptor for the HTTP server: %s", strerror(errno));
     lua_pushinteger(L, fd);
     return 1;
 }

@@ -164,7 +164,8 @@ static int listen_at(
     struct sockaddr_in v4 = {.sin_family = AF_INET, .sin_port = htons((uint16_t)options->port)};
     bool is_v6 = inet_pton(AF_INET6, options->host, &v6.sin6_addr) == 1;
     if (!is_v6 && inet_pton(AF_INET, options->host, &v4.sin_addr) != 1)
-        return myco_err(err, MYCO_EINVAL, "'%s' is no numeric address", options->host);
+        return myco_err(err, MYCO_EINVAL,
+            "cannot listen on '%s': the host must be a numeric IP address", options->host);
     struct sockaddr *address = is_v6 ? (struct sockaddr *)&v6 : (struct sockaddr *)&v4;
     socklen_t size = is_v6 ? sizeof v6 : sizeof v4;
     int yes = 1, fd = socket(address->sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
@@ -176,7 +177,7 @@ static int listen_at(
             options->host, port);
         return fd;
     }
-    myco_err_sys(err, errno, "listen on %s:%d", options->host, options->port);
+    myco_err_sys(err, errno, "cannot listen on %s:%d", options->host, options->port);
     if (fd >= 0) close(fd);
     return err->code;
 }
@@ -219,7 +220,7 @@ static int make_sockets(struct http_server *server, int fd, struct myco_err *err
     if (server->vhost) server->listener = http_thread_adopt(server, fd, LWS_ADOPT_RAW_FILE_DESC);
     server->err = NULL;
     if (server->listener) return 0;
-    if (!err->code) myco_err(err, MYCO_EIO, "libwebsockets can't begin");
+    if (!err->code) myco_err(err, MYCO_EIO, "cannot initialise libwebsockets for the HTTP server");
     if (server->context) lws_context_destroy(server->context);
     close(fd);
     return err->code;
@@ -273,7 +274,7 @@ static struct http_server *make(const struct http_options *options, struct myco_
     int fd = listen_at(server, options, err);
     if (fd >= 0 && make_sockets(server, fd, err) == 0) {
         if (begin_thread(server)) return server;
-        myco_err(err, MYCO_EIO, "there is no thread for a server");
+        myco_err(err, MYCO_EIO, "cannot start the HTTP server's thread");
         lws_context_destroy(server->context);
         http_server_drop(server);
     }
@@ -298,8 +299,9 @@ static struct http_server *join(
     bool agrees = strcmp(description, server->options) == 0;
     myco_free(description);
     if (agrees) return server;
-    myco_err(
-        err, MYCO_EADDRINUSE, "%s is served here already, with other options", server->address);
+    myco_err(err, MYCO_EADDRINUSE,
+        "cannot listen on %s: this process already serves that address with different options",
+        server->address);
     return NULL;
 }
 

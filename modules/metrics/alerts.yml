@@ -7,78 +7,78 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} does not serve"
-          description: "Its log, and `pulse status` there, say why."
+          summary: "{{ $labels.instance }} is not ready"
+          description: "Check the node's log, and run `pulse status` on that node."
       - alert: MycorrizalNoLeader
         expr: mycorrizal_leader_known == 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} knows of no leader"
-          description: "Most voters have to be there: `pulse members` shows who is."
+          summary: "{{ $labels.instance }} has no Raft leader"
+          description: "A majority of the voters must be reachable. Run `pulse members` to see their state."
       - alert: MycorrizalNobodyServes
         expr: max by (septum) (mycorrizal_septum_hyphae_without_primary) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "Nobody serves {{ $value }} hyphae of {{ $labels.septum }}"
-          description: "`pulse why {{ $labels.septum }} KEY` says what is missing."
+          summary: "{{ $value }} hyphae (shards) of {{ $labels.septum }} are unavailable"
+          description: "Run `pulse why {{ $labels.septum }} KEY` to find the cause."
       - alert: MycorrizalFewCopies
         expr: max by (septum) (mycorrizal_septum_hyphae_under_replicated) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} hyphae of {{ $labels.septum }} have too few copies"
-          description: "A node is missing, or a disk is full: `pulse doctor`."
+          summary: "{{ $value }} hyphae (shards) of {{ $labels.septum }} are under-replicated"
+          description: "A node may be down, or a disk may be full. Run `pulse doctor`."
       - alert: MycorrizalStoreBehind
         expr: mycorrizal_store_behind_ms > 300000
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "What {{ $labels.instance }} wrote is not in the object store for {{ $value }} ms"
-          description: "`pulse doctor` says whether the store refuses it."
+          summary: "Uploads from {{ $labels.instance }} to the object store are {{ $value }} ms behind"
+          description: "Run `pulse doctor` to see whether the object store rejects the uploads."
       - alert: MycorrizalLoopLate
         expr: mycorrizal_slow == 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} is late, and others lead instead"
-          description: "Something takes the machine's processor, or a policy or handler does not return."
+          summary: "{{ $labels.instance }} has high event-loop lag, so other nodes take over its leaderships"
+          description: "The machine's CPU is overloaded, or a policy or handler is blocking the event loop."
       - alert: MycorrizalLeaseLost
         expr: increase(mycorrizal_lease_lost_total[15m]) > 2
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} lost its lease {{ $value }} times"
-          description: "The machine stands still, or its network is cut off now and then."
+          description: "The machine stalls, or its network connection is intermittent."
       - alert: MycorrizalCertificateEnds
         expr: 0 < mycorrizal_certificate_expires_seconds < time() + 14 * 86400
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "The certificate of {{ $labels.instance }} ends within two weeks"
-          description: "Write a new one into its folder: it is taken within ten seconds."
+          summary: "The certificate of {{ $labels.instance }} expires within two weeks"
+          description: "Put a new certificate in the node's certificate directory. The node loads it within ten seconds."
       - alert: MycorrizalWorkflowBroken
         expr: mycorrizal_workflow_broken == 1
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.workflow }} is broken on {{ $labels.instance }}"
-          description: "`pulse workflow show {{ $labels.workflow }}` says why."
+          summary: "Workflow {{ $labels.workflow }} has failed or is invalid on {{ $labels.instance }}"
+          description: "Run `pulse workflow show {{ $labels.workflow }}` to see the error."
       - alert: MycorrizalRecordsFail
         expr: increase(mycorrizal_workflow_records_failed_total[15m]) > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} records of {{ $labels.workflow }} failed"
-          description: "`pulse failed reasons` says why; they are kept, and can be sent again."
+          description: "Run `pulse failed reasons` to see the errors. The records are stored, and you can retry them."
       - alert: MycorrizalDeadLetters
         expr: increase(mycorrizal_stream_dead_total[15m]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} messages failed too often"
-          description: "`pulse dlq list STREAM` shows them."
+          summary: "{{ $value }} messages exhausted their retries and became dead letters"
+          description: "Run `pulse dlq list STREAM` to list the dead letters."
       - alert: MycorrizalMessagesMissed
         expr: increase(mycorrizal_dropped_total[15m]) > 0
         labels: { severity: warning }
         annotations:
           summary: "A subscriber on {{ $labels.instance }} missed {{ $value }} messages"
-          description: "Its handler is too slow: `pulse topics` shows which."
+          description: "The subscriber's handler is too slow. Run `pulse topics` to find the subscriber."

@@ -54,16 +54,19 @@ end
 
 local function write_node(out, facts)
   local status = facts.status
-  write_family(out, "mycorrizal_info", "gauge", "Always 1; who this is.", {
+  write_family(out, "mycorrizal_info", "gauge", "Always 1. The labels give the node's name, cluster, ID and version.", {
     { 1, "name", status.name, "cluster", status.cluster, "id", status.id, "version", status.version } })
-  write_family(out, "mycorrizal_ready", "gauge", "Whether this node serves in a cluster.", { { bit(status.ready) } })
-  write_family(out, "mycorrizal_leader_known", "gauge", "Whether consensus has a leader, as this node knows.",
+  write_family(out, "mycorrizal_ready", "gauge",
+    "1 if this node has joined a cluster and is ready to serve, otherwise 0.", { { bit(status.ready) } })
+  write_family(out, "mycorrizal_leader_known", "gauge", "1 if this node knows the current Raft leader, otherwise 0.",
     { { bit(status.leader) } })
-  write_family(out, "mycorrizal_lease_valid", "gauge", "Whether this node's lease runs.", { { bit(status.lease) } })
-  write_family(out, "mycorrizal_uptime_seconds", "gauge", "Since the node was opened.",
+  write_family(out, "mycorrizal_lease_valid", "gauge", "1 if this node holds a valid lease, otherwise 0.",
+    { { bit(status.lease) } })
+  write_family(out, "mycorrizal_uptime_seconds", "gauge", "Time since the node started, in seconds.",
     { { status.uptime_ms / 1000 } })
-  write_family(out, "mycorrizal_lua_memory_bytes", "gauge", "Held by the node's Lua state.", { { facts.lua_bytes } })
-  write_family(out, "process_resident_memory_bytes", "gauge", "Memory that the process holds.",
+  write_family(out, "mycorrizal_lua_memory_bytes", "gauge", "Memory used by the node's Lua state, in bytes.",
+    { { facts.lua_bytes } })
+  write_family(out, "process_resident_memory_bytes", "gauge", "Resident memory of the process, in bytes.",
     { { facts.resident_bytes } })
 end
 
@@ -74,9 +77,11 @@ local function write_leaderships(out, leaders)
     epochs[i] = { leader.epoch, "subsystem", leader.subsystem }
     count = count + bit(leader.held_here)
   end
-  write_family(out, "mycorrizal_leaderships", "gauge", "Elections that this node holds.", { { count } })
-  write_family(out, "mycorrizal_leadership_held", "gauge", "Whether this node leads, by subsystem.", held)
-  write_family(out, "mycorrizal_leadership_epoch", "gauge", "Epoch of the last election, by subsystem.", epochs)
+  write_family(out, "mycorrizal_leaderships", "gauge", "Number of elections in which this node is the leader.",
+    { { count } })
+  write_family(out, "mycorrizal_leadership_held", "gauge", "1 if this node is the subsystem's leader, otherwise 0.",
+    held)
+  write_family(out, "mycorrizal_leadership_epoch", "gauge", "Epoch of the most recent election, by subsystem.", epochs)
 end
 
 local function new_tally()
@@ -133,18 +138,18 @@ end
 
 local function write_septa(out, facts)
   local tallies = tally_septa(facts)
-  write_family(out, "mycorrizal_septum_keys", "gauge", "Keys in this node's hyphae, by septum and role.",
+  write_family(out, "mycorrizal_septum_keys", "gauge", "Keys stored on this node, by septum (bucket) and role.",
     by_role(tallies, "keys"))
-  write_family(out, "mycorrizal_septum_hyphae", "gauge", "Hyphae of which this node has a copy, by septum and role.",
+  write_family(out, "mycorrizal_septum_hyphae", "gauge", "Hyphae (shards) stored on this node, by septum and role.",
     by_role(tallies, "hyphae"))
   write_family(out, "mycorrizal_septum_hyphae_without_primary", "gauge",
-    "Hyphae that nobody serves, in the whole cluster.", by_septum(tallies, "without"))
+    "Hyphae (shards) that have no primary, in the whole cluster.", by_septum(tallies, "without"))
   write_family(out, "mycorrizal_septum_hyphae_unavailable", "gauge",
     "Hyphae (shards) that this node cannot read or write now.", by_septum(tallies, "unavailable"))
   write_family(out, "mycorrizal_septum_hyphae_under_replicated", "gauge",
-    "Hyphae with fewer copies in sync than the septum wants, in the whole cluster.", by_septum(tallies, "short"))
+    "Hyphae (shards) with fewer in-sync replicas than configured, in the whole cluster.", by_septum(tallies, "short"))
   write_family(out, "mycorrizal_septum_unpersisted_records", "gauge",
-    "Records of this node's primaries that the object store does not have yet.",
+    "Records in this node's primary shards that are not yet uploaded to the object store.",
     by_septum(tallies, "behind", "durable"))
 end
 
@@ -157,24 +162,35 @@ local function write_workflows(out, workflows)
     end
     return samples
   end
-  write_family(out, "mycorrizal_workflow_running", "gauge", "Whether it runs on this node, by workflow.",
+  write_family(out, "mycorrizal_workflow_running", "gauge", "1 if the workflow is running on this node, otherwise 0.",
     by_workflow(function(workflow) return bit(workflow.state == "running") end))
-  write_family(out, "mycorrizal_workflow_broken", "gauge", "Whether it failed, or its file is wrong.",
+  write_family(out, "mycorrizal_workflow_broken", "gauge",
+    "1 if the workflow has failed or its definition is invalid, otherwise 0.",
     by_workflow(function(workflow) return bit(workflow.state == "failed" or workflow.state == "wrong") end))
   for _, row in ipairs {
-    { "read", "records", "Records read since it started." },
-    { "written", "written", "Records that arrived since it started, over all destinations." },
-    { "failed", "failed", "Records that failed since it started." },
+    { "read", "records", "Records read since the workflow started." },
+    { "written", "written", "Records written to all destinations since the workflow started." },
+    { "failed", "failed", "Records that failed since the workflow started." },
   } do
     write_family(out, ("mycorrizal_workflow_records_%s_total"):format(row[1]), "counter", row[3],
       by_workflow(function(workflow) return workflow[row[2]] end))
   end
-  write_family(out, "mycorrizal_workflow_lag", "gauge", "What is still to come, in bytes or records of its sources.",
+  write_family(out, "mycorrizal_workflow_lag", "gauge",
+    "Unread input of the workflow, in bytes or records, depending on the source.",
     by_workflow(function(workflow) return workflow.lag end))
   for _, row in ipairs {
-    { "buffer_bytes", "gauge", "used", "Bytes that its sources keep until all destinations have them." },
-    { "buffer_limit_bytes", "gauge", "limit", "Bytes that they may keep: above it senders are refused." },
-    { "lost_records_total", "counter", "lost", "Records that were lost before its sources could keep them." },
+    {
+      "buffer_bytes", "gauge", "used",
+      "Bytes that the workflow's sources buffer until all destinations have written them.",
+    },
+    {
+      "buffer_limit_bytes", "gauge", "limit",
+      "Size limit of the workflow's source buffers. Above it, senders are rejected.",
+    },
+    {
+      "lost_records_total", "counter", "lost",
+      "Records that were lost before the workflow's sources could buffer them.",
+    },
   } do
     write_family(out, "mycorrizal_workflow_" .. row[1], row[2], row[4],
       by_workflow(function(workflow) return workflow.buffer and workflow.buffer[row[3]] end))
@@ -192,24 +208,26 @@ local function write_steps(out, workflows)
     return samples
   end
   for _, row in ipairs {
-    { "received", "Records that came to a step since its workflow started." },
-    { "sent", "Records that left a step since its workflow started; of a destination, those that arrived." },
+    { "received", "Records that a step has received since its workflow started." },
+    { "sent", "Records that a step has emitted, or a destination has written, since its workflow started." },
     { "failed", "Records that failed at a step since its workflow started." },
   } do
     write_family(out, ("mycorrizal_workflow_step_%s_total"):format(row[1]), "counter", row[2],
       by_step(function(step) return step[row[1]] end))
   end
   write_family(out, "mycorrizal_workflow_step_seconds_total", "counter",
-    "Time that a step took; a source until its next records were there, a destination until it had them.",
+    "Time spent in a step, including a source's wait for records and a destination's wait for writes.",
     by_step(function(step) return step.took_ms / 1000 end))
 end
 
 local function write_spans(out, spans)
   local dropped <const> = spans.dropped
-  write_family(out, "mycorrizal_spans_sent_total", "counter", "Spans that a collector took.", { { spans.sent } })
-  write_family(out, "mycorrizal_spans_waiting", "gauge", "Spans that wait to be sent.", { { spans.waiting } })
+  write_family(out, "mycorrizal_spans_sent_total", "counter", "Trace spans that the collector accepted.",
+    { { spans.sent } })
+  write_family(out, "mycorrizal_spans_waiting", "gauge", "Trace spans that are queued for sending.",
+    { { spans.waiting } })
   write_family(out, "mycorrizal_spans_dropped_total", "counter",
-    "Spans that found the queue full, that the collector refused, or that it was away for.", {
+    "Trace spans dropped because the queue was full, or the collector rejected them or was unreachable.", {
       { dropped.full, "reason", "full" }, { dropped.refused, "reason", "refused" }, { dropped.late, "reason", "late" },
     })
 end
@@ -219,11 +237,12 @@ local function write_server(out, server)
   for status in pairs(server.answered) do statuses[#statuses + 1] = status end
   table.sort(statuses)
   for i, status in ipairs(statuses) do responses[i] = { server.answered[status], "code", tostring(status) } end
-  write_family(out, "mycorrizal_metrics_connections", "gauge", "Connections to the metrics module.",
+  write_family(out, "mycorrizal_metrics_connections", "gauge", "Open connections to the metrics module.",
     { { server.connections } })
   write_family(out, "mycorrizal_metrics_connections_refused_total", "counter",
-    "Connections to the metrics module that were one too many.", { { server.refused } })
-  write_family(out, "mycorrizal_metrics_responses_total", "counter", "Responses of the metrics module, by status.",
+    "Connections that the metrics module rejected at its connection limit.", { { server.refused } })
+  write_family(out, "mycorrizal_metrics_responses_total", "counter",
+    "HTTP responses sent by the metrics module, by status code.",
     responses)
 end
 

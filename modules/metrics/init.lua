@@ -15,7 +15,7 @@ local text <const> = require "mycorrizal.text"
 local TEXT <const> = "text/plain; charset=utf-8"
 
 local function check(options)
-  if options.connections < 1 then return nil, "option connections is less than 1", "EINVAL" end
+  if options.connections < 1 then return nil, "option connections must be at least 1", "EINVAL" end
   for _, name in ipairs { "patience", "refresh" } do
     local ms, message, code = text.parse_duration(options[name])
     if not ms then return nil, ("option %s: %s"):format(name, message), code end
@@ -31,14 +31,14 @@ end
 local function health(node)
   local status, message = node:inspect("status")
   if not status then return page(503, message .. "\n") end
-  if status.failed then return page(503, "the node gave up: see its log\n") end
+  if status.failed then return page(503, "the node has failed: see its log\n") end
   return page(200, "ok\n")
 end
 
 local function ready(node)
   local status, message = node:inspect("status")
-  local reason = not status and message or status.failed and "the node gave up: see its log"
-    or not status.ready and "the node is not in a cluster yet" or not status.leader and "the cluster has no leader"
+  local reason = not status and message or status.failed and "the node has failed: see its log"
+    or not status.ready and "the node has not joined a cluster yet" or not status.leader and "the cluster has no leader"
   if reason then return page(503, reason .. "\n") end
   local timing, failure = node:inspect("timing")
   if not timing then return page(503, failure .. "\n") end
@@ -55,7 +55,7 @@ local function serve(node, server, collect)
       if not found then return page(503, why .. "\n") end
       return page(200, exposition.text(found), exposition.CONTENT_TYPE)
     end,
-    ["/*rest"] = function() return page(404, "there is: /health, /metrics, /ready\n") end,
+    ["/*rest"] = function() return page(404, "not found: the available paths are /health, /metrics and /ready\n") end,
   }
   for path, handle in pairs(routes) do
     local done, message, code = server:route("GET", path, handle)
@@ -66,17 +66,21 @@ end
 
 return {
   name = "metrics",
-  doc = "Metrics for Prometheus at /metrics; /health and /ready for those who watch over the node.",
+  doc = "Serves Prometheus metrics at /metrics, a health check at /health and a readiness check at /ready.",
   options = {
     listen = {
-      type = "string", default = "127.0.0.1:7948", doc = "numeric HOST:PORT; port 0 is any free one, see the log",
+      type = "string", default = "127.0.0.1:7948",
+      doc = "Listen address, as numeric HOST:PORT. Port 0 selects a free port, which is logged.",
     },
-    connections = { type = "integer", default = 16, doc = "open at once; more are answered 503" },
+    connections = {
+      type = "integer", default = 16, doc = "Maximum number of open connections. Further clients receive status 503.",
+    },
     patience = {
-      type = "string", default = "5s", doc = "for a request to come whole, and for its answer to be taken",
+      type = "string", default = "5s",
+      doc = "Timeout for receiving a complete request, and for the client to read the response.",
     },
     refresh = {
-      type = "string", default = "1s", doc = "who asks again within it gets the same figures, so that asking is cheap",
+      type = "string", default = "1s", doc = "Duration for which the metrics are cached between scrapes.",
     },
   },
 

@@ -26,12 +26,13 @@ Bucket.__index = Bucket
 function Bucket.options_for(config)
   local subject <const> = ("$KV.%s.>"):format(config.name:sub(4))
   if #config.subjects ~= 1 or config.subjects[1] ~= subject or config.retention ~= "limits" then
-    raise("stream_config", "a key-value bucket has the subject %s, and retention limits", subject)
+    raise("stream_config", "a key-value bucket must have the single subject %s and the retention policy 'limits'",
+      subject)
   end
-  if config.max_msgs_per_subject < 1 then raise("stream_config", "max_msgs_per_subject has to be from 1 to 64") end
+  if config.max_msgs_per_subject < 1 then raise("stream_config", "max_msgs_per_subject must be from 1 to 64") end
   if config.max_msgs > 0 then raise("stream_config", "max_msgs is not supported in key-value buckets") end
   if config.discard == "old" and config.max_bytes > 0 then
-    raise("stream_config", "discard old is not supported in key-value buckets: say new")
+    raise("stream_config", "discard 'old' is not supported in key-value buckets with max_bytes: use discard 'new'")
   end
   return {}
 end
@@ -206,7 +207,7 @@ end
 ---@return integer
 function Bucket:before(config, filters)
   local policy <const> = config.deliver_policy
-  if config.ack_policy ~= "none" then raise("consumer_config", "ack_policy has to be none in key-value buckets") end
+  if config.ack_policy ~= "none" then raise("consumer_config", "ack_policy must be 'none' in key-value buckets") end
   if policy == "by_start_time" then raise("consumer_config", "by_start_time is not supported in key-value buckets") end
   if policy == "all" or policy == "last_per_subject" then return 0 end
   local last <const> = policy == "last" and table.remove(self:list(filters, 0, { keys_only = true }))
@@ -246,7 +247,7 @@ local function write_with_past(self, key, data, mark, expected)
     }
     if code ~= "ECONFLICT" then return must(version, message, code) end
   end
-  raise("unavailable", "others changed the key under %d attempts", ATTEMPTS_MAX)
+  raise("unavailable", "concurrent writes changed the key during each of %d attempts: retry later", ATTEMPTS_MAX)
 end
 
 local UNDERSTOOD <const> = {
@@ -257,15 +258,17 @@ local UNDERSTOOD <const> = {
 local function read_headers(self, bytes)
   local headers <const> = wire.read_headers(bytes)
   for name in pairs(headers) do
-    if not UNDERSTOOD[name] then raise("bad_request", "the header %.80s is not supported in buckets", name) end
+    if not UNDERSTOOD[name] then
+      raise("bad_request", "the header %.80s is not supported in key-value buckets", name)
+    end
   end
   local mark <const>, expected <const> = headers["KV-Operation"], headers["Nats-Expected-Last-Subject-Sequence"]
   local revision <const> = expected and expected:find "^%d+$" and math.tointeger(tonumber(expected))
-  if mark and not MARKS[mark] then raise("bad_request", "KV-Operation has to be DEL or PURGE") end
+  if mark and not MARKS[mark] then raise("bad_request", "KV-Operation must be DEL or PURGE") end
   if headers["Nats-Rollup"] ~= (mark == "PURGE" and "sub" or nil) then
-    raise("bad_request", "Nats-Rollup is sub, and goes with KV-Operation PURGE")
+    raise("bad_request", "Nats-Rollup must be 'sub' with KV-Operation PURGE, and absent otherwise")
   end
-  if expected and not revision then raise("bad_request", "Nats-Expected-Last-Subject-Sequence is no number") end
+  if expected and not revision then raise("bad_request", "Nats-Expected-Last-Subject-Sequence must be a number") end
   if (headers["Nats-Expected-Stream"] or self.name) ~= self.name then raise "other_stream" end
   return mark, revision
 end
@@ -277,7 +280,9 @@ end
 ---@return integer
 function Bucket:write(subject, headers, data)
   local key <const>, most <const> = key_of(self, subject), self.config.max_msg_size
-  if not key then raise("bad_request", "a key has no wildcards, and its subject at most 255 bytes") end
+  if not key then
+    raise("bad_request", "a key must not contain wildcards, and its subject must not exceed 255 bytes")
+  end
   if most > 0 and #data > most then raise "too_large" end
   return (self.has_past and write_with_past or write_plain)(self, key, data, read_headers(self, headers))
 end
@@ -288,7 +293,9 @@ end
 local function cut(self, key, keep)
   local history <const>, present <const>, before <const> = history_of(self, key)
   if #history <= keep then return 0 end
-  if keep > 0 then raise("bad_request", "keep is not supported for a key that has more: purge the key") end
+  if keep > 0 then
+    raise("bad_request", "cannot purge only part of a key's history: omit 'keep' to purge the whole key")
+  end
   local changes <const> = { { "del", key, as_it_is(present) } }
   if self.has_past then changes[2] = { "del", past.key_for(key), as_it_is(before) } end
   local version <const>, message <const>, code <const> = self.septum:commit(changes)
@@ -300,16 +307,16 @@ end
 ---@return integer
 function Bucket:purge(request)
   local key <const>, count = request.filter and key_of(self, request.filter), 0
-  if request.seq then raise("bad_request", "seq is not supported in key-value buckets") end
+  if request.seq then raise("bad_request", "purging by 'seq' is not supported in key-value buckets") end
   if key then return cut(self, key, request.keep or 0) end
-  if request.keep then raise("bad_request", "keep is not supported in key-value buckets, but for one key") end
+  if request.keep then raise("bad_request", "in a key-value bucket, 'keep' requires a filter for a single key") end
   for _, entry in ipairs(self:list({ request.filter }, 0, { keys_only = true, only_last = true })) do
     count = count + cut(self, key_of(self, entry.subject), 0)
   end
   return count
 end
 
-function Bucket.drop() raise("not_deleted", "keys are deleted, not revisions") end
+function Bucket.drop() raise("not_deleted", "cannot delete a single revision: delete or purge the key instead") end
 
 function Bucket:delete() must(self.node.mycel:delete_septum(self.own)) end
 

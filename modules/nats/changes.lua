@@ -95,7 +95,7 @@ local function catch_up(self)
   for _, item in pairs(self.items) do newest = math.max(newest, item.offset) end
   while self.offset < newest and not self.is_lost and loop.now_ms() < until_ms do sleep(self, 100) end
   if self.offset < newest or self.is_lost then
-    refusal.raise("unavailable", "the bucket changes faster than it is read")
+    refusal.raise("unavailable", "the bucket is changing faster than the consumer can read it")
   end
 end
 

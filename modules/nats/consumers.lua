@@ -133,22 +133,26 @@ end
 
 local function check_together(config)
   local policy <const> = config.deliver_policy
-  check((policy == "by_start_sequence") == (config.opt_start_seq ~= nil), "opt_start_seq goes with by_start_sequence")
-  check((policy == "by_start_time") == (config.opt_start_time ~= nil), "opt_start_time goes with by_start_time")
-  check(not (config.filter_subject and config.filter_subjects), "filter_subject or filter_subjects, not both")
-  check(config.idle_heartbeat or not config.flow_control, "flow_control goes with idle_heartbeat")
+  check((policy == "by_start_sequence") == (config.opt_start_seq ~= nil),
+    "opt_start_seq and deliver_policy by_start_sequence must be used together")
+  check((policy == "by_start_time") == (config.opt_start_time ~= nil),
+    "opt_start_time and deliver_policy by_start_time must be used together")
+  check(not (config.filter_subject and config.filter_subjects),
+    "filter_subject and filter_subjects cannot be used together")
+  check(config.idle_heartbeat or not config.flow_control, "flow_control requires idle_heartbeat")
   local is_push <const> = config.deliver_subject ~= nil
   for _, name in ipairs(is_push and { "max_waiting", "max_batch", "max_expires", "max_bytes" }
     or { "deliver_group", "flow_control", "idle_heartbeat" }) do
-    check(not config[name], "%s is not for a %s consumer", name, is_push and "push" or "pull")
+    check(not config[name], "%s is not valid for a %s consumer", name, is_push and "push" or "pull")
   end
 end
 
 local function config_of(given, name, is_durable)
   local config <const> = fields.check(fields.CONSUMER, given, "consumer_config")
   name = name or config.name or config.durable_name or new_name()
-  check(fields.is_name(name), "its name has to be %s", fields.CONSUMER.name.is)
-  check((config.name or name) == name and (config.durable_name or name) == name, "its names do not match")
+  check(fields.is_name(name), "the consumer name must be %s", fields.CONSUMER.name.is)
+  check((config.name or name) == name and (config.durable_name or name) == name,
+    "the consumer name in the subject, 'name' and 'durable_name' must match")
   check(config.durable_name or not is_durable, "durable_name is missing")
   check_together(config)
   config.name = name
@@ -169,17 +173,18 @@ end
 -- A message goes once all groups are past it: so in a work queue one group has to take all.
 local function check_work_queue(source, consumer, others)
   local subjects <const>, filters <const> = source.config.subjects, consumer.filters
-  check(consumer.config.ack_policy == "explicit", "a work queue takes ack_policy explicit")
-  check(consumer.config.deliver_policy == "all", "a work queue takes deliver_policy all")
-  check(others == 0, "more than one consumer of a work queue is not supported")
+  check(consumer.config.ack_policy == "explicit", "a work queue requires ack_policy 'explicit'")
+  check(consumer.config.deliver_policy == "all", "a work queue requires deliver_policy 'all'")
+  check(others == 0, "a work queue supports only one consumer")
   check(not filters[1] or json.encode(filters) == json.encode(subjects), "filters are not supported in a work queue")
 end
 
 local function update(request, old, new)
   if json.encode(old.config) == json.encode(new.config) then return old end
   local fixed <const> = fields.differing(old.config, new.config, FIXED)
-  check(not fixed, "%s can't be updated", fixed)
-  check((old.config.deliver_subject == nil) == (new.config.deliver_subject == nil), "pull and push can't be changed")
+  check(not fixed, "%s cannot be updated", fixed)
+  check((old.config.deliver_subject == nil) == (new.config.deliver_subject == nil),
+    "a consumer cannot be changed between pull and push")
   if request.source.config.retention == "workqueue" then check_work_queue(request.source, new, 0) end
   return must(request.jetstream.catalog:notes():update(request.source.key .. new.config.name, function(consumer)
     if not consumer or consumer.made ~= old.made then raise "no_consumer" end
@@ -193,7 +198,8 @@ local function add_group(source, consumer, notes)
   local refused <const>, group <const> = refusal.catch(Group.open, source, consumer)
   if not refused then return group:close() end
   must(notes:del(source.key .. consumer.config.name))
-  error(refused.cause == "ETOOBIG" and refusal.new("consumers", "256 that are durable, or acknowledge") or refused)
+  error(refused.cause == "ETOOBIG" and refusal.new("consumers",
+    "a stream can have at most 256 consumers that are durable or use acknowledgements") or refused)
 end
 
 -- nil: another was quicker.
@@ -229,7 +235,8 @@ local function create(request, name, is_durable)
   if not old and asked.action == "update" then raise "consumer_absent" end
   local consumer = not old and add(request, new)
   if not consumer then
-    old = old or noted(request, config.name) or raise("unavailable", "it was made and deleted meanwhile")
+    old = old or noted(request, config.name) or raise("unavailable",
+      "the consumer was deleted while it was being created")
     if asked.action == "create" and json.encode(old.config) ~= json.encode(config) then raise "consumer_exists" end
     consumer = update(request, old, new)
   end
@@ -278,7 +285,7 @@ function M.acknowledge(request, name, _, digits)
   local serving <const>, stream <const> = serving_of(request, name), request.source.stream
   local word <const>, rest <const> = request.data:match "^(%S*)%s*(.*)$"
   local offset <const>, policy <const> = math.tointeger(tonumber(digits or "")), serving.consumer.config.ack_policy
-  if not VERDICTS[word] or not offset or offset < 1 then raise("bad_request", "this is no acknowledgement") end
+  if not VERDICTS[word] or not offset or offset < 1 then raise("bad_request", "invalid acknowledgement") end
   serving:wake()
   if policy == "all" and VERDICTS[word] == "ack" and word ~= "+TERM" then
     must(stream:reached(name, offset))

@@ -18,8 +18,8 @@ local TIMER_MAX <const> = 30 * 86400 * SECOND
 
 local function integer(least, most, default)
   local function fits(value) return math.type(value) == "integer" and value >= least and value <= most end
-  local is <const> = most == math.maxinteger and ("a whole number from %d on"):format(least)
-    or ("a whole number from %d to %d"):format(least, most)
+  local is <const> = most == math.maxinteger and ("an integer of at least %d"):format(least)
+    or ("an integer from %d to %d"):format(least, most)
   return { fits = fits, is = is, default = default }
 end
 
@@ -58,15 +58,15 @@ function M.is_name(name) return type(name) == "string" and #name <= 63 and name:
 local FLAG <const> = { fits = function(value) return value == true end, is = "true or false" }
 local NAME <const> = { fits = M.is_name, is = 'at most 63 characters, without spaces and any of . * > / \\ "' }
 local TEXT <const> = {
-  fits = function(value) return type(value) == "string" and #value <= 4096 end, is = "a text of at most 4 KiB",
+  fits = function(value) return type(value) == "string" and #value <= 4096 end, is = "a string of at most 4 KiB",
 }
 local TIME <const> = {
-  fits = function(value) return type(value) == "string" and text.read_time(value) end, is = "a time",
+  fits = function(value) return type(value) == "string" and text.read_time(value) end, is = "an RFC 3339 timestamp",
 }
 local SUBJECT <const> = { fits = wire.is_subject, is = "a subject without wildcards" }
 local PATTERN <const> = { fits = function(value) return wire.is_subject(value, true) end, is = "a subject" }
 local PATTERNS <const> = { fits = are_subjects, is = "a list of subjects" }
-local METADATA <const> = { fits = are_texts, is = "texts by their names, at most 16 KiB" }
+local METADATA <const> = { fits = are_texts, is = "an object with string values, of at most 16 KiB" }
 local COUNT <const> = integer(1, math.maxinteger)
 local LIMIT <const> = integer(-1, math.maxinteger, -1)
 local TIMER <const> = integer(1, TIMER_MAX)
@@ -128,7 +128,7 @@ function M.check(fields, given, kind)
     local field <const> = fields[name]
     if not says_nothing(value) then
       if not field then refusal.raise(kind, "%.80s is not supported", name) end
-      if not field.fits(value) then refusal.raise(kind, "%s has to be %s", name, field.is) end
+      if not field.fits(value) then refusal.raise(kind, "%s must be %s", name, field.is) end
       checked[name] = value
     end
   end
@@ -142,7 +142,7 @@ end
 ---@return table
 function M.read(fields, bytes, kind)
   local given <const>, message <const> = json.decode(bytes:find "%S" and bytes or "{}")
-  if type(given) ~= "table" then refusal.raise("bad_json", "%s", message or "no object") end
+  if type(given) ~= "table" then refusal.raise("bad_json", "%s", message or "expected a JSON object") end
   return M.check(fields, given, kind or "bad_request")
 end
 

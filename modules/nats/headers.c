@@ -57,12 +57,12 @@ int nats_read_headers(
     bool has_like = true;
     for (unsigned line = 0; at < end; line++) {
         const char *feed = memmem(at, (size_t)(end - at), "\r\n", 2);
-        if (!feed) return myco_err(err, MYCO_EINVAL, "Headers don't end");
+        if (!feed) return myco_err(err, MYCO_EINVAL, "Unterminated Message Headers");
         struct myco_slice text = {at, (size_t)(feed - at)};
         at = feed + 2;
         if (line == 0 &&
             (text.size < strlen(VERSION) || memcmp(text.data, VERSION, strlen(VERSION)) != 0))
-            return myco_err(err, MYCO_EINVAL, "Headers of another version than " VERSION);
+            return myco_err(err, MYCO_EINVAL, "Unsupported Header Version: expected " VERSION);
         if (line == 0)
             has_like = text.size == strlen(VERSION);
         else if (text.size && has_like)

@@ -37,9 +37,11 @@ local function read_limits(options)
     if not size then return nil, ("option %s: %s"):format(name, message), "EINVAL" end
     limits[name] = size
   end
-  if limits.payload > PAYLOAD_MAX then return nil, "option payload: at most 8MiB", "EINVAL" end
-  if limits.unread < 2 * limits.payload then return nil, "option unread: at least two messages", "EINVAL" end
-  if options.connections < 1 then return nil, "option connections is less than 1", "EINVAL" end
+  if limits.payload > PAYLOAD_MAX then return nil, "option payload must be at most 8MiB", "EINVAL" end
+  if limits.unread < 2 * limits.payload then
+    return nil, "option unread must be at least twice the option payload", "EINVAL"
+  end
+  if options.connections < 1 then return nil, "option connections must be at least 1", "EINVAL" end
   return limits
 end
 
@@ -130,10 +132,11 @@ end
 local function report(self)
   local counts <const> = self.server:counts()
   if counts.slow > self.slow then
-    core.note("nats", ("%d clients did not take their messages, and were closed"):format(counts.slow - self.slow))
+    core.note("nats", ("disconnected %d slow clients that did not read their messages"):format(counts.slow - self.slow))
   end
   if counts.dropped > self.dropped then
-    core.note("nats", ("%d messages found no room, and are lost"):format(counts.dropped - self.dropped))
+    core.note("nats",
+      ("dropped %d published messages that the cluster could not queue or store"):format(counts.dropped - self.dropped))
   end
   self.slow, self.dropped = counts.slow, counts.dropped
 end
@@ -150,35 +153,49 @@ end
 
 return {
   name = "nats",
-  doc = "Speaks with NATS' clients: their subjects are those of the cluster, on every node.",
+  doc = "A NATS protocol server. NATS clients on any node share the cluster's subjects.",
   options = {
     listen = {
-      type = "string", default = "127.0.0.1:4222", doc = "numeric HOST:PORT; port 0 is any free one, see the log",
+      type = "string", default = "127.0.0.1:4222",
+      doc = "Listen address, as numeric HOST:PORT. Port 0 selects a free port, which is logged.",
     },
-    advertise = { type = "string", default = "", doc = "HOST:PORT at which clients of other nodes find it" },
-    certificate = { type = "string", default = "", doc = "file in PEM; without one it speaks without TLS" },
-    key = { type = "string", default = "", doc = "file in PEM" },
+    advertise = {
+      type = "string", default = "",
+      doc = "HOST:PORT that other nodes advertise to their clients as this server's address.",
+    },
+    certificate = { type = "string", default = "", doc = "TLS certificate file (PEM). Without it, TLS is disabled." },
+    key = { type = "string", default = "", doc = "TLS private key file (PEM)." },
     clients = {
-      type = "string", default = "", doc = "file of certificates: only who shows one that these signed gets in",
+      type = "string", default = "",
+      doc = "CA certificate file for mTLS. Clients must present a certificate that one of these CAs signed.",
     },
     everybody = {
       type = "boolean", default = false,
-      doc = "while there are no users, clients of other machines may do all, too",
+      doc = "Gives clients on other machines full access while the cluster has no users.",
     },
-    connections = { type = "integer", default = 10000, doc = "open at once; one more is refused" },
-    subscriptions = { type = "integer", default = 65536, doc = "of one client" },
-    payload = { type = "string", default = "1MiB", doc = "of a message, at most 8MiB" },
-    unread = { type = "string", default = "64MiB", doc = "of messages that a client does not take: then it is closed" },
-    patience = { type = "string", default = "10s", doc = "for a client to take something: then it is closed" },
-    stall = { type = "string", default = "100ms", doc = "a publisher waits for a subscriber that is far behind" },
-    ping = { type = "string", default = "2m", doc = "a client that was silent so long is asked whether it is there" },
+    connections = { type = "integer", default = 10000, doc = "Maximum number of open connections." },
+    subscriptions = { type = "integer", default = 65536, doc = "Maximum number of subscriptions per client." },
+    payload = { type = "string", default = "1MiB", doc = "Maximum size of a message, up to 8MiB." },
+    unread = {
+      type = "string", default = "64MiB",
+      doc = "Maximum size of a client's unread messages. Above it, the client is disconnected.",
+    },
+    patience = {
+      type = "string", default = "10s",
+      doc = "Timeout after which a client that does not read its messages is disconnected.",
+    },
+    stall = {
+      type = "string", default = "100ms",
+      doc = "Maximum time for which a publisher is paused to let a slow subscriber catch up.",
+    },
+    ping = { type = "string", default = "2m", doc = "Idle time after which the server pings a client." },
   },
 
   start = function(node, options)
     local limits <const>, message, code = read_limits(options)
     if not limits then return nil, message, code end
     local host <const>, port <const> = options.listen:match "^%[?(.-)%]?:(%d+)$"
-    if not host then return nil, ("option listen: '%s' is no HOST:PORT"):format(options.listen), "EINVAL" end
+    if not host then return nil, ("option listen must be HOST:PORT, but is '%s'"):format(options.listen), "EINVAL" end
     local module <const>, missing, missing_code = native.load "nats"
     if not module then return nil, missing, missing_code end
     assert(node:ready "1h")

@@ -128,7 +128,7 @@ end
 function Request:need(method, name, system)
   name, system = name or self.own, system or self.system
   if not may(self.jetstream, self.who, system, method, name) then
-    refusal.raise("denied", "it takes the right %s:%s:%s", system, method, name)
+    refusal.raise("denied", "this request requires the permission %s:%s:%s", system, method, name)
   end
 end
 
@@ -205,7 +205,7 @@ local function finish(request, refused)
   local self <const> = request.jetstream
   local _ <close> = finally(function(raised)
     if not self.server then return end
-    if raised then refuse(request, refusal.new("unavailable", "a fault of the server: see its log")) end
+    if raised then refuse(request, refusal.new("unavailable", "internal server error: see the node's log")) end
     self.server:done(request.client, #request.headers + #request.data)
   end)
   refused = refused or refusal.catch(run, request)

@@ -119,12 +119,12 @@ static int read_conditions(
         return myco_err(err, MYCO_EEXISTS, "expected stream does not match");
     if (nats_header(headers, "Nats-Expected-Last-Sequence", &value)) {
         if (!nats_read_number(value, &read->if_next))
-            return myco_err(err, MYCO_EINVAL, "Nats-Expected-Last-Sequence is no number");
+            return myco_err(err, MYCO_EINVAL, "Nats-Expected-Last-Sequence must be a number");
         read->if_next++;
     }
     if (nats_header(headers, "Nats-Msg-Id", &value)) {
         if (value.size >= sizeof read->id || memchr(value.data, 0, value.size))
-            return myco_err(err, MYCO_EINVAL, "Nats-Msg-Id is no text of at most 255 bytes");
+            return myco_err(err, MYCO_EINVAL, "Nats-Msg-Id must be a string of at most 255 bytes");
         memcpy(read->id, value.data, value.size);
     }
     return refuse_unknown(headers, err);

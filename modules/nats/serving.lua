@@ -156,7 +156,7 @@ end
 local function note_trouble(self, refused)
   local trouble <const> = refused and not self.is_stale and refused.description or nil
   if trouble and trouble ~= self.trouble then
-    core.note("nats", ("consumer %s of %s: %s"):format(self.consumer.config.name, self.source.name, trouble))
+    core.note("nats", ("consumer %s of stream %s: %s"):format(self.consumer.config.name, self.source.name, trouble))
   end
   self.trouble = trouble
   if trouble then task.sleep "200ms" end

@@ -20,7 +20,7 @@ local function check_subjects(subjects)
   for _, subject in ipairs(subjects) do
     local first <const> = subject:match "^[^.]*"
     if first:find "^_" or first == "$JS" or first == "$KV" or wire.meets({ subject }, "$JS.API.INFO") then
-      raise("stream_config", "the subject %s takes in what is JetStream's or the cluster's own", subject)
+      raise("stream_config", "the subject %s overlaps subjects that are reserved for JetStream or the cluster", subject)
     end
   end
 end
@@ -30,11 +30,14 @@ end
 ---@return table
 function Stream.options_for(config)
   for _, name in ipairs { "max_msgs_per_subject", "max_msg_size" } do
-    if config[name] > 0 then raise("stream_config", "%s is not supported, but in buckets", name) end
+    if config[name] > 0 then raise("stream_config", "%s is supported only in key-value buckets", name) end
   end
-  if config.allow_rollup_hdrs then raise("stream_config", "allow_rollup_hdrs is not supported, but in buckets") end
+  if config.allow_rollup_hdrs then
+    raise("stream_config", "allow_rollup_hdrs is supported only in key-value buckets")
+  end
   if config.retention ~= "limits" and config.discard == "old" and math.max(config.max_msgs, config.max_bytes) > 0 then
-    raise("stream_config", "discard old is not supported with retention %s and a limit: say new", config.retention)
+    raise("stream_config", "discard 'old' is not supported with retention %s and a limit: use discard 'new'",
+      config.retention)
   end
   check_subjects(config.subjects)
   return {
@@ -157,7 +160,7 @@ end
 function Stream:before(config, filters)
   local part <const>, policy <const> = self:look(), config.deliver_policy
   if policy == "last_per_subject" then
-    raise("consumer_config", "deliver_policy last_per_subject is not supported, but in buckets")
+    raise("consumer_config", "deliver_policy last_per_subject is supported only in key-value buckets")
   end
   if policy == "all" then return part.first - 1 end
   if policy == "by_start_sequence" then
@@ -178,7 +181,9 @@ end
 ---@param request table seq, keep, filter
 ---@return integer
 function Stream:purge(request)
-  if request.filter and request.filter ~= ">" then raise("bad_request", "filter is not supported, but in buckets") end
+  if request.filter and request.filter ~= ">" then
+    raise("bad_request", "purging by filter is supported only in key-value buckets")
+  end
   local part <const> = self:look()
   local to = math.min(request.seq or math.maxinteger, part.last + 1 - (request.keep or 0))
   local deleted <const> = request.keep and deleted_between(self, part.first, part.last) or {}

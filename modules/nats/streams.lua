@@ -78,7 +78,7 @@ local function config_of(request)
   local config <const> = fields.read(fields.STREAM, request.data, "stream_config")
   if (config.name or request.name) ~= request.name then raise "other_name" end
   if not fields.is_name(request.name) or Catalog.own(request.name):find "^_" then
-    raise("stream_config", "its name has to be %s, and not to begin with _", fields.STREAM.name.is)
+    raise("stream_config", "the stream name must be %s, and must not begin with _", fields.STREAM.name.is)
   end
   config.name, config.subjects = request.name, config.subjects or { request.name }
   return config
@@ -160,8 +160,8 @@ function M.update(request)
   local fixed <const> = fields.differing(source.config, config, { "retention", "storage" })
     or source.config.deny_delete and not config.deny_delete and "deny_delete"
     or source.config.deny_purge and not config.deny_purge and "deny_purge"
-    or source.has_past and config.max_msgs_per_subject == 1 and "max_msgs_per_subject, back to 1,"
-  if fixed then raise("stream_config", "%s can't be updated", fixed) end
+    or source.has_past and config.max_msgs_per_subject == 1 and "max_msgs_per_subject (from a higher value to 1)"
+  if fixed then raise("stream_config", "%s cannot be updated", fixed) end
   if source.system == "cytoplasm" then
     check_subjects(request, config)
     must(node.cytoplasm:stream(source.own, { subjects = config.subjects }))
@@ -184,7 +184,7 @@ end
 function M.purge(request)
   local asked <const> = fields.read(fields.PURGE, request.data)
   if request.source.config.deny_purge then raise "not_purged" end
-  if asked.seq and asked.keep then raise("bad_request", "seq or keep, not both") end
+  if asked.seq and asked.keep then raise("bad_request", "seq and keep cannot be used together") end
   return { success = true, purged = request.source:purge(asked) }
 end
 
@@ -197,7 +197,7 @@ end
 
 local function entry_for(request, query)
   if (query.last_by_subj ~= nil) == ((query.seq or query.next_by_subj) ~= nil) then
-    raise("bad_request", "last_by_subj, or else seq or next_by_subj")
+    raise("bad_request", "specify either last_by_subj, or seq and/or next_by_subj")
   end
   return request.source:get(query) or raise "no_message"
 end

@@ -95,7 +95,9 @@ end
 
 function clients.kill(self, client, ...)
   if not ... then return reply.error "ERR syntax error" end
-  if not self.who:may(client, "manage") then return reply.error "NOPERM that takes the right hypha:manage:clients" end
+  if not self.who:may(client, "manage") then
+    return reply.error "NOPERM CLIENT KILL requires the permission hypha:manage:clients"
+  end
   local found <const>, is_old = chosen(self, client, { ... })
   if not found then return reply.error "ERR syntax error" end
   if is_old and not found[1] then return reply.error "ERR No such client" end
@@ -114,7 +116,7 @@ function clients.unblock(self, client, id, how)
   end
   local other <const> = self.server:clients(number)
   if other and other.user ~= client.user and not self.who:may(client, "manage") then
-    return reply.error "NOPERM that takes the right hypha:manage:clients"
+    return reply.error "NOPERM unblocking another user's client requires the permission hypha:manage:clients"
   end
   return reply.integer(self.server:unblock(number, word == "error") and 1 or 0)
 end

@@ -29,7 +29,9 @@ function M.septa(node, count)
   end
   for _, septum in ipairs(node:inspect "septum_names" or {}) do
     if septum.name:sub(1, #PREFIX) == PREFIX and not is_ours[septum.name] then
-      return nil, ("option shards: the septum %s is of another number than %d, which can't change"):format(septum.name,
+      return nil,
+      ("option shards: the existing septum %s belongs to a shard count other than %d, and the count "
+        .. "cannot be changed"):format(septum.name,
         count)
     end
   end
@@ -149,7 +151,8 @@ function M.commands.cluster(self, client, what, ...)
   if not self.doors then return reply.error "ERR This instance has cluster support disabled" end
   local answer <const> = cluster[what:lower()]
   return answer and answer(self, client, ...)
-    or reply.error "ERR CLUSTER has INFO, KEYSLOT, MYID, NODES, SHARDS and SLOTS: shards move by themselves"
+    or reply.error("ERR CLUSTER supports only INFO, KEYSLOT, MYID, NODES, SHARDS and SLOTS, because shards are moved "
+      .. "automatically")
 end
 
 -- There are no replicas to read from, and no slot is half moved.

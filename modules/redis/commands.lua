@@ -85,9 +85,10 @@ function M.config(self, client, what, ...)
   if what:lower() ~= "set" then return unknown("CONFIG", what) end
   local name <const>, value <const>, more <const> = ...
   if not value or more or name:lower() ~= "notify-keyspace-events" then
-    return reply.error "ERR CONFIG SET takes notify-keyspace-events alone: all else are options of the node"
+    return reply.error("ERR CONFIG SET supports only notify-keyspace-events: change other settings in the node's "
+      .. "configuration")
   end
-  if client.writes == 0 then return reply.error "NOPERM that takes the right to write to a database" end
+  if client.writes == 0 then return reply.error "NOPERM CONFIG SET requires permission to write to a database" end
   local done <const>, message = events.choose(self, value)
   return done and OK or reply.error("ERR " .. message)
 end
@@ -124,7 +125,8 @@ function acl.users(self, client)
   for name in pairs(self.node.access:list "user") do names[#names + 1] = name end
   table.sort(names)
   if not self.node.access:is_secured() then names = { "default" } end
-  return self.who:may(client, "read") and reply.strings(names) or reply.error "NOPERM that takes hypha:read:clients"
+  return self.who:may(client,
+    "read") and reply.strings(names) or reply.error("NOPERM listing users requires the permission hypha:read:clients")
 end
 
 function acl.cat(self, _, category, more)
@@ -137,7 +139,7 @@ end
 function M.acl(self, client, what, ...)
   local answer <const> = acl[what:lower()]
   if answer then return answer(self, client, ...) end
-  return reply.error "ERR users and their rights are those of the node: see pulse user and pulse role"
+  return reply.error "ERR unsupported ACL subcommand: manage users and permissions with `pulse user` and `pulse role`"
 end
 
 return M

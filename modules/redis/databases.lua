@@ -19,9 +19,10 @@ function M.open(self, database, makes)
   local septum, message = self.node.mycel:septum(name, not is_there and self.options.septum .. " hyphae=1" or nil)
   for _, option in ipairs(is_there and is_there.options or {}) do
     if option.option == "hyphae" and tostring(option.value) ~= "1" then
-      septum, message = nil, ("the septum %s has hyphae=%s, and a database takes hyphae=1"):format(name, option.value)
+      septum, message = nil, ("the septum %s has hyphae=%s, but a Redis database requires hyphae=1 (a "
+        .. "single shard)"):format(name, option.value)
     elseif option.option == "stream" and option.value == "yes" then
-      septum, message = nil, ("%s is a stream, and no database"):format(name)
+      septum, message = nil, ("%s is a stream, so it cannot be used as a Redis database"):format(name)
     end
   end
   if not septum then return self.server:opened(database, nil, message) end

@@ -89,7 +89,8 @@ function M.answer(self, protocol, what, ...)
     elseif what == "info" or not what then
       items[#items + 1] = command and info(command, protocol) or reply.null(protocol)
     else
-      return reply.error(("ERR unknown subcommand '%s'. There are COUNT, DOCS, GETKEYS, INFO, LIST"):format(what))
+      return reply.error(("ERR unknown subcommand '%s'. COMMAND supports COUNT, DOCS, GETKEYS, "
+        .. "INFO and LIST"):format(what))
     end
   end
   return what == "docs" and reply.map(protocol, items) or reply.array(items)

@@ -12,7 +12,7 @@ local OTHERS <const> = "KE"
 ---@return string? classes
 ---@return string? message
 function M.read(given)
-  if given:find "[mn]" then return nil, "there are no events of keys that are missed (m), or new (n)" end
+  if given:find "[mn]" then return nil, "key-miss (m) and new-key (n) events are not supported" end
   if given:find("[^A" .. ALL .. OTHERS .. "]") then
     return nil, "Invalid event class character. Use 'Ag$lshzxeKEtd'."
   end

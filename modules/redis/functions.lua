@@ -76,7 +76,7 @@ local function update(self, change)
     if done then return nil end
     if code ~= "ECONFLICT" then return shelves.failure(message, code) end
   end
-  return reply.error "ERR others change the functions all the time"
+  return reply.error "ERR cannot update the functions because other clients keep changing them: retry later"
 end
 
 -- ── Loading ──
@@ -242,12 +242,12 @@ end
 
 ---@type redis.subcommands
 return {
-  delete = { min = 1, max = 1, answer = delete, doc = " <library>: deletes it, with its functions" },
-  dump = { max = 0, answer = dump_all, doc = ": all libraries, for RESTORE" },
-  flush = { answer = flush, doc = " [ASYNC|SYNC]: deletes all libraries" },
+  delete = { min = 1, max = 1, answer = delete, doc = " <library>: Delete a library and its functions." },
+  dump = { max = 0, answer = dump_all, doc = ": Return all libraries as a payload for FUNCTION RESTORE." },
+  flush = { answer = flush, doc = " [ASYNC|SYNC]: Delete all libraries." },
   kill = shelves.KILL,
-  list = { answer = list, doc = " [LIBRARYNAME <pattern>] [WITHCODE]: libraries and their functions" },
-  load = { min = 1, answer = load, doc = " [REPLACE] <code>: keeps a library, and returns its name" },
-  restore = { min = 1, answer = restore, doc = " <payload> [APPEND|REPLACE|FLUSH]: loads what DUMP gave" },
-  stats = { max = 0, answer = stats, doc = ": how many libraries and functions there are" },
+  list = { answer = list, doc = " [LIBRARYNAME <pattern>] [WITHCODE]: List libraries and their functions." },
+  load = { min = 1, answer = load, doc = " [REPLACE] <code>: Store a library and return its name." },
+  restore = { min = 1, answer = restore, doc = " <payload> [APPEND|REPLACE|FLUSH]: Load a FUNCTION DUMP payload." },
+  stats = { max = 0, answer = stats, doc = ": Return the number of libraries and functions." },
 }

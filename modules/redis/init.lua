@@ -41,7 +41,7 @@ local function read_databases(list)
     if not prefix then names[#names + 1] = name end
   end
   if not names[1] or #names > DATABASES_MAX then
-    return nil, ("option databases names %d septa: 1 to %d can be"):format(#names, DATABASES_MAX), "EINVAL"
+    return nil, ("option databases lists %d septa, but must list 1 to %d"):format(#names, DATABASES_MAX), "EINVAL"
   end
   return names
 end
@@ -55,7 +55,7 @@ local function read_limits(options)
   end
   local unread <const>, message = core.size(options.unread)
   if not unread then return nil, "option unread: " .. message, "EINVAL" end
-  if options.connections < 1 then return nil, "option connections is less than 1", "EINVAL" end
+  if options.connections < 1 then return nil, "option connections must be at least 1", "EINVAL" end
   limits.unread = unread
   return limits
 end
@@ -87,7 +87,9 @@ end
 -- Listens, and returns the server with what ends it.
 local function open_door(node, options, limits, listen, septa)
   local host <const>, port <const> = options[listen]:match "^%[?(.-)%]?:(%d+)$"
-  if not host then return nil, ("option %s: '%s' is no HOST:PORT"):format(listen, options[listen]), "EINVAL" end
+  if not host then
+    return nil, ("option %s must be HOST:PORT, but is '%s'"):format(listen, options[listen]), "EINVAL"
+  end
   local module <const>, missing, missing_code = native.load "redis"
   if not module then return nil, missing, missing_code end
   local calls <const>, ours, handle = core.redis_calls(node.handle)
@@ -117,7 +119,7 @@ local function open_door(node, options, limits, listen, septa)
   local watching <const> = task.start(watch_users, self)
   local most <const> = self.server:counts().most
   if most < options.connections then
-    core.note("redis", ("at most %d connections: the process may have no more files (ulimit -Hn)"):format(most))
+    core.note("redis", ("accepting at most %d connections because of the open file limit (ulimit -Hn)"):format(most))
   end
   core.note("redis", ("listening %son %s://%s"):format(is_cluster and "as a cluster " or "",
     given "certificate" and "rediss" or "redis", self.address))
@@ -135,50 +137,72 @@ end
 -- The septa of the cluster's door; false: there is none.
 local function read_shards(node, options)
   if options.cluster_listen == "" then return false end
-  if options.shards < 1 or options.shards > DATABASES_MAX then return nil, "option shards: 1 to 64 can be" end
+  if options.shards < 1 or options.shards > DATABASES_MAX then return nil, "option shards must be from 1 to 64" end
   local address <const> = options.advertise ~= "" and options.advertise or options.cluster_listen
   if not address:find ":%d+$" or address:find "^0%.0%.0%.0:" or address:find "^%[::%]:" then
-    return nil, ("option advertise: clients of a cluster can't be sent to '%s': name a HOST:PORT"):format(address)
+    return nil,
+      ("option advertise: Redis Cluster clients cannot connect to '%s': set a reachable HOST:PORT"):format(address)
   end
   return cluster.septa(node, options.shards)
 end
 
 return {
   name = "redis",
-  doc = "Speaks with Redis' clients: databases are septa, and every node answers for all keys.",
+  doc = "A Redis protocol server. Each database is a septum (bucket), and every node serves all keys.",
   options = {
     listen = {
-      type = "string", default = "127.0.0.1:6379", doc = "numeric HOST:PORT; port 0 is any free one, see the log",
+      type = "string", default = "127.0.0.1:6379",
+      doc = "Listen address, as numeric HOST:PORT. Port 0 selects a free port, which is logged.",
     },
-    cluster_listen = { type = "string", default = "", doc = "the same for a second door, that of a Redis Cluster" },
-    advertise = { type = "string", default = "", doc = "HOST:PORT by which clients find that one; default: its own" },
-    shards = { type = "integer", default = 16, doc = "septa that its keys are spread over, 1 to 64, for ever" },
+    cluster_listen = {
+      type = "string", default = "",
+      doc = "Listen address for Redis Cluster clients, as numeric HOST:PORT. Empty disables this listener.",
+    },
+    advertise = {
+      type = "string", default = "",
+      doc = "HOST:PORT that is advertised to Redis Cluster clients. If empty, the cluster_listen address is used.",
+    },
+    shards = {
+      type = "integer", default = 16,
+      doc = "Number of septa that hold the Redis Cluster keys, from 1 to 64. It cannot be changed later.",
+    },
     databases = {
       type = "string", default = "redis*",
-      doc = "septa of the databases 0, 1, …, with commas between; NAME* is NAME0 to NAME15",
+      doc = "Comma-separated names of the septa for databases 0, 1 and so on. NAME* means NAME0 to NAME15.",
     },
     septum = {
-      type = "string", default = "kind=durable types=yes", doc = "options of a septum that is made for a database",
+      type = "string", default = "kind=durable types=yes", doc = "Options for a septum that is created for a database.",
     },
-    certificate = { type = "string", default = "", doc = "file in PEM; without one it speaks without TLS" },
-    key = { type = "string", default = "", doc = "file in PEM" },
+    certificate = { type = "string", default = "", doc = "TLS certificate file (PEM). Without it, TLS is disabled." },
+    key = { type = "string", default = "", doc = "TLS private key file (PEM)." },
     clients = {
-      type = "string", default = "", doc = "file of certificates: only who shows one that these signed gets in",
+      type = "string", default = "",
+      doc = "CA certificate file for mTLS. Clients must present a certificate that one of these CAs signed.",
     },
     everybody = {
       type = "boolean", default = false,
-      doc = "while there are no users, clients of other machines may do all, too",
+      doc = "Gives clients on other machines full access while the cluster has no users.",
     },
-    events = { type = "string", default = "", doc = "what is told of keys, as notify-keyspace-events says it: KEA" },
-    connections = { type = "integer", default = 10000, doc = "open at once; one more is refused" },
+    events = {
+      type = "string", default = "",
+      doc = "Keyspace notifications to send, in the format of notify-keyspace-events, such as KEA.",
+    },
+    connections = { type = "integer", default = 10000, doc = "Maximum number of open connections." },
     gather = {
-      type = "boolean", default = true, doc = "while many clients are busy, a command may wait 50 µs for others",
+      type = "boolean", default = true,
+      doc = "Delays a command by up to 50 µs to batch it with others when many clients are busy.",
     },
-    timeout = { type = "string", default = "5s", doc = "that a command waits for a primary, before it is refused" },
+    timeout = {
+      type = "string", default = "5s", doc = "Maximum time that a command waits for a primary before it fails.",
+    },
     unread = {
-      type = "string", default = "32MiB", doc = "of replies that a client does not take: then it is read no more",
+      type = "string", default = "32MiB",
+      doc = "Maximum size of a client's unread replies. Above it, the server stops reading its commands.",
     },
-    patience = { type = "string", default = "60s", doc = "for such a client to take some: then it is closed" },
+    patience = {
+      type = "string", default = "60s",
+      doc = "Timeout after which a client that is over the `unread` limit and reads nothing is disconnected.",
+    },
   },
 
   start = function(node, options)

@@ -132,7 +132,7 @@ static void *get_pointer(lua_State *L, const char *name)
 
 static int get_function(lua_State *L, const char *name)
 {
-    if (lua_getfield(L, 1, name) != LUA_TFUNCTION) luaL_error(L, "%s is no function", name);
+    if (lua_getfield(L, 1, name) != LUA_TFUNCTION) luaL_error(L, "%s must be a function", name);
     return luaL_ref(L, LUA_REGISTRYINDEX);
 }
 
@@ -218,7 +218,7 @@ static int push_address(lua_State *L)
 static unsigned check_database(lua_State *L, const struct redis_server *server)
 {
     unsigned database = (unsigned)luaL_checkinteger(L, 2);
-    luaL_argcheck(L, database < server->options.database_count, 2, "there is no such database");
+    luaL_argcheck(L, database < server->options.database_count, 2, "the database does not exist");
     return database;
 }
 
@@ -385,7 +385,7 @@ static int track(lua_State *L)
         struct myco_slice prefix;
         prefix.data = luaL_checklstring(L, i, &prefix.size);
         if (!redis_line_join(connection, REDIS_PREFIX, 0, prefix))
-            return luaL_error(L, "no memory");
+            return luaL_error(L, "out of memory");
     }
     return 0;
 }

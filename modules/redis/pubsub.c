@@ -137,7 +137,8 @@ static void subscribe(struct redis_connection *connection, enum redis_kind kind,
     for (uint32_t i = 0; i < count; i++) fits &= names[i].size <= NAME_SIZE_MAX;
     if (!fits) {
         myco_resp_error(&connection->out,
-            "ERR a client has at most %d subscriptions of a kind, with names of 64 KiB",
+            "ERR subscription limit exceeded: a client can have %d subscriptions of each kind, "
+            "with names of up to 64 KiB",
             SUBSCRIPTIONS_MAX);
         return;
     }
@@ -283,9 +284,9 @@ static void describe(
         myco_resp_integer(
             &connection->out, (int64_t)connection->server->lines[REDIS_PATTERN].count);
     else
-        myco_resp_error(&connection->out,
-            "ERR unknown subcommand or wrong number of arguments: PUBSUB has CHANNELS, NUMPAT, "
-            "NUMSUB, SHARDCHANNELS and SHARDNUMSUB");
+        myco_resp_error(
+            &connection->out, "ERR unknown subcommand or wrong number of arguments: PUBSUB "
+                              "supports CHANNELS, NUMPAT, NUMSUB, SHARDCHANNELS and SHARDNUMSUB");
 }
 
 bool redis_pubsub_take(struct redis_connection *connection, enum redis_command command,

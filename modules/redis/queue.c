@@ -57,9 +57,9 @@ static void execute(struct redis_connection *connection)
             &connection->out, "EXECABORT Transaction discarded because of previous errors.");
     else if (elsewhere)
         myco_resp_error(&connection->out,
-            "EXECABORT what is watched lies in another database than the transaction");
+            "EXECABORT the watched keys are in a different database from the transaction");
     else if (queue->commands.failed)
-        myco_resp_error(&connection->out, "OOM no memory for so long a transaction");
+        myco_resp_error(&connection->out, "OOM not enough memory to queue the transaction");
     else if (!queue->count && !queue->watched_count)
         myco_resp_array(&connection->out, 0);
     else {
@@ -115,7 +115,7 @@ static void watch(
 {
     struct redis_queue *queue = &connection->queue;
     if (queue->watched_count && queue->database != connection->database) {
-        myco_resp_error(&connection->out, "ERR keys of one database can be watched at a time");
+        myco_resp_error(&connection->out, "ERR all watched keys must be in the same database");
         return;
     }
     queue->database = connection->database;
@@ -138,7 +138,7 @@ static void keep(
         return;
     }
     if (queue->commands.size + bytes.size > REDIS_COMMAND_MAX) {
-        myco_resp_error(&connection->out, "ERR a transaction has at most 12 MiB");
+        myco_resp_error(&connection->out, "ERR the transaction exceeds the limit of 12 MiB");
         queue->spoiled = true;
         return;
     }

@@ -57,18 +57,18 @@ local function flush(self, client, how, more)
 end
 
 local function debug(_, _, how)
-  return how:lower() == "no" and OK or reply.error "ERR there is no debugger for scripts here"
+  return how:lower() == "no" and OK or reply.error "ERR script debugging is not supported"
 end
 
 return {
   commands = {
     script = shelves.command("script", {
-      debug = { min = 1, max = 1, answer = debug, doc = " NO: there is no debugger" },
-      exists = { min = 1, answer = exists, doc = " <sha1> [<sha1> ...]: whether these scripts are known" },
-      flush = { answer = flush, doc = " [ASYNC|SYNC]: forgets all scripts" },
+      debug = { min = 1, max = 1, answer = debug, doc = " NO: Do nothing. Script debugging is not supported." },
+      exists = { min = 1, answer = exists, doc = " <sha1> [<sha1> ...]: Report whether each script is cached." },
+      flush = { answer = flush, doc = " [ASYNC|SYNC]: Remove all scripts from the cache." },
       kill = shelves.KILL,
-      load = { min = 1, max = 1, answer = load, doc = " <script>: keeps it for EVALSHA, and returns its SHA1" },
-      show = { min = 1, max = 1, answer = show, doc = " <sha1>: returns the source of a script" },
+      load = { min = 1, max = 1, answer = load, doc = " <script>: Cache a script for EVALSHA and return its SHA1." },
+      show = { min = 1, max = 1, answer = show, doc = " <sha1>: Return the source of a script." },
     }),
     ["function"] = shelves.command("function", functions),
   },

@@ -75,7 +75,9 @@ static int read_address(
 {
     int rc = uv_ip4_addr(options->host, options->port, (struct sockaddr_in *)address);
     if (rc) rc = uv_ip6_addr(options->host, options->port, (struct sockaddr_in6 *)address);
-    return rc ? myco_err(err, MYCO_EINVAL, "'%s' is no numeric address", options->host) : 0;
+    return rc ? myco_err(err, MYCO_EINVAL,
+                    "cannot listen on '%s': the host must be a numeric IP address", options->host)
+              : 0;
 }
 
 static void note_address(struct redis_server *server)
@@ -100,7 +102,7 @@ static int listen_at(
     int rc = uv_tcp_bind(&server->socket, (const struct sockaddr *)address, 0);
     if (rc == 0) rc = uv_listen((uv_stream_t *)&server->socket, BACKLOG, on_connection);
     if (rc)
-        return myco_err(err, code_of(rc), "listen on %s port %d: %s", server->options.host,
+        return myco_err(err, code_of(rc), "cannot listen on %s port %d: %s", server->options.host,
             server->options.port, uv_strerror(rc));
     note_address(server);
     server->options.host = NULL; /* it was lent */

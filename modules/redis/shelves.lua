@@ -18,7 +18,8 @@ local OPTIONS <const> = {
 ---@return string
 function M.failure(message, code)
   local words <const> = { EUNAVAILABLE = "LOADING ", EUNKNOWN = "ERR outcome unknown: ", ENOSPC = "OOM " }
-  return reply.error((words[code] or "ERR ") .. tostring(message))
+  -- The default message of EUNKNOWN already begins with "outcome unknown".
+  return reply.error((words[code] or "ERR ") .. tostring(message):gsub("^outcome unknown: ", ""))
 end
 
 --- A shelf, which is made when it is not there.
@@ -50,7 +51,8 @@ end
 function M.refusal(self, client, name)
   local who <const> = { name = client.user, since = client.since ~= 0 and client.since or nil, from = "redis" }
   if self.node.access:may(who, "mycel", "write", name) then return nil end
-  return reply.error(("NOPERM that is of all databases, and takes the right mycel:write:%s"):format(name))
+  return reply.error(("NOPERM this command affects all databases, and requires the permission "
+    .. "mycel:write:%s"):format(name))
 end
 
 -- Also of another door, or of another node.
@@ -71,7 +73,8 @@ function M.changed(self)
     local septum <const> = may_be_database(self, there) and self.node.mycel:septum(there.name)
     local replied <const> = septum and M.run(septum, false, { "doubt" })
     if replied and replied:find "^%-" then
-      core.note("redis", ("%s was not told that scripts changed: %s"):format(there.name, replied:sub(2, -3)))
+      core.note("redis",
+        ("cannot notify database %s that the scripts changed: %s"):format(there.name, replied:sub(2, -3)))
     end
   end
 end
@@ -108,7 +111,7 @@ function M.is_flush(how) return not how or how:lower() == "sync" or how:lower() 
 --- KILL of both commands: no client is heard while a script runs, which ends by its limit.
 M.KILL = {
   max = 0,
-  doc = ": finds none: one that takes too long is ended by the node",
+  doc = ": Always reply NOTBUSY. The node stops long-running scripts automatically.",
   answer = function() return reply.error "NOTBUSY No scripts in execution right now." end,
 }
 

@@ -113,16 +113,15 @@ bool redis_may(struct redis_connection *connection, enum redis_command command)
         myco_resp_error(&connection->out, "NOAUTH Authentication required.");
     else if (!connection->is_known && connection->is_far && !server->serves_all)
         myco_resp_error(&connection->out,
-            "DENIED nobody has to say who they are here, so clients of other machines are not "
-            "served: "
-            "make a user (pulse user set), or set the option everybody of the module redis");
+            "DENIED clients on other machines are rejected because no users are configured: create "
+            "a user (pulse user set), or enable the option 'everybody' of the redis module");
     else if ((name->flags & REDIS_WRITE && !(rights->writes & bit)) ||
              (name->flags & REDIS_READ && !(rights->reads & bit)))
         myco_resp_error(&connection->out, "NOPERM %s may not run the '%s' command in this database",
-            connection->is_known ? connection->user : "who has no name", name->name);
+            connection->is_known ? connection->user : "an unauthenticated client", name->name);
     else if ((name->flags & REDIS_TELLS && !rights->tells) ||
              (name->flags & REDIS_LISTENS && !rights->listens))
-        myco_resp_error(&connection->out, "NOPERM '%s' takes the right cytoplasm:%s:_redis",
+        myco_resp_error(&connection->out, "NOPERM '%s' requires the permission cytoplasm:%s:_redis",
             name->name, name->flags & REDIS_TELLS ? "write" : "read");
     else
         return true;
@@ -356,10 +355,10 @@ static enum step take_command(struct redis_connection *connection)
         }
         if (arguments)
             myco_resp_error(&connection->out,
-                "ERR too large: a value has at most %u bytes here, and a command 12 MiB",
+                "ERR too large: the limit is %u bytes for a value and 12 MiB for a command",
                 connection->server->options.value_max);
         else
-            myco_resp_error(&connection->out, "OOM no memory for a command of so many arguments");
+            myco_resp_error(&connection->out, "OOM not enough memory for the command's arguments");
         connection->queue.spoiled = true;
         if (arguments && arguments != few) myco_free(arguments);
         drop_command(connection);

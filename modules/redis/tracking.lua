@@ -39,16 +39,20 @@ end
 local function find_fault(self, client, said)
   local other <const> = said.redirect and self.server:clients(said.redirect)
   local former <const> = self.server:prefixes(client.id)
-  if client.reads >> client.database & 1 == 0 then return "NOPERM that takes the right to read this database" end
+  if client.reads >> client.database & 1 == 0 then
+    return "NOPERM CLIENT TRACKING requires permission to read this database"
+  end
   if said.redirect and not other then return "ERR The client ID you want redirect to does not exist" end
-  if other and other.user ~= client.user then return "NOPERM the client to redirect to is another user's" end
+  if other and other.user ~= client.user then return "NOPERM cannot redirect to a client of another user" end
   if said.prefixes[1] and not said.bcast then return "ERR PREFIX option requires BCAST mode to be enabled" end
   if said.bcast and (said.optin or said.optout) then return "ERR OPTIN and OPTOUT are not compatible with BCAST" end
   if said.optin and said.optout then return "ERR You can't use OPTIN and OPTOUT at the same time" end
   if client.tracking ~= "off" and client.tracking ~= said.mode then
     return "ERR You can't switch the mode before disabling tracking for this client"
   end
-  if #said.prefixes + #former > PREFIXES_MAX then return ("ERR at most %d prefixes"):format(PREFIXES_MAX) end
+  if #said.prefixes + #former > PREFIXES_MAX then
+    return ("ERR a client can track at most %d prefixes"):format(PREFIXES_MAX)
+  end
   local longer <const>, shorter = find_overlap(said.prefixes, former)
   return longer and ("ERR Prefix '%s' overlaps with another prefix '%s'"):format(longer:sub(1, 64), shorter:sub(1, 64))
 end
@@ -75,7 +79,8 @@ function M.caching(self, client, word)
     return reply.error "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT"
   end
   if (word or ""):lower() ~= exceptions[client.tracking] then
-    return reply.error(("ERR in this mode there is CLIENT CACHING %s"):format(exceptions[client.tracking]:upper()))
+    return reply.error("ERR the current tracking mode allows only CLIENT CACHING "
+      .. exceptions[client.tracking]:upper())
   end
   self.server:except(client.id)
   return OK

@@ -301,6 +301,6 @@ void redis_wait_start(struct redis_connection *connection, enum redis_command co
         (has_last ? ask_ids : ask)(connection);
         return;
     }
-    myco_resp_error(&connection->out, "OOM no memory to wait for these keys");
+    myco_resp_error(&connection->out, "OOM not enough memory to block on these keys");
     leave(connection, false);
 }

@@ -62,8 +62,8 @@ static void on_part(const struct myco_result *result, void *data)
     struct redis_connection *connection = data;
     struct redis_walk *walk = &connection->walk;
     struct myco_reader in = myco_reader(result->value.data, result->value.size);
-    struct myco_result too_many = {MYCO_ETOOBIG, "so many keys are no answer: use SCAN"};
-    struct myco_result strange = {MYCO_EPROTO, "the primary's answer is malformed"};
+    struct myco_result too_many = {MYCO_ETOOBIG, "too many keys for one reply: use SCAN"};
+    struct myco_result strange = {MYCO_EPROTO, "the primary's response is malformed"};
     int64_t count = 0;
     if (!redis_answered(connection)) return;
     if (result->status == MYCO_ENOTFOUND) { /* nothing was ever written there */
@@ -128,7 +128,7 @@ void redis_walk_start(struct redis_connection *connection, enum redis_command co
         return;
     }
     if (((keys ? rights->reads : rights->writes) & wanted) != wanted) {
-        myco_resp_error(&connection->out, "NOPERM '%s' takes the right to %s all databases",
+        myco_resp_error(&connection->out, "NOPERM '%s' requires permission to %s all databases",
             redis_names[command].name, keys ? "read" : "write to");
         return;
     }

@@ -59,7 +59,9 @@ function Who:login(id, name, secret)
     return nil, "ERR AUTH called without any user configured: are you sure your configuration is correct?"
   end
   local found <const>, _, code = self.node.access:login(credential)
-  if code == "EUNAVAILABLE" or code == "EFULL" then return nil, "LOADING who may do what is not known yet" end
+  if code == "EUNAVAILABLE" or code == "EFULL" then
+    return nil, "LOADING users and permissions are not available yet: retry later"
+  end
   if not found then return nil, "WRONGPASS invalid username-password pair or user is disabled." end
   local since <const> = self.node.access:since(found)
   self.server:user(id, found, since or 0, rights_of_user(self, found, since))

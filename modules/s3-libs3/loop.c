@@ -131,7 +131,7 @@ int libs3_loop_open(uv_loop_t *uv, struct libs3_loop **out, struct myco_err *err
     if (status == S3StatusOK) status = S3_create_request_context(&loop->context);
     if (status != S3StatusOK) {
         myco_free(loop);
-        return myco_err(err, MYCO_EIO, "libs3 does not start: %s", S3_get_status_name(status));
+        return myco_err(err, MYCO_EIO, "cannot initialise libs3: %s", S3_get_status_name(status));
     }
     loop->loop = uv;
     uv_timer_init(uv, &loop->timer);

@@ -116,7 +116,7 @@ static bool mend_skew(
     int64_t change = skew - store->skew_ms;
     bool said = strcmp(error->code, "RequestTimeTooSkewed") == 0;
     if (!said && change < SKEW_WORTH_MS && change > -SKEW_WORTH_MS) return false;
-    MYCO_WARN(store->base.env->log, "store", "the clocks of this node and of S3 differ",
+    MYCO_WARN(store->base.env->log, "store", "this node's clock differs from the S3 server's clock",
         "seconds=%lld", (long long)skew / 1000);
     store->skew_ms = skew;
     call->skew_mended = true;
@@ -133,7 +133,8 @@ static bool mend_region(
     if (call->region_mended || !moved || !region[0] || strcmp(region, store->region) == 0 ||
         strlen(region) >= sizeof(store->region))
         return false;
-    MYCO_WARN(store->base.env->log, "store", "the bucket is in another region: name it in its URL",
+    MYCO_WARN(store->base.env->log, "store",
+        "the S3 bucket is in another region: set the region in the store's URL",
         "bucket=%s region=%s", store->bucket, region);
     myco__s3_place(store, region);
     call->region_mended = true;
@@ -146,8 +147,9 @@ static bool read_credentials(struct s3_store *store)
     struct myco_s3_credentials fresh = {0};
     struct myco_err err;
     if (store->options.credentials(&fresh, &err, store->options.credentials_data) != 0) {
-        MYCO_WARN(store->base.env->log, "store", "there are no new credentials, the old ones stay",
-            "error=\"%s\"", err.message);
+        MYCO_WARN(store->base.env->log, "store",
+            "cannot refresh the S3 credentials; still using the previous ones", "error=\"%s\"",
+            err.message);
         return false;
     }
     myco_s3_credentials_free(&store->credentials);

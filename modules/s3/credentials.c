@@ -171,8 +171,8 @@ int myco_s3_source_find(const char *profile, struct myco_s3_source *out, struct 
     out->kind = MYCO_S3_CONTAINER;
     if (!named && variable("AWS_CONTAINER_CREDENTIALS_FULL_URI") != NULL) return 0;
     return myco_err(err, MYCO_EDENIED,
-        "no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or put them into "
-        "the profile '%.40s' of %.100s",
+        "no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or add them to "
+        "the profile '%.40s' in %.100s",
         profile, path);
 }
 
@@ -240,7 +240,8 @@ int myco_s3_credentials_read(
         return 0;
     }
     myco_s3_credentials_free(&read);
-    return myco_err(err, MYCO_EPROTO, "the answer has no AccessKeyId and SecretAccessKey");
+    return myco_err(
+        err, MYCO_EPROTO, "the response does not contain AccessKeyId and SecretAccessKey");
 }
 
 int myco_s3_process(const char *command, struct myco_s3_credentials *out, struct myco_err *err)
@@ -254,7 +255,7 @@ int myco_s3_process(const char *command, struct myco_s3_credentials *out, struct
         if (answer.size < ANSWER_MAX) myco_buf_bytes(&answer, part, got);
     myco_buf_u8(&answer, 0);
     int status = pclose(from);
-    int rc = status != 0 ? myco_err(err, MYCO_EDENIED, "it ended with status %d",
+    int rc = status != 0 ? myco_err(err, MYCO_EDENIED, "the command exited with status %d",
                                WIFEXITED(status) ? WEXITSTATUS(status) : status)
                          : myco_s3_credentials_read((const char *)answer.data, out, err);
     explicit_bzero(part, sizeof(part));
@@ -275,7 +276,7 @@ int myco_s3_credentials_find(
     } else if (source.kind == MYCO_S3_PROCESS) {
         rc = myco_s3_process(source.process, out, err);
     } else {
-        rc = myco_err(err, MYCO_ENOTSUP, "credentials of a role are known to signature=v4 alone");
+        rc = myco_err(err, MYCO_ENOTSUP, "IAM role credentials require signature=v4");
     }
     myco_s3_source_free(&source);
     return rc;

@@ -123,7 +123,7 @@ static void end_call(struct curl_call *call, CURLcode code)
     if (answer.base.error == 0) {
         curl_easy_getinfo(call->easy, CURLINFO_RESPONSE_CODE, &status);
     } else if (call->too_big) {
-        answer.base.message = "the answer is larger than was asked for";
+        answer.base.message = "the response is larger than the requested size";
     } else {
         answer.base.message = call->message[0] ? call->message : curl_easy_strerror(code);
     }
@@ -263,7 +263,8 @@ static bool end_silent(struct curl_http *http)
             call->moved = moved;
             call->moved_at_ms = now_ms;
         } else if (now_ms - call->moved_at_ms >= call->silence_ms) {
-            snprintf(call->message, sizeof(call->message), "silent for %llu ms",
+            snprintf(call->message, sizeof(call->message),
+                "timed out: no data was transferred for %llu ms",
                 (unsigned long long)(now_ms - call->moved_at_ms));
             end_call(call, CURLE_OPERATION_TIMEDOUT);
             return true;
@@ -372,10 +373,10 @@ int myco_curl_open(uv_loop_t *loop, const struct myco_curl_options *options,
     struct myco_http **http, struct myco_err *err)
 {
     if (options->ca != NULL && access(options->ca, R_OK) != 0)
-        return myco_err_sys(err, errno, "certificates to trust: %s", options->ca);
+        return myco_err_sys(err, errno, "cannot read the CA certificate file %s", options->ca);
     pthread_once(&curl_once, start_curl);
     CURLM *multi = curl_multi_init();
-    if (multi == NULL) return myco_err(err, MYCO_ENOMEM, "libcurl does not start");
+    if (multi == NULL) return myco_err(err, MYCO_ENOMEM, "cannot initialise libcurl");
     struct curl_http *made = myco_alloc(sizeof(*made));
     made->base.ops = &ops;
     made->loop = loop;

@@ -108,7 +108,7 @@ static int ask(struct myco_s3_lender *lender, const char *url, const char *body,
     struct curl_slist *headers = NULL;
     long status = 0;
     CURL *easy = curl_easy_init();
-    if (easy == NULL) return myco_err(err, MYCO_ENOMEM, "libcurl does not start");
+    if (easy == NULL) return myco_err(err, MYCO_ENOMEM, "cannot initialise libcurl");
     if (authorization != NULL) headers = curl_slist_append(headers, authorization);
     curl_easy_setopt(easy, CURLOPT_URL, url);
     curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L);
@@ -162,7 +162,7 @@ static int of_container(
     int rc = ask(lender, uri, NULL, header.size > 1 ? (const char *)header.data : NULL, out, err);
     myco_buf_free(&header);
     myco_free(token);
-    return rc ? myco_err_wrap(err, "credentials of %.100s", uri) : 0;
+    return rc ? myco_err_wrap(err, "cannot get credentials from %.100s", uri) : 0;
 }
 
 static void add(struct myco_buf *body, const char *name, const char *value)
@@ -178,8 +178,8 @@ static int of_web_identity(struct myco_s3_lender *lender, const struct myco_s3_s
     char url[256], *token = text_of(source->token_file);
     struct myco_buf body = {0};
     if (token == NULL)
-        return myco_err(
-            err, MYCO_ENOTFOUND, "there is no web identity in %.150s", source->token_file);
+        return myco_err(err, MYCO_ENOTFOUND, "cannot read a web identity token from %.150s",
+            source->token_file);
     snprintf(url, sizeof(url), "https://sts.%s.%s", region, myco_s3_domain(region));
     myco_buf_printf(&body, "Action=AssumeRoleWithWebIdentity&Version=2011-06-15");
     add(&body, "RoleArn", source->role_arn);
@@ -191,7 +191,8 @@ static int of_web_identity(struct myco_s3_lender *lender, const struct myco_s3_s
         ask(lender, said != NULL && said[0] ? said : url, (const char *)body.data, NULL, out, err);
     myco_buf_free(&body);
     myco_free(token);
-    return rc ? myco_err_wrap(err, "credentials of %.100s", source->role_arn) : 0;
+    return rc ? myco_err_wrap(err, "cannot get credentials for the role %.100s", source->role_arn)
+              : 0;
 }
 
 /* `lender` NULL: none is there yet that could be closed. */

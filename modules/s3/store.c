@@ -71,7 +71,7 @@ static void on_refused(void *data)
 {
     struct s3_task *task = data;
     end(task, task->refused,
-        task->refused == MYCO_EFULL ? "too many requests wait for the object store"
+        task->refused == MYCO_EFULL ? "too many requests are queued for the object store"
                                     : myco_strerror(task->refused),
         NULL);
 }
@@ -240,10 +240,12 @@ static void on_got(int status, const char *message, const struct myco_http_answe
     } else if (status != 0) {
         end(task, status, message, NULL);
     } else if (task->whole && !is_whole(http)) {
-        MYCO_WARN(task->store->base.env->log, "store", "an object came with a wrong checksum",
-            "key=%s again=%s", task->key, task->again ? "no" : "yes");
+        MYCO_WARN(task->store->base.env->log, "store",
+            "an object downloaded from S3 has a wrong checksum", "key=%s again=%s", task->key,
+            task->again ? "no" : "yes");
         if (task->again)
-            end(task, MYCO_ECORRUPT, "the object's checksum is wrong, twice", NULL);
+            end(task, MYCO_ECORRUPT, "the object's checksum was wrong in two consecutive downloads",
+                NULL);
         else
             task->again = true, send_get(task, 0, 0);
     } else {
@@ -304,7 +306,7 @@ static void on_listed(
     task->call = NULL;
     if (status == 0) {
         status = myco_s3_read_listing(myco_buf_as_slice(http->body), &task->listing);
-        message = "S3 answered with a listing that can't be read";
+        message = "cannot parse the object listing that S3 returned";
     }
     if (status == 0 && task->listing.more && task->listing.count < MYCO_S3_LISTED_MAX &&
         ++task->pages < MYCO_S3_PAGES_MAX) {
@@ -313,7 +315,7 @@ static void on_listed(
     }
     if (status == 0 && task->listing.more) {
         status = MYCO_ETOOBIG;
-        message = "a listing has more than a million objects, or 10,000 pages: it is given up";
+        message = "cannot list objects: the listing exceeds one million objects or 10,000 pages";
     }
     if (status == 0 && !strip_prefix(task)) status = MYCO_EPROTO;
     end(task, status, status == 0 ? "" : message, NULL);
@@ -441,7 +443,8 @@ static int check_endpoint(const struct myco_s3_options *options, struct myco_err
                   strncmp(options->endpoint, "http://", 7) == 0;
     if (!scheme || rest == NULL || rest[3] == '\0' || strpbrk(rest + 3, "/?#@ ") != NULL)
         return myco_err(err, MYCO_EINVAL,
-            "endpoint '%s': should be like https://s3.example.com or http://127.0.0.1:9000",
+            "invalid endpoint '%s': use a URL such as https://s3.example.com or "
+            "http://127.0.0.1:9000",
             options->endpoint);
     return 0;
 }
@@ -451,11 +454,11 @@ static int check(const struct myco_s3_options *options, struct myco_err *err)
     int rc = check_endpoint(options, err);
     if (rc) return rc;
     if (!options->bucket[0] || strpbrk(options->bucket, "/?#@: ") != NULL)
-        return myco_err(err, MYCO_EINVAL, "'%s' is no name of a bucket", options->bucket);
+        return myco_err(err, MYCO_EINVAL, "'%s' is not a valid bucket name", options->bucket);
     if (options->prefix[0] && !myco_object_key_valid(options->prefix))
-        return myco_err(err, MYCO_EINVAL, "'%s' is no prefix of keys", options->prefix);
+        return myco_err(err, MYCO_EINVAL, "'%s' is not a valid key prefix", options->prefix);
     if (!options->region[0] || strlen(options->region) > 63)
-        return myco_err(err, MYCO_EINVAL, "'%s' is no region", options->region);
+        return myco_err(err, MYCO_EINVAL, "'%s' is not a valid region", options->region);
     return 0;
 }
 

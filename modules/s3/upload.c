@@ -107,7 +107,7 @@ static void on_completed(
         return;
     }
     if (status == 0)
-        note(upload, MYCO_EUNAVAILABLE, "S3 did not say that the upload is complete");
+        note(upload, MYCO_EUNAVAILABLE, "S3 did not confirm that the multipart upload is complete");
     else
         note(upload, status, message);
     struct s3_request request = {.method = "HEAD", .key = upload->key};
@@ -145,7 +145,7 @@ static void on_part(
     if (status != 0) {
         give_up(upload, status, message);
     } else if (etag == NULL || strlen(etag) >= sizeof(part->etag)) {
-        give_up(upload, MYCO_EPROTO, "S3 answered a part without an ETag");
+        give_up(upload, MYCO_EPROTO, "S3 returned no ETag for a part of a multipart upload");
     } else {
         snprintf(part->etag, sizeof(part->etag), "%s", etag);
         upload->done++;
@@ -186,7 +186,7 @@ static void on_created(
         end(upload, status, message);
     else if (!myco_s3_read_element(
                  myco_buf_as_slice(answer->body), "UploadId", upload->id, sizeof(upload->id)))
-        end(upload, MYCO_EPROTO, "S3 began a multipart upload without an id");
+        end(upload, MYCO_EPROTO, "S3 returned no upload ID for a new multipart upload");
     else
         send_parts(upload);
 }

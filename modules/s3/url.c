@@ -11,28 +11,30 @@
 
 static const struct myco_option s3_options[] = {
     {"endpoint", MYCO_OPTION_TEXT, S3(endpoint), .hint = "URL",
-        .doc = "where the store is, when it is not Amazon's"},
-    {"region", MYCO_OPTION_TEXT, S3(region), .doc = "the bucket's region"},
+        .doc = "URL of an S3-compatible server other than Amazon S3."},
+    {"region", MYCO_OPTION_TEXT, S3(region), .doc = "Region of the bucket."},
     {"path_style", MYCO_OPTION_BOOL, S3(path_style), .initial = "false",
-        .doc = "the bucket in the path instead of the host's name"},
-    {"profile", MYCO_OPTION_TEXT, S3(profile), .doc = "of the file of credentials"},
+        .doc = "Puts the bucket name in the URL path instead of the host name."},
+    {"profile", MYCO_OPTION_TEXT, S3(profile),
+        .doc = "Profile to use from the AWS credentials file."},
     {"ca", MYCO_OPTION_TEXT, S3(ca), .hint = "FILE",
-        .doc = "certificates to trust instead of the system's"},
+        .doc = "CA certificates to trust instead of the system's."},
     {"timeout", MYCO_OPTION_DURATION, S3(timeout_ms), .initial = "30s", .min = 100, .max = 3600000,
-        .doc = "of silence, in one attempt"},
+        .doc = "Maximum time without data transfer in one attempt."},
     {"attempts", MYCO_OPTION_U64, S3(attempts), .initial = "6", .min = 1, .max = 100,
-        .doc = "of one request, while the store is busy or not reached"},
+        .doc = "Maximum attempts per request when the store is busy or unreachable."},
     {"signature", MYCO_OPTION_CHOICE, S3(signature), .choices = "v4,v2", .initial = "v4",
-        .doc = "v2 is spoken by libs3, for old stores"},
+        .doc = "Request signature version. v2 uses libs3 and is for older stores."},
     {"single_writer", MYCO_OPTION_BOOL, S3(single_writer), .initial = "false",
-        .doc = "declares that one node alone writes to the store; for signature=v2"},
+        .doc = "Confirms that only one node writes to the store. Required for signature=v2."},
     {0}};
 
 static int set_option(struct myco_s3_url *url, char *pair, struct myco_err *err)
 {
     char *value = strchr(pair, '=');
     if (value == NULL || !myco_text_decode(value + 1))
-        return myco_err(err, MYCO_EINVAL, "'%s' should be NAME=VALUE", pair);
+        return myco_err(
+            err, MYCO_EINVAL, "the URL parameter '%s' must have the form NAME=VALUE", pair);
     *value++ = '\0';
     return myco_options_set(s3_options, url, pair, value, err);
 }
@@ -45,7 +47,8 @@ static int parse(char *text, struct myco_s3_url *url, struct myco_err *err)
     if (prefix != NULL) *prefix++ = '\0';
     if (prefix != NULL && prefix[0] && prefix[strlen(prefix) - 1] == '/')
         prefix[strlen(prefix) - 1] = '\0';
-    if (text[0] == '\0') return myco_err(err, MYCO_EINVAL, "should be s3://BUCKET/PREFIX");
+    if (text[0] == '\0')
+        return myco_err(err, MYCO_EINVAL, "the URL must have the form s3://BUCKET/PREFIX");
     url->bucket = myco_strdup(text);
     url->prefix = myco_strdup(prefix != NULL ? prefix : "");
     int rc = 0;

@@ -47,7 +47,7 @@ describe("a webhook", function()
   it("hears of a finding once when it begins, and once when it ends, whoever goes away meanwhile", function()
     cluster:start { "n1", "n2" }
     helper.wait_until("a try in vain", 20, function()
-      return (cluster:log "n1" .. cluster:log "n2"):find "the webhook for findings was not told"
+      return (cluster:log "n1" .. cluster:log "n2"):find "cannot deliver a health alert to the webhook"
     end)
     is_away = false
     local began = helper.wait_until("it", 20, function() return find("finding.began", "there are 2 voters") end)

@@ -74,7 +74,7 @@ describe("who asks too much", function()
       status, problem, headers = api:ask("GET", "/status")
       if status ~= 200 then break end
     end
-    assert.same({ 429, "1", "more than 1 calls a second: wait for one" },
+    assert.same({ 429, "1", "rate limit of 1 requests per second exceeded: retry in one second" },
       { status, headers["retry-after"], problem.detail })
     helper.wait_until("a turn", 10, function() return api:ask("GET", "/status") == 200 end)
   end)
@@ -84,6 +84,6 @@ describe("who asks too much", function()
     assert.is_true(status == 400 or status == 429, problem.detail)
     local file = helper.write(api.jar .. ".json", ("x"):rep(1100 * 1024))
     status, problem = api:ask("POST", "/septa", "@" .. file)
-    assert.same({ 413, "a body has at most 1048576 bytes" }, { status, problem.detail })
+    assert.same({ 413, "the request body exceeds the limit of 1048576 bytes" }, { status, problem.detail })
   end)
 end)

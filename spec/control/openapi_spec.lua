@@ -70,7 +70,7 @@ describe("the API's document", function()
       if one.method ~= "GET" and is_command then
         local status, problem, headers = api:ask(one.method, one.path, { ["no-such-field"] = "x" })
         assert.equal(400, status, one.where)
-        assert.matches("there is no field 'no-such-field'", problem.detail, 1, true)
+        assert.matches("unknown field 'no-such-field'", problem.detail, 1, true)
         assert.is_true(is_described(one.about, status, headers), one.where)
         seen = seen + 1
       end

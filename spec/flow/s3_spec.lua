@@ -244,7 +244,7 @@ describe("persistence to S3", function()
     assert(os.execute("chmod +x " .. program))
     survives("skewed", function() end, program)
     local log <close> = assert(io.open(folder .. "/api-1.log"))
-    assert.matches("the clocks of this node and of S3 differ", log:read("a"))
+    assert.matches("this node's clock differs from the S3 server's clock", log:read("a"))
   end)
 
   s3_it("goes on without the store, and catches up when it is back", function()

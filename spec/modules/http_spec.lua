@@ -339,7 +339,8 @@ describe("the HTTP server", function()
       other:close()
       assert.equal(404, curl(url .. "/other").status)
       local _, message, code = http.serve { listen = server.address, connections = 5 }
-      assert.same({ server.address .. " is served here already, with other options", "EADDRINUSE" }, { message, code })
+      local reason = "this process already serves that address with different options"
+    assert.same({ ("cannot listen on %s: %s"):format(server.address, reason), "EADDRINUSE" }, { message, code })
     end)
 
     it("that can't be had is an error", function()

@@ -182,8 +182,8 @@ describe("JetStream", function()
       { "STREAM.CREATE.a", "{", "invalid JSON" }, { "STREAM.CREATE.a", '{"name":"b"}', "does not match" },
       { "STREAM.CREATE.a", '{"max_msgs":"many"}', "max_msgs has to be a whole number" },
       { "STREAM.CREATE.a", '{"subjects":["a..b"]}', "subjects has to be" },
-      { "STREAM.CREATE.a", '{"subjects":[">"]}', "JetStream's or the cluster's own" },
-      { "STREAM.CREATE._nats", "", "not to begin with _" }, { "STREAM.CREATE.wide", "", "already in use" },
+      { "STREAM.CREATE.a", '{"subjects":[">"]}', "reserved for JetStream or the cluster" },
+      { "STREAM.CREATE._nats", "", "must not begin with _" }, { "STREAM.CREATE.wide", "", "already in use" },
       { "STREAM.CREATE.KV_b", "", "has the subject $KV.b.>" }, { "STREAM.INFO.KV__nats", "", "stream not found" },
       { "STREAM.INFO.KV_wide", "", "64 hyphae" }, { "STREAM.INFO.\xff", "", "stream not found" },
       { "STREAM.SNAPSHOT.there", "", "STREAM.SNAPSHOT.there is not supported" },
@@ -191,7 +191,7 @@ describe("JetStream", function()
       { "STREAM.UPDATE.there", '{"retention":"interest"}', "retention can't be updated" },
       { "CONSUMER.INFO.there", "", "consumer not found" },
       { "CONSUMER.CREATE.there", '{"stream_name":"there","config":{"opt_start_seq":1}}', "goes with" },
-      { "CONSUMER.CREATE.there.a", '{"stream_name":"there","config":{"name":"b"}}', "names do not match" },
+      { "CONSUMER.CREATE.there.a", '{"stream_name":"there","config":{"name":"b"}}', "'durable_name' must match" },
     } do
       assert.matches(case[3], api(one, case[1], case[2]).error.description, 1, true)
     end

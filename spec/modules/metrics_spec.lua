@@ -111,7 +111,7 @@ describe("the metrics module", function()
   end)
 
   it("answers 404 with what there is, and 405 with what is allowed", function()
-    assert.same({ 404, "there is: /health, /metrics, /ready\n" },
+    assert.same({ 404, "not found: the available paths are /health, /metrics and /ready\n" },
       { get(address, "/nothing").status, get(address, "/nothing").body })
     local answer = get(address, "/metrics", "DELETE")
     assert.equal(405, answer.status)
@@ -131,7 +131,7 @@ describe("the metrics module", function()
     local where = address_of(lonely)
     local answer = get(where, "/ready")
     assert.equal(503, answer.status)
-    assert.equal("the node is not in a cluster yet\n", answer.body)
+    assert.equal("the node has not joined a cluster yet\n", answer.body)
     assert.equal(200, get(where, "/health").status)
     assert.equal(0, value_of(parse(get(where, "/metrics").body), "mycorrizal_ready"))
   end)
@@ -161,12 +161,12 @@ describe("the metrics module", function()
   it("leaves a node running whose address is taken", function()
     local config = ('return { modules = { { "metrics", listen = "%s" } } }'):format(address)
     local second <close> = helper.open_node(folder, { name = "second", data = folder .. "/2.myco", config = config })
-    assert.matches("is served here already", address_of(second))
+    assert.matches("already serves that address", address_of(second))
   end)
 
   it("refuses options that make no sense, and runs nothing", function()
     for options, expected in pairs {
-      ["connections = 0"] = "less than 1", ["patience = 'soon'"] = "'soon' is no duration",
+      ["connections = 0"] = "at least 1", ["patience = 'soon'"] = "'soon' is no duration",
       ["listen = 'somewhere'"] = "neither HOST:PORT",
     } do
       local odd <close> = open(folder, options, "odd")

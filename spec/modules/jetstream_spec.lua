@@ -180,22 +180,22 @@ describe("JetStream", function()
     pulse("septum", "create", "wide")
     for _, case in ipairs {
       { "STREAM.CREATE.a", "{", "invalid JSON" }, { "STREAM.CREATE.a", '{"name":"b"}', "does not match" },
-      { "STREAM.CREATE.a", '{"max_msgs":"many"}', "max_msgs has to be a whole number" },
-      { "STREAM.CREATE.a", '{"subjects":["a..b"]}', "subjects has to be" },
+      { "STREAM.CREATE.a", '{"max_msgs":"many"}', "max_msgs must be an integer" },
+      { "STREAM.CREATE.a", '{"subjects":["a..b"]}', "subjects must be" },
       { "STREAM.CREATE.a", '{"subjects":[">"]}', "reserved for JetStream or the cluster" },
       { "STREAM.CREATE._nats", "", "must not begin with _" }, { "STREAM.CREATE.wide", "", "already in use" },
-      { "STREAM.CREATE.KV_b", "", "has the subject $KV.b.>" }, { "STREAM.INFO.KV__nats", "", "stream not found" },
-      { "STREAM.INFO.KV_wide", "", "64 hyphae" }, { "STREAM.INFO.\xff", "", "stream not found" },
+      { "STREAM.CREATE.KV_b", "", "single subject $KV.b.>" }, { "STREAM.INFO.KV__nats", "", "stream not found" },
+      { "STREAM.INFO.KV_wide", "", "64 shards" }, { "STREAM.INFO.\xff", "", "stream not found" },
       { "STREAM.SNAPSHOT.there", "", "STREAM.SNAPSHOT.there is not supported" },
-      { "STREAM.MSG.GET.there", "", "last_by_subj, or else" }, { "STREAM.MSG.DELETE.there", '{"seq":9}', "no message" },
-      { "STREAM.UPDATE.there", '{"retention":"interest"}', "retention can't be updated" },
+      { "STREAM.MSG.GET.there", "", "either last_by_subj" }, { "STREAM.MSG.DELETE.there", '{"seq":9}', "no message" },
+      { "STREAM.UPDATE.there", '{"retention":"interest"}', "retention cannot be updated" },
       { "CONSUMER.INFO.there", "", "consumer not found" },
-      { "CONSUMER.CREATE.there", '{"stream_name":"there","config":{"opt_start_seq":1}}', "goes with" },
+      { "CONSUMER.CREATE.there", '{"stream_name":"there","config":{"opt_start_seq":1}}', "must be used together" },
       { "CONSUMER.CREATE.there.a", '{"stream_name":"there","config":{"name":"b"}}', "'durable_name' must match" },
     } do
       assert.matches(case[3], api(one, case[1], case[2]).error.description, 1, true)
     end
-    assert.matches("no acknowledgement", (select(2, ask(one, ("$JS.ACK.there.%s.1.x"):format(
+    assert.matches("invalid acknowledgement", (select(2, ask(one, ("$JS.ACK.there.%s.1.x"):format(
       add_consumer(one, "there", { ack_policy = "explicit" }).name)))))
   end)
 

@@ -60,7 +60,7 @@ function M.routes(node)
   local others <const> = {
     {
       "GET", "/changes/:septum", "Streams changes to keys as server-sent events. Each change is sent once.",
-        function(who, request)
+      function(who, request)
         return changes.answer(node, listeners, who, request)
       end,
       who = "user", gives = EVENTS, headers = { ["Last-Event-ID"] = LAST },
@@ -77,7 +77,7 @@ function M.routes(node)
     },
     {
       "GET", "/subjects/*subject", "Subscribes to a subject, and streams its messages as server-sent events.",
-        function(who, request)
+      function(who, request)
         return subjects.listen(node, listeners, who, request)
       end,
       who = "user", gives = EVENTS,
@@ -85,7 +85,7 @@ function M.routes(node)
     },
     {
       "GET", "/streams/:stream/follow", "Streams the stored and new messages of a stream as server-sent events.",
-        function(who, request)
+      function(who, request)
         return follow.answer(node, listeners, who, request)
       end,
       who = "user", gives = EVENTS, headers = { ["Last-Event-ID"] = LAST },

@@ -13,9 +13,9 @@ local STATUS <const> = {
 }
 local TITLE <const> = {
   [400] = "Bad request", [401] = "Authentication required", [403] = "Permission denied", [404] = "Not found",
-  [409] = "Conflict",
-  [412] = "Precondition failed", [413] = "Content too large", [422] = "Unprocessable content", [429] = "Too many requests",
-  [500] = "Internal server error", [503] = "Service unavailable", [504] = "Request timed out",
+  [409] = "Conflict", [412] = "Precondition failed", [413] = "Content too large", [422] = "Unprocessable content",
+  [429] = "Too many requests", [500] = "Internal server error", [503] = "Service unavailable",
+  [504] = "Request timed out",
 }
 
 --- The answer that says it.

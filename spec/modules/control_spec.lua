@@ -97,7 +97,8 @@ describe("the control module", function()
   it("lets users do what their roles allow, and no other site's page", function()
     sign_in()
     local status, problem = ask("PUT", "/users/eve", { role = "reader" }, "-H", "Origin: http://example.com")
-    assert.same({ 403, "cross-site request rejected: the request came from another site's page" }, { status, problem.detail })
+    assert.same({ 403, "cross-site request rejected: the request came from another site's page" },
+      { status, problem.detail })
     local _, ada = ask("PUT", "/users/ada", { role = "reader" })
     assert.equal(401, (ask("GET", "/status")), "the first session was for a cluster without users")
     local bearer = "Authorization: Bearer " .. ada.credential

@@ -225,7 +225,7 @@ describe("users of JetStream", function()
       return connect(address, (',"user":"%s","pass":"%s"'):format(name, secret))
     end
     local root <close>, ada <const> = login("root", "admin"), login("ada", "own")
-    local function lacks(right, answer) assert.matches("the right " .. right, answer.error.description, 1, true) end
+    local function lacks(right, answer) assert.matches("permission " .. right, answer.error.description, 1, true) end
 
     assert.same({ "KV_carts", "open" }, api(ada, "STREAM.NAMES").streams)
     lacks("cytoplasm:read:secret", api(ada, "STREAM.MSG.GET.secret", { seq = 1 }))

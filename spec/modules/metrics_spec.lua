@@ -161,7 +161,7 @@ describe("the metrics module", function()
   it("leaves a node running whose address is taken", function()
     local config = ('return { modules = { { "metrics", listen = "%s" } } }'):format(address)
     local second <close> = helper.open_node(folder, { name = "second", data = folder .. "/2.myco", config = config })
-    assert.matches("already serves that address", address_of(second))
+    assert.matches("is served here already", address_of(second))
   end)
 
   it("refuses options that make no sense, and runs nothing", function()

@@ -52,20 +52,14 @@ local M <const> = {}
 
 local FIELDS <const> = {
   doc = { type = "string", doc = "description of the workflow" },
-  name = {
-    type = "string", doc = "name of the workflow, under which its positions are stored (default: the file's name)",
-  },
-  schedule = {
-    type = "string", doc = 'cron expression, such as "0 3 * * *", that schedules runs of a workflow whose input ends',
-  },
+  name = { type = "string", doc = "name under which the workflow's positions are stored (default: the file's name)" },
+  schedule = { type = "string", doc = 'cron expression for running a workflow whose input ends, such as "0 3 * * *"' },
   examples = { type = "list", doc = "test cases, each with input records and the expected output" },
   failures = {
     type = "string", choices = { "keep", "stop" }, default = "keep",
     doc = "action when a record fails: keep stores it as a failed record and continues; stop ends the workflow",
   },
-  on = {
-    type = "table", doc = 'labels that select the daemons that run the published workflow, such as { site = "berlin" }',
-  },
+  on = { type = "table", doc = 'labels of the daemons that run the published workflow, such as { site = "berlin" }' },
   steps = { type = "list", doc = "list of steps, as an alternative to listing them directly in the workflow's table" },
 }
 local OF_EVERY_STEP <const> = { [1] = true, use = true, name = true, after = true, doc = true }

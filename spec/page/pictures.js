@@ -53,7 +53,7 @@ try {
   });
   await signIn(page, cluster.credential);
   await page.getByRole("heading", { name: /3 nodes online/ }).waitFor();
-  await page.getByRole("heading", { name: /is no number/ }).waitFor();
+  await page.getByRole("heading", { name: /is not a number/ }).waitFor();
   await page.locator(".tip").nth(2).waitFor();
   // A chart that says something: two minutes of it, by ten seconds.
   await page.waitForFunction(

@@ -101,7 +101,7 @@ test("a workflow is built, tried, published, repaired, paused and taken back, by
   appendFileSync(join(cluster.folder, "orders.jsonl"), line({ id: 4, cents: "ten" }) + line({ id: 5, cents: 100 }));
   await press(page.getByRole("link", { name: "Failed records 1 records" }));
   await page.getByRole("heading", { name: "Output of compute" }).waitFor();
-  await page.locator(".result .bad", { hasText: "'ten' is no number" }).waitFor();
+  await page.locator(".result .bad", { hasText: "'ten' is not a number" }).waitFor();
   assert.deepEqual(await barriers(page), []);
   await write(field("Record content"), '{ "id": 4, "cents": 1000 }');
   await page.locator(".result .added", { hasText: "euros" }).waitFor();

@@ -32,10 +32,12 @@ local function only_live_socket()
   end
   if #live == 1 then return live[1] end
   if #live > 1 then
-    return nil, ("which node? --connect one of: %s"):format(table.concat(live, " "))
+    return nil,
+      ("several nodes are running in this directory; pass --connect with one of: %s"):format(table.concat(live, " "))
   end
-  local stale = #paths > 0 and (" (nobody answers at %s)"):format(table.concat(paths, " ")) or ""
-  return nil, ("there is no node in this folder%s: --connect HOST:PORT or PATH, or set PULSE_CONNECT"):format(stale)
+  local stale = #paths > 0 and (" (no response at %s)"):format(table.concat(paths, " ")) or ""
+  return nil, ("no running node found in this directory%s; pass --connect HOST:PORT or --connect PATH, or set "
+    .. "PULSE_CONNECT"):format(stale)
 end
 
 --- The address that was given, that of the environment, or the only node's below this folder.
@@ -79,9 +81,9 @@ end
 
 -- The port for other nodes takes pulse for one that speaks wrongly.
 local function why_ended(self, ended)
-  local message = ("the node hung up (%s)"):format(ended)
+  local message = ("the node closed the connection (%s)"):format(ended)
   if self.has_answered or self.address:find("/", 1, true) then return message end
-  return message .. ": pulse wants the port of --admin; is this the one for other nodes (--listen)?"
+  return message .. "; check that this is the node's --admin port, not its --listen port"
 end
 
 local function read_all(self)
@@ -96,7 +98,7 @@ local function read_all(self)
       receive(self, message)
       message, why = reader:next()
     end
-    if why then return end_all(self, "the node answers nonsense: " .. why) end
+    if why then return end_all(self, "invalid response from the node: " .. why) end
   end
 end
 
@@ -121,7 +123,7 @@ function M.use_token(path)
   if not path or path == "" then return true end
   local file <close>, message = io.open(path)
   credential = file and file:read("l")
-  if not credential then return nil, message or (path .. ": there is no token in it") end
+  if not credential then return nil, message or (path .. ": the token file is empty") end
   return true
 end
 
@@ -257,7 +259,7 @@ local function greet(self, id)
   local hello, message, code = self:request({ op = "hello" })
   if hello and (not id or hello.node == id) then return self, hello end
   self:close()
-  if hello then message, code = ("%s answers there"):format(hello.name), "ENOTFOUND" end
+  if hello then message, code = ("a different node, %s, responded at that address"):format(hello.name), "ENOTFOUND" end
   return nil, message, code
 end
 

@@ -38,7 +38,7 @@ local function read_content(path)
   if not file then return nil, message end
   local content = file:read("a")
   file:close()
-  if not content then return nil, path .. ": it can't be read" end
+  if not content then return nil, path .. ": cannot read the file" end
   return content
 end
 
@@ -66,7 +66,7 @@ local function read_files(definition, args, flags)
     elseif flag.file and flags[name] then
       local content, message = read_content(flags[name])
       if not content then return nil, message end
-      if args[flag.file] then return nil, ("both --%s and %s are given"):format(name, flag.file:upper()) end
+      if args[flag.file] then return nil, ("--%s and %s cannot be combined"):format(name, flag.file:upper()) end
       args[flag.file], flags[name] = content, nil
     end
   end
@@ -167,13 +167,15 @@ end
 local function keep_secret(definition, value)
   if not (definition.secret and value and value[definition.secret]) then return true end
   local done, message = files.keep_private(1)
-  return done, ("the %s was not written, since others may read that file: %s"):format(definition.secret, message)
+  return done, ("the %s was not written, because the output file could not be made private: %s"):format(
+    definition.secret, message)
 end
 
 -- What a command does only with --yes, it does for who says so here, too.
 local function is_meant(parsed, message)
-  local needs = (parsed.definition.flags or {}).yes and not parsed.flags.yes and message:match "^(.*)%. If so: %-%-yes$"
-  return needs and tty.is_terminal(0) and tty.is_terminal(2) and tty.confirm(texts.printable(needs) .. ". Is it meant?")
+  local needs = (parsed.definition.flags or {}).yes and not parsed.flags.yes
+    and (message:match "^(.*)%. Pass %-%-yes to confirm$" or message:match "^(.*)%. If so: %-%-yes$") -- older nodes
+  return needs and tty.is_terminal(0) and tty.is_terminal(2) and tty.confirm(texts.printable(needs) .. ". Continue?")
 end
 
 --- Runs it on the node, or here.

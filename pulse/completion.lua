@@ -24,8 +24,9 @@ local SOURCES <const> = {
 }
 
 M.OPTIONS = {
-  { "--connect", "address of a node, or the path of its socket" }, { "--token", "a file that says who you are" },
-  { "--color", "always, never or auto" }, { "--no-pager", "long answers at once" }, { "--help", "says more" },
+  { "--connect", "Address or socket path of a node." }, { "--token", "File that contains your credential." },
+  { "--color", "When to use colour: always, never or auto." }, { "--no-pager",
+    "Do not use a pager for long output." }, { "--help", "Show help." },
 }
 local WITH_VALUE <const> = { connect = "files", token = "files", color = { "always", "never", "auto" } }
 
@@ -94,7 +95,7 @@ local function first_words()
     local definition = command.find(first)
     out[i] = { first, definition and definition.summary or table.concat(line.words_after(first), ", ") }
   end
-  out[#out + 1] = { "help", "Explains a command." }
+  out[#out + 1] = { "help", "Shows the help of a command." }
   return out
 end
 
@@ -109,7 +110,7 @@ end
 local function flags_of(definition)
   local out = {}
   for name, flag in pairs(definition.flags or {}) do out[#out + 1] = { "--" .. name, flag[2] } end
-  out[#out + 1] = { "--help", "says more" }
+  out[#out + 1] = { "--help", "Show help." }
   table.sort(out, function(a, b) return a[1] < b[1] end)
   return out
 end
@@ -191,7 +192,7 @@ local SHELLS <const> = { bash = true, zsh = true, fish = true }
 ---@return string?
 ---@return string? message
 function M.script(shell)
-  if not SHELLS[shell] then return nil, "--completion wants bash, zsh or fish" end
+  if not SHELLS[shell] then return nil, "--completion requires bash, zsh or fish" end
   local path = assert(package.searchpath("pulse.completion", package.path))
   local file <close> = assert(io.open((path:gsub("completion%.lua$", "complete." .. shell))))
   return file:read("a")

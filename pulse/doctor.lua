@@ -150,7 +150,7 @@ function M.run(context)
     lines[#lines + 1] = ("%-8s %s\n         %s\n"):format(
       one.level, text.wrap(finding, INDENT, width), text.wrap(one.advice, INDENT, width))
   end
-  if #lines == 0 then lines[1] = ("%d nodes, nothing wrong\n"):format(#facts.nodes) end
+  if #lines == 0 then lines[1] = ("%d nodes, no problems found\n"):format(#facts.nodes) end
   lines[#lines + 1] = latency_line(facts.nodes)
   return { value = findings, text = table.concat(lines), status = #findings > 0 and 1 or 0 }
 end

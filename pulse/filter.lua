@@ -50,7 +50,7 @@ function M.request(client, request, show)
   end)
   if counter then counter:close() end
   if count and seen >= count then return { result = { items = true } } end
-  if reply and count then reply.result.missing = ("%d messages of %d"):format(seen, count) end
+  if reply and count then reply.result.missing = ("received only %d of %d messages"):format(seen, count) end
   return reply, why, failed
 end
 

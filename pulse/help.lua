@@ -7,35 +7,46 @@ local texts <const> = require "mycorrizal.command.help"
 local M <const> = {}
 
 local USAGE <const> = [[
-usage: pulse                     a Lua REPL on a node
-       pulse -e LUA [--json]     evaluates, and writes the results
-       pulse COMMAND …           one of those below
-       pulse help COMMAND        says more of it
+usage: pulse                     start a Lua REPL on a node
+       pulse -e LUA [--json]     evaluate Lua on a node and print the results
+       pulse COMMAND …           run one of the commands below
+       pulse help COMMAND        show the help of a command
 ]]
 
 local OPTIONS <const> = {
-  { "--connect ADDRESS", "HOST:PORT of a node, or the path of its socket; without it $PULSE_CONNECT, else the only "
-    .. "node below this folder (./*.myco/pulse.sock)" },
-  { "--token FILE", "says who you are; without it $PULSE_TOKEN" },
-  { "--color WHEN", "always, never or auto, which is on a terminal without $NO_COLOR" },
-  { "--no-pager", "long answers at once, instead of through $PAGER" },
-  { "--completion SHELL", "source <(pulse --completion bash) completes all of this (also zsh, fish)" },
+  {
+    "--connect ADDRESS",
+    "HOST:PORT or socket path of a node. (default: $PULSE_CONNECT, or else the only node running in this directory, "
+      .. "./*.myco/pulse.sock)",
+  },
+  { "--token FILE", "File that contains your credential. (default: $PULSE_TOKEN)" },
+  {
+    "--color WHEN",
+    "When to use colour: always, never or auto. auto uses colour on a terminal "
+      .. "unless $NO_COLOR is set. (default: auto)",
+  },
+  { "--no-pager", "Print long output directly instead of through $PAGER." },
+  {
+    "--completion SHELL",
+    "Print the completion script for bash, zsh or fish. Example: source <(pulse --completion bash)",
+  },
 }
 
-local FOOT <const> = "LUA that begins with @all, @NAME,… or @leader:ELECTION goes to those nodes."
+local FOOT <const> = "A septum (plural: septa) is a key-value bucket, and a hypha (plural: hyphae) is\none of its "
+  .. "shards. To run Lua on other nodes, begin it with @all, @NAME,… or\n@leader:ELECTION."
 
 -- The first words of all commands, by what they are about.
 local TOPICS <const> = {
   { "Keys and values", "get put del incr append touch expire take commit process count scan load import watch" },
-  { "Where they lie", "septa septum hyphae hypha hot why trace" },
+  { "Buckets and shards", "septa septum hyphae hypha hot why trace" },
   { "Messages", "pub sub request topics services delayed cron" },
   { "Streams and jobs", "streams stream consumers lag fetch replay dlq jobs" },
   { "Workflows", "workflow failed daemon" },
   { "Elections and locks", "leaders campaign transfer lock locks lease" },
-  { "The cluster", "top doctor nodes members voters status events log metrics topology discovery features config "
+  { "Cluster", "top doctor nodes members voters status events log metrics topology discovery features config "
     .. "drain remove" },
   { "Policies", "policy" },
-  { "Who may do what", "user role audit revoke keys" },
+  { "Access control", "user role audit revoke keys" },
   { "Backup", "backup restore" },
 }
 
@@ -73,8 +84,10 @@ local function about_group(first, after)
     local name = ("%s %s"):format(first, word)
     rows[i] = { name, command.find(name).summary }
   end
-  local head = definition and texts.of(definition) .. "\n\nalso:" or ("usage: pulse %s COMMAND …\n"):format(first)
-  return ("%s\n%s\n\npulse help %s COMMAND says more.\n"):format(head, table.concat(texts.columns(rows), "\n"), first)
+  local head = definition and texts.of(definition) .. "\n\nsubcommands:"
+    or ("usage: pulse %s COMMAND …\n"):format(first)
+  return ("%s\n%s\n\nRun `pulse help %s COMMAND` for details.\n"):format(
+    head, table.concat(texts.columns(rows), "\n"), first)
 end
 
 --- What is to be said of these words: of nothing, a group of commands, or a command.

@@ -15,8 +15,8 @@ local function usage_error(message)
 end
 
 local GLOBAL <const> = {
-  connect = "--connect wants HOST:PORT or the path of a socket", token = "--token wants a file with a token in it",
-  color = "--color wants always, never or auto",
+  connect = "--connect requires HOST:PORT or the path of a socket", token = "--token requires the path of a token file",
+  color = "--color requires always, never or auto",
 }
 
 local OPTIONS <const> = {
@@ -102,7 +102,9 @@ local function main(...)
   if first == "--completion" then return print_completion(words[2]) end
   if first == "-e" then
     local as_json = words[3] == "--json"
-    if not words[2] or words[as_json and 4 or 3] then return select(2, usage_error("-e wants one piece of Lua")) end
+    if not words[2] or words[as_json and 4 or 3] then
+      return select(2, usage_error("-e requires exactly one argument with Lua code"))
+    end
     return with_node(address, evaluate, words[2], as_json)
   end
   if first:match("^%-") then

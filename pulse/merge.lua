@@ -61,7 +61,7 @@ end
 -- By way of any node that answers. One that started again counts from 1.
 local function connect(watch, node)
   if node.client then return true end
-  local client, hello, code = nil, "no node answers", "ENOTCONN" ---@type pulse.client?, table|string?, string?
+  local client, hello, code = nil, "no node responded", "ENOTCONN" ---@type pulse.client?, table|string?, string?
   for _, other in ipairs(watch.nodes) do
     if other.client and not client then client, hello, code = other.client:reach(node) end
   end
@@ -136,7 +136,7 @@ local function history(watch)
   for _, node in ipairs(watch.nodes) do
     local ok, message, code
     if node.admin == "" then
-      message, code = "it can't be asked: it runs without pulse", "ENOTSUP"
+      message, code = "cannot query the node: its admin server is disabled", "ENOTSUP"
     else
       ok, message, code = ask(watch, node, false)
     end
@@ -153,11 +153,11 @@ end
 local function follow_node(watch, node)
   while true do
     local _, message = ask(watch, node, true)
-    complain(watch, node, message .. "; it is asked again")
+    complain(watch, node, message .. "; reconnecting")
     task.sleep(AGAIN)
     if connect(watch, node) then
       node.away = false
-      watch.context.note(("%s answers again"):format(node.name))
+      watch.context.note(("reconnected to %s"):format(node.name))
     end
   end
 end
@@ -202,7 +202,10 @@ function M.run(watch)
   missing, message, code = history(watch)
   if not missing then return nil, message, code end
   if watch.follow then go_on(watch) end
-  return { items = true, missing = #missing > 0 and "without what " .. table.concat(missing, ", ") .. " knows" or nil }
+  return {
+    items = true,
+    missing = #missing > 0 and "the output is incomplete: " .. table.concat(missing, ", ") .. " did not respond" or nil,
+  }
 end
 
 return M

@@ -16,7 +16,7 @@ local when = "auto"
 ---@return true?
 ---@return string? message
 function M.choose(color)
-  if not WHEN[color] then return nil, ("--color %s: always, never or auto"):format(color) end
+  if not WHEN[color] then return nil, ("invalid --color %s: expected always, never or auto"):format(color) end
   when = color
   return true
 end

@@ -62,10 +62,11 @@ end
 ---@param rows table[]
 ---@param columns string[]
 ---@param width integer? of the terminal that is to show them whole
+---@param headings table<string, string>? for the columns whose heading is not their name
 ---@return string
-function M.columns(rows, columns, width)
+function M.columns(rows, columns, width, headings)
   local lines = { {} }
-  for i, name in ipairs(columns) do lines[1][i] = name:upper() end
+  for i, name in ipairs(columns) do lines[1][i] = (headings and headings[name] or name):upper() end
   for at, row in ipairs(rows) do
     local line = {}
     for i, name in ipairs(columns) do line[i] = cell(row[name]) end
@@ -104,7 +105,7 @@ function M.result(result, as_json, width)
   if result.columns then
     local head = result.head and text.printable(result.head) .. "\n" or ""
     if width then head = text.wrap(head, 0, width) end
-    return head .. M.columns(result.rows or result.value, result.columns, width)
+    return head .. M.columns(result.rows or result.value, result.columns, width, result.headings)
   end
   if result.fields then return M.fields(result.value) end
   return json.encode(result.value) .. "\n"

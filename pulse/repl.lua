@@ -42,8 +42,8 @@ local LEAVING <const> = { quit = true, q = true, bye = true, logout = true }
 -- Words that people type, and that are no variables here.
 local function hint_at_command(code)
   local word = code:match("^%s*(%a+)%s*$")
-  if LEAVING[word] then return "exit, or Ctrl-D, leaves" end
-  return word and definitions.find(word) and (":%s is the command"):format(word)
+  if LEAVING[word] then return "to leave pulse, type exit or press Ctrl-D" end
+  return word and definitions.find(word) and ("to run the pulse command, type :%s"):format(word)
 end
 
 local function evaluate_here(client, code, as_json, conversing)
@@ -127,7 +127,7 @@ function M.greet(client)
   local version = hello.version:match("^%d+%.%d+") or hello.version
   local leader = hello.leader ~= "" and hello.leader or "none yet"
   local nodes = hello.nodes == 1 and "1 node" or ("%d nodes"):format(hello.nodes)
-  local banner = "pulse v%s · %s/%s · %s · leader of nodosum: %s\nhelp() says more, Ctrl-D leaves"
+  local banner = "pulse v%s · %s/%s · %s · Raft leader: %s\nType help() for help, or press Ctrl-D to exit."
   return hello.name, banner:format(version, hello.cluster, hello.name, nodes, leader)
 end
 

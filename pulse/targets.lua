@@ -42,10 +42,10 @@ local function leader_of(self, name)
   for _, election in ipairs(list) do
     if election.subsystem == name then
       if election.leader then return election.leader end
-      return nil, ("nobody leads %s now"):format(name), "EUNAVAILABLE"
+      return nil, ("election %s currently has no leader"):format(name), "EUNAVAILABLE"
     end
   end
-  return nil, ("there is no election '%s'"):format(name), "ENOTFOUND"
+  return nil, ("election '%s' does not exist; see `pulse leaders`"):format(name), "ENOTFOUND"
 end
 
 local function add_named(self, found, members, word)
@@ -59,7 +59,7 @@ local function add_named(self, found, members, word)
       return true
     end
   end
-  return nil, ("there is no member '%s'"):format(name), "ENOTFOUND"
+  return nil, ("no member is named '%s'; see `pulse nodes`"):format(name), "ENOTFOUND"
 end
 
 --- The members that are meant.

@@ -155,7 +155,7 @@ function M.run(context, args, flags)
   local self <close> = vitals.new(context.client)
   local every_ms = text.duration_ms(flags.every or EVERY)
   local ok, view, index = pcall(views.find, args.view or "nodes")
-  if not ok then return nil, "there is no view '" .. args.view .. "': nodes, leaders, septa, hyphae", "EINVAL" end
+  if not ok then return nil, "unknown view '" .. args.view .. "'; use nodes, leaders, septa or hyphae", "EINVAL" end
   if flags.once or flags.json or not tty.is_terminal(1) then return look_once(self, view, every_ms, context.width) end
   return watch(self, every_ms, index)
 end

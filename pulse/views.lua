@@ -71,14 +71,14 @@ M.all = {
     name = "leaders", rows = leaders,
     columns = {
       { "ELECTION", "name" }, { "LEADER", "leader" }, { "EPOCH", "epoch" }, { "SINCE", "since", text.show_duration },
-      { "STAND", "candidates" }, { "REASON", "reason" },
+      { "CANDIDATES", "candidates" }, { "REASON", "reason" },
     },
   },
   {
     name = "septa", rows = septa, opens = "hyphae",
     columns = {
       { "SEPTUM", "name" }, { "KIND", "kind" }, { "LEVEL", "level" }, { "HYPHAE", "hyphae" },
-      { "REPLICAS", "replicas" }, { "UNSERVED", "unserved" }, { "JOINING", "joining" },
+      { "REPLICAS", "replicas" }, { "UNAVAILABLE", "unserved" }, { "JOINING", "joining" },
     },
   },
   {
@@ -98,7 +98,7 @@ function M.find(name)
   for i, view in ipairs(M.all) do
     if view.name == name then return view, i end
   end
-  error("there is no view " .. name)
+  error("unknown view " .. name)
 end
 
 -- ── Rows ──
@@ -226,7 +226,7 @@ function M.lines(view, shown, state, width)
   return lines, #groups
 end
 
-local KEYS <const> = "< > r sort   / filter   Enter opens   Esc back   p pause   q quit"
+local KEYS <const> = "< > sort   r reverse   / filter   Enter open   Esc back   p pause   q quit"
 local BAD <const> = { dead = true, suspect = true, slow = true }
 
 local function head(look, state, width)
@@ -235,7 +235,7 @@ local function head(look, state, width)
     if node.state == "alive" or node.state == "slow" then alive = alive + 1 end
   end
   local leader, now = look.leader ~= "" and look.leader or "none", state.paused and "PAUSED" or os.date "%H:%M:%S"
-  local line = ("%s: %d of %d nodes alive, seen by %s; leader of nodosum: %s; %s"):format(
+  local line = ("%s: %d of %d nodes alive, seen by %s; Raft leader: %s; %s"):format(
     look.cluster, alive, #look.nodes, look.from, leader, now)
   return length(line) <= width and line or ("%s  %d/%d alive  leader %s  %s"):format(
     now, alive, #look.nodes, leader, look.cluster)
@@ -248,7 +248,7 @@ local function foot(view, state)
     tabs[i] = ("%d %s"):format(i, other == view and "[" .. other.name .. "]" or other.name)
   end
   local only = state.node and " of " .. state.node or state.septum and " of " .. state.septum or ""
-  if state.filter then only = only .. (" with '%s'"):format(state.filter) end
+  if state.filter then only = only .. (" matching '%s'"):format(state.filter) end
   return table.concat(tabs, " ") .. only
 end
 

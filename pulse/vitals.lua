@@ -79,7 +79,7 @@ function Vitals:look(sizes, is_brief)
   if not hello then return nil, message, code end
   local reply
   reply, message, code = self.client:request { op = "inspect", topic = "members" }
-  if not reply and code == "EDENIED" then message = message .. ": it takes the right hypha:read:*" end
+  if not reply and code == "EDENIED" then message = message .. "; pulse top requires the permission hypha:read:*" end
   if not reply then return nil, message, code end
   local members, holdings, asked, nodes = reply.document, {}, {}, {}
   for _, holding in ipairs(inspect(self, "holdings")) do holdings[holding.id] = holding end

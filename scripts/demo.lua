@@ -94,7 +94,7 @@ local function find_each_other(demo)
     if not holders[leader.leader] then distinct = distinct + 1 end
     holders[leader.leader] = true
   end
-  expect(distinct > 1, "one node leads everything")
+  expect(distinct > 1, "expected the leaderships to be spread, but one node holds all of them")
 end
 
 -- ── 2 ──
@@ -120,7 +120,7 @@ local function say_keys_of_nodes(demo)
         backed, backed_keys = backed + 1, backed_keys + hypha.keys
       end
     end
-    say("   %s holds %d keys in %d hyphae as primary, and copies of %d keys in %d", node.name, led_keys, led,
+    say("   %s is primary for %d keys in %d shards, and replica for %d keys in %d shards", node.name, led_keys, led,
       backed_keys, backed)
   end
 end
@@ -133,14 +133,14 @@ local function load_languages(demo)
   local before_ms = loop.now_ms()
   demo.cluster:pulse(first, "load", "languages", lines)
   local took_ms = loop.now_ms() - before_ms
-  say("   %d entries of ISO 639-3 stored through %s in %.0f ms, each on two disks", entries, first.name, took_ms)
+  say("   stored %d ISO 639-3 language entries through %s in %.0f ms, each on two disks", entries, first.name, took_ms)
   local count = demo.cluster:ask(second, "count", "languages")
-  say("   %s counts %d", second.name, count)
-  expect(count == entries, "%d entries were stored, and %d are counted", entries, count)
+  say("   %s counts %d entries", second.name, count)
+  expect(count == entries, "%d entries were stored, but %d were counted", entries, count)
   for _, code in ipairs({ "deu", "epo", "wol" }) do
     local entry = demo.cluster:ask(third, "get", "languages", code)
     say("   %s: languages[%s] is %s", third.name, code, entry.name)
-    expect(entry.alpha_3 == code, "%s has another code", code)
+    expect(entry.alpha_3 == code, "the entry for %s has the wrong language code", code)
   end
   say_keys_of_nodes(demo)
 end
@@ -168,7 +168,7 @@ local function publish_and_subscribe(demo)
   local listening = cluster.spawn(demo.cluster:pulse_argv(subscriber, "sub", "orders.*.created", "--timeout", "30s"))
   demo.listening = listening
   while not listening.err:find("subscribed", 1, true) and not listening.status do listening:wait_event() end
-  say("   a subscriber on %s wants orders.*.created", subscriber.name)
+  say("   a client on %s subscribes to orders.*.created", subscriber.name)
   local publishers = {}
   for i, node in ipairs({ one, other }) do
     publishers[i] = task.spawn(function() demo.cluster:pulse(node, "-e", PUBLISH:format(MESSAGES, node.name)) end)
@@ -184,12 +184,12 @@ local function publish_and_subscribe(demo)
   listening:kill("sigterm")
   local seen, received = {}, 0
   for _, line in ipairs(got) do
-    expect(line == "end" or not seen[line], "message %s came twice", line)
+    expect(line == "end" or not seen[line], "message %s was delivered twice", line)
     seen[line], received = true, received + (line == "end" and 0 or 1)
   end
-  say("   %s and %s published %d messages each, half of them orders.*.created", one.name, other.name, MESSAGES)
+  say("   %s and %s published %d messages each; half of them match orders.*.created", one.name, other.name, MESSAGES)
   say("   sent %d, received %d", MESSAGES, received)
-  expect(received == MESSAGES, "%d messages were sent, and %d received", MESSAGES, received)
+  expect(received == MESSAGES, "%d messages were sent, but %d were received", MESSAGES, received)
 end
 
 -- ── 4 ──
@@ -204,14 +204,14 @@ local function read_back(demo, node, stream)
   end
   local read = 0
   for key, value in pairs(stream.acknowledged) do
-    expect(found[key] == value, "the acknowledged write of %s is gone", key)
+    expect(found[key] == value, "the acknowledged write of %s was lost", key)
     read = read + 1
   end
   return read
 end
 
 local function wait_copies(demo)
-  cluster.wait_until("two copies of each hypha", "15s", function()
+  cluster.wait_until("two in-sync copies of each shard", "15s", function()
     local list = hyphae(demo)
     for _, hypha in ipairs(list) do
       if #hypha.in_sync < 2 or not hypha.serving then return false end
@@ -227,39 +227,39 @@ local function survive_the_leader(demo)
   local survivor = demo.cluster:others(victim)
   local stream <const> = writes.start("w", survivor.admin, WRITERS, nil, now)
   writes.wait(stream, 100)
-  say("   %d writers store through %s; %s leads mycel, epoch %d (%s)", WRITERS, survivor.name, victim.name,
+  say("   %d clients are writing through %s; %s leads mycel, epoch %d (%s)", WRITERS, survivor.name, victim.name,
     before.epoch, epoch_text(before.epoch))
   local killed_at = now()
   stream.gap_ms = 0
   victim.process:kill("sigkill")
   victim.process:wait_end()
-  say("   %s got SIGKILL after %d acknowledged writes", victim.name, stream.count)
+  say("   killed %s with SIGKILL after %d acknowledged writes", victim.name, stream.count)
   local after = cluster.wait_until("a new leader of mycel", "10s", function()
     local leader = leaders(demo, survivor).mycel
     return leader and leader.leader ~= victim.name and leader
   end)
   say("   %s leads mycel, epoch %d (%s)", after.leader, after.epoch, epoch_text(after.epoch))
-  expect(after.epoch > before.epoch, "the epoch did not rise")
+  expect(after.epoch > before.epoch, "the epoch did not increase")
   writes.wait(stream, 100)
   writes.finish(stream)
   demo.gap_ms = math.ceil(stream.gap_ms)
-  say("   longest gap between two acknowledged writes of a writer: %d ms, over %.3f s after the kill",
+  say("   longest pause between a client's acknowledged writes: %d ms, ending %.3f s after the kill",
     demo.gap_ms, stream.gap_at - killed_at)
   local read = read_back(demo, survivor, stream)
-  say("   %d writes acknowledged, %d read back; %d of unknown outcome were made again", stream.count, read,
+  say("   %d writes acknowledged, %d read back; %d with an unknown outcome were retried", stream.count, read,
     stream.unknown)
-  expect(read == stream.count, "%d writes were acknowledged, and %d read back", stream.count, read)
-  expect(demo.gap_ms < 2000, "nobody could write for %d ms", demo.gap_ms)
+  expect(read == stream.count, "%d writes were acknowledged, but %d were read back", stream.count, read)
+  expect(demo.gap_ms < 2000, "writes were unavailable for %d ms", demo.gap_ms)
   demo.cluster:start(victim)
   cluster.wait_ready(victim)
   wait_copies(demo)
-  say("   %s was started again, is back, and each hypha has two copies in sync", victim.name)
+  say("   %s restarted and rejoined; each shard has two in-sync copies again", victim.name)
 end
 
 -- ── 5 ──
 
 local function say_store(when, seen)
-  say("   %s: each node uploads every %.1f s; %.1f data objects and %.1f manifests per second, seen for %.1f s",
+  say("   %s: each node uploads every %.1f s; %.1f data objects and %.1f manifests per second, measured over %.1f s",
     when, seen.every, seen.objects, seen.manifests, seen.seconds)
 end
 
@@ -273,14 +273,15 @@ local function change_policy(demo)
   local after = store.watch(FOLDER, 3, now)
   say_store("after ", after)
   writes.finish(trickle)
-  expect(before.every > 4, "uploads were %.1f s apart, not 5", before.every)
-  expect(after.every < 2.5, "uploads are %.1f s apart, not 1", after.every) -- a manifest in flight costs a second
+  expect(before.every > 4, "uploads were %.1f s apart; expected 5 s", before.every)
+  expect(after.every < 2.5, "uploads are %.1f s apart; expected 1 s",
+    after.every) -- a manifest in flight costs a second
 end
 
 -- ── 6 ──
 
 local function wait_persisted(demo)
-  cluster.wait_until("everything in the store", "10s", function()
+  cluster.wait_until("all data to reach the object store", "10s", function()
     local list = hyphae(demo)
     for _, hypha in ipairs(list) do
       if hypha.persisted < hypha.offset then return false end
@@ -295,20 +296,20 @@ local function restore(demo)
   for _, septum in ipairs({ "languages", "ledger" }) do before[septum] = fingerprint(demo, node, septum) end
   demo.cluster:kill_all()
   for _, each in ipairs(demo.cluster.nodes) do cluster.run({ "rm", "-rf", each.data }) end
-  say("   every hypha is in the store; all nodes got SIGKILL, and their data folders are deleted")
+  say("   all shards are backed up; killed all nodes with SIGKILL and deleted their data directories")
   local began_ms = loop.now_ms()
   demo.cluster = cluster.new(FOLDER, BIN, { "n4", "n5", "n6" })
   demo.cluster:start_all()
-  say("   n4, n5 and n6 are ready, with empty data folders and the same store")
+  say("   n4, n5 and n6 are ready, with empty data directories and the same object store")
   for _, septum in ipairs({ "languages", "ledger" }) do
     local was, is = before[septum], fingerprint(demo, demo.cluster.nodes[2], septum)
     say("   %-9s before: %d keys, SHA-256 %s…", septum, was.count, was.sum:sub(1, 16))
     say("   %-9s after:  %d keys, SHA-256 %s…", septum, is.count, is.sum:sub(1, 16))
-    expect(is.count == was.count and is.sum == was.sum, "%s came back different", septum)
+    expect(is.count == was.count and is.sum == was.sum, "the restored data of %s differs from the original", septum)
   end
-  say("   back %.1f s after the first of them was started", (loop.now_ms() - began_ms) / 1000)
+  say("   restored %.1f s after the first new node started", (loop.now_ms() - began_ms) / 1000)
   local led = wait_leaders(demo)
-  say("   mycel is led by %s, epoch %d (%s): a new incarnation", led.mycel.leader, led.mycel.epoch,
+  say("   mycel is led by %s, epoch %d (%s): epochs keep increasing after a restore", led.mycel.leader, led.mycel.epoch,
     epoch_text(led.mycel.epoch))
 end
 
@@ -316,11 +317,11 @@ end
 
 local STEPS <const> = {
   { "three nodes find each other and elect leaders", find_each_other },
-  { "real data goes in through one node and comes out of another", load_languages },
-  { "a subscriber gets what other nodes publish, by wildcard", publish_and_subscribe },
-  { "the leader of mycel is killed while writes go on", survive_the_leader },
-  { "the persistence policy is changed while the cluster runs: from 5 s to 1 s", change_policy },
-  { "all nodes are lost with their disks, and the cluster comes back from the object store", restore },
+  { "data is written through one node and read through the others", load_languages },
+  { "a wildcard subscriber receives the messages that other nodes publish", publish_and_subscribe },
+  { "the leader of mycel (the key-value store) is killed while clients write", survive_the_leader },
+  { "the persistence policy is changed at run time, from an upload every 5 s to every 1 s", change_policy },
+  { "all nodes and their disks are lost, and the cluster is restored from the object store", restore },
 }
 
 local function show_logs(demo)
@@ -344,7 +345,7 @@ end
 local function keep(demo)
   local pids = {}
   for i, node in ipairs(demo.cluster.nodes) do pids[i] = node.process.pid end
-  print("The cluster runs on. To talk to it, and to end it:")
+  print("The cluster is still running. Use these commands to connect to it and to stop it:")
   print(("  %s/pulse --connect %s"):format(BIN, demo.cluster.nodes[1].admin))
   print(("  kill %s; rm -r %s"):format(table.concat(pids, " "), FOLDER))
 end

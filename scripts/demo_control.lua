@@ -13,7 +13,8 @@ local relays <const> = require "relay"
 local task <const> = require "mycorrizal.task"
 
 local FOLDER <const>, BIN <const>, KEEP <const> = arg[1], arg[2], arg[3] == "--keep"
-local URL <const> = assert(os.getenv("POSTGRES_URL"), "scripts/demo starts PostgreSQL")
+local URL <const> = assert(os.getenv("POSTGRES_URL"),
+  "POSTGRES_URL is not set; run `scripts/demo control`, which starts PostgreSQL")
 local PSQL <const> = os.getenv("POSTGRES_BIN") .. "/psql"
 local DAEMONS <const> = { "berlin", "porto" }
 
@@ -44,7 +45,7 @@ local function start_nodes(demo)
     demo.urls[i] = ("127.0.0.1:%d"):format(port)
   end
   demo.cluster:start_all()
-  say("three nodes are ready; each has the control plane: http://%s/api/v1", demo.urls[1])
+  say("three nodes are ready, and each serves the control plane API: http://%s/api/v1", demo.urls[1])
 end
 
 -- ── Daemons ──
@@ -83,7 +84,7 @@ local function start_daemons(demo)
     local found = demo.cluster:ask(demo.cluster.nodes[1], "daemon", "list")
     return #found == 2 and found[1].version and found[2].version
   end, "100ms")
-  say("two machines called home; each knows its own log and the warehouse")
+  say("two daemons, berlin and porto, have connected; each has a local log file and a database connection")
   demo.writing = task.start(function()
     while true do
       for _, daemon in ipairs(demo.daemons) do write_log(daemon) end
@@ -117,19 +118,19 @@ end
 
 local function lose_things(demo)
   publish(demo, 1)
-  wait_for_rows("shop = 'berlin'", "a workflow was published, and berlin's orders arrive")
-  wait_for_rows("shop = 'porto'", "porto's, too")
+  wait_for_rows("shop = 'berlin'", "a workflow was published, and berlin's orders arrive in PostgreSQL")
+  wait_for_rows("shop = 'porto'", "porto's orders arrive too")
   demo.cluster.nodes[1].process:kill "sigkill"
   demo.daemons[2].wire:cut()
   local before = tonumber(sql("select max(id) from orders where shop = 'porto'"))
   wait_for_rows(("shop = 'porto' and id > %d"):format(before + 500),
-    "a control node was killed, and porto's network is cut: orders arrive as before")
+    "a control node was killed and porto was disconnected from the control plane; orders still arrive")
   publish(demo, 2)
-  wait_for_rows("shop = 'berlin' and version = 2", "a second version was published; berlin has it")
+  wait_for_rows("shop = 'berlin' and version = 2", "a second version was published, and berlin runs it")
   local late = sql("select count(*) from orders where shop = 'porto' and version = 2")
-  if late ~= "0" then error("porto has heard of it without a network", 0) end
+  if late ~= "0" then error("porto runs the second version although it is disconnected", 0) end
   demo.daemons[2].wire:join()
-  wait_for_rows("shop = 'porto' and version = 2", "porto's network is back, and it has the second version, too")
+  wait_for_rows("shop = 'porto' and version = 2", "porto has reconnected, and now runs the second version too")
 end
 
 local function compare(demo)
@@ -140,8 +141,10 @@ local function compare(demo)
     return tonumber(sql("select count(*) from orders")) >= wanted
   end, "100ms")
   local found = sql("select count(*), count(distinct (shop, id)) from orders")
-  if found ~= ("%d|%d"):format(wanted, wanted) then error(("%d orders, and %s arrived"):format(wanted, found), 0) end
-  say("%d orders were written, and each arrived once", wanted)
+  if found ~= ("%d|%d"):format(wanted, wanted) then
+    error(("%d orders were written, but the total and distinct row counts are %s"):format(wanted, found), 0)
+  end
+  say("%d orders were written, and each arrived exactly once", wanted)
 end
 
 -- ── All of it ──
@@ -164,7 +167,8 @@ local ok, message, interrupted = cluster.supervise(function()
   if KEEP then
     local node <const> = demo.cluster.nodes[2]
     local credential = demo.cluster:pulse(node, "user", "set", "you", "--role", "admin"):gsub("%s+$", "")
-    print(("Until Ctrl-C it runs on. Its page is http://%s/\nSign in there with %s"):format(demo.urls[2], credential))
+    print(("The demo runs until you press Ctrl-C. The web page is at http://%s/\nSign in there with %s"):format(
+      demo.urls[2], credential))
     print(("In a terminal: %s/pulse --connect %s/pulse.sock"):format(BIN, node.data))
     task.await(function() return true end)
   end

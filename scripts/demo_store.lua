@@ -43,7 +43,7 @@ end
 function M.watch(folder, count, now)
   local known, manifests_before = list(folder)
   local began, uploads, manifests = now(), {}, nil
-  cluster.wait_until(("%d uploads of each node"):format(count), "20s", function()
+  cluster.wait_until(("%d uploads from each node"):format(count), "20s", function()
     manifests = note_uploads(folder, known, uploads, now)
     local enough = 0
     for _, times in pairs(uploads) do enough = enough + (#times >= count and 1 or 0) end

@@ -12,7 +12,8 @@ local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
 
 local FOLDER <const>, BIN <const> = arg[1], arg[2]
-local URL <const> = assert(os.getenv("POSTGRES_URL"), "scripts/demo starts PostgreSQL")
+local URL <const> = assert(os.getenv("POSTGRES_URL"),
+  "POSTGRES_URL is not set; run `scripts/demo workflow`, which starts PostgreSQL")
 local PSQL <const> = os.getenv("POSTGRES_BIN") .. "/psql"
 local ISO_639_3 <const> = "/usr/share/iso-codes/json/iso_639-3.json"
 local RECORDS <const>, KILLS <const> = 500000, 10
@@ -24,7 +25,7 @@ local function say(text, ...)
 end
 
 local function expect(got, wanted, what)
-  if got ~= wanted then error(("%s: %s came, and %s was expected"):format(what, got, wanted), 2) end
+  if got ~= wanted then error(("%s: got %s, but expected %s"):format(what, got, wanted), 2) end
 end
 
 local function write(name, text)
@@ -65,7 +66,7 @@ return {
   local wanted = select(2, assert(io.open(ISO_639_3)):read("a"):gsub('"alpha_3"', ""))
   expect(tonumber(sql("select count(*) from languages")), wanted, "languages")
   local name = sql("select name from languages where code = 'nob'")
-  say("%d languages of iso-codes are in PostgreSQL; nob is %s", wanted, name)
+  say("loaded %d languages from iso-codes into PostgreSQL; the code nob is %s", wanted, name)
 end
 
 -- ── A log, killed ten times ──
@@ -107,11 +108,13 @@ return {
     process:wait_end()
     kills = kills + 1
   end
-  say("killed %d times with SIGKILL; %s orders are there by now", kills, sql("select count(*) from orders"))
+  say("killed the workflow %d times with SIGKILL; %s orders have arrived so far",
+    kills, sql("select count(*) from orders"))
   run(file)
   local found = sql("select count(*), sum(id), sum(cents) from orders")
   expect(found, ("%d|%d|%d"):format(wanted.count, wanted.ids, wanted.cents), "orders")
-  say("%d of %d records were to arrive, and each is there once: %s", wanted.count, RECORDS, found)
+  say("%d of %d records match the filter, and each arrived exactly once (count and checksums: %s)",
+    wanted.count, RECORDS, found)
 end
 
 -- ── The same work, beside it ──
@@ -140,14 +143,15 @@ local function beside()
   local copy = ("'%s' -Xq -c 'copy orders (id, time, customer, cents, region) from stdin' '%s'"):format(PSQL, URL)
   cluster.run({ "lua5.4", write("plain.lua", PLAIN), FOLDER .. "/shop.jsonl", copy })
   local theirs = loop.now_ms() - began
-  say("without kills it takes %.1f s; a plain Lua script with lua-cjson and psql, which keeps no position, %.1f s",
+  say("without kills, the workflow takes %.1f s; a plain Lua script with lua-cjson and psql, which cannot resume, "
+    .. "takes %.1f s",
     ours / 1000, theirs / 1000)
 end
 
 local ok, message, interrupted = cluster.supervise(function()
   languages()
   local wanted = write_log()
-  say("%d records are in a log", RECORDS)
+  say("wrote %d records to a log file", RECORDS)
   orders(wanted)
   beside()
 end)

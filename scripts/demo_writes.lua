@@ -63,7 +63,7 @@ end
 function M.wait(stream, count)
   local before = {}
   for i, writer in ipairs(stream.writers) do before[i] = writer.acknowledged end
-  cluster.wait_until(("%d more writes of each writer"):format(count), "20s", function()
+  cluster.wait_until(("%d more writes from each client"):format(count), "20s", function()
     for i, writer in ipairs(stream.writers) do
       if writer.task.status == "failed" then error(writer.task.error, 0) end
       if writer.acknowledged < before[i] + count then return false end

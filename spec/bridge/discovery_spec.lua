@@ -244,7 +244,7 @@ describe("discovery", function()
         local said = helper.pulse(node, { "discovery" }).out
         return said:find("403 Permission denied", 1, true) and said
       end)
-      assert.matches("asks nobody", out)
+      assert.matches("no addresses to contact", out)
       agent.token = nil
       helper.wait_until("the registration", 10, function() return agent:count() == 1 end)
     end)
@@ -380,7 +380,8 @@ describe("discovery", function()
     for _, metric in ipairs(nodes[2]:inspect("metrics")) do
       if metric.name == "mycorrizal_foreign_members_refused_total" then assert.is_true(metric.value > 0) end
     end
-    assert.matches("another cluster of this name, kept out: id " .. id, helper.pulse(nodes[2], { "discovery" }).out)
+    assert.matches("ignoring another cluster with the same name: id " .. id,
+      helper.pulse(nodes[2], { "discovery" }).out)
     for i, node in ipairs(nodes) do -- both still work
       assert(assert(node.mycel:septum("s" .. i, { kind = "cache", hyphae = 2 })):put("k", "v"))
     end

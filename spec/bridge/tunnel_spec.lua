@@ -63,7 +63,8 @@ describe("another node, by way of the one that pulse is connected to", function(
 
   it("says who can't be asked", function()
     local there, message, code = here:through("00000000deadbeef")
-    assert.same({ "it can't be asked: it runs without pulse, or is not there", "ENORESPONDERS" }, { message, code })
+    assert.same({ "cannot reach the node: it is offline, or its admin server is disabled", "ENORESPONDERS" },
+      { message, code })
     assert.is_nil(there)
   end)
 end)

@@ -57,7 +57,8 @@ describe("a workflow that is restarted", function()
       return select(2, api:ask("GET", "/workflows/copy")).state == "paused"
     end)
     add(4)
-    assert.matches("If so: %-%-yes", helper.pulse(node, { "workflow", "restart", "copy", "--from", "now" }).err)
+    assert.matches("Pass %-%-yes to confirm",
+      helper.pulse(node, { "workflow", "restart", "copy", "--from", "now" }).err)
     assert.equal(0, helper.pulse(node, { "workflow", "restart", "copy", "--from", "now", "--yes" }).status)
     helper.wait_until("what comes from now on", 20, function()
       add(5) -- again and again, since nobody says from when on

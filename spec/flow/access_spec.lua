@@ -103,14 +103,14 @@ return {
     local written = local_pulse("a", "audit", "--limit", "100")
     assert.matches("user set +name=alice role=reader +done: %- → reader", written)
     assert.not_matches("wrong", written, 1, true)
-    assert.matches("none changed", local_pulse("a", "audit", "--verify"))
+    assert.matches("none modified", local_pulse("a", "audit", "--verify"))
 
     local path = cluster.nodes.a.data .. "/audit.log"
     local file = assert(io.open(path))
     local text = file:read("a")
     file:close()
     helper.write(path, (text:gsub('"alice"', '"malice"', 1)))
-    assert.matches("it was changed", cluster:pulse("a", "audit", "--verify").err)
+    assert.matches("the audit entry was modified", cluster:pulse("a", "audit", "--verify").err)
 
     local raw = assert(stream.connect(address)) -- a stranger has few words
     assert(raw:write(assert(frame.encode({ id = 1, op = "login", credential = ("x"):rep(4096) }))))

@@ -16,7 +16,7 @@ describe("the audit log", function()
     helper.wait_until("the cluster to know it", 5, function()
       return tonumber(cluster:pulse("a", "-e", ask).out) >= 3
     end)
-    assert.matches("none changed", verify().out, 1, true) -- waits for the disk: that question is an entry, too
+    assert.matches("none modified", verify().out, 1, true) -- waits for the disk: that question is an entry, too
     local found = {}
     for line in io.lines(path) do found[#found + 1] = line .. "\n" end
     return found
@@ -37,8 +37,8 @@ describe("the audit log", function()
   it("shows that its beginning, its end or all of it was taken out", function()
     local lines <const> = written()
     for what, kept in pairs {
-      ["beginning is missing"] = { table.unpack(lines, 2) },
-      ["end is missing"] = { table.unpack(lines, 1, #lines - 1) },
+      ["start of the audit log is missing"] = { table.unpack(lines, 2) },
+      ["end of the audit log is missing"] = { table.unpack(lines, 1, #lines - 1) },
       ["its end is missing"] = {},
     } do
       helper.write(path, table.concat(kept))
@@ -50,7 +50,7 @@ describe("the audit log", function()
     helper.remove(path)
     create "four"
     assert.matches("its file is gone", cluster:log("a"), 1, true)
-    assert.matches("beginning is missing", verify().err, 1, true)
+    assert.matches("start of the audit log is missing", verify().err, 1, true)
   end)
 
   it("waits for a slow disk, and takes it for no damage", function()
@@ -60,12 +60,12 @@ describe("the audit log", function()
     local hold <const> = "local uv = require 'luv' for _ = 1, 64 do uv.fs_open(%q, 'r', 0, function() end) end"
     assert.equal(0, cluster:pulse("a", "-e", hold:format(pipe)).status)
     assert.equal(0, cluster:pulse("a", "-e", "'the newest'").status)
-    assert.matches("the disk has not taken the newest entries", verify().err, 1, true)
+    assert.matches("the newest entries were not written to disk", verify().err, 1, true)
 
     local free <const> = "require('mycorrizal.io.loop').after(500, function() require('luv').fs_open(%q, 'r+', 0) end)"
     assert.equal(0, cluster:pulse("a", "-e", free:format(pipe)).status)
     assert.matches("the newest", cluster:pulse("a", "audit").out, 1, true)
-    assert.matches("none changed", verify().out, 1, true)
+    assert.matches("none modified", verify().out, 1, true)
   end)
 
   it("shows it after a restart", function()
@@ -74,10 +74,10 @@ describe("the audit log", function()
     helper.write(path, table.concat(lines, "", 1, 2))
     cluster:start { "a" }
     helper.wait_until("the node to say so", 10, function()
-      return cluster:log("a"):find("the audit log was cut while this node did not run", 1, true)
+      return cluster:log("a"):find("the audit log was truncated while this node was stopped", 1, true)
     end)
-    assert.matches("end is missing", verify().err, 1, true)
+    assert.matches("end of the audit log is missing", verify().err, 1, true)
     create "five"
-    assert.matches("what was before it is not there", verify().err, 1, true)
+    assert.matches("the preceding audit entry is missing", verify().err, 1, true)
   end)
 end)

@@ -150,7 +150,7 @@ describe("a daemon", function()
       return now.ticket ~= identity.ticket and now.renews_ms > 1
     end)
     kill "d1"
-    assert.matches("\nticket     until 20", (pulse("daemon", "show", "d1")))
+    assert.matches("\nticket     expires: 20", (pulse("daemon", "show", "d1")))
     start_daemon("d1", nil, "copy.myco")
     says("d1", "refused: another machine is using a copy of this daemon's data directory")
     kill "d1"

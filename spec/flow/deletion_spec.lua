@@ -32,7 +32,7 @@ describe("what was deleted", function()
     assert.not_equal(0, cluster:pulse("n1", "septum", "delete", "orders", "--yes").status) -- it is a stream
     local terminal <close> = terminals.start("deletion", ("%s/bin/pulse --connect %s septum delete carts; cat"):format(
       helper.build, cluster.nodes.n1.socket)) -- where somebody sits, pulse asks
-    terminal:await "Is it meant? [y/N]"
+    terminal:await "Continue? [y/N]"
     terminal:type_line "y"
     helper.wait_until("its end", 30, function() return cluster:pulse("n1", "septum", "show", "carts").status ~= 0 end)
     run("n1", "stream", "delete", "orders", "--yes")

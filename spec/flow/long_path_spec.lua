@@ -25,7 +25,7 @@ describe("a node whose data folder has a long path", function()
     assert.equal(0, pulse("septum", "create", "carts").status)
     assert.equal(0, pulse("put", "carts", "u:7", "apples").status)
     assert.matches("key=u:7", pulse("audit").out, 1, true)
-    assert.matches("none changed", pulse("audit", "--verify").out, 1, true)
+    assert.matches("none modified", pulse("audit", "--verify").out, 1, true)
   end)
 
   it("says that pulse comes by way of the admin port alone", function()

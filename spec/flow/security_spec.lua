@@ -73,7 +73,7 @@ describe("a cluster with certificates", function()
 
     local asked = cluster:pulse("a", "revoke", "a") -- the only voter
     assert.not_equal(0, asked.status)
-    assert.matches("too few voters are left", asked.err, 1, true)
+    assert.matches("too few voters for a quorum", asked.err, 1, true)
     assert.equal(0, cluster:pulse("a", "revoke", "b").status)
     helper.wait_until("b to be cut off", 10, function()
       return cluster:log("a"):find("its certificate is not good any more addr=%S+ dialled=%a+ detail=\"b\"")

@@ -102,7 +102,7 @@ describe("pulse trace", function()
     local report = trace("orders.7")
     assert.same({ 1, "b", true }, { #report.nodes, report.nodes[1].node, report.nodes[1].answered })
     assert.is_true(report.nodes[1].took_ns > 0)
-    assert.matches("\nb +[%d.]+ ms +orders%.%*\nb +[%d.]+ ms +orders%.>, one of the queue billing\n",
+    assert.matches("\nb +[%d.]+ ms +orders%.%*\nb +[%d.]+ ms +orders%.>, in queue group billing\n",
       helper.pulse(cluster.nodes.a, { "trace", "orders.7" }).out)
     assert.equal("0\n", helper.pulse(cluster.nodes.b, { "-e", "node.heard" }).out)
     assert.equal(0, #trace("nobody.wants").nodes)

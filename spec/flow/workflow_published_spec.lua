@@ -53,7 +53,7 @@ describe("a workflow that is published", function()
     assert.matches("unchanged", apply(FLOW:format "one").out)
     assert.matches("changed", apply(FLOW:format "two", "--note", "better").out)
     has_line '"by":"two"'
-    assert.matches("made is as in version 1", cluster:pulse("n1", "workflow", "rollback", "made").out)
+    assert.matches("rolled back made to version 1", cluster:pulse("n1", "workflow", "rollback", "made").out)
     assert.equal(3, cluster:ask("n1", "workflow", "versions", "made")[1].version)
     assert.equal(0, cluster:pulse("n1", "workflow", "remove", "made").status)
     helper.wait_until("its end", 20, function() return #cluster:ask("n1", "workflow", "list") == 0 end)

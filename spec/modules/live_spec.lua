@@ -85,7 +85,7 @@ describe("real records", function()
     assert.same({ "filter", "function" }, { lines(out)[1].steps[1].step, lines(out)[1].steps[2].step })
     local status, _, err = pulse("workflow", "tap", "made", "--step", "filtre")
     assert.equal(2, status)
-    assert.matches("made has no step 'filtre': there are generate, filter, function, file", err, 1, true)
+    assert.matches("made has no step 'filtre'; its steps are generate, filter, function, file", err, 1, true)
   end)
 
   it("come as events to who may see them", function()

@@ -69,7 +69,7 @@ describe("a backup, by way of pulse,", function()
     for _, words in ipairs { {}, { "--store", store } } do
       local refused = helper.pulse(node, { "restore", "--at", time, table.unpack(words) })
       assert.equal(2, refused.status)
-      assert.matches("api%-1 and its cluster live on this store.*%(EBUSY%)", refused.err)
+      assert.matches("the cluster of node api%-1 is using this object store.*%(EBUSY%)", refused.err)
     end
     assert.equal("second", pulse("get", "carts", "k"))
 
@@ -89,7 +89,7 @@ describe("a backup, by way of pulse,", function()
     assert.equal(1, ran.status)
     assert.matches("damaged: d/", ran.err)
     assert.matches("[1-9]%d* damaged\n$", ran.out)
-    assert.matches("say %-%-at TIME", helper.pulse(node, { "restore" }).err)
+    assert.matches("%-%-at TIME is required", helper.pulse(node, { "restore" }).err)
     local bad = helper.pulse(node, { "backup", "verify", "--at", "yesterday" })
     assert.equal(2, bad.status)
     assert.matches("^pulse: %-%-at yesterday: write 2026", bad.err)
@@ -126,7 +126,7 @@ end)
 it("says so when there is no store", function()
   local folder = helper.new_folder()
   local node = helper.start_node(folder)
-  assert.matches("this node has no object store: name one with %-%-store URL",
+  assert.matches("this node has no object store; specify one with %-%-store URL",
     helper.pulse(node, { "backup", "list" }).err)
   helper.stop_node(node)
   helper.remove(folder)

@@ -125,7 +125,7 @@ describe("of a cluster that changes, pulse", function()
     local dead = #events("member.dead")
     helper.pause(node.process)
     local shown = done("a", "hyphae") -- it does not wait for c
-    assert.is_true(shown:find("^no answer: c\n") ~= nil or #events("member.dead") > dead)
+    assert.is_true(shown:find("^no response from: c\n") ~= nil or #events("member.dead") > dead)
     helper.wait_until("its death", 20, function() return #events("member.dead") > dead end)
     node.process:kill("sigcont")
     assert.matches("^c is dead: ", events("member.dead")[dead + 1].text)

@@ -131,7 +131,7 @@ describe("a command of pulse", function()
     for _, word in ipairs { "import", "import:0", ":7", "import:x", "import:99999999999999999999" } do
       for _, line in ipairs(fenced) do
         ran = pulse(line[1], "--fence=" .. word, table.unpack(line, 2))
-        assert.matches("%-%-fence " .. word .. ": not NAME:EPOCH", ran.err)
+        assert.matches("%-%-fence " .. word .. ": expected NAME:EPOCH", ran.err)
         assert.equal(2, ran.status)
       end
     end
@@ -254,7 +254,7 @@ describe("a command of pulse", function()
     assert.equal("pulse: there is no septum nothing (ENOTFOUND)\n", pulse("get", "nothing", "k").err)
     assert.equal("pulse: there is no septum nothing (ENOTFOUND)\n", pulse("septum", "alter", "nothing", "ttl=1d").err)
     assert.equal("pulse: there is no stream nothing (ENOTFOUND)\n", pulse("replay", "nothing").err)
-    assert.matches("wants the port of %-%-admin", helper.pulse({ socket = node.listen }, { "nodes" }).err)
+    assert.matches("the node's %-%-admin port", helper.pulse({ socket = node.listen }, { "nodes" }).err)
   end)
 
   it("explains itself without a node", function()

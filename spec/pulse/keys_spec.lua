@@ -51,7 +51,7 @@ describe("on keys, pulse", function()
           cursor = item.cursor or cursor
           if item.key then seen[item.key], count = true, count + 1 end
         end
-        local note = "there are more keys: go on with --cursor %s, or take --all\n"
+        local note = "there are more keys: continue with --cursor %s, or use --all\n"
         assert.equal(cursor and note:format(cursor) or "", ran.err)
         parts = parts + 1
       until not cursor
@@ -66,7 +66,7 @@ describe("on keys, pulse", function()
       local all = pulse("scan", "carts", "s:", "--all")
       assert.same({ 1203, "" }, { select(2, all.out:gsub("\n", "")), all.err })
       assert.equal("", pulse("scan", "carts", "s:000", "--limit", "9").err)
-      assert.matches("this is none that pulse scan told", pulse("scan", "carts", "--cursor", "x").err)
+      assert.matches("invalid cursor", pulse("scan", "carts", "--cursor", "x").err)
     end)
   end)
 
@@ -191,7 +191,7 @@ return {
     assert.same({ "1", "2", "3", "4", "5" }, told)
     done("put", "watched", "k6", "6")
     assert.same({ "6" }, (watch("--from", token, "--count", "1")))
-    assert.matches("this is no token", pulse("watch", "watched", "--from", "xyz").err)
+    assert.matches("invalid token", pulse("watch", "watched", "--from", "xyz").err)
 
     local large = helper.write(folder .. "/large", ("x"):rep(100000))
     for _ = 1, 8 do done("put", "watched", "large", "--file", large) end

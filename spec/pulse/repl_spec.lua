@@ -28,10 +28,11 @@ describe("pulse -e", function()
   it("says what was perhaps meant", function()
     assert.equal(0, helper.pulse(node, { "septum", "create", "carts" }).status)
     for code, hint in pairs {
-      ['mycel.carts.get("u:7")'] = "^a method is called with a colon: mycel.carts:get",
-      ['mycel.carts.put("u:7", "tea")'] = "^a method is called with a colon: mycel.carts:put",
-      ['print(1) nodosum.lock "x"'] = "a method is called with a colon: nodosum:lock", top = "^:top is the command",
-      quit = "^exit, or Ctrl%-D, leaves",
+      ['mycel.carts.get("u:7")'] = "^call the method with a colon: mycel.carts:get",
+      ['mycel.carts.put("u:7", "tea")'] = "^call the method with a colon: mycel.carts:put",
+      ['print(1) nodosum.lock "x"'] = "call the method with a colon: nodosum:lock",
+      top = "^to run the pulse command, type :top",
+      quit = "^to leave pulse, type exit or press Ctrl%-D",
     } do
       assert.matches(hint, helper.pulse(node, { "-e", code }).err)
     end
@@ -135,7 +136,7 @@ describe("the conversation", function()
   after_each(function() terminal:close() end)
 
   it("begins by saying who answers, and ends with Ctrl-D", function()
-    terminal:await("pulse v0.1 · shop/api-1 · 1 node · leader of nodosum: api-1")
+    terminal:await("pulse v0.1 · shop/api-1 · 1 node · Raft leader: api-1")
     terminal:press("C-d")
     terminal:await("left with 0")
   end)

@@ -17,14 +17,14 @@ describe("a wrong command line", function()
       ["mycorrizal: there is no command rnu: did you mean run? (see mycorrizal --help) "] = { "help", "rnu" },
     },
     pulse = {
-      ["pulse: there is no command scna: did you mean scan? (see pulse --help)"] = { "scna" },
-      ["pulse: there is no option --versoin: did you mean --version? (see pulse --help)"] = { "--versoin" },
-      ["pulse cron: there is no command lst: did you mean list? (see pulse cron --help)"] = { "cron", "lst" },
-      ["pulse cron: which of its commands is meant? (see pulse cron --help)"] = { "cron" },
-      ["pulse put: there is no option --tll: did you mean --ttl? (see pulse put --help)"] =
+      ["pulse: unknown command scna: did you mean scan? (see pulse --help)"] = { "scna" },
+      ["pulse: unknown option --versoin: did you mean --version? (see pulse --help)"] = { "--versoin" },
+      ["pulse cron: unknown command lst: did you mean list? (see pulse cron --help)"] = { "cron", "lst" },
+      ["pulse cron: a subcommand is required (see pulse cron --help)"] = { "cron" },
+      ["pulse put: unknown option --tll: did you mean --ttl? (see pulse put --help)"] =
         { "put", "carts", "k", "v", "--tll", "3" },
       ["pulse put: KEY is missing (see pulse put --help)"] = { "put", "carts" },
-      ["pulse: there is no command scna: did you mean scan? (see pulse --help) "] = { "help", "scna" },
+      ["pulse: unknown command scna: did you mean scan? (see pulse --help) "] = { "help", "scna" },
     },
   }
 
@@ -46,6 +46,16 @@ describe("help", function()
       assert.matches("^  %l[%l ]*%l  +%l", row)
       assert.is_true(utf8.len(row) < 80, row)
     end
+  end)
+
+  it("describes every argument of every command of pulse", function()
+    local undescribed = {}
+    for _, definition in ipairs(require("mycorrizal.command").all()) do
+      for _, row in ipairs(require("mycorrizal.command.help").arguments(definition)) do
+        if not row[2] then undescribed[#undescribed + 1] = definition.name .. " " .. row[1] end
+      end
+    end
+    assert.same({}, undescribed)
   end)
 
   it("explains every command of both programs, and groups of them, without a node", function()

@@ -129,7 +129,9 @@ function Audit:add(who, request, allowed, outcome)
   if self.strangers > 0 then entry.strangers, self.strangers = self.strangers, 0 end -- refused since, and not told
   local text = json.encode(entry)
   local hash = core.digest(text)
-  if not self.file:add(hash .. " " .. text) then return self.lost("it can't keep up") end
+  if not self.file:add(hash .. " " .. text) then
+    return self.lost("entries arrive faster than the disk accepts them")
+  end
   self.chain:grew(entry.n, hash)
   self.node.cytoplasm:publish(M.SUBJECT, text)
 end
@@ -149,7 +151,7 @@ function M.start(node)
   local path = path_of(node)
   local self = setmetatable({ node = node, strangers = 0, stranger_ms = -STRANGER_EVERY_MS }, Audit)
   node.audit = self
-  function self.lost(message) core.report("the audit log can't be written: " .. message) end
+  function self.lost(message) core.report("cannot write the audit log: " .. message) end
   local file, message = lines.open(path, { size_max = SIZE_MAX, keep = chain.KEEP })
   if not file then
     self.lost(message)

@@ -54,7 +54,7 @@ local function last_of(path)
     if line then
       local hash, entry = split(line)
       if entry then return hash, entry.n end
-      core.report(("the audit log is damaged at its end (%s): pulse audit --verify"):format(name))
+      core.report(("the end of the audit log is corrupt (%s); check it with `pulse audit --verify`"):format(name))
       break
     end
   end
@@ -85,7 +85,7 @@ end
 local function compare(self, known)
   if known.start < self.start and #lines.files(self.path, M.KEEP) <= M.KEEP then self.start = known.start end
   if has(self.path, known.hash) then return end
-  core.report(("the audit log was cut while this node did not run: it had %d entries"):format(known.n))
+  core.report(("the audit log was truncated while this node was stopped: it previously had %d entries"):format(known.n))
   self.n, self.hash = math.max(self.n, known.n), known.hash
 end
 
@@ -110,7 +110,7 @@ local function agree(self)
     self.told = nil
     return forget_others(self, access)
   end
-  if message ~= self.told then core.report("the cluster does not know the end of the audit log: " .. message) end
+  if message ~= self.told then core.report("cannot record the audit log's latest hash in the cluster: " .. message) end
   self.told = message
   self:agree_soon()
 end
@@ -168,22 +168,26 @@ end
 ---@return string? code
 function Chain:verify()
   if not self:settle() then
-    return nil, ("the disk has not taken the newest entries within %d s: try again"):format(SETTLE_S), "ETIMEDOUT"
+    return nil, ("cannot verify the audit log: the newest entries were not "
+      .. "written to disk within %d s; retry later"):format(SETTLE_S), "ETIMEDOUT"
   end
   local n, newest, start = self.n, self.hash, self.start
   local count, last, broken, ends = 0, nil, nil, n == 0
   M.read(self.path, function(entry, hash, place)
     if broken then return end
     if not entry then
-      broken = place .. ": it was changed"
+      broken = place .. ": the audit entry was modified"
     elseif not last and entry.n ~= start then
-      broken = ("%s: its beginning is missing: this is entry %d, and the first was %d"):format(place, entry.n, start)
+      broken = ("%s: the start of the audit log is missing: it begins at entry "
+        .. "%d, but should begin at entry %d"):format(place, entry.n, start)
     elseif last and entry.previous ~= last then
-      broken = place .. ": what was before it is not there any more"
+      broken = place .. ": the preceding audit entry is missing"
     end
     count, last, ends = count + 1, hash, ends or hash == newest
   end)
-  if not broken and not ends then broken = ("its end is missing: %d entries were written"):format(n) end
+  if not broken and not ends then
+    broken = ("the end of the audit log is missing: %d entries were written"):format(n)
+  end
   if broken then return nil, broken, "ECORRUPT" end
   return { entries = count, hash = last or FIRST }
 end

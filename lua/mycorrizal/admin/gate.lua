@@ -30,7 +30,7 @@ function M.authorize(node, who, request)
   end
   if allowed and not needs then
     local what = request.op == "command" and request.name or request.op == "inspect" and request.topic or request.op
-    return nil, ("there is no request '%s'"):format(tostring(what)), "ENOTSUP"
+    return nil, ("unknown request '%s'"):format(tostring(what)), "ENOTSUP"
   end
   return allowed, why, code
 end

@@ -64,14 +64,16 @@ end
 local function open(node, name)
   local septum, message, code = node.mycel:septum(name)
   if septum and not is_database(node, name) then
-    return nil, ("%s can't be a database: that is a septum with hyphae=1"):format(name), "EINVAL"
+    return nil,
+      ("cannot import into %s: a Redis database must be a septum with hyphae=1 (a single shard)"):format(name), "EINVAL"
   end
   local options <const> = code == "ENOTFOUND" and options_of(node)
   if not options then return septum, message, code end
   for _, usual in ipairs(names_of(options)) do
     if usual == name then return node.mycel:septum(name, options.septum .. " hyphae=1") end
   end
-  return nil, ("there is no septum %s: pulse septum create %s --hyphae 1 --types yes"):format(name, name), code
+  return nil,
+    ("septum %s does not exist; create it with: pulse septum create %s --hyphae 1 --types yes"):format(name, name), code
 end
 
 -- ── Commands ──
@@ -115,12 +117,16 @@ end
 ---@return string? message
 ---@return string? code
 function M.serve(context, request)
-  if type(request.septum) ~= "string" then return nil, "no septum", "EINVAL" end
+  if type(request.septum) ~= "string" then
+    return nil, "invalid import request: the septum name is missing", "EINVAL"
+  end
   local septum <const>, why, which = open(context.node, request.septum)
   if not septum then return nil, why, which end
   local incoming <const>, reader <const> = intake.new(), frame.reader()
   context.on_feed(function(bytes)
-    if incoming.size > frame.SIZE_MAX then incoming:finish "more was sent than one frame at a time" end
+    if incoming.size > frame.SIZE_MAX then
+      incoming:finish "the import client sent more than one frame without waiting for a reply"
+    end
     if not incoming.ended then incoming:put(bytes) end
   end)
   context.tell { open = true }
@@ -128,7 +134,9 @@ function M.serve(context, request)
     local asked <const>, unread, wrong = next_frame(incoming, reader)
     if not asked then return nil, unread, wrong end
     local writes <const> = judge(asked.commands)
-    if writes == nil then return nil, "these are no commands of an import", "EINVAL" end
+    if writes == nil then
+      return nil, "invalid import request: it contains commands that an import does not use", "EINVAL"
+    end
     local replies <const>, message, code = run(septum, asked.commands, writes)
     local bytes <const>, large = frame.encode { replies = replies, failure = message, code = code }
     if not bytes then return nil, large, "ETOOBIG" end

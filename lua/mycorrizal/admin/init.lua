@@ -148,7 +148,8 @@ local function on_end(connection, id, running)
     task.start(tell_failure, connection, id, running)
   elseif running.status == "cancelled" then
     local timed_out = running.cancelled == "ETIMEDOUT"
-    fail(connection, id, timed_out and "it took too long and was ended" or "cancelled", running.cancelled)
+    fail(connection, id, timed_out and "the request exceeded its time limit and was cancelled"
+      or "cancelled", running.cancelled)
   end
 end
 
@@ -167,10 +168,10 @@ local function start(connection, request)
   connection.asked = true
   local handler = requests[request.op]
   if not handler then
-    return fail(connection, request.id, ("there is no request '%s'"):format(tostring(request.op)), "ENOTSUP")
+    return fail(connection, request.id, ("unknown request '%s'"):format(tostring(request.op)), "ENOTSUP")
   end
   if connection.running_count >= REQUESTS_MAX then
-    return fail(connection, request.id, "too many requests at once", "EFULL")
+    return fail(connection, request.id, "too many concurrent requests on this connection", "EFULL")
   end
   local running = task.start_guarded(limit_of(request), run, connection, request, handler)
   running.joined = true -- its error is answered, not logged
@@ -182,14 +183,14 @@ end
 
 local function dispatch(connection, request)
   local id = request.id
-  if math.type(id) ~= "integer" then return nil, "a request without an id", "EPROTO" end
+  if math.type(id) ~= "integer" then return nil, "invalid request: the id is missing", "EPROTO" end
   local running = connection.running[id]
   if request.op == "cancel" then
     if running then running:cancel() end
   elseif request.op == "feed" then
     if running and running.feed then running.feed(tostring(request.bytes)) end
   elseif running then
-    return nil, "an id that is in use", "EPROTO"
+    return nil, "invalid request: its id is already in use", "EPROTO"
   else
     start(connection, request)
   end
@@ -243,8 +244,8 @@ local function serve(connection)
     if not bytes then break end
     connection.heard_ms = loop.now_ms()
     if is_chatty(connection, bytes) then
-      core.refused("a client of the admin server said too much, and not who it is", "chatty")
-      fail(connection, 0, "too much before a login", "EDENIED")
+      core.refused("closed an admin connection: the client sent too much data before logging in", "chatty")
+      fail(connection, 0, "too much data was sent before logging in", "EDENIED")
       break
     end
     reader:feed(bytes)
@@ -256,7 +257,7 @@ local function serve(connection)
       request, message, code = reader:next()
     end
     if message then
-      core.refused("a client of the admin server was refused: " .. message)
+      core.refused("closed an admin connection after a protocol error: " .. message)
       fail(connection, 0, message, code)
       break
     end
@@ -269,7 +270,7 @@ local function time_stranger(connection)
   connection.stop = loop.after(M.STRANGERS.time_ms, function()
     connection.stop = nil
     if is_stranger(connection) then
-      core.refused("a client of the admin server did not say in time who it is", "late")
+      core.refused("closed an admin connection: the client did not log in in time", "late")
       close(connection)
     elseif not connection.who.name then
       time_stranger(connection)
@@ -315,7 +316,8 @@ function M.start(node, addresses)
     local listener
     if address and not is_private(address) then
       message, code = (
-        "admin address %s: without authentication only loopback addresses are served"):format(text), "EDENIED"
+        "cannot listen on admin address %s: only loopback addresses and Unix sockets are allowed"):format(text),
+          "EDENIED"
     elseif address then
       listener, message, code = stream.listen(text, function(accepted) on_stream(admin, accepted) end)
     end

@@ -36,7 +36,7 @@ local function make_room_for_stranger(admin, from, limits, is_stranger, close)
   end
   local crowded = same >= limits.each_max
   if not crowded and all < limits.count_max then return true end
-  core.refused("too many clients of the admin server have not said who they are", "crowded")
+  core.refused("too many admin connections have not logged in; closing idle ones", "crowded")
   return end_silent(admin, close, function(other)
     return is_stranger(other) and (not crowded or other.who.from == from)
   end)

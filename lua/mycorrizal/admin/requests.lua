@@ -141,7 +141,7 @@ end
 
 --- Hands an election over to the candidate `to`; answers once that is agreed on.
 function M.hand_over(context, request)
-  if type(request.name) ~= "string" then return nil, "no name", "EINVAL" end
+  if type(request.name) ~= "string" then return nil, "invalid request: the name is missing", "EINVAL" end
   local ok, message, code = context.node.nodosum:hand_over(
     request.name, tostring(request.to), { timeout = request.timeout })
   if not ok then return nil, message, code end
@@ -150,7 +150,7 @@ end
 
 --- Stands for an election until the request is cancelled or the client goes; {duty} at each change.
 function M.campaign(context, request)
-  if type(request.name) ~= "string" then return nil, "no name", "EINVAL" end
+  if type(request.name) ~= "string" then return nil, "invalid request: the name is missing", "EINVAL" end
   local options = request.priority and { priority = request.priority } or nil
   local election <close>, message, code = context.node.nodosum:campaign(request.name, {
     on_change = function(duty) context.tell({ duty = duty }) end,
@@ -162,7 +162,7 @@ end
 --- Takes a lock, or one of `permits`, and holds it until the request is cancelled or the client goes;
 --- {duty} once it is held.
 function M.lock(context, request)
-  if type(request.name) ~= "string" then return nil, "no name", "EINVAL" end
+  if type(request.name) ~= "string" then return nil, "invalid request: the name is missing", "EINVAL" end
   local lost
   local held <close>, message, code = context.node.nodosum:semaphore(
     request.name, math.tointeger(request.permits) or 1, { on_lost = function() if lost then lost() end end })
@@ -196,7 +196,7 @@ function M.import(context, request) return require("mycorrizal.admin.import").se
 
 --- Evaluates Lua. The results are shown as text; a value that can travel is given too.
 function M.eval(context, request)
-  if type(request.code) ~= "string" then return nil, "no code", "EINVAL" end
+  if type(request.code) ~= "string" then return nil, "invalid eval request: the Lua code is missing", "EINVAL" end
   local _ <close> = context.session:print_to(function(text) context.tell({ out = text }) end)
   local results, message, code = context.session:eval(request.code)
   if not results then return nil, message, code end
@@ -209,7 +209,7 @@ end
 
 --- Names that continue the text.
 function M.complete(context, request)
-  if type(request.text) ~= "string" then return nil, "no text", "EINVAL" end
+  if type(request.text) ~= "string" then return nil, "invalid completion request: the text is missing", "EINVAL" end
   local start, names = context.session:complete(request.text)
   return { start = start, names = names }
 end
@@ -218,7 +218,7 @@ end
 function M.command(context, request)
   local command <const> = require "mycorrizal.command" -- now: most nodes are never asked
   local definition = command.find(tostring(request.name))
-  if not definition then return nil, ("there is no command '%s'"):format(tostring(request.name)), "ENOTFOUND" end
+  if not definition then return nil, ("unknown command '%s'"):format(tostring(request.name)), "ENOTFOUND" end
   local args, message = command.check(definition, request.args, request.flags)
   if not args then return nil, ("%s: %s"):format(definition.name, message), "EINVAL" end
   local result, why, code = definition.run({
@@ -280,10 +280,12 @@ end
 --- fail, who asked for `each` is told which was the first.
 function M.load(context, request)
   local records = request.records
-  if type(records) ~= "table" or #records > RECORDS_MAX then return nil, "no records, or too many", "EINVAL" end
+  if type(records) ~= "table" or #records > RECORDS_MAX then
+    return nil, "invalid load request: the list of records is missing or too long", "EINVAL"
+  end
   for _, record in ipairs(records) do
     if type(record) ~= "table" or type(record[1]) ~= "string" or record[2] == nil then
-      return nil, "a record that is not {key, value}", "EINVAL"
+      return nil, "invalid load request: each record must be {key, value}", "EINVAL"
     end
   end
   local septum, message, code = context.node.mycel:septum(tostring(request.septum))

@@ -15,11 +15,13 @@ local METHODS <const> = { ["*"] = true, read = true, write = true, manage = true
 function M.parse(text)
   local system, method, name = tostring(text):match("^([%a*]+):([%a*]+):(%S+)$")
   if not system or not SYSTEMS[system] or not METHODS[method] then
-    return nil, ("'%s' is no right: SYSTEM:METHOD:NAME, such as mycel:read:carts"):format(text), "EINVAL"
+    return nil, ("invalid permission '%s': expected SYSTEM:METHOD:NAME, such as mycel:read:carts"):format(text),
+      "EINVAL"
   end
   local prefix = name:match("^(.*)[*>]$")
   if (prefix or name):find("[*>]") then
-    return nil, ("'%s': a * or > in a name may only be its end"):format(text), "EINVAL"
+    return nil, ("invalid permission '%s': the wildcards * and > are allowed only at the end of the name"):format(text),
+      "EINVAL"
   end
   return { system = system, method = method, name = prefix or name, prefix = prefix ~= nil }
 end

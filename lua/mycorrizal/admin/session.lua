@@ -24,23 +24,23 @@ Session.__index = Session
 local KEPT_MAX <const> = 16384 -- bytes printed while nothing is evaluated: the last ones
 
 local HELP <const> = [[
-node, mycel, cytoplasm, nodosum, hypha   this node and its four systems;
-                                         also: myco, task, runtime
-  mycel:septum("carts", { kind = "durable" })   creates, or opens, a septum
-  mycel.carts:put("u:7", { items = 3 })         one that exists; :get :del
-    :count :update; for key, value in mycel.carts:scan("u:") do … end
-  cytoplasm:publish("orders.7.created", "…")    :request :subscribe :flush
-  nodosum:leaders()  nodosum:members()          :campaign("name", { … })
-  hypha:status()  hypha:metrics()               :call("host.function", …)
-help(mycel)  help(mycel.carts.put)  help "lock"  say more: of an object,
-                                         a function, a word
-:members  :hyphae --help  …              commands of pulse; :help lists them
-@all CODE  @n1,n2 CODE  @leader:mycel CODE
-                                         there, with the answers side by side
-keep(cytoplasm:subscribe("a.b", print))  goes on after pulse has left;
-                                         what else is begun here ends
-Tab completes names, also those of septa, subjects, elections and nodes within
-quotes. An incomplete line goes on in the next. Ctrl-D leaves; so does exit.]]
+Globals: node, mycel, cytoplasm, nodosum, hypha, myco, task, runtime
+Key-value store (a septum is a bucket):
+  mycel:septum("carts", { kind = "durable" })   create or open a septum
+  mycel.carts:put("u:7", { items = 3 })         also :get :del :count :update
+  for key, value in mycel.carts:scan("u:") do … end
+Messaging, coordination and this node:
+  cytoplasm:publish("orders.7.created", "…")    also :request :subscribe :flush
+  nodosum:leaders()  nodosum:members()  nodosum:campaign("name", { … })
+  hypha:status()  hypha:metrics()  hypha:call("host.function", …)
+In the REPL:
+  help(mycel.carts.put)  help "lock"   describe an object, function or word
+  :members  :hyphae --help             run a pulse command; :help lists them
+  @all CODE  @n1,n2 CODE  @leader:mycel CODE    run CODE on those nodes
+  keep(cytoplasm:subscribe("a.b", print))       keep it open after pulse exits
+Anything else that you open here is closed when pulse exits. Tab completes
+names, including septa, subjects, elections and nodes inside quotes. Incomplete
+input continues on the next line. Press Ctrl-D or type exit to leave.]]
 
 -- What help() returns: shown as it is, and a page at a time where it is long.
 local Page <const> = { __tostring = function(self) return self.text end }
@@ -97,7 +97,7 @@ end
 
 -- os, but for what would end the host.
 local function tame_os()
-  local function exit() error("this would end the node: Ctrl-D leaves pulse", 2) end
+  local function exit() error("os.exit would stop the node; press Ctrl-D to leave pulse", 2) end
   return setmetatable({ exit = exit }, { __index = os })
 end
 
@@ -204,7 +204,7 @@ end
 ---@return string?
 function M.hint(session, code)
   local done, path, name = pcall(wrong_point, session.env, code)
-  return done and path and ("a method is called with a colon: %s:%s"):format(path, name) or nil
+  return done and path and ("call the method with a colon: %s:%s"):format(path, name) or nil
 end
 
 --- The part of a traceback that is of the code that was typed, and of what it called; nil when that is only itself.

@@ -78,7 +78,7 @@ local function keep_alive(self, id)
     task.sleep(ALIVE_EVERY)
     self.silent = self.silent + 1
     if self.silent > SILENT_MAX or self.silent > 1 and not is_reachable(self.owner.node, id) then
-      finish(self, "the node does not answer any more")
+      finish(self, "the node stopped responding")
     end
     if not self.closed and self.sent == sent then publish(self, {}) end
   end
@@ -136,7 +136,7 @@ Tunnel.__close = Tunnel.close
 
 local function accept(owner, wish)
   if type(wish.id) ~= "string" or math.type(wish.number) ~= "integer" then
-    return { error = "a wish for a tunnel that says not where to", code = "EPROTO" }
+    return { error = "invalid tunnel request: the node ID or tunnel number is missing", code = "EPROTO" }
   end
   local self = new(owner)
   begin(self, wish.id, wish.number)
@@ -176,7 +176,7 @@ local function ask(node, id, number, who)
     if not is_reachable(node, id) then break end
     task.sleep(CONNECT_EVERY)
   end
-  return nil, "it can't be asked: it runs without pulse, or is not there", "ENORESPONDERS"
+  return nil, "cannot reach the node: it is offline, or its admin server is disabled", "ENORESPONDERS"
 end
 
 --- Opens one to another node.
@@ -187,9 +187,9 @@ end
 ---@return string? code
 function Tunnels:connect(id, who)
   local tunnel = new(self)
-  local behalf = { name = who.name, all = who.all, from = ("%s, by way of %s"):format(who.from, self.node.name) }
+  local behalf = { name = who.name, all = who.all, from = ("%s, via %s"):format(who.from, self.node.name) }
   local _ <close> = setmetatable({}, { __close = function()
-    if not tunnel.peer then finish(tunnel, "nobody answered") end -- who asks may give up
+    if not tunnel.peer then finish(tunnel, "the node did not respond") end -- who asks may give up
   end })
   local answer, message, code = ask(self.node, id, tunnel.number, behalf)
   if not answer then return nil, message, code end

@@ -23,7 +23,10 @@ local function rows(found, field)
 end
 
 local function user_list(context)
-  return { value = rows(context.node.access:list("user"), "roles"), columns = { "name", "roles", "by" } }
+  return {
+    value = rows(context.node.access:list("user"), "roles"), columns = { "name", "roles", "by" },
+    headings = { by = "changed_by" },
+  }
 end
 
 local function role_list(context)
@@ -32,14 +35,17 @@ local function role_list(context)
     if not made[name] or name == "admin" then made[name] = { document = { rights = rights, by = "-" } } end
   end
   for _, row in ipairs(rows(made, "rights")) do list[#list + 1] = row end
-  return { value = list, columns = { "name", "rights", "by" } }
+  return {
+    value = list, columns = { "name", "rights", "by" },
+    headings = { rights = "permissions", by = "changed_by" },
+  }
 end
 
 local function check_roles(context, roles)
   local made = context.node.access:list("role")
   for _, role in ipairs(roles) do
     if not made[role] and not access.built_in()[role] then
-      return nil, ("there is no role '%s': pulse role list"):format(role), "ENOTFOUND"
+      return nil, ("role '%s' does not exist; `pulse role list` shows the roles"):format(role), "ENOTFOUND"
     end
   end
   return true
@@ -63,7 +69,8 @@ end
 local function remove(kind)
   return function(context, args, flags)
     if kind == "user" and not flags.yes and context.node.access:is_last(args.name) then
-      return nil, "this is the last user: then everybody on this machine may do everything. If so: --yes", "EBUSY"
+      return nil, "this is the last user; without users, anyone on this machine has full access. Pass --yes to confirm",
+        "EBUSY"
     end
     local version, message, code = context.node.access:set(kind, args.name, nil, nil, flags["if-version"])
     if not version then return nil, message, code end
@@ -74,11 +81,14 @@ end
 local function user_open(context)
   local done, message, code = context.node.access:say()
   if message then return nil, message, code end
-  return done and { value = { open = true }, text = "" } or { missing = "it is known who may do what: pulse user list" }
+  return done and { value = { open = true }, text = "" }
+    or { missing = "nothing to do: the cluster already has access control settings; see `pulse user list`" }
 end
 
 local function role_set(context, args, flags)
-  if args.name == "admin" then return nil, "admin may do everything: that can't be changed", "EINVAL" end
+  if args.name == "admin" then
+    return nil, "cannot change the built-in role admin, which always has all permissions", "EINVAL"
+  end
   for _, right in ipairs(args.right) do
     local parsed, message, code = access.parse(right)
     if not parsed then return nil, message, code end
@@ -107,10 +117,12 @@ end
 local function revoke(context, args, flags)
   local known = false
   for _, member in ipairs(context.node:inspect("members") or {}) do known = known or member.name == args.node end
-  if not known then return nil, ("there is no node '%s'"):format(args.node), "ENOTFOUND" end
+  if not known then
+    return nil, ("cannot revoke '%s': no member has this name; see `pulse nodes`"):format(args.node), "ENOTFOUND"
+  end
   if not flags.yes and not can_decide_without(context.node, args.node) then
-    return nil, ("without %s too few voters are left: nothing can be written until it has a new certificate. "
-      .. "If so: --yes"):format(args.node), "EBUSY"
+    return nil, ("revoking %s leaves too few voters for a quorum, so writes fail until it has a new certificate. Pass "
+      .. "--yes to confirm"):format(args.node), "EBUSY"
   end
   local version, message, code = context.node.access:revoke(args.node)
   if not version then return nil, message, code end
@@ -120,44 +132,54 @@ end
 ---@type myco.command[]
 return {
   {
-    name = "revoke", summary = "Takes back a node's certificates: no other node talks to it.",
-    doc = "It comes back with a new one: mycorrizal token --name NODE. One that never shall: pulse remove NODE.",
+    name = "revoke", summary = "Revokes a node's certificates, so that other nodes reject it.",
+    doc = "To let the node rejoin with a new certificate, run `mycorrizal token --name NODE`. To remove it "
+      .. "permanently, run `pulse remove NODE`.",
     args = { { "node" } }, run = revoke,
-    flags = { json = JSON, yes = { false, "also when too few voters are left to decide anything" } },
+    flags = { json = JSON, yes = { false, "Revoke the node even if the remaining voters are not a quorum." } },
   },
-  { name = "user list", summary = "Who may use pulse over the network, and their roles.", args = {},
+  { name = "user list", summary = "Lists the users who can connect over the network, and their roles.", args = {},
     flags = { json = JSON }, run = user_list },
   {
-    name = "user set", summary = "Makes a user, or changes their roles.",
-    doc = "A new user's credential is printed, once: the cluster has only a hash of it. A file that it goes to, for "
-      .. "`pulse --token FILE`, is for you alone to read.",
+    name = "user set", summary = "Creates a user, or changes a user's roles.",
+    doc = "A new user's credential is printed only once, because the cluster stores only its hash. Redirect it to a "
+      .. "file for `pulse --token FILE`; pulse makes that file readable only by you.",
     args = { { "name", names = "users" } }, secret = "credential",
     flags = {
-      json = JSON, ["if-version"] = IF_VERSION, role = { "ROLE,…", "in place of those that they had", names = "roles" },
-      secret = { false, "a new credential: what the old one opened ends" },
-      ["no-secret"] = { false, "they come with a token of `mycorrizal token --user`" },
+      json = JSON, ["if-version"] = IF_VERSION,
+      role = { "ROLE,…", "Roles of the user. They replace the current roles.", names = "roles" },
+      secret = { false, "Issue a new credential, and end the sessions that used the old one." },
+      ["no-secret"] = { false, "Create no credential. The user logs in with a token from `mycorrizal token --user`." },
     },
     run = user_set,
   },
-  { name = "user remove", summary = "Removes a user: who is logged in may do nothing more.",
+  { name = "user remove", summary = "Removes a user. The user's open sessions lose all permissions.",
     args = { { "name", names = "users" } },
     flags = {
-      json = JSON, ["if-version"] = IF_VERSION, yes = { false, "also the last one of a cluster without certificates" },
+      json = JSON, ["if-version"] = IF_VERSION,
+      yes = { false, "Confirm removing the last user of a cluster that has no certificates." },
     },
     run = remove("user") },
-  { name = "user open", summary = "After a restore from an older version's store: there are no users.",
-    doc = "Such a store does not say who may do what, so only the owners of the nodes may. With this, everybody who "
-      .. "reaches an admin port may do everything, as in a new cluster without certificates; `pulse user set` ends "
-      .. "it, too.",
-    args = {}, flags = { json = JSON }, missing = "that is not in question", run = user_open },
-  { name = "role list", summary = "Roles and their rights.", args = {}, flags = { json = JSON }, run = role_list },
+  { name = "user open", summary = "Allows access without a login after restoring an old backup.",
+    doc = "Backups from older versions contain no users or roles, so after a restore only a node's owner has access, "
+      .. "through its local socket. After this command, anyone who can reach an admin port has full access, as in a "
+      .. "new cluster without certificates. To require a login instead, create a user with `pulse user set`.",
+    args = {}, flags = { json = JSON }, missing = "the cluster already has access control settings", run = user_open },
   {
-    name = "role set", summary = "Makes a role, or gives it other rights.",
-    doc = "A right is SYSTEM:METHOD:NAME, as in: pulse role set billing -- mycel:read:carts 'cytoplasm:*:orders.>'",
-    args = { { "name", names = "roles" }, { "right", rest = true } }, run = role_set,
+    name = "role list", summary = "Lists the roles and their permissions.", args = {}, flags = { json = JSON },
+    run = role_list,
+  },
+  {
+    name = "role set", summary = "Creates a role, or replaces its permissions.",
+    doc = "Example: pulse role set billing -- mycel:read:carts 'cytoplasm:*:orders.>'",
+    args = {
+      { "name", names = "roles" },
+      { "right", "Permissions, each in the form SYSTEM:METHOD:NAME.", rest = true },
+    },
+    run = role_set,
     flags = { json = JSON, ["if-version"] = IF_VERSION },
   },
-  { name = "role remove", summary = "Removes a role; whoever has it loses its rights.",
+  { name = "role remove", summary = "Removes a role. Users with that role lose its permissions.",
     args = { { "name", names = "roles" } }, flags = { json = JSON, ["if-version"] = IF_VERSION },
     run = remove("role") },
 }

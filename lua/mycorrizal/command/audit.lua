@@ -32,7 +32,10 @@ local function show(context, _, flags)
   if flags.verify then
     local found, message, code = audit.verify(context.node)
     if not found then return nil, message, code end
-    return { value = found, text = ("%d entries, none changed; the last is %s\n"):format(found.entries, found.hash) }
+    return {
+      value = found,
+      text = ("verified %d entries, none modified; the last hash is %s\n"):format(found.entries, found.hash),
+    }
   end
   local since = flags.since and loop.wall_ms() - text.duration_ms(flags.since) or 0
   local limit, rows = math.max(1, flags.limit or LIMIT), {}
@@ -44,20 +47,24 @@ local function show(context, _, flags)
     if #rows > 2 * limit then rows = table.move(rows, #rows - limit + 1, #rows, 1, {}) end
   end)
   if #rows > limit then rows = table.move(rows, #rows - limit + 1, #rows, 1, {}) end
-  return { value = rows, columns = { "time", "who", "from", "what", "on", "outcome" } }
+  return {
+    value = rows, columns = { "time", "who", "from", "what", "on", "outcome" },
+    headings = { who = "user", what = "operation", on = "object" },
+  }
 end
 
 ---@type myco.command[]
 return {
   {
-    name = "audit", summary = "Who changed what by way of this node, and who was refused.",
-    doc = "What is read is not in it, nor are values. Also on the subject _audit, as JSON.",
+    name = "audit", summary = "Shows this node's audit log: changes and denied requests.",
+    doc = "The log does not record reads or stored values. Entries are also published as JSON on the subject _audit.",
     args = {},
     flags = {
-      json = { false, "as JSON" }, user = { "NAME", "only what this user asked", names = "users" },
-      refused = { false, "only what was refused" }, since = { "TIME", "not older than 10m, 7d", duration = true },
-      limit = { "N", "the last so many; default 50", integer = true },
-      verify = { false, "whether an entry was changed or taken out; prints the last hash" },
+      json = { false, "Print JSON." }, user = { "NAME", "Show only the requests of this user.", names = "users" },
+      refused = { false, "Show only denied requests." },
+      since = { "TIME", "Show only entries newer than this duration, such as 10m or 7d.", duration = true },
+      limit = { "N", "Number of most recent entries to show. (default: 50)", integer = true },
+      verify = { false, "Check that no entry was modified or removed, and print the last hash." },
     },
     run = show,
   },

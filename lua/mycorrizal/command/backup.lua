@@ -21,7 +21,8 @@ local running = 0
 local function told(node)
   local list, message, code = node.hypha:call("program.options")
   if code == "ENOTFOUND" then
-    return nil, "this node's program is a host of its own: use mycorrizal backup and mycorrizal restore", "ENOTSUP"
+    return nil, "this node is embedded in another program and cannot run backup tools; use `mycorrizal backup` or "
+      .. "`mycorrizal restore` instead", "ENOTSUP"
   end
   if not list then return nil, message, code end
   local options = {}
@@ -39,9 +40,10 @@ local function choose(context, flags)
   end
   local url = flags.store or options.store or ""
   local own = url == options.store
-  if url == "" then return nil, "this node has no object store: name one with --store URL", "EINVAL" end
+  if url == "" then return nil, "this node has no object store; specify one with --store URL", "EINVAL" end
   if own and url:find("//*", 1, true) then
-    return nil, "the URL of this node's store holds a secret, which it does not tell: say --store URL", "EDENIED"
+    return nil, "the URL of this node's object store contains a secret, which the node does not reveal; pass --store "
+      .. "URL", "EDENIED"
   end
   local key = flags["store-key"] or own and options.store_key or ""
   return { url = url, key = key ~= "" and key or nil, own = own }
@@ -56,7 +58,9 @@ end
 
 -- Runs it to its end, or to that of the request. Its exit status, what it wrote, and lines of what went wrong.
 local function run_beside(argv)
-  if running >= AT_ONCE_MAX then return nil, "this node is at work on other backups: try later", "EBUSY" end
+  if running >= AT_ONCE_MAX then
+    return nil, "this node is already running the maximum number of backup commands; retry later", "EBUSY"
+  end
   local program, message, code = process.spawn(argv)
   if not program then return nil, message, code end
   running = running + 1
@@ -112,8 +116,9 @@ end
 -- `mycorrizal restore` knows a cluster by what it wrote lately; this one lives for certain, however quiet it is.
 local function is_safe(context, store, flags)
   if not store.own or flags.to or flags.force then return true end
-  return nil, ("%s and its cluster live on this store: restore --to another one, or say --force to fence them, and "
-    .. "start them all with empty data folders"):format(context.node.name), "EBUSY"
+  return nil, ("cannot restore: the cluster of node %s is using this object store. Restore to another store with --to, "
+    .. "or pass --force to fence the cluster and then restart all nodes with empty "
+    .. "data directories"):format(context.node.name), "EBUSY"
 end
 
 local function wait_loaded(node, name)
@@ -153,7 +158,9 @@ local function restore_septum(context, store, flags)
 end
 
 local function restore(context, _, flags)
-  if not flags.at then return nil, "restore: say --at TIME (pulse backup list shows what there is)", "EINVAL" end
+  if not flags.at then
+    return nil, "restore: --at TIME is required; `pulse backup list` shows the available times", "EINVAL"
+  end
   local store, message, code = choose(context, flags)
   if not store then return nil, message, code end
   if flags.septum then return restore_septum(context, store, flags) end
@@ -194,28 +201,33 @@ local function release(context)
 end
 
 local function with_store(flags)
-  flags.store = { "URL", "file:DIR or s3://…; default: the store of the node" }
-  flags["store-key"] = { "FILE", "as of mycorrizal run, when that store is sealed; or env:NAME" }
+  flags.store = { "URL", "Object store, as file:DIR or s3://…. (default: the node's object store)" }
+  flags["store-key"] = { "FILE", "Key file of an encrypted object store, or env:NAME, as for `mycorrizal run`." }
   return flags
 end
 
-local PLACES <const> = "The node does it: folders and files are those of its machine, credentials those that it has."
+local PLACES <const> = "The command runs on the node, so it uses the node's file system and credentials."
 
 ---@type myco.command[]
 return {
   {
-    name = "backup list", summary = "The states of the cluster that the object store holds.",
+    name = "backup list", summary = "Lists the backups (restore points) in the object store.",
     doc = PLACES, args = {}, limit = 0, run = look("list"),
     flags = with_store {
-      json = { false, "as JSON, a line each" }, all = { false, "more than the newest 50" },
+      json = { false, "Print one JSON object per line." },
+      all = { false, "List all backups instead of the newest 50." },
     },
   },
   {
-    name = "backup verify", summary = "Reads all that a manifest names, and checks every checksum.",
-    doc = PLACES, args = {}, missing = "something is damaged", limit = 0, run = look("verify"),
+    name = "backup verify", summary = "Reads every object of a backup and verifies its checksum.",
+    doc = PLACES, args = {}, missing = "the backup is corrupt or incomplete", limit = 0, run = look("verify"),
     flags = with_store {
-      json = { false, "as JSON" },
-      at = { "TIME", "2026-11-22T07:30:00Z, or how long ago: 90m; default: the newest manifest" },
+      json = { false, "Print JSON." },
+      at = {
+        "TIME",
+        "Time of the backup to verify, such as 2026-11-22T07:30:00Z, or an age such as 90m. (default: the newest "
+          .. "backup)",
+      },
       septum = { "NAME", "Check only this septum." },
     },
   },
@@ -223,22 +235,25 @@ return {
     name = "backup claim", summary = "Makes this node's object store the cluster's store.",
     doc = "Takes the store back after another cluster has taken it over, or finishes a move to another store. Any "
       .. "other cluster that writes to the store is fenced, and all data is uploaded again.",
-    args = {}, flags = { json = { false, "as JSON" } }, limit = 0, run = claim,
+    args = {}, flags = { json = { false, "Print JSON." } }, limit = 0, run = claim,
   },
   {
     name = "backup release", summary = "Lets nodes join with another object store, or with none.",
     doc = "Run it before you restart the nodes with another --store, and run pulse backup claim afterwards.",
-    args = {}, flags = { json = { false, "as JSON" } }, run = release,
+    args = {}, flags = { json = { false, "Print JSON." } }, run = release,
   },
   {
-    name = "restore", summary = "Restores a point in time for the next cluster, or one septum into this one.",
-    doc = PLACES .. " Start all nodes with empty data folders afterwards. Onto the store of the cluster that is asked "
-      .. "it takes --force: that cluster is fenced, and what it stored since is lost. With --septum, only that "
-      .. "septum is restored, into the running cluster.",
+    name = "restore", summary = "Restores a backup for a new cluster, or one septum into this one.",
+    doc = PLACES .. " After a full restore, start all nodes with empty data directories. Restoring in the running "
+      .. "cluster's own object store requires --force: that cluster is fenced, and its later writes are lost. With "
+      .. "--septum, only that septum (key-value bucket) is restored, into the running cluster.",
     args = {}, limit = 0, run = restore,
     flags = with_store {
-      json = { false, "as JSON" },
-      at = { "TIME", "2026-11-22T07:30:00Z, or how long ago: 90m; the newest manifest of that time or before it" },
+      json = { false, "Print JSON." },
+      at = {
+        "TIME",
+        "Restore the newest backup made at or before this time, such as 2026-11-22T07:30:00Z, or an age such as 90m.",
+      },
       to = { "URL", "Copy the backup to this empty store. A cluster with any name can start from it." },
       ["to-key"] = { "FILE", "Keys that encrypt the copy. (default: the keys of the source)" },
       ["to-plain"] = { false, "Write the copy without encryption." },

@@ -42,7 +42,7 @@ local function incr(septum, args, flags)
 end
 
 local function append(septum, args, flags)
-  if args.value == nil then return nil, "append: give a VALUE, or --file", "EINVAL" end
+  if args.value == nil then return nil, "append: a VALUE argument or --file is required", "EINVAL" end
   return number(septum:append(args.key, args.value, { ttl = flags.ttl, fence = flags.fence }))
 end
 
@@ -67,46 +67,72 @@ local function take(septum, args, flags)
   return changed(args, flags, septum:take(args.key, { if_version = flags["if-version"], fence = flags.fence }))
 end
 
-local TTL <const> = { "TIME", "and it lives for so long: seconds, or 10m, 30d", duration = true }
+local TTL <const> = {
+  "TIME", "Expire the key after this duration: a number of seconds, or such as 10m or 30d.", duration = true,
+}
 
 ---@type myco.command[]
 return {
   {
-    name = "incr", summary = "Adds 1, or --by N, to a counter and writes the sum.",
+    name = "incr", summary = "Increments a counter and prints its new value.",
     args = { { "septum" }, { "key" } },
     flags = {
-      json = JSON, fence = FENCE, ttl = TTL, by = { "N", "a whole number; --by=-1 counts down", integer = true },
-      initial = { "N", "where one that is absent begins; default 0", integer = true },
+      json = JSON, fence = FENCE, ttl = TTL,
+      by = { "N", "Integer to add. Use --by=-1 to decrement. (default: 1)", integer = true },
+      initial = { "N", "Starting value if the key does not exist. (default: 0)", integer = true },
     },
     run = on_septum(incr),
   },
   {
-    name = "append", summary = "Adds bytes to the end of a value and writes its size.",
-    args = { { "septum" }, { "key" }, { "value", optional = true } },
+    name = "append", summary = "Appends bytes to a value and prints its new size.",
+    args = {
+      { "septum" },
+      { "key" },
+      { "value", "Bytes to append. Required unless you pass --file.", optional = true },
+    },
     flags = {
       json = JSON, fence = FENCE, ttl = TTL,
-      file = { "FILE", "what this file holds; - is stdin", file = "value" },
+      file = { "FILE", "Read the bytes to append from this file, or from stdin if FILE is -.", file = "value" },
     },
     run = on_septum(append),
   },
   {
-    name = "touch", summary = "Writes a value, and lets it live for TTL from now.",
-    doc = "TTL is such as 30s, 10m or never; by default what the septum says.",
-    args = { { "septum" }, { "key" }, { "ttl", optional = true, lifetime = true } },
+    name = "touch", summary = "Prints the value of a key and resets its TTL.",
+    doc = "The TTL (time to live) counts from now.",
+    args = {
+      { "septum" },
+      { "key" },
+      {
+        "ttl",
+        "New TTL, such as 30s, 10m or never. (default: the TTL of the septum)",
+        optional = true, lifetime = true,
+      },
+    },
     flags = { json = JSON, fence = FENCE },
-    missing = "there is no such key", run = on_septum(touch),
+    missing = "the key does not exist", run = on_septum(touch),
   },
   {
-    name = "expire", summary = "Lets a value live for TTL from now.",
-    doc = "TTL is such as 30s, 10m or never; by default what the septum says.",
-    args = { { "septum" }, { "key" }, { "ttl", optional = true, lifetime = true } },
+    name = "expire", summary = "Sets the TTL of a key.",
+    doc = "The TTL (time to live) counts from now.",
+    args = {
+      { "septum" },
+      { "key" },
+      {
+        "ttl",
+        "New TTL, such as 30s, 10m or never. (default: the TTL of the septum)",
+        optional = true, lifetime = true,
+      },
+    },
     flags = { json = JSON, fence = FENCE },
-    missing = "there is no such key", run = on_septum(expire),
+    missing = "the key does not exist", run = on_septum(expire),
   },
   {
-    name = "take", summary = "Deletes a key and writes the value that it had.",
+    name = "take", summary = "Deletes a key and prints the value that it had.",
     args = { { "septum" }, { "key" } },
-    flags = { json = JSON, fence = FENCE, ["if-version"] = { "V", "only when this is its version", integer = true } },
-    missing = "there is no such key", run = on_septum(take),
+    flags = {
+      json = JSON, fence = FENCE,
+      ["if-version"] = { "V", "Delete the key only if it has this version.", integer = true },
+    },
+    missing = "the key does not exist", run = on_septum(take),
   },
 }

@@ -28,7 +28,7 @@ local function read_kinds(list)
       end
     end
     if not known then
-      return nil, ("there is no kind of event '%s': %s"):format(word, table.concat(KINDS, ", ")), "EINVAL"
+      return nil, ("unknown event kind '%s'; the kinds are: %s"):format(word, table.concat(KINDS, ", ")), "EINVAL"
     end
   end
   return wanted
@@ -59,7 +59,7 @@ local LEVELS <const> = { trace = 0, debug = 1, info = 2, warn = 3, error = 4 }
 
 local function log(context, _, flags)
   local level, from_ms = LEVELS[flags.level or "info"], since_ms(flags)
-  if not level then return nil, ("there is no level '%s': info, warn, error"):format(flags.level), "EINVAL" end
+  if not level then return nil, ("unknown log level '%s'; use info, warn or error"):format(flags.level), "EINVAL" end
   return require("pulse.merge").run {
     context = context, op = "log", all = flags.all, follow = flags.follow,
     wanted = function(line)
@@ -73,35 +73,38 @@ end
 ---@type myco.command[]
 return {
   {
-    name = "events", summary = "What happened to the cluster, as the node saw it: a line each.",
+    name = "events", summary = "Prints the cluster events that the node recorded, one per line.",
     doc = [[
-A node keeps its last 4,096 events in memory (option events-max), from its start on. Hyphae that moved for one cause are
-one line; --json has them one by one. KIND is one of
+Each node holds its last 4,096 events in memory (option events-max), until it
+restarts. Shard moves with the same cause are combined into one line; --json
+prints them separately. KIND is one of:
 ]] .. "  " .. table.concat(KINDS, " ", 1, 5) .. "\n  " .. table.concat(KINDS, " ", 6, 9) .. "\n  "
       .. table.concat(KINDS, " ", 10, 14) .. "\n  " .. table.concat(KINDS, " ", 15, 20) .. "\n  "
       .. table.concat(KINDS, " ", 21, 27) .. "\n  "
-      .. table.concat(KINDS, " ", 28) .. "\nor the word before the dot. Ctrl-C ends --follow.",
-    args = {}, missing = "not all nodes could be asked",
+      .. table.concat(KINDS, " ", 28) .. "\nA prefix such as member selects all of its kinds. Press Ctrl-C to stop "
+      .. "--follow.",
+    args = {}, missing = "some nodes did not respond",
     flags = {
-      json = { false, "as JSON, a line each, with the name of the node" },
-      follow = { false, "goes on with what happens, also while a node is away" },
-      kind = { "KIND,…", "only of these kinds", values = KINDS },
-      since = { "TIME", "only of the last 10m, 2h, …", duration = true },
-      all = { false, "of all nodes, in the order of time" },
+      json = { false, "Print one JSON object per line, including the node name." },
+      follow = { false, "Keep printing new events, and reconnect to nodes that become unreachable." },
+      kind = { "KIND,…", "Show only events of these kinds.", values = KINDS },
+      since = { "TIME", "Show only entries newer than this duration, such as 10m or 2h.", duration = true },
+      all = { false, "Query all nodes, and merge the results by time." },
     },
     client = events, kinds = KINDS,
   },
   {
-    name = "log", summary = "The last lines of the log, of the node or of all nodes.",
-    doc = "A node keeps 1,024 lines in memory, from level info on, whatever it writes elsewhere. Ctrl-C ends --follow.",
-    args = {}, missing = "not all nodes could be asked",
+    name = "log", summary = "Prints the recent log lines of one node or of all nodes.",
+    doc = "Each node holds its last 1,024 log lines of level info or higher in memory, regardless of its log settings. "
+      .. "Press Ctrl-C to stop --follow.",
+    args = {}, missing = "some nodes did not respond",
     flags = {
-      json = { false, "as JSON, a line each, with the name of the node" },
-      follow = { false, "goes on with what comes, also while a node is away" },
-      level = { "info|warn|error", "only from this one on" },
-      grep = { "TEXT", "only lines with this text" },
-      since = { "TIME", "only of the last 10m, 2h, …", duration = true },
-      all = { false, "of all nodes, in the order of time" },
+      json = { false, "Print one JSON object per line, including the node name." },
+      follow = { false, "Keep printing new lines, and reconnect to nodes that become unreachable." },
+      level = { "info|warn|error", "Minimum log level to show. (default: info)" },
+      grep = { "TEXT", "Show only lines that contain this text." },
+      since = { "TIME", "Show only entries newer than this duration, such as 10m or 2h.", duration = true },
+      all = { false, "Query all nodes, and merge the results by time." },
     },
     client = log,
   },

@@ -5,15 +5,15 @@ local there <const> = require "mycorrizal.command.there"
 
 local JSON <const> = require("mycorrizal.command.flags").json
 
-local function rows(value, columns)
-  return { value = value, columns = columns }
+local function rows(value, columns, headings)
+  return { value = value, columns = columns, headings = headings }
 end
 
-local function inspect(topic, columns)
+local function inspect(topic, columns, headings)
   return function(context)
     local document, message, code = listing.inspect(context.node, topic)
     if not document then return nil, message, code end
-    return rows(document, columns)
+    return rows(document, columns, headings)
   end
 end
 
@@ -46,7 +46,7 @@ end
 local function moving(hypha)
   local words = {}
   for i, move in ipairs(hypha.moving or {}) do
-    words[i] = move.size == 0 and move.to .. " waits" or ("%s %d%%"):format(move.to, 100 * move.sent // move.size)
+    words[i] = move.size == 0 and move.to .. " queued" or ("%s %d%%"):format(move.to, 100 * move.sent // move.size)
   end
   return table.concat(words, ", ")
 end
@@ -74,7 +74,7 @@ local function hyphae(context, _, flags)
   return {
     value = list, rows = shown,
     columns = { "septum", "hypha", "primary", "in_sync", "joining", "keys", "bytes", "moving" },
-    head = silent[1] and "no answer: " .. table.concat(silent, ", ") or nil,
+    head = silent[1] and "no response from: " .. table.concat(silent, ", ") or nil,
   }
 end
 
@@ -108,7 +108,9 @@ end
 
 local function history(context)
   local known = context.node.history
-  if not known then return nil, "this node keeps none: those with the module control do", "ENOTSUP" end
+  if not known then
+    return nil, "this node does not record a metrics history; connect to a node that runs the control module", "ENOTSUP"
+  end
   local shown = {}
   for i, row in ipairs(known) do
     shown[i] = {
@@ -116,47 +118,64 @@ local function history(context)
       delivered = row.delivered, uses = row.uses,
     }
   end
-  return { value = known, rows = shown, columns = { "time", "records", "failed", "delivered", "uses" } }
+  return {
+    value = known, rows = shown, columns = { "time", "records", "failed", "delivered", "uses" },
+    headings = { records = "records/s", delivered = "messages/s", uses = "key_ops/s" },
+  }
 end
 
 ---@type myco.command[]
 return {
   {
-    name = "nodes", summary = "The members of the cluster, as this node knows them.",
+    name = "nodes", summary = "Lists the cluster members with their address, state and role.",
     args = {}, flags = { json = JSON }, run = nodes,
   },
   {
-    name = "locks", summary = "The locks and barriers in use: who holds them, and who waits.",
+    name = "locks", summary = "Lists the locks and barriers in use, with holders and waiters.",
     args = {}, flags = { json = JSON }, run = locks,
   },
   {
-    name = "hyphae", summary = "The shards of all septa: who holds them, and where they move.",
-    doc = "All nodes are asked: KEYS and BYTES are the word of the primary, while it answers. "
-      .. "MOVING: to whom it sends the whole hypha, and how far it is.",
-    args = {}, flags = { json = JSON, septum = { "SEPTUM", "only those of this one", names = "septa" } },
+    name = "hyphae", summary = "Lists the hyphae (shards) of all septa and the nodes that hold them.",
+    doc = "The command queries all nodes. KEYS and BYTES come from the primary if it responds. IN_SYNC lists the "
+      .. "up-to-date replicas, and JOINING those that are catching up. MOVING shows the nodes that are receiving a "
+      .. "full copy of the shard, and their progress.",
+    args = {},
+    flags = {
+      json = JSON, septum = { "SEPTUM", "Show only the shards of this septum (key-value bucket).", names = "septa" },
+    },
     client = hyphae, run = inspect("hyphae"),
   },
   {
-    name = "features", summary = "What this version can do, and whether the whole cluster does it.",
-    doc = "A feature is active once every member has it: the nodes under LACKING are of an older version.",
-    args = {}, flags = { json = JSON }, run = inspect("features", { "feature", "active", "lacking", "doc" }),
+    name = "features", summary = "Lists this version's features, and whether each one is active.",
+    doc = "A feature becomes active when every member supports it. UNSUPPORTED_BY lists the nodes that run an older "
+      .. "version without the feature.",
+    args = {}, flags = { json = JSON }, run = inspect("features", { "feature", "active", "lacking", "doc" }, {
+      lacking = "unsupported_by", doc = "description",
+    }),
   },
   {
-    name = "remove", summary = "Removes a member for ever: with its old data folder it is refused.",
-    doc = "MEMBER is a name or an id. Stop the node first, so that it hands over what it holds. The removal is "
-      .. "rejected while the node runs or holds the last copy of durable data. The last 1,024 removed ids are known.",
+    name = "remove", summary = "Removes a member from the cluster permanently.",
+    doc = "Stop the node first, so that it hands over its data. The removal is rejected while the node is running or "
+      .. "holds the last copy of durable data. A removed node cannot rejoin with its old data directory; the cluster "
+      .. "remembers the last 1,024 removed IDs.",
     args = { { "member" } }, run = remove,
-    flags = { json = JSON, force = { false, "Remove it even if it runs or holds a last copy, which is lost." } },
+    flags = {
+      json = JSON,
+      force = { false, "Remove the member even if it is running or holds the last copy of data, which is then lost." },
+    },
   },
-  { name = "status", summary = "How this node does.", args = {}, flags = { json = JSON }, run = status },
+  { name = "status", summary = "Shows the status of this node.", args = {}, flags = { json = JSON }, run = status },
   {
-    name = "metrics", summary = "The node's metrics, in Prometheus' format.",
-    args = {}, flags = { json = JSON, daemon = { "DAEMON", "those of this one", names = "daemons" } }, run = metrics,
+    name = "metrics", summary = "Prints the node's metrics in the Prometheus text format.",
+    args = {},
+    flags = { json = JSON, daemon = { "DAEMON", "Print the metrics of this daemon instead.", names = "daemons" } },
+    run = metrics,
   },
   {
-    name = "metrics history", summary = "What the cluster did within the last hour, by ten seconds.",
-    doc = "A second: records that workflows moved, messages delivered, reads and writes of keys. FAILED is how many "
-      .. "records did within the ten seconds. A control node knows it since it runs.",
+    name = "metrics history", summary = "Shows the cluster's throughput in the last hour, in 10 s intervals.",
+    doc = "RECORDS/S is the records that workflows moved, MESSAGES/S the messages delivered, and KEY_OPS/S the key "
+      .. "reads and writes, each per second. FAILED is the number of records that failed in the interval. Only nodes "
+      .. "with the control module record this history, from the time they start.",
     args = {}, flags = { json = JSON }, run = history,
   },
 }

@@ -24,9 +24,11 @@ local function commit(context, args, flags)
   local list = {}
   for i, word in ipairs(args.change or {}) do
     list[i] = change_of(word)
-    if not list[i] then return nil, ("'%s': see pulse commit --help"):format(word), "EINVAL" end
+    if not list[i] then
+      return nil, ("commit: invalid change '%s'; see `pulse commit --help`"):format(word), "EINVAL"
+    end
   end
-  if #list == 0 then return nil, "commit: give at least one change", "EINVAL" end
+  if #list == 0 then return nil, "commit: at least one CHANGE is required", "EINVAL" end
   local version, results, why = septum:commit(list, { fence = flags.fence })
   if not version then return nil, results, why end
   if not context.may("mycel", "read", args.septum) then results = nil end
@@ -36,16 +38,17 @@ end
 ---@type myco.command[]
 return {
   {
-    name = "commit", summary = "Does several changes as one, or none, and writes their version.",
+    name = "commit", summary = "Applies several changes atomically and prints their version.",
     doc = [[
-Each CHANGE is one word of the shell:
+Quote each CHANGE as one shell word:
   'put KEY VALUE'  'append KEY VALUE'  'incr KEY [N]'  'del KEY'
-  'check KEY VERSION'  'check KEY absent'   nothing happens unless this holds
-The keys are of one hypha: what stands between { and } alone chooses it.
+  'check KEY VERSION'  'check KEY absent'
+If a check fails, no change is applied. All keys must be in the same hypha
+(shard). To ensure that, give them the same hash tag between { and }:
   pulse commit carts 'put {u:7}.cart book' 'incr {u:7}.items']],
-    args = { { "septum" }, { "change", rest = true } },
+    args = { { "septum" }, { "change", "Changes to apply, in the forms listed above.", rest = true } },
     flags = {
-      json = { false, "as JSON, with what each change gives" },
+      json = { false, "Print JSON, including the result of each change." },
       fence = require("mycorrizal.command.flags").fence,
     },
     run = commit,

@@ -11,7 +11,7 @@ local there <const> = require "mycorrizal.command.there"
 local JSON <const> = require("mycorrizal.command.flags").json
 local LINES <const>, LINES_MAX <const> = 50, 1000
 local LOG_EVERY <const>, LOOK_EVERY <const> = "200ms", "100ms"
-local MISSING <const> = "there is no such daemon"
+local MISSING <const> = "the daemon does not exist"
 
 -- Calls act(fleet, args, flags); what is not there is said by exit status 1.
 local function with(act)
@@ -29,7 +29,7 @@ local function time_text(ms) return os.date("!%Y-%m-%dT%H:%M:%SZ", ms // 1000) e
 -- Until when it is let in by what it has; it renews that before.
 local function ticket_text(daemon)
   if daemon.state == "revoked" then return "-" end
-  return daemon.ticket_ends_ms and time_text(daemon.ticket_ends_ms) or "no end"
+  return daemon.ticket_ends_ms and time_text(daemon.ticket_ends_ms) or "no expiry"
 end
 
 local function labels_text(labels)
@@ -62,19 +62,22 @@ local function list(fleet)
       daemon = daemon.name, state = daemon.state, seen = time_text(daemon.seen_ms),
       version = (daemon.version or "-") .. (daemon.is_older and " (old)" or ""), labels = labels_text(daemon.labels),
       workflows = #daemon.workflows,
-      failed = failed, ["to come"] = text.show_count(to_come), backlog = backlog_text(daemon.forwards),
-      ["ticket until"] = ticket_text(daemon),
+      failed = failed, ["lag"] = text.show_count(to_come), backlog = backlog_text(daemon.forwards),
+      ["ticket expires"] = ticket_text(daemon),
     }
   end
   local columns = {
-    "daemon", "state", "seen", "version", "labels", "workflows", "failed", "to come", "backlog", "ticket until",
+    "daemon", "state", "seen", "version", "labels", "workflows", "failed", "lag", "backlog", "ticket expires",
   }
-  return { value = found, rows = rows, columns = columns }
+  return {
+    value = found, rows = rows, columns = columns,
+    headings = { seen = "last seen" },
+  }
 end
 
 -- A line for each part of the cluster that it writes to, in columns.
 local function forwards_text(forwards)
-  local rows, widths, lines = { { "into", "records", "size", "oldest", "a second", "room", "" } }, {}, {}
+  local rows, widths, lines = { { "into", "records", "size", "oldest", "records/s", "room", "" } }, {}, {}
   for i, way in ipairs(forwards) do
     local age_ms = way.oldest_ms and math.max(0, loop.wall_ms() - way.oldest_ms)
     rows[i + 1] = {
@@ -97,9 +100,9 @@ local function show(fleet, args)
   for _, daemon in ipairs(fleet:list()) do
     if daemon.name == args.name then
       local lines = {
-        ("%s is %s"):format(daemon.name, daemon.state), ("seen       %s"):format(time_text(daemon.seen_ms)),
+        ("%s is %s"):format(daemon.name, daemon.state), ("last seen  %s"):format(time_text(daemon.seen_ms)),
         ("version    %s"):format(daemon.version or "-"), ("labels     %s"):format(labels_text(daemon.labels)),
-        ("ticket     until %s"):format(ticket_text(daemon)), ("calls      %s"):format(daemon.node or "-"),
+        ("ticket     expires: %s"):format(ticket_text(daemon)), ("via node   %s"):format(daemon.node or "-"),
       }
       for _, workflow in ipairs(daemon.workflows) do
         lines[#lines + 1] = ("workflow   %s, %s%s"):format(workflow.name, workflow.state,
@@ -109,14 +112,14 @@ local function show(fleet, args)
       return { value = daemon, text = table.concat(lines, "\n") .. "\n" }
     end
   end
-  return nil, ("there is no daemon %s"):format(args.name), "ENOTFOUND"
+  return nil, ("daemon %s does not exist; see `pulse daemon list`"):format(args.name), "ENOTFOUND"
 end
 
 local function invite(fleet, _, flags)
   local labels = {}
   for word in (flags.labels or ""):gmatch "[^,]+" do
     local name, value = word:match "^([%w_.-]+)=(.+)$"
-    if not name then return nil, ("'%s' is not a label: write KEY=VALUE"):format(word), "EINVAL" end
+    if not name then return nil, ("invalid label '%s': expected KEY=VALUE"):format(word), "EINVAL" end
     labels[name] = value
   end
   local token, message, code = fleet:invite(labels, flags.uses or 1, flags.ttl or "1d")
@@ -133,7 +136,7 @@ end
 local function move(fleet, args, flags)
   local owner, message, code = fleet:move(args.name, args.daemon, flags.force)
   if not owner then return nil, message, code end
-  local note = owner.to and ("%s goes to %s as soon as %s says how far it is\n"):format(
+  local note = owner.to and ("workflow %s will move to %s as soon as %s reports its position\n"):format(
     args.name, owner.to, owner.daemon) or ""
   return { value = { name = args.name, daemon = args.daemon, has_moved = owner.daemon == args.daemon }, text = note }
 end
@@ -146,7 +149,7 @@ local function line_of(about)
     records, failed = records + (workflow.records or 0), failed + (workflow.failed or 0)
     rate, to_come = rate + (workflow.rate or 0), to_come + (workflow.lag or 0)
   end
-  return ("%s  %d workflows, %s records, %s/s, %d failed, %s to come"):format(time_text(loop.wall_ms()),
+  return ("%s  %d workflows, %s records, %s/s, %d failed, lag %s"):format(time_text(loop.wall_ms()),
     #about.workflows, text.show_count(records), text.show_count(rate), failed, text.show_count(to_come))
 end
 
@@ -210,51 +213,55 @@ end
 ---@type myco.command[]
 return {
   {
-    name = "daemon list", summary = "Machines elsewhere that run workflows of this cluster, and how they are.",
+    name = "daemon list", summary = "Lists the daemons (remote machines that run workflows) and their state.",
     args = {}, flags = { json = JSON }, run = with(list),
   },
   {
-    name = "daemon show", summary = "How a daemon is, what it runs, and what waits there for the cluster.",
-    doc = "As it said itself last: when it is away, that was before.",
+    name = "daemon show", summary = "Shows a daemon's state, workflows and backlog of records to forward.",
+    doc = "The output is the daemon's last report, which may be out of date if the daemon is offline.",
     args = { { "name", names = "daemons" } }, flags = { json = JSON }, missing = MISSING, run = with(show),
   },
   {
-    name = "daemon invite", summary = "Writes a token by which a machine becomes a daemon of this cluster.",
-    doc = "There: mycorrizal run --control https://NODE --token TOKEN", secret = "token", args = {},
+    name = "daemon invite", summary = "Prints a token that enrols a machine as a daemon of this cluster.",
+    doc = "On that machine, run: mycorrizal run --control https://NODE --token TOKEN", secret = "token", args = {},
     flags = {
-      json = JSON, labels = { "KEY=VALUE,…", "that it gets: workflows say by them where they run" },
-      uses = { "N", "for how many machines; default: 1", integer = true },
-      ttl = { "DURATION", "how long it is good; default: 1d", duration = true },
+      json = JSON, labels = { "KEY=VALUE,…", "Labels for the daemon. Workflows use labels to select where they run." },
+      uses = { "N", "Number of machines that can use the token. (default: 1)", integer = true },
+      ttl = { "DURATION", "Time for which the token is valid. (default: 1d)", duration = true },
     },
     run = with(invite),
   },
   {
-    name = "daemon log", summary = "The last lines that a daemon wrote, also those of its workflows.",
-    doc = "Its owner may keep them there. Ctrl-C ends --follow.",
+    name = "daemon log", summary = "Prints the recent log lines of a daemon and its workflows.",
+    doc = "The daemon's configuration can disable remote access to its log. Press Ctrl-C to stop --follow.",
     args = { { "name", names = "daemons" } }, missing = MISSING,
     flags = {
-      json = { false, "as JSON, a line each" }, lines = { "COUNT", "how many; default: 50", integer = true },
-      follow = { false, "goes on with what comes" },
+      json = { false, "Print one JSON object per line." },
+      lines = { "COUNT", "Number of lines to print. (default: 50)", integer = true },
+      follow = { false, "Keep printing new lines." },
     },
     limit = 0, client = show_log, run = log,
   },
   {
-    name = "daemon follow", summary = "How a daemon is, and its workflows, again whenever that changes.",
-    doc = "Ctrl-C ends it.", args = { { "name", names = "daemons" } }, missing = MISSING,
+    name = "daemon follow", summary = "Prints the status of a daemon's workflows whenever it changes.",
+    doc = "Press Ctrl-C to stop.", args = { { "name", names = "daemons" } }, missing = MISSING,
     flags = {
-      json = { false, "as JSON, a line each" }, ["for"] = { "TIME", "until then; default: on and on", duration = true },
+      json = { false, "Print one JSON object per line." },
+      ["for"] = { "TIME", "Stop after this duration. (default: no limit)", duration = true },
     },
     limit = 0, client = show_following, run = follow,
   },
   {
-    name = "daemon revoke", summary = "Lets a daemon in no more.",
-    doc = "What it runs goes on there until somebody ends it on that machine.",
+    name = "daemon revoke", summary = "Revokes a daemon's access to the cluster.",
+    doc = "The daemon's workflows keep running until you stop the daemon on its machine.",
     args = { { "name", names = "daemons" } }, flags = { json = JSON }, missing = MISSING, run = with(revoke),
   },
   {
-    name = "workflow move", summary = "Gives a workflow that only one daemon runs to another one.",
-    doc = "Who has it ends it, and says how far it is; by force it goes on where that one was when it said so last.",
-    args = { { "name", names = "workflows" }, { "daemon" } }, missing = MISSING, run = with(move),
-    flags = { json = JSON, force = { false, "without waiting for who has it: that one is lost" } },
+    name = "workflow move", summary = "Moves a workflow that runs on a single daemon to another daemon.",
+    doc = "The current daemon stops the workflow and reports its position, and the new daemon resumes from there. With "
+      .. "--force, the new daemon resumes from the last position that was reported.",
+    args = { { "name", names = "workflows" }, { "daemon", "Name of the daemon that takes over the workflow." } },
+    missing = MISSING, run = with(move),
+    flags = { json = JSON, force = { false, "Do not wait for the current daemon. Use this if that daemon is lost." } },
   },
 }

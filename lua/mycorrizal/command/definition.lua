@@ -13,7 +13,10 @@ local JSON <const> = require("mycorrizal.command.flags").json
 local function connectors()
   local all, rows = require("mycorrizal.workflow.palette").all(), {}
   for i, part in ipairs(all) do rows[i] = { use = part.use, as = part.kind, what = part.doc } end
-  return { value = all, rows = rows, columns = { "use", "as", "what" } }
+  return {
+    value = all, rows = rows, columns = { "use", "as", "what" },
+    headings = { as = "kind", what = "description" },
+  }
 end
 
 -- ── Connections ──
@@ -89,7 +92,7 @@ local function connections(context, _, flags)
   end
   return {
     value = list, rows = rows, columns = { "name", "use", "nodes", "daemons" },
-    head = silent[1] and "no answer: " .. table.concat(silent --[[@as string[] ]], ", ") or nil,
+    head = silent[1] and "no response from: " .. table.concat(silent --[[@as string[] ]], ", ") or nil,
   }
 end
 
@@ -122,7 +125,10 @@ end
 
 local function check_one(_, args)
   local file, source = args.path:match "^([^\n]*)\n(.*)$"
-  if not file then return nil, "a definition is the name of its file, a newline, and its text", "EINVAL" end
+  if not file then
+    return nil, "invalid workflow definition in the request: expected a file name, a newline and the file's content",
+      "EINVAL"
+  end
   local judgement, steps = judged.of(file, source), {}
   for i, step in ipairs(judgement.steps) do steps[i] = shown_step(judgement.definition, step) end
   local plan = judgement.plan
@@ -131,7 +137,7 @@ local function check_one(_, args)
       name = plan and plan.name, doc = plan and plan.doc, on = plan and plan.on, problems = judgement.problems,
       steps = steps,
     },
-    text = plan and ("%s: nothing is wrong\n"):format(file) or judged.text(judgement.problems) .. "\n",
+    text = plan and ("%s: no problems found\n"):format(file) or judged.text(judgement.problems) .. "\n",
     status = plan and 0 or 1,
   }
 end
@@ -139,7 +145,7 @@ end
 local function check(context, args)
   local file <close>, message = io.open(args.path, "rb")
   local source = file and file:read "a"
-  if not source then return nil, message or args.path .. ": it can't be read", "EINVAL" end
+  if not source then return nil, message or args.path .. ": cannot read the file", "EINVAL" end
   local reply, why, code = context.client:request {
     op = "command", name = "workflow check", args = { path = args.path:match "[^/]+$" .. "\n" .. source }, flags = {},
   }
@@ -159,14 +165,17 @@ local function compare(context, args)
   if not published then return nil, message, code end
   local versions = published:versions(args.name)
   local newest, before = versions[1], versions[2]
-  if not newest then return { missing = ("no workflow %s was published"):format(args.name) } end
+  if not newest then return { missing = ("workflow %s has not been published"):format(args.name) } end
   local from, to = whole(args.from, before and before.version or 0), whole(args.to, newest.version)
-  if not from or not to then return nil, "a version is a number: pulse workflow versions " .. args.name, "EINVAL" end
+  if not from or not to then
+    return nil, "the version must be a number; to list the versions, run: pulse workflow versions " .. args.name,
+      "EINVAL"
+  end
   local by_version = { [0] = { source = "", version = 0 } }
   for _, version in ipairs(versions) do by_version[version.version] = version end
   for _, version in ipairs { from, to } do
     if not by_version[version] then
-      return { missing = ("version %d of %s is not kept: pulse workflow versions %s"):format(
+      return { missing = ("version %d of workflow %s is not stored; see `pulse workflow versions %s`"):format(
         version, args.name, args.name) }
     end
   end
@@ -181,22 +190,30 @@ end
 ---@type myco.command[]
 return {
   {
-    name = "workflow connectors", summary = "What a workflow can be made of: sources, steps and destinations.",
-    doc = "With --json also all their options.", args = {}, flags = { json = JSON }, run = connectors,
+    name = "workflow connectors", summary = "Lists the available sources, transforms and destinations.",
+    doc = "With --json, the output includes all of their options.", args = {}, flags = { json = JSON },
+    run = connectors,
   },
   {
-    name = "workflow connections", summary = "The names of the connections that nodes and daemons have.",
-    doc = "What they say of addresses and passwords stays with the owners of the machines.", args = {},
-    flags = { json = JSON, daemons = { false, "only those of daemons" } }, client = connections, run = connections_here,
+    name = "workflow connections", summary = "Lists the named connections that nodes and daemons provide.",
+    doc = "Addresses and passwords stay on the machines that define them, and are not shown.", args = {},
+    flags = { json = JSON, daemons = { false, "List only the connections of daemons." } }, client = connections,
+    run = connections_here,
   },
   {
-    name = "workflow check", summary = "Says all that is wrong with a definition; changes nothing.",
-    args = { { "path" } }, flags = { json = JSON }, missing = "something is wrong", client = check, run = check_one,
+    name = "workflow check", summary = "Validates a workflow definition and reports all problems.",
+    args = { { "path", "Workflow definition file." } },
+    flags = { json = JSON }, missing = "the definition has problems", client = check,
+    run = check_one,
   },
   {
-    name = "workflow diff", summary = "What differs between two versions of a workflow that was published.",
-    doc = "Without versions: what the newest one changed. 0 is none at all.",
-    args = { { "name", names = "workflows" }, { "from", optional = true }, { "to", optional = true } },
-    flags = { json = JSON }, missing = "they differ", run = compare,
+    name = "workflow diff", summary = "Shows the differences between two versions of a published workflow.",
+    doc = "Without versions, the command shows what the newest version changed. Version 0 is an empty definition.",
+    args = {
+      { "name", names = "workflows" },
+      { "from", "Version to compare from. (default: the previous version)", optional = true },
+      { "to", "Version to compare to. (default: the newest version)", optional = true },
+    },
+    flags = { json = JSON }, missing = "the versions differ", run = compare,
   },
 }

@@ -67,13 +67,13 @@ end
 return {
   {
     name = "drain", summary = "Moves the data and the vote of a running node to other nodes.",
-    doc = "MEMBER is a name or an id. The command prints its progress and returns when the node can be stopped. The "
-      .. "drain continues if the command is interrupted, and lasts across restarts of the node until --undo.",
+    doc = "The command prints its progress and returns when the node can be stopped. The drain continues if the "
+      .. "command is interrupted, and lasts across restarts of the node until you run it with --undo.",
     args = { { "member" } }, run = drain, limit = 0,
     flags = {
       json = require("mycorrizal.command.flags").json,
       undo = { false, "Let the node hold data and vote again." },
-      ["no-wait"] = { false, "Start the drain, print what is left, and return." },
+      ["no-wait"] = { false, "Start the drain, print what remains to be moved, and return." },
     },
   },
 }

@@ -8,7 +8,7 @@ local text <const> = require "mycorrizal.text"
 
 local FENCE <const> = require("mycorrizal.command.flags").fence
 local JSON <const> = require("mycorrizal.command.flags").json
-local HEADERS <const> = { "NAME=VALUE,…", "headers of the message" }
+local HEADERS <const> = { "NAME=VALUE,…", "Headers to send with the message." }
 local SUB_FOR_EVER <const> = "3650d"
 
 -- "trace=7,kind=a" → { trace = "7", kind = "a" }
@@ -26,7 +26,7 @@ end
 local function publish(context, args, flags)
   local headers, message, code = headers_of(flags)
   if message then return nil, message, code end
-  if not args.data then return nil, "pub: DATA or --file is missing", "EINVAL" end
+  if not args.data then return nil, "pub: a DATA argument or --file is required", "EINVAL" end
   if flags.delay and flags.id then
     local allowed
     allowed, message, code = replace.may(context, "write", flags.id)
@@ -40,7 +40,7 @@ local function publish(context, args, flags)
   end
   for _, data in ipairs(items) do
     ok, message, code = context.node.cytoplasm:publish(args.subject, data, options)
-    if not ok then return nil, ("after %d messages: %s"):format(count, message), code end
+    if not ok then return nil, ("publishing failed after %d messages: %s"):format(count, message), code end
     count = count + 1
   end
   if flags.delay then return { value = { id = ok }, text = ok .. "\n" } end
@@ -61,7 +61,9 @@ local function request(context, args, flags)
   if not answers then return nil, message, code end
   if count ~= 1 then
     for _, msg in ipairs(answers) do context.emit(answer_of(msg)) end
-    return { items = true, missing = #answers < count and ("%d answers of %d"):format(#answers, count) or nil }
+    return {
+      items = true, missing = #answers < count and ("received only %d of %d replies"):format(#answers, count) or nil,
+    }
   end
   return shown(answers[1].data, flags)
 end
@@ -70,7 +72,9 @@ end
 
 -- Messages as they come, until `count` came or the time is over.
 local function collect(context, args, flags)
-  if flags.where then return nil, "sub: --where is for pulse itself: a node runs no code for who listens", "EINVAL" end
+  if flags.where then
+    return nil, "sub: --where is evaluated by the pulse client, and cannot be sent to a node", "EINVAL"
+  end
   local counter <close> = flags.rates and rates.start(context.emit, flags.every) or nil
   local seen, enough = 0, nil
   local subscription <close>, failure, reason = context.node.cytoplasm:subscribe(args.subject, function(msg)
@@ -106,7 +110,7 @@ local function subscribe(context, args, flags)
   local limit = ("%g s"):format(text.duration_ms(flags.timeout) / 1000)
   return {
     items = true,
-    missing = flags.count and ("fewer than %d messages within %s"):format(flags.count, limit) or nil,
+    missing = flags.count and ("received fewer than %d messages within %s"):format(flags.count, limit) or nil,
   }
 end
 
@@ -145,47 +149,55 @@ end
 return {
   {
     name = "pub", summary = "Publishes a message.",
-    args = { { "subject" }, { "data", optional = true } },
+    args = { { "subject" }, { "data", "Data of the message. Required unless you pass --file.", optional = true } },
     flags = {
       json = JSON, fence = FENCE,
-      headers = HEADERS, file = { "FILE", "the data is what this file holds; - is stdin", file = "data" },
-      lines = { false, "a message for each line of the data" },
-      delay = { "TIME", "after so long, whatever fails meanwhile; writes its id (see pulse delayed)", duration = true },
-      id = { "ID", "who had a message with it does not hear it again" },
+      headers = HEADERS,
+      file = { "FILE", "Read the message data from this file, or from stdin if FILE is -.", file = "data" },
+      lines = { false, "Publish each line of the data as a separate message." },
+      delay = {
+        "TIME", "Store the message durably, publish it after this delay, and print its ID. See `pulse delayed`.",
+        duration = true,
+      },
+      id = { "ID", "Message ID for deduplication. A subscriber receives each ID only once." },
     },
     run = publish,
   },
   {
-    name = "sub", summary = "Writes messages as they come: the data of each, a line each.",
-    doc = "Says on stderr when the subscription is known to all connected nodes. --where is a Lua expression "
-      .. "over subject, data and headers, such as 'data.total > 100'; data that is JSON text is read for it.",
-    args = { { "subject" } },
+    name = "sub", summary = "Subscribes to a subject and prints each message on a line.",
+    doc = "The command reports on stderr when all connected nodes know of the subscription. --where takes a Lua "
+      .. "expression over subject, data and headers, such as 'data.total > 100'. Data that is JSON text is decoded "
+      .. "for the expression.",
+    args = { { "subject", "Subject to subscribe to. It can contain the wildcards * and >." } },
     flags = {
-      json = { false, 'as JSON, {"subject", "data", "headers"} each' },
-      count = { "N", "ends after so many", integer = true },
-      timeout = { "TIME", "ends after so long", duration = true },
-      queue = { "GROUP", "shares the messages with the others of this group" },
-      where = { "EXPRESSION", "only messages of which it is true" },
-      rates = { false, "instead of messages: how many a second, and bytes, of each subject" },
-      every = { "TIME", "how often --rates writes; default 1s", duration = true },
+      json = { false, 'Print one JSON object per message, with "subject", "data" and "headers".' },
+      count = { "N", "Exit after this many messages.", integer = true },
+      timeout = { "TIME", "Exit after this duration.", duration = true },
+      queue = { "GROUP", "Join this queue group. Each message is delivered to only one member of the group." },
+      where = { "EXPRESSION", "Print only messages for which this Lua expression is true." },
+      rates = { false, "Print messages and bytes per second for each subject, instead of the messages." },
+      every = { "TIME", "Interval between the reports of --rates. (default: 1s)", duration = true },
     },
-    missing = "fewer than --count came in time", limit = 0, run = subscribe,
+    missing = "fewer than --count messages arrived in time", limit = 0, run = subscribe,
   },
   {
     name = "request", alias = "req",
-    summary = "Publishes a message, and writes the first answer, or more.",
-    args = { { "subject" }, { "data", optional = true } },
+    summary = "Sends a request and prints the first reply, or several replies.",
+    args = { { "subject" }, { "data", "Data of the request.", optional = true } },
     flags = {
-      json = JSON, headers = HEADERS, timeout = { "TIME", "how long to wait", duration = true },
-      count = { "N", "so many answers", integer = true }, all = { false, "all answers that come in time" },
-      file = { "FILE", "the data is what this file holds; - is stdin", file = "data" },
+      json = JSON, headers = HEADERS, timeout = { "TIME", "Maximum time to wait for replies.", duration = true },
+      count = { "N", "Number of replies to wait for. (default: 1)", integer = true },
+      all = { false, "Print all replies that arrive before the timeout." },
+      file = { "FILE", "Read the message data from this file, or from stdin if FILE is -.", file = "data" },
     },
-    missing = "fewer than --count answers came in time", run = request,
+    missing = "fewer than --count replies arrived in time", run = request,
   },
   {
-    name = "topics", summary = "Who subscribes to what, in the whole cluster.",
-    doc = "WAITING and DROPPED are messages of this node's own subscriptions: its handlers are too slow.",
-    args = {}, flags = { json = JSON, all = { false, "also where answers to requests go" } },
+    name = "topics", summary = "Lists the subscribed subjects and the nodes that subscribe to them.",
+    doc = "WAITING and DROPPED count messages of this node's own subscriptions. They grow when its handlers are too "
+      .. "slow.",
+    args = {},
+    flags = { json = JSON, all = { false, "Include internal subjects, such as those that receive replies." } },
     run = topics,
   },
 }

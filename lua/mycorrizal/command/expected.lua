@@ -8,6 +8,6 @@
 return function(wanted, now, what)
   now = now or 0
   if wanted == nil or wanted == now then return true end
-  local is = now == 0 and "is not there" or ("has version %d now"):format(now)
-  return nil, ("%s %s, and not %d: look at it again"):format(what, is, wanted), "ECONFLICT"
+  local is = now == 0 and "does not exist" or ("is at version %d"):format(now)
+  return nil, ("%s %s, but version %d was expected; read it again and retry"):format(what, is, wanted), "ECONFLICT"
 end

@@ -136,7 +136,7 @@ local function show(context, args)
   if not store then return nil, message, code end
   local record, why, failed = store.failed:get(args.key)
   if record == nil and failed then return nil, why, failed end
-  if not record then return { missing = "there is no such record" } end
+  if not record then return { missing = "the failed record does not exist" } end
   local lines = { record.record }
   for _, name in ipairs { "reason", "step", "source", "part", "number", "offset", "size", "attempts" } do
     if record[name] then lines[#lines + 1] = ("%-9s%s"):format(name, text.printable(tostring(record[name]), true)) end
@@ -153,7 +153,7 @@ local function edit(context, args)
     return record
   end)
   if not done and failed then return nil, why, failed end
-  if not done then return { missing = "there is no such record" } end
+  if not done then return { missing = "the failed record does not exist" } end
   return { value = { done = true }, text = "" }
 end
 
@@ -173,24 +173,24 @@ local function retry(context, args, flags)
   local store, message, code = open(context)
   if not store then return none(message, code) end
   local keys = chosen(store, args, flags)
-  if not keys then return nil, "say the key of one, or --all [WORKFLOW]", "EINVAL" end
+  if not keys then return nil, "specify the KEY of a failed record, or --all [WORKFLOW]", "EINVAL" end
   local count
   count, message, code = again.ask(store, keys)
   if not count then return nil, message, code end
-  if count == 0 then return { missing = "there is no such record" } end
-  return { value = { retried = count }, text = ("%d are sent again by who runs their workflow\n"):format(count) }
+  if count == 0 then return { missing = "the failed record does not exist" } end
+  return { value = { retried = count }, text = ("queued %d failed records for retry\n"):format(count) }
 end
 
 local function discard(context, args, flags)
   local store, message, code = open(context)
   if not store then return none(message, code) end
   local keys = chosen(store, args, flags)
-  if not keys then return nil, "say the key of one, or --all [WORKFLOW]", "EINVAL" end
+  if not keys then return nil, "specify the KEY of a failed record, or --all [WORKFLOW]", "EINVAL" end
   local count
   count, message, code = again.discard(store, keys)
   if not count then return nil, message, code end
-  if count == 0 then return { missing = "there is no such record" } end
-  return { value = { discarded = count }, text = ("%d are gone\n"):format(count) }
+  if count == 0 then return { missing = "the failed record does not exist" } end
+  return { value = { discarded = count }, text = ("discarded %d failed records\n"):format(count) }
 end
 
 -- By the code that would send it again.
@@ -199,7 +199,7 @@ local function try(context, args, flags)
   store, message, code = open(context)
   if store then record, message, code = store.failed:get(args.key) end
   if not record and code and code ~= "ENOTFOUND" then return nil, message, code end
-  if not record then return { missing = "there is no such record" } end
+  if not record then return { missing = "the failed record does not exist" } end
   told, message, code = tried.find(context.node, there.workflow_of(args.key))
   if not told then return code == "ENOTFOUND" and { missing = message } or nil, message, code end
   record.record = flags.edit or record.record
@@ -207,10 +207,17 @@ local function try(context, args, flags)
   return tried.run(context.node, told)
 end
 
-local STEP <const> = { "STEP", "only those that failed there" }
-local REASON <const> = { "TEXT", "only those that failed for this reason, as `failed reasons` says it" }
+local STEP <const> = { "STEP", "Select only records that failed at this step." }
+local REASON <const> = {
+  "TEXT", "Select only records that failed for this reason, as shown by `pulse failed reasons`.",
+}
 local MANY <const> = {
-  json = JSON, all = { false, "all, or all of the workflow that stands in the place of KEY" }, step = STEP,
+  json = JSON,
+  all = {
+    false,
+    "Select all failed records. If a workflow name is given instead of KEY, select only that workflow's records.",
+  },
+  step = STEP,
   reason = REASON,
 }
 
@@ -222,51 +229,61 @@ local function at(name, run)
   end
 end
 
-local DAEMON <const> = { "DAEMON", "those of workflows that this one runs" }
+local DAEMON <const> = { "DAEMON", "Use the failed records that this daemon stores." }
 MANY.daemon = DAEMON
 
 ---@type myco.command[]
 return {
   {
-    name = "failed list", summary = "Records that workflows could not deliver, the oldest first: 1,000 at most.",
+    name = "failed list", summary = "Lists up to 1,000 records that failed in workflows, oldest first.",
     args = { { "workflow", optional = true } },
     flags = { json = JSON, step = STEP, reason = REASON, daemon = DAEMON }, run = at("failed list", list),
   },
   {
-    name = "failed reasons", summary = "Why records failed, and how many for each reason: the most first.",
+    name = "failed reasons", summary = "Counts failed records by reason, most frequent first.",
     args = { { "workflow", optional = true } }, run = at("failed reasons", reasons),
-    flags = { json = JSON, daemon = DAEMON, daemons = { false, "also those that daemons keep" } },
+    flags = { json = JSON, daemon = DAEMON, daemons = { false, "Include the failed records that daemons store." } },
   },
   {
-    name = "failed show", summary = "One of them whole, and why it failed.",
-    args = { { "key" } }, flags = { json = JSON, daemon = DAEMON }, missing = "there is no such record",
+    name = "failed show", summary = "Shows a failed record in full, with the reason for the failure.",
+    args = { { "key", "Key of the failed record, as shown by `pulse failed list`." } },
+    flags = { json = JSON, daemon = DAEMON }, missing = "the failed record does not exist",
     run = at("failed show", show),
   },
   {
-    name = "failed edit", summary = "Puts another record in its place, as its source would have it.",
-    doc = "It is not sent before you retry it.",
-    args = { { "key" }, { "record" } }, flags = { json = JSON, daemon = DAEMON },
-    missing = "there is no such record", run = at("failed edit", edit),
+    name = "failed edit", summary = "Replaces the content of a failed record.",
+    doc = "The record is not sent until you run `pulse failed retry`.",
+    args = {
+      { "key", "Key of the failed record, as shown by `pulse failed list`." },
+      { "record", "New content, in the format that the source produces." },
+    },
+    flags = { json = JSON, daemon = DAEMON },
+    missing = "the failed record does not exist", run = at("failed edit", edit),
   },
   {
-    name = "failed try", summary = "Shows one of them before and after each step, as if it was sent again.",
-    doc = "Nothing is written, and it stays as it is. --edit tries another record in its place, as its source would "
-      .. "have it: `failed edit` keeps that.",
-    args = { { "key" } },
-    flags = { json = JSON, edit = { "RECORD", "this one in its place" }, daemon = DAEMON },
-    missing = "there is no such record", limit = 75, client = there.run("failed try", nil, 75),
+    name = "failed try", summary = "Tests a failed record, showing it before and after each step.",
+    doc = "Nothing is written, and the stored record does not change. Use --edit to test a corrected record, and "
+      .. "`pulse failed edit` to save the correction.",
+    args = { { "key", "Key of the failed record, as shown by `pulse failed list`." } },
+    flags = {
+      json = JSON, edit = { "RECORD", "Test this content instead, in the format that the source produces." },
+      daemon = DAEMON,
+    },
+    missing = "the failed record does not exist", limit = 75, client = there.run("failed try", nil, 75),
     run = there.or_daemon("failed try", try),
   },
   {
-    name = "failed retry", summary = "Has it sent again, from its source on.",
-    doc = "Who runs the workflow does it within a second, or when it is started; several in the order in which "
-      .. "they came.",
-    args = { { "key", optional = true } }, flags = MANY, missing = "there is no such record",
+    name = "failed retry", summary = "Sends failed records through their workflow again.",
+    doc = "A running workflow retries the records within a second, in their original order. A stopped workflow retries "
+      .. "them when it starts.",
+    args = { { "key", "Key of the failed record. With --all, the name of a workflow.", optional = true } },
+    flags = MANY, missing = "the failed record does not exist",
     run = at("failed retry", retry),
   },
   {
-    name = "failed discard", summary = "Forgets it.",
-    args = { { "key", optional = true } }, flags = MANY, missing = "there is no such record",
+    name = "failed discard", summary = "Deletes failed records without retrying them.",
+    args = { { "key", "Key of the failed record. With --all, the name of a workflow.", optional = true } },
+    flags = MANY, missing = "the failed record does not exist",
     run = at("failed discard", discard),
   },
 }

@@ -1,8 +1,13 @@
 --- Options that many commands take.
 return {
-  json = { false, "as JSON" },
-  ["if-version"] = { "N", "only in the place of this version; 0: of none", integer = true },
-  fence = { "NAME:EPOCH", "refuse it when a newer epoch of NAME was seen", fence = true },
-  first = { "DAEMON", "this one tries it first, and is waited for" },
-  at_once = { false, "all daemons have it at once, whatever it does there" },
+  json = { false, "Print JSON." },
+  ["if-version"] = {
+    "N", "Make the change only if the current version is N. Use 0 to require that the object does not exist yet.",
+    integer = true,
+  },
+  fence = {
+    "NAME:EPOCH", "Fencing token. The operation is rejected if a newer epoch of NAME has been seen.", fence = true,
+  },
+  first = { "DAEMON", "Daemon that runs the new version first (the canary). The rollout waits for it." },
+  at_once = { false, "Deploy to all daemons immediately, without testing on one daemon first." },
 }

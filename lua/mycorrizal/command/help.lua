@@ -6,6 +6,30 @@ local M <const> = {}
 
 local COLUMN_MAX <const> = 26
 
+-- Descriptions of the arguments that many commands have, by the argument's `names`, or else by its name.
+local SEPTUM <const> = "Name of the septum (key-value bucket)."
+local COMMON_ARGUMENTS <const> = {
+  daemons = "Name of the daemon.",
+  elections = "Name of the election.",
+  key = "Key within the septum.",
+  keys = "Additional keys.",
+  kind = "Kind of policy, such as placement or persistence.",
+  locks = "Name of the lock.",
+  member = "Name or ID of the member.",
+  node = "Name of the node.",
+  prefix = "Include only the keys that begin with this prefix.",
+  queue = "Name of the job queue.",
+  roles = "Name of the role.",
+  schedules = "Name of the cron schedule.",
+  septa = SEPTUM,
+  septum = SEPTUM,
+  stream = "Name of the stream.",
+  subject = "Subject of the messages, such as orders.7.created.",
+  users = "Name of the user.",
+  workflow = "Include only the records of this workflow.",
+  workflows = "Name of the workflow.",
+}
+
 --- Lines with two columns; a left word that is too long has a line of its own.
 ---@param rows { [1]: string, [2]: string }[]
 ---@return string[]
@@ -46,21 +70,32 @@ function M.usage(definition)
   return table.concat(words, " ")
 end
 
+--- The name and the description of each argument of a command.
+---@param definition myco.command
+---@return { [1]: string, [2]: string }[]
+function M.arguments(definition)
+  local rows = {}
+  for i, argument in ipairs(definition.args) do
+    rows[i] = { argument[1]:upper(), argument[2] or COMMON_ARGUMENTS[argument.names or argument[1]] }
+  end
+  return rows
+end
+
 --- All that is to be said of a command.
 ---@param definition myco.command
 ---@return string
 function M.of(definition)
   local lines = { "usage: pulse " .. text.wrap(M.usage(definition), 13), "", text.wrap(definition.summary, 0) }
   if definition.doc then lines[#lines + 1] = text.wrap(definition.doc, 0) end
-  local rows = {}
-  for i, name in ipairs(flag_names(definition)) do
+  local rows = M.arguments(definition)
+  for _, name in ipairs(flag_names(definition)) do
     local flag = definition.flags[name]
-    rows[i] = { "--" .. name .. (flag[1] and " " .. flag[1] or ""), flag[2] }
+    rows[#rows + 1] = { "--" .. name .. (flag[1] and " " .. flag[1] or ""), flag[2] }
   end
   if rows[1] then lines[#lines + 1] = "" end
   table.move(M.columns(rows), 1, #rows, #lines + 1, lines)
   local missing = definition.missing and ("1 %s, "):format(definition.missing) or ""
-  local statuses = "exit status: 0 done, %s2 failed or wrong usage, 3 no node to talk to"
+  local statuses = "exit status: 0 success, %s2 failure or usage error, 3 no node reachable"
   lines[#lines + 1] = "\n" .. text.wrap(statuses:format(missing), 0)
   return table.concat(lines, "\n")
 end

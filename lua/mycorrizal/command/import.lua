@@ -10,7 +10,7 @@ local function settings_of(args, flags)
   if flags["password-file"] then
     local file <close>, why = io.open(flags["password-file"], "rb")
     local content <const> = file and file:read "a"
-    if not content then return nil, "--password-file: " .. (why or "it can't be read"), "EINVAL" end
+    if not content then return nil, "--password-file: " .. (why or "cannot read the file"), "EINVAL" end
     settings.password = content:gsub("[\r\n]+$", "")
   end
   return settings
@@ -19,7 +19,7 @@ end
 -- By the numbers of their databases.
 local function septa_of(context, settings, flags)
   if flags.into and not settings.database then
-    return nil, "--into is for one database: name it in the URL, as in redis://HOST/0", "EINVAL"
+    return nil, "--into requires a single database; specify it in the URL, as in redis://HOST/0", "EINVAL"
   end
   if flags.into then return { [settings.database] = flags.into } end
   local reply <const>, message, code = context.client:request { op = "databases" }
@@ -30,15 +30,16 @@ end
 local function result_of(outcome, follows)
   local lines <const> = {}
   for i, one in ipairs(outcome.databases) do
-    lines[i] = ("database %d is the septum %s: %d keys\n"):format(one.database, one.septum, one.keys)
+    lines[i] = ("imported database %d into septum %s: %d keys\n"):format(one.database, one.septum, one.keys)
   end
   if not lines[1] then lines[1] = "no database was copied\n" end
   if outcome.not_taken[1] then
-    lines[#lines + 1] = ("not taken: %d, each named above\n"):format(#outcome.not_taken)
+    lines[#lines + 1] = ("not imported: %d (listed above)\n"):format(#outcome.not_taken)
   end
   if outcome.is_written_to then
-    lines[#lines + 1] = ("the server is still written to, and what comes from now on is not here: %s\n"):format(
-      follows and "stop who writes before this is ended" or "--follow keeps up with it")
+    lines[#lines + 1] = ("the source server is still receiving writes, and later "
+      .. "writes will not be imported: %s\n"):format(
+      follows and "stop its clients before you stop the import" or "use --follow to keep importing them")
   end
   local is_whole <const> = not outcome.not_taken[1] and not outcome.is_written_to
   return { value = outcome, text = table.concat(lines), status = is_whole and 0 or 1 }
@@ -68,19 +69,22 @@ end
 ---@type myco.command[]
 return {
   {
-    name = "import", summary = "Copies the keys of a running Redis or Valkey, and keeps up with it.",
-    doc = "URL is redis://USER@HOST:PORT, or rediss:// for TLS; with /NUMBER only that database. Each goes into the "
-      .. "septum that the module redis serves it from. Progress, and each key that can't be taken, are told on "
-      .. "stderr.\nTo switch: wait until --follow has caught up, stop who writes to the server, end this by Ctrl-C, "
-      .. "and start them with the new address.",
-    args = { { "url" } }, missing = "something was not taken, or the server is still written to",
+    name = "import", summary = "Imports the keys of a running Redis or Valkey server.",
+    doc = "Each database is imported into the septum (key-value bucket) from which the redis module serves it. "
+      .. "Progress and keys that cannot be imported are reported on stderr.\nTo migrate, wait until --follow has "
+      .. "caught up, stop the clients that write to the server, press Ctrl-C, and restart the clients with the new "
+      .. "address.",
+    args = { { "url", "redis://USER@HOST:PORT, or rediss:// for TLS. Append /NUMBER to import only one database." } },
+    missing = "some data was not imported, or the server is still receiving writes",
     flags = {
-      json = { false, "as JSON" },
-      follow = { false, "keeps up with what changes, until Ctrl-C" },
-      replace = { false, "also into septa that have keys: they lose those that the server has not" },
-      into = { "SEPTUM", "the septum for the one database that URL names", names = "septa" },
-      ["password-file"] = { "FILE", "has the password" },
-      ca = { "FILE", "certificates to trust instead of the system's" },
+      json = { false, "Print JSON." },
+      follow = { false, "Keep importing changes until you press Ctrl-C." },
+      replace = {
+        false, "Import into septa that already contain keys. Keys that are not on the source server are deleted.",
+      },
+      into = { "SEPTUM", "Destination septum, if the URL specifies a single database.", names = "septa" },
+      ["password-file"] = { "FILE", "Read the server's password from this file." },
+      ca = { "FILE", "CA certificates to trust. (default: the system's certificates)" },
     },
     client = import,
   },

@@ -14,6 +14,7 @@
 
 ---@class myco.argument
 ---@field [1] string its name
+---@field [2] string? description; the common arguments have one in mycorrizal.command.help
 ---@field optional boolean?
 ---@field file boolean? the content of the file of that name travels
 ---@field definition boolean? the name of a workflow, or a file, whose name and content travel
@@ -41,7 +42,8 @@
 --- context: {node, who asks, emit(item), may(system, method, name)}: mycorrizal.rights says which right the command
 --- takes; what else it does, `may` is asked for.
 --- returns {value = for --json, text = for people, bytes = unchanged to stdout, columns = of
---- value's rows, missing = message, head = a line above them, rows = when value is no list, status = exit status}
+--- value's rows, missing = message, head = a line above them, rows = when value is no list, status = exit status,
+--- headings = by column, where the heading is not the column's name}
 
 local fence <const> = require "mycorrizal.fence"
 local text <const> = require "mycorrizal.text"
@@ -73,6 +75,7 @@ local FILES <const> = { -- in the order in which they are explained
   "later",
   "failed",
   "streams",
+  "dlq",
   "policy",
   "chronicle",
   "topology",
@@ -127,7 +130,7 @@ end
 
 local function check_flag(definition, name, value)
   local flag = definition.flags and definition.flags[name]
-  if not flag then return nil, ("there is no option --%s"):format(name) end
+  if not flag then return nil, ("unknown option --%s"):format(name) end
   if not flag[1] then return value == true, ("--%s takes no value"):format(name) end
   if flag.integer and not math.tointeger(tonumber(value)) then
     return nil, ("--%s %s: not an integer"):format(name, tostring(value))
@@ -137,7 +140,7 @@ local function check_flag(definition, name, value)
     if not ms then return nil, ("--%s: %s"):format(name, message) end
   end
   if flag.fence and not fence.parse(tostring(value)) then
-    return nil, ("--%s %s: not NAME:EPOCH, with an epoch above 0"):format(name, tostring(value))
+    return nil, ("--%s %s: expected NAME:EPOCH, with an epoch greater than 0"):format(name, tostring(value))
   end
   return true
 end
@@ -154,7 +157,7 @@ function M.check(definition, args, flags)
     local value = args[argument[1]]
     if value == nil and not argument.optional then return nil, ("%s is missing"):format(argument[1]:upper()) end
     if value ~= nil and type(value) ~= (argument.rest and "table" or "string") then
-      return nil, ("%s is no text"):format(argument[1]:upper())
+      return nil, ("%s must be a string"):format(argument[1]:upper())
     end
     if value and argument.lifetime and value ~= "never" then
       local ms, message = text.parse_duration(value)

@@ -57,7 +57,7 @@ local function look_at_fence(context, given)
   local name, epoch = fences.of { fence = given }
   local newer = fences.newer(context.node, name, epoch)
   if not newer then return true end
-  return nil, ("fenced: epoch %d of '%s' is over, %d was seen here"):format(epoch, name, newer), "EFENCED"
+  return nil, ("fenced: epoch %d of '%s' is stale; this node has seen epoch %d"):format(epoch, name, newer), "EFENCED"
 end
 
 local function get(context, args, flags)
@@ -73,8 +73,8 @@ local function get(context, args, flags)
 end
 
 local function put(context, args, flags)
-  if args.value == nil then return nil, "put: give a VALUE, or --file", "EINVAL" end
-  if flags.ttl and flags["keep-ttl"] then return nil, "put: --ttl or --keep-ttl, not both", "EINVAL" end
+  if args.value == nil then return nil, "put: a VALUE argument or --file is required", "EINVAL" end
+  if flags.ttl and flags["keep-ttl"] then return nil, "put: --ttl and --keep-ttl cannot be combined", "EINVAL" end
   local septum, message, code = open(context, args)
   if not septum then return nil, message, code end
   local version
@@ -88,7 +88,9 @@ local function put(context, args, flags)
 end
 
 local function del_one(septum, key, flags)
-  if flags["if-version"] == 0 then return nil, "del: no key that is there has version 0", "ECONFLICT" end
+  if flags["if-version"] == 0 then
+    return nil, "del: --if-version 0 never matches, because an existing key has a version greater than 0", "ECONFLICT"
+  end
   local deleted, message, code = septum:del(key, { if_version = flags["if-version"], fence = flags.fence })
   if deleted == nil then return nil, message, code end
   if not deleted then return { missing = ("%s has no key '%s'"):format(septum.name, key) } end
@@ -99,13 +101,13 @@ local function del(context, args, flags)
   local septum, message, code = open(context, args)
   if not septum then return nil, message, code end
   if not args.keys then return del_one(septum, args.key, flags) end
-  if flags["if-version"] then return nil, "del: --if-version is for one key", "EINVAL" end
+  if flags["if-version"] then return nil, "del: --if-version can be used with only one key", "EINVAL" end
   local keys = { args.key, table.unpack(args.keys) }
   local deleted
   deleted, message, code = septum:del_many(keys, { fence = flags.fence })
   if not deleted then return nil, message, code end
   if deleted < #keys then
-    return { missing = ("%s had only %d of these %d keys: they are deleted"):format(septum.name, deleted, #keys) }
+    return { missing = ("%s had only %d of the %d keys; those were deleted"):format(septum.name, deleted, #keys) }
   end
   return { value = { deleted = deleted }, text = "" }
 end
@@ -159,7 +161,7 @@ local function scan_part(context, args, flags)
   local septum, message, code = open(context, args)
   if not septum then return nil, message, code end
   local left, size, cursor = math.max(flags.limit or SCAN_LIMIT, 1), 0, text.from_hex(flags.cursor or "")
-  if not cursor then return nil, "--cursor: this is none that pulse scan told", "EINVAL" end
+  if not cursor then return nil, "--cursor: invalid cursor; use one that `pulse scan` printed", "EINVAL" end
   repeat
     local page, next_cursor, expires_ms, types = septum:page(args.prefix, cursor, { limit = math.min(SCAN_PAGE, left) })
     if not page then return nil, next_cursor, expires_ms end
@@ -200,7 +202,7 @@ local function scan(context, args, flags)
   local more, message, code = is_more(context, args, cursor)
   if more == nil then return nil, message, code end
   if more then
-    local note = ("there are more keys: go on with --cursor %s, or take --all"):format(cursor)
+    local note = ("there are more keys: continue with --cursor %s, or use --all"):format(cursor)
     context.emit({ cursor = cursor, note = note })
   end
   return { items = true }
@@ -209,56 +211,79 @@ end
 ---@type myco.command[]
 return {
   {
-    name = "get", summary = "Writes the value of a key: a string unchanged, others as JSON, also hashes and lists.",
-    doc = "Of several keys a line each: the key, a tab, the value.",
+    name = "get", summary = "Prints the value of one or more keys.",
+    doc = "A string is printed unchanged. Other values, including hashes and lists, are printed as JSON. With several "
+      .. "keys, each line has a key, a tab and the value.",
     args = { { "septum" }, { "key" }, { "keys", optional = true, rest = true } },
     flags = {
       json = JSON, fence = FENCE,
-      version = { false, 'its version and a tab before it; with --json {"value", "version", "expires_ms"}' },
+      version = {
+        false, 'Print the version and a tab before the value. With --json, print "value", "version" and "expires_ms".',
+      },
     },
-    missing = "there is no such key", run = get,
+    missing = "the key does not exist", run = get,
   },
   {
-    name = "put", summary = "Stores a value.", args = { { "septum" }, { "key" }, { "value", optional = true } },
+    name = "put", summary = "Stores a value under a key.",
+    args = {
+      { "septum" },
+      { "key" },
+      { "value", "Value to store. Required unless you pass --file.", optional = true },
+    },
     flags = {
       json = JSON, fence = FENCE,
-      ttl = { "TIME", "how long it lives: seconds, or 10m, 30d; 0: for ever", duration = true },
-      ["keep-ttl"] = { false, "what is there keeps its own time" },
-      ["if-absent"] = { false, "only when there is no such key" },
-      ["if-version"] = { "V", "only when this is its version", integer = true },
-      file = { "FILE", "the value is what this file holds; - is stdin", file = "value" },
+      ttl = {
+        "TIME", "Expire the key after this duration: a number of seconds, or such as 10m or 30d. 0 means no expiry.",
+        duration = true,
+      },
+      ["keep-ttl"] = { false, "Keep the TTL of the existing key." },
+      ["if-absent"] = { false, "Store the value only if the key does not exist." },
+      ["if-version"] = { "V", "Make the change only if the key has this version.", integer = true },
+      file = { "FILE", "Read the value from this file, or from stdin if FILE is -.", file = "value" },
     },
     run = put,
   },
   {
     name = "del", summary = "Deletes keys.",
     args = { { "septum" }, { "key" }, { "keys", optional = true, rest = true } },
-    flags = { json = JSON, fence = FENCE, ["if-version"] = { "V", "only when this is its version", integer = true } },
-    missing = "there is no such key", run = del,
+    flags = {
+      json = JSON, fence = FENCE,
+      ["if-version"] = { "V", "Make the change only if the key has this version.", integer = true },
+    },
+    missing = "the key does not exist", run = del,
   },
   {
     name = "process",
-    summary = "Runs a function of the policy processor on a value.",
+    summary = "Runs a function of the processor policy on the value of a key.",
     doc = [[
-ARGUMENT is JSON, or else a string: pulse process carts u:7 add_item '{"name": "tea", "price": 3}']],
-    args = { { "septum" }, { "key" }, { "name" }, { "argument", optional = true } },
+The function runs on the key's primary, and its result is printed. Example:
+  pulse process carts u:7 add_item '{"name": "tea", "price": 3}']],
+    args = {
+      { "septum" },
+      { "key" },
+      { "name", "Name of the function in the processor policy." },
+      { "argument", "Argument for the function: JSON, or otherwise a string.", optional = true },
+    },
     flags = { json = JSON, fence = FENCE }, run = process,
   },
   {
-    name = "count", summary = "How many keys a septum has, that begin with PREFIX.",
+    name = "count", summary = "Counts the keys of a septum, optionally only those with a prefix.",
     args = { { "septum" }, { "prefix", optional = true } }, flags = { json = JSON },
     run = count,
   },
   {
-    name = "scan", summary = "The keys that begin with PREFIX, and their values: a line each.",
+    name = "scan", summary = "Prints the keys and values of a septum, one pair per line.",
     doc = [[
-When there are more keys it says so on stderr, with the CURSOR from which to go on; with --json also in a last line,
-{"cursor": "…"}. A cursor stays good when hyphae move. With --json a key that expires has "expires_ms", in how many
-milliseconds, and one with a hash, list, set or sorted set its "type": pulse load takes these lines.]],
+If more keys remain, a cursor for --cursor is printed on stderr, and with
+--json also as a last line, {"cursor": "…"}. A cursor stays valid when shards
+move. With --json, a key with a TTL has "expires_ms" (the remaining
+milliseconds), and a hash, list, set or sorted set has "type". `pulse load`
+accepts these lines.]],
     args = { { "septum" }, { "prefix", optional = true } },
     flags = {
-      json = JSON, limit = { "N", "at most so many; default 1000", integer = true },
-      cursor = { "CURSOR", "goes on there" }, all = { false, "all that there are" },
+      json = JSON, limit = { "N", "Maximum number of keys to print. (default: 1000)", integer = true },
+      cursor = { "CURSOR", "Continue from the cursor that an earlier scan printed." },
+      all = { false, "Print all keys, without a limit." },
     },
     client = scan, run = scan_part,
   },

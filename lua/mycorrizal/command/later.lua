@@ -50,9 +50,9 @@ end
 local function crons(context)
   local list, message, code = context.node.cytoplasm:crons()
   if not list then return nil, message, code end
-  return shown(list, { "name", "line", "subject", "next", "last", "fired", "skipped" }, function(item, now_ms)
+  return shown(list, { "name", "schedule", "subject", "next", "last", "fired", "skipped" }, function(item, now_ms)
     return {
-      name = item.id, line = item.line, subject = item.subject, fired = item.fired, skipped = item.skipped,
+      name = item.id, schedule = item.line, subject = item.subject, fired = item.fired, skipped = item.skipped,
       next = item.paused and "paused" or from_now(item.due_ms, now_ms), last = from_now(item.last_ms, now_ms),
     }
   end)
@@ -96,7 +96,7 @@ end
 local function push(context, args, flags)
   local id, pushed, code = context.node.jobs:push(args.queue, args.data, flags)
   if not id then return nil, pushed, code end
-  if not pushed then return { missing = ("there is a job %s already"):format(id) } end
+  if not pushed then return { missing = ("job %s already exists"):format(id) } end
   return { value = { id = id }, text = id .. "\n" }
 end
 
@@ -116,7 +116,7 @@ local function retry(context, args)
     if not ok and code ~= "ENOTFOUND" then return nil, message, code end
     count = count + (ok and 1 or 0)
   end
-  return { value = { retried = count }, text = ("%d begin anew\n"):format(count) }
+  return { value = { retried = count }, text = ("queued %d jobs for retry\n"):format(count) }
 end
 
 local SCHEDULE <const> = { { "name", names = "schedules" } }
@@ -124,68 +124,86 @@ local SCHEDULE <const> = { { "name", names = "schedules" } }
 ---@type myco.command[]
 return {
   {
-    name = "delayed", summary = "Messages that wait for their time, the next first.",
-    doc = "They come from pub --delay.", args = {}, flags = { json = JSON }, run = delayed,
+    name = "delayed", summary = "Lists the delayed messages, in the order in which they are due.",
+    doc = "Create a delayed message with `pulse pub --delay`.", args = {}, flags = { json = JSON }, run = delayed,
   },
   {
-    name = "delayed cancel", summary = "Takes a delayed message back.",
-    args = { { "id" } }, flags = { json = JSON }, missing = "it was published, or there is none", run = cancel_delayed,
+    name = "delayed cancel", summary = "Cancels a delayed message.",
+    args = { { "id", "ID of the delayed message." } },
+    flags = { json = JSON }, missing = "the message was already published or does not exist",
+    run = cancel_delayed,
   },
   {
-    name = "cron list", summary = "Schedules, the next one first.", args = {}, flags = { json = JSON }, run = crons,
+    name = "cron list", summary = "Lists the cron schedules, in the order in which they are due.", args = {},
+    flags = { json = JSON }, run = crons,
   },
   {
-    name = "cron add", summary = "Publishes on a subject at each instant of a line.",
-    doc = "A line is as cron has them, and a time zone (else UTC): '30 3 * * mon-fri Europe/Berlin', @daily. "
-      .. "One of the same name is replaced.",
-    args = { { "name" }, { "line" }, { "subject" } },
+    name = "cron add", summary = "Creates a schedule that publishes messages at set times.",
+    doc = "An existing schedule with the same name is replaced.",
+    args = {
+      { "name", "Name of the schedule." },
+      {
+        "line",
+        "Cron expression and optional time zone (default: UTC), such as '30 3 * * mon-fri Europe/Berlin' or @daily.",
+      },
+      { "subject" },
+    },
     flags = {
-      json = JSON, fence = FENCE, data = { "DATA", "of each message" },
-      missed = { "once|skip|all", "what becomes of instants that nobody could fire; default: once" },
+      json = JSON, fence = FENCE, data = { "DATA", "Data of each published message." },
+      missed = {
+        "once|skip|all",
+        "How to handle runs that were missed during an outage: fire once, skip them, or fire all. (default: once)",
+      },
     },
     run = add_cron,
   },
   {
-    name = "cron pause", summary = "A schedule does not fire until it is resumed.",
-    args = SCHEDULE, flags = { json = JSON }, missing = "no such schedule", run = change_cron("pause"),
+    name = "cron pause", summary = "Pauses a schedule until it is resumed.",
+    args = SCHEDULE, flags = { json = JSON }, missing = "the schedule does not exist", run = change_cron("pause"),
   },
   {
-    name = "cron resume", summary = "It fires again, from its next instant on.",
-    args = SCHEDULE, flags = { json = JSON }, missing = "no such schedule", run = change_cron("resume"),
+    name = "cron resume", summary = "Resumes a paused schedule from its next scheduled time.",
+    args = SCHEDULE, flags = { json = JSON }, missing = "the schedule does not exist", run = change_cron("resume"),
   },
   {
-    name = "cron fire", summary = "Fires a schedule now, besides its instants.",
-    args = SCHEDULE, flags = { json = JSON }, missing = "no such schedule", run = change_cron("fire"),
+    name = "cron fire", summary = "Fires a schedule now, in addition to its scheduled times.",
+    args = SCHEDULE, flags = { json = JSON }, missing = "the schedule does not exist", run = change_cron("fire"),
   },
   {
-    name = "cron remove", summary = "Ends a schedule.",
-    args = SCHEDULE, flags = { json = JSON }, missing = "no such schedule", run = change_cron("remove"),
+    name = "cron remove", summary = "Deletes a schedule.",
+    args = SCHEDULE, flags = { json = JSON }, missing = "the schedule does not exist", run = change_cron("remove"),
   },
   {
-    name = "jobs", summary = "Queues, and how many of their jobs wait, run or are dead.",
+    name = "jobs", summary = "Lists the job queues, with counts of waiting, running and dead jobs.",
     args = {}, flags = { json = JSON }, run = queues,
   },
   {
-    name = "jobs list", summary = "Jobs of a queue, or of all: 1,000 at most.", args = { { "queue", optional = true } },
-    flags = { json = JSON, state = { "waiting|running|dead", "only those" } }, run = jobs,
+    name = "jobs list", summary = "Lists up to 1,000 jobs of one queue or of all queues.",
+    args = { { "queue", optional = true } },
+    flags = { json = JSON, state = { "waiting|running|dead", "List only jobs in this state." } }, run = jobs,
   },
   {
-    name = "jobs push", summary = "Pushes a job, and writes its id.", args = { { "queue" }, { "data" } },
+    name = "jobs push", summary = "Adds a job to a queue and prints its ID.",
+    args = { { "queue" }, { "data", "Data of the job." } },
     flags = {
-      json = JSON, fence = FENCE, priority = { "N", "higher ones first; default 0", integer = true },
-      delay = { "TIME", "not before", duration = true },
-      unique = { "ID", "its id: while there is one with it, none is pushed" },
-      retries = { "N", "after the first attempt; default 5", integer = true },
-      timeout = { "TIME", "an attempt that is silent for so long has failed; default 60s", duration = true },
+      json = JSON, fence = FENCE,
+      priority = { "N", "Priority of the job. Higher priorities run first. (default: 0)", integer = true },
+      delay = { "TIME", "Do not run the job until this duration has passed.", duration = true },
+      unique = { "ID", "ID of the job. The job is not added if one with this ID exists." },
+      retries = { "N", "Number of retries after the first attempt. (default: 5)", integer = true },
+      timeout = { "TIME", "Fail an attempt that reports nothing for this duration. (default: 60s)", duration = true },
     },
-    missing = "there is one with this id", run = push,
+    missing = "a job with this ID already exists", run = push,
   },
   {
-    name = "jobs cancel", summary = "Takes a job back, also one that is running.", args = { { "queue" }, { "id" } },
-    flags = { json = JSON }, missing = "no such job", run = cancel_job,
+    name = "jobs cancel", summary = "Cancels a job, even if it is running.",
+    args = { { "queue" }, { "id", "ID of the job." } },
+    flags = { json = JSON }, missing = "the job does not exist", run = cancel_job,
   },
   {
-    name = "jobs retry", summary = "Lets a dead job begin anew; without ID all dead ones.",
-    args = { { "queue" }, { "id", optional = true } }, flags = { json = JSON }, missing = "no such job", run = retry,
+    name = "jobs retry", summary = "Retries one dead job, or all dead jobs of a queue.",
+    args = { { "queue" }, { "id", "ID of the job. (default: all dead jobs)", optional = true } },
+    flags = { json = JSON }, missing = "the job does not exist",
+    run = retry,
   },
 }

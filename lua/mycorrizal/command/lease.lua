@@ -33,13 +33,13 @@ end
 ---@type myco.command[]
 return {
   {
-    name = "lease", summary = "Shows the lease and the timeouts in effect.",
+    name = "lease", summary = "Shows the current lease duration and timeouts.",
     args = {}, flags = { json = JSON }, run = show,
   },
   {
     name = "lease set", summary = "Sets the minimum lease of the running cluster.",
-    doc = "DURATION is from 50ms to 60s. A longer lease tolerates longer pauses of a node, and makes failover slower. "
-      .. "The cluster uses more than the minimum while its round-trip times need that.",
-    args = { { "duration" } }, flags = { json = JSON }, run = set,
+    doc = "A longer lease tolerates longer pauses of a node, but makes failover slower. The cluster uses a lease "
+      .. "longer than the minimum when its network round-trip times require it.",
+    args = { { "duration", "Minimum lease, from 50ms to 60s." } }, flags = { json = JSON }, run = set,
   },
 }

@@ -37,7 +37,7 @@ end
 ---@return string
 function M.unknown(kind, word, known)
   local nearest = core.nearest(known, word)
-  return ("there is no %s %s%s"):format(kind, word, nearest and (": did you mean %s?"):format(nearest) or "")
+  return ("unknown %s %s%s"):format(kind, word, nearest and (": did you mean %s?"):format(nearest) or "")
 end
 
 --- Finds the command in words of a command line: its definition, and where its arguments begin.
@@ -53,7 +53,7 @@ function M.find(words)
   if one then return one, 2 end
   local after = M.words_after(first)
   if not after[1] then return nil, M.unknown("command", first, M.first_words()) end
-  if not second then return nil, "which of its commands is meant?", first end
+  if not second then return nil, "a subcommand is required", first end
   return nil, M.unknown("command", second, after), first
 end
 
@@ -80,7 +80,7 @@ local function take_flag(definition, word, words, at, flags)
     at = at + 1
     value = words[at]
   end
-  if not value then return nil, ("--%s: its value is missing"):format(name) end
+  if not value then return nil, ("--%s requires a value"):format(name) end
   flags[name] = value
   return at
 end
@@ -90,7 +90,7 @@ local function too_many(definition, values)
   local after = M.words_after(definition.name)
   local nearest = after[1] and values[1] and core.nearest(after, values[1])
   if nearest then return M.unknown("command", values[1], after) end
-  return ("it takes no '%s'"):format(values[#definition.args + 1])
+  return ("unexpected argument '%s'"):format(values[#definition.args + 1])
 end
 
 --- Parses arguments and flags; what follows `--` is no flag. Checked, but for what files hold.

@@ -21,7 +21,8 @@ local function find_step(status, wanted)
     if wanted == step.name or tonumber(wanted) == i then return step.name end
     names[i] = step.name
   end
-  return nil, ("%s has no step '%s': there are %s"):format(status.name, wanted, table.concat(names, ", ")), "EINVAL"
+  return nil, ("workflow %s has no step '%s'; its steps are %s"):format(status.name, wanted, table.concat(names, ", ")),
+    "EINVAL"
 end
 
 -- A record before and after one step; nil: it did not come there.
@@ -43,7 +44,7 @@ end
 local function tap(context, args, flags)
   local node, name = context.node, args.name
   local status = tried.status_of(node, name)
-  if not status then return { missing = ("no workflow is called %s"):format(name) } end
+  if not status then return { missing = ("workflow %s does not exist"):format(name) } end
   local step, message, code
   if flags.step then
     step, message, code = find_step(status, flags.step)
@@ -60,7 +61,7 @@ local function tap(context, args, flags)
   if not looking then return nil, why, which end
   while left > 0 do
     local now = numbers(node, name)
-    if not now then return { missing = name .. " is not here any more" } end
+    if not now then return { missing = name .. " is no longer running on this node" } end
     if flags.numbers then context.emit(now) end
     task.await(function(callback)
       wake = callback
@@ -98,7 +99,9 @@ local function try_here_or_there(context, args, flags)
     if type(labels) == "table" then fleet, message, code = fleets.open(context.node) end
     if message then return nil, message, code end
     flags.daemon = fleet and fleet:nearest(labels)
-    if fleet and not flags.daemon then return nil, "there is no daemon with these labels", "EUNAVAILABLE" end
+    if fleet and not flags.daemon then
+      return nil, "cannot test the workflow: no daemon has the labels that it requires", "EUNAVAILABLE"
+    end
   end
   return there.or_daemon("workflow try", try)(context, args, flags)
 end
@@ -124,26 +127,30 @@ end
 ---@type myco.command[]
 return {
   {
-    name = "workflow tap", summary = "Shows some of the records that pass a workflow, after each of its steps.",
-    doc = "At most ten a second, whatever passes; the workflow does not wait for them. Ctrl-C ends it.",
+    name = "workflow tap", summary = "Shows a live sample of a workflow's records after each step.",
+    doc = "The command shows at most ten records per second, and does not slow "
+      .. "down the workflow. Press Ctrl-C to stop.",
     args = { { "name", names = "workflows" } },
     flags = {
-      json = { false, "as JSON, a line each" }, records = { "N", "ends after so many", integer = true },
-      step = { "STEP", "only before and after this one: its name, or its number" },
-      daemon = there.DAEMON, numbers = { false, "also how far each step is, once a second" },
+      json = { false, "Print one JSON object per line." },
+      records = { "N", "Exit after this many records.", integer = true },
+      step = { "STEP", "Show records only before and after this step, given by name or number." },
+      daemon = there.DAEMON, numbers = { false, "Also print the record count of each step, once per second." },
     },
-    missing = "no workflow is called so", limit = 0,
+    missing = "the workflow does not exist", limit = 0,
     client = there.run("workflow tap", tap_text, 0),
     run = there.or_daemon("workflow tap", tap),
   },
   {
-    name = "workflow try", summary = "Shows real records before and after each step. Nothing is written.",
-    doc = "Where the workflow would run. Its sources are read once, from their beginning; no position moves.",
-    args = { { "path", names = "workflows", definition = true } },
+    name = "workflow try", summary = "Tests a workflow on real records, without writing anything.",
+    doc = "The command shows each record before and after each step. The test runs where the workflow would run. It "
+      .. "reads the sources from the beginning, and does not change their stored positions.",
+    args = { { "path", "Name of a workflow, or a workflow definition file.", names = "workflows", definition = true } },
     flags = {
-      json = JSON, records = { "N", "how many of each source; default: 10", integer = true }, daemon = there.DAEMON,
-      given = { "FILE", "records in place of those of the sources, as JSON lines", lines = true },
+      json = JSON, records = { "N", "Number of records to read from each source. (default: 10)", integer = true },
+      daemon = there.DAEMON,
+      given = { "FILE", "Read test records from this JSON Lines file instead of from the sources.", lines = true },
     },
-    missing = "no workflow is called so", limit = 75, client = try_somewhere, run = try_here_or_there,
+    missing = "the workflow does not exist", limit = 75, client = try_somewhere, run = try_here_or_there,
   },
 }

@@ -13,10 +13,12 @@ local TELL_EVERY <const> = 10000
 -- What people have in place of a record a line, and how it becomes one.
 local function name_it(line)
   if line:find("\0", 1, true) or line:find("^\xff\xfe") or line:find("^\xfe\xff") then
-    return "this is UTF-16, or no text: iconv -f UTF-16 -t UTF-8 FILE"
+    return "the file is UTF-16 or binary; convert it with: iconv -f UTF-16 -t UTF-8 FILE"
   end
-  if line:find("^%s*%[") then return "a list, and not one record a line: jq -c '.[]' FILE" end
-  if line:find("^%s*[/#]") then return "a comment, which JSON has not: take it out" end
+  if line:find("^%s*%[") then
+    return "expected one record per line, but found a JSON array; convert it with: jq -c '.[]' FILE"
+  end
+  if line:find("^%s*[/#]") then return "JSON does not allow comments; remove this line" end
 end
 
 -- {key, value, expires_ms, type} of a line, as `pulse scan --json` writes it, too.
@@ -24,15 +26,15 @@ local function parse(line)
   local record, message = json.decode(line)
   if message then return nil, name_it(line) or message end
   if type(record) == "table" and record.cursor and not record.key then
-    return nil, "here scan ended, though there were more keys: pulse scan --all"
+    return nil, "the file comes from an incomplete scan; export all keys with `pulse scan --all`"
   end
   local key = type(record) == "table" and json.restore(record.key)
   if type(key) ~= "string" or record.value == nil then
-    return nil, name_it(line) or 'this is not {"key": "…", "value": …}'
+    return nil, name_it(line) or 'expected a record of the form {"key": "…", "value": …}'
   end
   local expires_ms = record.expires_ms
   if expires_ms ~= nil and (math.type(expires_ms) ~= "integer" or expires_ms < 1) then
-    return nil, "expires_ms: in how many milliseconds it expires, from 1 on"
+    return nil, "expires_ms must be a positive integer number of milliseconds"
   end
   return { key, json.restore(record.value), expires_ms or record.type and false, record.type }
 end
@@ -122,18 +124,19 @@ local function load(context, args)
   tell(context, state, true)
   local failure = state.failure
   if not failure then return { value = { stored = state.stored }, text = "" } end
-  local said = ("after %d records: line %d: %s"):format(state.stored, failure.line, failure.message)
-  if failure.line > 1 then said = said .. "; the lines before it are stored: mend it, and go on there" end
+  local said = ("load failed after %d records: line %d: %s"):format(state.stored, failure.line, failure.message)
+  if failure.line > 1 then said = said .. "; the earlier lines were stored, so fix this line and continue from it" end
   return nil, said, failure.code
 end
 
 ---@type myco.command[]
 return {
   {
-    name = "load", summary = 'Stores many records: a line {"key": "…", "value": …} each.',
-    doc = "Such lines are written by: pulse scan SEPTUM --all --json\nOne with \"expires_ms\" lives for so many "
-      .. "milliseconds. A value that is a string is stored as it is, any other as a Lua value. FILE may be - for "
-      .. "stdin. Progress is told on stderr.",
-    args = { { "septum" }, { "file" } }, flags = { json = { false, "as JSON" } }, client = load,
+    name = "load", summary = "Loads keys and values from a JSON Lines file into a septum.",
+    doc = 'Each line has the form {"key": "…", "value": …}, as printed by `pulse scan SEPTUM --all --json`.\nA record '
+      .. 'with "expires_ms" expires after that many milliseconds. A string value is stored unchanged, and any other '
+      .. "value is stored as a Lua value. Progress is reported on stderr.",
+    args = { { "septum" }, { "file", "JSON Lines file to load, or - for stdin." } },
+    flags = { json = { false, "Print JSON." } }, client = load,
   },
 }

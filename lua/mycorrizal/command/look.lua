@@ -28,7 +28,7 @@ local function hot(context, args, flags)
   for i = #rows, (flags.limit or 20) + 1, -1 do rows[i] = nil end
   return {
     value = rows, columns = { "septum", "key", "per_second", "hypha", "node" },
-    head = silent[1] and "no answer: " .. table.concat(silent, ", ") or nil,
+    head = silent[1] and "no response from: " .. table.concat(silent, ", ") or nil,
   }
 end
 
@@ -36,7 +36,7 @@ end
 
 local function why(context, args)
   local place = context.node:inspect(("key/%s/%s"):format(args.septum, args.key))
-  if not place then return { missing = ("there is no septum %s"):format(args.septum) } end
+  if not place then return { missing = ("septum %s does not exist"):format(args.septum) } end
   local septum, message, code = context.node.mycel:septum(args.septum)
   if not septum then return nil, message, code end
   local bytes, version, expires = septum:get_bytes(args.key)
@@ -45,7 +45,7 @@ local function why(context, args)
     key = args.key, septum = args.septum, hypha = place.hypha, epoch = place.epoch,
     primary = place.primary or "nobody now",
     in_sync = table.concat(place.in_sync, " "), joining = table.concat(place.joining, " "),
-    version = bytes and version or unread and "not known: " .. version or "absent",
+    version = bytes and version or unread and "unknown: " .. version or "absent",
     size = bytes and #bytes or nil,
     expires = bytes and (expires and "in " .. text.show_duration(expires) or "never") or nil,
     persisted = place.persisted > 0 and ("up to version %d"):format(place.persisted) or "nothing yet",
@@ -59,13 +59,14 @@ end
 ---@type myco.command[]
 return {
   {
-    name = "hot", summary = "The keys that are used most, of a septum or of all.",
-    doc = "PER_SECOND is an estimate, of the last ten seconds or so: one use in 16 is looked at.",
+    name = "hot", summary = "Lists the most frequently accessed keys.",
+    doc = "PER_SECOND is estimated by sampling one in 16 accesses over about the last ten seconds.",
     args = { { "septum", optional = true } },
-    flags = { json = JSON, limit = { "N", "at most so many; default 20", integer = true } }, client = hot,
+    flags = { json = JSON, limit = { "N", "Maximum number of keys to list. (default: 20)", integer = true } },
+    client = hot,
   },
   {
-    name = "why", summary = "Where a key lies, who holds it, and whether it is persisted.",
-    args = { { "septum" }, { "key" } }, flags = { json = JSON }, missing = "no such septum", run = why,
+    name = "why", summary = "Shows a key's shard, its replicas, and whether it is backed up.",
+    args = { { "septum" }, { "key" } }, flags = { json = JSON }, missing = "the septum does not exist", run = why,
   },
 }

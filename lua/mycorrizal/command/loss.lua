@@ -10,7 +10,7 @@ end
 
 local function goes_on(hypha)
   if hypha.goes_on == "" then return "-" end
-  return hypha.goes_on .. (hypha.from_store and ", from the store" or hypha.empty and ", empty" or "")
+  return hypha.goes_on .. (hypha.from_store and ", from the backup" or hypha.empty and ", empty" or "")
 end
 
 local function row(hypha)
@@ -28,7 +28,9 @@ local function numbers(words_given)
   local list = {}
   for i, word in ipairs(words_given) do
     list[i] = math.tointeger(tonumber(word))
-    if not list[i] or list[i] < 0 then return nil, ("'%s' is no number of a hypha"):format(word), "EINVAL" end
+    if not list[i] or list[i] < 0 then
+      return nil, ("invalid hypha (shard) number '%s': expected an integer of 0 or more"):format(word), "EINVAL"
+    end
   end
   return list
 end
@@ -36,7 +38,10 @@ end
 local function report(hyphae, head)
   local rows = {}
   for i, hypha in ipairs(hyphae) do rows[i] = row(hypha) end
-  return { value = hyphae, rows = rows, columns = COLUMNS, head = head }
+  return {
+    value = hyphae, rows = rows, columns = COLUMNS, head = head,
+    headings = { goes_on = "new_primary" },
+  }
 end
 
 local function accept_loss(context, args, flags)
@@ -44,7 +49,7 @@ local function accept_loss(context, args, flags)
     septum = args.septum, away = flags.yes, without_store = flags["without-store"], reason = flags.reason, look = true,
   }
   if (args.hypha == nil) == not flags["all-lost"] then
-    return nil, "hypha accept-loss: name the hyphae, or say --all-lost", "EINVAL"
+    return nil, "hypha accept-loss: specify hypha (shard) numbers or --all-lost, but not both", "EINVAL"
   end
   local message, code
   if args.hypha then
@@ -57,33 +62,42 @@ local function accept_loss(context, args, flags)
   if #seen == 0 then return report(seen, "no hypha of " .. args.septum .. " is lost") end
   if flags["dry-run"] then
     local unread = seen[1].store_error ~= "" and "; the backup cannot be read: " .. seen[1].store_error or ""
-    return report(seen, "nothing was changed; writes that are missing from GOES_ON would be lost" .. unread)
+    return report(seen, "nothing was changed; writes that are missing from NEW_PRIMARY would be lost" .. unread)
   end
   options.look = false
   local done
   done, message, code = context.node.mycel:accept_loss(options)
   if not done then return nil, message, code end
-  return report(done, "writes that are missing from GOES_ON are lost")
+  return report(done, "writes that are missing from NEW_PRIMARY are lost")
 end
 
 ---@type myco.command[]
 return {
   {
     name = "hypha accept-loss",
-    summary = "Goes on without data whose last copies are lost for ever.",
-    doc = "Of hyphae whose in-sync members never come back, the copy that goes furthest (EPOCH/OFFSET) becomes the "
-      .. "primary. If the backup in the object store goes further, the hypha is loaded from it. With neither, the "
-      .. "hypha begins empty. Look with --dry-run first. Refused while an in-sync member "
-      .. "lives; where they are away, but were neither removed nor replaced, --yes says that they will not come back. "
-      .. "At level=object the store has every acknowledged write, and --yes is not needed.",
-    args = { { "septum" }, { "hypha", optional = true, rest = true } }, run = accept_loss,
+    summary = "Makes shards available again after their last replicas are lost.",
+    doc = "Use this command for hyphae (shards) whose in-sync replicas will never return. The most advanced remaining "
+      .. "copy (by EPOCH/OFFSET) becomes the primary. If the backup in the object store is more recent, the shard is "
+      .. "loaded from the backup. If neither exists, the shard starts empty. Run with --dry-run first.\nThe command "
+      .. "is rejected while an in-sync replica is running. If the replicas are unreachable but have not been removed "
+      .. "or replaced, pass --yes to confirm that they will not return. At level=object the object store has every "
+      .. "acknowledged write, and --yes is not needed.",
+    args = {
+      { "septum" },
+      { "hypha", "Numbers of the hyphae (shards). Required unless you pass --all-lost.", optional = true, rest = true },
+    },
+    run = accept_loss,
     flags = {
-      json = { false, "as JSON" },
-      ["all-lost"] = { false, "all hyphae of the septum whose last in-sync members are gone, at most 512 at a time" },
-      ["dry-run"] = { false, "only tells what is known, and what would go on" },
-      yes = { false, "also where they are merely away: what they have is lost" },
-      ["without-store"] = { false, "Ignore the backup. Also gives up on hyphae that cannot be loaded from it." },
-      reason = { "TEXT", "goes into the log and the events" },
+      json = { false, "Print JSON." },
+      ["all-lost"] = {
+        false, "Select all shards of the septum that have lost their in-sync replicas, up to 512 at a time.",
+      },
+      ["dry-run"] = { false, "Show the remaining copies and which one would be used, without changing anything." },
+      yes = { false, "Proceed even if the replicas are only unreachable. Writes that only they have are lost." },
+      ["without-store"] = {
+        false, "Ignore the backup. This also abandons the data of shards that cannot be loaded from it.",
+      },
+      reason = { "TEXT", "Reason to record in the log and in the event." },
     },
   },
 }

@@ -50,7 +50,10 @@ local function leaders(context)
     leader.name, leader.since = nil, ago(leader.since_ms)
     if leader.reason == "" then leader.reason = nil end
   end
-  return { value = list, columns = { "subsystem", "leader", "epoch", "since", "standing", "reason" } }
+  return {
+    value = list, columns = { "subsystem", "leader", "epoch", "since", "standing", "reason" },
+    headings = { subsystem = "election", standing = "candidates" },
+  }
 end
 
 -- ── Voters: the leader knows how far each of them is ──
@@ -92,25 +95,28 @@ local function voters(context)
   return {
     value = document, head = head, rows = document.servers,
     columns = { "name", "role", "leader", "match", "lag", "contact", "id" },
+    headings = { contact = "last_seen" },
   }
 end
 
 ---@type myco.command[]
 return {
   {
-    name = "members", summary = "The members with all that is known of them.",
-    doc = "SINCE is when this node heard of STATE; LAG, in entries of the log, is known to the leader of the "
-      .. "consensus group; ADMIN is where pulse reaches the member.",
+    name = "members", summary = "Lists the cluster members in detail.",
+    doc = "SINCE is the time since this node learned of the member's STATE. LEADS, PRIMARIES and COPIES count the "
+      .. "member's leaderships, primary shards and shard copies. LAG is in Raft log entries, and only the Raft leader "
+      .. "knows it. ADMIN is the address at which pulse connects to the member.",
     args = {}, flags = { json = JSON }, run = members,
   },
   {
-    name = "leaders", summary = "The elections: who holds them, since when and why, who stands.",
-    doc = "SINCE and REASON are known for what changed since this node joined.",
+    name = "leaders", summary = "Lists the elections with their leaders and candidates.",
+    doc = "SINCE and REASON are known only for changes that happened after this node joined.",
     args = {}, flags = { json = JSON }, run = leaders,
   },
   {
-    name = "voters", summary = "The consensus group: its leader, and how far each member is.",
-    doc = "MATCH, LAG and CONTACT are the leader's word, which is asked when it can be reached; else of this node.",
+    name = "voters", summary = "Shows the Raft group's leader and each member's replication progress.",
+    doc = "MATCH (the last replicated log entry), LAG and LAST_SEEN come from the leader if it is reachable, and "
+      .. "otherwise from this node.",
     args = {}, flags = { json = JSON }, client = voters,
   },
 }

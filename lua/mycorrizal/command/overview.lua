@@ -3,15 +3,26 @@
 ---@type myco.command[]
 return {
   {
-    name = "top", summary = "The cluster at a glance, again each second.",
+    name = "top", summary = "Shows a live overview of the cluster, refreshed every second.",
     doc = [[
-VIEW is nodes, leaders, septa or hyphae. Keys: 1 to 4 choose a view, < and > the column that it is sorted by, / filters,
-Enter looks into the selected node or septum, Esc goes back, p pauses, q quits. Without a terminal, or with --once, it
-writes one table. LAG is how late the node's loop is, at p99 of ten seconds; BEHIND what the object store lacks.]],
-    args = { { "view", optional = true, values = { "nodes", "leaders", "septa", "hyphae" } } },
+Press 1 to 4 to select a view, < and > to select the sort column, r to reverse
+the order, / to filter, Enter to open the selected node or septum, Esc to go
+back, p to pause, and q to quit. Without a terminal, or with --once, the
+command prints one table.
+
+LAG is the node's event-loop lag (p99 over ten seconds). LEADS and PRIM count
+its leaderships and primary shards. PUB/S and DLV/S are messages published and
+delivered per second. BEHIND is the data not yet uploaded to the object store.]],
+    args = {
+      {
+        "view",
+        "nodes, leaders, septa (key-value buckets) or hyphae (shards). (default: nodes)",
+        optional = true, values = { "nodes", "leaders", "septa", "hyphae" },
+      },
+    },
     flags = {
-      json = { false, "the rows as JSON, once" }, once = { false, "once, as plain text" },
-      every = { "TIME", "time between two looks; default 1s", duration = true },
+      json = { false, "Print the rows once, as JSON." }, once = { false, "Print the table once, as plain text." },
+      every = { "TIME", "Refresh interval. (default: 1s)", duration = true },
     },
     client = function(...) return require("pulse.top").run(...) end,
   },
@@ -21,7 +32,7 @@ writes one table. LAG is how late the node's loop is, at p99 of ten seconds; BEH
 The checks cover membership, quorum, shard availability, failed operations, memory, disks, latency, clocks, backups,
 certificates, policies, workflows and daemons. A problem causes harm now, and a warning may cause harm later. With
 --json, each finding has a code that does not change between versions.]],
-    args = {}, flags = { json = { false, "as JSON" } }, missing = "something was found",
+    args = {}, flags = { json = { false, "Print JSON." } }, missing = "a problem or warning was found",
     client = function(...) return require("pulse.doctor").run(...) end,
   },
 }

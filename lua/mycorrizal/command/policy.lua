@@ -51,7 +51,10 @@ local function list(context)
     local policy = current[kind.kind]
     if policy and policy.built_in then out[#out + 1] = row(policy, true) end
   end
-  return { value = out, columns = { "kind", "name", "version", "author", "in_force" } }
+  return {
+    value = out, columns = { "kind", "name", "version", "author", "in_force" },
+    headings = { in_force = "active" },
+  }
 end
 
 local function find(all, kind, version)
@@ -77,8 +80,11 @@ local function show(context, args)
   if not all then return nil, message, code end
   local policy = find(all, args.kind, args.version)
   if not policy then
-    return { missing = args.version and ("no version %s of '%s' is kept: see pulse policy history %s"):format(
-      args.version, args.kind, args.kind) or ("nothing asks a policy of kind '%s'"):format(args.kind) }
+    local not_stored = "version %s of the '%s' policy is not stored; see `pulse policy history %s`"
+    return {
+      missing = args.version and not_stored:format(args.version, args.kind, args.kind)
+        or ("unknown or unused policy kind '%s'; see `pulse policy list`"):format(args.kind),
+    }
   end
   policy.source = policy.source or declare.find_policy(policy.kind, policy.name)
   return { value = policy, bytes = policy.source }
@@ -98,7 +104,7 @@ local function history(context, args)
   if not all then return nil, message, code end
   local default, out = in_force {}[args.kind], {}
   if not default and args.kind ~= "processor" then
-    return { missing = ("nothing asks a policy of kind '%s'"):format(args.kind) }
+    return { missing = ("unknown or unused policy kind '%s'; see `pulse policy list`"):format(args.kind) }
   end
   for _, policy in ipairs(all) do
     if policy.kind == args.kind then
@@ -148,7 +154,8 @@ local function wanted(context, args)
     return source, source and args.what or kind, code or kind
   end
   if args.from then return ask_for(context, args.what, args.to) end
-  return nil, ("compare %s with what? Name a version, or a file instead of %s"):format(args.what, args.what), "EINVAL"
+  return nil, ("policy diff %s: specify a version to compare, or a file instead of %s"):format(args.what, args.what),
+    "EINVAL"
 end
 
 local function compare(context, args)
@@ -234,8 +241,8 @@ local function apply(context, args, flags)
   local allowed, why, denied = may_change(context, policy.kind)
   if not allowed then return nil, why, denied end
   if policy.kind == "discovery" then
-    return nil, "a node looks for others before there is a cluster to agree: name the file in its option join, "
-      .. "policy:FILE.lua", "ENOTSUP"
+    return nil, "a discovery policy cannot be applied to the cluster, because nodes need it before they join; set it "
+      .. "in each node's join option as policy:FILE.lua", "ENOTSUP"
   end
   local version
   version, message, code = context.node.nodosum:apply_policy(policy.kind, policy.name, policy.source, {
@@ -244,9 +251,10 @@ local function apply(context, args, flags)
   if not version then return nil, message, code end
   local reason = was_taken_back(context, policy.kind, version)
   if reason then
-    return nil, "it failed when it was asked, and the one before is in force again: " .. reason, "EPOLICY"
+    return nil, "the policy failed when it was evaluated, and the previous policy is active again: " .. reason,
+      "EPOLICY"
   end
-  local text = ("%s/%s is in force, version %d\n"):format(policy.kind, policy.name, version)
+  local text = ("%s/%s is active, version %d\n"):format(policy.kind, policy.name, version)
   return { value = { kind = policy.kind, name = policy.name, version = version }, text = text }
 end
 
@@ -262,7 +270,7 @@ local function rollback(context, args, flags)
   local name = policy and policy.name or args.kind
   return {
     value = { kind = args.kind, name = name, version = version },
-    text = ("%s/%s is in force again, version %d\n"):format(args.kind, name, version),
+    text = ("%s/%s is active again, version %d\n"):format(args.kind, name, version),
   }
 end
 
@@ -277,8 +285,8 @@ local function try(context, args)
   local policy, message, code = describe(args)
   if not policy then return nil, message, code end
   if not TRIED[policy.kind] then
-    return nil, ("what one of kind '%s' would change can't be told before: placement, election, topology, assignment "
-      .. "and rollout can be tried"):format(policy.kind), "ENOTSUP"
+    return nil, ("cannot preview a policy of kind '%s': only placement, election, topology, assignment and rollout "
+      .. "policies can be previewed"):format(policy.kind), "ENOTSUP"
   end
   local ok
   ok, message, code = policies.check(policy.kind, policy.name, policy.source)
@@ -286,63 +294,88 @@ local function try(context, args)
   return TRIED[policy.kind](context, policy)
 end
 
-local AUTHOR <const> = { "NAME", "who does it, for the history; default: your account" }
-local REASON <const> = { "TEXT", "why, for the history" }
-local OPTIONS <const> = { "options", optional = true, rest = true }
-local SETTING <const> = "NAME=VALUE sets one of the policy's options: "
+local AUTHOR <const> = { "NAME", "Author to record in the policy history. (default: your account name)" }
+local REASON <const> = { "TEXT", "Reason to record in the policy history." }
+local OPTIONS <const> = { "options", "Policy options, each in the form NAME=VALUE.", optional = true, rest = true }
+local SETTING <const> = "Example with an option: "
 
 ---@type myco.command[]
 return {
   {
-    name = "policy list", summary = "All policies that were applied.", args = {}, flags = { json = JSON },
+    name = "policy list", summary = "Lists the applied and built-in policies.", args = {}, flags = { json = JSON },
     run = list,
   },
   {
-    name = "policy show", summary = "The source of a policy, in force or of another version.",
-    doc = "KIND/NAME is one that comes along: pulse policy show placement/weighted >mine.lua.",
-    args = { { "kind" }, { "version", optional = true } }, flags = { json = JSON },
-    missing = "there is no such policy", run = show,
+    name = "policy show", summary = "Prints the source code of the active policy or of an earlier version.",
+    doc = "Use KIND/NAME to print a built-in policy, as in: pulse policy show placement/weighted >mine.lua",
+    args = { { "kind" }, { "version", "Version to print. (default: the active version)", optional = true } },
+    flags = { json = JSON },
+    missing = "the policy does not exist", run = show,
   },
   {
-    name = "policy history", summary = "The last 16 versions: what happened, when, by whom and why.",
-    doc = "The first line is in force. A version that failed when it was asked was taken back by the cluster itself.",
-    args = { { "kind" } }, flags = { json = JSON }, missing = "nothing asks such a policy", run = history,
+    name = "policy history", summary = "Lists the last 16 versions of a policy, with author and reason.",
+    doc = "The first row is the active version. The cluster automatically rolls back a version that fails when it is "
+      .. "evaluated.",
+    args = { { "kind" } }, flags = { json = JSON }, missing = "the policy kind is unknown", run = history,
   },
   {
-    name = "policy diff", summary = "What a file would change, or what changed between versions.",
-    doc = "policy diff FILE [VERSION]: from the version, or what is in force, to the file.\n"
-      .. "policy diff KIND VERSION [VERSION]: from the one to the other, or to what is in force. 0: the built-in one.",
-    args = { { "what" }, { "from", optional = true }, { "to", optional = true } }, flags = { json = JSON },
-    missing = "they differ", client = compare,
+    name = "policy diff", summary = "Compares a policy file or version with another version.",
+    doc = "policy diff FILE [VERSION] compares the version (default: the active one) with the file.\npolicy diff KIND "
+      .. "VERSION [VERSION] compares the first version with the second (default: the active one).\nVersion 0 is the "
+      .. "built-in policy.",
+    args = {
+      { "what", "Policy file, or kind of policy." },
+      { "from", "Version to compare from.", optional = true },
+      { "to", "Version to compare to, if WHAT is a kind.", optional = true },
+    },
+    flags = { json = JSON },
+    missing = "the policies differ", client = compare,
   },
   {
-    name = "policy check", summary = "Checks a policy file and runs its examples; changes nothing.",
-    doc = "One that comes along is named without its folder: pulse policy check placement/weighted. Needs no node.\n"
+    name = "policy check", summary = "Validates a policy file and runs its examples, without applying it.",
+    doc = "The command does not need a running node.\n"
       .. SETTING .. "pulse policy check persistence/scheduled cron='0 4 * * *'.",
-    args = { { "file", file = true }, OPTIONS }, flags = { json = JSON }, prepare = set_options, run = check,
+    args = {
+      { "file", "Policy file, or KIND/NAME of a built-in policy, such as placement/weighted.", file = true },
+      OPTIONS,
+    },
+    flags = { json = JSON }, prepare = set_options, run = check,
     alone = true,
   },
   {
-    name = "policy try", summary = "What a policy would change if applied now; changes nothing.",
-    doc = "Of a placement it tells how many hyphae would have other holders (moved) or another primary (primaries), "
-      .. "and how many bytes would be sent, estimated by the copies here. Of an election: who would lead what. Of a "
-      .. "topology: each node's place and connections, and what this node would open and close. Of an assignment or a "
-      .. "rollout: which workflows of daemons would move, or which new versions would go on or back.",
-    args = { { "file", file = true }, OPTIONS }, flags = { json = JSON }, prepare = set_options, run = try,
+    name = "policy try", summary = "Previews the effect of a policy, without applying it.",
+    doc = "For a placement policy, the command shows how many hyphae (shards) would move to other nodes or change "
+      .. "their primary, and estimates the bytes to transfer from this node's copies. For an election policy, it "
+      .. "shows which node would lead each election. For a topology policy, it shows each node's role and "
+      .. "connections, and which connections this node would open and close. For an assignment or rollout policy, it "
+      .. "shows which workflows would move between daemons, or which new versions would proceed or be rolled back.",
+    args = {
+      { "file", "Policy file, or KIND/NAME of a built-in policy, such as placement/weighted.", file = true },
+      OPTIONS,
+    },
+    flags = { json = JSON }, prepare = set_options, run = try,
   },
   {
-    name = "policy apply", summary = "Applies a policy to the whole cluster, after checking it.",
+    name = "policy apply", summary = "Validates a policy and applies it to the whole cluster.",
     doc = SETTING .. "pulse policy apply persistence/scheduled cron='0 4 * * *'.",
-    args = { { "file", file = true }, OPTIONS }, prepare = set_options,
+    args = {
+      { "file", "Policy file, or KIND/NAME of a built-in policy, such as placement/weighted.", file = true },
+      OPTIONS,
+    },
+    prepare = set_options,
     flags = { json = JSON, author = AUTHOR, reason = REASON, ["if-version"] = IF_VERSION }, run = apply,
   },
   {
-    name = "policy rollback", summary = "Goes back to the policy before, or to any that is kept.",
-    doc = "Each time it goes further back, at last to the built-in one. It is a new version in the history.",
+    name = "policy rollback", summary = "Rolls a policy back to the previous version, or to a given one.",
+    doc = "Each rollback goes one version further back, ending at the built-in policy. A rollback is recorded as a new "
+      .. "version in the history.",
     args = { { "kind" } }, run = rollback,
     flags = {
       json = JSON, author = AUTHOR, reason = REASON, ["if-version"] = IF_VERSION,
-      to = { "VERSION", "to this one of pulse policy history KIND; 0: to the built-in one", integer = true },
+      to = {
+        "VERSION", "Version to roll back to, from `pulse policy history KIND`. Use 0 for the built-in policy.",
+        integer = true,
+      },
     },
   },
 }

@@ -43,7 +43,7 @@ end
 local function list(context, args)
   local node = context.node
   if not is_here(node, args.name) then
-    return nil, ("no workflow is called %s here"):format(args.name), "ENOTFOUND"
+    return nil, ("workflow %s does not exist on this node"):format(args.name), "ENOTFOUND"
   end
   local store, message, code = stores.open(node)
   if not store then return nil, message, code end
@@ -62,17 +62,18 @@ local function list(context, args)
     return a.destination < b.destination
   end)
   for i, one in ipairs(value) do
-    rows[i] = { time = one.time, destination = one.destination, ["had all before"] = places_text(one.places) }
+    rows[i] = { time = one.time, destination = one.destination, ["delivered up to"] = places_text(one.places) }
   end
-  return { value = value, rows = rows, columns = { "time", "destination", "had all before" } }
+  return { value = value, rows = rows, columns = { "time", "destination", "delivered up to" } }
 end
 
 ---@type myco.command[]
 return {
   {
-    name = "workflow positions", summary = "Where a workflow was, and when, the latest first.",
-    doc = "`workflow restart --from TIME` has it go back there. Of the last minutes each is known, of long ago few.",
-    args = { { "name", names = "workflows" } }, missing = "no workflow is called so",
+    name = "workflow positions", summary = "Lists the positions that a workflow saved over time, newest first.",
+    doc = "Use `pulse workflow restart --from TIME` to rewind to one of these positions. All positions of the last few "
+      .. "minutes are retained, but only a few older ones.",
+    args = { { "name", names = "workflows" } }, missing = "the workflow does not exist",
     flags = { json = require("mycorrizal.command.flags").json, daemon = there.DAEMON },
     client = there.run "workflow positions", run = there.or_daemon("workflow positions", list),
   },

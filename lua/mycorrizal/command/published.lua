@@ -12,7 +12,7 @@ local FLAGS <const> = require "mycorrizal.command.flags"
 local JSON <const> = FLAGS.json
 local IF_VERSION <const> = FLAGS["if-version"]
 local NAME <const> = { "name", names = "workflows" }
-local MISSING <const> = "no workflow was published by this name, or not that version"
+local MISSING <const> = "the published workflow or version does not exist"
 
 -- Calls act(published, …); what is not there is said by exit status 1.
 local function with(act)
@@ -51,7 +51,10 @@ end
 -- One definition: its file's name, a newline, and what is in it.
 local function put(published, context, args, flags)
   local file, source = args.path:match "^([^\n]*)\n(.*)$"
-  if not file then return nil, "a definition is the name of its file, a newline, and its text", "EINVAL" end
+  if not file then
+    return nil, "invalid workflow definition in the request: expected a file name, a newline and the file's content",
+      "EINVAL"
+  end
   local judgement = judged.of(file, source)
   local plan = judgement.plan
   if not plan then return nil, judged.text(judgement.problems), "EINVAL" end
@@ -92,13 +95,15 @@ local function list(published) return as_rows(published:list()) end
 
 local function versions(published, _, args)
   local found = published:versions(args.name)
-  if not found[1] then return nil, ("no workflow %s was published"):format(args.name), "ENOTFOUND" end
+  if not found[1] then return nil, ("workflow %s has not been published"):format(args.name), "ENOTFOUND" end
   return as_rows(found)
 end
 
 local function source(published, _, args)
   local version = args.version and math.tointeger(tonumber(args.version))
-  if args.version and not version then return nil, "a version is a number", "EINVAL" end
+  if args.version and not version then
+    return nil, "the version must be a number; see `pulse workflow versions`", "EINVAL"
+  end
   local found, message, code = published:get(args.name, version)
   if not found then return nil, message, code end
   local value = shown(found)
@@ -126,10 +131,10 @@ local function rollback(published, context, args, flags)
     name = args.name, file = before.file, source = before.source, on = before.on, near = before.near,
     into = before.into,
     author = not context.who.all and context.who.name or nil,
-    note = flags.note or ("as version %d"):format(before.version),
+    note = flags.note or ("rollback to version %d"):format(before.version),
   }, { if_version = now and now.version or 0, at_once = true })
   if not fresh then return nil, message, code end
-  return { value = shown(fresh), text = ("%s is as in version %d\n"):format(args.name, before.version) }
+  return { value = shown(fresh), text = ("rolled back %s to version %d\n"):format(args.name, before.version) }
 end
 
 local function remove(published, _, args, flags)
@@ -138,51 +143,54 @@ local function remove(published, _, args, flags)
   return { value = { removed = args.name }, text = "" }
 end
 
-local NOTE <const> = { "TEXT", "why, for the history" }
+local NOTE <const> = { "TEXT", "Note to record in the version history." }
 
 ---@type myco.command[]
 return {
   {
-    name = "workflow apply", summary = "Publishes workflows: nodes run them whose owners let them.",
-    doc = "PATH is a file, or a folder with all that are to be there, and perhaps roles and policies, as `workflow "
-      .. "export` writes it. Nothing changes when something in it is wrong.\n"
-      .. "Of a new version one daemon has it first, and the others when it holds there: see pulse workflow rollouts.",
-    args = { { "path" } },
+    name = "workflow apply", summary = "Publishes workflows, to run on the nodes and daemons that allow it.",
+    doc = "A directory can also contain roles and policies, in the layout that `pulse workflow export` writes. If any "
+      .. "file is invalid, nothing is changed.\nA new version runs on one daemon first, and on the others after it "
+      .. "has proved healthy there. See `pulse workflow rollouts`.",
+    args = { { "path", "Workflow definition file, or a directory of them." } },
     flags = {
-      json = JSON, note = NOTE, prune = { false, "remove what was published and is not there" },
-      ["dry-run"] = { false, "only say what would change" },
+      json = JSON, note = NOTE, prune = { false, "Remove published workflows that are not in PATH." },
+      ["dry-run"] = { false, "Show what would change, without changing anything." },
       ["if-version"] = IF_VERSION, to = FLAGS.first, ["at-once"] = FLAGS.at_once,
     },
     client = folder.apply, run = with(put),
   },
   {
-    name = "workflow export", summary = "Writes all that was published, policies and roles into a folder.",
-    doc = "The way back of `workflow apply`, for git. Of connections it has the names: no address and no secret.",
-    args = { { "path" } }, flags = { json = JSON }, client = folder.export,
+    name = "workflow export", summary = "Exports published workflows, policies and roles to a directory.",
+    doc = "The directory is suitable for version control and for `pulse workflow apply`. It contains the names of "
+      .. "connections, but not their addresses or secrets.",
+    args = { { "path", "Directory to write to." } }, flags = { json = JSON }, client = folder.export,
   },
   {
-    name = "workflow published", summary = "The workflows that were published, and their versions.",
+    name = "workflow published", summary = "Lists the published workflows and their current versions.",
     args = {}, flags = { json = JSON }, run = with(list),
   },
   {
-    name = "workflow versions", summary = "The versions of a workflow that was published, the newest first.",
+    name = "workflow versions", summary = "Lists the versions of a published workflow, newest first.",
     args = { NAME }, flags = { json = JSON }, missing = MISSING, run = with(versions),
   },
   {
-    name = "workflow source", summary = "The definition of a workflow that was published.",
-    args = { NAME, { "version", optional = true } }, flags = { json = JSON }, missing = MISSING, run = with(source),
+    name = "workflow source", summary = "Prints the definition of a published workflow.",
+    args = { NAME, { "version", "Version to print. (default: the current version)", optional = true } },
+    flags = { json = JSON }, missing = MISSING, run = with(source),
   },
   {
-    name = "workflow rollback", summary = "Puts the version before in force again, or any that is kept.",
+    name = "workflow rollback", summary = "Rolls a workflow back to the previous version, or to a given one.",
     args = { NAME }, missing = MISSING, run = with(rollback),
     flags = {
       json = JSON, note = NOTE, ["if-version"] = IF_VERSION,
-      to = { "VERSION", "this one of pulse workflow versions", integer = true },
+      to = { "VERSION", "Version to roll back to, from `pulse workflow versions`.", integer = true },
     },
   },
   {
-    name = "workflow remove", summary = "Takes back a workflow that was published: it ends on all nodes.",
-    doc = "What is under way arrives, and its position is kept. Its versions stay, for a rollback.",
+    name = "workflow remove", summary = "Unpublishes a workflow and stops it on all nodes.",
+    doc = "Records in flight are delivered, and the workflow's position is saved. Its versions are retained for a "
+      .. "rollback.",
     args = { NAME }, flags = { json = JSON, ["if-version"] = IF_VERSION }, missing = MISSING, run = with(remove),
   },
 }

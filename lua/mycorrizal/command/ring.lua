@@ -8,7 +8,10 @@ local WAIT <const> = "5s"
 local function list(context)
   local keys, message, code = context.node.nodosum:keys()
   if not keys then return nil, message, code end
-  return { value = keys, columns = { "id", "seals", "version" } }
+  return {
+    value = keys, columns = { "id", "seals", "version" },
+    headings = { seals = "encrypts" },
+  }
 end
 
 local function version(nodosum)
@@ -54,8 +57,9 @@ local function change(verb)
 end
 
 local function command(verb, summary, doc)
+  local key = verb == "install" and "New key, from `mycorrizal keygen`." or "ID of the key, from `pulse keys list`."
   return {
-    name = "keys " .. verb, summary = summary, doc = doc, args = { { "key" } }, flags = { json = JSON },
+    name = "keys " .. verb, summary = summary, doc = doc, args = { { "key", key } }, flags = { json = JSON },
     run = change(verb),
   }
 end
@@ -63,13 +67,16 @@ end
 ---@type myco.command[]
 return {
   {
-    name = "keys list", summary = "The ring of keys that seal gossip.",
-    doc = "The first one seals, all of them open. Shows fingerprints: keys are never shown. A change goes in three "
-      .. "steps, each once the one before is everywhere: keys install, keys use, keys remove.",
+    name = "keys list", summary = "Lists the gossip encryption keys.",
+    doc = "The first key encrypts, and any key can decrypt. Only fingerprints are shown, never the keys. To rotate a "
+      .. "key, run `pulse keys install`, `pulse keys use` and `pulse keys remove`, each after the previous step has "
+      .. "reached all nodes.",
     args = {}, flags = { json = JSON }, run = list,
   },
-  command("install", "Adds a key of `mycorrizal keygen` to the ring of all nodes.",
-    "KEY is a secret: it is seen in the list of processes while this runs."),
-  command("use", "Seals with a key of the ring from now on, on all nodes.", "KEY is an id of keys list."),
-  command("remove", "Takes a key out of the ring of all nodes.", "KEY is an id of keys list; not the one that seals."),
+  command("install", "Adds a gossip encryption key to the keyring of all nodes.",
+    "KEY is a secret, and is visible in the process list while this command runs."),
+  command("use", "Makes all nodes encrypt gossip with an installed key.",
+    "Install the key first with `pulse keys install`."),
+  command("remove", "Removes a gossip encryption key from the keyring of all nodes.",
+    "The key that currently encrypts cannot be removed."),
 }

@@ -19,12 +19,13 @@ local function list(context)
     local one = describe(found.name, found.rollout)
     value[i] = one
     rows[i] = {
-      workflow = one.name, version = one.version, before = one.before, state = one.state, ["tried by"] = one.by or "-",
+      workflow = one.name, version = one.version, before = one.before, state = one.state, ["canary"] = one.by or "-",
       since = os.date("!%Y-%m-%dT%H:%M:%SZ", one.since_ms // 1000), why = one.reason or "",
     }
   end
   return {
-    value = value, rows = rows, columns = { "workflow", "version", "before", "state", "tried by", "since", "why" },
+    value = value, rows = rows, columns = { "workflow", "version", "before", "state", "canary", "since", "why" },
+    headings = { before = "previous", why = "reason" },
   }
 end
 
@@ -42,13 +43,14 @@ end
 ---@type myco.command[]
 return {
   {
-    name = "workflow rollouts", summary = "How far new versions of workflows are on their way to the daemons.",
-    doc = "STATE is trying (on one daemon), spreading (on all, still watched), done or back: by the policy rollout.",
+    name = "workflow rollouts", summary = "Shows the progress of rolling out new workflow versions to daemons.",
+    doc = "STATE is trying (running on one daemon, the canary), spreading (running on all daemons and still "
+      .. "monitored), done, or back (rolled back). The rollout policy decides when the state changes.",
     args = {}, flags = { json = FLAGS.json }, run = list,
   },
   {
-    name = "workflow rollout", summary = "Has the newest version of a workflow tried again by the daemons.",
-    args = { { "name", names = "workflows" } }, missing = "there is no such version on its way",
+    name = "workflow rollout", summary = "Retries the rollout of a workflow's newest version to the daemons.",
+    args = { { "name", names = "workflows" } }, missing = "the workflow has no rollout",
     flags = { json = FLAGS.json, to = FLAGS.first, ["at-once"] = FLAGS.at_once }, run = again,
   },
 }

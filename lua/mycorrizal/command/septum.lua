@@ -43,7 +43,7 @@ local function list_sizes(context, args, flags)
   end
   for _, septum in ipairs(result.value) do septum.used = part_used(septum) end
   result.columns = { "name", "kind", "keys", "bytes", "hyphae", "replicas", "ttl_ms", "level" }
-  result.head = silent[1] and "no answer: " .. table.concat(silent --[[@as string[] ]], ", ") or nil
+  result.head = silent[1] and "no response from: " .. table.concat(silent --[[@as string[] ]], ", ") or nil
   return result
 end
 
@@ -70,14 +70,14 @@ local function use(here)
   local words = {}
   for i, name in ipairs(USE) do words[i] = ("%s %d"):format(name, here[name]) end
   if here.compression_out > 0 then
-    words[#words + 1] = ("compressed %.1f times"):format(here.compression_in / here.compression_out)
+    words[#words + 1] = ("compression ratio %.1f"):format(here.compression_in / here.compression_out)
   end
   return "primaries on this node: " .. table.concat(words, ", ")
 end
 
 local function show(context, args)
   local septum, message, code = context.node:inspect("septa/" .. args.name)
-  if code == "ENOTFOUND" then return { missing = ("there is no septum %s"):format(args.name) } end
+  if code == "ENOTFOUND" then return { missing = ("septum %s does not exist"):format(args.name) } end
   if not septum then return nil, message, code end
   local hyphae
   hyphae, message, code = context.node:inspect("hyphae/" .. args.name)
@@ -93,7 +93,8 @@ local function show(context, args)
   septum.primaries = counts
   return {
     value = septum, rows = rows, columns = { "option", "value", "default", "changes" },
-    head = ("%s, %d hyphae, primaries on %s\n%s"):format(septum.kind, septum.hyphae, line, use(septum.here)),
+    headings = { changes = "changeable" },
+    head = ("%s, %d hyphae (shards), primaries on %s\n%s"):format(septum.kind, septum.hyphae, line, use(septum.here)),
   }
 end
 
@@ -101,23 +102,35 @@ end
 
 -- Flags whose values go as they are into the options of that name.
 local FLAGS <const> = {
-  kind = { "cache|durable", "default: durable" },
-  replicas = { "N", "copies besides the primary", integer = true },
-  ttl = { "TIME", "how long values live: 30s, 10m, 30d; default: for ever", duration = true },
-  hyphae = { "N", "shards", integer = true },
-  level = { "memory|replicated|disk|object", "what an acknowledgement means" },
-  idle = { "TIME", "what nobody reads or writes for so long expires; default: never", duration = true },
-  size = { "BYTES", "of all entries together: 64MiB, 2GiB; default: no limit" },
-  entries = { "N", "of all together; default: no limit", integer = true },
-  ["min-in-sync"] = { "N", "in-sync copies that a write needs, with the primary; default: 1", integer = true },
-  ["value-size"] = { "BYTES", "of one value; default: what the nodes allow" },
-  spread = { "LABEL", "copies differ in that label of their nodes while they can: region, zone, rack or host" },
-  eviction = { "lfu|lru|none", "what a full cache does (none: it refuses); default: lfu" },
-  read = { "primary|local|near", "who answers a get: primary, or also local copies (local), and a near cache (near)" },
-  near = { "BYTES", "with --read near: what each node keeps at most; default: 16MiB" },
-  compression = { "none|zstd", "how values are kept, on disks and in the object store, too; default: none" },
-  ["compression-min"] = { "BYTES", "with --compression zstd: shorter values stay as they are; default: 1KiB" },
-  types = { "no|yes", "yes: values may also be hashes, lists, sets and sorted sets; default: no" },
+  kind = {
+    "cache|durable",
+    "Kind of septum: a cache is held only in memory, and a durable septum is also written to disk. (default: durable)",
+  },
+  replicas = { "N", "Number of replicas in addition to the primary.", integer = true },
+  ttl = { "TIME", "Default TTL of entries, such as 30s, 10m or 30d. (default: no expiry)", duration = true },
+  hyphae = { "N", "Number of hyphae (shards).", integer = true },
+  level = { "memory|replicated|disk|object", "Durability level that a write must reach before it is acknowledged." },
+  idle = { "TIME", "Expire entries that are not read or written for this duration. (default: never)", duration = true },
+  size = { "BYTES", "Maximum total size of the entries, such as 64MiB or 2GiB. (default: no limit)" },
+  entries = { "N", "Maximum number of entries. (default: no limit)", integer = true },
+  ["min-in-sync"] = {
+    "N", "Minimum number of in-sync copies that a write requires, including the primary. (default: 1)", integer = true,
+  },
+  ["value-size"] = { "BYTES", "Maximum size of one value. (default: the limit of the nodes)" },
+  spread = {
+    "LABEL", "Node label, such as region, zone, rack or host, across whose values replicas are spread where possible.",
+  },
+  eviction = {
+    "lfu|lru|none", "Eviction policy of a full cache. With none, a full cache rejects writes. (default: lfu)",
+  },
+  read = {
+    "primary|local|near",
+    "Source of reads: only the primary (primary), also a local replica (local), or also a near cache (near).",
+  },
+  near = { "BYTES", "Maximum size of each node's near cache, with --read near. (default: 16MiB)" },
+  compression = { "none|zstd", "Compression of values in memory, on disk and in the object store. (default: none)" },
+  ["compression-min"] = { "BYTES", "Minimum size of a value to compress, with --compression zstd. (default: 1KiB)" },
+  types = { "no|yes", "Whether values can also be hashes, lists, sets and sorted sets. (default: no)" },
 }
 
 local function create(context, args, flags)
@@ -141,7 +154,7 @@ local function delete(context, args, flags)
   local septum = context.node.mycel:septum(args.name)
   if septum and not flags.yes then
     local count = septum:count()
-    return nil, ("that deletes %s on all nodes, for good%s. If so: --yes"):format(
+    return nil, ("this permanently deletes septum %s on all nodes%s. Pass --yes to confirm"):format(
       args.name, count and (", with its %d key%s"):format(count, count == 1 and "" or "s") or ""), "EBUSY"
   end
   local done, message, code = context.node.mycel:delete_septum(args.name)
@@ -159,35 +172,40 @@ end
 ---@type myco.command[]
 return {
   {
-    name = "septa", summary = "The septa (buckets) of the cluster.", args = {},
+    name = "septa", summary = "Lists the septa (key-value buckets) of the cluster.", args = {},
     flags = {
-      json = JSON, all = { false, "also those of the runtime itself" },
-      sizes = { false, "with their keys and bytes: all nodes are asked" },
+      json = JSON, all = { false, "Include internal septa." },
+      sizes = { false, "Query all nodes, and include the number of keys and bytes." },
     },
     client = list_sizes, run = list,
   },
   {
     name = "septum",
-    summary = "A septum: its options, and which nodes are its primaries.",
-    args = { { "name", names = "septa" } }, flags = { json = JSON }, missing = "no such septum", run = show,
+    summary = "Shows a septum's options, and the nodes that are its primaries.",
+    args = { { "name", names = "septa" } }, flags = { json = JSON }, missing = "the septum does not exist", run = show,
   },
   {
     name = "septum create",
-    summary = "Creates a septum.", doc = "One that is there already, of the same kind, is left as it is.",
-    args = { { "name" } }, flags = with_json(FLAGS), run = create,
+    summary = "Creates a septum (key-value bucket).",
+    doc = "If a septum with the same name and kind exists, it is left unchanged.",
+    args = { { "name", "Name of the new septum." } }, flags = with_json(FLAGS), run = create,
   },
   {
     name = "septum alter",
-    summary = "Changes options of a septum.",
-    doc = "Such as: pulse septum alter carts ttl=1d size=2GiB\n"
-      .. "pulse septum NAME shows all options, and why some can't change.",
-    args = { { "name", names = "septa" }, { "options", rest = true } },
+    summary = "Changes the options of a septum (key-value bucket).",
+    doc = "Example: pulse septum alter carts ttl=1d size=2GiB\n`pulse septum NAME` shows all options, and which of "
+      .. "them can be changed.",
+    args = {
+      { "name", names = "septa" },
+      { "options", "Options to change, each in the form NAME=VALUE.", rest = true },
+    },
     flags = { json = JSON, ["if-version"] = flags_of_many["if-version"] }, run = alter,
   },
   {
     name = "septum delete",
-    summary = "Deletes a septum on all nodes, with all that is in it.",
+    summary = "Deletes a septum (key-value bucket) and its data on all nodes.",
     args = { { "name", names = "septa" } },
-    flags = { json = JSON, yes = { false, "it is meant" } }, missing = "there is no such septum", run = delete,
+    flags = { json = JSON, yes = { false, "Delete without asking for confirmation." } },
+    missing = "the septum does not exist", run = delete,
   },
 }

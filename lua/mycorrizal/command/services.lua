@@ -8,15 +8,18 @@ local function services(context, args, flags)
     if a.node ~= b.node then return a.node < b.node end
     return a.address < b.address
   end)
-  if #offers == 0 and args.name then return { missing = ("nobody offers '%s' now"):format(args.name) } end
+  if #offers == 0 and args.name then
+    return { missing = ("no node currently offers the service '%s'"):format(args.name) }
+  end
   return { value = offers, columns = { "name", "node", "address", "version", "tags" } }
 end
 
 ---@type myco.command[]
 return {
   {
-    name = "services", summary = "What the nodes offer to each other, or who offers NAME.",
-    args = { { "name", optional = true, names = "services" } }, missing = "nobody offers it",
-    flags = { json = { false, "as JSON" }, tag = { "TAG", "only with this tag" } }, run = services,
+    name = "services", summary = "Lists the services that nodes have registered.",
+    args = { { "name", "List only the nodes that offer this service.", optional = true, names = "services" } },
+    missing = "no node offers the service",
+    flags = { json = { false, "Print JSON." }, tag = { "TAG", "List only services with this tag." } }, run = services,
   },
 }

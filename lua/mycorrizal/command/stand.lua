@@ -40,7 +40,7 @@ local function ask(context, stage, request)
       wake(stage)
     end
   end)
-  stage.failure = { message or "the node ended it", code or "ECANCELED" }
+  stage.failure = { message or "the node ended the request", code or "ECANCELED" }
   wake(stage)
 end
 
@@ -95,7 +95,7 @@ local function run_program(stage, argv)
   end_program(stage, program, stage.signal or "sigterm")
   if stage.signal then return SIGNALS[stage.signal] end
   local why = stage.failure and stage.failure[1] or stage.duty.name .. " was lost"
-  return nil, why .. ", and the command was ended", stage.failure and stage.failure[2] or "EFENCED"
+  return nil, why .. ", so the command was terminated", stage.failure and stage.failure[2] or "EFENCED"
 end
 
 local function hold(stage, flags)
@@ -149,7 +149,7 @@ local function run(context, request, argv, flags)
     while not stage.failure do wait(stage) end
   end
   if status == "late" then
-    return { items = true, missing = ("%s was not gained within %g s"):format(
+    return { items = true, missing = ("could not acquire %s within %g s"):format(
       request.name, text.duration_ms(flags.timeout) / 1000) }
   end
   if not status then return nil, message, code end
@@ -168,33 +168,39 @@ end
 ---@type myco.command[]
 return {
   {
-    name = "campaign", summary = "Stands for an election, and says when it is gained and lost.",
+    name = "campaign", summary = "Joins an election, and reports when leadership is gained or lost.",
     doc = [[
-It is given up when pulse ends. With --exec nothing is written to stdout: the command runs once the election is
-gained, with MYCO_ELECTION, MYCO_EPOCH (the fencing token) and MYCO_NODE in its environment; when the election
-is lost the command is ended, and pulse fails. Its exit status is that of pulse.]],
-    args = { { "name", names = "elections" } }, missing = "not gained within --timeout",
+The candidacy ends when pulse exits. With --exec, pulse prints nothing to
+stdout, runs the command once it is the leader, and exits with the command's
+status. The command's environment contains MYCO_ELECTION, MYCO_EPOCH (the
+fencing token) and MYCO_NODE. If leadership is lost, pulse terminates the
+command and fails.]],
+    args = { { "name", names = "elections" } }, missing = "leadership was not gained within --timeout",
     flags = {
-      json = { false, "as JSON, a line each" },
-      priority = { "N", "higher is preferred among the candidates; default 0", integer = true },
-      ["for"] = { "TIME", "gives it up after it was held for so long", duration = true },
-      timeout = { "TIME", "gives up when it was not gained by then", duration = true },
-      exec = { "CMD", "runs the command with sh, while it is held" },
+      json = { false, "Print one JSON object per line." },
+      priority = { "N", "Priority of this candidate. Higher priorities are preferred. (default: 0)", integer = true },
+      ["for"] = { "TIME", "Resign after leading for this duration.", duration = true },
+      timeout = { "TIME", "Give up if leadership is not gained within this duration.", duration = true },
+      exec = { "CMD", "Run this shell command while holding the leadership." },
     },
     client = campaign,
   },
   {
-    name = "lock", summary = "Takes a lock, and holds it while a command runs, or until Ctrl-C.",
+    name = "lock", summary = "Acquires a lock, and holds it while a command runs or until Ctrl-C.",
     doc = [[
-The command runs with MYCO_ELECTION (the lock's name), MYCO_EPOCH (its fencing token) and MYCO_NODE in its
-environment, and its exit status is that of pulse. When the lock is lost the command is ended, and pulse fails.]],
-    args = { { "name", names = "locks" }, { "command", optional = true, rest = "--" } },
-    missing = "not got within --timeout",
+The command's environment contains MYCO_ELECTION (the lock's name), MYCO_EPOCH
+(the fencing token) and MYCO_NODE. pulse exits with the command's status. If
+the lock is lost, pulse terminates the command and fails.]],
+    args = {
+      { "name", names = "locks" },
+      { "command", "Command to run while holding the lock, with its arguments.", optional = true, rest = "--" },
+    },
+    missing = "the lock was not acquired within --timeout",
     flags = {
-      json = { false, "as JSON, a line each" },
-      permits = { "N", "a semaphore of so many; default 1", integer = true },
-      ["for"] = { "TIME", "gives it back after so long", duration = true },
-      timeout = { "TIME", "gives up when it was not got by then", duration = true },
+      json = { false, "Print one JSON object per line." },
+      permits = { "N", "Number of concurrent holders, which makes the lock a semaphore. (default: 1)", integer = true },
+      ["for"] = { "TIME", "Release the lock after this duration.", duration = true },
+      timeout = { "TIME", "Give up if the lock is not acquired within this duration.", duration = true },
     },
     client = lock,
   },

@@ -1,5 +1,6 @@
--- Commands about streams: what there is, how far consumers are, messages read again, dead letters.
+-- Commands about streams: what there is, how far consumers are, messages read again.
 
+local read_all <const> = require "mycorrizal.command.read_stream"
 local task <const> = require "mycorrizal.task"
 
 local FENCE <const> = require("mycorrizal.command.flags").fence
@@ -58,6 +59,7 @@ local function consumers(context, args)
   return {
     value = rows,
     columns = { "stream", "group", "partition", "floor", "lag", "given", "waiting", "dead", "failures", "members" },
+    headings = { floor = "acked_up_to", given = "in_flight" },
   }
 end
 
@@ -122,38 +124,6 @@ local function show(msg)
   }
 end
 
--- Calls each(msg) for what a partition keeps now; each returns false to end it.
-local function read_part(stream, part, options, each)
-  local from = options.from
-  repeat
-    local page, message, code = stream:read {
-      partition = part.partition, from = from, since = not from and options.since or nil, bytes = options.bytes,
-    }
-    if not page then return nil, message, code end
-    for _, msg in ipairs(page) do
-      if msg.offset > part.last then return true end
-      if each(msg) == false then return false end
-    end
-    from = page.next
-  until from > part.last
-  return true
-end
-
-local function read_all(context, name, options, each)
-  local stream, message, code = context.node.cytoplasm:stream(name)
-  if not stream then return nil, message, code end
-  local parts
-  parts, message, code = stream:look()
-  if not parts then return nil, message, code end
-  for _, part in ipairs(parts) do
-    local more
-    more, message, code = read_part(stream, part, options, each)
-    if more == nil then return nil, message, code end
-    if more == false then break end
-  end
-  return stream
-end
-
 local function replay(context, args, flags)
   if flags.to then
     local allowed, why, denied = context.may("cytoplasm", "write", flags.to)
@@ -172,7 +142,8 @@ local function replay(context, args, flags)
   end)
   if failure then return nil, failure[1], failure[2] end
   if not ok then return nil, message, code end
-  return flags.to and { value = { published = seen }, text = ("%d messages\n"):format(seen) } or { items = true }
+  return flags.to and { value = { published = seen }, text = ("published %d messages\n"):format(seen) }
+    or { items = true }
 end
 
 -- ── Fetching ── as a member of a group for as long as it takes
@@ -185,7 +156,9 @@ local function fetch(context, args, flags)
   local page
   page, message, code = consumer:fetch(flags.count or 1, { wait = flags.wait })
   if not page then return nil, message, code end
-  if #page == 0 then return { missing = ("%s has nothing new for %s"):format(args.stream, args.group) } end
+  if #page == 0 then
+    return { missing = ("stream %s has no new messages for group %s"):format(args.stream, args.group) }
+  end
   for _, msg in ipairs(page) do
     context.emit(show(msg))
     if not flags.keep then msg:ack() end
@@ -195,69 +168,21 @@ end
 
 -- ── Dead letters ──
 
-local function dead(context, args)
-  local rows = {}
-  local ok, message, code = read_all(context, args.stream, {}, function(msg)
-    local headers = msg.headers or {}
-    rows[#rows + 1] = {
-      offset = msg.offset, partition = msg.partition, subject = msg.subject, data = msg.data,
-      stream = headers["Dead-Stream"], group = headers["Dead-Group"], attempts = headers["Dead-Attempts"],
-      reason = headers["Dead-Reason"],
-    }
-  end)
-  if not ok then return nil, message, code end
-  return { value = rows, columns = { "offset", "subject", "stream", "group", "attempts", "reason" } }
-end
-
--- Back to where it came from, for the group that gave it up alone; its id keeps it from being there twice.
-local function send_back(context, stream, msg)
-  local headers, kept = msg.headers or {}, {}
-  if not headers["Dead-Stream"] then return nil, ("offset %d is no dead letter"):format(msg.offset), "EINVAL" end
-  local allowed, why, denied = context.may("cytoplasm", "write", headers["Dead-Stream"])
-  if not allowed then return nil, why, denied end
-  local origin, message, code = context.node.cytoplasm:stream(headers["Dead-Stream"])
-  if not origin then return nil, message, code end
-  for name, field in pairs(headers) do
-    if not name:find("^Dead%-") then kept[name] = field end
-  end
-  kept["For-Group"] = headers["Dead-Group"]
-  local id = ("retry/%s/%d/%d"):format(stream.name, msg.partition, msg.offset)
-  local offset
-  offset, message, code = origin:publish(
-    msg.subject, msg.data, { bytes = true, key = msg.key, headers = kept, id = id })
-  if not offset then return nil, message, code end
-  return stream:drop(msg.offset, msg.partition)
-end
-
-local function retry(context, args, flags)
-  local found = {}
-  local stream, message, code = read_all(context, args.stream, { bytes = true }, function(msg)
-    local wanted = not flags.offset or (msg.offset == flags.offset and msg.partition == (flags.partition or 0))
-    if wanted then found[#found + 1] = msg end
-  end)
-  if not stream then return nil, message, code end
-  if flags.offset and #found == 0 then
-    return { missing = ("%s has no offset %d"):format(args.stream, flags.offset) }
-  end
-  for _, msg in ipairs(found) do
-    local ok
-    ok, message, code = send_back(context, stream, msg)
-    if not ok then return nil, message, code end
-  end
-  return { value = { retried = #found }, text = ("%d messages go back\n"):format(#found) }
-end
-
--- ── Made, trimmed, and published to ──
-
 local FLAGS <const> = {
-  retain = { "TIME", "how long messages are kept: 7d; default: as long as there is room", duration = true },
-  size = { "BYTES", "of all that is kept, the newest; default: 1GiB" },
-  memory = { "BYTES", "that stay on the nodes; older messages go to the object store; default: all stay" },
-  messages = { "N", "that are kept, the newest; default: no limit", integer = true },
-  replicas = { "N", "copies besides the primary; default: 1", integer = true },
-  partitions = { "N", "default: 1", integer = true },
-  keep = { "unread", "until all readers have a message; when the stream is full, it refuses" },
-  level = { "replicated|disk|object", "what an acknowledgement means; default: disk" },
+  retain = {
+    "TIME", "Retention time of messages, such as 7d. (default: until the size limit is reached)", duration = true,
+  },
+  size = { "BYTES", "Maximum total size of the retained messages. (default: 1GiB)" },
+  memory = {
+    "BYTES", "Size of the messages to hold on the nodes. Older messages move to the object store. (default: hold all)",
+  },
+  messages = { "N", "Maximum number of retained messages. (default: no limit)", integer = true },
+  replicas = { "N", "Number of replicas in addition to the primary. (default: 1)", integer = true },
+  partitions = { "N", "Number of partitions. (default: 1)", integer = true },
+  keep = { "unread", "Retain each message until all readers have read it. A full stream rejects new messages." },
+  level = {
+    "replicated|disk|object", "Durability level that a message must reach before it is acknowledged. (default: disk)",
+  },
 }
 
 local function create(context, args, flags)
@@ -271,7 +196,8 @@ end
 local function delete(context, args, flags)
   local stream = context.node.cytoplasm:stream(args.name)
   if stream and not flags.yes then
-    return nil, ("that deletes %s on all nodes, for good, with its messages and groups. If so: --yes"):format(
+    return nil, ("this permanently deletes stream %s on all nodes, with its messages and consumer groups. Pass --yes "
+      .. "to confirm"):format(
       args.name), "EBUSY"
   end
   local done, message, code = context.node.cytoplasm:delete_stream(args.name)
@@ -282,7 +208,7 @@ end
 
 local function trim(context, args, flags)
   local offset = math.tointeger(tonumber(args.offset))
-  if not offset then return nil, ("the offset is a whole number, and not '%s'"):format(args.offset), "EINVAL" end
+  if not offset then return nil, ("invalid offset '%s': expected an integer"):format(args.offset), "EINVAL" end
   local stream, message, code = context.node.cytoplasm:stream(args.stream)
   if not stream then return nil, message, code end
   local first
@@ -316,80 +242,77 @@ return {
     name = "streams", summary = "Lists the streams.", args = {}, flags = { json = JSON }, run = list,
   },
   {
-    name = "stream create", summary = "Creates a stream.", args = { { "name" } }, flags = FLAGS, run = create,
+    name = "stream create", summary = "Creates a stream.",
+    args = { { "name", "Name of the new stream." } },
+    flags = FLAGS, run = create,
   },
   {
-    name = "stream publish", summary = "Appends a message to a stream and writes its offset.",
-    args = { { "stream" }, { "subject" }, { "data" } },
+    name = "stream publish", summary = "Appends a message to a stream and prints its offset.",
+    args = { { "stream" }, { "subject" }, { "data", "Data of the message." } },
     flags = {
-      json = JSON, key = { "KEY", "messages of one key keep their order; default: the subject" },
-      id = { "ID", "keeps it once, however often it is sent" },
+      json = JSON, key = { "KEY", "Partition key. Messages with the same key stay in order. (default: the subject)" },
+      id = { "ID", "Message ID for deduplication. A message that is sent again with this ID is stored only once." },
       fence = FENCE,
     },
     run = publish,
   },
   {
-    name = "stream delete", summary = "Deletes a stream on all nodes, with its messages and groups.",
-    args = { { "name" } },
-    flags = { json = JSON, yes = { false, "it is meant" } }, missing = "there is no such stream", run = delete,
+    name = "stream delete", summary = "Deletes a stream, its messages and its consumer groups on all nodes.",
+    args = { { "name", "Name of the stream." } },
+    flags = { json = JSON, yes = { false, "Delete without asking for confirmation." } },
+    missing = "the stream does not exist", run = delete,
   },
   {
-    name = "stream trim", summary = "Drops all messages of a stream before an offset, and writes where it begins now.",
-    args = { { "stream" }, { "offset" } },
-    flags = { json = JSON, partition = { "N", "default: 0", integer = true } }, run = trim,
+    name = "stream trim", summary = "Deletes the messages before an offset, and prints the first offset.",
+    args = { { "stream" }, { "offset", "Offset of the first message to retain." } },
+    flags = { json = JSON, partition = { "N", "Partition to trim. (default: 0)", integer = true } }, run = trim,
   },
   {
-    name = "stream forget", summary = "Forgets a reader, or a group of consumers, of a stream.",
-    args = { { "stream" }, { "reader" } }, flags = { json = JSON }, missing = "there is no such reader", run = forget,
+    name = "stream forget", summary = "Deletes a reader or consumer group of a stream, and its position.",
+    args = { { "stream" }, { "reader", "Name of the reader or consumer group." } },
+    flags = { json = JSON }, missing = "the reader or group does not exist",
+    run = forget,
   },
   {
-    name = "consumers", summary = "Lists consumer groups and how far they are, by partition.",
+    name = "consumers", summary = "Lists the consumer groups and their progress in each partition.",
     args = { { "stream", optional = true } }, flags = { json = JSON }, run = consumers,
   },
   {
-    name = "lag", summary = "Writes how many messages each consumer group has not settled yet.",
+    name = "lag", summary = "Shows how many messages each consumer group has yet to acknowledge.",
     args = { { "stream", optional = true } },
     flags = {
-      json = JSON, follow = { false, "every second, with how many came and were settled in it" },
-      timeout = { "TIME", "ends after so long", duration = true },
+      json = JSON, follow = { false, "Print the lag every second, with the rates of new and acknowledged messages." },
+      timeout = { "TIME", "Stop --follow after this duration.", duration = true },
     },
     limit = 0, run = lag,
   },
   {
-    name = "replay", summary = "Writes the messages of a stream again, or publishes them.",
+    name = "replay", summary = "Prints the stored messages of a stream, or republishes them.",
     args = { { "stream" } },
     flags = {
-      json = { false, 'as JSON, {"partition", "offset", "time_ms", "subject", "data", …} each' },
-      from = { "OFFSET", "begins there", integer = true }, since = { "TIME", "begins so long ago", duration = true },
-      count = { "N", "ends after so many", integer = true },
-      to = { "SUBJECT", "publishes them there instead of writing them" },
+      json = {
+        false, 'Print one JSON object per message, with "partition", "offset", "time_ms", "subject", "data" and more.',
+      },
+      from = { "OFFSET", "Start at this offset.", integer = true },
+      since = { "TIME", "Start with the messages from this long ago, such as 10m.", duration = true },
+      count = { "N", "Stop after this many messages.", integer = true },
+      to = { "SUBJECT", "Publish the messages to this subject instead of printing them." },
     },
     limit = 3600, run = replay,
   },
   {
-    name = "fetch", summary = "Writes the next messages for a consumer group, and settles them.",
-    args = { { "stream" }, { "group" } },
+    name = "fetch", summary = "Prints and acknowledges the next messages of a consumer group.",
+    args = { { "stream" }, { "group", "Name of the consumer group. It is created if it does not exist." } },
     flags = {
-      json = { false, 'as JSON, {"partition", "offset", "time_ms", "subject", "data", …} each' },
-      count = { "N", "so many at most; default: 1", integer = true },
-      wait = { "TIME", "for the first, when there is none; default: not at all", duration = true },
-      from = { "OFFSET", "where the group begins when it is new; default: at the start", integer = true },
-      since = { "TIME", "where it begins: so long ago", duration = true },
-      keep = { false, "does not settle them: they go to the group again" },
+      json = {
+        false, 'Print one JSON object per message, with "partition", "offset", "time_ms", "subject", "data" and more.',
+      },
+      count = { "N", "Maximum number of messages to fetch. (default: 1)", integer = true },
+      wait = { "TIME", "Time to wait if no message is available. (default: do not wait)", duration = true },
+      from = { "OFFSET", "Offset at which a new group starts. (default: the start of the stream)", integer = true },
+      since = { "TIME", "Start a new group with the messages from this long ago, such as 10m.", duration = true },
+      keep = { false, "Do not acknowledge the messages, so that they are delivered to the group again." },
     },
-    missing = "there was none", limit = 3600, run = fetch,
-  },
-  {
-    name = "dlq list", summary = "The messages of a stream of dead letters, with their reasons.",
-    args = { { "stream" } }, flags = { json = JSON }, run = dead,
-  },
-  {
-    name = "dlq retry", summary = "Sends dead letters back to the group that gave them up.",
-    args = { { "stream" } },
-    flags = {
-      json = JSON, offset = { "N", "only this one", integer = true },
-      partition = { "N", "of the offset; default: 0", integer = true },
-    },
-    missing = "there is no such message", run = retry,
+    missing = "no message was available", limit = 3600, run = fetch,
   },
 }

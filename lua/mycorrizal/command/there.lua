@@ -139,7 +139,8 @@ function M.not_of_daemons(instead, run)
   return function(context, args, flags)
     local result, message, code = run(context, args, flags)
     if not daemons_of(context, args.name, result, code)[1] then return result, message, code end
-    return nil, ("%s runs on daemons, and not on this node: `%s` ends it there"):format(args.name, instead), "EINVAL"
+    return nil, ("workflow %s runs on daemons, not on this node; use `pulse %s` to stop it there"):format(
+      args.name, instead), "EINVAL"
   end
 end
 
@@ -158,6 +159,6 @@ function M.or_daemons(name, run)
   end
 end
 
-M.DAEMON = { "DAEMON", "as this one runs it", names = "daemons" }
+M.DAEMON = { "DAEMON", "Query this daemon instead of a cluster node.", names = "daemons" }
 
 return M

@@ -11,8 +11,9 @@ end
 ---@type myco.command[]
 return {
   {
-    name = "topology", summary = "Whom this node is linked with, and over whom it reaches others.",
-    doc = "path: direct, by a connection; hubs, passed on by VIA; none, not reached. The counters are metrics.",
-    args = {}, flags = { json = { false, "as JSON" } }, run = show,
+    name = "topology", summary = "Shows how this node is connected to each of the other nodes.",
+    doc = "PATH is direct (a direct connection), hubs (relayed by the node in VIA) or none (unreachable). Traffic "
+      .. "counters are in `pulse metrics`.",
+    args = {}, flags = { json = { false, "Print JSON." } }, run = show,
   },
 }

@@ -7,12 +7,13 @@ local function ms(ns) return ("%.3f ms"):format(ns / 1000000) end
 -- ── A read or a write ──
 
 local SAYS <const> = {
-  asked = "asked", sent = "sent to the primary", taken = "taken up by the primary", found = "looked up in its table",
-  logged = "in its log, on its way to the copies", reached = "has heard of it", committed = "committed: all have it",
-  answered = "answered",
+  asked = "requested", sent = "sent to the primary", taken = "received by the primary", found = "looked up in memory",
+  logged = "logged and sent to the replicas", reached = "received by the replica",
+  committed = "committed on all in-sync replicas",
+  answered = "replied",
 }
 
-local HELD <const> = { memory = "has it", replicated = "has it in memory", disk = "has it on disk" }
+local HELD <const> = { memory = "stored", replicated = "stored in memory", disk = "stored on disk" }
 
 local function waits_for(report)
   local others = {}
@@ -30,7 +31,7 @@ local function longest(steps)
     local took = steps[i].at_ns - steps[i - 1].at_ns
     if not best or took > best then best, name = took, ("%s %s"):format(steps[i].node, steps[i].says) end
   end
-  return ("%s in all; %s of it until: %s"):format(ms(steps[#steps].at_ns), ms(best), name)
+  return ("%s in total; the slowest step took %s: %s"):format(ms(steps[#steps].at_ns), ms(best), name)
 end
 
 -- Over which hub the primary is reached; nil: straight.
@@ -48,12 +49,12 @@ local function trace_key(context, septum, key, flags)
   local via = hub_to(context.node, report.primary)
   for i, step in ipairs(steps) do
     step.says = step.step == "held" and (HELD[report.level] or HELD.disk) or SAYS[step.step]
-    if step.step == "logged" and not report.in_sync[2] then step.says = "in its log" end
-    if step.step == "sent" and via then step.says = step.says .. ", over " .. via end
+    if step.step == "logged" and not report.in_sync[2] then step.says = "logged" end
+    if step.step == "sent" and via then step.says = step.says .. ", via " .. via end
     rows[i] = { at = ms(step.at_ns), took = i > 1 and ms(step.at_ns - steps[i - 1].at_ns) or nil, node = step.node,
       step = step.says }
   end
-  local asks = context.node.name == report.primary and " is its primary" or " asks " .. report.primary
+  local asks = context.node.name == report.primary and " is its primary" or " forwards to " .. report.primary
   local head = ("hypha %d of %s, level %s: %s%s%s\n%s"):format(report.hypha, report.septum, report.level,
     context.node.name, asks, flags.read and "" or waits_for(report), longest(steps))
   for _, step in ipairs(steps) do step.says = nil end
@@ -63,11 +64,11 @@ end
 -- ── A message ──
 
 local function subscribers(item)
-  local words = { item.queue ~= "" and ("%s, one of the queue %s"):format(item.subject, item.queue) or item.subject }
-  if item.subscribers > 1 then words[#words + 1] = ("%d times"):format(item.subscribers) end
-  if item.waiting > 0 then words[#words + 1] = ("%d messages wait"):format(item.waiting) end
-  if item.dropped > 0 then words[#words + 1] = ("%d were dropped"):format(item.dropped) end
-  if item.blocked then words[#words + 1] = "it blocks" end
+  local words = { item.queue ~= "" and ("%s, in queue group %s"):format(item.subject, item.queue) or item.subject }
+  if item.subscribers > 1 then words[#words + 1] = ("%d subscribers"):format(item.subscribers) end
+  if item.waiting > 0 then words[#words + 1] = ("%d messages waiting"):format(item.waiting) end
+  if item.dropped > 0 then words[#words + 1] = ("%d messages dropped"):format(item.dropped) end
+  if item.blocked then words[#words + 1] = "blocking publishers" end
   return table.concat(words, ", ")
 end
 
@@ -76,7 +77,7 @@ local function message_rows(report)
   table.sort(report.nodes, function(a, b) return a.took_ns < b.took_ns end)
   for _, node in ipairs(report.nodes) do
     local took = node.took_ns > 0 and ms(node.took_ns) or nil
-    if not node.answered then rows[#rows + 1] = { node = node.node, subscription = "does not answer" } end
+    if not node.answered then rows[#rows + 1] = { node = node.node, subscription = "no response" } end
     for _, item in ipairs(node.subscriptions) do
       rows[#rows + 1] = { node = node.node, took = took, subscription = subscribers(item) }
     end
@@ -88,13 +89,13 @@ local function trace_subject(context, subject, flags)
   local report, message, code = context.node.hypha:trace({ subject = subject })
   if not report then return nil, message, code end
   local where = #report.nodes == 1 and "1 node" or ("%d nodes"):format(#report.nodes)
-  local head = ("%s, published on %s, goes to %s"):format(subject, context.node.name, where)
+  local head = ("a message on %s from %s is delivered to %s"):format(subject, context.node.name, where)
   if report.stream ~= "" then
     local kept
     kept, message, code = trace_key(context, report.stream, report.key, { timeout = flags.timeout })
     if not kept then return nil, message, code end
     report.kept = kept.value
-    head = ("first it is kept by the stream %s: %s\nthen %s"):format(report.stream, kept.head, head)
+    head = ("the message is first stored in stream %s: %s\nthen %s"):format(report.stream, kept.head, head)
   end
   return { value = report, rows = message_rows(report), columns = { "node", "took", "subscription" }, head = head }
 end
@@ -109,13 +110,18 @@ end
 ---@type myco.command[]
 return {
   {
-    name = "trace", summary = "The way of one operation over the nodes, with times.",
-    doc = "With KEY, NAME is a septum: a record that changes nothing goes the way of a write, through the same logs, "
-      .. "disks and copies. Without, NAME is a subject: who would get a message, and how long the way there and back "
-      .. "takes; nobody hears anything. Times are of the node that is asked: clocks of two nodes are never compared.",
-    args = { { "name", names = "septa" }, { "key", optional = true } },
+    name = "trace", summary = "Traces one operation through the cluster and times each step.",
+    doc = "With KEY, NAME is a septum (key-value bucket), and a no-op record follows the path of a write through the "
+      .. "same logs, disks and replicas. Without KEY, NAME is a subject, and the command shows which subscribers "
+      .. "would receive a message and the round-trip time to them; no message is delivered. All times are measured on "
+      .. "the connected node, so clock differences do not affect them.",
+    args = {
+      { "name", "Name of a septum, or a subject if KEY is omitted.", names = "septa" },
+      { "key", optional = true },
+    },
     flags = {
-      json = JSON, read = { false, "the way of a get" }, timeout = { "TIME", "how long to wait", duration = true },
+      json = JSON, read = { false, "Trace a read instead of a write." },
+      timeout = { "TIME", "Maximum time to wait for the trace.", duration = true },
     },
     run = trace,
   },

@@ -19,14 +19,16 @@ local function election(client, name)
   for _, found in ipairs(list) do
     if found.subsystem == name then return found end
   end
-  return nil, ("there is no election '%s'"):format(name), "ENOTFOUND"
+  return nil, ("election '%s' does not exist; see `pulse leaders`"):format(name), "ENOTFOUND"
 end
 
 -- A client of the node that leads the consensus group: only it can hand over.
 local function connect_leader(context)
   local group, message, code = inspect(context.client, "voters")
   if not group then return nil, message, code end
-  if not group.leader then return nil, "the consensus group has no leader now", "EUNAVAILABLE" end
+  if not group.leader then
+    return nil, "the consensus group currently has no leader; retry after one is elected", "EUNAVAILABLE"
+  end
   for _, member in ipairs(inspect(context.client, "members") or {}) do
     if member.name == group.leader and (member.state == "alive" or member.self) then
       if member.self then return context.client end
@@ -34,7 +36,8 @@ local function connect_leader(context)
       return context.client:reach(member)
     end
   end
-  return nil, ("%s leads the consensus group, and can't be reached: --connect to it"):format(group.leader), "ENOTCONN"
+  return nil, ("cannot reach %s, the leader of the consensus group; connect to it with --connect"):format(group.leader),
+    "ENOTCONN"
 end
 
 local function hand_over_group(context, to)
@@ -74,7 +77,7 @@ local function transfer(context, args, flags)
   found, message, code = task.deadline(limit, await_holder, context, args.name, args.node, before)
   if not found then
     if code ~= "ETIMEDOUT" then return nil, message, code end
-    return nil, ("%s does not lead %s within %g s"):format(
+    return nil, ("%s did not become the leader of %s within %g s"):format(
       args.node, args.name, text.duration_ms(limit) / 1000), "ETIMEDOUT"
   end
   local took_ms = context.now_ms() - began_ms
@@ -87,12 +90,17 @@ end
 ---@type myco.command[]
 return {
   {
-    name = "transfer", summary = "Hands a lead to a node, and says how long that took.",
+    name = "transfer", summary = "Transfers a leadership to another node, and reports the time taken.",
     doc = [[
-NAME is that of an election, which goes to another of its candidates; or nodosum, the lead of the consensus
-group, which goes to a voter. The policy may move an election again when something changes.]],
-    args = { { "name", names = "elections" }, { "node" } },
-    flags = { json = { false, "as JSON" }, timeout = { "TIME", "how long to wait; default 10s", duration = true } },
+The election policy may move the leadership again when the cluster changes.]],
+    args = {
+      { "name", "Name of the election, or nodosum for the Raft consensus group.", names = "elections" },
+      { "node", "Node that becomes the leader. It must be a candidate, or a voter for nodosum." },
+    },
+    flags = {
+      json = { false, "Print JSON." },
+      timeout = { "TIME", "Maximum time to wait for the transfer. (default: 10s)", duration = true },
+    },
     client = transfer,
   },
 }

@@ -21,7 +21,7 @@ end
 local function of_file(path)
   local file <close>, message = io.open(path, "rb")
   local source = file and file:read "a"
-  if not source then return nil, message or path .. ": it can't be read", "ENOTFOUND" end
+  if not source then return nil, message or path .. ": cannot read the file", "ENOTFOUND" end
   return { file = path, source = source, folder = path:match "^(.*)/[^/]*$" or "." }
 end
 
@@ -43,7 +43,7 @@ function M.find(node, wanted)
   local found
   found, message, code = published:get(wanted)
   if not found then return nil, message, code end
-  if found.on and not node.modules.daemon then return nil, wanted .. " is for daemons", "ENOTFOUND" end
+  if found.on and not node.modules.daemon then return nil, wanted .. " runs only on daemons", "ENOTFOUND" end
   return { file = found.file, source = found.source }
 end
 
@@ -57,8 +57,8 @@ local function reach(node, told)
   if told.folder then
     told.reach = nil -- its owner has it here
   elseif not told.reach then
-    return nil, ("%s runs no workflows that were published, and tries none: its configuration says so by "
-      .. 'workflows = { published = "connections" }'):format(node.name), "ENOTSUP"
+    return nil, ("node %s is not configured to run or test published workflows; to allow it, set workflows = { "
+      .. 'published = "connections" } in its configuration'):format(node.name), "ENOTSUP"
   end
   return true
 end

@@ -25,7 +25,9 @@ end
 local function options_of(flags)
   if not flags.from then return nil end
   local token = text.from_hex(flags.from)
-  if not token or token == "" then return nil, "--from: this is no token of pulse watch --tokens", "EINVAL" end
+  if not token or token == "" then
+    return nil, "--from: invalid token; use one that `pulse watch --tokens` printed", "EINVAL"
+  end
   return { from = token }
 end
 
@@ -65,25 +67,38 @@ local function run(context, args, flags)
   local seen, message, code = task.deadline(flags.timeout or FOR_EVER, collect, context, args, flags)
   if seen then return { items = true } end
   if code ~= "ETIMEDOUT" then return nil, message, code end
-  return { items = true, missing = flags.count and ("fewer than %d changes in time"):format(flags.count) or nil }
+  return {
+    items = true,
+    missing = flags.count and ("received fewer than %d changes before the timeout"):format(flags.count) or nil,
+  }
 end
 
 ---@type myco.command[]
 return {
   {
-    name = "watch", summary = "Writes changes of keys that begin with PREFIX, as they come.",
+    name = "watch", summary = "Prints changes to the keys of a septum as they happen.",
     doc = [[
-A line each: kind, key, value. Kinds: put, del, expire; resync: changes were missed that are not kept any more.
-Says on stderr from when on nothing is missed. To go on later where it ended: --tokens, then --from the last one.
-With --count 0 that is where it is now.]],
+Each line has the kind of change (put, del or expire), the key and the value.
+The kind resync means that changes were missed and are no longer available.
+The command reports on stderr when the watch is active. To resume later, pass
+--tokens, and then pass the last token to --from. Use --tokens --count 0 to
+get a token for the current position.]],
     args = { { "septum" }, { "prefix", optional = true } },
     flags = {
-      json = { false, 'as JSON, {"kind", "key", "value", "version", "time_ms"} each' },
-      from = { "TOKEN", "goes on there; resync says when that is too long ago (about 256 KiB of each hypha are kept)" },
-      tokens = { false, "writes where to go on, too, as token TOKEN; --count then takes all that came together" },
-      count = { "N", "ends after so many", integer = true },
-      timeout = { "TIME", "ends after so long", duration = true },
+      json = { false, 'Print one JSON object per change, with "kind", "key", "value", "version" and "time_ms".' },
+      from = {
+        "TOKEN",
+        "Resume from this token. A resync line reports that the token is too old; each shard retains about 256 KiB of "
+          .. "changes.",
+      },
+      tokens = {
+        false,
+        "Also print resume tokens, as lines of the form token TOKEN. --count then finishes the current batch of "
+          .. "changes.",
+      },
+      count = { "N", "Exit after this many changes.", integer = true },
+      timeout = { "TIME", "Exit after this duration.", duration = true },
     },
-    missing = "fewer than --count came in time", limit = 0, run = run,
+    missing = "fewer than --count changes arrived in time", limit = 0, run = run,
   },
 }

@@ -6,11 +6,11 @@ local there <const> = require "mycorrizal.command.there"
 
 local JSON <const> = require("mycorrizal.command.flags").json
 local NAME <const> = { { "name", names = "workflows" } }
-local MISSING <const> = "no workflow is called so"
+local MISSING <const> = "the workflow does not exist"
 
 local function no_workflow(name)
-  local sentence <const> = "no workflow is called %s: `workflow apply` publishes one, or a configuration names it, as "
-    .. 'in workflows = { "orders.lua" }'
+  local sentence <const> = "workflow %s does not exist; publish it with `pulse workflow apply`, or list it in the "
+    .. "node's configuration, as in workflows = { \"orders.lua\" }"
   return nil, sentence:format(name), "ENOTFOUND"
 end
 
@@ -30,12 +30,12 @@ local function list_all(context, flags)
     rows[i] = {
       workflow = item.name, state = item.state, on = places[1] and table.concat(places, ",") or "-",
       version = item.version or "-", records = item.records, failed = item.failed,
-      ["a second"] = text.show_count(item.rate or 0), ["to come"] = to_come(item.lag), why = item.message or "",
+      ["records/s"] = text.show_count(item.rate or 0), ["lag"] = to_come(item.lag), reason = item.message or "",
     }
   end
   return {
     value = result.value, rows = rows,
-    columns = { "workflow", "state", "on", "version", "records", "failed", "a second", "to come", "why" },
+    columns = { "workflow", "state", "on", "version", "records", "failed", "records/s", "lag", "reason" },
   }
 end
 
@@ -50,13 +50,13 @@ local function list(context, _, flags)
     all[i] = item
     rows[i] = {
       workflow = item.name, state = item.state, node = item.node ~= "" and item.node or "-", records = item.records,
-      written = item.written, failed = item.failed, ["to come"] = to_come(item.lag), why = item.message or "",
+      written = item.written, failed = item.failed, ["lag"] = to_come(item.lag), reason = item.message or "",
     }
   end
   return {
     value = all, rows = rows,
-    columns = { "workflow", "state", "node", "records", "written", "failed", "to come", "why" },
-    head = silent[1] and "no answer: " .. table.concat(silent, ", ") or nil,
+    columns = { "workflow", "state", "node", "records", "written", "failed", "lag", "reason" },
+    head = silent[1] and "no response from: " .. table.concat(silent, ", ") or nil,
   }
 end
 
@@ -80,14 +80,14 @@ local function ask(verb, with)
   end
 end
 
-local BEGINS <const> = { start = "at the start", now = "with what comes from now on" }
+local BEGINS <const> = { start = "from the beginning", now = "with new records only" }
 
 -- "start", "now", or a time in ms; nil: where it was.
 local function read_from(from)
   if from == nil or BEGINS[from] then return from end
   local time_ms, message, code = text.parse_time(from, loop.wall_ms())
   if time_ms then return time_ms end
-  return nil, ("--from is start, now or a time; %s"):format(message), code
+  return nil, ("--from must be start, now or a time: %s"):format(message), code
 end
 
 local function restart(context, args, flags)
@@ -102,8 +102,9 @@ local function restart_if_so(context, args, flags)
   local from, message, code = read_from(flags.from)
   if message then return nil, message, code end
   if not from or flags.yes then return restart_there(context, args, flags) end
-  local begins = BEGINS[from] or ("where it was at %s"):format(text.show_time(from --[[@as integer]]))
-  return nil, ("that forgets where %s is, and begins %s. If so: --yes"):format(args.name, begins), "EBUSY"
+  local begins = BEGINS[from] or ("from its position at %s"):format(text.show_time(from --[[@as integer]]))
+  return nil, ("this discards the saved position of workflow %s, and restarts it %s. Pass --yes to confirm"):format(
+    args.name, begins), "EBUSY"
 end
 
 local show_one <const> = ask "show"
@@ -145,15 +146,15 @@ local function show(context, args)
     ("%s is %s%s"):format(found.name, found.state, found.message and ": " .. found.message or ""), found.doc,
     ("file       %s"):format(found.file),
     ("node       %s"):format(found.node ~= "" and found.node or "none"),
-    ("records    %d read, %d written, %d failed, %s to come"):format(
+    ("records    %d read, %d written, %d failed, lag %s"):format(
       found.records, found.written, found.failed, to_come(found.lag)),
   }
   local buffer = found.buffer
   if buffer then
-    lines[#lines + 1] = ("buffer     %sB used, %sB left; %d records were lost before they came there"):format(
+    lines[#lines + 1] = ("buffer     %sB used, %sB free; %d records were lost before they were buffered"):format(
       text.show_count(buffer.used, 1024), text.show_count(math.max(buffer.limit - buffer.used, 0), 1024), buffer.lost)
   end
-  for _, thing in ipairs(found.leaves or {}) do lines[#lines + 1] = "leaves     " .. thing end
+  for _, thing in ipairs(found.leaves or {}) do lines[#lines + 1] = "cleanup    " .. thing end
   if not found.doc then table.remove(lines, 2) end
   if found.steps[1] then lines[#lines + 1] = steps_text(found.steps) end
   answer.text = table.concat(lines, "\n") .. "\n"
@@ -172,51 +173,59 @@ end
 ---@type myco.command[]
 return {
   {
-    name = "workflow list", summary = "Workflows of the cluster: where they run, and how far they are.",
-    doc = "Nodes name them in their configurations. All nodes are asked.",
+    name = "workflow list", summary = "Lists the workflows, where they run, and their progress.",
+    doc = "The command queries all nodes. LAG is the amount of input that has not been read yet.",
     args = {}, client = list, run = list_here,
-    flags = { json = JSON, all = { false, "a row each, also of those that daemons run, or nobody yet" } },
+    flags = {
+      json = JSON,
+      all = { false, "Print one row per workflow, including those that run on daemons or are not running anywhere." },
+    },
   },
   {
-    name = "workflow show", summary = "One workflow: how it is, and what each step did.",
-    doc = "The time is what a step took: a source until its next records were there, a destination until it had them.",
+    name = "workflow show", summary = "Shows the state of a workflow and the statistics of each step.",
+    doc = "The time column is the time spent in a step: waiting for records in a source, and waiting for the write to "
+      .. "be confirmed in a destination.",
     args = NAME, flags = { json = JSON, daemon = there.DAEMON }, missing = MISSING,
     client = there.run "workflow show", run = there.or_daemon("workflow show", show),
   },
   {
-    name = "workflow start", summary = "Starts a workflow that was stopped, paused or has ended.",
+    name = "workflow start", summary = "Starts a workflow that is stopped, paused or finished.",
     args = NAME, flags = { json = JSON }, missing = MISSING, client = there.run "workflow start",
     run = there.or_daemons("workflow start", ask "start"),
   },
   {
-    name = "workflow restart", summary = "Ends a workflow where it runs, and starts it again.",
-    doc = "It goes on where it was, unless --from says where to begin: then what it has read since comes again, or "
-      .. "what came until now is left out. `workflow positions` has the times that are known exactly.",
+    name = "workflow restart", summary = "Restarts a workflow, optionally from another position.",
+    doc = "The workflow resumes from its saved position, unless you pass --from. An earlier position delivers records "
+      .. "again, and --from now skips all unread records. `pulse workflow positions` lists the times for which exact "
+      .. "positions are saved.",
     args = NAME, missing = MISSING, client = restart_if_so, run = there.or_daemons("workflow restart", restart),
     flags = {
       json = JSON, from = {
-        "start|now|TIME", "at the start of its sources, with what comes from now on, or where it was then: "
-          .. "2026-12-24T10:00:00Z, or how long ago: 90m",
+        "start|now|TIME",
+        "Position to restart from: the beginning (start), new records only (now), a time such as 2026-12-24T10:00:00Z, "
+          .. "or an age such as 90m.",
       },
-      yes = { false, "forget where it is" },
+      yes = { false, "Discard the saved position without asking for confirmation." },
     },
   },
   {
-    name = "workflow stop", summary = "Ends a workflow on this node, until it or the node is started.",
-    doc = "What is under way arrives, and its position is stored. Another node that has it goes on.",
+    name = "workflow stop", summary = "Stops a workflow on this node, until it or the node is started again.",
+    doc = "Records in flight are delivered, and the position is saved. Another node that is configured with the "
+      .. "workflow takes over.",
     args = NAME, flags = { json = JSON }, missing = MISSING, run = there.not_of_daemons("workflow pause", ask "stop"),
   },
   {
-    name = "workflow pause", summary = "Ends a workflow on all nodes, until it is started.",
-    doc = "One of daemons ends on all of them that are there.",
+    name = "workflow pause", summary = "Pauses a workflow on all nodes, until it is started again.",
+    doc = "A workflow that runs on daemons is paused on all connected daemons.",
     args = NAME, flags = { json = JSON }, missing = MISSING, client = there.run "workflow pause",
     run = there.or_daemons("workflow pause", ask "pause"),
   },
   {
-    name = "workflow log", summary = "The last lines that a workflow wrote.",
+    name = "workflow log", summary = "Prints the recent log lines of a workflow.",
     args = NAME, missing = MISSING, client = there.run "workflow log", run = there.or_daemon("workflow log", log),
     flags = {
-      json = JSON, daemon = there.DAEMON, lines = { "COUNT", "how many; default: 50", integer = true },
+      json = JSON, daemon = there.DAEMON,
+      lines = { "COUNT", "Number of lines to print. (default: 50)", integer = true },
     },
   },
 }

@@ -24,6 +24,11 @@ local function add_command(page, definition)
   page:comment(source.lines(definition.doc or ""))
   if definition.alias then page:add(("Alias: `pulse %s`."):format(definition.alias)) end
   if definition.missing then page:add(("Exit status 1: %s."):format(pages.inline(definition.missing))) end
+  local arguments <const> = command_help.arguments(definition)
+  for i, row in ipairs(arguments) do
+    arguments[i] = { pages.code(row[1]), page:entry(name .. " " .. row[1], row[2]) }
+  end
+  page:table({ "Argument", "Description" }, arguments)
   for flag_name, flag in source.sorted(definition.flags) do
     local option <const> = "--" .. flag_name .. (flag[1] and " " .. flag[1] or "")
     rows[#rows + 1] = { pages.code(option), page:entry(name .. " " .. option, flag[2]) }

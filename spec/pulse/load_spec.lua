@@ -42,18 +42,18 @@ describe("pulse load", function()
     assert.is_true(left_ms("code") > 3500000 and left_ms("code") <= 3600000)
     assert.is_true(left_ms("soon") > 7100000 and left_ms("soon") <= 7200000)
     assert.is_nil(left_ms("stays"))
-    assert.matches("line 1: expires_ms: in how many milliseconds", load('{"key":"a","value":1,"expires_ms":0}').err)
+    assert.matches("line 1: expires_ms must be a positive integer", load('{"key":"a","value":1,"expires_ms":0}').err)
   end)
 
   it("names what is no record a line", function()
     for reason, content in pairs {
-      ["line 1: this is UTF%-16"] = "\xff\xfe{\0\"\0k\0",
-      ["line 1: a list, and not one record a line: jq"] = '[{"key":"a"',
-      ["line 2: a comment"] = '{"key":"a","value":1}\n// more\n',
-      ["line 1: here scan ended, though there were more"] = '{"cursor":"00"}\n',
+      ["line 1: the file is UTF%-16"] = "\xff\xfe{\0\"\0k\0",
+      ["line 1: expected one record per line, but found a JSON array; convert it with: jq"] = '[{"key":"a"',
+      ["line 2: JSON does not allow comments"] = '{"key":"a","value":1}\n// more\n',
+      ["line 1: the file comes from an incomplete scan"] = '{"cursor":"00"}\n',
       ["line 1: null in a list"] = '{"key":"a","value":[1,null,2]}\n',
       ["line 1: a number that is too large"] = '{"key":"a","value":18446744073709551616}\n',
-      ['line 2: this is not {"key"'] = '{"key":"a","value":"b"}\n{"key":7}\n',
+      ['line 2: expected a record of the form {"key"'] = '{"key":"a","value":"b"}\n{"key":7}\n',
     } do
       local ran = load(content)
       assert.equal(2, ran.status)
@@ -68,7 +68,7 @@ describe("pulse load", function()
     lines[1300] = ('{"key":"large","value":"%s"}'):format(("x"):rep(9 << 20))
     local ran, septum = load(table.concat(lines, "\n"))
     local stored, line = ran.err:match(
-      "after (%d+) records: line (%d+): the value is larger .*; the lines before it are stored")
+      "after (%d+) records: line (%d+): the value is larger .*; the earlier lines were stored")
     assert.equal("1300", line)
     assert.equal(stored .. "\n", pulse("count", septum).out)
     for _, key in ipairs { "k1", "k1299" } do assert.equal("x", pulse("get", septum, key).out) end

@@ -29,7 +29,7 @@ describe("pulse load", function()
 
   it("takes lines as Windows has them", function()
     local ran, septum = load('\xef\xbb\xbf{"key":"a","value":1.10}\r\n\r\n{"key":"b"}\r\n{"key":"c","value":2}')
-    assert.matches("after 1 records: line 3: this is not", ran.err)
+    assert.matches("after 1 records: line 3: expected a record", ran.err)
     assert.equal("1.1\n", pulse("get", septum, "a").out)
   end)
 

@@ -111,7 +111,7 @@ describe("pulse on three nodes", function()
     assert.equal("", helper.pulse(nodes.a, { "events", "--kind", "keys" }).out)
     ran = helper.pulse(nodes.a, { "events", "--kind", "memebr" })
     assert.equal(2, ran.status)
-    assert.matches("no kind of event 'memebr': member.joined", ran.err)
+    assert.matches("unknown event kind 'memebr'; the kinds are: member.joined", ran.err)
   end)
 
   it("writes the same into the log", function()

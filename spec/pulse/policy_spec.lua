@@ -114,11 +114,11 @@ return {
     local between = pulse("policy", "diff", "persistence", tostring(before.version)).out
     assert.equal(changed.out:match("@.*"), between:match("@.*"))
     local back = pulse("policy", "rollback", "persistence", "--to", tostring(before.version))
-    assert.matches("often is in force again", back.out)
+    assert.matches("often is active again", back.out)
     assert.matches("every_ms = 500", pulse("policy", "show", "persistence").out)
     assert.matches("every_ms = 800", pulse("policy", "show", "persistence", tostring(newest.version)).out)
     local default = pulse("policy", "rollback", "persistence", "--to", "0")
-    assert.matches("steady is in force again", default.out)
+    assert.matches("steady is active again", default.out)
     assert.equal("back to the built-in one", ask("policy", "history", "persistence")[1].event)
     assert.equal(2, pulse("policy", "rollback", "persistence", "--to", "999").status)
     assert.equal(1, pulse("policy", "history", "weather").status)
@@ -137,7 +137,7 @@ return {
 }
 ]]))
     assert.equal(2, ran.status)
-    assert.matches("the one before is in force again: policy placement/picky: picky:4: who?", ran.err, 1, true)
+    assert.matches("the previous policy is active again: policy placement/picky: picky:4: who?", ran.err, 1, true)
     assert.matches("failed, back to", ask("policy", "history", "placement")[1].event)
   end)
 

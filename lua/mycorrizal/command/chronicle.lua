@@ -78,11 +78,8 @@ return {
 Each node holds its last 4,096 events in memory (option events-max), until it
 restarts. Shard moves with the same cause are combined into one line; --json
 prints them separately. KIND is one of:
-]] .. "  " .. table.concat(KINDS, " ", 1, 5) .. "\n  " .. table.concat(KINDS, " ", 6, 9) .. "\n  "
-      .. table.concat(KINDS, " ", 10, 14) .. "\n  " .. table.concat(KINDS, " ", 15, 20) .. "\n  "
-      .. table.concat(KINDS, " ", 21, 27) .. "\n  "
-      .. table.concat(KINDS, " ", 28) .. "\nA prefix such as member selects all of its kinds. Press Ctrl-C to stop "
-      .. "--follow.",
+]] .. "  " .. text.wrap(table.concat(KINDS, " "), 2)
+      .. "\nA prefix such as member selects all of its kinds. Press Ctrl-C to stop --follow.",
     args = {}, missing = "some nodes did not respond",
     flags = {
       json = { false, "Print one JSON object per line, including the node name." },

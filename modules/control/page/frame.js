@@ -128,7 +128,7 @@ function drawNavigation() {
           "p",
           { class: "who", title: `Cluster ${me.cluster}, connected through ${me.node}` },
           me.name,
-          h("small", null, `on ${me.cluster}`),
+          h("small", null, `Cluster: ${me.cluster}`),
         ),
         button("Switch theme", () => say(`Switched to the ${turn()} theme`), {
           sign: "light",

@@ -54,7 +54,7 @@ const SEPTUM_COLUMNS = [
     width: 130,
     wide: true,
     by: "used",
-    cell: (row) => (row.used == null ? "none" : share(row.used, row.used >= NEARLY_FULL && row.kind === "durable")),
+    cell: (row) => (row.used == null ? "no limit" : share(row.used, row.used >= NEARLY_FULL && row.kind === "durable")),
   },
   {
     id: "hyphae",
@@ -148,7 +148,7 @@ function create() {
     ],
     "durable",
   );
-  const size = h("input", { placeholder: "none", autocomplete: "off" });
+  const size = h("input", { placeholder: "no limit", autocomplete: "off" });
   const replicas = h("input", { type: "number", min: 0, max: 5, value: 1 });
   const checkName = (/** @type {string} */ typed) =>
     !typed || /^[\w.-]{1,63}$/.test(typed) ? "" : "Use only letters, digits, dots, dashes and underscores.";

@@ -51,7 +51,9 @@ export function matrix(septum, hyphae) {
     if (one.hypha % 16 === 0)
       parts.push(h("text", { class: "axis", x, y: row * high + nodes.length * LINE + 11 }, one.hypha));
   }
-  const shares = nodes.map((name) => `${name} ${hyphae.filter(({ primary }) => primary === name).length}`).join(", ");
+  const shares = nodes
+    .map((name) => `${hyphae.filter(({ primary }) => primary === name).length} on ${name}`)
+    .join(", ");
   const joining = hyphae.reduce((sum, one) => sum + one.joining.length, 0);
   return h(
     "div",
@@ -68,10 +70,10 @@ export function matrix(septum, hyphae) {
         viewBox: `0 0 ${width} ${rows * high}`,
         style: `max-width:${width}px`,
         role: "img",
-        "aria-label": `Primaries: ${shares}`,
+        "aria-label": `Primary shards: ${shares}`,
       },
       parts,
     ),
-    h("p", { class: "soft" }, `Primaries: ${shares}`),
+    h("p", { class: "soft" }, `Primary shards: ${shares}`),
   );
 }

@@ -22,7 +22,7 @@ const SAYS = {
   topology: "Connections between nodes",
   slow_subscriber: "Slow subscribers",
   eviction: "Cache eviction",
-  topics: "Stream capture of messages",
+  topics: "Subjects stored in streams",
   queue: "Queue group delivery",
   authz: "Authorization",
   assignment: "Workflow assignment",

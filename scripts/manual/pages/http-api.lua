@@ -36,8 +36,10 @@ local function add_call(page, call, name)
   page:add(("%s Runs [`pulse %s`](pulse.md#pulse-%s).%s"):format(
     page:entry(name, definition.summary), definition.name, pages.anchor(definition.name),
     call.by and " Accepts the [list parameters](#list-parameters)." or ""))
+  local arguments <const> = {}
+  for _, row in ipairs(require("mycorrizal.command.help").arguments(definition)) do arguments[row[1]] = row[2] end
   for field_name, field in source.sorted(require("control.answer").fields(call)) do
-    local doc <const> = field.doc == field_name and ("The command's argument `%s`."):format(field_name:upper())
+    local doc <const> = field.doc == field_name and arguments[field_name:upper()]
     rows[#rows + 1] = { pages.code(field_name), call[1] == "GET" and "query" or "JSON body",
       field.needed and "yes" or "", page:entry(name .. " " .. field_name, doc or field.doc) }
   end

@@ -234,17 +234,17 @@ static int parse_line(struct command *command, char *line, struct myco_err *err)
     while (count < WORDS_MAX && (word = strtok_r(rest, " \t", &rest))) words[count++] = word;
     command->seeds = count > 0;
     int rc = parse(command, count, words, err);
-    if (rc || (!command->file && !command->failover)) return rc;
-    return myco_err(err, MYCO_EINVAL, "--file and --failover don't stand in a file");
+    if (rc || !command->file) return rc;
+    return myco_err(err, MYCO_EINVAL, "--file cannot be used inside a file");
 }
 
 static void run_line(struct command *command, struct tally *tally)
 {
-    if (!command->scale) {
+    if (!command->scale && !command->failover) {
         run_all(command, tally);
         return;
     }
-    bool good = sim_scale(&command->options) == 0;
+    bool good = (command->scale ? sim_scale : sim_failover)(&command->options) == 0;
     tally->passed += good;
     tally->failed += !good;
 }

@@ -22,14 +22,26 @@ struct sim_loss {
 
 struct ended {
     struct sim_world *world;
-    bool done;
+    bool done, abandoned;
     int status;
     uint64_t version, value;
 };
 
+/* On the heap, because a violation ends the wait before the result arrives. */
+static struct ended *new_call(struct sim_world *world)
+{
+    struct ended *call = myco_alloc(sizeof *call);
+    call->world = world;
+    return call;
+}
+
 static void on_result(const struct myco_result *result, void *data)
 {
     struct ended *ended = data;
+    if (ended->abandoned) {
+        myco_free(ended);
+        return;
+    }
     ended->done = true;
     ended->status = result->status;
     ended->version = result->version;
@@ -42,12 +54,15 @@ static bool is_done(void *data)
     return ended->done || ended->world->violation[0];
 }
 
-/* Runs until it ended, which it does by its own deadline. */
-static bool wait_end(struct ended *ended, const char *what)
+/* Runs until the call has ended, which it does by its own deadline. Takes ownership of `call`. */
+static struct ended wait_end(struct ended *call, const char *what)
 {
-    if (!myco_sim_run_until(ended->world->sim, is_done, ended, EACH))
-        sim_violated(ended->world, "%s does not end", what);
-    return !ended->world->violation[0];
+    if (!myco_sim_run_until(call->world->sim, is_done, call, EACH))
+        sim_violated(call->world, "%s does not end", what);
+    call->abandoned = true;
+    struct ended ended = *call;
+    if (call->done) myco_free(call);
+    return ended;
 }
 
 static struct myco_core *some_core(struct sim_world *world)
@@ -59,33 +74,32 @@ static struct myco_core *some_core(struct sim_world *world)
 
 static struct ended put(struct sim_world *world, struct sim_loss *loss, unsigned key)
 {
-    struct ended ended = {.world = world};
+    struct ended *call = new_call(world);
     struct myco_put_options options = {.timeout_ms = EACH / 2};
     uint64_t value = key + 1;
     char text[16];
     snprintf(text, sizeof text, "r%u", key);
     myco_core_put(some_core(world), loss->septum, myco_str(text), myco_bytes(&value, 8), &options,
-        on_result, &ended);
-    wait_end(&ended, "a put");
-    return ended;
+        on_result, call);
+    return wait_end(call, "a put");
 }
 
 static int accept(struct sim_world *world, unsigned flags)
 {
-    struct ended ended = {.world = world};
+    struct ended *call = new_call(world);
     myco_core_accept_loss(some_core(world), SEPTUM, NULL, 0, flags, "the simulator's disk burnt",
-        EACH / 2, on_result, &ended);
-    wait_end(&ended, "accepting a loss");
-    return ended.status;
+        EACH / 2, on_result, call);
+    return wait_end(call, "accepting a loss").status;
 }
 
 struct sim_loss *sim_loss_prepare(struct sim_world *world)
 {
     struct sim_loss *loss = myco_alloc(sizeof *loss);
-    struct ended ended = {.world = world};
+    struct ended *call = new_call(world);
     myco_core_septum(
-        some_core(world), SEPTUM, "kind=durable hyphae=8 replicas=0", EACH / 2, on_result, &ended);
-    if (!wait_end(&ended, "creating a septum")) return loss;
+        some_core(world), SEPTUM, "kind=durable hyphae=8 replicas=0", EACH / 2, on_result, call);
+    struct ended ended = wait_end(call, "creating a septum");
+    if (world->violation[0]) return loss;
     loss->septum = ended.version;
     for (unsigned key = 0; key < KEYS && !world->violation[0]; key++) {
         ended = put(world, loss, key);
@@ -120,11 +134,12 @@ void sim_loss_happened(struct sim_world *world, struct sim_loss *loss, uint64_t 
 
 static void check_key(struct sim_world *world, struct sim_loss *loss, unsigned key)
 {
-    struct ended ended = {.world = world};
+    struct ended *call = new_call(world);
     char text[16];
     snprintf(text, sizeof text, "r%u", key);
-    myco_core_get(some_core(world), loss->septum, myco_str(text), EACH / 2, on_result, &ended);
-    if (!wait_end(&ended, "a get")) return;
+    myco_core_get(some_core(world), loss->septum, myco_str(text), EACH / 2, on_result, call);
+    struct ended ended = wait_end(call, "a get");
+    if (world->violation[0]) return;
     /* A lost shard is loaded from the store if an upload preceded the loss. */
     bool is_restored = ended.status == 0 && core_persist_store(some_core(world));
     int expected = loss->lost[key] && !is_restored ? MYCO_ENOTFOUND : 0;

@@ -7,9 +7,9 @@
 
 /* X(symbol, "name", kind, "help") — names follow Prometheus: unit last, _total for counters. */
 #define MYCO_METRICS(X)                                                                            \
-    X(PEERS_CONNECTED, "mycorrizal_peers_connected", GAUGE, "peer connections that are up")        \
+    X(PEERS_CONNECTED, "mycorrizal_peers_connected", GAUGE, "open connections to peers")           \
     X(CERTIFICATE_EXPIRES, "mycorrizal_certificate_expires_seconds", GAUGE,                        \
-        "when this node's certificate for peers ends, as Unix time; 0: no TLS")                    \
+        "when this node's peer certificate expires, as Unix time; 0 without TLS")                  \
     X(CA_EXPIRES, "mycorrizal_ca_expires_seconds", GAUGE,                                          \
         "when the CA that signed this node's certificate expires, as Unix time; 0: no TLS")        \
     X(ADMIN_TOKEN_EXPIRES, "mycorrizal_admin_token_expires_seconds", GAUGE,                        \
@@ -29,60 +29,64 @@
     X(RESTART_PENDING, "mycorrizal_restart_pending", GAUGE,                                        \
         "1 if the last reload found changes that need a restart")                                  \
     X(CRL_EXPIRES, "mycorrizal_crl_expires_seconds", GAUGE,                                        \
-        "when the list of revoked certificates is to be renewed, as Unix time; 0: there is none")  \
+        "when the certificate revocation list is due for renewal, as Unix time; 0 without one")    \
     X(TLS_KEYS, "mycorrizal_tls_keys_renewed_total", COUNTER,                                      \
-        "keys that were renewed while a connection to a peer stood")                               \
+        "TLS key updates on open peer connections")                                                \
     X(FRAMES_IN, "mycorrizal_frames_received_total", COUNTER, "frames received from peers")        \
     X(FRAMES_OUT, "mycorrizal_frames_sent_total", COUNTER, "frames sent to peers")                 \
     X(BYTES_IN, "mycorrizal_received_bytes_total", COUNTER, "bytes received from peers")           \
     X(BYTES_OUT, "mycorrizal_sent_bytes_total", COUNTER, "bytes sent to peers")                    \
-    X(FRAMES_REFUSED, "mycorrizal_frames_refused_total", COUNTER, "garbage from peers or clients") \
+    X(FRAMES_REFUSED, "mycorrizal_frames_refused_total", COUNTER,                                  \
+        "malformed frames received from peers or clients")                                         \
     X(STRANGERS_LATE, "mycorrizal_peer_strangers_late_total", COUNTER,                             \
-        "connections to the peers' port that did not say in time who they are")                    \
+        "peer connections closed because the handshake timed out")                                 \
     X(STRANGERS_CHATTY, "mycorrizal_peer_strangers_chatty_total", COUNTER,                         \
-        "the same that sent too much before they said it")                                         \
+        "peer connections closed for sending too much data before the handshake")                  \
     X(STRANGERS_CROWDED, "mycorrizal_peer_strangers_crowded_total", COUNTER,                       \
-        "the same that were too many, of one address or in all")                                   \
+        "peer connections rejected because too many were still unauthenticated")                   \
     X(ADMIN_LATE, "mycorrizal_admin_strangers_late_total", COUNTER,                                \
-        "connections to the admin port that did not log in in time")                               \
+        "admin connections closed because the login timed out")                                    \
     X(ADMIN_CHATTY, "mycorrizal_admin_strangers_chatty_total", COUNTER,                            \
-        "the same that sent too much before they did")                                             \
+        "admin connections closed for sending too much data before the login")                     \
     X(ADMIN_CROWDED, "mycorrizal_admin_strangers_crowded_total", COUNTER,                          \
-        "the same that were too many, of one address or in all")                                   \
-    X(QUEUE_FULL, "mycorrizal_peer_queue_full_total", COUNTER, "frames refused: lane full")        \
-    X(GOSSIP_REFUSED, "mycorrizal_gossip_refused_total", COUNTER, "gossip datagrams refused")      \
+        "peer connections rejected because too many were still unauthenticated")                   \
+    X(QUEUE_FULL, "mycorrizal_peer_queue_full_total", COUNTER,                                     \
+        "frames not sent because the send queue of a peer was full")                               \
+    X(GOSSIP_REFUSED, "mycorrizal_gossip_refused_total", COUNTER, "gossip datagrams rejected")     \
     X(GOSSIP_UNSEALED, "mycorrizal_gossip_unsealed_total", COUNTER,                                \
-        "gossip in clear that was dropped: this node has a key")                                   \
+        "unencrypted gossip datagrams dropped because this node requires encryption")              \
     X(GOSSIP_FOREIGN, "mycorrizal_gossip_foreign_total", COUNTER,                                  \
-        "gossip sealed by a key that this node does not have, or damaged")                         \
+        "gossip datagrams that were corrupted or encrypted with an unknown key")                   \
     X(GOSSIP_REPLAYED, "mycorrizal_gossip_replayed_total", COUNTER,                                \
-        "sealed gossip that came a second time")                                                   \
+        "encrypted gossip datagrams dropped as replays")                                           \
     X(GOSSIP_BY_TCP, "mycorrizal_gossip_probes_by_tcp_total", COUNTER,                             \
-        "probes that only a connection answered, not UDP")                                         \
+        "failure-detection probes that succeeded over TCP but not over UDP")                       \
     X(FOREIGN_REFUSED, "mycorrizal_foreign_members_refused_total", COUNTER,                        \
-        "words about members of another cluster of the same name")                                 \
-    X(DISCOVERY_RUNS, "mycorrizal_discovery_runs_total", COUNTER, "times a source was asked")      \
+        "member updates ignored because they came from another cluster with the same name")        \
+    X(DISCOVERY_RUNS, "mycorrizal_discovery_runs_total", COUNTER, "queries to discovery sources")  \
     X(DISCOVERY_ERRORS, "mycorrizal_discovery_errors_total", COUNTER,                              \
-        "times a source of discovery failed")                                                      \
-    X(MEMBERS_ALIVE, "mycorrizal_members_alive", GAUGE, "members believed alive")                  \
+        "failed queries to discovery sources")                                                     \
+    X(MEMBERS_ALIVE, "mycorrizal_members_alive", GAUGE, "members that this node considers alive")  \
     X(MEMBERS_DEAD, "mycorrizal_members_dead", GAUGE,                                              \
         "members that are down, and have not left or been removed or replaced")                    \
     X(MEMBERS_DRAINING, "mycorrizal_members_draining", GAUGE,                                      \
         "members that are being drained or have been drained")                                     \
-    X(DRAIN_COPIES, "mycorrizal_drain_copies", GAUGE, "copies that draining members still hold")   \
+    X(DRAIN_COPIES, "mycorrizal_drain_copies", GAUGE,                                              \
+        "shard replicas that draining members still hold")                                         \
     X(HYPHAE_STRANDED, "mycorrizal_hyphae_stranded", GAUGE,                                        \
-        "durable hyphae whose in-sync copies are all on nodes that are down")                      \
-    X(RAFT_TERM, "mycorrizal_consensus_term", GAUGE, "current term")                               \
-    X(RAFT_COMMIT, "mycorrizal_consensus_commit_index", GAUGE, "commit index")                     \
+        "durable shards whose in-sync replicas are all on nodes that are down")                    \
+    X(RAFT_TERM, "mycorrizal_consensus_term", GAUGE, "current Raft term")                          \
+    X(RAFT_COMMIT, "mycorrizal_consensus_commit_index", GAUGE,                                     \
+        "index of the last committed Raft log entry")                                              \
     X(RAFT_PROPOSED, "mycorrizal_consensus_proposed_total", COUNTER,                               \
-        "commands this node put into the log as leader")                                           \
+        "commands that this node appended to the Raft log as leader")                              \
     X(RAFT_BATCHES, "mycorrizal_consensus_batches_total", COUNTER,                                 \
-        "appends they went in: proposed by batches is how many go together")                       \
+        "batches in which this node appended commands to the Raft log")                            \
     X(SERVERS_REMOVED, "mycorrizal_consensus_servers_removed_total", COUNTER,                      \
-        "dead servers this node took out of the group as leader")                                  \
-    X(NAPS, "mycorrizal_naps_total", COUNTER, "naps that this node began, as nothing happened")    \
+        "dead servers that this node removed from the consensus group as leader")                  \
+    X(NAPS, "mycorrizal_naps_total", COUNTER, "times that this node entered idle mode")            \
     X(LEASE_LOST, "mycorrizal_lease_lost_total", COUNTER,                                          \
-        "leases that ran out while we held something")                                             \
+        "times that this node's lease expired while it was a leader, primary or lock holder")      \
     X(LEASE_MS, "mycorrizal_lease_ms", GAUGE, "current length of a node lease")                    \
     X(ELECTION_TIMEOUT, "mycorrizal_election_timeout_ms", GAUGE,                                   \
         "current election timeout, including measured latency and backoff")                        \
@@ -91,58 +95,62 @@
     X(DISK_WAIT, "mycorrizal_disk_wait_ms", GAUGE, "age of the oldest unfinished disk write")      \
     X(DISK_HUNG, "mycorrizal_disk_hung", GAUGE,                                                    \
         "1 while this node leaves leadership to others because its disk hangs")                    \
-    X(LOOP_LAG_P99, "mycorrizal_loop_lag_p99_ms", GAUGE,                                           \
-        "how late the loop was, p99 of the last 10 s")                                             \
+    X(LOOP_LAG_P99, "mycorrizal_loop_lag_p99_ms", GAUGE, "event-loop lag, p99 over the last 10 s") \
     X(LOOP_LAG_MAX, "mycorrizal_loop_lag_max_ms", GAUGE,                                           \
-        "how late the loop was at most, in the last 10 s")                                         \
-    X(SLOW, "mycorrizal_slow", GAUGE, "1: the loop is late, and others lead instead")              \
-    X(KEYS, "mycorrizal_keys", GAUGE, "keys this node is primary of")                              \
+        "maximum event-loop lag in the last 10 s")                                                 \
+    X(SLOW, "mycorrizal_slow", GAUGE,                                                              \
+        "1 while this node leaves leadership to others because its event loop lags")               \
+    X(KEYS, "mycorrizal_keys", GAUGE, "keys for which this node is the primary")                   \
     X(DATA_BYTES, "mycorrizal_data_bytes", GAUGE,                                                  \
-        "keys and values of all primaries and replicas here")                                      \
+        "bytes of keys and values in all primaries and replicas on this node")                     \
     X(MEMORY_USED, "mycorrizal_memory_used_bytes", GAUGE, "memory that counts against the limit")  \
-    X(MEMORY_LIMIT, "mycorrizal_memory_limit_bytes", GAUGE, "the memory limit; 0: none")           \
+    X(MEMORY_LIMIT, "mycorrizal_memory_limit_bytes", GAUGE,                                        \
+        "the memory limit; 0 if there is none")                                                    \
     X(MEMORY_FULL, "mycorrizal_memory_full", GAUGE,                                                \
-        "1: near the memory limit, writes that add data are rejected")                             \
+        "1 while writes that add data are rejected because memory is nearly full")                 \
     X(MEMORY_REJECTED, "mycorrizal_memory_rejected_total", COUNTER,                                \
         "writes rejected because this node or a replica was near its memory limit")                \
     X(OPERATIONS_FAILED, "mycorrizal_operations_failed_total", COUNTER,                            \
         "operations that timed out, or failed for lack of a primary, memory or space")             \
     X(GETS, "mycorrizal_gets_total", COUNTER, "gets served as primary")                            \
     X(GETS_ASKED, "mycorrizal_gets_asked_total", COUNTER,                                          \
-        "gets that the caller's own thread asked of another node, past the loop")                  \
-    X(NEAR_BYTES, "mycorrizal_near_bytes", GAUGE, "kept near of what other nodes lead")            \
+        "gets sent to another node directly from the calling thread, bypassing the event loop")    \
+    X(NEAR_BYTES, "mycorrizal_near_bytes", GAUGE, "bytes in this node's near cache")               \
     X(COMPRESSION_IN, "mycorrizal_compression_in_bytes_total", COUNTER,                            \
-        "bytes of values written to septa with compression, as primary")                           \
+        "uncompressed bytes of values written to compressed septa, as primary")                    \
     X(COMPRESSION_OUT, "mycorrizal_compression_out_bytes_total", COUNTER,                          \
-        "what was stored of them: in by out is the ratio")                                         \
-    X(EVICTIONS, "mycorrizal_evictions_total", COUNTER, "entries that full caches dropped")        \
+        "bytes stored after compression of values, as primary")                                    \
+    X(EVICTIONS, "mycorrizal_evictions_total", COUNTER, "entries evicted from full caches")        \
     X(PUTS, "mycorrizal_puts_total", COUNTER, "puts and deletes served as primary")                \
     X(STREAM_APPENDS, "mycorrizal_stream_appends_total", COUNTER,                                  \
-        "messages appended to streams by their primaries here")                                    \
+        "messages appended to stream partitions, as primary")                                      \
     X(STREAM_DROPS, "mycorrizal_stream_drops_total", COUNTER,                                      \
-        "messages that streams keep no longer: too old, or too many")                              \
-    X(STREAM_ACKS, "mycorrizal_stream_acks_total", COUNTER, "messages settled by consumers")       \
+        "messages removed from streams by their age or size limits")                               \
+    X(STREAM_ACKS, "mycorrizal_stream_acks_total", COUNTER, "messages acknowledged by consumers")  \
     X(STREAM_FAILURES, "mycorrizal_stream_failures_total", COUNTER,                                \
-        "attempts of consumers that failed: messages to be given again")                           \
+        "failed attempts by consumers to process a message")                                       \
     X(STREAM_DEAD, "mycorrizal_stream_dead_total", COUNTER,                                        \
-        "messages that failed too often: put into a stream of dead letters, or given up")          \
+        "messages that exhausted their retries and were dead-lettered or discarded")               \
     X(STREAM_MISSED, "mycorrizal_stream_missed_total", COUNTER,                                    \
-        "messages that a stream dropped before a group had settled them")                          \
+        "messages that a stream dropped before a consumer group acknowledged them")                \
     X(STREAM_LAG, "mycorrizal_stream_lag", GAUGE,                                                  \
-        "messages that groups have not settled, of primaries here")                                \
+        "messages not yet acknowledged by consumer groups, in partitions that are primary here")   \
     X(STREAM_SEGMENTS, "mycorrizal_stream_segments_total", COUNTER,                                \
-        "segments of old messages that were put into the object store")                            \
+        "segments of old stream messages uploaded to the object store")                            \
     X(STREAM_LOADS, "mycorrizal_stream_loads_total", COUNTER,                                      \
         "segments that were read from the object store, for consumers and replays")                \
     X(MESSAGES_LOST, "mycorrizal_messages_lost_total", COUNTER,                                    \
-        "messages of others that were lost with a connection; subscribers are told")               \
+        "messages from peers that were lost when a connection broke")                              \
     X(CHANGES, "mycorrizal_changes_total", COUNTER,                                                \
-        "counters, appends and such served as primary")                                            \
+        "increments, appends and similar updates served as primary")                               \
     X(COMMITS, "mycorrizal_commits_total", COUNTER, "transactions served as primary")              \
-    X(MOVES, "mycorrizal_moves", GAUGE, "hyphae that are being copied from here to new holders")   \
-    X(MOVED_BYTES, "mycorrizal_moved_bytes_total", COUNTER, "bytes copied to new holders")         \
+    X(MOVES, "mycorrizal_moves", GAUGE,                                                            \
+        "shards that are being copied from this node to other nodes")                              \
+    X(MOVED_BYTES, "mycorrizal_moved_bytes_total", COUNTER,                                        \
+        "bytes copied to other nodes by rebalancing")                                              \
     X(PROCESSED, "mycorrizal_processed_total", COUNTER, "entry processors run as primary")         \
-    X(LOADS, "mycorrizal_loads_total", COUNTER, "keys that the host was asked to load")            \
+    X(LOADS, "mycorrizal_loads_total", COUNTER,                                                    \
+        "keys that the host program's loader was called for")                                      \
     X(JOURNAL_BYTES, "mycorrizal_journal_bytes_total", COUNTER, "bytes appended to the journal")   \
     X(JOURNAL_SYNCS, "mycorrizal_journal_syncs_total", COUNTER, "group commits of the journal")    \
     X(SHARDS_COMPARING, "mycorrizal_shards_comparing", GAUGE,                                      \
@@ -152,26 +160,28 @@
     X(PUBLISHED, "mycorrizal_published_total", COUNTER, "messages published here")                 \
     X(DELIVERED, "mycorrizal_delivered_total", COUNTER, "messages delivered to subscribers here")  \
     X(MESSAGES_FENCED, "mycorrizal_messages_fenced_total", COUNTER,                                \
-        "messages dropped here because a newer epoch of their fence was known")                    \
+        "messages dropped on this node because their fencing token was stale")                     \
     X(MESSAGES_REPEATED, "mycorrizal_messages_repeated_total", COUNTER,                            \
-        "messages not handed over here because their id was seen before")                          \
-    X(JOBS_WAITING, "mycorrizal_jobs_waiting", GAUGE, "jobs that wait, of queues served here")     \
+        "duplicate messages dropped on this node because their ID was already seen")               \
+    X(JOBS_WAITING, "mycorrizal_jobs_waiting", GAUGE,                                              \
+        "waiting jobs in the queues that this node serves")                                        \
     X(JOBS_DEAD, "mycorrizal_jobs_dead", GAUGE,                                                    \
-        "jobs that failed for the last time, of queues served here")                               \
+        "jobs that exhausted their retries, in the queues that this node serves")                  \
     X(TIMED_PUBLISHED, "mycorrizal_timed_published_total", COUNTER,                                \
-        "delayed messages and instants of schedules that were published here")                     \
+        "delayed and scheduled messages published by this node")                                   \
     X(FENCED, "mycorrizal_fenced_total", COUNTER,                                                  \
-        "operations and messages refused because a newer epoch was known")                         \
+        "operations and messages rejected because their fencing token was stale")                  \
     X(LOCKS_LOST, "mycorrizal_locks_lost_total", COUNTER,                                          \
-        "locks that this node held when its lease ran out")                                        \
+        "locks that this node lost because its lease expired")                                     \
     X(DROPPED, "mycorrizal_dropped_total", COUNTER,                                                \
         "messages that a subscriber missed because it, or its node, was too slow")                 \
     X(PUBLISH_HELD, "mycorrizal_publish_held_total", COUNTER,                                      \
-        "publishes refused or delayed: a subscriber had no room")                                  \
+        "publishes rejected or delayed because a subscriber's buffer was full")                    \
     X(SUBSCRIBERS_ENDED, "mycorrizal_slow_subscribers_ended_total", COUNTER,                       \
-        "subscriptions ended because they were too slow")                                          \
+        "subscriptions closed because the subscriber was too slow")                                \
     X(STORE_PUTS, "mycorrizal_store_puts_total", COUNTER, "objects written to the object store")   \
-    X(STORE_ERRORS, "mycorrizal_store_errors_total", COUNTER, "requests the object store failed")  \
+    X(STORE_ERRORS, "mycorrizal_store_errors_total", COUNTER,                                      \
+        "failed requests to the object store")                                                     \
     X(STORE_UNREACHABLE, "mycorrizal_store_unreachable", GAUGE,                                    \
         "1 while this node's requests to the object store fail")                                   \
     X(STORE_MISMATCH, "mycorrizal_store_mismatch", GAUGE,                                          \
@@ -183,20 +193,21 @@
     X(STORE_LOADS_FAILING, "mycorrizal_store_loads_failing", GAUGE,                                \
         "shards that this node fails to load from the object store")                               \
     X(STORE_HELD, "mycorrizal_store_held", GAUGE,                                                  \
-        "acknowledgements that wait for the object store here")                                    \
+        "writes on this node whose acknowledgement waits for the object store")                    \
     X(STORE_BEHIND_BYTES, "mycorrizal_store_behind_bytes", GAUGE,                                  \
-        "bytes committed in hyphae that are primary here, and not in the manifest")                \
-    X(STORE_BEHIND_MS, "mycorrizal_store_behind_ms", GAUGE, "age of the oldest of them")           \
+        "bytes committed by this node's primaries that are not backed up yet")                     \
+    X(STORE_BEHIND_MS, "mycorrizal_store_behind_ms", GAUGE,                                        \
+        "age of the oldest committed write that is not backed up yet")                             \
     X(STORE_ORPHANS, "mycorrizal_store_orphans_total", COUNTER,                                    \
-        "objects deleted that no manifest ever named")                                             \
+        "orphaned objects deleted because no manifest referred to them")                           \
     X(STORE_REQUEST_MS, "mycorrizal_store_request_ms", GAUGE,                                      \
-        "latency of the object store, at the leader of mycel")                                     \
+        "latency of object store requests, measured on the leader of mycel")                       \
     X(BACKUP_CHECK_FAILING, "mycorrizal_backup_check_failing", GAUGE,                              \
         "1 if this node's last check of the backup could not finish")                              \
     X(S3_REQUESTS, "mycorrizal_store_s3_requests_total", COUNTER,                                  \
         "HTTP requests to S3, including retries")                                                  \
     X(S3_SENT_BYTES, "mycorrizal_store_s3_sent_bytes_total", COUNTER,                              \
-        "bytes in the bodies of those requests")                                                   \
+        "bytes sent in the bodies of S3 requests")                                                 \
     X(BACKUP_DAMAGE_FOUND, "mycorrizal_backup_damage_found_total", COUNTER,                        \
         "objects of the newest backup found missing or corrupted")                                 \
     X(BACKUP_DAMAGED, "mycorrizal_backup_damaged_objects", GAUGE,                                  \
@@ -212,27 +223,29 @@
     X(BACKUP_RESTORE_POINTS, "mycorrizal_backup_restore_points", GAUGE,                            \
         "restore points in the object store")                                                      \
     X(MANIFESTS, "mycorrizal_store_manifests_total", COUNTER, "manifests written")                 \
-    X(EVENTS_MEMBER, "mycorrizal_events_member_total", COUNTER, "events of members")               \
-    X(EVENTS_ELECTION, "mycorrizal_events_election_total", COUNTER, "events of elections")         \
-    X(EVENTS_CONSENSUS, "mycorrizal_events_consensus_total", COUNTER,                              \
-        "events of the consensus group")                                                           \
-    X(EVENTS_LEASE, "mycorrizal_events_lease_total", COUNTER, "events of a node's lease and loop") \
-    X(EVENTS_HYPHA, "mycorrizal_events_hypha_total", COUNTER, "events of primaries that moved")    \
+    X(EVENTS_MEMBER, "mycorrizal_events_member_total", COUNTER, "membership events")               \
+    X(EVENTS_ELECTION, "mycorrizal_events_election_total", COUNTER, "election events")             \
+    X(EVENTS_CONSENSUS, "mycorrizal_events_consensus_total", COUNTER, "consensus group events")    \
+    X(EVENTS_LEASE, "mycorrizal_events_lease_total", COUNTER, "lease and event-loop events")       \
+    X(EVENTS_HYPHA, "mycorrizal_events_hypha_total", COUNTER,                                      \
+        "events about shards and their primaries")                                                 \
     X(EVENTS_CLUSTER, "mycorrizal_events_cluster_total", COUNTER,                                  \
-        "events of septa, policies, features, keys")                                               \
-    X(EVENTS_WORKFLOW, "mycorrizal_events_workflow_total", COUNTER, "events of workflows")         \
+        "events about septa, policies, features and keys")                                         \
+    X(EVENTS_WORKFLOW, "mycorrizal_events_workflow_total", COUNTER, "workflow events")             \
     X(LUA_ERRORS, "mycorrizal_lua_errors_total", COUNTER, "errors raised in Lua tasks")            \
-    X(POLICY_REFUSED, "mycorrizal_policy_refused_total", COUNTER, "policy answers refused")        \
+    X(POLICY_REFUSED, "mycorrizal_policy_refused_total", COUNTER,                                  \
+        "policy results rejected as invalid")                                                      \
     X(POLICY_FAILED, "mycorrizal_policy_failed_total", COUNTER,                                    \
-        "policies that failed when they were asked, and were taken back by the cluster")           \
-    X(PEERS_OVER_HUBS, "mycorrizal_peers_over_hubs", GAUGE, "peers reached over hubs")             \
+        "policies that failed at run time and were rolled back")                                   \
+    X(PEERS_OVER_HUBS, "mycorrizal_peers_over_hubs", GAUGE,                                        \
+        "peers reached through hub nodes instead of a direct connection")                          \
     X(RELAYED_MESSAGES, "mycorrizal_relayed_messages_total", COUNTER,                              \
-        "messages of others passed on")                                                            \
-    X(RELAYED_BYTES, "mycorrizal_relayed_bytes_total", COUNTER, "bytes of others passed on")       \
+        "messages relayed for other nodes")                                                        \
+    X(RELAYED_BYTES, "mycorrizal_relayed_bytes_total", COUNTER, "bytes relayed for other nodes")   \
     X(RELAY_DROPPED, "mycorrizal_relay_dropped_total", COUNTER,                                    \
-        "relayed messages that had no way on; their senders are told")                             \
+        "relayed messages dropped because they could not be forwarded")                            \
     X(ROUTE_RESETS, "mycorrizal_route_resets_total", COUNTER,                                      \
-        "sessions over hubs that broke and began anew")
+        "sessions through hub nodes that broke and were restarted")
 
 enum myco_metric {
 #define X(symbol, name, kind, help) MYCO_METRIC_##symbol,

@@ -124,19 +124,19 @@ void myco_net_close(struct myco_net *net, void (*cb)(void *data), void *data);
 /* Why a connection was refused: one log line and one count each; nothing else is touched by it.
  * X(symbol, text) */
 #define MYCO_NET_REFUSALS(X)                                                                       \
-    X(GARBAGE, "not our protocol")                                                                 \
-    X(VERSION, "no protocol version in common")                                                    \
-    X(CLUSTER, "belongs to another cluster")                                                       \
-    X(IDENTITY, "the address belongs to another node")                                             \
-    X(SELF, "connection to this node itself")                                                      \
-    X(STALE, "an earlier life of a node")                                                          \
-    X(TWIN, "two nodes with one id")                                                               \
+    X(GARBAGE, "connection rejected: the peer uses an unknown protocol")                           \
+    X(VERSION, "connection rejected: no protocol version in common")                               \
+    X(CLUSTER, "the peer belongs to another cluster")                                              \
+    X(IDENTITY, "connection rejected: the address belongs to another node")                        \
+    X(SELF, "connection rejected: this node connected to itself")                                  \
+    X(STALE, "connection rejected: the peer is an earlier run of a restarted node")                \
+    X(TWIN, "connection rejected: two nodes have the same ID")                                     \
     X(TLS, "TLS handshake failed")                                                                 \
-    X(NAME, "its certificate is for another name")                                                 \
-    X(REVOKED, "its certificate is not good any more")                                             \
-    X(CHATTY, "too many bytes before it said who it is")                                           \
-    X(CROWDED, "too many incoming connections are not linked")                                     \
-    X(LATE, "did not say in time who it is")
+    X(NAME, "the peer's certificate is for another name")                                          \
+    X(REVOKED, "connection rejected: the peer's certificate is revoked or no longer valid")        \
+    X(CHATTY, "connection rejected: the peer sent too much data before the handshake")             \
+    X(CROWDED, "connection rejected: too many incoming connections are unauthenticated")           \
+    X(LATE, "connection rejected: the handshake timed out")
 enum myco_net_refusal {
 #define X(symbol, text) MYCO_NET_REFUSED_##symbol,
     MYCO_NET_REFUSALS(X)

@@ -22,62 +22,68 @@
 
 /* X(symbol, bit, built, "name", "what it is") */
 #define MYCO_FEATURES(X)                                                                           \
-    X(FEATURES, 0, 1, "features", "features are agreed on, and kept in snapshots (format 2)")      \
-    X(TAIL, 1, 1, "tail", "nodes outside of the consensus group tail the log from a neighbour")    \
-    X(RELAY, 2, 1, "relay", "messages travel over hubs")                                           \
-    X(FENCES, 3, 1, "fences", "septa and topics refuse older epochs")                              \
-    X(LOCKS, 4, 1, "locks", "locks in the replicated state")                                       \
-    X(KEYRING, 5, 1, "keyring", "keys of gossip, and their change")                                \
-    X(PUSH_PULL, 6, 1, "push_pull", "gossip by connections: whole lists, probes when UDP is lost") \
+    X(FEATURES, 0, 1, "features",                                                                  \
+        "negotiation of features, which are stored in snapshots (format 2)")                       \
+    X(TAIL, 1, 1, "tail", "nodes outside the consensus group follow its log through a neighbour")  \
+    X(RELAY, 2, 1, "relay", "relaying of messages through hub nodes")                              \
+    X(FENCES, 3, 1, "fences", "fencing tokens for septa and subjects")                             \
+    X(LOCKS, 4, 1, "locks", "distributed locks")                                                   \
+    X(KEYRING, 5, 1, "keyring", "gossip encryption keys and key rotation")                         \
+    X(PUSH_PULL, 6, 1, "push_pull",                                                                \
+        "gossip over TCP: full member lists, and probes when UDP fails")                           \
     X(EVENTS, 7, 0, "events", "cluster events")                                                    \
-    X(CAMPAIGN_OPTIONS, 8, 1, "campaign_options", "campaigns with options")                        \
+    X(CAMPAIGN_OPTIONS, 8, 1, "campaign_options", "options for election candidates")               \
     X(BARRIER_READ, 9, 0, "barrier_read", "linearizable reads of the replicated state")            \
-    X(REMOVAL, 10, 1, "removal", "members are removed for ever")                                   \
-    X(ACCEPT_LOSS, 11, 1, "accept_loss", "an operator's word that data is lost")                   \
-    X(OPERATIONS, 12, 1, "operations", "counters, appends, batches and more, at the primary")      \
-    X(TOPIC_FENCES, 13, 1, "topic_fences", "messages that show an epoch")                          \
-    X(OBJECT_LEVEL, 14, 1, "object_level", "septa that acknowledge what the object store holds")   \
-    X(CACHE_FORGET, 16, 1, "cache_forget", "a cache begins anew when all who held it are lost")    \
-    X(SEPTUM_OPTIONS, 20, 1, "septum_options", "limits of septa, and options that change")         \
-    X(GROUPS, 21, 1, "groups", "several writes of one hypha as one record: transactions")          \
+    X(REMOVAL, 10, 1, "removal", "permanent removal of members")                                   \
+    X(ACCEPT_LOSS, 11, 1, "accept_loss", "an operator can accept the loss of a shard's data")      \
+    X(OPERATIONS, 12, 1, "operations",                                                             \
+        "counters, appends, batches and other operations on the primary")                          \
+    X(TOPIC_FENCES, 13, 1, "topic_fences", "fencing tokens on published messages")                 \
+    X(OBJECT_LEVEL, 14, 1, "object_level",                                                         \
+        "septa that acknowledge a write once it is in the object store")                           \
+    X(CACHE_FORGET, 16, 1, "cache_forget",                                                         \
+        "a cache shard restarts empty when all its replicas are lost")                             \
+    X(SEPTUM_OPTIONS, 20, 1, "septum_options",                                                     \
+        "septum limits, and changing the options of a septum")                                     \
+    X(GROUPS, 21, 1, "groups", "transactions: several writes to one shard in one record")          \
     X(PROCESSORS, 22, 1, "processors", "named Lua functions that primaries run on entries")        \
-    X(STREAMS, 34, 1, "streams", "streams that last, and their consumers")                         \
+    X(STREAMS, 34, 1, "streams", "durable streams and their consumers")                            \
     X(STREAM_FENCES, 35, 1, "stream_fences",                                                       \
-        "streams, and what is kept for later, refuse older epochs")                                \
-    X(TIERS, 47, 1, "tiers", "old messages of streams lie in the object store")                    \
-    X(KEYED, 48, 1, "keyed", "streams whose messages are kept in order by a token of the subject") \
+        "fencing tokens for streams, delayed messages, schedules and jobs")                        \
+    X(TIERS, 47, 1, "tiers", "tiered storage of old stream messages in the object store")          \
+    X(KEYED, 48, 1, "keyed", "streams that are partitioned and ordered by a token of the subject") \
     X(READERS, 50, 1, "readers",                                                                   \
-        "streams keep messages until all readers have them, are trimmed, and take many at once")   \
-    X(PRODUCERS, 53, 1, "producers", "streams keep what a producer numbered once, for ever")       \
-    X(TALLIES, 49, 1, "tallies", "subscribers are told what was lost with a connection")           \
+        "retention of stream messages until read, trimming, and batch appends")                    \
+    X(PRODUCERS, 53, 1, "producers",                                                               \
+        "deduplication of stream messages by producer sequence number")                            \
+    X(TALLIES, 49, 1, "tallies", "subscribers are notified of messages lost with a connection")    \
     X(QUESTIONS, 59, 1, "questions",                                                               \
-        "consumers number their questions: what an answer had that was lost is given again at "    \
-        "once")                                                                                    \
+        "immediate redelivery when the reply to a consumer's fetch is lost")                       \
     X(STORE_IDENTITY, 41, 1, "store_identity",                                                     \
-        "nodes prove their object store; shards are loaded from it")                               \
-    X(TIMED, 42, 1, "timed", "delayed messages, schedules, jobs; messages with an id")             \
-    X(COMPRESSION, 43, 1, "compression", "septa that keep their values compressed")                \
-    X(ROLLING, 27, 1, "rolling",                                                                   \
-        "ready means that the next may go; who leaves ends what it was asked")                     \
-    X(TRACE, 57, 1, "trace", "the way of one operation over the nodes, with times")                \
-    X(HEADERS, 30, 1, "headers", "messages with headers; a request that nobody can answer")        \
-    X(CREDIT, 31, 1, "credit", "subscriptions say how much more they take")                        \
-    X(ACCESS, 51, 1, "access", "users, roles and used tokens, agreed on")                          \
-    X(GUARDS, 52, 1, "guards", "users, roles and keys come back with a cluster from its store")    \
-    X(PATIENCE, 61, 1, "patience", "pings that say when the next one comes")                       \
-    X(MOVES, 62, 1, "moves",                                                                       \
-        "two nodes go from their connection to hubs, and back, without losing a message")          \
-    X(POLICY_HISTORY, 55, 1, "policy_history", "policies with reasons, and back to any version")   \
+        "nodes prove that they share one object store, and load shards from it")                   \
+    X(TIMED, 42, 1, "timed", "delayed messages, schedules, jobs and message IDs")                  \
+    X(COMPRESSION, 43, 1, "compression", "compression of septum values")                           \
+    X(ROLLING, 27, 1, "rolling", "rolling restarts: a stopping node finishes its requests first")  \
+    X(TRACE, 57, 1, "trace", "tracing of one operation across nodes, with timings")                \
+    X(HEADERS, 30, 1, "headers", "message headers, and an error for requests without responders")  \
+    X(CREDIT, 31, 1, "credit", "flow control for subscriptions")                                   \
+    X(ACCESS, 51, 1, "access", "replicated users, roles and used tokens")                          \
+    X(GUARDS, 52, 1, "guards", "users, roles and keys are restored from the object store")         \
+    X(PATIENCE, 61, 1, "patience", "pings announce the interval until the next ping")              \
+    X(MOVES, 62, 1, "moves", "lossless switching between direct connections and hub nodes")        \
+    X(POLICY_HISTORY, 55, 1, "policy_history",                                                     \
+        "policy history with reasons, and rollback to any version")                                \
     X(DRAIN, 38, 1, "drain", "members can be drained, and announce their shutdown")                \
     X(TIMING, 40, 1, "timing", "latency is measured, and the lease can be changed")                \
     X(FLEET, 23, 1, "fleet", "policies for the workflows of daemons")                              \
-    X(DELETION, 24, 1, "deletion", "septa and streams that are deleted, for ever")                 \
-    X(REDIS, 36, 1, "redis", "commands of Redis' clients, which primaries run")                    \
+    X(DELETION, 24, 1, "deletion", "permanent deletion of septa and streams")                      \
+    X(REDIS, 36, 1, "redis", "Redis commands that run on the primary")                             \
     X(TYPES, 25, 1, "types", "hashes, lists, sets and sorted sets as values")                      \
     X(COMPARE_REPLICAS, 39, 1, "compare_replicas", "replicas are compared after a restart")        \
-    X(LARGE_WRITES, 37, 1, "large_writes", "writes of several records; edits of strings; copies")  \
+    X(LARGE_WRITES, 37, 1, "large_writes",                                                         \
+        "writes that span several records, string edits and key copies")                           \
     X(BACKUP_HISTORY, 44, 1, "backup_history", "incremental manifests and backups on demand")      \
-    X(POLICY_IF, 56, 1, "policy_if", "policies that are only put in the place of one that was seen")
+    X(POLICY_IF, 56, 1, "policy_if", "compare-and-set for policies")
 
 enum myco_feature {
 #define X(symbol, bit, built, name, doc) MYCO_FEATURE_##symbol = bit,

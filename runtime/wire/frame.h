@@ -104,17 +104,17 @@ enum myco_link_frame {
 
 /* X(symbol, number, text) — numbers are for ever. */
 #define MYCO_GOODBYES(X)                                                                           \
-    X(UNLINKED, 1, "the peer does not want this link any more")                                    \
-    X(LEAVING, 2, "the peer stops")                                                                \
-    X(DUPLICATE, 3, "another connection is the link")                                              \
+    X(UNLINKED, 1, "the peer no longer needs this connection")                                     \
+    X(LEAVING, 2, "the peer is stopping")                                                          \
+    X(DUPLICATE, 3, "another connection to the peer is already in use")                            \
     X(UNWANTED, 4, "the peer does not know this node")                                             \
-    X(VERSION, 5, "no version in common")                                                          \
+    X(VERSION, 5, "no protocol version in common")                                                 \
     X(CLUSTER, 6, "another cluster")                                                               \
-    X(IDENTITY, 7, "not the node that was expected")                                               \
-    X(STALE, 8, "an earlier life of this node")                                                    \
-    X(TWIN, 9, "another node has the same id")                                                     \
-    X(NAME, 96, "its certificate is for another name")                                             \
-    X(REVOKED, 97, "its certificate was taken back")
+    X(IDENTITY, 7, "the peer expected another node at this address")                               \
+    X(STALE, 8, "the peer knows a later run of this node")                                         \
+    X(TWIN, 9, "another node has the same ID")                                                     \
+    X(NAME, 96, "the peer's certificate is for another name")                                      \
+    X(REVOKED, 97, "the certificate was revoked")
 
 enum myco_goodbye {
 #define X(symbol, number, text) MYCO_GOODBYE_##symbol = number,

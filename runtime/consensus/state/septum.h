@@ -66,62 +66,69 @@ struct myco_septum_options {
  * place; the others are for ever. fixed: why it can't change later, NULL: it can. */
 #define MYCO_SEPTUM_OPTIONS(X)                                                                     \
     X(0, kind, CHOICE, "cache", 0, 0, "cache,durable", NULL,                                       \
-        "what was promised to those who wrote can't be taken back",                                \
-        "cache: may forget; durable: keeps what it acknowledged")                                  \
+        "existing data was written with the guarantees of this kind",                              \
+        "Kind of septum: a cache may lose entries; a durable septum retains every acknowledged "   \
+        "write")                                                                                   \
     X(0, level, CHOICE, "auto", 0, 0, "auto,memory,replicated,disk,object", NULL,                  \
-        "its copies keep their journals by it",                                                    \
-        "what an acknowledgement means; auto: disk for durable septa, memory for caches")          \
+        "the replicas' journals depend on it",                                                     \
+        "Durability level at which a write is acknowledged; auto is disk for a durable septum "    \
+        "and memory for a cache")                                                                  \
     X(0, hyphae, U64, "64", 1, MYCO_HYPHAE_MAX, NULL, NULL,                                        \
-        "every key would belong to another hypha", "number of shards")                             \
+        "existing keys would map to different shards", "Number of shards")                         \
     X(0, replicas, U64, "1", 0, MYCO_COPIES_MAX - 1, NULL, NULL, NULL,                             \
-        "copies besides the primary")                                                              \
+        "Number of replicas in addition to the primary")                                           \
     X(0, min_in_sync, U64, "1", 1, MYCO_COPIES_MAX, NULL, NULL, NULL,                              \
-        "copies, the primary counted, below which writes are refused")                             \
+        "Minimum number of in-sync copies, including the primary; with fewer, writes are "         \
+        "rejected")                                                                                \
     X(0, ttl, DURATION, "0", 0, 0, NULL, NULL, NULL,                                               \
-        "how long an entry lives unless its put says; 0: for ever; a change counts for what is "   \
-        "written later")                                                                           \
+        "Default TTL of entries; 0 means no expiry. A change applies only to later writes")        \
     X(1, idle, DURATION, "0", 0, MYCO_IDLE_MS_MAX, NULL, NULL, NULL,                               \
-        "an entry that nobody read or wrote for so long expires, to the second; 0: never")         \
+        "Time after which an entry expires if it is neither read nor written, with a resolution "  \
+        "of one second; 0 means never")                                                            \
     X(2, size, SIZE, "0", 0, 0, NULL, NULL, NULL,                                                  \
-        "bytes of all entries together, divided over the hyphae; 0: no limit")                     \
+        "Maximum total size of all entries in bytes, divided among the shards; 0 means no limit")  \
     X(3, entries, U64, "0", 0, 0, NULL, NULL, NULL,                                                \
-        "number of all entries together, divided over the hyphae; 0: no limit")                    \
+        "Maximum total number of entries, divided among the shards; 0 means no limit")             \
     X(4, value_size, SIZE, "0", 0, MYCO_VALUE_SIZE_MAX, NULL, NULL, NULL,                          \
-        "the largest value that is taken; 0: what the nodes allow")                                \
+        "Maximum size of a value; 0 uses the limit of the nodes")                                  \
     X(5, eviction, CHOICE, "auto", 0, 0, "auto,lfu,lru,none", NULL, NULL,                          \
-        "what a full cache does: drops what was used least often (lfu), longest ago (lru), or "    \
-        "refuses (none); auto: lfu; a durable septum always refuses; a stream drops its oldest "   \
-        "(auto) or refuses (none)")                                                                \
-    X(30, stream, CHOICE, "no", 0, 0, "no,yes", NULL, "its entries are messages, or they are not", \
-        "a stream: entries are messages, hyphae partitions; ttl, size and entries say what is "    \
-        "kept")                                                                                    \
+        "Eviction policy of a full cache: least frequently used (lfu, auto), least recently used " \
+        "(lru), or reject writes (none). A full durable septum always rejects writes. A full "     \
+        "stream drops its oldest messages (auto) or rejects new ones (none)")                      \
+    X(30, stream, CHOICE, "no", 0, 0, "no,yes", NULL,                                              \
+        "keys and stream messages are stored differently",                                         \
+        "Makes the septum a stream: entries are messages, shards are partitions, and ttl, size "   \
+        "and entries limit retention")                                                             \
     X(31, dedupe, DURATION, "0", 0, 0, NULL, NULL, NULL,                                           \
-        "of a stream: how long the id of a message is remembered; 0: 2 minutes")                   \
+        "Streams only: how long message IDs are remembered for deduplication; 0 means 2 minutes")  \
     X(47, memory, SIZE, "0", 0, 0, NULL, NULL, NULL,                                               \
-        "of a stream: bytes that stay in memory, and on the disks of the nodes; older messages "   \
-        "go "                                                                                      \
-        "to the object store, and are read from there; 0: all stay")                               \
-    X(48, key, U64, "0", 0, 32, NULL, NULL, "messages of one key would lie in two partitions",     \
-        "of a stream: messages without a key have this token of their subject as theirs, from 1 "  \
-        "on; 0: the whole subject")                                                                \
+        "Streams only: bytes retained in memory and on the nodes' disks. Older messages move to "  \
+        "the object store and are read from there; 0 retains all messages on the nodes")           \
+    X(48, key, U64, "0", 0, 32, NULL, NULL,                                                        \
+        "messages with the same key would be split between two partitions",                        \
+        "Streams only: position of the subject token, counted from 1, that is the key of "         \
+        "messages without one; 0 uses the whole subject")                                          \
     X(50, keep, CHOICE, "newest", 0, 0, "newest,unread", NULL, NULL,                               \
-        "of a stream: what ttl, size and entries leave (newest), or all that one of its readers "  \
-        "does not have yet (unread): when it is full, it refuses")                                 \
+        "Streams only: retain the newest messages within ttl, size and entries (newest), or "      \
+        "retain each message until all readers have it and reject new messages when full "         \
+        "(unread)")                                                                                \
     X(25, read, CHOICE, "primary", 0, 0, "primary,local,near", NULL, NULL,                         \
-        "who answers a get: its primary (linearizable); a copy on the node that asks (local), or " \
-        "also what that node keeps of former answers (near): these may be behind, by "             \
-        "milliseconds, and by 5 s at most when the network fails")                                 \
+        "Source of reads: the primary, which is linearizable (primary); a replica on the calling " \
+        "node (local); or also that node's near cache (near). Local and near reads can be stale "  \
+        "by milliseconds, or by up to 5 s during a network failure")                               \
     X(26, near, SIZE, "0", 0, 0, NULL, NULL, NULL,                                                 \
-        "with read=near: bytes that each node keeps at most; 0: 16 MiB")                           \
+        "Maximum size of each node's near cache in bytes, with read=near; 0 means 16 MiB")         \
     X(20, spread, CHOICE, "none", 0, 0, MYCO_SPREADS, NULL, NULL,                                  \
-        "a label of nodes in which the copies of a hypha differ while they can")                   \
+        "Node label, such as zone, across whose values the replicas of a shard are spread when "   \
+        "possible")                                                                                \
     X(43, compression, CHOICE, "none", 0, 0, "none,zstd", NULL,                                    \
-        "what is there is kept the other way",                                                     \
-        "how values are kept: in memory, on disks, in the object store, and on their way there")   \
+        "existing values are stored with the current setting",                                     \
+        "Compression of values in memory, on disk, in the object store and in transit")            \
     X(44, compression_min, SIZE, "0", 0, MYCO_VALUE_SIZE_MAX, NULL, NULL, NULL,                    \
-        "with compression: values with fewer bytes stay as they are; 0: 1 KiB")                    \
-    X(45, types, CHOICE, "no", 0, 0, "no,yes", NULL, "what is there has its type already",         \
-        "yes: values may also be hashes, lists, sets and sorted sets")
+        "Size in bytes below which values are not compressed; 0 means 1 KiB")                      \
+    X(45, types, CHOICE, "no", 0, 0, "no,yes", NULL,                                               \
+        "existing values are stored in the current format",                                        \
+        "Allows values to be hashes, lists, sets and sorted sets")
 
 /* "kind=durable ttl=30d replicas=1 hyphae=64 level=disk min_in_sync=1", spaces or commas between.
  */

@@ -53,15 +53,16 @@ int myco_addr_parse(struct myco_addr *addr, const char *text, struct myco_err *e
     struct myco_addr parsed = {0};
     const char *colon = strrchr(text, ':');
     if (colon == NULL || strchr(colon, ']') != NULL) {
-        return myco_err(err, MYCO_EINVAL, "address \"%.80s\": a port is missing (HOST:PORT)", text);
+        return myco_err(err, MYCO_EINVAL, "address \"%.80s\" has no port: use HOST:PORT", text);
     }
     if (!parse_port(colon + 1, &parsed.port)) {
         return myco_err(
-            err, MYCO_EINVAL, "address \"%.80s\": the port is a number up to 65535", text);
+            err, MYCO_EINVAL, "address \"%.80s\": the port must be a number from 0 to 65535", text);
     }
     if (!parse_ip(&parsed, text, (size_t)(colon - text))) {
         return myco_err(err, MYCO_EINVAL,
-            "address \"%.80s\": the host is an IPv4 address, an IPv6 address in [ ], or localhost",
+            "address \"%.80s\": the host must be an IPv4 address, an IPv6 address in [ ], or "
+            "localhost",
             text);
     }
     *addr = parsed;

@@ -45,7 +45,9 @@ static int written(BIO *bio, bool ok, struct myco_buf *out, struct myco_err *err
     long size = ok ? BIO_get_mem_data(bio, &bytes) : 0;
     if (size > 0) myco_buf_bytes(out, bytes, (size_t)size);
     BIO_free(bio);
-    return size > 0 && !out->failed ? 0 : fail(err, MYCO_ENOMEM, "write PEM");
+    return size > 0 && !out->failed
+               ? 0
+               : fail(err, MYCO_ENOMEM, "cannot encode the certificate or key as PEM");
 }
 
 static int no_password(char *text, int size, int writing, void *data)
@@ -131,7 +133,7 @@ int myco_ca_new(
     struct myco_slice key_text, uint64_t now_s, struct myco_buf *out, struct myco_err *err)
 {
     EVP_PKEY *key = read_key(key_text);
-    if (!key) return fail(err, MYCO_ECORRUPT, "no private key");
+    if (!key) return fail(err, MYCO_ECORRUPT, "no private key was found in the PEM data");
     X509 *ca = X509_new();
     /* Issuers are looked up by name, so the old and the new CA of a rotation need different names. */
     uint32_t suffix = 0;
@@ -184,7 +186,8 @@ int myco_ca_open(struct myco_slice certificate, struct myco_slice key, struct my
         bool has_certificate = sk_X509_num(ca->trusted) > 0;
         myco_ca_close(ca);
         return fail(err, MYCO_ECORRUPT,
-            has_certificate ? "the CA key does not match a CA certificate" : "no CA");
+            has_certificate ? "the CA key does not match a CA certificate"
+                            : "no CA certificate and key were found");
     }
     ERR_clear_error();
     *opened = ca;
@@ -246,7 +249,9 @@ int myco_ca_node_name(struct myco_slice text, char name[MYCO_CA_NAME_MAX + 1], s
             (const char *)ASN1_STRING_get0_data(value));
     GENERAL_NAMES_free(names);
     X509_free(certificate);
-    return found ? 0 : fail(err, MYCO_ECORRUPT, "not a certificate with exactly one node name");
+    return found ? 0
+                 : fail(err, MYCO_ECORRUPT,
+                       "the certificate is invalid, or does not contain exactly one node name");
 }
 
 void myco_ca_hash(const struct myco_ca *ca, uint8_t hash[MYCO_CA_HASH_SIZE])
@@ -257,7 +262,7 @@ void myco_ca_hash(const struct myco_ca *ca, uint8_t hash[MYCO_CA_HASH_SIZE])
 int myco_ca_request(struct myco_slice key_text, struct myco_buf *out, struct myco_err *err)
 {
     EVP_PKEY *key = read_key(key_text);
-    if (!key) return fail(err, MYCO_ECORRUPT, "no private key");
+    if (!key) return fail(err, MYCO_ECORRUPT, "no private key was found in the PEM data");
     X509_REQ *request = X509_REQ_new();
     BIO *bio = BIO_new(BIO_s_mem());
     bool ok = request && bio && X509_REQ_set_pubkey(request, key) == 1 &&
@@ -275,7 +280,8 @@ static int check_name(const char *name, struct myco_err *err)
         if (name[i] <= ' ' || name[i] > '~') size = 0;
     if (size > 0 && size <= MYCO_CA_NAME_MAX) return 0;
     return myco_err(err, MYCO_EINVAL,
-        "a certificate's name has 1 to %d letters of ASCII, no spaces", MYCO_CA_NAME_MAX);
+        "the name in a certificate must be 1 to %d ASCII characters without spaces",
+        MYCO_CA_NAME_MAX);
 }
 
 int myco_ca_sign(const struct myco_ca *ca, struct myco_slice request, const char *name,
@@ -288,7 +294,9 @@ int myco_ca_sign(const struct myco_ca *ca, struct myco_slice request, const char
 int myco_ca_sign_for(const struct myco_ca *ca, struct myco_slice request_text, const char *name,
     uint64_t now_s, uint64_t lifetime_s, struct myco_buf *out, struct myco_err *err)
 {
-    if (!ca->key) return myco_err(err, MYCO_EDENIED, "the CA's key is not here");
+    if (!ca->key)
+        return myco_err(
+            err, MYCO_EDENIED, "cannot sign: the CA's private key (ca.key) is not available");
     int rc = check_name(name, err);
     if (rc) return rc;
     BIO *bio = reading(request_text);
@@ -298,7 +306,7 @@ int myco_ca_sign_for(const struct myco_ca *ca, struct myco_slice request_text, c
     BIO_free(bio);
     if (!genuine) {
         X509_REQ_free(request);
-        return fail(err, MYCO_EPROTO, "no request for a certificate");
+        return fail(err, MYCO_EPROTO, "the certificate signing request is invalid");
     }
     X509 *node = X509_new();
     bool ok = node && begin(node, name, now_s, lifetime_s) &&
@@ -332,7 +340,7 @@ int myco_ca_renew_list(const struct myco_ca *ca, struct myco_slice text, uint64_
     BIO_free(from);
     if (ours) return written(to, ok, out, err);
     BIO_free(to);
-    return fail(err, MYCO_EDENIED, "the list is not of this CA");
+    return fail(err, MYCO_EDENIED, "the certificate revocation list was not signed by this CA");
 }
 
 /* ── Tickets ────────────────────────────────────────────────────────────────────────────────── */
@@ -383,7 +391,9 @@ int myco_ticket_write(const struct myco_ca *ca, struct myco_ticket *ticket,
     struct myco_buf bytes = {0};
     uint8_t signature[80];
     size_t size = sizeof signature;
-    if (!ca->key) return myco_err(err, MYCO_EDENIED, "the CA's key is not here");
+    if (!ca->key)
+        return myco_err(
+            err, MYCO_EDENIED, "cannot sign: the CA's private key (ca.key) is not available");
     int rc = ticket->name[0] ? check_name(ticket->name, err) : 0;
     if (rc) return rc;
     memcpy(ticket->ca, ca->hash, sizeof ticket->ca);
@@ -406,7 +416,7 @@ int myco_ticket_write(const struct myco_ca *ca, struct myco_ticket *ticket,
         put_text(myco_buf_as_slice(&bytes), text + sizeof PREFIX - 1);
     }
     myco_buf_free(&bytes);
-    return ok ? 0 : fail(err, MYCO_ENOMEM, "sign a ticket");
+    return ok ? 0 : fail(err, MYCO_ENOMEM, "cannot sign the token");
 }
 
 /* *signed_size: of what the signature, the rest of `bytes`, is over. */
@@ -439,7 +449,8 @@ int myco_ticket_read(struct myco_slice text, struct myco_ticket *ticket, struct 
     size_t size, signed_size;
     if (parse(text, ticket, bytes, &size, &signed_size)) return 0;
     return myco_err(err, MYCO_EINVAL,
-        "that is no token: one line beginning with %s, as `mycorrizal token` prints it", PREFIX);
+        "malformed token: expected one line that starts with %s, as printed by `mycorrizal token`",
+        PREFIX);
 }
 
 static bool is_signed_by(const X509 *issuer, const uint8_t *bytes, size_t size, size_t signed_size)
@@ -470,5 +481,5 @@ int myco_ticket_check(const struct myco_ca *ca, struct myco_slice text, enum myc
     if (parse(text, ticket, bytes, &size, &signed_size) && ticket->kind == kind &&
         ticket->expires_s > now_s && is_signed(ca, bytes, size, signed_size))
         return 0;
-    return myco_err(err, MYCO_EDENIED, "the token is not valid, or not any more");
+    return myco_err(err, MYCO_EDENIED, "the token is invalid or has expired");
 }

@@ -81,8 +81,9 @@ static int read_field(
     bool ok = item(at, field, bits);
     while (ok && **at == ',') ++*at, ok = item(at, field, bits);
     if (ok && *at == from + size) return 0;
-    return myco_err(err, MYCO_EINVAL, "cron: the field %s is \"%.*s\": it must be %u to %u%s, or *",
-        field->name, size > 40 ? 40 : (int)size, from, field->low, field->high,
+    return myco_err(err, MYCO_EINVAL,
+        "cron: invalid %s field \"%.*s\": it must be %u to %u%s, or *", field->name,
+        size > 40 ? 40 : (int)size, from, field->low, field->high,
         !*field->words           ? ""
         : field->words[0] == 'j' ? ", jan to dec"
                                  : ", sun to sat");
@@ -102,7 +103,7 @@ static int read_word(const char **text, const char **line, struct myco_err *err)
         return 0;
     }
     return myco_err(err, MYCO_EINVAL,
-        "cron: there is no %.*s, only @yearly, @monthly, @weekly, @daily and @hourly",
+        "cron: unknown shorthand %.*s: use @yearly, @monthly, @weekly, @daily or @hourly",
         size > 40 ? 40 : (int)size, *text);
 }
 
@@ -114,7 +115,7 @@ static int read_zone(struct myco_cron *cron, const char *at, struct myco_err *er
     size_t size = strspn(at, chars);
     if (at[size + strspn(at + size, " \t")] != '\0' || size > MYCO_CRON_ZONE_MAX || *at == '/')
         return myco_err(
-            err, MYCO_EINVAL, "cron: \"%.60s\" after five fields is no name of a time zone", at);
+            err, MYCO_EINVAL, "cron: \"%.60s\" after the five fields is not a time zone name", at);
     memcpy(cron->zone, at, size);
     cron->zone[size] = '\0';
     if (strcmp(cron->zone, "UTC") == 0) cron->zone[0] = '\0';
@@ -152,7 +153,9 @@ int myco_cron_parse(struct myco_cron *cron, const char *text, struct myco_err *e
         .any_hour = any[1],
         .any_day = any[2],
         .any_weekday = any[4]};
-    if (never(cron)) return myco_err(err, MYCO_EINVAL, "cron: no month of the line has such a day");
+    if (never(cron))
+        return myco_err(err, MYCO_EINVAL,
+            "cron: the day of the month does not exist in any of the given months");
     return read_zone(cron, text, err);
 }
 

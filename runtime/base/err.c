@@ -85,8 +85,8 @@ static int not_initialised(size_t told, const char *type, struct myco_err *err)
     for (size_t i = 0; i < sizeof name - 1 && type[i] != '\0'; i++)
         name[i] = (char)(type[i] >= 'a' && type[i] <= 'z' ? type[i] - 'a' + 'A' : type[i]);
     return myco_err(err, MYCO_EINVAL,
-        "the size of struct %s is said to be %zu: begin with struct %s options = %s_INIT", type,
-        told, type, name);
+        "struct %s has an invalid size field (%zu): initialise it with struct %s options = %s_INIT",
+        type, told, type, name);
 }
 
 int myco_given(void *options, size_t size, size_t least, const void *given, const char *type,
@@ -98,7 +98,9 @@ int myco_given(void *options, size_t size, size_t least, const void *given, cons
     for (size_t i = size; i < told; i++)
         if (((const char *)given)[i] != 0)
             return myco_err(err, MYCO_EINVAL,
-                "struct %s asks for what this version of the library does not know", type);
+                "struct %s sets fields that this version of the library does not support: upgrade "
+                "the library",
+                type);
     memset(options, 0, size);
     if (given != NULL) memcpy(options, given, told < size ? told : size);
     memcpy(options, &size, sizeof size);

@@ -50,7 +50,7 @@ int myco_set_allocator(const struct myco_allocator *allocator)
 static void *or_die(void *memory, size_t size)
 {
     if (memory != NULL) return memory;
-    fprintf(stderr, "mycorrizal: out of memory, %zu bytes wanted\n", size);
+    fprintf(stderr, "mycorrizal: out of memory: cannot allocate %zu bytes\n", size);
     abort();
 }
 

@@ -86,7 +86,7 @@ static int parse_choice(
 {
     int index = find_choice(option->choices, value);
     if (index < 0) {
-        return myco_err(err, MYCO_EINVAL, "\"%.60s\" is none of %s", value, option->choices);
+        return myco_err(err, MYCO_EINVAL, "\"%.60s\" is not one of %s", value, option->choices);
     }
     *number = (uint64_t)index;
     return 0;
@@ -114,7 +114,7 @@ static int check_text(const struct myco_option *option, const char *value, struc
 {
     uint64_t ignored;
     if (strlen(value) >= VALUE_SIZE_MAX) {
-        return myco_err(err, MYCO_EINVAL, "longer than %d bytes", VALUE_SIZE_MAX - 1);
+        return myco_err(err, MYCO_EINVAL, "the value is longer than %d bytes", VALUE_SIZE_MAX - 1);
     }
     if (option->type == MYCO_OPTION_CHOICE_TEXT) return parse_choice(option, value, &ignored, err);
     if (option->type == MYCO_OPTION_LIST) return check_elements(option, value, err);

@@ -69,7 +69,7 @@ int myco_options_spec(
         if (result < 0) return result;
         const struct myco_option *option = myco_options_find(options, name);
         if (option != NULL && !myco_option_add(&seen, (size_t)(option - options))) {
-            return myco_err(err, MYCO_EINVAL, "option %s is there twice", name);
+            return myco_err(err, MYCO_EINVAL, "option %s is given twice", name);
         }
         result = myco_options_set(options, object, name, value, err);
         if (result < 0) return result;
@@ -105,7 +105,8 @@ static int parse_arg(
     struct args *args, const char *arg, const char *next, bool *took_next, struct myco_err *err)
 {
     if (arg[1] != '-') {
-        return myco_err(err, MYCO_EINVAL, "%.40s: options begin with two dashes", arg);
+        return myco_err(
+            err, MYCO_EINVAL, "unexpected argument %.40s: options start with two dashes", arg);
     }
     const char *name = arg + 2;
     size_t size = strcspn(name, "=");
@@ -123,7 +124,7 @@ static int parse_arg(
         return myco__option_unknown(args->options, shown, "--", err);
     }
     if (is_bool(option)) return set_arg(args, option, arg, "true", err);
-    if (next == NULL) return myco_err(err, MYCO_EINVAL, "%s: its value is missing", arg);
+    if (next == NULL) return myco_err(err, MYCO_EINVAL, "%s requires a value", arg);
     *took_next = true;
     return set_arg(args, option, arg, next, err);
 }

@@ -79,14 +79,14 @@ int myco__option_unknown(
     list_names(&names, options, on_line);
     const char *nearest = myco_nearest(names.all, name);
     if (nearest != NULL) {
-        return myco_err(err, MYCO_EINVAL, "there is no option %s%.40s: did you mean %s%s?", dashes,
+        return myco_err(err, MYCO_EINVAL, "unknown option %s%.40s: did you mean %s%s?", dashes,
             name, dashes, nearest);
     }
-    if (on_line) return myco_err(err, MYCO_EINVAL, "there is no option %s%.40s", dashes, name);
+    if (on_line) return myco_err(err, MYCO_EINVAL, "unknown option %s%.40s", dashes, name);
     struct myco_buf all = {.size_max = 200};
     for (size_t i = 0; names.all[i] != NULL; i++)
         myco_buf_printf(&all, "%s%s", i > 0 ? ", " : "", names.all[i]);
-    myco_err(err, MYCO_EINVAL, "there is no option %.40s, only: %.*s%s", name, (int)all.size,
+    myco_err(err, MYCO_EINVAL, "unknown option %.40s; valid options: %.*s%s", name, (int)all.size,
         all.data != NULL ? (const char *)all.data : "", all.failed ? ", …" : "");
     myco_buf_free(&all);
     return MYCO_EINVAL;

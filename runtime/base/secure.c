@@ -26,11 +26,12 @@ struct myco_secure {
 static const char *describe_file(unsigned long code)
 {
     int library = ERR_GET_LIB(code), reason = ERR_GET_REASON(code);
-    if (library == ERR_LIB_PEM && reason == PEM_R_NO_START_LINE) return "it is not PEM";
+    if (library == ERR_LIB_PEM && reason == PEM_R_NO_START_LINE)
+        return "the data is not in PEM format";
     if (library == ERR_LIB_X509 && reason == X509_R_KEY_VALUES_MISMATCH)
-        return "it does not belong to the certificate";
+        return "the key does not match the certificate";
     const char *words = code ? ERR_reason_error_string(code) : NULL;
-    return words ? words : "it can't be used";
+    return words ? words : "the data is invalid";
 }
 
 static int refuse_file(const char *path, struct myco_err *err)
@@ -55,7 +56,7 @@ static const char *describe(long verdict)
     case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
     case X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN:
     case X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT:
-        return "nobody who is trusted has signed the certificate";
+        return "the certificate is not signed by a trusted CA";
     default: return X509_verify_cert_error_string(verdict);
     }
 }
@@ -70,11 +71,11 @@ static int failed(const SSL *ssl, struct myco_err *err)
     ERR_clear_error();
     if (verdict != X509_V_OK) return myco_err(err, MYCO_EDENIED, "%s", describe(verdict));
     if (reason == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE)
-        return myco_err(err, MYCO_EDENIED, "the other side shows no certificate");
+        return myco_err(err, MYCO_EDENIED, "the peer presented no certificate");
     if (reason > SSL_AD_REASON_OFFSET)
-        return myco_err(err, MYCO_EDENIED, "the other side refuses: %s",
+        return myco_err(err, MYCO_EDENIED, "the peer rejected the TLS connection: %s",
             SSL_alert_desc_string_long(reason - SSL_AD_REASON_OFFSET));
-    return myco_err(err, MYCO_EIO, "%s", words ? words : "the protocol is broken");
+    return myco_err(err, MYCO_EIO, "%s", words ? words : "TLS protocol error");
 }
 
 /* ── Files ── */
@@ -100,7 +101,7 @@ static int load_trusted(SSL_CTX *context, const char *ca, struct myco_err *err)
 {
     SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
     if (!is_given(ca) && SSL_CTX_set_default_verify_paths(context) != 1)
-        return myco_err(err, MYCO_EIO, "the certificates of this system can't be read");
+        return myco_err(err, MYCO_EIO, "cannot read the system's CA certificates");
     if (!is_given(ca)) return 0;
     return SSL_CTX_load_verify_file(context, ca) == 1 ? 0 : refuse_file(ca, err);
 }
@@ -112,7 +113,7 @@ static int new_context(
 {
     ERR_clear_error();
     SSL_CTX *context = SSL_CTX_new(is_server ? TLS_server_method() : TLS_client_method());
-    if (!context) return myco_err(err, MYCO_ENOMEM, "no memory for TLS");
+    if (!context) return myco_err(err, MYCO_ENOMEM, "cannot set up TLS: out of memory");
     SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION);
     SSL_CTX_set_num_tickets(context, 0);
     int rc = is_given(files->certificate) ? load_own(context, files, err) : 0;
@@ -137,7 +138,7 @@ static int new_secure(SSL_CTX *context, struct myco_secure **out, struct myco_er
 {
     SSL *ssl = SSL_new(context);
     SSL_CTX_free(context); /* the connection keeps it */
-    if (!ssl) return myco_err(err, MYCO_ENOMEM, "no memory for TLS");
+    if (!ssl) return myco_err(err, MYCO_ENOMEM, "cannot set up TLS: out of memory");
     struct myco_secure *secure = myco_alloc(sizeof(*secure));
     secure->ssl = ssl;
     secure->in = BIO_new(BIO_s_mem());
@@ -159,7 +160,7 @@ int myco_secure_connect(const char *host, const struct myco_secure_files *files,
     if (expect_name((*out)->ssl, host)) return 0;
     myco_secure_free(*out);
     *out = NULL;
-    return myco_err(err, MYCO_EINVAL, "'%s' is no name of a server", host);
+    return myco_err(err, MYCO_EINVAL, "'%s' is not a valid server name", host);
 }
 
 int myco_secure_accept(
@@ -207,7 +208,8 @@ int myco_secure_server_new(
     const struct myco_secure_files *files, struct myco_secure_server **out, struct myco_err *err)
 {
     SSL_CTX *context = NULL;
-    if (!is_given(files->certificate)) return myco_err(err, MYCO_EINVAL, "a certificate is needed");
+    if (!is_given(files->certificate))
+        return myco_err(err, MYCO_EINVAL, "a TLS certificate is required");
     int rc = new_context(&context, true, files, err);
     if (rc) return rc;
     struct myco_secure_server *server = *out = myco_alloc(sizeof *server);
@@ -274,7 +276,8 @@ int myco_secure_step(struct myco_secure *secure, struct myco_slice received, str
     SSL *ssl = secure->ssl;
     char part[PART];
     if (received.size > INT_MAX || text.size > INT_MAX)
-        return myco_err(err, MYCO_ETOOBIG, "more than 2 GiB at once");
+        return myco_err(
+            err, MYCO_ETOOBIG, "cannot process more than 2 GiB of TLS data in one call");
     if (received.size > 0) BIO_write(secure->in, received.data, (int)received.size);
     ERR_clear_error();
     int rc = SSL_do_handshake(ssl);
@@ -286,5 +289,7 @@ int myco_secure_step(struct myco_secure *secure, struct myco_slice received, str
     if (!is_fine) return failed(ssl, err);
     state->ready = SSL_is_init_finished(ssl);
     state->ended = (SSL_get_shutdown(ssl) & SSL_RECEIVED_SHUTDOWN) != 0;
-    return sends->failed || said->failed ? myco_err(err, MYCO_ENOMEM, "no memory for TLS") : 0;
+    return sends->failed || said->failed
+               ? myco_err(err, MYCO_ENOMEM, "cannot set up TLS: out of memory")
+               : 0;
 }

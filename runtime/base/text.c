@@ -74,7 +74,8 @@ int myco_text_duration(const char *text, uint64_t *ms, struct myco_err *err)
     return 0;
 wrong:
     return myco_err(err, MYCO_EINVAL,
-        "\"%.60s\" is not a duration: a number and ms, s, m, h, d or w, such as 200ms or 30d",
+        "\"%.60s\" is not a duration: use a number followed by ms, s, m, h, d or w, such as 200ms "
+        "or 30d",
         text);
 }
 
@@ -89,7 +90,8 @@ int myco_text_size(const char *text, uint64_t *bytes, struct myco_err *err)
     return 0;
 wrong:
     return myco_err(err, MYCO_EINVAL,
-        "\"%.60s\" is not a size: a number of bytes, or with KiB, MiB, GiB, TiB, KB, MB, GB or TB",
+        "\"%.60s\" is not a size: use a number of bytes, optionally followed by KiB, MiB, GiB, "
+        "TiB, KB, MB, GB or TB",
         text);
 }
 
@@ -117,7 +119,7 @@ int myco_text_u64(const char *text, uint64_t *value, struct myco_err *err)
     const char *end;
     if (strchr(text, '.') != NULL || !parse_decimal(text, &digits, &divisor, &end) ||
         *end != '\0') {
-        return myco_err(err, MYCO_EINVAL, "\"%.60s\" is not a whole number from 0", text);
+        return myco_err(err, MYCO_EINVAL, "\"%.60s\" is not a non-negative integer", text);
     }
     *value = digits;
     return 0;
@@ -131,8 +133,8 @@ int myco_text_bool(const char *text, bool *value, struct myco_err *err)
         *value = i % 2 != 0;
         return 0;
     }
-    return myco_err(
-        err, MYCO_EINVAL, "\"%.60s\" is not true, false, yes, no, on, off, 1 or 0", text);
+    return myco_err(err, MYCO_EINVAL,
+        "\"%.60s\" is not a boolean: use true, false, yes, no, on, off, 1 or 0", text);
 }
 
 bool myco_text_copy(char *to, size_t size, const char *from)

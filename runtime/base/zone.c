@@ -252,6 +252,6 @@ struct myco_zone *myco_zone_parse(struct myco_slice bytes, struct myco_err *err)
     }
     if (ok) return zone;
     myco_zone_free(zone);
-    myco_err(err, MYCO_EINVAL, "not a time zone in the TZif format, version 2 or later");
+    myco_err(err, MYCO_EINVAL, "the time zone file is not in TZif format, version 2 or later");
     return NULL;
 }

@@ -27,8 +27,8 @@
 void core_fail(struct myco_core *core, int status, const char *message)
 {
     if (core->failed) return;
-    MYCO_ERROR(
-        core->env->log, "nodosum", "this node takes no part any more", "reason=\"%s\"", message);
+    MYCO_ERROR(core->env->log, "nodosum", "this node has stopped participating in the cluster",
+        "reason=\"%s\"", message);
     core->failed = true;
     myco_err(&core->member->failure, status, "%s", message);
     core_ready_wake(core);
@@ -239,8 +239,9 @@ static void on_impostor(uint64_t generation, void *data)
     if (generation == core->identity.generation && core->ready) return; /* the other one goes */
     if (generation > core->identity.generation) core_compare_distrust_journal(core);
     core_fail(core, MYCO_EDENIED, /* gossip/ logs it, too */
-        "another process runs with this node's identity: its data folder is a copy. If it was "
-        "restored from an older copy, move it away, and the node joins as a new one");
+        "another process is running with this node's identity, because the data directory was "
+        "copied. If this directory was restored from an older copy, move it away to join as a new "
+        "node");
 }
 
 static void on_datagram(const struct myco_addr *from, struct myco_slice bytes, void *data)

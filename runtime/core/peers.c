@@ -53,5 +53,6 @@ void core_send(struct myco_core *core, uint64_t to, uint8_t type, struct myco_bu
     }
     int rc = core->transport->ops->send(core->transport, to, lanes[type], type, payload);
     if (rc)
-        MYCO_TRACE(core->env->log, "net", "not sent", "type=%u error=%s", type, myco_errname(rc));
+        MYCO_TRACE(core->env->log, "net", "could not send a message to a peer", "type=%u error=%s",
+            type, myco_errname(rc));
 }

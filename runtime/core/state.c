@@ -56,7 +56,8 @@ static void apply(uint64_t index, uint64_t term, struct myco_slice command, void
     if (unknown) { /* skipping it would make this node's state differ */
         char message[128];
         snprintf(message, sizeof message,
-            "the log holds a command (kind %u, index %llu) of a newer version: upgrade this node",
+            "the consensus log contains a command (kind %u, index %llu) from a newer version: "
+            "upgrade this node",
             head.kind, (unsigned long long)index);
         core_fail(core, MYCO_EVERSION, message);
         return;
@@ -102,7 +103,7 @@ static void changed(void *data)
 static void established(uint64_t term, void *data)
 {
     struct myco_core *core = data;
-    MYCO_INFO(core->env->log, "nodosum", "leads the consensus group", "term=%llu",
+    MYCO_INFO(core->env->log, "nodosum", "this node leads the consensus group", "term=%llu",
         (unsigned long long)term);
     if (core->events.on_trace) core->events.on_trace("established", term, 0, 0, core->events.data);
     if (!core->swim) return;
@@ -144,8 +145,8 @@ static void on_member(uint64_t id, void *data)
     struct myco_core *core = data;
     if (id == core->identity.id && myco_state_removed(core->state, id))
         core_fail(core, MYCO_EDENIED,
-            "this node was removed from the cluster for ever: move its data folder away, and it "
-            "joins as a new one");
+            "this node was permanently removed from the cluster: move its data directory away to "
+            "join as a new node");
     CORE_TELL(members, core);
     core_refresh_soon(core);
 }
@@ -194,7 +195,8 @@ static void on_policy(int kind, const struct myco_policy_version *version, void 
         if (core->options.policy.set(
                 kind, version ? version->name : "", source, &err, core->options.policy.data))
             MYCO_ERROR(core->env->log, "policy",
-                "an agreed policy can't be used here, the last good one stays",
+                "cannot load the cluster's policy on this node; the last working policy remains "
+                "active",
                 "kind=%s reason=\"%s\"", myco_policy_kind_name(kind), err.message);
     }
     if (core->council) myco_council_poke(core->council);

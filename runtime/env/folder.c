@@ -410,13 +410,14 @@ int myco__folder_open(struct myco_folder *folder, const char *root, struct myco_
 {
     folder->fd = -1;
     folder->sequence = 0;
-    if (root[0] == '\0') return myco_err(err, MYCO_EINVAL, "open folder: it has no name");
+    if (root[0] == '\0')
+        return myco_err(err, MYCO_EINVAL, "cannot open a directory: the path is empty");
     while (getrandom(&folder->tag, sizeof folder->tag, 0) != sizeof folder->tag) {
     }
     int result = make_root(root);
-    if (result < 0) return myco_err_sys(err, -result, "create folder %s", root);
+    if (result < 0) return myco_err_sys(err, -result, "cannot create directory %s", root);
     folder->fd = open(root, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (folder->fd < 0) return myco_err_sys(err, errno, "open folder %s", root);
+    if (folder->fd < 0) return myco_err_sys(err, errno, "cannot open directory %s", root);
     myco_fd_own(folder->fd); /* with its lock */
     remove_old_temporaries(folder->fd);
     return 0;

@@ -305,7 +305,8 @@ static int file_open(struct myco_disk *base, const char *path, int flags, struct
     struct uv_disk *disk = of(base);
     int fd, result = myco__folder_open_file(&disk->folder, path, flags, &fd);
     if (result < 0) {
-        return myco_err(err, result, "open %s/%s: %s", disk->root, path, myco_strerror(result));
+        return myco_err(
+            err, result, "cannot open %s/%s: %s", disk->root, path, myco_strerror(result));
     }
     struct uv_file *file = myco_alloc(sizeof *file);
     file->file.disk = base;
@@ -603,11 +604,12 @@ int myco_uv_disk_lock(struct myco_disk *base, struct myco_err *err)
     if (result == MYCO_EBUSY) {
         int holder = myco__folder_holder(&disk->folder);
         if (holder)
-            return myco_err(err, result, "folder %s is in use by process %d", disk->root, holder);
-        return myco_err(err, result, "folder %s is in use by another process", disk->root);
+            return myco_err(
+                err, result, "directory %s is in use by process %d", disk->root, holder);
+        return myco_err(err, result, "directory %s is in use by another process", disk->root);
     }
     if (result == 0) return 0;
-    return myco_err(err, result, "lock folder %s: %s", disk->root, myco_strerror(result));
+    return myco_err(err, result, "cannot lock directory %s: %s", disk->root, myco_strerror(result));
 }
 
 void myco_uv_disk_close(struct myco_disk *base, void (*closed)(void *data), void *data)

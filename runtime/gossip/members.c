@@ -228,8 +228,8 @@ static bool worth_adding(struct myco_swim *swim, const struct myco__record *reco
     if (!record->full) return false;
     if (record->state >= MYCO_MEMBER_DEAD && record->age_ms >= swim->forget_ms / 2) return false;
     if (swim->members.count < MYCO__MEMBERS_MAX) return true;
-    MYCO_ERROR(swim->env->log, "gossip", "too many members: one is ignored", "name=%s max=%d",
-        record->name, MYCO__MEMBERS_MAX);
+    MYCO_ERROR(swim->env->log, "gossip", "ignoring a new member: the cluster has too many members",
+        "name=%s max=%d", record->name, MYCO__MEMBERS_MAX);
     MYCO_METRIC_ADD(swim->env->metrics, GOSSIP_REFUSED, 1);
     return false;
 }
@@ -280,7 +280,8 @@ static void hear_of_impostor(struct myco_swim *swim, uint64_t generation)
     if (generation <= swim->impostor) return;
     swim->impostor = generation;
     MYCO_ERROR(swim->env->log, "gossip",
-        "another process runs under this node's id: was its data folder copied?",
+        "another process is running with this node's ID: check whether its data directory was "
+        "copied",
         "id=%016llx generation=%llu other=%llu", (unsigned long long)swim->self.pub.id,
         (unsigned long long)swim->self.pub.generation, (unsigned long long)generation);
     if (swim->events.on_impostor) swim->events.on_impostor(generation, swim->events.data);
@@ -312,7 +313,7 @@ static void hear_of_self(struct myco_swim *swim, const struct myco__record *reco
     bool current = record->generation == self->generation;
     if (current && record->incarnation >= self->incarnation &&
         (record->state != MYCO_MEMBER_ALIVE || record->incarnation > self->incarnation)) {
-        MYCO_INFO(swim->env->log, "gossip", "refuted a word about this node",
+        MYCO_INFO(swim->env->log, "gossip", "refuted a gossip report about this node's state",
             "state=%s incarnation=%u", myco_member_state_name(record->state), record->incarnation);
         myco__health_add(swim, 1);
         myco__self_raise(swim, record->incarnation);

@@ -130,8 +130,9 @@ static void fail(struct myco_swim *swim, struct myco__probe *probe)
     struct myco__member *target = myco__member_get(swim, probe->id);
     if (!target || !myco__member_live(target)) return;
     if (target->pub.generation != probe->generation) return;
-    MYCO_DEBUG(swim->env->log, "gossip", "no answer", "name=%s health=%u nacks=%u/%u",
-        target->pub.name, swim->health, probe->nacks, probe->nacks_due);
+    MYCO_DEBUG(swim->env->log, "gossip", "a member did not respond to a probe",
+        "name=%s health=%u nacks=%u/%u", target->pub.name, swim->health, probe->nacks,
+        probe->nacks_due);
     myco__members_set(swim, target, MYCO_MEMBER_SUSPECT);
 }
 
@@ -214,7 +215,7 @@ static void answered_by(struct myco_swim *swim, uint64_t id, bool mesh)
     member->warned = true;
     char text[MYCO_ADDR_TEXT_MAX];
     MYCO_WARN(swim->env->log, "gossip",
-        "UDP to a member is lost, TCP is not: let it through, gossip is slower without",
+        "a member is reachable over TCP but not UDP, which slows gossip: allow UDP in the firewall",
         "name=%s addr=%s", member->pub.name, myco_addr_text(&member->pub.addr, text));
 }
 

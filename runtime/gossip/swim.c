@@ -69,8 +69,8 @@ static void notice_pause(struct myco_swim *swim, uint64_t now_ms)
 {
     uint64_t late_ms = now_ms > swim->timer_due_ms ? now_ms - swim->timer_due_ms : 0;
     if (late_ms <= swim->timeout_ms / 2) return;
-    MYCO_WARN(
-        swim->env->log, "gossip", "this node was paused", "ms=%llu", (unsigned long long)late_ms);
+    MYCO_WARN(swim->env->log, "gossip", "this node's process was paused or stalled", "ms=%llu",
+        (unsigned long long)late_ms);
     myco__probe_shift(swim, late_ms);
     myco__suspicion_shift(swim, late_ms);
     myco__health_add(swim, 1);
@@ -188,8 +188,8 @@ static void warn(struct myco_swim *swim, const struct myco_addr *from, const cha
     uint64_t now_ms = myco_now_ms(swim->env) + 1; /* 0: never */
     bool soon = swim->warned_ms != 0 && now_ms - swim->warned_ms < WARN_EVERY_MS;
     if (!soon) swim->warned_ms = now_ms;
-    MYCO_LOG_AT(swim->env->log, soon ? MYCO_LOG_DEBUG : MYCO_LOG_WARN, "gossip", "datagram refused",
-        "from=%s why=\"%s\"", myco_addr_text(from, text), why);
+    MYCO_LOG_AT(swim->env->log, soon ? MYCO_LOG_DEBUG : MYCO_LOG_WARN, "gossip",
+        "rejected a gossip datagram", "from=%s why=\"%s\"", myco_addr_text(from, text), why);
 }
 
 static void refuse(struct myco_swim *swim, const struct myco_addr *from, const char *why)
@@ -286,20 +286,20 @@ static void receive_plain(
     struct myco__header header;
     struct myco_reader reader = myco_reader(opening->plain.data, opening->plain.size);
     if (!myco__decode_header(&reader, &header)) {
-        refuse(swim, &from->addr, "not gossip, or another version");
+        refuse(swim, &from->addr, "not a gossip datagram, or an unsupported version");
     } else if (header.cluster != swim->cluster) {
-        refuse(swim, &from->addr, "another cluster");
+        refuse(swim, &from->addr, "sent by another cluster");
     } else if (!well_formed(reader)) {
         refuse(swim, &from->addr, "malformed");
     } else if (opening->how == MYCO_OPENED &&
                (header.id != opening->id || header.generation != opening->generation)) {
-        refuse(swim, &from->addr, "sealed by another node than the one it names");
+        refuse(swim, &from->addr, "encrypted by a node other than its stated sender");
     } else if (header.id == swim->self.pub.id) {
         receive_own(swim, from, &header, reader);
     } else {
         const struct myco__member *sender = myco__member_get(swim, header.id);
         if (sender && sender->pub.generation > header.generation) {
-            refuse(swim, &from->addr, "of an earlier life");
+            refuse(swim, &from->addr, "sent before the sender's last restart");
             tell_elder(swim, from, sender, reader);
             return;
         }
@@ -322,11 +322,13 @@ static void receive(struct myco_swim *swim, struct myco__path *from, struct myco
     case MYCO_OPENED_PLAIN: receive_plain(swim, from, &opening); break;
     case MYCO_OPENED_UNSEALED:
         MYCO_METRIC_ADD(swim->env->metrics, GOSSIP_UNSEALED, 1);
-        warn(swim, &from->addr, "not sealed, and this node has a key: does that one lack it?");
+        warn(swim, &from->addr,
+            "not encrypted, but this node requires encryption: check that the sender has the "
+            "gossip key");
         break;
     case MYCO_OPENED_FOREIGN:
         MYCO_METRIC_ADD(swim->env->metrics, GOSSIP_FOREIGN, 1);
-        warn(swim, &from->addr, "sealed by a key that this node does not have");
+        warn(swim, &from->addr, "encrypted with a key that this node does not have");
         break;
     case MYCO_OPENED_REPLAYED: MYCO_METRIC_ADD(swim->env->metrics, GOSSIP_REPLAYED, 1); break;
     }

@@ -53,7 +53,7 @@ int myco__listen(struct myco_net *net, struct myco_addr *bound, struct myco_err 
     char text[MYCO_ADDR_TEXT_MAX];
     if (status != 0) {
         uv_failed(err, status, myco_addr_text(&net->options.listen, text));
-        return myco_err_wrap(err, "listen for peers");
+        return myco_err_wrap(err, "cannot listen for peers");
     }
     int fd;
     if (uv_fileno((uv_handle_t *)&net->listener, &fd) == 0) myco_fd_own(fd);

@@ -28,7 +28,7 @@ static int connect_to(const struct myco_addr *addr, unsigned timeout_ms, struct 
     char text[MYCO_ADDR_TEXT_MAX];
     size_t size = myco_addr_to_sockaddr(addr, &address);
     int fd = myco_os_socket(address.ss_family, SOCK_STREAM);
-    if (fd < 0) return myco_err_sys(err, errno, "open a socket");
+    if (fd < 0) return myco_err_sys(err, errno, "cannot open a socket");
     setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
     setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit); /* for connect(), too */
     if (connect(fd, (struct sockaddr *)&address, (socklen_t)size) == 0) return fd;
@@ -44,13 +44,13 @@ static int start_tls(struct talk *talk, struct myco_err *err)
     ERR_clear_error();
     talk->context = SSL_CTX_new(TLS_client_method());
     talk->ssl = talk->context ? SSL_new(talk->context) : NULL;
-    if (!talk->ssl) return myco_err(err, MYCO_ENOMEM, "no memory for TLS");
+    if (!talk->ssl) return myco_err(err, MYCO_ENOMEM, "cannot set up TLS: out of memory");
     SSL_set_min_proto_version(talk->ssl, TLS1_3_VERSION);
     SSL_set_verify(talk->ssl, SSL_VERIFY_NONE, NULL);
     SSL_set_fd(talk->ssl, talk->fd);
     if (SSL_connect(talk->ssl) == 1) return 0;
     ERR_clear_error();
-    return myco_err(err, MYCO_EPROTO, "no node that speaks TLS answers there");
+    return myco_err(err, MYCO_EPROTO, "no node with TLS responds at this address");
 }
 
 /* During a CA rotation the chain has two roots, and a new node must trust both. */
@@ -95,8 +95,8 @@ static int find_ca(
     ERR_clear_error();
     if (ok) return 0;
     return myco_err(err, MYCO_EDENIED,
-        "who answers there is not of the cluster that the token is for, or can't sign: ask a node "
-        "that has the CA's key");
+        "the node at this address is not in the token's cluster, or cannot sign certificates: use "
+        "a node that has the CA's key");
 }
 
 static int take(
@@ -105,9 +105,9 @@ static int take(
     struct myco_enrolled answer;
     if (message->type != MYCO_LINK_ENROLLED)
         return myco_err(
-            err, MYCO_EPROTO, "the node gives no certificates: ask one that has ca.key");
+            err, MYCO_EPROTO, "the node does not issue certificates: use a node that has ca.key");
     if (myco_link_get_enrolled(&answer, message->payload) != 0)
-        return myco_err(err, MYCO_EPROTO, "the node's answer is malformed");
+        return myco_err(err, MYCO_EPROTO, "the node's reply is malformed");
     if (answer.status != 0)
         return myco_err(err, answer.status, "%.*s", (int)answer.message.size,
             (const char *)answer.message.data);
@@ -134,7 +134,7 @@ static int ask(struct talk *talk, const struct myco_enrol *wish, struct myco_enr
     if (status == 1)
         status = take(&message, out, err);
     else
-        status = myco_err(err, MYCO_EPROTO, "the node hung up: see its log");
+        status = myco_err(err, MYCO_EPROTO, "the node closed the connection: see its log");
     myco_frames_free(&frames);
     ERR_clear_error();
     return status;
@@ -149,7 +149,8 @@ int myco_enrol(const struct myco_addr *addr, const char *token, const char *name
     *enrolment = (struct myco_enrolment){0};
     int rc = myco_ticket_read(myco_str(token), &ticket, err);
     if (rc) return rc;
-    if (strlen(name) >= sizeof wish.name) return myco_err(err, MYCO_EINVAL, "the name is too long");
+    if (strlen(name) >= sizeof wish.name)
+        return myco_err(err, MYCO_EINVAL, "the node name is too long");
     memcpy(wish.name, name, strlen(name) + 1);
     struct talk talk = {.fd = connect_to(addr, timeout_ms, err)};
     if (talk.fd < 0) return talk.fd;

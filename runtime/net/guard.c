@@ -58,7 +58,7 @@ static void watch_list(struct myco_net *net)
     if (net->list_said || ends > now) return;
     net->list_said = true;
     MYCO_WARN(options->log, "net",
-        "crl.pem is old: what was revoked since is not known; have its CA write a new one",
+        "crl.pem has expired, so recent revocations are unknown: renew it with the CA's key",
         "folder=%s expired=%" PRIu64, net->tls_folder, ends);
 }
 
@@ -155,8 +155,8 @@ int myco_net_reload(struct myco_net *net, struct myco_err *err)
         report(net);
         return err->code;
     }
-    MYCO_INFO(net->options.log, "net", "new certificates are in force",
-        "folder=%s expires=%" PRIu64, net->tls_folder, net->tls_status.expires_s);
+    MYCO_INFO(net->options.log, "net", "new certificates are active", "folder=%s expires=%" PRIu64,
+        net->tls_folder, net->tls_status.expires_s);
     myco_net_judge_again(net);
     return 0;
 }
@@ -187,7 +187,8 @@ void myco__certificates_tick(struct myco_net *net)
     if (!still || now == net->tls_stamp) return;
     struct myco_err err = {0};
     if (myco_net_reload(net, &err) != 0)
-        MYCO_ERROR(net->options.log, "net", "new certificates are no good: the former ones stay",
+        MYCO_ERROR(net->options.log, "net",
+            "the new certificates are invalid; the previous ones remain in use",
             "folder=%s detail=\"%s\"", net->tls_folder, err.message);
 }
 
@@ -205,7 +206,7 @@ void myco__conn_on_guest_frame(struct myco__conn *conn, const struct myco_frame_
     if (message->lane != MYCO_FRAME_LANE_LINK || message->type != MYCO_LINK_ENROL ||
         conn->state != MYCO__CONN_GREETING || !net->signs ||
         myco_link_get_enrol(&wish, message->payload) != 0) {
-        myco__conn_refuse(conn, MYCO_NET_REFUSED_TLS, "it has no certificate");
+        myco__conn_refuse(conn, MYCO_NET_REFUSED_TLS, "the peer has no certificate");
         return;
     }
     conn->guest = ++net->guests;

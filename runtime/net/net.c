@@ -183,7 +183,7 @@ int myco_net_open(const struct myco_net_options *options,
     struct myco_err *err)
 {
     *opened = NULL;
-    if (options->id == 0) return myco_err(err, MYCO_EINVAL, "a node's id is not 0");
+    if (options->id == 0) return myco_err(err, MYCO_EINVAL, "the node ID must not be 0");
     struct myco_net *net = myco_alloc(sizeof *net);
     net->transport.ops = &ops;
     net->events = *events;

@@ -52,8 +52,9 @@ static void tell_down(struct myco_net *net, uint64_t id, bool was_up, enum myco_
 static void link_lost(struct myco_net *net, struct myco__peer *peer, enum myco_down_reason reason)
 {
     char text[MYCO_ADDR_TEXT_MAX];
-    MYCO_INFO(net->options.log, "net", "peer lost", "peer=%016" PRIx64 " name=%s addr=%s reason=%s",
-        peer->id, peer->up->name, myco_addr_text(&peer->up->addr, text), reason_name(reason));
+    MYCO_INFO(net->options.log, "net", "lost the connection to a peer",
+        "peer=%016" PRIx64 " name=%s addr=%s reason=%s", peer->id, peer->up->name,
+        myco_addr_text(&peer->up->addr, text), reason_name(reason));
     peer->up = NULL;
     peer->session = ++net->sessions;
     MYCO_METRIC_SET(net->options.metrics, PEERS_CONNECTED, --net->up_count);
@@ -80,7 +81,7 @@ static void dial_failed(struct myco_net *net, struct myco__peer *peer, enum myco
     char text[MYCO_ADDR_TEXT_MAX];
     int level =
         peer->failed == reason ? MYCO_LOG_DEBUG : MYCO_LOG_INFO; /* once, until it changes */
-    MYCO_LOG_AT(net->options.log, level, "net", "dial failed",
+    MYCO_LOG_AT(net->options.log, level, "net", "cannot connect to a peer",
         "peer=%016" PRIx64 " addr=%s reason=%s", peer->id, myco_addr_text(&conn->addr, text),
         reason_name(reason));
     peer->failed = reason;
@@ -338,5 +339,5 @@ void myco__conn_on_link_frame(struct myco__conn *conn, const struct myco_frame_m
     case MYCO_LINK_PING: expected = on_ping(conn, message->payload); break;
     default: break; /* frames of later versions are skipped */
     }
-    if (!expected) myco__conn_refuse(conn, MYCO_NET_REFUSED_GARBAGE, "link frame out of turn");
+    if (!expected) myco__conn_refuse(conn, MYCO_NET_REFUSED_GARBAGE, "unexpected link frame");
 }

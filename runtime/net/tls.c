@@ -52,10 +52,10 @@ static int file_path(
 {
     int size = snprintf(path, PATH_MAX, "%s/%s", folder, name);
     if (size < 0 || size >= PATH_MAX)
-        return myco_err(err, MYCO_EINVAL, "TLS folder: name too long");
+        return myco_err(err, MYCO_EINVAL, "the path of the TLS directory is too long");
     if (access(path, R_OK) != 0) {
         int code = errno == ENOENT ? MYCO_ENOTFOUND : myco_err_from_errno(errno);
-        myco_err_sys(err, errno, "read %s", path);
+        myco_err_sys(err, errno, "cannot read %s", path);
         if (err != NULL) err->code = code;
         return code;
     }
@@ -159,7 +159,7 @@ void *myco__tls_context_new(const char *folder, bool guests, struct myco_err *er
     ERR_clear_error();
     SSL_CTX *context = SSL_CTX_new(TLS_method());
     if (context == NULL) {
-        myco_err(err, MYCO_ENOMEM, "no memory for TLS");
+        myco_err(err, MYCO_ENOMEM, "cannot set up TLS: out of memory");
         return NULL;
     }
     SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION);
@@ -367,7 +367,7 @@ static int outcome(struct myco__tls *tls, int result)
         ERR_clear_error();
         myco_text_copy(tls->detail, sizeof tls->detail, X509_verify_cert_error_string(verified));
     } else if (code == SSL_ERROR_ZERO_RETURN) {
-        myco_text_copy(tls->detail, sizeof tls->detail, "closed by the other side");
+        myco_text_copy(tls->detail, sizeof tls->detail, "closed by the peer");
     } else {
         reason(tls->detail, sizeof tls->detail);
     }

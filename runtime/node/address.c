@@ -118,8 +118,8 @@ static int use_advertise(struct myco *node, const struct myco_addr *listen, stru
     if (rc) return myco_err_wrap(err, "advertise");
     if (is_wildcard(addr))
         return myco_err(err, MYCO_EINVAL,
-            "advertise %s: nobody can dial that; say the address at which the other nodes reach "
-            "this one",
+            "cannot advertise %s: other nodes cannot connect to this address; specify one at which "
+            "they can reach this node",
             node->advertise);
     if (*host && is_loopback(addr) && !is_loopback(listen))
         MYCO_WARN(&node->log, "hypha",

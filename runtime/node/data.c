@@ -70,8 +70,8 @@ static void look_beside(struct myco *node)
         if (size <= 5 || strcmp(entry->d_name + size - 5, ".myco") != 0) continue;
         if (!has_node(entry->d_name)) continue;
         MYCO_WARN(&node->log, "hypha",
-            "a new node begins, named after this host, and there is data of another one: when the "
-            "host was renamed, start with that name (--name)",
+            "starting a new node named after this host, but data of another node exists: if the "
+            "host was renamed, start with the old name (--name)",
             "data=%s name=%.*s", node->data, (int)size - 5, entry->d_name);
         break;
     }
@@ -91,7 +91,7 @@ static void close_keys(struct myco *node)
 {
     char *path = beside(node->data, "/keys");
     if (chmod(path, 0600) && errno != ENOENT)
-        MYCO_WARN(&node->log, "gossip", "the file of keys can't be closed to others",
+        MYCO_WARN(&node->log, "gossip", "cannot restrict the permissions of the key file",
             "file=%s error=\"%s\"", path, strerror(errno));
     myco_free(path);
 }
@@ -113,7 +113,8 @@ void node_data_name_socket(struct myco *node)
     if (size > 0 && (size_t)size < sizeof node->socket_path) return;
     node->socket_path[0] = 0;
     MYCO_WARN(&node->log, "pulse",
-        "the data folder's path is too long for a Unix socket: pulse comes by way of --admin",
+        "the data directory's path is too long for a Unix socket: connect pulse through --admin "
+        "instead",
         "data=%s", node->folder);
 }
 
@@ -148,13 +149,13 @@ int node_data_anew(struct myco *node, struct myco_err *err)
     if (node->options.no_rejoin || !node->join || node->anew) return damage.code;
     if (is_fixed(node->data))
         return myco_err(err, damage.code,
-            "%.160s; a mount point or a link can't be set aside: empty it, and the node joins as "
-            "a new one",
+            "%.160s; a mount point or symbolic link cannot be moved aside: empty it to join as a "
+            "new node",
             damage.message);
     MYCO_ERROR(&node->log, "hypha",
-        "the data of this node is damaged: it joins anew, and gets from the others what they have. "
-        "Its folder stays as it is until a majority took it in; if most nodes are damaged, none "
-        "does: then `mycorrizal recover` one that is not",
+        "this node's data is corrupted: it rejoins as a new node and copies data from the others. "
+        "Its directory is unchanged until a quorum admits it. If most nodes are corrupted, run "
+        "`mycorrizal recover` on an intact one",
         "data=%s damage=\"%s\"", node->data, damage.message);
     node->anew = beside(node->data, ".anew");
     node->home = myco_home_read(damaged);
@@ -165,7 +166,7 @@ int node_data_anew(struct myco *node, struct myco_err *err)
     if (rc == 0 && !myco_home_read(node->disk)) copy_keys(damaged, node->disk);
     if (rc == 0) return 0;
     struct myco_err why = *err;
-    return myco_err(err, damage.code, "%.120s; and it can't join anew by itself: %.90s",
+    return myco_err(err, damage.code, "%.120s; the node cannot rejoin automatically: %.90s",
         damage.message, why.message);
 }
 
@@ -220,8 +221,8 @@ void node_data_joined(void *data)
     int error = set_aside(node, aside);
     if (error) {
         MYCO_ERROR(&node->log, "hypha",
-            "the damaged data folder can't be set aside: this node goes on in the new one, and "
-            "tries again at its next start",
+            "cannot move the corrupted data directory aside: this node continues in the new "
+            "directory, and retries at its next start",
             "data=%s new=%s error=\"%s\"", node->data, node->anew, strerror(error));
     } else {
         myco_free(node->anew);

@@ -81,9 +81,10 @@ bool node_guests_renew(void *data)
     myco_buf_free(&list);
     myco_buf_free(&renewed);
     if (rc)
-        MYCO_WARN(&node->log, "net", "crl.pem can't be renewed here", "error=\"%s\"", err.message);
+        MYCO_WARN(
+            &node->log, "net", "cannot renew crl.pem on this node", "error=\"%s\"", err.message);
     else
-        MYCO_INFO(&node->log, "net", "crl.pem is renewed", "days=%d", MYCO_CA_LIST_DAYS);
+        MYCO_INFO(&node->log, "net", "renewed crl.pem", "days=%d", MYCO_CA_LIST_DAYS);
     return rc == 0;
 }
 
@@ -97,8 +98,8 @@ void node_guests_free(struct node_guests *guests)
 static void refuse(struct node_guests *guests, uint64_t guest, int status, const char *why)
 {
     struct myco_enrolled answer = {.status = status, .message = myco_str(why)};
-    MYCO_WARN(
-        &guests->node->log, "hypha", "a new node with a token was refused", "reason=\"%s\"", why);
+    MYCO_WARN(&guests->node->log, "hypha", "rejected a new node's request to join with a token",
+        "reason=\"%s\"", why);
     myco_net_enrolled(guests->node->net, guest, &answer);
 }
 
@@ -118,7 +119,7 @@ static void welcome(struct visit *visit)
     bool sealed = core_keys_seal_text(node->core, key);
     struct myco_enrolled answer = {.certificate = myco_buf_as_slice(&certificate),
         .gossip_key = sealed ? myco_str(key) : myco_bytes(NULL, 0)};
-    MYCO_INFO(&node->log, "hypha", "a new node has a certificate", "name=%s", visit->name);
+    MYCO_INFO(&node->log, "hypha", "issued a certificate to a new node", "name=%s", visit->name);
     myco_net_enrolled(node->net, visit->guest, &answer);
     myco_seal_wipe(key, sizeof key);
     myco_buf_free(&certificate);
@@ -130,8 +131,7 @@ static void on_agreed(const struct myco_result *result, void *data)
     if (result->status == 0)
         welcome(visit);
     else if (result->status == MYCO_ECONFLICT)
-        refuse(
-            visit->guests, visit->guest, MYCO_EDENIED, "the token is not valid, or not any more");
+        refuse(visit->guests, visit->guest, MYCO_EDENIED, "the token is invalid or has expired");
     else if (result->status != MYCO_ECLOSED)
         refuse(visit->guests, visit->guest, result->status, result->message);
     myco_free(visit);
@@ -143,10 +143,11 @@ static int choose_name(struct node_guests *guests, const struct myco_enrol *wish
 {
     const char *name = ticket->name[0] ? ticket->name : wish->name;
     if (strcmp(name, wish->name) != 0)
-        return myco_err(err, MYCO_EDENIED, "the token is for a node of another name");
+        return myco_err(err, MYCO_EDENIED, "the token was issued for a different node name");
     if (!ticket->name[0] && core_access_knows(guests->node->core, name))
         return myco_err(err, MYCO_EEXISTS,
-            "a node of this name is known: give another --name, or make a token for just this one");
+            "a node with this name already exists: choose another --name, or create a token for "
+            "this name");
     myco_text_copy(visit->name, sizeof visit->name, name);
     return 0;
 }
@@ -161,7 +162,7 @@ void node_guests_enrol(uint64_t guest, const struct myco_enrol *wish, void *data
     int rc = myco_ticket_check(guests->ca, wish->token, MYCO_TICKET_JOIN, now_s, &ticket, &err);
     if (rc == 0) rc = choose_name(guests, wish, &ticket, visit, &err);
     if (rc == 0 && wish->request.size > sizeof visit->request)
-        rc = myco_err(&err, MYCO_ETOOBIG, "no request for a certificate");
+        rc = myco_err(&err, MYCO_ETOOBIG, "the certificate signing request is invalid");
     if (rc) {
         refuse(guests, guest, rc, err.message);
         myco_free(visit);

@@ -88,12 +88,11 @@ static void warn_alone(struct myco *node)
     myco_buf_u8(&asked, 0);
     if (places.count)
         MYCO_WARN(&node->log, "nodosum",
-            "no other node answers: do they run, and do their ports let this machine in, by UDP "
-            "and "
-            "TCP?",
+            "no other node responds: check that the nodes are running, and that their ports accept "
+            "UDP and TCP from this machine",
             "asked=\"%s\"", asked.failed ? "" : (const char *)asked.data);
     else if (node->join)
-        MYCO_WARN(&node->log, "nodosum", "--join names no other node yet: is it what was meant?",
+        MYCO_WARN(&node->log, "nodosum", "--join has not found any other node yet: check its value",
             "join=\"%s\"", node->join);
     myco_buf_free(&asked);
 }

@@ -88,7 +88,7 @@ static const struct {
         "multicast:GROUP:PORT, such as multicast:239.7.9.46:7946"},
     {"consul", "address ca dc tag token_file ", consul_ok,
         "consul:http://HOST:PORT/SERVICE or consul:https://HOST:PORT/SERVICE"},
-    {"store", "stale ", store_ok, "store: alone; the place is that of the option store"},
+    {"store", "stale ", store_ok, "store: with nothing after it, which uses the option store"},
     {"policy", NULL, policy_ok, "policy:FILE.lua"},
 };
 #define SOURCE_COUNT (sizeof sources / sizeof *sources)
@@ -123,8 +123,9 @@ static int check_options(size_t source, const char *text, struct myco_err *err)
         if (name == 0 || name == size)
             return myco_err(err, MYCO_EINVAL, "'%.*s' is not OPTION=VALUE", (int)size, at);
         if (known && !listed(COMMON, at, name) && !listed(known, at, name))
-            return myco_err(err, MYCO_EINVAL, "%s: has no option '%.*s'; it has: " COMMON "%s",
-                sources[source].scheme, (int)name, at, known);
+            return myco_err(err, MYCO_EINVAL,
+                "%s: has no option '%.*s'; valid options: " COMMON "%s", sources[source].scheme,
+                (int)name, at, known);
         at += size;
     }
     return 0;
@@ -135,11 +136,10 @@ static int check_place(const char *place, struct myco_err *err)
     char address[PLACE_MAX];
     int source = find_source(place);
     if (source < 0)
-        return host_port_ok(place)
-                   ? 0
-                   : wrong(err, place,
-                         "HOST:PORT, nor does it begin with static: dns: srv: multicast: consul: "
-                         "store: policy:");
+        return host_port_ok(place) ? 0
+                                   : wrong(err, place,
+                                         "HOST:PORT, and does not start with static: dns: srv: "
+                                         "multicast: consul: store: or policy:");
     const char *rest = strchr(place, ':') + 1;
     size_t size = strcspn(rest, "?");
     memcpy(address, rest, size);
@@ -156,7 +156,8 @@ int myco_join_check(const char *place, struct myco_err *err)
     size_t size = strlen(place);
     while (size > 0 && place[size - 1] == ' ') size--;
     if (size >= sizeof text)
-        return myco_err(err, MYCO_EINVAL, "a place has %d characters at most", PLACE_MAX - 1);
+        return myco_err(err, MYCO_EINVAL,
+            "a discovery source must not be longer than %d characters", PLACE_MAX - 1);
     memcpy(text, place, size);
     text[size] = 0;
     return check_place(text, err);
@@ -167,7 +168,8 @@ int myco_join_check_all(const char *join, const char *store, bool no_lua, struct
     char place[PLACE_MAX];
     for (const char *at = join ? join : ""; *at; at += strspn(at, ", ")) {
         size_t size = strcspn(at, ", ");
-        if (size >= sizeof place) return myco_err(err, MYCO_EINVAL, "join: a place is too long");
+        if (size >= sizeof place)
+            return myco_err(err, MYCO_EINVAL, "join: a discovery source is too long");
         memcpy(place, at, size);
         place[size] = 0;
         at += size;
@@ -175,11 +177,10 @@ int myco_join_check_all(const char *join, const char *store, bool no_lua, struct
         if (rc) return myco_err_wrap(err, "join");
         if (find_source(place) < 0) continue;
         if (no_lua)
-            return myco_err(
-                err, MYCO_EINVAL, "join: '%s' is looked up by Lua, and no_lua is set", place);
+            return myco_err(err, MYCO_EINVAL, "join: '%s' requires Lua, but no_lua is set", place);
         if (strncmp(place, "store:", 6) == 0 && (!store || !*store))
             return myco_err(err, MYCO_EINVAL,
-                "join: 'store:' is the node's object store, and the option store is not set");
+                "join: 'store:' requires an object store, but the option store is not set");
     }
     return 0;
 }

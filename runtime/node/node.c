@@ -137,7 +137,8 @@ static void *run_thread(void *data)
     }
     uv_run(node->loop, UV_RUN_DEFAULT);
     rc = uv_loop_close(node->loop);
-    if (rc) MYCO_ERROR(&node->log, "hypha", "the loop did not close", "error=%s", uv_strerror(rc));
+    if (rc)
+        MYCO_ERROR(&node->log, "hypha", "cannot close the event loop", "error=%s", uv_strerror(rc));
     if (node->start_error.code) report_start(node, false);
     return NULL;
 }
@@ -201,7 +202,7 @@ static struct myco *make(const struct myco_options *given, struct myco_err *err)
     myco_list_init(&node->handles);
     if (strlen(node->name) > MYCO_NAME_SIZE_MAX || !myco__state_name_ok(node->name)) {
         myco_err(err, MYCO_EINVAL,
-            "name: '%.80s' is not 1 to 63 printable characters without spaces, '/' or '\"'",
+            "node name '%.80s' must be 1 to 63 printable characters without spaces, '/' or '\"'",
             node->name);
     } else if (strlen(node->cluster) > MYCO_NAME_SIZE_MAX) {
         myco_err(err, MYCO_EINVAL, "cluster: the name is longer than 63 characters");
@@ -227,7 +228,7 @@ static int open_node(
     int rc = pthread_create(&thread, NULL, run_thread, node);
     if (rc) {
         let_go(node);
-        return myco_err_sys(err, rc, "start the loop thread");
+        return myco_err_sys(err, rc, "cannot start the event-loop thread");
     }
     pthread_mutex_lock(&node->mutex);
     while (!node->started) pthread_cond_wait(&node->changed, &node->mutex);

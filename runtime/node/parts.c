@@ -41,7 +41,7 @@ static void on_waiting(const char *reason, void *data)
     struct myco *node = data;
     pthread_mutex_lock(&node->mutex);
     snprintf(node->waits_for, sizeof node->waits_for, "%s%s", reason,
-        node->anew ? "; its data is damaged, as its log says" : "");
+        node->anew ? "; its data is corrupted: see its log" : "");
     pthread_mutex_unlock(&node->mutex);
 }
 
@@ -130,7 +130,8 @@ static int open_sockets(struct myco *node, struct port *port, struct myco_err *e
         node->env = NULL;
     }
     return myco_err(err, MYCO_EADDRINUSE,
-        "listen %s: in %d tries no port was free in both UDP and TCP", node->listen, PORT_TRIES);
+        "cannot listen on %s: no port was free for both UDP and TCP after %d attempts",
+        node->listen, PORT_TRIES);
 }
 
 static int open_policies(struct myco *node, struct myco_err *err)

@@ -11,9 +11,8 @@ const struct redis_engine_calls *node_load_engine(struct myco_err *err)
     char path[MYCO_LUA_PATH_MAX];
     if (!myco_module_path(REDIS_ENGINE_MODULE, path)) {
         myco_err(err, MYCO_ENOTFOUND,
-            REDIS_ENGINE_MODULE
-            ".so is not beside its library: it was built without the modules in "
-            "C, or without Lua 5.1 (liblua5.1-0-dev)");
+            REDIS_ENGINE_MODULE ".so is not installed next to the library: the build omitted the C "
+                                "modules, or Lua 5.1 (liblua5.1-0-dev) was missing");
         return NULL;
     }
     void *library = dlopen(path, RTLD_NOW | RTLD_LOCAL);
@@ -23,7 +22,8 @@ const struct redis_engine_calls *node_load_engine(struct myco_err *err)
     }
     const struct redis_engine_calls *calls = dlsym(library, REDIS_ENGINE_SYMBOL);
     if (calls != NULL && calls->version == REDIS_ENGINE_VERSION) return calls;
-    myco_err(err, MYCO_EVERSION, "%.200s is of another version than %s", path, myco_version());
+    myco_err(
+        err, MYCO_EVERSION, "%.200s does not match the library's version %s", path, myco_version());
     dlclose(library);
     return NULL;
 }

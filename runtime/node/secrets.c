@@ -29,7 +29,7 @@ int myco_secret_read(
     int fd = open(path_of(folder, name, path), O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
         int code = errno == ENOENT ? MYCO_ENOTFOUND : myco_err_from_errno(errno);
-        myco_err_sys(err, errno, "read %s", path);
+        myco_err_sys(err, errno, "cannot read %s", path);
         if (err) err->code = code;
         return code;
     }
@@ -42,7 +42,7 @@ int myco_secret_read(
     }
     int status = errno;
     close(fd);
-    if (size < 0) return myco_err_sys(err, status, "read %s", path);
+    if (size < 0) return myco_err_sys(err, status, "cannot read %s", path);
     if (bytes->size <= SIZE_MAX_READ) return 0;
     return myco_err(err, MYCO_ETOOBIG, "%s: longer than %d bytes", path, SIZE_MAX_READ);
 }
@@ -94,7 +94,7 @@ static int put(const char *folder, const char *name, const char *suffix, struct 
     path_of(folder, draft_name, draft);
     if (mkdir(folder, 0700) != 0 && errno != EEXIST) return myco_err_sys(err, errno, "%s", folder);
     int fd = mkostemp(draft, O_CLOEXEC);
-    if (fd < 0) return myco_err_sys(err, errno, "write %s", path);
+    if (fd < 0) return myco_err_sys(err, errno, "cannot write %s", path);
     int status = inherit_access(fd, folder, path);
     size_t size = strlen(path);
     if (!myco_text_copy(path + size, sizeof path - size, suffix)) status = ENAMETOOLONG;
@@ -103,8 +103,8 @@ static int put(const char *folder, const char *name, const char *suffix, struct 
     if (status == 0 && place(draft, path) != 0) status = errno;
     unlink(draft);
     if (status == 0) status = sync_folder(folder);
-    if (status == EEXIST) return myco_err(err, MYCO_EEXISTS, "%s is there already", path);
-    return status ? myco_err_sys(err, status, "write %s", path) : 0;
+    if (status == EEXIST) return myco_err(err, MYCO_EEXISTS, "%s already exists", path);
+    return status ? myco_err_sys(err, status, "cannot write %s", path) : 0;
 }
 
 int myco_secret_write(
@@ -130,7 +130,7 @@ int myco_secret_rename(const char *folder, const char *from, const char *to, str
     char old_path[PATH_MAX], new_path[PATH_MAX];
     bool done = rename(path_of(folder, from, old_path), path_of(folder, to, new_path)) == 0;
     int status = done ? sync_folder(folder) : errno;
-    return status ? myco_err_sys(err, status, "rename %s to %s", old_path, to) : 0;
+    return status ? myco_err_sys(err, status, "cannot rename %s to %s", old_path, to) : 0;
 }
 
 int myco_secret_open_ca(

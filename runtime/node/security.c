@@ -54,8 +54,8 @@ int node_check_exposure(
             "without a certificate. Pass --insecure-network until the mode is require",
             node->listen, mode_names[mode]);
     return myco_err(err, MYCO_EDENIED,
-        "listen %s: other machines reach it, and without TLS whoever comes is let in. Make "
-        "certificates (mycorrizal init), or say --insecure-network",
+        "listen %s: this address is reachable from other machines, and without TLS peers are not "
+        "authenticated. Create certificates with `mycorrizal init`, or pass --insecure-network",
         node->listen);
 }
 

@@ -43,7 +43,8 @@ static const struct myco_store_module *load(const char *name, struct myco_err *e
 {
     char path[MYCO_LUA_PATH_MAX];
     if (!myco_module_path(name, path)) {
-        myco_err(err, MYCO_ENOTFOUND, "there is no module for it: %s is not installed", path);
+        myco_err(err, MYCO_ENOTFOUND,
+            "the module for this kind of store is missing: %s is not installed", path);
         return NULL;
     }
     void *library = dlopen(path, RTLD_NOW | RTLD_LOCAL);
@@ -53,10 +54,10 @@ static const struct myco_store_module *load(const char *name, struct myco_err *e
     }
     const struct myco_store_module *module = dlsym(library, MYCO_STORE_MODULE);
     if (module == NULL)
-        myco_err(err, MYCO_EINVAL, "%s is no module of an object store", path);
+        myco_err(err, MYCO_EINVAL, "%s is not an object store module", path);
     else if (strcmp(module->version(), myco_version()) != 0)
-        myco_err(err, MYCO_EVERSION, "%s is of version %s, this is %s", path, module->version(),
-            myco_version());
+        myco_err(err, MYCO_EVERSION, "%s has version %s, but the library has version %s", path,
+            module->version(), myco_version());
     else
         return module;
     dlclose(library);
@@ -67,8 +68,8 @@ static const struct myco_store_module *module_of(const char *url, struct myco_er
 {
     char name[NAME_MAX_SIZE + 1];
     if (module_name(url, name)) return load(name, err);
-    myco_err(
-        err, MYCO_EINVAL, "should be file:FOLDER or s3://BUCKET/PREFIX?endpoint=URL&region=REGION");
+    myco_err(err, MYCO_EINVAL,
+        "expected file:DIRECTORY or s3://BUCKET/PREFIX?endpoint=URL&region=REGION");
     return NULL;
 }
 
@@ -85,7 +86,7 @@ int node_store_there(const char *url, struct myco_err *err)
     const char *folder = folder_of(url);
     struct stat found;
     if (folder == NULL || (stat(folder, &found) == 0 && S_ISDIR(found.st_mode))) return 0;
-    return myco_err(err, MYCO_ENOTFOUND, "store %.200s: there is no such folder", url);
+    return myco_err(err, MYCO_ENOTFOUND, "store %.200s: the directory does not exist", url);
 }
 
 uint64_t node_store_config(const char *url, const struct myco_store_keys *keys)

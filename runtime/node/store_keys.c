@@ -21,7 +21,7 @@ static int read_file(
     ssize_t size = read(fd, text, TEXT_SIZE_MAX + 1);
     int status = size < 0 ? errno : 0;
     if (fstat(fd, &stat) == 0 && (stat.st_mode & (S_IRWXG | S_IRWXO)))
-        MYCO_WARN(log, "mycel", "others on this machine can read the file of keys: chmod 600",
+        MYCO_WARN(log, "mycel", "the key file is readable by other users: run chmod 600 on it",
             "file=%s mode=%03o", path, stat.st_mode & 0777);
     close(fd);
     if (status) return myco_err_sys(err, status, "store key %s", path);
@@ -35,7 +35,9 @@ static int read_file(
 static int read_variable(const char *name, char text[TEXT_SIZE_MAX + 1], struct myco_err *err)
 {
     const char *value = getenv(name);
-    if (!value) return myco_err(err, MYCO_ENOTFOUND, "store key: the variable %s is not set", name);
+    if (!value)
+        return myco_err(
+            err, MYCO_ENOTFOUND, "store key: the environment variable %s is not set", name);
     if (strlen(value) > TEXT_SIZE_MAX)
         return myco_err(
             err, MYCO_ETOOBIG, "store key %s: longer than %d bytes", name, TEXT_SIZE_MAX);
@@ -59,11 +61,12 @@ static int add(struct myco_store_keys *keys, char *line, unsigned number, struct
     }
     if (!myco_seal_key_parse(&key, myco_str(line)))
         return myco_err(err, MYCO_EINVAL,
-            "line %u is not a key: 44 characters as `mycorrizal keygen` prints them, or plain",
+            "line %u is not a key: expected 44 characters, as printed by `mycorrizal keygen`, or "
+            "the word plain",
             number);
     for (unsigned i = 0; i < keys->count; i++)
         if (memcmp(&keys->keys[i], &key, sizeof key) == 0)
-            return myco_err(err, MYCO_EEXISTS, "line %u: this key was there before", number);
+            return myco_err(err, MYCO_EEXISTS, "line %u: duplicate key", number);
     if (keys->count == MYCO_STORE_KEYS_MAX)
         return myco_err(err, MYCO_ETOOBIG, "more than %d keys", MYCO_STORE_KEYS_MAX);
     keys->keys[keys->count++] = key;
@@ -80,7 +83,7 @@ int node_store_keys(
     if (rc) return rc;
     for (unsigned number = 1; rc == 0 && (line = strsep(&rest, "\n")); number++)
         rc = add(keys, line, number, err);
-    if (rc == 0 && keys->count == 0) rc = myco_err(err, MYCO_ENOTFOUND, "there is no key in it");
+    if (rc == 0 && keys->count == 0) rc = myco_err(err, MYCO_ENOTFOUND, "the file contains no key");
     myco_seal_wipe(text, sizeof text);
     return rc ? myco_err_wrap(err, "store key %s", where) : 0;
 }

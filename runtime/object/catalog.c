@@ -432,7 +432,7 @@ static int read_blocks(struct myco_reader *in, struct myco_buf *body, struct myc
         if (body->failed) rc = MYCO_ENOMEM;
     }
     myco_buf_free(&scratch);
-    return rc ? myco_err(err, rc, "decompress the manifest: %s", myco_strerror(rc)) : 0;
+    return rc ? myco_err(err, rc, "cannot decompress the manifest: %s", myco_strerror(rc)) : 0;
 }
 
 /* In format 2, `in` is left at the first block. */

@@ -86,8 +86,9 @@ static void write_fenced(struct chain_task *task)
     char message[160];
     task->chain->fenced = true;
     if (task->found.seal) {
-        snprintf(message, sizeof(message), "epoch %" PRIu64 " was sealed by epoch %" PRIu64,
-            task->own.epoch, task->found.sealed_by);
+        snprintf(message, sizeof(message),
+            "backup epoch %" PRIu64 " was superseded by epoch %" PRIu64, task->own.epoch,
+            task->found.sealed_by);
     } else {
         snprintf(message, sizeof(message), "%s was written by another writer of the same epoch",
             task->key);
@@ -116,11 +117,14 @@ static void written(struct chain_task *task)
 static int check_writer(const struct myco_chain *chain, struct myco_err *err)
 {
     if (chain->writing || chain->taking_over) {
-        return myco_err(err, MYCO_EBUSY, "another call on the chain is under way");
+        return myco_err(
+            err, MYCO_EBUSY, "another operation on the backup manifests is in progress");
     }
     if (chain->fenced)
-        return myco_err(err, MYCO_EFENCED, "epoch %" PRIu64 " is fenced", chain->epoch);
-    if (chain->epoch == 0) return myco_err(err, MYCO_ENOTLEADER, "the chain was not taken over");
+        return myco_err(err, MYCO_EFENCED, "backup epoch %" PRIu64 " was superseded by a newer one",
+            chain->epoch);
+    if (chain->epoch == 0)
+        return myco_err(err, MYCO_ENOTLEADER, "this node has not taken over the backup manifests");
     return 0;
 }
 
@@ -142,7 +146,7 @@ static int copy_manifest(
     if (fault != NULL) return myco_err(err, MYCO_EINVAL, "manifest: %s", fault);
     myco_manifest_copy(&task->own, manifest);
     if (manifest->definitions.failed || task->own.definitions.failed)
-        return myco_err(err, MYCO_ENOMEM, "no memory for a manifest");
+        return myco_err(err, MYCO_ENOMEM, "out of memory for a manifest");
     return 0;
 }
 
@@ -179,7 +183,8 @@ static void claim_put(struct chain_task *task)
     } else if (task->status != MYCO_EEXISTS) {
         myco__chain_finish(task, task->status, task->message, NULL);
     } else if (++task->tries > MYCO_CHAIN_TRIES_MAX) {
-        myco__chain_fail(task, MYCO_EUNAVAILABLE, "others keep claiming incarnations");
+        myco__chain_fail(task, MYCO_EUNAVAILABLE,
+            "cannot claim the object store: other clusters are claiming it repeatedly");
     } else {
         claim_next(task);
     }

@@ -145,7 +145,9 @@ int myco__chain_stage(struct chain_task *task, struct myco_err *err)
     }
     myco_map_free(&committed);
     myco_map_free(&named);
-    return key ? myco_err(err, MYCO_EINVAL, "%.150s was dropped, and is named again", key) : 0;
+    return key ? myco_err(err, MYCO_EINVAL,
+                     "the manifest refers to %.150s, which was already marked for deletion", key)
+               : 0;
 }
 
 /* A delta can only replace the last sections of a hypha with sections in new objects. */

@@ -23,12 +23,12 @@ static void judge(struct chain_task *task, bool last)
         task->probed(task);
     } else if (task->status == 0 && last) {
         myco__chain_fail(task, MYCO_ENOTSUP,
-            "the store overwrites what it should put only where nothing is (If-None-Match: * on "
-            "PUT): two clusters could write there at once, so it can't be used");
+            "the object store ignores conditional writes (If-None-Match: * on PUT), so it cannot "
+            "be used: two clusters could overwrite each other's data");
     } else if (task->status == MYCO_ENOTSUP) {
         myco__chain_fail(task, MYCO_ENOTSUP,
-            "the store can't put only where nothing is (If-None-Match: * on PUT), so it can't be "
-            "used: %.100s",
+            "the object store does not support conditional writes (If-None-Match: * on PUT), so it "
+            "cannot be used: %.100s",
             task->message);
     } else {
         myco__chain_finish(task, task->status, task->message, NULL);

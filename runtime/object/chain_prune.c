@@ -371,7 +371,8 @@ void myco_chain_sweep(struct myco_chain *chain, const struct myco_object_info *i
     struct chain_task *task = myco__chain_task(chain, NULL, cb, data);
     struct sweep sweep = {.chain = chain, .task = task};
     if (chain->pruning || chain->fenced || !myco_chain_committed(chain)) {
-        myco__chain_fail_later(task, MYCO_EBUSY, "the chain cannot be swept now");
+        myco__chain_fail_later(
+            task, MYCO_EBUSY, "cannot delete old backup objects now; retry later");
         return;
     }
     task->flag = &chain->pruning;

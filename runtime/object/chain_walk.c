@@ -25,7 +25,8 @@ static void list_again(struct chain_task *task)
     if (++task->tries <= MYCO_CHAIN_TRIES_MAX)
         myco__chain_list(task, "m/", latest_listed);
     else
-        myco__chain_fail(task, MYCO_EUNAVAILABLE, "the store's listing keeps changing");
+        myco__chain_fail(task, MYCO_EUNAVAILABLE,
+            "cannot find the newest manifest: the store's listing keeps changing");
 }
 
 static void latest_next(struct chain_task *task);
@@ -46,7 +47,8 @@ static void latest_read(struct chain_task *task)
     } else if (task->status != 0) {
         myco__chain_finish(task, task->status, task->message, NULL);
     } else if (!says_its_key(task, entry->epoch, entry->sequence)) {
-        myco__chain_fail(task, MYCO_ECORRUPT, "%s says that it is another", task->key);
+        myco__chain_fail(
+            task, MYCO_ECORRUPT, "the contents of manifest %s do not match its name", task->key);
     } else if (task->found.seal) {
         latest_next(task);
     } else {
@@ -87,8 +89,8 @@ static void next_chain(struct chain_task *task);
 static void fenced(struct chain_task *task, uint64_t by)
 {
     task->chain->fenced = true;
-    myco__chain_fail(
-        task, MYCO_EFENCED, "epoch %" PRIu64 " is fenced by epoch %" PRIu64, task->epoch, by);
+    myco__chain_fail(task, MYCO_EFENCED,
+        "backup epoch %" PRIu64 " was superseded by epoch %" PRIu64, task->epoch, by);
 }
 
 /* The header of the newest manifest, if any, is in task->newest. The catalog to continue from is in
@@ -191,7 +193,8 @@ static bool readable(struct chain_task *task, uint64_t sequence)
     } else if (task->status != 0) {
         myco__chain_finish(task, task->status, task->message, NULL);
     } else if (!says_its_key(task, task->walk_epoch, sequence)) {
-        myco__chain_fail(task, MYCO_ECORRUPT, "%s says that it is another", task->key);
+        myco__chain_fail(
+            task, MYCO_ECORRUPT, "the contents of manifest %s do not match its name", task->key);
     } else {
         return true;
     }
@@ -202,7 +205,9 @@ static void before_seal_read(struct chain_task *task)
 {
     if (!readable(task, task->seal_sequence - 1)) return;
     if (task->found.seal) {
-        myco__chain_fail(task, MYCO_ECORRUPT, "%s is a seal before a seal", task->key);
+        myco__chain_fail(task, MYCO_ECORRUPT,
+            "%s is an end-of-epoch marker that follows another one, instead of a manifest",
+            task->key);
         return;
     }
     keep_newest(task);
@@ -327,8 +332,8 @@ static void claim_put(struct chain_task *task)
         myco__chain_list(task, "m/", take_over_listed);
     } else if (task->status == MYCO_EEXISTS) {
         task->chain->fenced = true;
-        myco__chain_fail(
-            task, MYCO_EFENCED, "epoch %" PRIu64 " is claimed by another writer", task->epoch);
+        myco__chain_fail(task, MYCO_EFENCED,
+            "backup epoch %" PRIu64 " is claimed by another writer", task->epoch);
     } else {
         myco__chain_finish(task, task->status, task->message, NULL);
     }
@@ -347,11 +352,13 @@ void myco_chain_take_over(struct myco_chain *chain, uint64_t epoch, myco_chain_c
     struct chain_task *task = myco__chain_task(chain, cb, NULL, data);
     task->epoch = epoch;
     if (epoch == 0 || epoch < chain->epoch) {
-        myco__chain_fail_later(task, MYCO_EINVAL, "an epoch of a chain only rises, from 1");
+        myco__chain_fail_later(
+            task, MYCO_EINVAL, "the backup epoch must be at least 1 and must increase");
         return;
     }
     if (chain->taking_over || chain->writing) {
-        myco__chain_fail_later(task, MYCO_EBUSY, "another call on the chain is under way");
+        myco__chain_fail_later(
+            task, MYCO_EBUSY, "another operation on the backup manifests is in progress");
         return;
     }
     task->flag = &chain->taking_over;

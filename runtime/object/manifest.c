@@ -255,14 +255,17 @@ static const char *section_fault(const struct myco_manifest *manifest,
     const struct myco_section *section, const struct myco_section *before)
 {
     if (section->object >= manifest->object_count)
-        return "a section of an object that is not there";
+        return "a section refers to an object that is not listed";
     uint64_t size = manifest->objects[section->object].size;
     if (section->at > size || section->size > size - section->at)
-        return "a section beyond its object";
-    if (section->to < section->from) return "a section that ends before it begins";
+        return "a section extends beyond the end of its object";
+    if (section->to < section->from) return "a section ends before it begins";
     if (before == NULL)
-        return section->snapshot || section->from == 0 ? NULL : "a hypha without its beginning";
-    return !section->snapshot && section->from == before->to ? NULL : "a gap between two sections";
+        return section->snapshot || section->from == 0 ? NULL
+                                                       : "the first section of a shard is missing";
+    return !section->snapshot && section->from == before->to
+               ? NULL
+               : "there is a gap between two sections";
 }
 
 const char *myco__manifest_fault(const struct myco_manifest *manifest)
@@ -287,17 +290,19 @@ static int check_frame(struct myco_slice bytes, unsigned expected, struct myco_e
     uint64_t key_id;
     if (myco_object_is_sealed(bytes, &key_id))
         return myco_err(err, MYCO_EDENIED,
-            "it is sealed with the key %016llx: start the node with --store-key",
+            "the object is encrypted with key %016llx: start the node with --store-key",
             (unsigned long long)key_id);
-    if (bytes.size < 12 || magic != MAGIC) return myco_err(err, MYCO_ECORRUPT, "not a manifest");
+    if (bytes.size < 12 || magic != MAGIC)
+        return myco_err(err, MYCO_ECORRUPT, "the object is not a manifest");
     const uint8_t *end = (const uint8_t *)bytes.data + bytes.size - 4;
     struct myco_reader tail = myco_reader(end, 4);
     if (myco_read_u32(&tail) != myco_crc32c(0, bytes.data, bytes.size - 4)) {
         return myco_err(err, MYCO_ECORRUPT, "the checksum of the manifest does not match");
     }
     if (version == expected) return 0;
-    return myco_err(
-        err, MYCO_EVERSION, "manifest of version %u, we know %u", (unsigned)version, expected);
+    return myco_err(err, MYCO_EVERSION,
+        "the manifest has format version %u, but this node supports version %u", (unsigned)version,
+        expected);
 }
 
 unsigned myco__manifest_version(struct myco_slice bytes)
@@ -326,9 +331,9 @@ int myco_manifest_decode(
     if (!manifest->seal) read_body(&reader, manifest);
     const char *fault = NULL;
     if (manifest->definitions.failed)
-        status = myco_err(err, MYCO_ENOMEM, "no memory for the definitions");
+        status = myco_err(err, MYCO_ENOMEM, "out of memory for the manifest's definitions");
     else if (!myco_read_done(&reader))
-        fault = "its fields do not fill it";
+        fault = "unexpected data follows the last field";
     else
         fault = myco__manifest_fault(manifest);
     if (fault != NULL) status = myco_err(err, MYCO_ECORRUPT, "manifest: %s", fault);

@@ -12,8 +12,9 @@ static void refuse(struct myco_route *route, const struct myco__relay *relay,
     struct myco__peer *back = myco__route_peer(route, prev);
     route->stats.dropped[why]++;
     MYCO_METRIC_ADD(route->env->metrics, RELAY_DROPPED, 1);
-    MYCO_TRACE(route->env->log, "route", "not passed on", "from=%016llx to=%016llx why=\"%s\"",
-        (unsigned long long)relay->from, (unsigned long long)dest->to, myco_route_drop_text(why));
+    MYCO_TRACE(route->env->log, "route", "could not relay a message",
+        "from=%016llx to=%016llx why=\"%s\"", (unsigned long long)relay->from,
+        (unsigned long long)dest->to, myco_route_drop_text(why));
     if (relay->kind != MYCO__RELAY_DATA || !back || !back->up) return;
     struct myco_buf payload = {0};
     myco_buf_u64(&payload, dest->to);

@@ -199,7 +199,8 @@ static void take_role(struct myco_hypha *hypha, bool fresh)
     enum myco__role role = role_in(hypha, set);
     fresh = fresh || (role == MYCO__ROLE_PRIMARY && hypha->role != role);
     if (role == MYCO__ROLE_PRIMARY && fresh && myco__log_last_epoch(&hypha->log) >= set->epoch) {
-        MYCO_ERROR(hypha->env->log, "hypha", "can't lead: the log has records of that epoch",
+        MYCO_ERROR(hypha->env->log, "hypha",
+            "cannot become the shard's primary: its log already has records of this epoch",
             "epoch=%llu", (unsigned long long)set->epoch);
         hypha->deposed = set->epoch;
         role = MYCO__ROLE_BACKUP;

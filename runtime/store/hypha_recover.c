@@ -63,8 +63,9 @@ static int load_state(struct myco_hypha *hypha, struct myco_slice bytes, struct 
     if (rc == 0 && !whole) rc = MYCO_ECORRUPT;
     if (rc != 0) {
         myco__staging_free(staging);
-        if (rc == MYCO_ENOMEM) return myco_err(err, rc, "state of a hypha: out of memory");
-        return myco_err(err, MYCO_ECORRUPT, "state of a hypha: not as it was written");
+        if (rc == MYCO_ENOMEM)
+            return myco_err(err, rc, "cannot load a shard's state: out of memory");
+        return myco_err(err, MYCO_ECORRUPT, "a shard's stored state is corrupted");
     }
     myco__staging_install(hypha, staging);
     return 0;
@@ -74,8 +75,8 @@ static int feed_staging(struct myco_hypha *hypha, struct myco_slice bytes, struc
 {
     bool whole = false;
     int rc = myco__staging_feed(hypha->staging, bytes, &whole);
-    if (rc == MYCO_ENOMEM) return myco_err(err, rc, "copy of a hypha: out of memory");
-    if (rc != 0) return myco_err(err, MYCO_ECORRUPT, "copy of a hypha: not as it was written");
+    if (rc == MYCO_ENOMEM) return myco_err(err, rc, "cannot load a shard replica: out of memory");
+    if (rc != 0) return myco_err(err, MYCO_ECORRUPT, "a stored shard replica is corrupted");
     if (!whole) return 0;
     struct myco__staging *staging = hypha->staging;
     hypha->staging = NULL;
@@ -89,10 +90,10 @@ int myco_hypha_load_snapshot(
 {
     struct myco_reader reader = myco_reader(bytes.data, bytes.size);
     uint64_t size = myco_read_u64(&reader);
-    if (started(hypha)) return myco_err(err, MYCO_EINVAL, "a hypha that runs can't load");
+    if (started(hypha)) return myco_err(err, MYCO_EINVAL, "cannot load data into a running shard");
     if (size == 0) size = myco_read_left(&reader);
     if (reader.bad || size != myco_read_left(&reader)) {
-        return myco_err(err, MYCO_ECORRUPT, "snapshot of a hypha: cut off, or too long");
+        return myco_err(err, MYCO_ECORRUPT, "a shard's snapshot is truncated or too long");
     }
     drop_staging(hypha);
     hypha->recovered = true;
@@ -136,8 +137,8 @@ static int load_log_record(
 {
     struct myco__record *record;
     int rc = myco__hypha_record_read(bytes, &record);
-    if (rc == MYCO_ENOMEM) return myco_err(err, rc, "record of a hypha: out of memory");
-    if (rc != 0) return myco_err(err, MYCO_ECORRUPT, "record of a hypha: not as it was written");
+    if (rc == MYCO_ENOMEM) return myco_err(err, rc, "cannot load a shard's record: out of memory");
+    if (rc != 0) return myco_err(err, MYCO_ECORRUPT, "a shard's stored record is corrupted");
     const struct myco__log *log = &hypha->log;
     bool known = offset <= log->last && myco__log_epoch_at(log, offset) == record->epoch;
     bool follows = record->offset == offset && myco__hypha_record_follows(log, record);
@@ -151,13 +152,14 @@ static int load_log_record(
     drop_staging(hypha);
     rc = push_loaded(hypha, record);
     all_durable(&hypha->log);
-    return rc == 0 ? 0 : myco_err(err, rc, "record of a hypha: out of memory");
+    return rc == 0 ? 0 : myco_err(err, rc, "cannot load a shard's record: out of memory");
 }
 
 static int load_cut(struct myco_hypha *hypha, uint64_t offset, struct myco_err *err)
 {
     if (offset < hypha->log.applied) {
-        return myco_err(err, MYCO_ECORRUPT, "cut of a hypha at %llu, below what was committed",
+        return myco_err(err, MYCO_ECORRUPT,
+            "the journal truncates a shard at offset %llu, before its committed offset",
             (unsigned long long)offset);
     }
     drop_staging(hypha);
@@ -170,13 +172,13 @@ static int load_reset(struct myco_hypha *hypha, struct myco_slice bytes, struct 
 {
     struct myco_reader reader = myco_reader(bytes.data, bytes.size);
     bool first = myco_read_u8(&reader) != 0;
-    if (reader.bad) return myco_err(err, MYCO_ECORRUPT, "copy of a hypha: empty");
+    if (reader.bad) return myco_err(err, MYCO_ECORRUPT, "a stored shard replica is empty");
     if (first) {
         drop_staging(hypha);
         hypha->staging = myco__staging_new(hypha);
     }
     if (hypha->staging == NULL) {
-        return myco_err(err, MYCO_ECORRUPT, "copy of a hypha: its beginning is missing");
+        return myco_err(err, MYCO_ECORRUPT, "the beginning of a stored shard replica is missing");
     }
     return feed_staging(hypha, myco_read_bytes(&reader, myco_read_left(&reader)), err);
 }
@@ -184,13 +186,15 @@ static int load_reset(struct myco_hypha *hypha, struct myco_slice bytes, struct 
 int myco_hypha_load_record(struct myco_hypha *hypha, uint64_t offset, uint8_t kind,
     struct myco_slice bytes, struct myco_err *err)
 {
-    if (started(hypha)) return myco_err(err, MYCO_EINVAL, "a hypha that runs can't load");
+    if (started(hypha)) return myco_err(err, MYCO_EINVAL, "cannot load data into a running shard");
     hypha->recovered = true;
     switch (kind) {
     case MYCO__KIND_RECORD: return load_log_record(hypha, offset, bytes, err);
     case MYCO__KIND_CUT: return load_cut(hypha, offset, err);
     case MYCO__KIND_RESET: return load_reset(hypha, bytes, err);
-    default: return myco_err(err, MYCO_EVERSION, "journal of a hypha: kind %u is not known", kind);
+    default:
+        return myco_err(
+            err, MYCO_EVERSION, "a shard's journal has a record of unknown kind %u", kind);
     }
 }
 
@@ -227,19 +231,22 @@ static int import_record(struct myco_hypha *hypha, struct myco_slice bytes, stru
     struct myco__log *log = &hypha->log;
     struct myco__record *record;
     int rc = myco__hypha_record_read(bytes, &record);
-    if (rc != 0) return myco_err(err, rc == MYCO_ENOMEM ? rc : MYCO_ECORRUPT, "exported record");
+    if (rc != 0)
+        return myco_err(err, rc == MYCO_ENOMEM ? rc : MYCO_ECORRUPT,
+            "cannot load a record from the backup: out of memory");
     bool known = record->offset <= log->applied ||
                  (record->more && myco__log_epoch_at(log, record->offset) == record->epoch);
     if (known || !myco__hypha_record_follows(log, record)) {
         myco__hypha_record_free(record);
         if (known) return 0;
-        return myco_err(err, MYCO_ECORRUPT, "exported records are missing after %llu",
+        return myco_err(err, MYCO_ECORRUPT, "the backup lacks the records after offset %llu",
             (unsigned long long)log->applied);
     }
     rc = push_loaded(hypha, record);
     myco__log_commit(log, log->last);
     myco__hypha_apply(hypha);
-    if (rc != 0 || log->applied < log->commit) return myco_err(err, MYCO_ENOMEM, "exported record");
+    if (rc != 0 || log->applied < log->commit)
+        return myco_err(err, MYCO_ENOMEM, "cannot load a record from the backup: out of memory");
     return 0;
 }
 
@@ -261,14 +268,17 @@ static int import_state(
         drop_staging(hypha);
         hypha->staging = myco__staging_new(hypha);
     }
-    if (hypha->staging == NULL) return myco_err(err, MYCO_EINVAL, "exported state: no beginning");
+    if (hypha->staging == NULL)
+        return myco_err(
+            err, MYCO_EINVAL, "the beginning of a shard's snapshot is missing from the backup");
     int rc = myco__staging_feed(hypha->staging, bytes, &whole);
     *at += bytes.size;
     if (rc == 0 && whole != (*at == part.size)) rc = MYCO_ECORRUPT;
     if (rc != 0) {
         drop_staging(hypha);
-        if (rc == MYCO_ENOMEM) return myco_err(err, rc, "exported state: out of memory");
-        return myco_err(err, MYCO_ECORRUPT, "exported state: not as it was written");
+        if (rc == MYCO_ENOMEM)
+            return myco_err(err, rc, "cannot load a snapshot from the backup: out of memory");
+        return myco_err(err, MYCO_ECORRUPT, "a shard's snapshot in the backup is corrupted");
     }
     struct myco__staging *staging = hypha->staging;
     if (!whole) return 0;
@@ -280,10 +290,11 @@ static int import_state(
 int myco_hypha_import_some(
     struct myco_hypha *hypha, struct myco_slice part, size_t *at, size_t size, struct myco_err *err)
 {
-    if (started(hypha)) return myco_err(err, MYCO_EINVAL, "a hypha that runs can't import");
+    if (started(hypha))
+        return myco_err(err, MYCO_EINVAL, "cannot import a backup into a running shard");
     uint8_t kind = part.size > 0 ? *(const uint8_t *)part.data : UINT8_MAX;
     if (kind != PART_STATE && kind != PART_RECORDS)
-        return myco_err(err, MYCO_ECORRUPT, "exported part: no such kind");
+        return myco_err(err, MYCO_ECORRUPT, "a section of the backup has an unknown kind");
     if (*at == 0) {
         stop_restoring(hypha); /* it begins anew */
         *at = 1;
@@ -293,7 +304,7 @@ int myco_hypha_import_some(
     size_t before = *at;
     while (*at < part.size && *at - before < size) {
         struct myco_slice record = myco_read_slice(&reader);
-        if (reader.bad) return myco_err(err, MYCO_ECORRUPT, "exported part: cut off");
+        if (reader.bad) return myco_err(err, MYCO_ECORRUPT, "a section of the backup is truncated");
         int rc = import_record(hypha, record, err);
         if (rc != 0) return rc;
         *at = part.size - myco_read_left(&reader);
@@ -320,14 +331,14 @@ static int journal_some(struct myco_hypha *hypha, size_t size, bool *whole, stru
             myco_buf_clear(part);
             hypha->restore_at = 0;
             int rc = myco_image_read(hypha->restoring, piece, part, &hypha->restore_read);
-            if (rc != 0) return myco_err(err, rc, "restored hypha: %s", myco_strerror(rc));
+            if (rc != 0) return myco_err(err, rc, "cannot restore a shard: %s", myco_strerror(rc));
         }
         size_t left = part->size - hypha->restore_at;
         if (left > MYCO__PIECE_SIZE_MAX) left = MYCO__PIECE_SIZE_MAX;
         if (left == 0) continue;
         struct myco_slice bytes = myco_bytes(part->data + hypha->restore_at, left);
         int rc = myco__copy_journal(hypha, !hypha->restore_begun, bytes, &sequence);
-        if (rc != 0) return myco_err(err, rc, "restored hypha: %s", myco_strerror(rc));
+        if (rc != 0) return myco_err(err, rc, "cannot restore a shard: %s", myco_strerror(rc));
         hypha->restore_begun = true;
         hypha->restore_at += left;
         done += left;
@@ -343,13 +354,18 @@ static int journal_some(struct myco_hypha *hypha, size_t size, bool *whole, stru
 static int check_restore(const struct myco_hypha *hypha, uint64_t offset, struct myco_err *err)
 {
     const struct myco__log *log = &hypha->log;
-    if (offset < log->last) return myco_err(err, MYCO_EINVAL, "a restore never goes back");
-    if (offset > MYCO__OFFSET_MAX) return myco_err(err, MYCO_EINVAL, "offset is too large");
+    if (offset < log->last)
+        return myco_err(
+            err, MYCO_EINVAL, "cannot restore a shard to an offset before its current one");
+    if (offset > MYCO__OFFSET_MAX)
+        return myco_err(err, MYCO_EINVAL, "cannot restore a shard: the offset is too large");
     if (!started(hypha)) return 0;
     bool alone = hypha->role == MYCO__ROLE_PRIMARY && hypha->member_count == 0;
-    if (!alone) return myco_err(err, MYCO_ENOTLEADER, "a restore is for the only member");
+    if (!alone)
+        return myco_err(err, MYCO_ENOTLEADER,
+            "cannot restore a shard unless this node is its only in-sync replica");
     bool quiet = hypha->serving && log->applied == log->last;
-    return quiet ? 0 : myco_err(err, MYCO_EBUSY, "writes are pending");
+    return quiet ? 0 : myco_err(err, MYCO_EBUSY, "cannot restore a shard while writes are pending");
 }
 
 /* From now on the log ends at `offset`, and nothing is kept of it but the state. */
@@ -358,7 +374,8 @@ static int begin_restore(struct myco_hypha *hypha, uint64_t offset, struct myco_
     struct myco__log *log = &hypha->log;
     int rc = check_restore(hypha, offset, err);
     if (rc != 0) return rc;
-    if (!myco__log_reserve(log)) return myco_err(err, MYCO_ENOMEM, "restored hypha");
+    if (!myco__log_reserve(log))
+        return myco_err(err, MYCO_ENOMEM, "cannot restore a shard: out of memory");
     if (myco__log_is_open(log)) myco__log_cut(log, log->applied);
     log->applied = log->commit = log->last = offset;
     if (log->epoch_count > 0) log->epochs[log->epoch_count - 1].last = offset;

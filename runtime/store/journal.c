@@ -141,8 +141,8 @@ void myco__journal_refuse(struct myco_journal *journal, int status)
         myco_timer_start(&journal->second_timer, SECOND_MS, 0);
     }
     if (told) return;
-    MYCO_ERROR(journal->env->log, "journal", "the disk refuses", "error=%s waits=%s",
-        myco_errname(status), wait ? "yes" : "no");
+    MYCO_ERROR(journal->env->log, "journal", "a disk write of the journal failed",
+        "error=%s waits=%s", myco_errname(status), wait ? "yes" : "no");
     if (!journal->closing) journal->events.on_failed(status, journal->events.data);
 }
 
@@ -336,7 +336,7 @@ int myco_journal_open(const struct myco_journal_options *options,
     size_t size = (size_t)snprintf(journal->folder, sizeof(journal->folder), "%s", options->folder);
     int status = 0;
     if (size >= sizeof(journal->folder)) {
-        status = myco_err(err, MYCO_EINVAL, "the journal's folder has too long a name");
+        status = myco_err(err, MYCO_EINVAL, "the path of the journal directory is too long");
     }
     if (status == 0) status = myco__journal_recover(journal, err);
     if (status == 0) status = myco__audit_open(journal, err);

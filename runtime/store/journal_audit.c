@@ -167,7 +167,7 @@ static int check_inventory(struct myco_journal *journal, struct myco_reader *in,
             myco__snapshot_path(journal, id, snapshot),
             found == 0 ? "missing" : "older than the journal requires");
     }
-    return in->bad ? myco_err(err, MYCO_ECORRUPT, "%s: damaged at offset 0: bad checksum", path)
+    return in->bad ? myco_err(err, MYCO_ECORRUPT, "%s: corrupted at offset 0: bad checksum", path)
                    : 0;
 }
 

@@ -103,7 +103,8 @@ int myco__journal_read_file(
     if (status != 0) return status;
     status = file_read_all(file, bytes);
     journal->disk->ops->close(file);
-    return status != 0 ? myco_err(err, status, "read %s: %s", path, myco_strerror(status)) : 0;
+    return status != 0 ? myco_err(err, status, "cannot read %s: %s", path, myco_strerror(status))
+                       : 0;
 }
 
 /* ── Segments ────────────────────────────────────────────────────────────────────────────────── */
@@ -118,7 +119,7 @@ static int record_give(struct walk *walk, const struct myco__log_record *record)
     int status = journal->events.on_record(
         record->stream, record->position, record->kind, record->bytes, journal->events.data);
     if (status == 0) return 0;
-    return myco_err(walk->err, status, "%s: record %" PRIu64 " of stream %016" PRIx64 " is refused",
+    return myco_err(walk->err, status, "%s: cannot apply record %" PRIu64 " of stream %016" PRIx64,
         walk->path, record->sequence, record->stream);
 }
 
@@ -149,7 +150,7 @@ static bool record_due(
 
 static int damaged(struct walk *walk, uint64_t offset, const char *what)
 {
-    return myco_err(walk->err, MYCO_ECORRUPT, "%s: damaged at offset %" PRIu64 ": %s", walk->path,
+    return myco_err(walk->err, MYCO_ECORRUPT, "%s: corrupted at offset %" PRIu64 ": %s", walk->path,
         offset, what);
 }
 
@@ -163,11 +164,13 @@ static int segment_tail(struct walk *walk, struct myco_slice bytes, uint64_t seq
 {
     const uint8_t *tail = (const uint8_t *)bytes.data + walk->end;
     if (all_zeros(tail, bytes.size - walk->end)) return 0; /* written ahead */
-    if (!walk->is_last) return damaged(walk, walk->end, "not a record, in a sealed segment");
+    if (!walk->is_last) return damaged(walk, walk->end, "invalid record in a completed segment");
     uint64_t mark = myco__watermark_search(bytes, walk->end, walk->nonce);
-    if (mark >= sequence) return damaged(walk, walk->end, "not the record that was committed here");
+    if (mark >= sequence)
+        return damaged(walk, walk->end, "the record differs from the one that was committed");
     if (!walk->give) {
-        MYCO_WARN(walk->journal->env->log, "journal", "torn tail cut",
+        MYCO_WARN(walk->journal->env->log, "journal",
+            "truncated an incomplete write at the end of the journal",
             "file=%s offset=%" PRIu64 " size=%zu", walk->path, walk->end,
             bytes.size - (size_t)walk->end);
     }
@@ -196,7 +199,7 @@ static int segment_records(struct walk *walk, struct myco_slice bytes, uint64_t 
         walk->end = next;
     }
     if (walk->is_last || walk->mark_is_last) return 0;
-    return damaged(walk, walk->end, "a sealed segment ends without its seal");
+    return damaged(walk, walk->end, "a completed segment has no end marker");
 }
 
 static int segment_walk(struct walk *walk, uint64_t first, bool is_oldest, struct myco_buf *bytes)
@@ -207,11 +210,11 @@ static int segment_walk(struct walk *walk, uint64_t first, bool is_oldest, struc
     if (status != 0) return status;
     struct myco_slice slice = myco_buf_as_slice(bytes);
     if (!myco__segment_header_read(slice, &header) || header.first != first) {
-        return damaged(walk, 0, "not the header of this segment");
+        return damaged(walk, 0, "the segment header is invalid");
     }
     if (is_oldest) walk->sequence = walk->trimmed = header.previous;
     if (header.previous != walk->sequence || first <= header.previous) {
-        return damaged(walk, 0, "the segment before it is missing");
+        return damaged(walk, 0, "the previous segment is missing");
     }
     walk->nonce = header.nonce;
     return segment_records(walk, slice, first);
@@ -239,7 +242,8 @@ static int segments_walk(struct walk *walk, const struct found *found)
 static int file_remove(struct myco_journal *journal, const char *path, struct myco_err *err)
 {
     int status = journal->disk->ops->remove(journal->disk, path);
-    return status != 0 ? myco_err(err, status, "remove %s: %s", path, myco_strerror(status)) : 0;
+    return status != 0 ? myco_err(err, status, "cannot remove %s: %s", path, myco_strerror(status))
+                       : 0;
 }
 
 /* One snapshot file that is being read. */
@@ -318,10 +322,11 @@ static int snapshot_give(struct myco_journal *journal, uint64_t id, struct myco_
     ops->close(loading.file);
     myco_buf_free(&loading.bytes);
     if (status == MYCO_ECORRUPT)
-        return myco_err(err, status, "%s: damaged at offset 0: bad checksum", path);
-    if (status != 0) return myco_err(err, status, "read %s: %s", path, myco_strerror(status));
+        return myco_err(err, status, "%s: corrupted at offset 0: bad checksum", path);
+    if (status != 0)
+        return myco_err(err, status, "cannot read %s: %s", path, myco_strerror(status));
     if (loading.refusal != 0)
-        return myco_err(err, loading.refusal, "%s: the snapshot is refused", path);
+        return myco_err(err, loading.refusal, "%s: cannot apply the snapshot", path);
     if (is_stale(&loading)) return file_remove(journal, path, err);
     loading.stream->last = loading.stream->covers = loading.snapshot.covers;
     if (journal->sequence < loading.snapshot.covers) journal->sequence = loading.snapshot.covers;
@@ -347,7 +352,8 @@ static int first_segment(struct myco_journal *journal, struct found *found, stru
 {
     char path[MYCO__JOURNAL_PATH_MAX];
     if (found->snapshot_count > 0) {
-        return myco_err(err, MYCO_ECORRUPT, "%s: snapshots without segments", journal->folder);
+        return myco_err(err, MYCO_ECORRUPT,
+            "%s: the journal has snapshots, but its segments are missing", journal->folder);
     }
     journal->audit.vanished = journal->audit.existed;
     myco__segment_path(journal, 1, path);
@@ -355,7 +361,8 @@ static int first_segment(struct myco_journal *journal, struct found *found, stru
     myco__segment_header_make(journal, 1, 0, &header);
     int status = journal->disk->ops->put_now(journal->disk, path, myco_buf_as_slice(&header), 0);
     myco_buf_free(&header);
-    if (status != 0) return myco_err(err, status, "create %s: %s", path, myco_strerror(status));
+    if (status != 0)
+        return myco_err(err, status, "cannot create %s: %s", path, myco_strerror(status));
     found->segments = myco_realloc(found->segments, sizeof(uint64_t));
     found->segments[found->segment_count++] = 1;
     return 0;
@@ -368,12 +375,12 @@ static int open_last(struct myco_journal *journal, const struct walk *walk, stru
     if (status != 0) return status;
     status = ops->truncate(journal->file, walk->end);
     if (status != 0) {
-        return myco_err(err, status, "truncate %s: %s", walk->path, myco_strerror(status));
+        return myco_err(err, status, "cannot truncate %s: %s", walk->path, myco_strerror(status));
     }
     struct myco_slice unmarked = myco_buf_as_slice(&walk->unmarked);
     if (unmarked.size > 0) status = ops->write_sync(journal->file, walk->mark_at, unmarked);
     if (status != 0) {
-        return myco_err(err, status, "write %s: %s", walk->path, myco_strerror(status));
+        return myco_err(err, status, "cannot write %s: %s", walk->path, myco_strerror(status));
     }
     journal->nonce = walk->nonce;
     journal->written = walk->sequence;
@@ -400,9 +407,10 @@ static int recover_found(struct myco_journal *journal, struct found *found, stru
     walk.give = true;
     status = segments_walk(&walk, found);
     if (status == 0 && walk.end != end)
-        status = damaged(&walk, walk.end, "it reads differently now");
+        status = damaged(&walk, walk.end, "the segment changed between two reads");
     if (status == 0 && walk.unmarked.failed)
-        status = myco_err(err, MYCO_ENOMEM, "read %s: %s", walk.path, myco_strerror(MYCO_ENOMEM));
+        status =
+            myco_err(err, MYCO_ENOMEM, "cannot read %s: %s", walk.path, myco_strerror(MYCO_ENOMEM));
     if (status == 0) status = open_last(journal, &walk, err);
     myco_buf_free(&walk.unmarked);
     return status;
@@ -417,7 +425,7 @@ int myco__journal_recover(struct myco_journal *journal, struct myco_err *err)
     if (status == 0) {
         status = recover_found(journal, &found, err);
     } else {
-        myco_err(err, status, "list %s: %s", prefix, myco_strerror(status));
+        myco_err(err, status, "cannot list %s: %s", prefix, myco_strerror(status));
     }
     myco_free(found.segments);
     myco_free(found.snapshots);

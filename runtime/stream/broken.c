@@ -236,7 +236,7 @@ void myco__tally_receive(struct myco_bus *bus, uint64_t from, struct myco_slice 
     }
     if (in.bad) MYCO_METRIC_ADD(bus->env->metrics, FRAMES_REFUSED, 1);
     if (lost)
-        MYCO_WARN(bus->env->log, "stream", "messages were lost with a connection",
+        MYCO_WARN(bus->env->log, "stream", "messages were lost when the connection to a peer broke",
             "node=%016llx count=%llu", (unsigned long long)from, (unsigned long long)lost);
 }
 

@@ -83,10 +83,11 @@ static int check_subscribe(
     int rc = myco_subject_check(pattern, true, err);
     if (rc) return rc;
     if (queue.size > 0 && myco_subject_check(queue, false, err)) {
-        return myco_err_wrap(err, "name of the queue group");
+        return myco_err_wrap(err, "invalid queue group name");
     }
     if (bus->sub_count >= MYCO__SUBS_MAX) {
-        return myco_err(err, MYCO_EFULL, "this node has %d subscriptions", MYCO__SUBS_MAX);
+        return myco_err(err, MYCO_EFULL, "this node already has the maximum of %d subscriptions",
+            MYCO__SUBS_MAX);
     }
     return 0;
 }
@@ -126,10 +127,12 @@ int myco_bus_subscribe_with(struct myco_bus *bus, struct myco_slice pattern,
 {
     struct myco_slice queue = myco_str(options ? options->queue : NULL);
     if (options && options->slow > MYCO_SLOW_DISCONNECT)
-        return myco_err(err, MYCO_EINVAL, "slow: %d is none of enum myco_slow", options->slow);
+        return myco_err(
+            err, MYCO_EINVAL, "option slow: %d is not a value of enum myco_slow", options->slow);
     if (options && !options->window && (options->slow || options->waiting_max))
         return myco_err(err, MYCO_EINVAL,
-            "slow and waiting_max need a window: without one nothing waits for a subscriber");
+            "the options slow and waiting_max require a window: without one, messages are not "
+            "buffered");
     return subscribe(bus, pattern, queue, options, cb, data, sub, err);
 }
 

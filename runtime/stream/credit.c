@@ -137,8 +137,8 @@ uint64_t myco__credit_busy(struct myco_bus *bus, struct myco__interest *wish, ui
 static void refuse(struct myco_bus *bus, uint64_t from)
 {
     MYCO_METRIC_ADD(bus->env->metrics, FRAMES_REFUSED, 1);
-    MYCO_WARN(bus->env->log, "stream", "credit refused: malformed", "node=%016llx",
-        (unsigned long long)from);
+    MYCO_WARN(bus->env->log, "stream", "rejected a malformed flow-control message from a peer",
+        "node=%016llx", (unsigned long long)from);
 }
 
 static void answer(struct myco_bus *bus, uint64_t to, const struct myco__answer *answer)

@@ -114,15 +114,17 @@ int myco__fence_publish(struct myco_bus *bus, const struct myco_msg *msg, struct
     size_t size = strlen(fence->name);
     if (!size || size > MYCO_FENCE_NAME_SIZE_MAX || !fence->epoch)
         return myco_err(err, MYCO_EINVAL,
-            "a fence has a name of 1 to %d bytes and an epoch above 0", MYCO_FENCE_NAME_SIZE_MAX);
+            "a fencing token requires a name of 1 to %d bytes and an epoch above 0",
+            MYCO_FENCE_NAME_SIZE_MAX);
     struct key key = key_of(bus, msg);
     uint64_t known = newer(bus, &key, fence);
     if (key.ahead)
         return myco_err(err, MYCO_EUNAVAILABLE,
-            "epoch %llu of '%s' was given to nobody, as far as this node knows",
+            "epoch %llu of '%s' has not been granted, as far as this node knows",
             (unsigned long long)fence->epoch, fence->name);
     if (known)
-        return myco_err(err, MYCO_EFENCED, "fenced: epoch %llu of '%s' is over, %llu was seen here",
+        return myco_err(err, MYCO_EFENCED,
+            "fenced: epoch %llu of '%s' is stale; the current epoch is at least %llu",
             (unsigned long long)fence->epoch, fence->name, (unsigned long long)known);
     saw(bus, &key, fence->epoch);
     return 0;

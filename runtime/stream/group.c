@@ -16,8 +16,8 @@
 #define BACKOFF_MS_MAX 60000
 #define PENDING_MAX    1024
 
-static const char no_answer[] = "it was not acknowledged in time";
-static const char member_died[] = "its consumer went away";
+static const char no_answer[] = "the message was not acknowledged in time";
+static const char member_died[] = "the consumer disconnected";
 
 /* ── slots ── */
 

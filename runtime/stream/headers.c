@@ -27,12 +27,13 @@ static int check(const struct myco_header *headers, size_t count, struct myco_er
 {
     size_t size = 0;
     if (count > MYCO_HEADERS_MAX)
-        return myco_err(err, MYCO_ETOOBIG, "%zu headers are more than %d", count, MYCO_HEADERS_MAX);
+        return myco_err(err, MYCO_ETOOBIG, "the message has %zu headers; the limit is %d", count,
+            MYCO_HEADERS_MAX);
     for (size_t i = 0; i < count; i++) {
         struct myco_slice name = headers[i].name;
         if (!name_ok(name))
             return myco_err(err, MYCO_EINVAL,
-                "a header's name is 1 to %d characters without spaces: '%.*s'",
+                "a header name must be 1 to %d characters without spaces: '%.*s'",
                 MYCO_HEADER_NAME_SIZE_MAX, name.size < 80 ? (int)name.size : 80,
                 name.data ? (const char *)name.data : "");
         if (!is_new(headers, i))
@@ -40,7 +41,8 @@ static int check(const struct myco_header *headers, size_t count, struct myco_er
                 (const char *)name.data);
         size += 3 + name.size + headers[i].value.size;
         if (size > MYCO_HEADERS_SIZE_MAX)
-            return myco_err(err, MYCO_ETOOBIG, "headers of more than %d bytes: put it in the data",
+            return myco_err(err, MYCO_ETOOBIG,
+                "the headers exceed %d bytes: put large values in the message data",
                 MYCO_HEADERS_SIZE_MAX);
     }
     return 0;

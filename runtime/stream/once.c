@@ -83,10 +83,10 @@ int myco__once_check(const struct myco_msg *msg, struct myco_err *err)
 {
     size_t size = msg->id ? strlen(msg->id) : 1;
     if (size == 0 || size > MYCO_MESSAGE_ID_SIZE_MAX)
-        return myco_err(err, MYCO_EINVAL, "the id of a message has 1 to %d bytes, not %zu",
+        return myco_err(err, MYCO_EINVAL, "a message ID must be 1 to %d bytes long, not %zu",
             MYCO_MESSAGE_ID_SIZE_MAX, size);
     if (msg->id && msg->fence.name)
-        return myco_err(err, MYCO_EINVAL, "a message has an id or a fence, not both");
+        return myco_err(err, MYCO_EINVAL, "a message cannot have both an ID and a fencing token");
     return 0;
 }
 
@@ -125,7 +125,8 @@ static void heard_of(struct myco_bus *bus, struct confirm *confirm, uint64_t nod
 int myco_bus_publish_once(struct myco_bus *bus, const struct myco_msg *msg,
     void (*done)(int status, void *data), void *data, struct myco_err *err)
 {
-    if (!msg->id) return myco_err(err, MYCO_EINVAL, "a message that is confirmed has an id");
+    if (!msg->id)
+        return myco_err(err, MYCO_EINVAL, "a message that requests confirmation must have an ID");
     int rc = myco_bus_publish_message(bus, msg, NULL, err);
     if (rc) return rc;
     struct confirm *confirm = myco_alloc(sizeof *confirm);

@@ -203,7 +203,7 @@ static void wish_add(
     struct myco_bus *bus, struct myco__peer *peer, const struct myco__interest_item *item)
 {
     if (peer->wish_count == MYCO__WISHES_MAX) {
-        MYCO_ERROR(bus->env->log, "stream", "a node wants too much: some of it is ignored",
+        MYCO_ERROR(bus->env->log, "stream", "a peer has too many subscriptions; some are ignored",
             "node=%016llx max=%d", (unsigned long long)peer->id, MYCO__WISHES_MAX);
         return;
     }
@@ -260,8 +260,9 @@ void myco__interest_receive(struct myco_bus *bus, uint64_t from, struct myco_sli
     struct myco__peer *peer = myco_map_get(&bus->peers, from);
     if (!peer || !myco__interest_decode(payload, &flags, &serial, &items)) {
         MYCO_METRIC_ADD(bus->env->metrics, FRAMES_REFUSED, 1);
-        MYCO_ERROR(bus->env->log, "stream", "interest refused", "node=%016llx size=%zu why=%s",
-            (unsigned long long)from, payload.size, peer ? "malformed" : "\"not connected\"");
+        MYCO_ERROR(bus->env->log, "stream", "rejected a peer's subscription update",
+            "node=%016llx size=%zu why=%s", (unsigned long long)from, payload.size,
+            peer ? "malformed" : "\"not connected\"");
         return;
     }
     if (flags & MYCO__INTEREST_ACK) {

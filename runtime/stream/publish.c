@@ -303,8 +303,8 @@ static int check(const struct myco_msg *msg, struct myco_err *err)
     int rc = myco_subject_check(msg->subject, false, err);
     if (!rc && msg->reply.size > 0) rc = myco_subject_check(msg->reply, false, err);
     if (!rc && msg->data.size > MYCO_MESSAGE_DATA_MAX) {
-        rc = myco_err(err, MYCO_ETOOBIG, "message of %zu bytes is larger than %d", msg->data.size,
-            MYCO_MESSAGE_DATA_MAX);
+        rc = myco_err(err, MYCO_ETOOBIG, "the message is %zu bytes long; the limit is %d",
+            msg->data.size, MYCO_MESSAGE_DATA_MAX);
     }
     return rc;
 }
@@ -312,7 +312,8 @@ static int check(const struct myco_msg *msg, struct myco_err *err)
 static int refuse(struct myco_bus *bus, struct myco_err *err)
 {
     MYCO_METRIC_ADD(bus->env->metrics, PUBLISH_HELD, 1);
-    return myco_err(err, MYCO_EFULL, "a subscriber has no room now: nobody got it, try again");
+    return myco_err(err, MYCO_EFULL,
+        "a subscriber's buffer is full, so the message was not delivered to anyone; retry later");
 }
 
 int myco_bus_publish(struct myco_bus *bus, struct myco_slice subject, struct myco_slice data,
@@ -355,10 +356,11 @@ static int publish(struct myco_bus *bus, const struct myco_msg *given, bool now,
         rc = myco__deliver_later(bus, &msg);
     if (rc) {
         myco__once_take_back(bus, msg.id);
-        return myco_err(err, rc, "no memory for a message of %zu bytes", msg.data.size);
+        return myco_err(err, rc, "out of memory for a message of %zu bytes", msg.data.size);
     }
     if (receivers) *receivers = local + nodes;
-    if (crowded) return myco_err(err, MYCO_EFULL, "more than %d queue groups match", GROUPS_MAX);
+    if (crowded)
+        return myco_err(err, MYCO_EFULL, "more than %d queue groups match the subject", GROUPS_MAX);
     return 0;
 }
 
@@ -407,8 +409,8 @@ void myco__publish_receive(
     if (!myco__parts_decode(type, &payload, &texts, &msg) ||
         !myco__publication_decode(payload, &publication)) {
         MYCO_METRIC_ADD(bus->env->metrics, FRAMES_REFUSED, 1);
-        MYCO_WARN(bus->env->log, "stream", "message refused: malformed", "node=%016llx size=%zu",
-            (unsigned long long)from, payload.size);
+        MYCO_WARN(bus->env->log, "stream", "rejected a malformed message from a peer",
+            "node=%016llx size=%zu", (unsigned long long)from, payload.size);
         return;
     }
     msg.subject = publication.subject;

@@ -179,8 +179,8 @@ static void end(struct myco_bus *bus, struct myco_bus_sub *sub)
     count_dropped(bus, sub, 1);
     while (!myco_list_empty(&sub->waiting)) drop_head(bus, sub);
     MYCO_METRIC_ADD(bus->env->metrics, SUBSCRIBERS_ENDED, 1);
-    MYCO_WARN(bus->env->log, "stream", "subscription ended: too slow", "subject=%.*s",
-        (int)sub->interest->pattern_size, sub->interest->pattern);
+    MYCO_WARN(bus->env->log, "stream", "closed a subscription because the subscriber is too slow",
+        "subject=%.*s", (int)sub->interest->pattern_size, sub->interest->pattern);
     sub->ended = true;
     myco__sub_detach(bus, sub);
     take_turn(bus, sub);

@@ -22,11 +22,13 @@ static int check_token(
         }
         if (c != '*' && c != '>') continue;
         if (to - from > 1) {
-            return myco_err(err, MYCO_EINVAL, "in a subject, %c only stands alone in a token", c);
+            return myco_err(
+                err, MYCO_EINVAL, "in a subject, the wildcard %c must be a whole token", c);
         }
         if (!wildcards) return myco_err(err, MYCO_EINVAL, "subject must not have wildcards");
         if (c == '>' && to != size) {
-            return myco_err(err, MYCO_EINVAL, "in a subject, > only stands at the end");
+            return myco_err(
+                err, MYCO_EINVAL, "in a subject, the wildcard > must be the last token");
         }
     }
     return 0;

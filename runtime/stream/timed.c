@@ -28,7 +28,8 @@ static uint64_t next_instant(const struct myco_timed *timed, const struct myco_t
     struct myco_cron cron;
     const struct myco_zone *zone = NULL;
     if (timed->line.size >= sizeof line) {
-        myco_err(err, MYCO_EINVAL, "cron: the line is longer than %d bytes", MYCO_TIMED_TEXT_MAX);
+        myco_err(
+            err, MYCO_EINVAL, "cron: the expression is longer than %d bytes", MYCO_TIMED_TEXT_MAX);
         return 0;
     }
     memcpy(line, timed->line.data, timed->line.size);
@@ -95,8 +96,9 @@ static void report(struct myco_timed_outcome *out, const struct myco_timed_ask *
 {
     if (is->state != MYCO_JOB_RUNNING || is->fence != ask->fence) {
         refuse(out, MYCO_EFENCED,
-            is->state == MYCO_JOB_RUNNING ? "the attempt is over: another one is under way"
-                                          : "the attempt is over: it was silent for too long");
+            is->state == MYCO_JOB_RUNNING
+                ? "this attempt of the job has ended: another attempt is in progress"
+                : "this attempt of the job has timed out");
     } else if (ask->verb == MYCO_TIMED_DONE) {
         out->op = MYCO_TIMED_DEL;
     } else if (ask->verb == MYCO_TIMED_FAIL) {
@@ -114,7 +116,7 @@ static void report(struct myco_timed_outcome *out, const struct myco_timed_ask *
 static int add_check(const struct myco_timed *timed, struct myco_err *err)
 {
     if (timed->kind != MYCO_TIMED_JOB) return myco_subject_check(timed->subject, false, err);
-    if (timed->timeout_ms == 0) return myco_err(err, MYCO_EINVAL, "a job needs a time-out");
+    if (timed->timeout_ms == 0) return myco_err(err, MYCO_EINVAL, "a job requires a timeout");
     return 0;
 }
 
@@ -143,7 +145,7 @@ static void add(struct myco_timed_outcome *out, const struct myco_timed_ask *ask
 {
     struct myco_timed *then = &out->then;
     if (!myco_timed_read(ask->record, then)) {
-        myco_err(&out->err, MYCO_EPROTO, "what is to be kept for later is malformed");
+        myco_err(&out->err, MYCO_EPROTO, "the delayed message, schedule or job is malformed");
         return;
     }
     if (add_check(then, &out->err)) return;
@@ -155,7 +157,7 @@ static void add(struct myco_timed_outcome *out, const struct myco_timed_ask *ask
         return;
     }
     if (then->due_ms > (ask->relative ? 0 : world->now_ms) + DELAY_MS_MAX)
-        myco_err(&out->err, MYCO_EINVAL, "it would be due in more than ten years");
+        myco_err(&out->err, MYCO_EINVAL, "the due time is more than ten years in the future");
     else if (ask->relative)
         then->due_ms += world->now_ms;
     out->op = MYCO_TIMED_PUT;
@@ -203,7 +205,7 @@ static void remove_it(struct myco_timed_outcome *out, const struct myco_timed *i
     const struct myco_timed_world *world)
 {
     if (is->kind == MYCO_TIMED_DELAYED && is->due_ms <= world->now_ms)
-        refuse(out, MYCO_ENOTFOUND, "too late: it is being published");
+        refuse(out, MYCO_ENOTFOUND, "too late: the message is already being published");
     else
         out->op = MYCO_TIMED_DEL;
 }
@@ -216,7 +218,8 @@ void myco_timed_step(const struct myco_timed_ask *ask, const struct myco_timed *
         add(out, ask, is, world);
         if (out->op == MYCO_TIMED_PUT && unchanged(is, &out->then)) out->op = MYCO_TIMED_KEEP;
     } else if (!is) {
-        refuse(out, MYCO_ENOTFOUND, "not found: it is over, or was cancelled");
+        refuse(out, MYCO_ENOTFOUND,
+            "the delayed message, schedule or job has finished or was cancelled");
     } else {
         out->then = *is;
         switch (ask->verb) {
@@ -246,6 +249,7 @@ bool myco_timed_due(const struct myco_timed *is, const struct myco_timed_world *
         out->op = MYCO_TIMED_DEL;
         return true;
     }
-    failed(out, is, world->now_ms, 0, false, myco_str("its worker was silent for too long"));
+    failed(out, is, world->now_ms, 0, false,
+        myco_str("the worker did not respond before the timeout"));
     return false;
 }

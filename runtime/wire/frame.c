@@ -32,11 +32,14 @@ static int check_limits(const struct myco_frame *frame, struct myco_err *err)
 {
     uint64_t whole = (uint64_t)frame->size + frame->rest;
     if (frame->size > MYCO_FRAME_PIECE_MAX)
-        return myco_err(err, MYCO_ETOOBIG, "frame of %u bytes", frame->size);
+        return myco_err(
+            err, MYCO_ETOOBIG, "a frame of %u bytes exceeds the size limit", frame->size);
     if (whole > MYCO_FRAME_MESSAGE_MAX)
-        return myco_err(err, MYCO_ETOOBIG, "message of %llu bytes", (unsigned long long)whole);
+        return myco_err(err, MYCO_ETOOBIG, "a message of %llu bytes exceeds the size limit",
+            (unsigned long long)whole);
     if (frame->lane == MYCO_FRAME_LANE_LINK && whole > MYCO_FRAME_LINK_MAX)
-        return myco_err(err, MYCO_ETOOBIG, "link frame of %llu bytes", (unsigned long long)whole);
+        return myco_err(err, MYCO_ETOOBIG, "a link frame of %llu bytes exceeds the size limit",
+            (unsigned long long)whole);
     return 0;
 }
 
@@ -44,7 +47,8 @@ static int check_limits(const struct myco_frame *frame, struct myco_err *err)
 static int not_a_frame(const uint8_t *header, struct myco_err *err)
 {
     bool tls = header[0] == 0x16 && header[1] == 0x03; /* a handshake's record */
-    return myco_err(err, MYCO_EPROTO, tls ? "it speaks TLS, this node does not" : "not a frame");
+    return myco_err(err, MYCO_EPROTO,
+        tls ? "the peer uses TLS, but this node does not" : "the data is not a valid frame");
 }
 
 int myco_frame_decode(
@@ -61,7 +65,7 @@ int myco_frame_decode(
         get_u32(header + 12) != 0)
         return not_a_frame(header, err);
     if (frame->size == 0 && frame->rest != 0) /* else empty pieces could go on for ever */
-        return myco_err(err, MYCO_EPROTO, "empty piece of a message");
+        return myco_err(err, MYCO_EPROTO, "a message fragment is empty");
     return check_limits(frame, err);
 }
 
@@ -80,9 +84,9 @@ static int check_version(const struct myco_frames *frames, struct myco_err *err)
     const struct myco_frame *frame = &frames->frame;
     bool link = frame->lane == MYCO_FRAME_LANE_LINK;
     if (!link && frames->version == 0)
-        return myco_err(err, MYCO_EPROTO, "message before the handshake ended");
+        return myco_err(err, MYCO_EPROTO, "a message arrived before the handshake completed");
     if (frame->version != (link ? 0 : frames->version))
-        return myco_err(err, MYCO_EVERSION, "frame of version %u", frame->version);
+        return myco_err(err, MYCO_EVERSION, "unsupported frame version %u", frame->version);
     return 0;
 }
 
@@ -93,7 +97,7 @@ static int check_piece(const struct myco_frames *frames, struct myco_err *err)
     const struct myco_frame_lane *lane = &frames->lanes[frame->lane];
     if (lane->rest == 0) return 0;
     if (lane->type != frame->type || lane->rest != frame->size + frame->rest)
-        return myco_err(err, MYCO_EPROTO, "piece does not continue its message");
+        return myco_err(err, MYCO_EPROTO, "a fragment does not belong to the current message");
     return 0;
 }
 
@@ -140,7 +144,7 @@ static int collect(struct myco_frames *frames, struct myco_slice *input,
 
     size_t expected = missing + frame->rest;
     if (!myco_buf_reserve(&lane->bytes, expected))
-        return myco_err(err, MYCO_ENOMEM, "no memory for a message of %zu bytes", expected);
+        return myco_err(err, MYCO_ENOMEM, "out of memory for a message of %zu bytes", expected);
     struct myco_slice part = take(input, here);
     myco_buf_bytes(&lane->bytes, part.data, part.size);
     frames->got += (uint32_t)here;

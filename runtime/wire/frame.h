@@ -109,7 +109,7 @@ enum myco_link_frame {
     X(DUPLICATE, 3, "another connection to the peer is already in use")                            \
     X(UNWANTED, 4, "the peer does not know this node")                                             \
     X(VERSION, 5, "no protocol version in common")                                                 \
-    X(CLUSTER, 6, "another cluster")                                                               \
+    X(CLUSTER, 6, "sent by another cluster")                                                       \
     X(IDENTITY, 7, "the peer expected another node at this address")                               \
     X(STALE, 8, "the peer knows a later run of this node")                                         \
     X(TWIN, 9, "another node has the same ID")                                                     \

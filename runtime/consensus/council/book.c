@@ -92,8 +92,9 @@ bool myco__council_locks(struct myco_council *council)
     MYCO_MAP_EACH (struct myco_council_held, held, &council->held) {
         if (!held->locks || !held->gone) continue;
         struct myco_buf body = {0};
-        MYCO_INFO(council->options.env->log, "nodosum", "locks of a node that is gone are free",
-            "node=%016llx locks=%u", (unsigned long long)held->node, held->locks);
+        MYCO_INFO(council->options.env->log, "nodosum",
+            "releasing the locks of a node that has left or failed", "node=%016llx locks=%u",
+            (unsigned long long)held->node, held->locks);
         myco_command_unlock_node(&body, held->node, held->generation);
         myco__council_propose(council, MYCO_COMMAND_UNLOCK_NODE, &body);
         proposed = true;

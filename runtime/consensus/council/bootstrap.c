@@ -123,8 +123,9 @@ static int save(struct myco_bootstrap *bootstrap)
     int rc = disk->ops->put_now(disk, "pledge", myco_buf_as_slice(&out), 0);
     myco_buf_free(&out);
     if (rc)
-        MYCO_ERROR(bootstrap->options.env->log, "nodosum", "the pledge can't be written",
-            "error=%s", myco_strerror(rc));
+        MYCO_ERROR(bootstrap->options.env->log, "nodosum",
+            "cannot write the bootstrap file 'pledge' in the data directory", "error=%s",
+            myco_strerror(rc));
     return rc;
 }
 
@@ -134,12 +135,13 @@ static int load(struct myco_bootstrap *bootstrap, struct myco_err *err)
     struct myco_file *file;
     int rc = disk->ops->open(disk, "pledge", 0, &file, err);
     if (rc == MYCO_ENOTFOUND) return 0;
-    if (rc) return myco_err_wrap(err, "open pledge");
+    if (rc) return myco_err_wrap(err, "cannot open the bootstrap file 'pledge'");
     uint8_t bytes[8 + 8 + 1 + 4 + 8 * EXPECT_MAX + 4];
     size_t got = 0;
     rc = disk->ops->read(file, 0, bytes, sizeof bytes, &got);
     disk->ops->close(file);
-    if (rc) return myco_err(err, rc, "read pledge: %s", myco_strerror(rc));
+    if (rc)
+        return myco_err(err, rc, "cannot read the bootstrap file 'pledge': %s", myco_strerror(rc));
     struct pledge *pledge = &bootstrap->pledge;
     struct myco_reader in = myco_reader(bytes, got);
     pledge->nonce = myco_read_u64(&in);
@@ -149,8 +151,8 @@ static int load(struct myco_bootstrap *bootstrap, struct myco_err *err)
     uint32_t crc = ok ? myco_crc32c(0, bytes, (size_t)(in.at - bytes)) : 0;
     if (!ok || myco_read_u32(&in) != crc || in.bad)
         return myco_err(err, MYCO_ECORRUPT,
-            "the file pledge in the data folder is damaged: this node never was part of a cluster, "
-            "so delete its data folder");
+            "the file 'pledge' in the data directory is corrupted. This node has never been part "
+            "of a cluster, so delete its data directory");
     return 0;
 }
 
@@ -182,7 +184,7 @@ static int form(struct myco_bootstrap *bootstrap)
     int rc = myco_rlog_bootstrap(bootstrap->options.log, servers, count, &err);
     if (rc) {
         MYCO_ERROR(bootstrap->options.env->log, "nodosum",
-            "the first configuration can't be written", "error=\"%s\"", err.message);
+            "cannot write the initial cluster configuration", "error=\"%s\"", err.message);
         return rc;
     }
     pledge->formed = true;
@@ -382,7 +384,8 @@ int myco_bootstrap_new(const struct myco_bootstrap_options *options,
     bootstrap->since_ms = myco_now_ms(options->env);
     int rc = load(bootstrap, err);
     if (rc == 0 && options->expect > EXPECT_MAX)
-        rc = myco_err(err, MYCO_EINVAL, "expect is %u: at most %d", options->expect, EXPECT_MAX);
+        rc = myco_err(err, MYCO_EINVAL, "option expect is %u, but the maximum is %d",
+            options->expect, EXPECT_MAX);
     if (rc) {
         myco_free(bootstrap);
         return rc;

@@ -58,7 +58,7 @@ static void finish(struct myco_commands *commands, struct pending *pending,
 void myco_commands_free(struct myco_commands *commands)
 {
     if (!commands) return;
-    struct myco_command_result closed = {.status = MYCO_ECLOSED, .message = "the node closes"};
+    struct myco_command_result closed = {.status = MYCO_ECLOSED, .message = "the node is closing"};
     while (!myco_list_empty(&commands->pending))
         finish(commands, MYCO_CONTAINER(commands->pending.next, struct pending, link), &closed);
     myco_timer_stop(&commands->timer);
@@ -198,9 +198,10 @@ static void tick(void *data)
     uint64_t now = myco_now_ns(commands->env);
     uint64_t resend_ms = RESEND_MS + 2 * myco_latency_write_ms(commands->env->voter_latency);
     struct myco_command_result late = {.status = MYCO_EUNKNOWN,
-        .message = "the consensus leader did not confirm it in time: it may yet be applied"};
+        .message =
+            "the consensus leader did not confirm the change in time; it may still be applied"};
     struct myco_command_result never = {
-        .status = MYCO_ETIMEDOUT, .message = "no consensus leader was found in time"};
+        .status = MYCO_ETIMEDOUT, .message = "timed out waiting for a consensus leader"};
     MYCO_LIST_EACH (item, &commands->pending) {
         struct pending *pending = MYCO_CONTAINER(item, struct pending, link);
         if (pending->refused.status)
@@ -283,7 +284,7 @@ void myco_commands_receive(
         uint64_t now = myco_now_ns(commands->env);
         if (!commands->warned_ns || now - commands->warned_ns > WARN_MS * UINT64_C(1000000)) {
             commands->warned_ns = now;
-            MYCO_WARN(commands->env->log, "nodosum", "a command is refused",
+            MYCO_WARN(commands->env->log, "nodosum", "rejected a command for the consensus log",
                 "node=%016llx kind=%u reason=\"%s\"", (unsigned long long)from, head.kind,
                 err.message);
         }

@@ -162,7 +162,7 @@ static uint64_t choose(
             MYCO_METRIC_ADD(council->options.env->metrics, POLICY_REFUSED, 1);
         if (err.code)
             MYCO_WARN(council->options.env->log, "policy",
-                "election policy gave no answer, the built-in rule decides", "reason=\"%s\"",
+                "the election policy failed; using the built-in rule", "reason=\"%s\"",
                 err.message);
         chosen = fallback(council, election, gone);
     }

@@ -136,8 +136,9 @@ static bool remove_dead(struct myco_council *council, const struct group *group)
             continue;
         if (group->present <= group->voters / 2) break;
         if (!can_spare(council, group, server) || unseat(council, server)) continue;
-        MYCO_INFO(council->options.env->log, "nodosum", "removing a dead server from the group",
-            "id=%016llx", (unsigned long long)server->id);
+        MYCO_INFO(council->options.env->log, "nodosum",
+            "removing a dead server from the consensus group", "id=%016llx",
+            (unsigned long long)server->id);
         if (myco_rlog_assign(council->options.log, server->id, MYCO_ROLE_NONE) == 0)
             MYCO_METRIC_ADD(council->options.env->metrics, SERVERS_REMOVED, 1);
         return true;
@@ -164,7 +165,7 @@ static bool assign(struct myco_council *council, uint64_t id, enum myco_role rol
 {
     const struct myco_member_record *record = myco_state_member(council->options.state, id);
     if (myco_rlog_assign(council->options.log, id, role)) return false;
-    MYCO_INFO(council->options.env->log, "nodosum", "changing a role in the group",
+    MYCO_INFO(council->options.env->log, "nodosum", "changing a node's role in the consensus group",
         "name=%s role=%s", record ? record->name : "?", myco_role_name(role));
     return true;
 }
@@ -229,8 +230,9 @@ static bool hand_over(struct myco_council *council, const struct group *group)
             myco__council_slow(council, id) || transfer(council, id))
             continue;
         MYCO_INFO(council->options.env->log, "nodosum",
-            "handing the group over: another is to vote in this node's place", "to=%016llx",
-            (unsigned long long)id);
+            "transferring consensus leadership, because another node will replace this one as a "
+            "voter",
+            "to=%016llx", (unsigned long long)id);
         council->wanted.since_ms = myco_now_ms(council->options.env);
         return true;
     }

@@ -33,8 +33,9 @@ static int admits_loss(
         const char *name = somebody(council, set);
         if (name)
             return myco_err(err, MYCO_EBUSY,
-                "%s holds hypha %u in sync, and the leader sees it, or its lease is not over", name,
-                loss.index);
+                "%s has an in-sync replica of shard %u, and is still reachable or its lease has "
+                "not expired",
+                name, loss.index);
     }
     return 0;
 }
@@ -49,7 +50,7 @@ static int admits_removal(
     if (in->bad || !record || record->left) return 0; /* is refused, or changes nothing */
     myco_lease_deny(council->options.lease, id);
     if (myco_lease_over(council->options.lease, id)) return 0;
-    return myco_err(err, MYCO_EUNAVAILABLE, "the lease of %s is not over yet", record->name);
+    return myco_err(err, MYCO_EUNAVAILABLE, "the lease of %s has not expired yet", record->name);
 }
 
 int myco_council_admits(
@@ -60,7 +61,8 @@ int myco_council_admits(
     if (!council || !myco_command_peek(command, &head)) return 0;
     if (head.kind != MYCO_COMMAND_ACCEPT_LOSS && head.kind != MYCO_COMMAND_REMOVE) return 0;
     if (!myco_rlog_is_established(council->options.log))
-        return myco_err(err, MYCO_EUNAVAILABLE, "the leader is not established yet");
+        return myco_err(
+            err, MYCO_EUNAVAILABLE, "the consensus leader is not ready yet; retry shortly");
     myco_read_bytes(&in, MYCO_COMMAND_HEAD_SIZE);
     return head.kind == MYCO_COMMAND_REMOVE ? admits_removal(council, &in, err)
                                             : admits_loss(council, &in, err);

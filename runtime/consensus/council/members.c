@@ -195,7 +195,8 @@ bool myco__council_bury(struct myco_council *council)
             !myco__council_replaced(council, id) || in_group(council, id) ||
             holds_something(council->options.state, id))
             continue;
-        log_leave(council, member->record, "a member was replaced by another of its name");
+        log_leave(
+            council, member->record, "a member was replaced by a new node with the same name");
         return true;
     }
     return false;
@@ -206,9 +207,12 @@ int myco_council_leave_for(struct myco_council *council, uint64_t id, struct myc
     const struct myco_member_record *record = myco_state_member(council->options.state, id);
     if (!record || record->left) return myco_err(err, MYCO_ENOTFOUND, "no such member");
     if (!myco_rlog_is_established(council->options.log))
-        return myco_err(err, MYCO_ENOTLEADER, "this node does not lead the consensus group");
+        return myco_err(err, MYCO_ENOTLEADER, "this node is not the leader of the consensus group");
     if (myco__council_present(council, id) || !myco__council_gone(council, id, record->generation))
-        return myco_err(err, MYCO_EBUSY, "%s is alive, or its lease is not over", record->name);
-    int rc = log_leave(council, record, "a dead member leaves at an operator's word");
-    return rc ? myco_err(err, rc, "%s: its leave can't be logged", record->name) : 0;
+        return myco_err(
+            err, MYCO_EBUSY, "%s is still alive, or its lease has not expired", record->name);
+    int rc = log_leave(council, record, "removing a dead member at an operator's request");
+    return rc ? myco_err(
+                    err, rc, "cannot record the removal of %s in the consensus log", record->name)
+              : 0;
 }

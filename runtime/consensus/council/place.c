@@ -141,7 +141,7 @@ bool myco__council_ask(struct myco_council *council, int kind, struct myco_buf *
         return true;
     MYCO_METRIC_ADD(council->options.env->metrics, POLICY_REFUSED, 1);
     MYCO_WARN(council->options.env->log, "policy",
-        "a policy gave no answer: what is decided stays, the rest follows the built-in rule",
+        "a policy failed; existing assignments are unchanged, and new ones use the built-in rule",
         "kind=%s reason=\"%s\"", myco_policy_kind_name(kind), err.message);
     return false;
 }
@@ -285,8 +285,8 @@ bool myco__council_place(struct myco_council *council)
         uint32_t moved = place_septum(council, state->septa[s], &body);
         if (!early && s >= council->septa_placed) council->septa_placed = s + 1;
         if (moved) {
-            MYCO_INFO(council->options.env->log, "nodosum", "placing hyphae", "septum=%s count=%u",
-                state->septa[s]->name, moved);
+            MYCO_INFO(council->options.env->log, "nodosum", "assigning shards to nodes",
+                "septum=%s count=%u", state->septa[s]->name, moved);
             myco__council_propose(council, MYCO_COMMAND_PLACE, &body);
             return true;
         }

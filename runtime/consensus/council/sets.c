@@ -135,7 +135,7 @@ static enum verdict judge(const struct myco_council *council,
         if (!next && is_forgotten(council, septum, set)) {
             myco_command_set(body, MYCO_SET_FORGET, septum->id, index, set->epoch, set->version,
                 set->primary, 0);
-            say(council, "all who held it are lost: a cache begins anew", septum, index,
+            say(council, "all replicas of a cache shard are lost; it restarts empty", septum, index,
                 set->primary);
             return FORGET;
         }
@@ -144,13 +144,13 @@ static enum verdict judge(const struct myco_council *council,
             septum->options.kind == MYCO_SEPTUM_DURABLE && may_have_restarted(council, set, next);
         myco_command_set(body, keeps_primary ? MYCO_SET_PRIMARY : MYCO_SET_REPLACE, septum->id,
             index, set->epoch, set->version, next, 0);
-        say(council, "a primary is gone, another takes over", septum, index, next);
+        say(council, "a shard's primary is unavailable; promoting a replica", septum, index, next);
         return CHANGE;
     }
     uint64_t node = superfluous(council, hypha);
     if (!node) return KEEP;
     myco_command_set(body, MYCO_SET_SHRINK, septum->id, index, set->epoch, set->version, node, 0);
-    say(council, "a copy is not needed any more", septum, index, node);
+    say(council, "removing a replica that is no longer needed", septum, index, node);
     return CHANGE;
 }
 
@@ -177,8 +177,9 @@ bool myco__council_sets(struct myco_council *council)
     if (!changes) return false;
     if (forgotten)
         MYCO_WARN(council->options.env->log, "mycel",
-            "caches whose holders are all lost begin anew, empty", "hyphae=%u", forgotten);
-    MYCO_INFO(council->options.env->log, "nodosum", "changing sets of hyphae", "count=%u", changes);
+            "cache shards that lost all their replicas restart empty", "hyphae=%u", forgotten);
+    MYCO_INFO(council->options.env->log, "nodosum", "changing the replica sets of shards",
+        "count=%u", changes);
     myco__council_propose(council, MYCO_COMMAND_SETS, &body);
     return true;
 }

@@ -211,7 +211,8 @@ static bool is_stable(struct myco_council *council, const struct myco_council_gr
         keeps(council, &again, group->servers, group->count))
         return true;
     MYCO_WARN(council->options.env->log, "policy",
-        "a policy would not keep the voters that it chooses: those who vote stay", "kind=voters");
+        "the voters policy gives unstable results; the current voters are unchanged",
+        "kind=voters");
     return false;
 }
 

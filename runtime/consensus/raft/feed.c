@@ -118,7 +118,8 @@ static void begin_snapshot(
 {
     if (log->applied == 0 || !make_snapshot(log, above)) return;
     if (log->tail.made.bytes.size > MYCO__TAIL_SNAPSHOT_SIZE_MAX) {
-        MYCO_ERROR(log->env->log, "consensus", "the state is too large for nodes that tail",
+        MYCO_ERROR(log->env->log, "consensus",
+            "the cluster state is too large to send to nodes outside the consensus group",
             "size=%zu max=%u", log->tail.made.bytes.size, MYCO__TAIL_SNAPSHOT_SIZE_MAX);
         return;
     }
@@ -219,7 +220,8 @@ static bool acceptable(struct myco_rlog *log, uint64_t from, const struct myco__
     if (from == log->tail.feeder) return false;
     uint64_t term = view->index <= log->applied ? term_at(log, view->index) : 0;
     if (term == 0 || term == view->index_term) return true;
-    MYCO_ERROR(log->env->log, "consensus", "a node that wants to follow has another history",
+    MYCO_ERROR(log->env->log, "consensus",
+        "cannot replicate the consensus log to a node whose log has diverged",
         "node=%016llx index=%llu", (unsigned long long)from, (unsigned long long)view->index);
     return true; /* it is told the entry's term, and stops */
 }

@@ -38,7 +38,8 @@ static int step_message(
     int code = myco__rlog_step(log, &event);
     if (code != 0)
         myco__rlog_fail(log, myco__rlog_code(code), "message from server %s: %s", from->address,
-            code == RAFT_SHUTDOWN ? "its log differs in a committed entry" : raft_strerror(code));
+            code == RAFT_SHUTDOWN ? "its log has a conflicting committed entry"
+                                  : raft_strerror(code));
     return code;
 }
 

@@ -76,7 +76,7 @@ static int slurp(
     if (status == 0 && size > 0) status = ops->read(*file, 0, bytes->data, (size_t)size, &got);
     bytes->size = got;
     if (status != 0)
-        return myco_err(loading->err, status, "read %s: %s", path, myco_strerror(status));
+        return myco_err(loading->err, status, "cannot read %s: %s", path, myco_strerror(status));
     return 0;
 }
 
@@ -94,7 +94,7 @@ static int fresh_meta(struct loading *loading, const char *path)
     if (status != 0) return status;
     status = myco__rlog_store_vote(log, 0, 0);
     if (status != 0)
-        return myco_err(loading->err, status, "write %s: %s", path, myco_strerror(status));
+        return myco_err(loading->err, status, "cannot write %s: %s", path, myco_strerror(status));
     return 0;
 }
 
@@ -106,20 +106,23 @@ static int load_meta(struct loading *loading)
     char path[MYCO__RLOG_PATH_MAX];
     myco__rlog_meta_path(log, path);
     if (!loading->has_meta)
-        return fresh ? fresh_meta(loading, path) : corrupt(loading, path, 0, "is missing");
+        return fresh ? fresh_meta(loading, path) : corrupt(loading, path, 0, "the file is missing");
 
     struct myco_buf bytes = {0};
     int status = slurp(loading, path, &log->store.meta, &bytes);
     if (status == 0) {
         status = myco__rlog_meta_read(myco_buf_as_slice(&bytes), meta);
         if (status == 1) {
-            MYCO_WARN(log->env->log, "consensus", "one copy of term and vote was bad",
+            MYCO_WARN(log->env->log, "consensus",
+                "one of the two stored copies of the Raft term and vote is corrupted; using the "
+                "other",
                 "file=%s term=%" PRIu64, path, meta->term);
             status = 0;
         } else if (status != 0) {
             *meta = (struct myco__rlog_meta){0};
             status = fresh ? fresh_meta(loading, path)
-                           : corrupt(loading, path, 0, "both copies of term and vote are bad");
+                           : corrupt(loading, path, 0,
+                                 "both copies of the Raft term and vote are corrupted");
         }
     }
     myco_buf_free(&bytes);
@@ -146,9 +149,9 @@ static int load_snapshot(
     if (status != 0) return status;
     if (myco__rlog_snapshot_read(myco_buf_as_slice(state), snapshot) != 0 ||
         snapshot->index != newest)
-        return corrupt(loading, path, 0, "the snapshot does not fit its checksum");
+        return corrupt(loading, path, 0, "the snapshot has a wrong checksum");
     if (snapshot->term > log->store.saved.term)
-        return corrupt(loading, path, 0, "the snapshot's term is above the saved one");
+        return corrupt(loading, path, 0, "the snapshot's term is higher than the stored term");
     log->snapshot.index = snapshot->index;
     log->snapshot.term = snapshot->term;
     for (size_t i = 0; i + 1 < loading->snapshots.count; i++) {
@@ -174,16 +177,17 @@ static const char *take_record(
     struct myco__rlog_config config;
     struct myco_slice slice = myco_bytes(body, record->size);
     if (record->type == RAFT_CHANGE && myco__rlog_config_read(slice, &config) != 0)
-        return "an impossible configuration";
+        return "the cluster configuration is invalid";
     if (cache->count > 0 && record->index > myco__rlog_cache_last(cache) + 1)
         return "entries are missing";
     if (cache->count == 0 || record->index < cache->first)
         myco__rlog_cache_reset(cache, record->index);
     myco__rlog_cache_cut(cache, record->index);
     const struct myco__rlog_entry *before = myco__rlog_cache_at(cache, record->index - 1);
-    if (before != NULL && before->term > record->term) return "the term falls";
+    if (before != NULL && before->term > record->term)
+        return "the term is lower than that of the previous entry";
     if (myco__rlog_cache_append(cache, record->term, record->type, slice) != 0)
-        return "no memory for it";
+        return "out of memory";
     return NULL;
 }
 
@@ -204,17 +208,17 @@ static int load_records(struct loading *loading, const char *path, struct myco_s
         size_t left = bytes.size - at;
         bool whole_head = left >= MYCO__RLOG_RECORD_HEAD;
         if (last && (!whole_head || all_zero(data + at, left))) break;
-        if (!whole_head) return corrupt(loading, path, at, "the record is cut short");
+        if (!whole_head) return corrupt(loading, path, at, "the record is truncated");
         if (myco__rlog_record_read(myco_bytes(data + at, MYCO__RLOG_RECORD_HEAD), &record) != 0)
-            return corrupt(loading, path, at, "the record's head does not fit its checksum");
-        if (record.synced > at) return corrupt(loading, path, at, "the record is out of place");
+            return corrupt(loading, path, at, "the record header has a wrong checksum");
+        if (record.synced > at) return corrupt(loading, path, at, "the record is out of sequence");
         if (record.size > left - MYCO__RLOG_RECORD_HEAD) {
             if (last) break;
-            return corrupt(loading, path, at, "the record is cut short");
+            return corrupt(loading, path, at, "the record is truncated");
         }
         const uint8_t *body = data + at + MYCO__RLOG_RECORD_HEAD;
         if (myco_crc32c(0, body, record.size) != record.crc)
-            return corrupt(loading, path, at, "the record does not fit its checksum");
+            return corrupt(loading, path, at, "the record has a wrong checksum");
         const char *wrong = take_record(&loading->log->cache, &record, body);
         if (wrong != NULL) return corrupt(loading, path, at, wrong);
         if (record.index > *index_max) *index_max = record.index;
@@ -230,7 +234,8 @@ static int check_watermark(
 {
     const struct myco__rlog_meta *meta = &loading->log->store.saved;
     if (meta->segment > sequence || (meta->segment == sequence && meta->synced > end))
-        return corrupt(loading, path, end, "synced records behind it are gone");
+        return corrupt(
+            loading, path, end, "records that were synced to disk are missing after this offset");
     return 0;
 }
 
@@ -245,14 +250,16 @@ static int settle_tail(
     struct myco_slice tail = myco_bytes(
         (const uint8_t *)bytes.data + extent.synced, (size_t)(extent.end - extent.synced));
     if (extent.end < bytes.size)
-        MYCO_WARN(log->env->log, "consensus", "the torn end of the log is cut",
+        MYCO_WARN(log->env->log, "consensus",
+            "truncated an incomplete write at the end of the consensus log",
             "file=%s offset=%" PRIu64 " size=%" PRIu64, path, extent.end, bytes.size - extent.end);
     int status = ops->truncate(log->store.segment, extent.end);
     if (status != 0)
-        return myco_err(loading->err, status, "truncate %s: %s", path, myco_strerror(status));
+        return myco_err(
+            loading->err, status, "cannot truncate %s: %s", path, myco_strerror(status));
     if (tail.size > 0) status = ops->write_sync(log->store.segment, extent.synced, tail);
     if (status != 0)
-        return myco_err(loading->err, status, "write %s: %s", path, myco_strerror(status));
+        return myco_err(loading->err, status, "cannot write %s: %s", path, myco_strerror(status));
     log->store.offset = extent.end;
     return 0;
 }
@@ -275,17 +282,18 @@ static int load_segment(struct loading *loading, uint64_t sequence, bool last)
     if (bytes.size < MYCO__RLOG_SEGMENT_HEAD ||
         myco__rlog_segment_read(myco_bytes(bytes.data, MYCO__RLOG_SEGMENT_HEAD), &head) != 0 ||
         head.sequence != sequence) {
-        status = corrupt(loading, path, 0, "the segment's head is bad");
+        status = corrupt(loading, path, 0, "the segment header is corrupted");
         goto out;
     }
     if (head.reset) {
         if (head.base > log->snapshot.index) {
-            status = corrupt(loading, path, 0, "the snapshot before it is missing");
+            status =
+                corrupt(loading, path, 0, "the snapshot that precedes this segment is missing");
             goto out;
         }
         myco__rlog_cache_reset(&log->cache, head.base + 1);
     } else if (store->file_count > 0 && head.previous_size != previous) {
-        status = corrupt(loading, path, 0, "the segment before it has another size");
+        status = corrupt(loading, path, 0, "the previous segment has an unexpected size");
         goto out;
     }
     myco__rlog_store_add_file(log, sequence, head.base);
@@ -311,12 +319,12 @@ static int load_segments(struct loading *loading)
     char path[MYCO__RLOG_PATH_MAX];
     if (segments->count == 0 && loading->log->store.saved.segment > 0) {
         myco__rlog_segment_path(loading->log, loading->log->store.saved.segment, path);
-        return corrupt(loading, path, 0, "is missing");
+        return corrupt(loading, path, 0, "the file is missing");
     }
     for (size_t i = 0; i < segments->count; i++) {
         if (i > 0 && segments->items[i] != segments->items[i - 1] + 1) {
             myco__rlog_segment_path(loading->log, segments->items[i - 1] + 1, path);
-            return corrupt(loading, path, 0, "is missing");
+            return corrupt(loading, path, 0, "the file is missing");
         }
         int status = load_segment(loading, segments->items[i], i + 1 == segments->count);
         if (status != 0) return status;
@@ -346,7 +354,7 @@ static int fit_to_snapshot(struct loading *loading, const struct myco__rlog_snap
         char path[MYCO__RLOG_PATH_MAX];
         myco__rlog_segment_path(log, log->store.files[0].sequence, path);
         return corrupt(
-            loading, path, MYCO__RLOG_SEGMENT_HEAD, "entries behind the snapshot are missing");
+            loading, path, MYCO__RLOG_SEGMENT_HEAD, "entries after the snapshot are missing");
     }
     const struct myco__rlog_entry *same = myco__rlog_cache_at(cache, snapshot->index);
     bool follows = cache->count > 0 && cache->first == snapshot->index + 1;
@@ -372,7 +380,7 @@ static int check_term(struct loading *loading)
     if (last == NULL || last->term <= log->store.saved.term) return 0;
     char path[MYCO__RLOG_PATH_MAX];
     myco__rlog_meta_path(log, path);
-    return corrupt(loading, path, 0, "the saved term is older than the log");
+    return corrupt(loading, path, 0, "the stored term is older than the log");
 }
 
 int myco__rlog_load(struct myco_rlog *log, struct myco__rlog_snapshot *snapshot,
@@ -383,7 +391,7 @@ int myco__rlog_load(struct myco_rlog *log, struct myco__rlog_snapshot *snapshot,
     snprintf(prefix, sizeof prefix, "%s/", log->folder);
     int status = log->disk->ops->list_now(log->disk, prefix, on_list, &loading);
     if (status != 0) {
-        myco_err(err, status, "list %s: %s", prefix, myco_strerror(status));
+        myco_err(err, status, "cannot list %s: %s", prefix, myco_strerror(status));
         goto out;
     }
     if ((status = load_meta(&loading)) != 0) goto out;

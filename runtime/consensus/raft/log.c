@@ -31,10 +31,12 @@ int myco__rlog_set_up(
     const char *folder = options->folder != NULL ? options->folder : "consensus";
     int size = snprintf(log->folder, sizeof log->folder, "%s", folder);
     if (size <= 0 || (size_t)size >= sizeof log->folder)
-        return myco_err(err, MYCO_EINVAL, "the log's folder has no usable name");
-    if (log->self == 0) return myco_err(err, MYCO_EINVAL, "a server's id can't be 0");
+        return myco_err(
+            err, MYCO_EINVAL, "the directory name of the consensus log is empty or too long");
+    if (log->self == 0) return myco_err(err, MYCO_EINVAL, "the server ID must not be 0");
     if (log->heartbeat_ms >= log->election_ms)
-        return myco_err(err, MYCO_EINVAL, "the election time-out must be above the heartbeat");
+        return myco_err(
+            err, MYCO_EINVAL, "the election timeout must be longer than the heartbeat interval");
     return 0;
 }
 
@@ -49,7 +51,7 @@ static int load_and_start(struct myco_rlog *log, struct myco_err *err)
         log->applied_term = snapshot.term;
         status = log->events.restore(snapshot.index, snapshot.state, err, log->events.data);
         if (status != 0)
-            myco_err_wrap(err, "restore snapshot %llu", (unsigned long long)snapshot.index);
+            myco_err_wrap(err, "cannot restore snapshot %llu", (unsigned long long)snapshot.index);
     }
     myco_buf_free(&bytes);
     if (status == 0) status = myco__tail_init(log, err);
@@ -114,7 +116,8 @@ static int write_first(
     /* the term first: a log that is ahead of it would be damage */
     if (status == 0) status = myco__rlog_store_vote(log, 1, 0);
     if (status != 0)
-        return myco_err(err, status, "write the first configuration: %s", myco_strerror(status));
+        return myco_err(err, status, "cannot write the initial cluster configuration: %s",
+            myco_strerror(status));
     return myco__rlog_store_first(log, 0, false, err);
 }
 
@@ -122,14 +125,15 @@ int myco_rlog_bootstrap(struct myco_rlog *log, const struct myco_log_server *ser
     struct myco_err *err)
 {
     struct myco__rlog_config config = {.index = 1, .count = count};
-    if (log->failed != 0) return myco_err(err, MYCO_ECLOSED, "the log has failed");
+    if (log->failed != 0) return myco_err(err, MYCO_ECLOSED, "the consensus log has failed");
     if (!myco_rlog_empty(log))
-        return myco_err(err, MYCO_EEXISTS, "this server is part of a cluster already");
+        return myco_err(err, MYCO_EEXISTS, "this server is already part of a cluster");
     if (count > MYCO__RLOG_SERVERS_MAX)
-        return myco_err(err, MYCO_EINVAL, "at most %d servers", MYCO__RLOG_SERVERS_MAX);
+        return myco_err(err, MYCO_EINVAL, "the consensus group can have at most %d servers",
+            MYCO__RLOG_SERVERS_MAX);
     memcpy(config.servers, servers, count * sizeof *servers);
     if (!myco__rlog_config_valid(&config))
-        return myco_err(err, MYCO_EINVAL, "not a possible first configuration");
+        return myco_err(err, MYCO_EINVAL, "the initial cluster configuration is invalid");
     int status = write_first(log, &config, err);
     if (status == 0) {
         myco_timer_stop(&log->timer);
@@ -138,8 +142,8 @@ int myco_rlog_bootstrap(struct myco_rlog *log, const struct myco_log_server *ser
         status = myco__rlog_start(log, err);
     }
     if (status != 0)
-        myco__rlog_fail(
-            log, status, "bootstrap: %s", err != NULL ? err->message : myco_strerror(status));
+        myco__rlog_fail(log, status, "cannot bootstrap the cluster: %s",
+            err != NULL ? err->message : myco_strerror(status));
     return status;
 }
 

@@ -92,7 +92,7 @@ static void settle_promotion(struct myco_rlog *log)
     int status = changed_config(log, id, MYCO_ROLE_VOTER, &config);
     if (status == 0) status = submit_config(log, &config);
     if (status != 0)
-        MYCO_WARN(log->env->log, "consensus", "a server was not made a voter",
+        MYCO_WARN(log->env->log, "consensus", "could not promote a server to voter",
             "server=%016llx error=%s", (unsigned long long)id, myco_errname(status));
 }
 
@@ -205,7 +205,8 @@ static void on_died(void *data)
     struct raft_event event = {.type = RAFT_RECEIVE, .receive = {.message = &message}};
     int code = myco__rlog_step(log, &event);
     if (code != 0)
-        myco__rlog_fail(log, myco__rlog_code(code), "start an election: %s", raft_strerror(code));
+        myco__rlog_fail(
+            log, myco__rlog_code(code), "cannot start an election: %s", raft_strerror(code));
     myco__rlog_settle(log);
 }
 

@@ -58,7 +58,8 @@ static void flush_batch(struct myco_rlog *log)
     myco_free(entries);
     empty_batch(log);
     if (code != 0 && code != RAFT_NOTLEADER)
-        myco__rlog_fail(log, myco__rlog_code(code), "submit: %s", raft_strerror(code));
+        myco__rlog_fail(log, myco__rlog_code(code),
+            "cannot submit an entry to the consensus log: %s", raft_strerror(code));
     myco__rlog_settle(log);
 }
 
@@ -78,7 +79,7 @@ static void restore(struct myco_rlog *log)
     }
     myco__rlog_install_free(log);
     if (status != 0)
-        myco__rlog_fail(log, status, "restore a snapshot: %s",
+        myco__rlog_fail(log, status, "cannot restore a snapshot: %s",
             err.message[0] != '\0' ? err.message : myco_strerror(status));
 }
 

@@ -22,7 +22,8 @@ static int apply_all(
     }
     for (uint64_t index = snapshot->index + 1; status == 0 && index <= last; index++) {
         const struct myco__rlog_entry *entry = myco__rlog_cache_at(&log->cache, index);
-        if (entry == NULL) return myco_err(err, MYCO_ECORRUPT, "an entry of the log is missing");
+        if (entry == NULL)
+            return myco_err(err, MYCO_ECORRUPT, "an entry of the consensus log is missing");
         struct myco_slice body = myco_bytes(entry->body, entry->size);
         if (entry->type == RAFT_CHANGE) status = myco__rlog_config_read(body, &log->config);
         if (entry->type == RAFT_COMMAND)
@@ -84,5 +85,5 @@ int myco_rlog_recover(
     if (status == 0) status = log->disk->ops->put_now(log->disk, path, myco_buf_as_slice(&file), 0);
     myco_buf_free(&state);
     myco_buf_free(&file);
-    return status ? myco_err(err, status, "write %s: %s", path, myco_strerror(status)) : 0;
+    return status ? myco_err(err, status, "cannot write %s: %s", path, myco_strerror(status)) : 0;
 }

@@ -40,7 +40,7 @@ static void adopt(struct myco_rlog *log, const struct myco__rlog_snapshot *snaps
     uint64_t keep_after = snapshot->index - event.snapshot.trailing;
     if (myco__rlog_config_to_raft(&snapshot->config, &event.snapshot.metadata.configuration) != 0 ||
         myco__rlog_step(log, &event) != 0) {
-        myco__rlog_fail(log, MYCO_ENOMEM, "no memory for a snapshot");
+        myco__rlog_fail(log, MYCO_ENOMEM, "cannot take a snapshot: out of memory");
         return;
     }
     char path[MYCO__RLOG_PATH_MAX];
@@ -60,11 +60,11 @@ static void taken(struct myco_rlog *log, int status, struct myco__rlog_io *io)
     struct myco__rlog_snapshot snapshot;
     log->snapshot.taking = false;
     if (status != 0) {
-        MYCO_WARN(log->env->log, "consensus", "a snapshot can't be written", "index=%llu error=%s",
-            (unsigned long long)io->index, myco_errname(status));
+        MYCO_WARN(log->env->log, "consensus", "cannot write a snapshot of the cluster state",
+            "index=%llu error=%s", (unsigned long long)io->index, myco_errname(status));
         log->snapshot.retry_index = io->index + log->snapshot_threshold;
         if (status != MYCO_ENOSPC && ++log->snapshot.failures >= FAILURES_MAX)
-            myco__rlog_fail(log, status, "write a snapshot: %s", myco_strerror(status));
+            myco__rlog_fail(log, status, "cannot write a snapshot: %s", myco_strerror(status));
     } else if (log->install.active) {
         char path[MYCO__RLOG_PATH_MAX]; /* overtaken by one from the leader */
         myco__rlog_snapshot_path(log, io->index, path);
@@ -113,8 +113,9 @@ void myco__rlog_snapshot_maybe(struct myco_rlog *log)
         return;
     }
     if (io->bytes.size > MYCO_MESSAGE_SIZE_MAX - MESSAGE_HEAD_MAX)
-        MYCO_ERROR(log->env->log, "consensus", "the state is too large for new or lagging servers",
-            "size=%zu max=%d", io->bytes.size, MYCO_MESSAGE_SIZE_MAX - MESSAGE_HEAD_MAX);
+        MYCO_ERROR(log->env->log, "consensus",
+            "the cluster state is too large to send to new or lagging servers", "size=%zu max=%d",
+            io->bytes.size, MYCO_MESSAGE_SIZE_MAX - MESSAGE_HEAD_MAX);
     char path[MYCO__RLOG_PATH_MAX];
     myco__rlog_snapshot_path(log, io->index, path);
     log->disk->ops->put(log->disk, path, myco_buf_as_slice(&io->bytes), 0, myco__rlog_io_done, io);
@@ -136,7 +137,7 @@ static void send_file(struct myco_rlog *log, int status, struct myco__rlog_io *i
         (myco__rlog_snapshot_read(bytes, &snapshot) != 0 || snapshot.index != io->index))
         status = MYCO_ECORRUPT;
     if (status != 0) {
-        myco__rlog_fail(log, status, "read snapshot %llu: %s", (unsigned long long)io->index,
+        myco__rlog_fail(log, status, "cannot read snapshot %llu: %s", (unsigned long long)io->index,
             myco_strerror(status));
         return;
     }
@@ -221,8 +222,8 @@ static void stored(struct myco_rlog *log, int status, struct myco__rlog_io *io)
         return;
     }
     if (status != 0) {
-        myco__rlog_fail(log, status, "write snapshot %llu: %s", (unsigned long long)io->index,
-            myco_strerror(status));
+        myco__rlog_fail(log, status, "cannot write snapshot %llu: %s",
+            (unsigned long long)io->index, myco_strerror(status));
         return;
     }
     log->install.stage = MYCO__RLOG_INSTALL_ROLL;
@@ -261,7 +262,8 @@ static void finish(struct myco_rlog *log)
     raft_configuration_init(&log->install.metadata.configuration); /* taken below */
     int code = myco__rlog_step(log, &event);
     if (code != 0)
-        myco__rlog_fail(log, myco__rlog_code(code), "install a snapshot: %s", raft_strerror(code));
+        myco__rlog_fail(
+            log, myco__rlog_code(code), "cannot install a snapshot: %s", raft_strerror(code));
     myco__rlog_settle(log);
 }
 

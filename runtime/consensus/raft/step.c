@@ -110,7 +110,7 @@ void myco__rlog_fail(struct myco_rlog *log, int status, const char *format, ...)
     myco_timer_stop(&log->died.timer);
     myco_timer_stop(&log->notice.timer);
     myco_timer_stop(&log->store.again);
-    MYCO_ERROR(log->env->log, "consensus", "the log has failed", "error=%s reason=\"%s\"",
+    MYCO_ERROR(log->env->log, "consensus", "the consensus log has failed", "error=%s reason=\"%s\"",
         myco_errname(status), log->failure);
     myco__rlog_pump_later(log);
 }
@@ -250,8 +250,8 @@ static void take_entries(struct myco_rlog *log, struct raft_update *update)
     for (unsigned i = 0; i < update->entries.n; i++) {
         const struct raft_entry *entry = &update->entries.batch[i];
         if (take_entry(log, entry) != 0) {
-            myco__rlog_fail(
-                log, MYCO_ENOMEM, "no memory for entry %llu", (unsigned long long)index);
+            myco__rlog_fail(log, MYCO_ENOMEM, "out of memory for consensus log entry %llu",
+                (unsigned long long)index);
             break;
         }
         if (leader && entry->type == RAFT_BARRIER && log->barrier_index == 0)
@@ -331,7 +331,7 @@ static bool commit_config(struct myco_rlog *log)
         log->config = config;
         if (myco__rlog_config_to_raft(&config, &event.configuration.conf) != 0 ||
             myco__rlog_step(log, &event) != 0)
-            myco__rlog_fail(log, MYCO_ENOMEM, "no memory for a configuration");
+            myco__rlog_fail(log, MYCO_ENOMEM, "out of memory for the cluster configuration");
         return log->failed == 0;
     }
     return false;
@@ -348,7 +348,8 @@ static void begin_term(struct myco_rlog *log)
         code = myco__rlog_submit_entry(log, RAFT_BARRIER, &body);
     }
     if (code != 0)
-        myco__rlog_fail(log, myco__rlog_code(code), "begin the term: %s", raft_strerror(code));
+        myco__rlog_fail(
+            log, myco__rlog_code(code), "cannot begin the Raft term: %s", raft_strerror(code));
 }
 
 /* Only a voter's time-outs mean anything, or a leader's: libraft leaves those of others in the
@@ -486,7 +487,9 @@ static void on_timeout(void *data)
         code = leads ? leader_timeout(log, &event) : myco__rlog_step(log, &event);
         log->timeout_ms = log->now_ms;
     }
-    if (code != 0) myco__rlog_fail(log, myco__rlog_code(code), "time-out: %s", raft_strerror(code));
+    if (code != 0)
+        myco__rlog_fail(
+            log, myco__rlog_code(code), "cannot process a Raft timeout: %s", raft_strerror(code));
     myco__rlog_settle(log);
 }
 
@@ -586,8 +589,10 @@ static int begin_alone(struct myco_rlog *log)
 int myco__rlog_start(struct myco_rlog *log, struct myco_err *err)
 {
     int status = begin_alone(log);
-    if (status != 0) return myco_err(err, status, "write term and vote: %s", myco_strerror(status));
-    if ((status = init_raft(log)) != 0) return myco_err(err, status, "start libraft");
+    if (status != 0)
+        return myco_err(
+            err, status, "cannot write the Raft term and vote: %s", myco_strerror(status));
+    if ((status = init_raft(log)) != 0) return myco_err(err, status, "cannot start libraft");
     myco_timer_init(&log->timer, log->env, on_timeout, log);
     myco__rlog_store_init(log);
     myco__rlog_died_init(log);
@@ -602,13 +607,14 @@ int myco__rlog_start(struct myco_rlog *log, struct myco_err *err)
             .start_index = log->cache.first}};
     if (log->snapshot.index > 0) {
         if (myco__rlog_config_to_raft(&log->config, &metadata.configuration) != 0)
-            return myco_err(err, MYCO_ENOMEM, "start libraft");
+            return myco_err(err, MYCO_ENOMEM, "cannot start libraft");
         event.start.metadata = &metadata;
     }
     log->config_seen = log->applied = log->snapshot.index;
     int code = step_start(log, &event);
     if (code != 0)
-        return myco_err(err, myco__rlog_code(code), "start libraft: %s", raft_strerror(code));
+        return myco_err(
+            err, myco__rlog_code(code), "cannot start libraft: %s", raft_strerror(code));
     myco__rlog_settle(log);
     if (log->failed != 0) return myco_err(err, log->failed, "%s", log->failure);
     return 0;

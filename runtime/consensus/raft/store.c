@@ -118,8 +118,8 @@ bool myco__rlog_store_waits(struct myco_rlog *log, int status)
     if (status != MYCO_ENOSPC) return false;
     if (!log->store.full)
         MYCO_ERROR(log->env->log, "consensus",
-            "there is no space for the log: this node stores nothing that is agreed on until there "
-            "is",
+            "no space left on disk for the consensus log: this node cannot store cluster changes "
+            "until you free some space",
             "folder=%s", log->folder);
     log->store.full = true;
     myco_timer_start(&log->store.again, AGAIN_MS, 0);
@@ -128,7 +128,9 @@ bool myco__rlog_store_waits(struct myco_rlog *log, int status)
 
 static void has_space(struct myco_rlog *log)
 {
-    if (log->store.full) MYCO_INFO(log->env->log, "consensus", "there is space again", NULL);
+    if (log->store.full)
+        MYCO_INFO(log->env->log, "consensus", "disk space is available again for the consensus log",
+            NULL);
     log->store.full = false;
 }
 
@@ -154,7 +156,8 @@ static void rolled(struct myco_rlog *log, int status, struct myco__rlog_io *io)
         return;
     }
     if (status != 0) {
-        myco__rlog_fail(log, status, "begin log segment %llu: %s", (unsigned long long)io->to,
+        myco__rlog_fail(log, status, "cannot create log segment %llu: %s",
+            (unsigned long long)io->to,
             err.message[0] != '\0' ? err.message : myco_strerror(status));
         return;
     }
@@ -170,7 +173,7 @@ static bool cut_torn(struct myco_rlog *log)
     int status = store->torn ? log->disk->ops->truncate(store->segment, store->offset) : 0;
     store->torn = false;
     if (status == 0) return true;
-    myco__rlog_fail(log, status, "cut the log: %s", myco_strerror(status));
+    myco__rlog_fail(log, status, "cannot truncate the consensus log: %s", myco_strerror(status));
     return false;
 }
 
@@ -201,7 +204,7 @@ int myco__rlog_store_first(struct myco_rlog *log, uint64_t base, bool reset, str
     myco__rlog_segment_path(log, segment.sequence, path);
     if (status == 0)
         status = log->disk->ops->put_now(log->disk, path, myco_buf_as_slice(&bytes), 0);
-    if (status != 0) myco_err(err, status, "write %s: %s", path, myco_strerror(status));
+    if (status != 0) myco_err(err, status, "cannot write %s: %s", path, myco_strerror(status));
     if (status == 0) status = switch_segment(log, segment.sequence, last, bytes.size, err);
     myco_buf_free(&bytes);
     log->store.next = last + 1;
@@ -229,7 +232,8 @@ static void written(struct myco_rlog *log, int status, struct myco__rlog_io *io)
         return;
     }
     if (status != 0) {
-        myco__rlog_fail(log, status, "append to the log: %s", myco_strerror(status));
+        myco__rlog_fail(
+            log, status, "cannot append to the consensus log: %s", myco_strerror(status));
         return;
     }
     has_space(log);
@@ -239,7 +243,8 @@ static void written(struct myco_rlog *log, int status, struct myco__rlog_io *io)
             .type = RAFT_PERSISTED_ENTRIES, .persisted_entries = {.index = store->last}};
         int code = myco__rlog_step(log, &event);
         if (code != 0)
-            myco__rlog_fail(log, myco__rlog_code(code), "entries on disk: %s", raft_strerror(code));
+            myco__rlog_fail(log, myco__rlog_code(code),
+                "cannot report persisted entries to libraft: %s", raft_strerror(code));
     }
     myco__rlog_install_continue(log);
     myco__rlog_settle(log);
@@ -265,7 +270,8 @@ static void write_batch(struct myco_rlog *log)
     if (current(store)->index_max < store->last) current(store)->index_max = store->last;
     if (io->bytes.failed || MYCO_FAULT("consensus.append")) {
         int status = io->bytes.failed ? MYCO_ENOMEM : MYCO_EIO;
-        myco__rlog_fail(log, status, "append to the log: %s", myco_strerror(status));
+        myco__rlog_fail(
+            log, status, "cannot append to the consensus log: %s", myco_strerror(status));
         myco__rlog_io_done(status, io);
         return;
     }
@@ -296,8 +302,8 @@ static void deleted(struct myco_rlog *log, int status, struct myco__rlog_io *io)
     struct myco__rlog_store *store = &log->store;
     (void)io;
     if (status != 0)
-        MYCO_WARN(log->env->log, "consensus", "an old file can't be deleted", "file=%s error=%s",
-            store->doomed[0], myco_errname(status));
+        MYCO_WARN(log->env->log, "consensus", "cannot delete an obsolete file of the consensus log",
+            "file=%s error=%s", store->doomed[0], myco_errname(status));
     store->deleting = false;
     store->doomed_count--;
     memmove(store->doomed, store->doomed + 1, store->doomed_count * sizeof *store->doomed);

@@ -131,7 +131,7 @@ static int write_mark(struct myco_rlog *log, uint64_t index, uint64_t term)
                      : log->disk->ops->put_now(log->disk, path, myco_buf_as_slice(&bytes), 0);
     myco_buf_free(&bytes);
     if (status != 0)
-        myco__rlog_fail(log, status, "write %s: %s", path, myco_strerror(status));
+        myco__rlog_fail(log, status, "cannot write %s: %s", path, myco_strerror(status));
     else
         log->tail.marked = true;
     return status;
@@ -162,9 +162,10 @@ static int read_mark(struct myco_rlog *log, struct myco_err *err)
         log->tail.config = mark.config;
     }
     myco_buf_free(&bytes);
-    if (status != 0) return myco_err(err, status, "read %s: %s", path, myco_strerror(status));
+    if (status != 0)
+        return myco_err(err, status, "cannot read %s: %s", path, myco_strerror(status));
     if (good) return 0;
-    return myco_err(err, MYCO_ECORRUPT, "%s at offset 0: does not fit its checksum", path);
+    return myco_err(err, MYCO_ECORRUPT, "%s at offset 0: the file has a wrong checksum", path);
 }
 
 /* ── Asking ─────────────────────────────────────────────────────────────────────────────────── */
@@ -383,8 +384,8 @@ static bool take_head(struct myco_rlog *log, const struct myco__tail_view *view)
 static void conflict(struct myco_rlog *log, uint64_t index)
 {
     myco__rlog_fail(log, MYCO_ECORRUPT,
-        "entry %llu of the log differs from the one of node %016llx: this node's data folder is of "
-        "another cluster; move it away, and the node joins as a new one",
+        "consensus log entry %llu differs from that of node %016llx: this node's data directory "
+        "belongs to another cluster. Move it away to join as a new node",
         (unsigned long long)index, (unsigned long long)log->tail.feeder);
 }
 
@@ -525,7 +526,7 @@ void myco__tail_restore(struct myco_rlog *log)
     tail->snapshot.index = 0;
     int status = myco__rlog_snapshot_read(myco_buf_as_slice(&bytes), &snapshot);
     if (status != 0) {
-        MYCO_ERROR(log->env->log, "consensus", "a snapshot from a neighbour is damaged",
+        MYCO_ERROR(log->env->log, "consensus", "a snapshot received from a peer is corrupted",
             "node=%016llx", (unsigned long long)tail->feeder);
         MYCO_METRIC_ADD(log->env->metrics, FRAMES_REFUSED, 1);
     } else if (snapshot.index > log->applied) {
@@ -539,7 +540,7 @@ void myco__tail_restore(struct myco_rlog *log)
             myco__rlog_cache_reset(&tail->cache, snapshot.index + 1);
             status = log->events.restore(snapshot.index, snapshot.state, &err, log->events.data);
             if (status != 0)
-                myco__rlog_fail(log, status, "restore a snapshot: %s",
+                myco__rlog_fail(log, status, "cannot restore a snapshot: %s",
                     err.message[0] != '\0' ? err.message : myco_strerror(status));
         }
     }

@@ -56,7 +56,8 @@ static void written(struct myco_rlog *log, int status, struct myco__rlog_io *io)
 {
     (void)io;
     if (status != 0) {
-        myco__rlog_fail(log, status, "write term and vote: %s", myco_strerror(status));
+        myco__rlog_fail(
+            log, status, "cannot write the Raft term and vote: %s", myco_strerror(status));
         return;
     }
     log->store.saved = log->vote.meta;

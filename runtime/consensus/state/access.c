@@ -87,11 +87,13 @@ int myco__apply_access(struct myco__apply *apply)
     struct myco_access_record given = {0};
     uint64_t now_s = myco_read_u64(&apply->in), before = myco_read_u64(&apply->in);
     if (!read_record(&apply->in, &given) || !myco_read_done(&apply->in))
-        return myco__refuse(apply, MYCO_EINVAL, "malformed, or too large");
+        return myco__refuse(
+            apply, MYCO_EINVAL, "the access control record is malformed or too large");
     drop_expired(access, now_s);
     const struct myco_access_record *present = myco_state_access(apply->state, given.name);
     if ((present ? present->version : 0) != before)
-        return myco__refuse(apply, MYCO_ECONFLICT, "it was changed by another: look at it again");
+        return myco__refuse(
+            apply, MYCO_ECONFLICT, "the record was changed concurrently: read it again and retry");
     if (!present && given.size && access->count >= MYCO_ACCESS_MAX)
         return myco__refuse(apply, MYCO_EFULL, "there are too many users, roles and used tokens");
     given.version = apply->result->value = ++access->changes;

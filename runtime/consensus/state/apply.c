@@ -195,7 +195,8 @@ void myco__member_leaves(struct myco_state *state, struct myco_member_record *me
 
 static int apply_leave(struct myco__apply *apply)
 {
-    if (!apply->sender) return myco__refuse(apply, MYCO_ENOTFOUND, "not a member");
+    if (!apply->sender)
+        return myco__refuse(apply, MYCO_ENOTFOUND, "the node is not a member of the cluster");
     myco__member_leaves(apply->state, apply->sender);
     return 0;
 }
@@ -215,9 +216,9 @@ static int apply_campaign(struct myco__apply *apply, bool stand, bool with)
     if (with) myco__candidate_read(&apply->in, &wish);
     if (apply->in.bad || !myco__state_name_ok(name))
         return myco__refuse(apply, MYCO_EINVAL,
-            "the name of an election is 1 to 63 printable characters without spaces");
+            "an election name must be 1 to 63 printable characters without spaces");
     if (!apply->sender || apply->sender->left)
-        return myco__refuse(apply, MYCO_EDENIED, "not a member");
+        return myco__refuse(apply, MYCO_EDENIED, "the node is not a member of the cluster");
     struct myco_election_record *election = myco__state_election_make(apply->state, name);
     if (!election) return myco__refuse(apply, MYCO_ETOOBIG, "too many elections");
     uint64_t node = apply->head.node;
@@ -252,12 +253,14 @@ static int apply_grant(struct myco__apply *apply)
     struct myco_election_record *election = myco__state_election_make(apply->state, name);
     if (!election) return myco__refuse(apply, MYCO_ETOOBIG, "too many elections");
     const struct myco_member_record *member = myco_state_member(apply->state, node);
-    if (election->epoch != before) return myco__refuse(apply, MYCO_ECONFLICT, "the epoch moved on");
+    if (election->epoch != before)
+        return myco__refuse(apply, MYCO_ECONFLICT, "the election's epoch has changed");
     if (!node) {
         election->holder = election->holder_generation = 0;
     } else {
         if (!member || member->left || member->generation != generation)
-            return myco__refuse(apply, MYCO_ECONFLICT, "not a member of this generation");
+            return myco__refuse(apply, MYCO_ECONFLICT,
+                "the node is not a member, or has restarted since the request");
         election->holder = node;
         election->holder_generation = generation;
         election->epoch = apply->result->value = myco__state_next_epoch(apply->state);
@@ -289,7 +292,7 @@ static int apply_release(struct myco__apply *apply)
         return myco__refuse(apply, MYCO_ENOTFOUND, "no such election");
     struct myco_election_record *election = myco__state_election_make(apply->state, name);
     if (election->holder != apply->head.node || election->epoch != epoch)
-        return myco__refuse(apply, MYCO_ECONFLICT, "not its holder");
+        return myco__refuse(apply, MYCO_ECONFLICT, "the node is not the leader of this election");
     election->holder = election->holder_generation = 0;
     tell_election(apply->state, election);
     return 0;
@@ -352,7 +355,8 @@ static int apply_init(struct myco__apply *apply)
     uint64_t epoch = myco_read_u64(&apply->in), sequence = myco_read_u64(&apply->in);
     struct myco_slice definitions = myco_read_slice(&apply->in);
     if (apply->in.bad || !cluster) return myco__refuse(apply, MYCO_EINVAL, "malformed");
-    if (state->cluster) return myco__refuse(apply, MYCO_EEXISTS, "the cluster is born already");
+    if (state->cluster)
+        return myco__refuse(apply, MYCO_EEXISTS, "the cluster is already bootstrapped");
     state->cluster = cluster;
     myco__lease_length_init(state, lease_ms);
     state->incarnation = incarnation;
@@ -385,9 +389,11 @@ int myco_state_apply(
     apply.sender = myco_map_get(&state->members, apply.head.node);
     if (apply.sender && apply.head.kind != MYCO_COMMAND_JOIN && apply.head.sequence) {
         if (apply.sender->generation != apply.head.generation)
-            return myco__refuse(&apply, MYCO_EDENIED, "sent by a former generation of this node");
+            return myco__refuse(
+                &apply, MYCO_EDENIED, "the command was sent before this node's last restart");
         result->repeated = myco__member_seen(apply.sender, apply.head.sequence);
-        if (result->repeated) return myco__refuse(&apply, MYCO_EEXISTS, "applied before");
+        if (result->repeated)
+            return myco__refuse(&apply, MYCO_EEXISTS, "the command has already been applied");
     }
     switch (apply.head.kind) {
     case MYCO_COMMAND_INIT: return apply_init(&apply);

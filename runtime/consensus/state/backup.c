@@ -14,7 +14,8 @@ static int claim(struct myco__apply *apply, uint64_t incarnation)
 {
     struct myco_state *state = apply->state;
     if (incarnation <= state->incarnation)
-        return myco__refuse(apply, MYCO_ECONFLICT, "another claim of the store came first");
+        return myco__refuse(
+            apply, MYCO_ECONFLICT, "another claim of the object store was made first");
     state->incarnation = incarnation;
     state->store = (struct myco_store_record){.bound = incarnation, .claimed = incarnation};
     const struct myco_election_record *found = myco_state_election(state, "mycel");
@@ -80,7 +81,7 @@ int myco__apply_septum_restore(struct myco__apply *apply)
     uint64_t replaces = myco_read_u64(&apply->in);
     if (!myco_read_done(&apply->in) || !myco__state_name_ok(name))
         return myco__refuse(apply, MYCO_EINVAL,
-            "the name of a septum is 1 to 63 printable characters without spaces or '/'");
+            "a septum name must be 1 to 63 printable characters without spaces or '/'");
     struct myco_septum_record *old = myco_state_septum_named(state, name);
     if ((old ? old->id : 0) != replaces)
         return myco__refuse(

@@ -325,7 +325,7 @@ int myco_state_load(struct myco_state *state, struct myco_slice bytes, struct my
     if (active & ~state->features_own) {
         char names[128];
         return myco_err(err, MYCO_EVERSION,
-            "the cluster has switched on what this node lacks (%s): upgrade this node",
+            "the cluster uses features that this node lacks (%s): upgrade this node",
             myco_features_text(active & ~state->features_own, names, sizeof names));
     }
     myco__state_clear(state);

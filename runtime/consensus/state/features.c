@@ -114,7 +114,7 @@ int myco__apply_features(struct myco__apply *apply)
     if (apply->in.bad) return myco__refuse(apply, MYCO_EINVAL, "malformed");
     state->features_proposed = 0;
     if (!all_have(state, apply->in, features))
-        return myco__refuse(apply, MYCO_ECONFLICT, "a member lacks a feature");
+        return myco__refuse(apply, MYCO_ECONFLICT, "a member does not support the feature");
     if (features & ~state->features_own) return MYCO_EVERSION;
     remember(state, apply->in);
     state->features_active |= features;
@@ -156,6 +156,6 @@ int myco_state_admits(
     }
     if (head.kind == MYCO_COMMAND_FEATURES || myco_state_feature(state, feature)) return 0;
     return myco_err(err, MYCO_EVERSION,
-        "the feature '%s' is not active yet: a member is of an older version",
+        "the feature '%s' is not active yet: a member runs an older version",
         myco_feature_name(feature));
 }

@@ -32,7 +32,8 @@ int myco__apply_lease(struct myco__apply *apply)
         return myco__refuse(apply, MYCO_EINVAL, "malformed");
     if (change == MYCO_LEASE_SETTLE) {
         if (value != state->lease.version)
-            return myco__refuse(apply, MYCO_ECONFLICT, "the lease has changed again");
+            return myco__refuse(
+                apply, MYCO_ECONFLICT, "the lease duration was changed concurrently");
         state->lease.bound_ms = state->lease_ms;
     } else if (change == MYCO_LEASE_ADAPTIVE && value <= MYCO_LEASE_MS_MAX) {
         state->lease.adaptive_ms = (uint32_t)value;
@@ -40,7 +41,7 @@ int myco__apply_lease(struct myco__apply *apply)
                value <= MYCO_LEASE_MS_MAX) {
         state->lease.minimum_ms = (uint32_t)value;
     } else {
-        return myco__refuse(apply, MYCO_EINVAL, "set the lease: it must be from 50ms to 60s");
+        return myco__refuse(apply, MYCO_EINVAL, "the lease duration must be from 50ms to 60s");
     }
     update_length(state);
     apply->result->value = state->lease_ms;

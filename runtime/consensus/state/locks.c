@@ -184,20 +184,22 @@ int myco__apply_lock(struct myco__apply *apply)
     bool try = myco_read_u8(&apply->in);
     if (apply->in.bad || !kind_ok(kind) || !myco__state_name_ok(name))
         return myco__refuse(apply, MYCO_EINVAL,
-            "the name of a lock is 1 to 63 printable characters without spaces or '/'");
+            "a lock name must be 1 to 63 printable characters without spaces or '/'");
     if (permits < 1 || permits > MYCO_LOCK_PERMITS_MAX)
-        return myco__refuse(apply, MYCO_EINVAL, "permits are 1 to 1024");
+        return myco__refuse(apply, MYCO_EINVAL, "the number of permits must be 1 to 1024");
     if (!apply->sender || apply->sender->left)
-        return myco__refuse(apply, MYCO_EDENIED, "not a member");
+        return myco__refuse(apply, MYCO_EDENIED, "the node is not a member of the cluster");
     struct myco_lock_record *lock = make(&state->locks, (enum myco_lock_kind)kind, name, permits);
     if (!lock) return myco__refuse(apply, MYCO_ETOOBIG, "too many locks");
     if (lock->permits != permits)
-        return myco__refuse(apply, MYCO_ECONFLICT, "it is in use with another number of permits");
+        return myco__refuse(
+            apply, MYCO_ECONFLICT, "the lock is in use with a different number of permits");
     if (lock->count >= MYCO_LOCK_ENTRIES_MAX)
-        return myco__refuse(apply, MYCO_EFULL, "too many wait for it");
+        return myco__refuse(apply, MYCO_EFULL, "too many callers are waiting for the lock");
     if (myco_lock_entry(lock, apply->head.node, apply->head.generation, ticket))
-        return myco__refuse(apply, MYCO_EEXISTS, "that ticket is in use");
-    if (try && lock->held >= permits) return myco__refuse(apply, MYCO_EBUSY, "it is held");
+        return myco__refuse(apply, MYCO_EEXISTS, "the lock request's ticket is already in use");
+    if (try && lock->held >= permits)
+        return myco__refuse(apply, MYCO_EBUSY, "the lock is already held");
     add(lock, (struct myco_lock_entry){apply->head.node, apply->head.generation, ticket, 0, 0});
     state->locks.changes++;
     if (kind == MYCO_LOCK_BARRIER) pass(state, lock);
@@ -218,7 +220,9 @@ int myco__apply_unlock(struct myco__apply *apply)
     struct myco_lock_record *lock = found ? state->locks.list[at] : NULL;
     const struct myco_lock_entry *entry =
         myco_lock_entry(lock, apply->head.node, apply->head.generation, ticket);
-    if (!entry) return myco__refuse(apply, MYCO_ENOTFOUND, "it is not held, nor waited for");
+    if (!entry)
+        return myco__refuse(
+            apply, MYCO_ENOTFOUND, "the caller neither holds nor waits for the lock");
     take_out(lock, (uint32_t)(entry - lock->entries));
     settle(state, lock);
     return 0;

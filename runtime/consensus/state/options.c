@@ -130,34 +130,36 @@ int myco_septum_options_check(const struct myco_septum_options *options, struct 
     bool cache = options->kind == MYCO_SEPTUM_CACHE;
     if (cache && options->level != MYCO_LEVEL_MEMORY)
         return myco_err(err, MYCO_EINVAL,
-            "a cache septum acknowledges at level memory; use kind=durable for more");
+            "a cache septum supports only level=memory; use kind=durable for other levels");
     if (!cache && options->level == MYCO_LEVEL_MEMORY)
         return myco_err(err, MYCO_EINVAL,
-            "a durable septum acknowledges at level replicated, disk or object; use kind=cache for "
-            "memory");
+            "a durable septum requires level replicated, disk or object; use kind=cache for "
+            "level=memory");
     if (options->min_in_sync > options->copies)
-        return myco_err(err, MYCO_EINVAL, "min_in_sync (%u) is above the number of copies (%u)",
+        return myco_err(err, MYCO_EINVAL, "min_in_sync (%u) exceeds the number of copies (%u)",
             options->min_in_sync, options->copies);
     if (!cache && (options->eviction == MYCO_EVICT_LFU || options->eviction == MYCO_EVICT_LRU))
         return myco_err(err, MYCO_EINVAL,
-            "a durable septum never evicts: when it is full, writes are refused; use kind=cache");
+            "a durable septum never evicts, and rejects writes when it is full; use kind=cache for "
+            "eviction");
     if (cache && options->stream)
-        return myco_err(err, MYCO_EINVAL, "a stream keeps what it acknowledged: use kind=durable");
+        return myco_err(err, MYCO_EINVAL, "a stream must be durable: use kind=durable");
     if (options->stream && options->compressed)
-        return myco_err(
-            err, MYCO_EINVAL, "a stream keeps its messages as they are: no compression");
+        return myco_err(err, MYCO_EINVAL, "streams do not support compression");
     if (options->stream && options->types)
-        return myco_err(err, MYCO_EINVAL, "a stream has messages: no types");
+        return myco_err(err, MYCO_EINVAL, "streams do not support the option types");
     if (options->stream && options->idle_ms)
-        return myco_err(err, MYCO_EINVAL, "messages of a stream do not go by idle: use ttl");
+        return myco_err(err, MYCO_EINVAL, "streams do not support the option idle: use ttl");
     if (options->key_token && !options->stream)
-        return myco_err(err, MYCO_EINVAL, "key is an option of streams");
+        return myco_err(err, MYCO_EINVAL, "the option key applies only to streams");
     if (options->unread && !options->stream)
-        return myco_err(err, MYCO_EINVAL, "keep is an option of streams");
+        return myco_err(err, MYCO_EINVAL, "the option keep applies only to streams");
     if (options->unread && options->ttl_ms)
-        return myco_err(err, MYCO_EINVAL, "keep=unread has no ttl: what was not read stays");
+        return myco_err(err, MYCO_EINVAL,
+            "keep=unread cannot be combined with ttl: unread messages never expire");
     if (options->memory_max && !options->stream)
-        return myco_err(err, MYCO_EINVAL, "memory is an option of streams: a septum has size");
+        return myco_err(err, MYCO_EINVAL,
+            "the option memory applies only to streams: use size to limit a septum");
     if (options->memory_max && options->memory_max / options->hyphae < MYCO_STREAM_MEMORY_MIN)
         return myco_err(err, MYCO_EINVAL, "memory must be at least 64KiB for each partition");
     return 0;
@@ -170,7 +172,7 @@ static int read_spec(struct spec *spec, const char *text, struct myco_err *err)
         if (*at == ',') *at = ' ';
     int rc = myco_options_spec(table, spec, copy, err);
     myco_free(copy);
-    return rc ? myco_err_wrap(err, "options of a septum") : 0;
+    return rc ? myco_err_wrap(err, "invalid septum options") : 0;
 }
 
 int myco_septum_options_parse(
@@ -195,7 +197,7 @@ int myco_septum_options_alter(
     for (size_t i = 0; i < COUNT; i++)
         if (traits[i].fixed && number_at(&before, i) != number_at(&after, i))
             return myco_err(err, MYCO_EINVAL,
-                "%s can't change later: %s; create another septum and copy", table[i].name,
+                "%s cannot be changed: %s; create another septum and copy the data", table[i].name,
                 traits[i].fixed);
     from_spec(&altered, &after);
     rc = myco_septum_options_check(&altered, err);

@@ -125,16 +125,17 @@ int myco__apply_policy(struct myco__apply *apply)
     struct myco_slice source = myco_read_slice(&apply->in);
     if (apply->head.kind == MYCO_COMMAND_POLICY_WITH)
         myco_read_str(&apply->in, reason, sizeof reason);
-    if (apply->in.bad || kind < 0)
-        return myco__refuse(apply, MYCO_EINVAL, "unknown kind of policy");
+    if (apply->in.bad || kind < 0) return myco__refuse(apply, MYCO_EINVAL, "unknown policy kind");
     if (kind == MYCO_POLICY_PROCESSOR && apply->head.kind != MYCO_COMMAND_INIT &&
         !myco_state_feature(apply->state, MYCO_FEATURE_PROCESSORS))
-        return myco__refuse(apply, MYCO_EVERSION, "a member is of a version without processors");
+        return myco__refuse(apply, MYCO_EVERSION,
+            "a member runs an older version that does not support processors");
     if (kind > MYCO_POLICY_PROCESSOR && apply->head.kind != MYCO_COMMAND_INIT &&
         !myco_state_feature(apply->state, MYCO_FEATURE_FLEET))
-        return myco__refuse(apply, MYCO_EVERSION, "a member is of a version without this kind");
+        return myco__refuse(apply, MYCO_EVERSION,
+            "a member runs an older version that does not support this policy kind");
     if (source.size > MYCO_POLICY_SIZE_MAX)
-        return myco__refuse(apply, MYCO_ETOOBIG, "a policy is at most 64 KiB");
+        return myco__refuse(apply, MYCO_ETOOBIG, "a policy must not be larger than 64 KiB");
     apply->result->value = version.version = ++apply->state->policies[kind].next_version;
     version.source = (char *)source.data; /* copied */
     version.source_size = source.size;
@@ -146,12 +147,11 @@ int myco__apply_policy(struct myco__apply *apply)
 int myco__apply_rollback(struct myco__apply *apply)
 {
     int kind = read_kind(apply);
-    if (apply->in.bad || kind < 0)
-        return myco__refuse(apply, MYCO_EINVAL, "unknown kind of policy");
+    if (apply->in.bad || kind < 0) return myco__refuse(apply, MYCO_EINVAL, "unknown policy kind");
     struct myco_policy_record *record = &apply->state->policies[kind];
     if (!record->count)
-        return myco__refuse(apply, MYCO_ENOTFOUND,
-            "the built-in policy is in force: there is nothing to go back to");
+        return myco__refuse(
+            apply, MYCO_ENOTFOUND, "cannot roll back: the built-in policy is already active");
     free_version(&record->versions[--record->count]);
     apply->result->value = record->count ? record->versions[record->count - 1].version : 0;
     tell(apply->state, kind);
@@ -194,22 +194,21 @@ int myco__apply_policy_back(struct myco__apply *apply)
     next.time_ms = myco_read_u64(&apply->in);
     uint64_t to = myco_read_u64(&apply->in), failed = myco_read_u64(&apply->in);
     myco_read_str(&apply->in, reason, sizeof reason);
-    if (apply->in.bad || kind < 0)
-        return myco__refuse(apply, MYCO_EINVAL, "unknown kind of policy");
+    if (apply->in.bad || kind < 0) return myco__refuse(apply, MYCO_EINVAL, "unknown policy kind");
     struct myco_policy_record *record = &apply->state->policies[kind];
     const struct myco_policy_version *present = myco_state_policy(apply->state, kind);
     if (failed && (!present || present->version != failed))
-        return myco__refuse(apply, MYCO_ECONFLICT, "another policy is in force by now");
+        return myco__refuse(apply, MYCO_ECONFLICT, "the active policy was changed concurrently");
     if (!present && (to == MYCO_POLICY_BEFORE || to == 0))
-        return myco__refuse(apply, MYCO_ENOTFOUND,
-            "the built-in policy is in force: there is nothing to go back to");
+        return myco__refuse(
+            apply, MYCO_ENOTFOUND, "cannot roll back: the built-in policy is already active");
     const struct myco_policy_version *wanted =
         to == MYCO_POLICY_BEFORE ? before(record) : numbered(record, to);
     if (!wanted && to && to != MYCO_POLICY_BEFORE)
         return myco__refuse(
-            apply, MYCO_ENOTFOUND, "that version is not kept any more, or never was");
+            apply, MYCO_ENOTFOUND, "that policy version does not exist or is no longer retained");
     if (wanted && wanted == myco_state_policy_newest(apply->state, kind))
-        return myco__refuse(apply, MYCO_ECONFLICT, "that version is in force");
+        return myco__refuse(apply, MYCO_ECONFLICT, "that policy version is already active");
     if (wanted && wanted->source_size) {
         myco_text_copy(next.name, sizeof next.name, wanted->name);
         next.source = wanted->source;
@@ -244,11 +243,10 @@ int myco__apply_policy_if(struct myco__apply *apply)
     uint64_t wanted = myco_read_u64(&apply->in);
     apply->head.kind = myco_read_u8(&apply->in);
     int kind = peek_kind(apply);
-    if (apply->in.bad || kind < 0)
-        return myco__refuse(apply, MYCO_EINVAL, "unknown kind of policy");
+    if (apply->in.bad || kind < 0) return myco__refuse(apply, MYCO_EINVAL, "unknown policy kind");
     if (!is_in_force(apply->state, kind, wanted))
-        return myco__refuse(
-            apply, MYCO_ECONFLICT, "another policy is in force by now: look at it again");
+        return myco__refuse(apply, MYCO_ECONFLICT,
+            "the active policy was changed concurrently: read it again and retry");
     switch (apply->head.kind) {
     case MYCO_COMMAND_POLICY_WITH: return myco__apply_policy(apply);
     case MYCO_COMMAND_POLICY_BACK: return myco__apply_policy_back(apply);

@@ -4,9 +4,8 @@
 
 #include "consensus/state/internal.h"
 
-const char myco__removed_text[] =
-    "this node was removed from the cluster for ever: move its data folder away, and it joins as a "
-    "new one";
+const char myco__removed_text[] = "this node was permanently removed from the cluster: move its "
+                                  "data directory away to join as a new node";
 
 bool myco_state_removed(const struct myco_state *state, uint64_t id)
 {

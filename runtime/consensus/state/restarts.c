@@ -10,8 +10,8 @@
 #include "consensus/state/internal.h"
 
 const char myco_rolled_back_text[] =
-    "its data folder is a copy from before its last run: start the node again, or move "
-    "the folder away to join as a new node";
+    "this node's data directory is a copy from before its last run: start the node again, or move "
+    "the directory away to join as a new node";
 
 void myco_command_join_start(struct myco_buf *out, uint64_t start_id, uint64_t newest_epoch)
 {
@@ -39,7 +39,8 @@ bool myco__restarts_join(struct myco__apply *apply, struct myco_member_record *j
 int myco__apply_verified(struct myco__apply *apply)
 {
     const struct myco_state_events *events = &apply->state->events;
-    if (!apply->sender) return myco__refuse(apply, MYCO_ENOTFOUND, "not a member");
+    if (!apply->sender)
+        return myco__refuse(apply, MYCO_ENOTFOUND, "the node is not a member of the cluster");
     apply->sender->unverified = false;
     if (events->on_member) events->on_member(apply->sender->id, events->data);
     return 0;

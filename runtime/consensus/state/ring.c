@@ -22,7 +22,8 @@ int myco__apply_ring(struct myco__apply *apply)
     if (!myco_read_done(&apply->in) || !document.size || document.size > MYCO_RING_SIZE_MAX)
         return myco__refuse(apply, MYCO_EINVAL, "malformed");
     if (before != ring->version)
-        return myco__refuse(apply, MYCO_ECONFLICT, "the ring was changed by another: look again");
+        return myco__refuse(apply, MYCO_ECONFLICT,
+            "the key ring was changed concurrently: read it again and retry");
     myco_buf_clear(&ring->document);
     myco_buf_bytes(&ring->document, document.data, document.size);
     apply->result->value = ++ring->version;

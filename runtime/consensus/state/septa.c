@@ -76,20 +76,20 @@ static const char *unknown(
     const struct myco_state *state, const struct myco_septum_options *options)
 {
     if (options->object && !myco_state_feature(state, MYCO_FEATURE_OBJECT_LEVEL))
-        return "a member does not know level=object yet: see pulse features";
+        return "a member does not support level=object yet: see pulse features";
     if (options->stream && !myco_state_feature(state, MYCO_FEATURE_STREAMS))
-        return "a member does not know streams yet: see pulse features";
+        return "a member does not support streams yet: see pulse features";
     if (options->memory_max && !myco_state_feature(state, MYCO_FEATURE_TIERS))
-        return "a member does not know the option memory yet: see pulse features";
+        return "a member does not support the option memory yet: see pulse features";
     if (options->key_token && !myco_state_feature(state, MYCO_FEATURE_KEYED))
-        return "a member does not know the option key yet: see pulse features";
+        return "a member does not support the option key yet: see pulse features";
     if (options->unread && !myco_state_feature(state, MYCO_FEATURE_READERS))
-        return "a member does not know the option keep yet: see pulse features";
+        return "a member does not support the option keep yet: see pulse features";
     if ((options->compressed || options->compress_min) &&
         !myco_state_feature(state, MYCO_FEATURE_COMPRESSION))
-        return "a member does not know compression yet: see pulse features";
+        return "a member does not support compression yet: see pulse features";
     if (options->types && !myco_state_feature(state, MYCO_FEATURE_TYPES))
-        return "a member does not know types yet: see pulse features";
+        return "a member does not support types yet: see pulse features";
     return NULL;
 }
 
@@ -98,12 +98,13 @@ static int make(struct myco__apply *apply, const char *name, struct myco_septum_
 {
     if (apply->in.bad || !myco__state_name_ok(name))
         return myco__refuse(apply, MYCO_EINVAL,
-            "the name of a septum is 1 to 63 printable characters without spaces or '/'");
+            "a septum name must be 1 to 63 printable characters without spaces or '/'");
     if (unknown(apply->state, options))
         return myco__refuse(apply, MYCO_EVERSION, unknown(apply->state, options));
     struct myco_septum_record *septum = myco_state_septum_named(apply->state, name);
     if (septum && !same_shape(&septum->options, options))
-        return myco__refuse(apply, MYCO_EEXISTS, "it exists with another kind or number of hyphae");
+        return myco__refuse(apply, MYCO_EEXISTS,
+            "the septum already exists with a different kind or number of shards");
     if (!septum) {
         if (apply->state->septum_count >= MYCO_SEPTA_MAX)
             return myco__refuse(apply, MYCO_ETOOBIG, "too many septa");
@@ -151,10 +152,11 @@ int myco__apply_septum_alter(struct myco__apply *apply)
     struct myco_septum_record *septum = myco_state_septum_named(apply->state, name);
     if (!septum) return myco__refuse(apply, MYCO_ENOTFOUND, "no such septum");
     if (septum->version != before)
-        return myco__refuse(
-            apply, MYCO_ECONFLICT, "the options were changed by another: look at it again");
+        return myco__refuse(apply, MYCO_ECONFLICT,
+            "the septum's options were changed concurrently: read them again and retry");
     if (!same_promise(&septum->options, &options) || myco_septum_options_check(&options, NULL))
-        return myco__refuse(apply, MYCO_EINVAL, "an option that can't change");
+        return myco__refuse(
+            apply, MYCO_EINVAL, "the option cannot be changed after the septum is created");
     if (unknown(apply->state, &options))
         return myco__refuse(apply, MYCO_EVERSION, unknown(apply->state, &options));
     septum->options = options;
@@ -169,7 +171,7 @@ int myco__apply_septum_delete(struct myco__apply *apply)
     uint64_t id = myco_read_u64(&apply->in);
     if (!myco_read_done(&apply->in)) return myco__refuse(apply, MYCO_EINVAL, "malformed");
     struct myco_septum_record *septum = myco_state_septum(apply->state, id);
-    if (!septum) return myco__refuse(apply, MYCO_ENOTFOUND, "it was deleted already");
+    if (!septum) return myco__refuse(apply, MYCO_ENOTFOUND, "the septum has already been deleted");
     myco__state_septum_remove(apply->state, septum);
     return 0;
 }

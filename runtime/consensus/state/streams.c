@@ -56,8 +56,8 @@ int myco__apply_subjects(struct myco__apply *apply)
         if (myco_subject_check(pattern, true, NULL))
             return myco__refuse(apply, MYCO_EINVAL, "a subject is malformed");
         if (find_taken(apply->state, septum, pattern))
-            return myco__refuse(
-                apply, MYCO_EEXISTS, "another stream keeps some of these subjects: pulse streams");
+            return myco__refuse(apply, MYCO_EEXISTS,
+                "another stream already stores some of these subjects: see pulse streams");
     }
     bind(septum, subjects);
     apply->result->value = septum->id;

@@ -170,7 +170,7 @@ static bool came_back(struct duty *duty)
 
 static void begin_again(struct duty *duty, const char *why)
 {
-    MYCO_WARN(duty->behind->core->env->log, "mycel", "write-behind begins again",
+    MYCO_WARN(duty->behind->core->env->log, "mycel", "restarting write-behind",
         "name=%s reason=\"%s\"", key_of(duty->behind), why);
     stop_watching(duty);
     free_changes(&duty->queue);
@@ -284,7 +284,7 @@ static void scan(struct duty *duty)
 static void deliver(struct duty *duty)
 {
     if (duty->broken) {
-        begin_again(duty, "the watch has ended");
+        begin_again(duty, "the watch was closed");
         return;
     }
     take_token(duty);
@@ -306,7 +306,8 @@ void core_batch_answer(struct myco_batch *batch, int status, const char *message
     struct duty *duty = MYCO_CONTAINER(batch, struct duty, given);
     if (!came_back(duty)) return;
     if (status) {
-        MYCO_WARN(duty->behind->core->env->log, "mycel", "a batch is written again",
+        MYCO_WARN(duty->behind->core->env->log, "mycel",
+            "write-behind failed to write a batch and will retry",
             "name=%s changes=%zu after_ms=%u reason=\"%s\"", key_of(duty->behind), batch->count,
             duty->pause_ms, message);
         myco_timer_start(&duty->timer, duty->pause_ms, 0);
@@ -416,12 +417,12 @@ int core_behind_check(const char *septum, const char *name,
     size_t size = strlen(ELECTION) + strlen(septum) + 1 + strlen(name);
     if (size > MYCO_STATE_NAME_MAX || !*name || !myco__state_name_ok(name))
         return myco_err(err, MYCO_EINVAL,
-            "write-behind: '" ELECTION "%s.%.80s' is no name for an election: at most %d printable "
-            "characters without spaces or '/'",
+            "write-behind: '" ELECTION "%s.%.80s' is not a valid election name: use at most %d "
+                                       "printable characters without spaces or '/'",
             septum, name, MYCO_STATE_NAME_MAX);
     if (options && options->prefix.size > MYCO_KEY_SIZE_MAX)
         return myco_err(
-            err, MYCO_EINVAL, "write-behind %s: the prefix is longer than a key may be", name);
+            err, MYCO_EINVAL, "write-behind %s: the prefix exceeds the maximum key size", name);
     return 0;
 }
 

@@ -263,14 +263,14 @@ static void attempt(struct core_op *op)
     const struct myco_septum_record *septum = myco_state_septum(core->state, op->septum);
     if (!septum) {
         if (myco_state_septum_gone(core->state, op->septum))
-            core_op_fail(op, MYCO_ECLOSED, "it was deleted: open it anew");
+            core_op_fail(op, MYCO_ECLOSED, "the septum was deleted: open it again");
         else
             core_op_fail(op, MYCO_EINVAL, "no such septum");
         return;
     }
     if (septum->options.stream && core_op_writes(op) && op->what != MYCO_REQUEST_STREAM &&
         op->what != MYCO_REQUEST_TRACE) {
-        core_op_fail(op, MYCO_ENOTSUP, "this is a stream: it takes messages, not keys");
+        core_op_fail(op, MYCO_ENOTSUP, "key-value operations are not supported on a stream");
         return;
     }
     if (core_op_lacks_feature(op)) return; /* features become active soon after the birth */
@@ -377,8 +377,8 @@ void core_ops_peer_down(struct myco_core *core, uint64_t node)
         if (op->where != CORE_OP_SENT || op->sent_to != node) continue;
         if (repeat(op, MYCO_EUNKNOWN)) continue;
         if (core_op_writes(op))
-            core_op_fail(
-                op, MYCO_EUNKNOWN, "the connection to the primary broke: it may have happened");
+            core_op_fail(op, MYCO_EUNKNOWN,
+                "the connection to the primary was lost; the write may have been applied");
         else
             core_op_wait(op);
     }
@@ -396,7 +396,7 @@ void core_ops_close(struct myco_core *core)
         else
             core_op_fail(op,
                 op->where != CORE_OP_WAITING && core_op_writes(op) ? MYCO_EUNKNOWN : MYCO_ECLOSED,
-                "the node closes");
+                "the node is closing");
     }
     myco_map_free(&core->ask->requests);
     MYCO_MAP_EACH (struct core_token, token, &core->serve->tokens)
@@ -459,11 +459,12 @@ void core_op_start(struct core_op *op)
 {
     op->held++;
     if (op->core->ask->requests.count >= OPS_MAX)
-        core_op_fail(op, MYCO_EFULL, "too many operations under way on this node");
+        core_op_fail(
+            op, MYCO_EFULL, "too many operations are in progress on this node; retry later");
     else if (op->key.failed || op->value.failed)
         core_op_fail(op, MYCO_ENOMEM, myco_strerror(MYCO_ENOMEM));
     else if (op->core->leaving && !op->core->member->left)
-        core_op_fail(op, MYCO_ECLOSED, "the node closes");
+        core_op_fail(op, MYCO_ECLOSED, "the node is closing");
     else
         attempt(op);
     op->held--;

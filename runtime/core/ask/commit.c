@@ -29,7 +29,7 @@ static void read_results(const struct commit *commit, const struct myco_result *
     for (uint32_t i = 0; i < commit->count; i++) {
         char why[MESSAGE_SIZE], *message = messages + (size_t)i * MESSAGE_SIZE;
         if (!core_result_read(&in, &results[i], why)) {
-            fill(results, commit->count, MYCO_EPROTO, "the answer to a transaction is malformed");
+            fill(results, commit->count, MYCO_EPROTO, "the reply to a transaction is malformed");
             return;
         }
         bool refused = results[i].status && results[i].status != MYCO_ENOTFOUND &&
@@ -65,7 +65,7 @@ static const char *find_hypha(const struct myco_core *core, uint64_t septum_id,
     const struct myco_septum_record *septum = myco_state_septum(core->state, septum_id);
     for (uint32_t i = 1; septum && i < count; i++)
         if (myco_hypha_of(septum, changes[i].key) != myco_hypha_of(septum, changes[0].key))
-            return "the keys are of several hyphae: give them one {tag}, as {u:7}.cart, "
+            return "the keys are in different shards: give them the same {tag}, as in {u:7}.cart, "
                    "{u:7}.total";
     return NULL;
 }

@@ -286,13 +286,13 @@ static void on_timer(void *data)
 {
     struct load *load = data;
     struct myco_result late = {
-        .status = MYCO_ETIMEDOUT, .message = "the host has not loaded it in time"};
+        .status = MYCO_ETIMEDOUT, .message = "the loader did not return the value in time"};
     if (load->stage == QUEUED) {
-        fail(load, MYCO_ETIMEDOUT, "its turn to be loaded did not come in time");
+        fail(load, MYCO_ETIMEDOUT, "timed out waiting for other loads to finish");
     } else if (load->stage == PAUSES && left_ms(load)) {
         look(load);
     } else if (load->stage == PAUSES) {
-        fail(load, MYCO_ETIMEDOUT, "another node has not loaded it in time");
+        fail(load, MYCO_ETIMEDOUT, "timed out waiting for another node to load the key");
     } else if (left_ms(load)) {
         if (load->claimed) put_claim(load, false, nobody, NULL);
         myco_timer_start(&load->timer, RENEW_MS < left_ms(load) ? RENEW_MS : left_ms(load), 0);
@@ -361,7 +361,7 @@ void core_loader_get(
     struct core_loader *loader, struct myco_slice key, myco_result_cb cb, void *data)
 {
     struct myco_result full = {
-        .status = MYCO_EFULL, .message = "too many wait for what is being loaded"};
+        .status = MYCO_EFULL, .message = "too many callers are waiting for keys to be loaded"};
     if (loader->holds >= HOLDS_MAX) {
         cb(&full, data);
         return;

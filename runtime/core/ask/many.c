@@ -77,7 +77,7 @@ static void settle_failed(struct many *many, struct asked *item, const struct my
     struct myco_result result = {.status = all->status, .message = all->message};
     if (item->change.kind == MYCO_CHANGE_GET && result.status == MYCO_EUNKNOWN) {
         result.status = MYCO_ETIMEDOUT;
-        result.message = "no answer from the primary in time";
+        result.message = "timed out waiting for the primary to reply";
     }
     settle(many, item, &result);
 }
@@ -95,7 +95,7 @@ static void on_part(const struct myco_result *all, void *data)
         if (all->status) {
             settle_failed(many, item, all);
         } else if (!core_result_read(&in, &result, message)) {
-            struct myco_result bad = {MYCO_EPROTO, "the answer to a batch is malformed"};
+            struct myco_result bad = {MYCO_EPROTO, "the reply to a batch is malformed"};
             settle(many, item, &bad);
         } else if (!core_op_again(result.status)) {
             settle(many, item, &result);

@@ -123,7 +123,7 @@ static void scanned(const struct myco_result *result, void *data)
         if (in.bad) break;
     }
     if (!myco_read_done(&in) || scan->items.failed) {
-        scan_end(scan, MYCO_EPROTO, "a page of a scan is malformed");
+        scan_end(scan, MYCO_EPROTO, "the reply to a scan is malformed");
         return;
     }
     scan->count += count;

@@ -59,9 +59,10 @@ static void compare(struct search *search, const struct myco_septum_record *sept
     bool is_weaker =
         myco_septum_options_differ(&septum->options, &search->options, search->given, &said);
     myco_buf_u8(&said, 0);
-    const char *text = said.failed ? "other options" : (const char *)said.data;
+    const char *text = said.failed ? "different options" : (const char *)said.data;
     if (is_weaker) {
-        found->status = myco_err(err, MYCO_EEXISTS, "%s exists with %s", search->name, text);
+        found->status =
+            myco_err(err, MYCO_EEXISTS, "%s already exists with %s", search->name, text);
         found->message = err->message;
     } else if (*text) {
         tell_difference(search->core, search->name, text);
@@ -76,13 +77,14 @@ static bool may_delete(struct search *search, const struct myco_septum_record *s
 {
     struct myco_err err = {0};
     if (search->name[0] == '_')
-        myco_err(&err, MYCO_EINVAL, "%s is the cluster's own", search->name);
+        myco_err(&err, MYCO_EINVAL, "%s is reserved for the cluster's internal use", search->name);
     else if (!septum)
         myco_err(&err, MYCO_ENOTFOUND, "there is no %s %s", search->stream ? "stream" : "septum",
             search->name);
     else if (septum->options.stream != search->stream)
         myco_err(&err, MYCO_EINVAL, "%s is %s", search->name,
-            search->stream ? "a septum, and no stream" : "a stream, and deleted as one");
+            search->stream ? "a septum, not a stream"
+                           : "a stream, and must be deleted as a stream");
     else
         return true;
     struct myco_result refused = {.status = err.code, .message = err.message};
@@ -152,7 +154,7 @@ static void ask(void *data)
 /* The others wait for a command, and end with it. */
 void core_septa_close(struct myco_core *core)
 {
-    struct myco_result closed = {.status = MYCO_ECLOSED, .message = "the node closes"};
+    struct myco_result closed = {.status = MYCO_ECLOSED, .message = "the node is closing"};
     MYCO_LIST_EACH (item, &core->ask->searches) {
         struct search *search = MYCO_CONTAINER(item, struct search, link);
         if (myco_timer_active(&search->timer)) end_search(search, &closed);
@@ -165,11 +167,11 @@ static int read_spec(const struct myco_core *core, struct myco_septum_options *o
     int rc = myco_septum_options_parse(options, spec, err);
     if (rc || core->options.store) return rc;
     if (options->object)
-        return myco_err(
-            err, MYCO_EINVAL, "level=object needs an object store: start the nodes with --store");
+        return myco_err(err, MYCO_EINVAL,
+            "level=object requires an object store: start the nodes with --store");
     if (options->memory_max)
-        return myco_err(
-            err, MYCO_EINVAL, "memory=… needs an object store: start the nodes with --store");
+        return myco_err(err, MYCO_EINVAL,
+            "the option memory requires an object store: start the nodes with --store");
     return 0;
 }
 
@@ -205,7 +207,7 @@ void core_septum_open(struct myco_core *core, const char *name, const char *defa
     }
     if (!result.status && strlen(name) > MYCO_STATE_NAME_MAX) {
         result.status = myco_err(&err, spec ? MYCO_EINVAL : MYCO_ENOTFOUND,
-            "the name of a septum is 1 to 63 printable characters without spaces or '/'");
+            "a septum name must be 1 to 63 printable characters without spaces or '/'");
         result.message = err.message;
     }
     if (septum) result.version = septum->id;
@@ -286,7 +288,7 @@ static void alter_try(struct alter *alter)
     }
     if (alter->version != MYCO_CORE_ANY_VERSION && alter->version != septum->version) {
         result.status = myco_err(&err, MYCO_ECONFLICT,
-            "the options of %s were changed meanwhile: look at it again", alter->name);
+            "the options of %s were changed concurrently: read them again and retry", alter->name);
         result.message = err.message;
         alter_ends(alter, &result);
         return;
@@ -299,7 +301,7 @@ static void alter_try(struct alter *alter)
     }
     if (options.memory_max && !core->options.store) {
         result.status = MYCO_EINVAL;
-        result.message = "memory=… needs an object store: start the nodes with --store";
+        result.message = "the option memory requires an object store: start the nodes with --store";
         alter_ends(alter, &result);
         return;
     }

@@ -137,14 +137,14 @@ static bool tell_part(struct part *part)
     struct myco_change_event *events =
         core_watch_read(myco_buf_as_slice(&part->page), &epoch, &offset, &count);
     if (!events) {
-        tell_end(watch, MYCO_EPROTO, "an answer to a watch is malformed");
+        tell_end(watch, MYCO_EPROTO, "the reply to a watch is malformed");
         return false;
     }
     page.events = events;
     page.count = count;
     part->epoch = epoch, part->offset = offset, part->placed = true;
     if (part->status == MYCO_ECOMPACTED)
-        page.message = "compacted: changes were missed that are not kept any more";
+        page.message = "the watch missed changes that are no longer retained";
     bool there = page.status || count ? tell(watch, &page) : true;
     myco_free(events);
     return there && tell_ready(watch);
@@ -227,7 +227,8 @@ struct core_watch *myco_core_watch(struct myco_core *core, uint64_t septum,
     myco_buf_bytes(&watch->prefix, prefix.data, prefix.size);
     for (uint32_t i = 0; i < count; i++) watch->parts[i].watch = watch;
     if (read_token(watch, token)) {
-        myco_err(err, MYCO_EINVAL, "watch: this is no token of a watch of %s", record->name);
+        myco_err(
+            err, MYCO_EINVAL, "watch: the resume token is not valid for septum %s", record->name);
         free_watch(watch);
         return NULL;
     }

@@ -31,19 +31,19 @@ static int say(char *message, size_t size, int status, const char *why)
 static int why_cancelled(const struct core_op *op, char *message, size_t size)
 {
     if (core_op_writes(op) && (op->where != CORE_OP_WAITING || op->doubted))
-        return say(
-            message, size, MYCO_EUNKNOWN, "cancelled after it was sent: it may have happened");
+        return say(message, size, MYCO_EUNKNOWN,
+            "the write was cancelled after it was sent; it may have been applied");
     return say(message, size, MYCO_ECANCELED, myco_strerror(MYCO_ECANCELED));
 }
 
 static int why_unanswered(const struct core_op *op, char *message, size_t size)
 {
     if (!core_op_writes(op))
-        return say(message, size, MYCO_ETIMEDOUT, "no answer from the primary in time");
+        return say(message, size, MYCO_ETIMEDOUT, "timed out waiting for the primary to reply");
     return say(message, size, MYCO_EUNKNOWN,
         op->core->disk_full && op->where == CORE_OP_LOCAL
-            ? "there is no space left on disk: it may happen yet"
-            : "no answer from the primary in time: it may have happened");
+            ? "no space left on disk; the write may still be applied later"
+            : "the primary did not reply in time; the write may have been applied");
 }
 
 /* It was never taken: its hypha has no primary that serves, as far as this node sees. */
@@ -55,10 +55,10 @@ static int why_waiting(
                       : myco_shard_incomplete(&septum->hyphae[op->hypha])
                           ? "its replicas lack acknowledged writes; run pulse doctor"
                       : set->primary == op->core->identity.id
-                          ? "its primary, this node, does not serve yet"
-                      : !core_is_up(op->core, set->primary) ? "its primary can't be reached"
-                                                            : "its primary does not serve yet";
-    snprintf(message, size, "hypha %u of %s: %s (%u in sync)", op->hypha,
+                          ? "its primary, this node, is not ready yet"
+                      : !core_is_up(op->core, set->primary) ? "its primary is unreachable"
+                                                            : "its primary is not ready yet";
+    snprintf(message, size, "shard %u of %s: %s (%u in sync)", op->hypha,
         septum ? septum->name : "?", why, set ? set->in_sync_count : 0u);
     return MYCO_EUNAVAILABLE;
 }
@@ -71,7 +71,7 @@ int core_op_why(const struct core_op *op, char *message, size_t size)
     const struct myco_septum_record *septum = myco_state_septum(core->state, op->septum);
     if ((septum || op->what == MYCO_REQUEST_TIMED) && core_op_lacks_feature(op))
         return say(message, size, MYCO_EVERSION,
-            "a member is of an older version, which does not know this operation");
+            "a member runs an older version that does not support this operation");
     int rc = septum && op->put.fence.name
                  ? core_fence_check(core, &op->put.fence, septum, message, size)
                  : 0;

@@ -94,7 +94,8 @@ static enum myco_slow ask_slow(const struct myco_bus_slow *who, void *data)
         slow = read_slow(&answer);
     if (slow == MYCO_SLOW_POLICY) {
         MYCO_METRIC_ADD(core->env->metrics, POLICY_REFUSED, 1);
-        MYCO_WARN(core->env->log, "policy", "a policy gave no answer, the oldest are dropped",
+        MYCO_WARN(core->env->log, "policy",
+            "the slow_subscriber policy failed; dropping the oldest messages",
             "kind=slow_subscriber reason=\"%s\"", err.message);
     }
     MYCO_WARN(core->env->log, "stream", "a subscriber is too slow", "subject=%.*s waiting=%zu",

@@ -40,8 +40,8 @@ static void time_is_over(void *data)
     struct inbox_request *request = data;
     struct myco_result result = {.message = ""};
     if (request->count == 0)
-        result =
-            (struct myco_result){.status = MYCO_ETIMEDOUT, .message = "nobody answered in time"};
+        result = (struct myco_result){
+            .status = MYCO_ETIMEDOUT, .message = "the request timed out without a reply"};
     finish(request, &result);
 }
 
@@ -72,7 +72,7 @@ void core_inbox_cancel(struct myco_core *core, const void *asker)
 void core_inbox_close(struct myco_core *core)
 {
     MYCO_MAP_EACH (struct inbox_request, request, &core->messages->inbox) {
-        struct myco_result result = {.status = MYCO_ECLOSED, .message = "the node closes"};
+        struct myco_result result = {.status = MYCO_ECLOSED, .message = "the node is closing"};
         finish(request, &result);
     }
     myco_map_free(&core->messages->inbox);
@@ -113,7 +113,8 @@ void core_inbox_unanswered(struct myco_slice reply, void *data)
     if (!request || memcmp(reply.data, prefix, INBOX_PREFIX_SIZE) != 0 || request->asked == 0)
         return;
     if (--request->asked > 0 || request->count > 0) return;
-    myco_err(&request->refusal, MYCO_ENORESPONDERS, "whoever subscribed has gone meanwhile");
+    myco_err(&request->refusal, MYCO_ENORESPONDERS,
+        "all subscribers disconnected or unsubscribed before replying");
     refuse(request);
 }
 
@@ -140,7 +141,7 @@ static int publish(struct inbox_request *request, const struct myco_core_request
         .reply = myco_str(reply)};
     int rc = myco_core_publish(core, &msg, &request->asked, &request->refusal);
     if (rc || request->asked > 0) return rc;
-    return myco_err(&request->refusal, MYCO_ENORESPONDERS, "nobody subscribes to %.*s",
+    return myco_err(&request->refusal, MYCO_ENORESPONDERS, "there are no subscribers for %.*s",
         (int)asked->subject.size, (const char *)asked->subject.data);
 }
 

@@ -27,13 +27,16 @@ static int check_features(
 {
     if (msg->headers.size && !myco_state_feature(core->state, MYCO_FEATURE_HEADERS))
         return myco_err(err, MYCO_EVERSION,
-            "no headers of messages yet: a member is of an older version that can't read them");
+            "message headers are not available yet: a member runs an older version that cannot "
+            "read them");
     if (msg->fence.name && !myco_state_feature(core->state, MYCO_FEATURE_TOPIC_FENCES))
         return myco_err(err, MYCO_EVERSION,
-            "no fences of messages yet: a member is of an older version that would not check them");
+            "fencing tokens on messages are not available yet: a member runs an older version that "
+            "does not check them");
     if (msg->id && !myco_state_feature(core->state, MYCO_FEATURE_TIMED))
         return myco_err(err, MYCO_EVERSION,
-            "no ids of messages yet: a member is of an older version that would not know them");
+            "message IDs are not available yet: a member runs an older version that does not "
+            "support them");
     return 0;
 }
 
@@ -53,7 +56,8 @@ int myco_core_publish(
     struct myco_core *core, const struct myco_msg *msg, size_t *receivers, struct myco_err *err)
 {
     if (core->messages->lines.count && myco_map_get(&core->messages->lines, key_of(msg->subject)))
-        return myco_err(err, MYCO_EFULL, "others wait to publish on this subject, try again");
+        return myco_err(
+            err, MYCO_EFULL, "other publishers are waiting on this subject; retry later");
     return publish(core, myco_bus_publish_message, msg, receivers, err);
 }
 
@@ -156,7 +160,7 @@ static void on_late(void *data)
             struct myco_publishing *next =
                 MYCO_CONTAINER(line->waiting.next, struct myco_publishing, link);
             if (next->deadline_ms > now_ms) break;
-            finish(next, MYCO_ETIMEDOUT, "a subscriber had no room for it in time");
+            finish(next, MYCO_ETIMEDOUT, "timed out waiting for space in a subscriber's buffer");
         }
         line_end(core, key, line);
     }
@@ -177,7 +181,7 @@ void core_publish_close(struct myco_core *core)
     while ((line = myco_map_next(&core->messages->lines, &cursor, &key))) {
         while (!myco_list_empty(&line->waiting))
             finish(MYCO_CONTAINER(line->waiting.next, struct myco_publishing, link), MYCO_ECLOSED,
-                "the node closes");
+                "the node is closing");
         line_end(core, key, line);
     }
     myco_map_free(&core->messages->lines);

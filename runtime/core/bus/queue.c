@@ -128,7 +128,7 @@ static void ask(struct myco_core *core, struct core_queue *queue)
         compile(&doc.data, members, count, queue);
     } else {
         MYCO_METRIC_ADD(core->env->metrics, POLICY_REFUSED, 1);
-        MYCO_WARN(core->env->log, "policy", "a policy gave no answer, the last one holds",
+        MYCO_WARN(core->env->log, "policy", "the queue policy failed; using its previous result",
             "kind=queue reason=\"%s\"", err.message);
     }
     msgpack_unpacked_destroy(&doc);

@@ -35,7 +35,7 @@ int core_service_check(
     if (!options) options = &none;
     if (!name || !myco__state_name_ok(name))
         return myco_err(err, MYCO_EINVAL,
-            "service: '%.80s' is not 1 to 63 printable characters without spaces or '/'",
+            "service name '%.80s' must be 1 to 63 printable characters without spaces or '/'",
             name ? name : "");
     if (options->address && strlen(options->address) > CORE_SERVICE_ADDRESS_MAX)
         return myco_err(err, MYCO_EINVAL, "service %s: its address is longer than %d bytes", name,

@@ -98,7 +98,7 @@ static int ask(struct core_topics *topics)
     if (rc == 0) read_answer(&answer, topics);
     if (rc) {
         MYCO_METRIC_ADD(core->env->metrics, POLICY_REFUSED, 1);
-        MYCO_WARN(core->env->log, "policy", "a policy gave no answer, streams stay as they are",
+        MYCO_WARN(core->env->log, "policy", "the topics policy failed; streams are unchanged",
             "kind=topics reason=\"%s\"", err.message);
     }
     myco_buf_free(&world);
@@ -131,7 +131,8 @@ static void bound(const struct myco_result *result, void *data)
     }
     if (result->status) {
         core->messages->topics_at_ms = myco_now_ms(core->env) + AGAIN_MS;
-        MYCO_WARN(core->env->log, "policy", "a stream can't be made what the policy says",
+        MYCO_WARN(core->env->log, "policy",
+            "cannot create or change a stream as the topics policy specifies",
             "kind=topics stream=%s error=\"%s\"", topics->items[topics->at].name, result->message);
     }
     topics->at++;

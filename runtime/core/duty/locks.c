@@ -84,7 +84,8 @@ static void look(struct myco_core_lock *lock)
         end(lock, 0, "");
     } else if (lock->stage == HELD && !valid) {
         MYCO_METRIC_ADD(core->env->metrics, LOCKS_LOST, 1);
-        end(lock, MYCO_ECLOSED, core->leaving ? "the node leaves" : "the node's lease ran out");
+        end(lock, MYCO_ECLOSED,
+            core->leaving ? "the node is leaving the cluster" : "the node's lease expired");
     } else if (lock->stage != HELD && valid && lock->entered) {
         lock->stage = HELD;
         if (!lock->released) myco_defer(core->env, &lock->later, tell, lock);
@@ -112,9 +113,10 @@ static void look_again(struct myco_core_lock *lock)
     if (entry || !lock->entered || lock->leaving) return;
     lock->entered = false;
     if (lock->kind == MYCO_LOCK_BARRIER)
-        end(lock, MYCO_EUNKNOWN, "a snapshot came meanwhile: perhaps it passed");
+        end(lock, MYCO_EUNKNOWN,
+            "this node caught up from a snapshot and cannot tell whether the barrier was released");
     else
-        end(lock, MYCO_ECLOSED, "the cluster took it from this node");
+        end(lock, MYCO_ECLOSED, "the cluster revoked this node's lock");
 }
 
 void core_locks_event(struct myco_core *core, const struct myco_lock_record *record,
@@ -131,7 +133,7 @@ void core_locks_event(struct myco_core *core, const struct myco_lock_record *rec
     lock->entered = true;
     if (entry->slot == UINT32_MAX) {
         lock->entered = false;
-        end(lock, MYCO_ECLOSED, "the cluster declared this node gone");
+        end(lock, MYCO_ECLOSED, "the cluster declared this node dead");
         return;
     }
     if (!entry->epoch) return;
@@ -217,11 +219,11 @@ void core_locks_tick(struct myco_core *core)
     MYCO_MAP_EACH (struct myco_core_lock, lock, &core->duty->locks) {
         bool pending = lock->stage == ASKED || lock->stage == WAITS;
         if (pending && now >= lock->deadline_ns && lock->unknown)
-            end(lock, MYCO_EVERSION, "no locks yet: a member is of an older version");
+            end(lock, MYCO_EVERSION, "locks are not available yet: a member runs an older version");
         else if (pending && now >= lock->deadline_ns)
             end(lock, MYCO_ETIMEDOUT,
-                lock->kind == MYCO_LOCK_BARRIER ? "not all came in time"
-                                                : "others held it all the time");
+                lock->kind == MYCO_LOCK_BARRIER ? "timed out before all participants arrived"
+                                                : "timed out waiting for the lock to be released");
         else if (lock->stage == ASKED && !lock->asked && !lock->released)
             send_lock(lock);
         if (lock->stage == ENDED || lock->released) send_unlock(lock);
@@ -269,7 +271,7 @@ void core_locks_close(struct myco_core *core)
     MYCO_MAP_EACH (struct myco_core_lock, lock, &core->duty->locks) {
         if (lock->stage != ENDED) lock->status = MYCO_ECLOSED;
         if (lock->stage != ENDED)
-            myco_text_copy(lock->message, sizeof lock->message, "the node closes");
+            myco_text_copy(lock->message, sizeof lock->message, "the node is closing");
         lock->stage = ENDED;
         lock->asked = lock->entered = false;
         lock->leaving = true; /* no command goes any more, and it is freed here */

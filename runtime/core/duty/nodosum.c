@@ -54,11 +54,11 @@ static void leave_for(struct myco_core *core, const struct myco_member_record *r
     uint64_t leader = myco_commands_leader(core->commands);
     const struct myco_member_record *leads = leader ? myco_state_member(core->state, leader) : NULL;
     snprintf(message, sizeof message,
-        rc == MYCO_ENOTLEADER ? "remove: a member is of an older version, so only the consensus "
-                                "leader can do it: ask "
-                                "%s"
+        rc == MYCO_ENOTLEADER ? "remove: a member runs an older version, so this command must run "
+                                "on the consensus leader: connect to %s"
                               : "remove: %s",
-        rc == MYCO_ENOTLEADER ? leads ? leads->name : "it, once there is one" : err.message);
+        rc == MYCO_ENOTLEADER ? leads ? leads->name : "the leader once one is elected"
+                              : err.message);
     refuse(rc, message, cb, data);
 }
 
@@ -107,9 +107,8 @@ static void remove_unless_needed(const struct myco_result *result, void *data)
         return;
     }
     snprintf(message, sizeof message,
-        "remove: %.40s holds the last copy of %u hyphae (of %.40s, for example). Start it and "
-        "drain "
-        "it first, or pass --force to give up that data",
+        "remove: %.40s holds the last copy of %u shards (of %.40s, for example). Start it and "
+        "drain it first, or pass --force to give up that data",
         record->name, last, septum);
     refuse(MYCO_EBUSY, message, removal.cb, removal.data);
 }
@@ -128,7 +127,7 @@ void myco_core_remove(struct myco_core *core, const char *member, bool force, un
     }
     if (!force && core_member_running(core, record->id)) {
         snprintf(message, sizeof message,
-            "remove: %s runs: stop it first, so that it hands over what it holds", record->name);
+            "remove: %s is running: stop it first, so that it hands over its data", record->name);
         refuse(MYCO_EBUSY, message, cb, data);
         return;
     }

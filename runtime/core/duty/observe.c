@@ -119,13 +119,14 @@ void myco_core_transfer(struct myco_core *core, const char *name, const char *to
     int rc = 0;
     if (!election || !election->holder) {
         rc = MYCO_ENOTFOUND;
-        snprintf(message, sizeof message, "nobody leads '%.63s' now", name);
+        snprintf(message, sizeof message, "election '%.63s' has no leader", name);
     } else if (!node || !core_duty_stands(election, node)) {
         rc = MYCO_ENOTFOUND;
-        snprintf(message, sizeof message, "%.63s is no candidate of '%.63s'", to, name);
+        snprintf(message, sizeof message, "%.63s is not a candidate in election '%.63s'", to, name);
     } else if (strcmp(name, "nodosum") == 0) {
         rc = MYCO_EINVAL;
-        snprintf(message, sizeof message, "nodosum goes with the lead of the consensus group");
+        snprintf(message, sizeof message,
+            "the election nodosum always follows the leader of the consensus group");
     }
     if (rc) {
         struct myco_result refused = {.status = rc, .message = message};

@@ -42,8 +42,8 @@ static void guards_changed(struct myco_core *core)
 {
     if (core_access_unknown(core))
         MYCO_WARN(core->env->log, "nodosum",
-            "the store that the cluster came from is of an older version, and does not say who may "
-            "do what: only the owners of its nodes may, until pulse user set, or pulse user open",
+            "the cluster was restored from an older backup without users and roles: only the "
+            "nodes' owners have access until you run `pulse user set` or `pulse user open`",
             "%s", "");
 }
 

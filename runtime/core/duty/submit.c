@@ -27,12 +27,13 @@ void myco_core_submit(struct myco_core *core, uint8_t kind, struct myco_buf *bod
     int rc = myco_commands_submit(core->commands, kind, body,
         timeout_ms ? timeout_ms : core->options.timeout_ms, applied, submitted);
     if (rc == 0) return;
-    struct myco_command_result full = {.status = rc, .message = "too many commands under way"};
+    struct myco_command_result full = {
+        .status = rc, .message = "too many cluster commands are in progress; retry later"};
     if (rc == MYCO_EVERSION)
         myco_text_copy(full.message, sizeof full.message,
-            core->state->cluster ? "the cluster can't do this yet: it was just formed, or a member "
-                                   "is of an older version; see pulse features"
-                                 : "there is no cluster yet: its first nodes have not found each "
-                                   "other; see pulse doctor");
+            core->state->cluster ? "the cluster does not support this yet: it was just formed, or "
+                                   "a member runs an older version; see pulse features"
+                                 : "the cluster has not formed yet: its initial nodes have not "
+                                   "found each other; see pulse doctor");
     applied(&full, submitted);
 }

@@ -112,7 +112,8 @@ static void propose(enum myco_propose what, uint64_t node, uint64_t generation, 
     proposal->core = core;
     proposal->stream = copy->stream;
     MYCO_DEBUG(core->env->log, "mycel",
-        what == MYCO_PROPOSE_SHRINK ? "proposing a smaller set" : "proposing a larger set",
+        what == MYCO_PROPOSE_SHRINK ? "proposing to remove a replica from the in-sync set"
+                                    : "proposing to add a replica to the in-sync set",
         "septum=%llu hypha=%u node=%016llx", (unsigned long long)copy->septum, copy->index,
         (unsigned long long)node);
     /* Never given up before it is known: while it is unresolved the union must acknowledge. */
@@ -174,8 +175,8 @@ static struct core_hypha *make(struct myco_core *core, uint64_t stream)
         send, journal, complete, propose, replaced, committed, copy, closed, core_move_room};
     copy->hypha = myco_hypha_new(&options, &effects);
     myco_map_put(&core->copies->all, stream, copy);
-    MYCO_DEBUG(
-        core->env->log, "mycel", "a copy is made", "stream=%llx", (unsigned long long)stream);
+    MYCO_DEBUG(core->env->log, "mycel", "creating a shard replica", "stream=%llx",
+        (unsigned long long)stream);
     uint32_t cursor = 0;
     uint64_t id;
     const struct core_peer *peer;
@@ -186,7 +187,7 @@ static struct core_hypha *make(struct myco_core *core, uint64_t stream)
 
 static void destroy(struct myco_core *core, struct core_hypha *copy)
 {
-    MYCO_DEBUG(core->env->log, "mycel", "a copy goes", "stream=%llx offset=%llu",
+    MYCO_DEBUG(core->env->log, "mycel", "deleting a shard replica", "stream=%llx offset=%llu",
         (unsigned long long)copy->stream, (unsigned long long)myco_hypha_offset(copy->hypha));
     myco_map_del(&core->copies->all, copy->stream);
     myco_list_remove(&copy->dirty);
@@ -366,7 +367,7 @@ static int load_snapshot(uint64_t stream, uint64_t position, struct myco_slice b
     if (!copy) copy = make(core, stream);
     int rc = myco_hypha_load_snapshot(copy->hypha, bytes, &err);
     if (rc)
-        MYCO_ERROR(core->env->log, "mycel", "a hypha's snapshot can't be loaded",
+        MYCO_ERROR(core->env->log, "mycel", "cannot load a shard's snapshot",
             "stream=%llx error=\"%s\"", (unsigned long long)stream, err.message);
     return rc;
 }
@@ -380,7 +381,7 @@ static int load_snapshot_part(
     if (!copy) copy = make(core, stream);
     int rc = myco_hypha_load_snapshot_part(copy->hypha, part, first, last, &err);
     if (rc)
-        MYCO_ERROR(core->env->log, "mycel", "a hypha's snapshot can't be loaded",
+        MYCO_ERROR(core->env->log, "mycel", "cannot load a shard's snapshot",
             "stream=%llx error=\"%s\"", (unsigned long long)stream, err.message);
     return rc;
 }
@@ -394,7 +395,7 @@ static int load_record(
     if (!copy) copy = make(core, stream);
     int rc = myco_hypha_load_record(copy->hypha, position, kind, bytes, &err);
     if (rc)
-        MYCO_ERROR(core->env->log, "mycel", "a hypha's record can't be loaded",
+        MYCO_ERROR(core->env->log, "mycel", "cannot load a shard's journal record",
             "stream=%llx error=\"%s\"", (unsigned long long)stream, err.message);
     return rc;
 }
@@ -416,12 +417,12 @@ static void on_journal_failed(int status, void *data)
 {
     struct myco_core *core = data;
     MYCO_ERROR(
-        core->env->log, "mycel", "the journal can't be written", "error=%s", myco_strerror(status));
+        core->env->log, "mycel", "cannot write the journal", "error=%s", myco_strerror(status));
     core->disk_full = status == MYCO_ENOSPC;
     if (core->disk_full)
         core_space_refused(core);
     else
-        core_fail(core, status, "the journal can't be written");
+        core_fail(core, status, "cannot write the journal");
 }
 
 static void on_snapshot_wanted(uint64_t stream, void *data)

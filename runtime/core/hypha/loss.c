@@ -428,8 +428,8 @@ static int objection(const struct core_loss *loss, const struct myco_septum_reco
         unsigned index = lost->loss.index;
         if (lost->alive) {
             snprintf(message, size,
-                "hypha %u of %s is not lost: an in-sync member is alive, or it "
-                "has none to wait for",
+                "shard %u of %s is not lost: an in-sync replica is alive, or there is none to wait "
+                "for",
                 index, septum->name);
             return MYCO_EBUSY;
         }
@@ -437,19 +437,20 @@ static int objection(const struct core_loss *loss, const struct myco_septum_reco
         bool backup_is_complete = septum->options.object && lost->persisted_epoch;
         if (!lost->certain && !backup_is_complete && !(loss->flags & MYCO_LOSS_AWAY)) {
             snprintf(message, size,
-                "the last in-sync members of hypha %u of %s are away and may come back with all "
-                "that they had: start them, or confirm with --yes that they are lost",
+                "the last in-sync replicas of shard %u of %s are offline and may return with their "
+                "data: start them, or confirm with --yes that they are lost",
                 index, septum->name);
             return MYCO_EBUSY;
         }
         if (!lost->loss.node) {
-            snprintf(message, size, "no node to go on with hypha %u of %s", index, septum->name);
+            snprintf(message, size, "no node is available to take over shard %u of %s", index,
+                septum->name);
             return MYCO_EUNAVAILABLE;
         }
         if ((lost->loss.from_store || lost->loss.abandons_load) &&
             !myco_state_feature(loss->core->state, MYCO_FEATURE_STORE_IDENTITY)) {
             snprintf(message, size,
-                "cannot load hypha %u of %s from the object store while a member runs an older "
+                "cannot load shard %u of %s from the object store while a member runs an older "
                 "version: upgrade or remove that member",
                 index, septum->name);
             return MYCO_EVERSION;
@@ -468,7 +469,8 @@ static void on_logged(const struct myco_result *result, void *data)
     struct core_loss *loss = data;
     const char *message = result->message;
     if (result->status == MYCO_ECONFLICT)
-        message = "a hypha changed meanwhile, and goes on as it is: look again";
+        message = "a shard's replicas changed concurrently, so it was left unchanged: check its "
+                  "state and retry";
     end(loss, result->status, message);
 }
 
@@ -489,7 +491,7 @@ static void judge(struct core_loss *loss)
     myco_timer_stop(&loss->timer);
     loss->request = 0; /* answers come too late */
     if (!septum) {
-        end(loss, MYCO_ENOTFOUND, "the septum was deleted meanwhile");
+        end(loss, MYCO_ENOTFOUND, "the septum was deleted during the operation");
         return;
     }
     for (uint32_t i = 0; i < loss->lost_count; i++) judge_one(loss, septum, &loss->lost[i]);
@@ -536,8 +538,8 @@ void myco_core_accept_loss(struct myco_core *core, const char *name, const uint3
     }
     for (size_t i = 0; i < count; i++) {
         if (hyphae[i] < septum->options.hyphae) continue;
-        snprintf(message, sizeof message, "%.64s has no hypha %u: they are 0 to %u", name,
-            hyphae[i], septum->options.hyphae - 1);
+        snprintf(message, sizeof message, "%.64s has no shard %u: its shards are numbered 0 to %u",
+            name, hyphae[i], septum->options.hyphae - 1);
         refuse(MYCO_ENOTFOUND, message, cb, data);
         return;
     }
@@ -564,5 +566,5 @@ void core_loss_close(struct myco_core *core)
 {
     while (!myco_list_empty(&core->copies->losses))
         end(MYCO_CONTAINER(core->copies->losses.next, struct core_loss, link), MYCO_ECLOSED,
-            "the node closes");
+            "the node is closing");
 }

@@ -103,8 +103,7 @@ static void ask(struct core_moves *moves)
         read_order(moves, myco_doc_get(&doc.data, "order"));
     } else {
         MYCO_WARN(moves->core->env->log, "policy",
-            "the balance policy gave no answer, the built-in rule decides", "reason=\"%s\"",
-            err.message);
+            "the balance policy failed; using the built-in rule", "reason=\"%s\"", err.message);
     }
     msgpack_unpacked_destroy(&doc);
     myco_buf_free(&world);

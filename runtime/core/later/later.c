@@ -25,8 +25,8 @@ static int check_id(const char *id, struct myco_err *err)
     for (size_t i = 0; i < size; i++)
         if ((unsigned char)id[i] <= ' ' || id[i] == 0x7f) size = 0;
     if (size && size <= MYCO_LATER_ID_MAX) return 0;
-    return myco_err(err, MYCO_EINVAL, "the id '%.80s' is not 1 to %d characters without spaces", id,
-        MYCO_LATER_ID_MAX);
+    return myco_err(err, MYCO_EINVAL, "the ID '%.80s' must be 1 to %d characters without spaces",
+        id, MYCO_LATER_ID_MAX);
 }
 
 static int check_queue(const char *queue, struct myco_err *err)
@@ -36,7 +36,7 @@ static int check_queue(const char *queue, struct myco_err *err)
         myco_subject_check(myco_str(queue), false, NULL) == 0)
         return 0;
     return myco_err(err, MYCO_EINVAL,
-        "the queue '%.80s' is not 1 to %d characters without spaces, dots and slashes", queue,
+        "the queue name '%.80s' must be 1 to %d characters without spaces, dots or slashes", queue,
         MYCO_STATE_NAME_MAX);
 }
 
@@ -56,23 +56,27 @@ int core_later_check(const struct myco_later *later, struct myco_err *err)
 {
     bool says = later->verb == MYCO_LATER_PUBLISH || later->verb == MYCO_LATER_CRON;
     if (later->verb < MYCO_LATER_PUBLISH || later->verb > MYCO_LATER_LAST)
-        return myco_err(err, MYCO_EINVAL, "later: there is no verb %d", (int)later->verb);
+        return myco_err(err, MYCO_EINVAL, "later: unknown verb %d", (int)later->verb);
     if (needs_queue(later->verb) && !later->queue)
-        return myco_err(err, MYCO_EINVAL, "a job needs the name of its queue");
+        return myco_err(err, MYCO_EINVAL, "a job requires a queue name");
     if (needs_id(later) && !later->id)
-        return myco_err(err, MYCO_EINVAL, "which one? The id is missing");
+        return myco_err(err, MYCO_EINVAL, "this operation requires an ID");
     if (later->queue && check_queue(later->queue, err)) return MYCO_EINVAL;
     if (later->id && check_id(later->id, err)) return MYCO_EINVAL;
     if (says && myco_subject_check(myco_str(later->subject), false, err)) return MYCO_EINVAL;
     if (later->verb == MYCO_LATER_CRON && !later->line)
-        return myco_err(err, MYCO_EINVAL, "a schedule needs a line, as \"0 3 * * *\"");
+        return myco_err(
+            err, MYCO_EINVAL, "a schedule requires a cron expression, such as \"0 3 * * *\"");
     if (later->missed < MYCO_MISSED_ONCE || later->missed > MYCO_MISSED_ALL)
-        return myco_err(err, MYCO_EINVAL, "missed: there is no %d", (int)later->missed);
+        return myco_err(
+            err, MYCO_EINVAL, "invalid value %d for the option missed", (int)later->missed);
     if (later->shown.name && later->verb > MYCO_LATER_PUSH)
-        return myco_err(err, MYCO_EINVAL, "a fence is shown with what is to be kept, nothing else");
+        return myco_err(err, MYCO_EINVAL,
+            "a fencing token is allowed only when adding a delayed message, schedule or job");
     if (later->data.size > MYCO_LATER_DATA_MAX)
-        return myco_err(err, MYCO_ETOOBIG, "%zu bytes of data are kept for later, at most %d",
-            later->data.size, MYCO_LATER_DATA_MAX);
+        return myco_err(err, MYCO_ETOOBIG,
+            "the data of a delayed message or job is %zu bytes; the limit is %d", later->data.size,
+            MYCO_LATER_DATA_MAX);
     return 0;
 }
 

@@ -278,7 +278,7 @@ static void conclude(struct core_hypha *copy, struct myco_slice key, uint64_t ve
         .if_version = version};
     struct core_token token = {0}; /* nobody waits */
     if (outcome->err.code)
-        MYCO_WARN(copy->core->env->log, "cytoplasm", "a schedule can't go on",
+        MYCO_WARN(copy->core->env->log, "cytoplasm", "cannot compute the next run of a schedule",
             "key=%.*s error=\"%s\"", (int)key.size, (const char *)key.data, outcome->err.message);
     if (!record.failed) core_give_token(copy->core, copy, &write, &token); /* else it comes again */
     myco_buf_free(&record);

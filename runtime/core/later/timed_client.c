@@ -24,7 +24,7 @@ bool core_timed_attempt(struct core_op *op)
         return true;
     }
     if (!op->writes) { /* there is nothing */
-        core_op_answered(op, MYCO_ENOTFOUND, "not found: nothing is kept for later", 0);
+        core_op_answered(op, MYCO_ENOTFOUND, "no delayed messages, schedules or jobs exist", 0);
         return false;
     }
     if (core->later->asked) return false;

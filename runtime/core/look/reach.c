@@ -142,7 +142,7 @@ static void end(struct reach *reach, int status)
     uint64_t node;
     if (!status) report(reach, &out);
     struct myco_result result = {.status = status,
-        .message = status ? "the node closes" : "",
+        .message = status ? "the node is closing" : "",
         .value = myco_buf_as_slice(&out)};
     reach->cb(&result, reach->data);
     myco_buf_free(&out);

@@ -243,7 +243,8 @@ static void traced(const struct myco_result *result, void *data)
     struct myco_buf out = {0};
     const struct myco_septum_record *septum =
         myco_state_septum(tracing->core->state, tracing->septum);
-    if (said.status == 0 && !septum) said.status = MYCO_ENOTFOUND, said.message = "it is gone";
+    if (said.status == 0 && !septum)
+        said.status = MYCO_ENOTFOUND, said.message = "the septum no longer exists";
     if (said.status == 0) report(tracing, septum, result->value, &out);
     said.value = myco_buf_as_slice(&out);
     tracing->cb(&said, tracing->data);

@@ -49,7 +49,7 @@ static void tell_joined(struct myco_core *core, const struct myco_member *now)
     struct chronicle_note note = chronicle_note(MYCO_EVENT_MEMBER_JOINED, now->name);
     chronicle_number(&note, "generation", now->generation);
     chronicle_field(&note, "addr", myco_addr_text(&now->addr, addr));
-    chronicle_tell(core->look->chronicle, &note, "%s is there, at %s, generation %llu", now->name,
+    chronicle_tell(core->look->chronicle, &note, "%s joined at %s, generation %llu", now->name,
         addr, (unsigned long long)now->generation);
 }
 
@@ -67,8 +67,9 @@ static void tell_suspected(struct myco_core *core, const struct myco_member *now
     chronicle_number(&note, "generation", now->generation);
     chronicle_field(&note, "by", names);
     chronicle_number(&note, "accusers", count);
-    chronicle_tell(core->look->chronicle, &note, "%s is suspected by %s: it answers no probe",
-        now->name, *names ? names : "another node");
+    chronicle_tell(core->look->chronicle, &note,
+        "%s is suspected by %s: it does not respond to probes", now->name,
+        *names ? names : "another node");
 }
 
 static void tell_dead(struct myco_core *core, const struct myco_member *was, const char *reason)
@@ -83,22 +84,22 @@ static void tell_left(struct myco_core *core, const struct myco_member *now)
 {
     struct chronicle_note note = chronicle_note(MYCO_EVENT_MEMBER_LEFT, now->name);
     chronicle_number(&note, "generation", now->generation);
-    chronicle_tell(core->look->chronicle, &note, "%s left on purpose", now->name);
+    chronicle_tell(core->look->chronicle, &note, "%s left the cluster gracefully", now->name);
 }
 
 static const char *why_dead(
     const struct myco_core *core, const struct myco_member *now, const struct myco_member *was)
 {
     if (core->member->refused == now->id) return "its port refuses connections";
-    if (was->state == MYCO_MEMBER_SUSPECT) return "the suspicion was not refuted in time";
-    return "another node says so";
+    if (was->state == MYCO_MEMBER_SUSPECT) return "it did not respond before the suspicion timeout";
+    return "another node reported the failure";
 }
 
 void witness_member(
     struct myco_core *core, const struct myco_member *now, const struct myco_member *was)
 {
     bool renewed = was && was->generation != now->generation;
-    if (renewed && was->state <= MYCO_MEMBER_SUSPECT) tell_dead(core, was, "it started again");
+    if (renewed && was->state <= MYCO_MEMBER_SUSPECT) tell_dead(core, was, "it has restarted");
     enum myco_member_state before = was && !renewed ? was->state : MYCO_MEMBER_LEFT;
     bool lived = before <= MYCO_MEMBER_SUSPECT;
     if (before == now->state) return;
@@ -110,7 +111,8 @@ void witness_member(
     struct chronicle_note note = chronicle_note(MYCO_EVENT_MEMBER_REFUTED, now->name);
     chronicle_number(&note, "generation", now->generation);
     chronicle_number(&note, "incarnation", now->incarnation);
-    chronicle_tell(core->look->chronicle, &note, "%s lives: it refuted the suspicion", now->name);
+    chronicle_tell(
+        core->look->chronicle, &note, "%s is alive: it refuted the suspicion", now->name);
 }
 
 /* ── elections ── */
@@ -149,7 +151,7 @@ const char *witness_why(const struct myco_core *core, uint64_t node, uint64_t ge
     if ((generation && record && record->generation > generation) ||
         (generation && seen && seen->generation > generation) ||
         core->applying == MYCO_COMMAND_JOIN)
-        return "started again";
+        return "restarted";
     if (is_gone(core, node, MYCO_MEMBER_DEAD)) return "died";
     return NULL;
 }
@@ -181,13 +183,13 @@ static void why_lost(const struct myco_core *core, struct witness_holder *known,
         snprintf(known->reason, sizeof known->reason, "%s was preferred",
             witness_name(core, known->wanted));
     else if (core->applying == MYCO_COMMAND_RELEASE)
-        snprintf(known->reason, sizeof known->reason, "%s released it", name);
+        snprintf(known->reason, sizeof known->reason, "%s released the leadership", name);
     else if (is_nodosum(election))
-        snprintf(known->reason, sizeof known->reason, "it goes with the consensus group");
+        snprintf(known->reason, sizeof known->reason, "the consensus leader changed");
     else if (gone)
         snprintf(known->reason, sizeof known->reason, "%s %s", name, gone);
     else
-        snprintf(known->reason, sizeof known->reason, "%s renewed no lease", name);
+        snprintf(known->reason, sizeof known->reason, "%s did not renew its lease", name);
 }
 
 static void tell_lost(struct myco_core *core, const struct witness_holder *known, uint64_t from)
@@ -196,8 +198,9 @@ static void tell_lost(struct myco_core *core, const struct witness_holder *known
     chronicle_field(&note, "from", witness_name(core, from));
     chronicle_number(&note, "epoch", known->epoch);
     chronicle_field(&note, "reason", known->reason);
-    chronicle_tell(core->look->chronicle, &note, "nobody leads %s any more, after %s: %s",
-        known->name, witness_name(core, from), known->reason);
+    chronicle_tell(core->look->chronicle, &note,
+        "election %s has no leader; the last leader was %s: %s", known->name,
+        witness_name(core, from), known->reason);
 }
 
 static void tell_held(struct myco_core *core, const struct witness_holder *known)
@@ -211,9 +214,9 @@ static void tell_held(struct myco_core *core, const struct witness_holder *known
     chronicle_number(&note, "epoch", known->epoch);
     chronicle_field(&note, "reason", known->reason);
     if (moved)
-        chronicle_tell(core->look->chronicle, &note, "%s went from %s to %s, epoch %llu: %s",
-            known->name, witness_name(core, known->former), to, (unsigned long long)known->epoch,
-            known->reason);
+        chronicle_tell(core->look->chronicle, &note,
+            "leadership of %s moved from %s to %s, epoch %llu: %s", known->name,
+            witness_name(core, known->former), to, (unsigned long long)known->epoch, known->reason);
     else
         chronicle_tell(core->look->chronicle, &note, "%s leads %s, epoch %llu: %s", to, known->name,
             (unsigned long long)known->epoch, known->reason);
@@ -232,9 +235,10 @@ void witness_election(struct myco_core *core, const struct myco_election_record 
         known->vacant = false;
     } else if (!same && (!known->former || known->vacant)) {
         myco_text_copy(known->reason, sizeof known->reason,
-            is_nodosum(election)            ? "it goes with the consensus group"
-            : election->candidate_count > 1 ? "it was free, and the policy chose among candidates"
-                                            : "it was free, with one candidate");
+            is_nodosum(election) ? "the consensus leader changed"
+            : election->candidate_count > 1
+                ? "the election was vacant, and the policy chose among the candidates"
+                : "the election was vacant and had one candidate");
     }
     known->node = election->holder;
     known->generation = election->holder_generation;
@@ -263,13 +267,14 @@ static void tell_voter(
     chronicle_field(&note, "from", myco_role_name(before));
     chronicle_field(&note, "to", myco_role_name(now));
     if (kind == MYCO_EVENT_VOTER_REMOVED)
-        chronicle_tell(core->look->chronicle, &note, "%s is out of the consensus group", name);
+        chronicle_tell(
+            core->look->chronicle, &note, "%s was removed from the consensus group", name);
     else if (kind == MYCO_EVENT_VOTER_ADDED)
-        chronicle_tell(core->look->chronicle, &note, "%s is in the consensus group now, as %s",
-            name, myco_role_name(now));
+        chronicle_tell(core->look->chronicle, &note, "%s joined the consensus group as %s", name,
+            myco_role_name(now));
     else
         chronicle_tell(core->look->chronicle, &note,
-            "%s is %s of the consensus group now, and was %s", name, myco_role_name(now),
+            "%s is now a %s in the consensus group (previously %s)", name, myco_role_name(now),
             myco_role_name(before));
 }
 
@@ -327,7 +332,7 @@ static void tell_leader(struct myco_core *core, uint64_t leader, uint64_t term)
     chronicle_number(&note, "term", term);
     if (before) {
         gone = witness_why(core, before, 0);
-        snprintf(reason, sizeof reason, ", after %s%s%s", witness_name(core, before),
+        snprintf(reason, sizeof reason, ", replacing %s%s%s", witness_name(core, before),
             gone ? ", which " : "", gone ? gone : "");
         chronicle_field(&note, "from", witness_name(core, before));
     }
@@ -354,7 +359,7 @@ void witness_snapshot(struct myco_core *core, bool installed, uint64_t index)
         installed ? MYCO_EVENT_SNAPSHOT_INSTALLED : MYCO_EVENT_SNAPSHOT_TAKEN, core->name);
     chronicle_number(&note, "index", index);
     chronicle_tell(core->look->chronicle, &note,
-        "%s a snapshot of what was agreed, up to entry %llu", installed ? "installed" : "took",
+        "%s a snapshot of the cluster state up to log entry %llu", installed ? "installed" : "took",
         (unsigned long long)index);
 }
 
@@ -381,11 +386,11 @@ static void see_quorum(struct myco_core *core)
     char missing[400] = "";
     if (lost && core_voters_missing(core, missing, sizeof missing))
         chronicle_tell(core->look->chronicle, &note,
-            "the consensus group has no leader for %d ms: %s", LEADERLESS_MS, missing);
+            "the consensus group has had no leader for %d ms: %s", LEADERLESS_MS, missing);
     else if (lost)
         chronicle_tell(core->look->chronicle, &note,
-            "the consensus group has no leader for %d ms: %u of %u voters are alive", LEADERLESS_MS,
-            alive, voters);
+            "the consensus group has had no leader for %d ms: %u of %u voters are alive",
+            LEADERLESS_MS, alive, voters);
     else
         chronicle_tell(core->look->chronicle, &note, "the consensus group has a leader again: %s",
             witness_name(core, myco_rlog_leader(core->log)));
@@ -404,8 +409,8 @@ void witness_lease(struct myco_core *core, bool valid)
     chronicle_number(&note, "primaries", primaries);
     chronicle_number(&note, "leads", leads);
     chronicle_tell(core->look->chronicle, &note,
-        valid ? "the lease is valid again: %u hyphae and %u elections here"
-              : "the lease ran out: %u hyphae and %u elections here are not served",
+        valid ? "this node's lease is valid again: it serves %u shards and %u elections"
+              : "this node's lease expired: it has stopped serving %u shards and %u elections",
         primaries, leads);
 }
 

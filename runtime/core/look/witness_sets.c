@@ -28,7 +28,7 @@ void witness_septum(struct myco_core *core, const struct myco_septum_record *sep
     chronicle_number(&note, "hyphae", septum->options.hyphae);
     chronicle_number(&note, "replicas", septum->options.copies - 1);
     chronicle_tell(core->look->chronicle, &note,
-        "the septum %s was created: %s, %u hyphae, replicas %u", septum->name, kind,
+        "septum %s was created: %s, %u shards, replicas %u", septum->name, kind,
         septum->options.hyphae, septum->options.copies - 1);
 }
 
@@ -37,7 +37,7 @@ void witness_septum_gone(struct myco_core *core, const struct myco_septum_record
     myco_free(myco_map_del(&core->look->witness->septa, septum->id));
     if (!core->joined) return;
     struct chronicle_note note = chronicle_note(MYCO_EVENT_SEPTUM_DELETED, septum->name);
-    chronicle_tell(core->look->chronicle, &note, "the septum %s was deleted", septum->name);
+    chronicle_tell(core->look->chronicle, &note, "septum %s was deleted", septum->name);
 }
 
 void witness_difference(struct myco_core *core, const char *name, const char *differences)
@@ -45,7 +45,8 @@ void witness_difference(struct myco_core *core, const char *name, const char *di
     struct chronicle_note note = chronicle_note(MYCO_EVENT_SEPTUM_DIFFERS, name);
     chronicle_field(&note, "differences", differences);
     chronicle_tell(core->look->chronicle, &note,
-        "%s was opened with other options than it has: it stays with %s", name, differences);
+        "%s was opened with different options, which are ignored: it still has %s", name,
+        differences);
 }
 
 /* ── hyphae ── */
@@ -62,10 +63,10 @@ static void tell_move(struct myco_core *core, const struct witness_move *move)
     chronicle_field(&note, "reason", move->reason);
     const char *noun = move->count == 1 ? "hypha" : "hyphae", *to = witness_name(core, move->to);
     if (!move->from)
-        chronicle_tell(core->look->chronicle, &note, "%u %s of %s got %s as primary", move->count,
-            noun, name, to);
+        chronicle_tell(core->look->chronicle, &note, "%u %s of %s assigned to primary %s",
+            move->count, noun, name, to);
     else if (strcmp(move->reason, "placement") == 0)
-        chronicle_tell(core->look->chronicle, &note, "%u %s of %s moved from %s to %s: placement",
+        chronicle_tell(core->look->chronicle, &note, "%u %s of %s moved from %s to %s: rebalancing",
             move->count, noun, name, witness_name(core, move->from), to);
     else
         chronicle_tell(core->look->chronicle, &note, "%u %s of %s moved from %s to %s: %s %s",
@@ -124,8 +125,8 @@ void witness_loss(struct myco_core *core, const struct myco_septum_record *septu
     chronicle_field(&note, "node", witness_name(core, node));
     chronicle_field(&note, "reason", reason);
     chronicle_tell(core->look->chronicle, &note,
-        "%u %s of %s without the last in-sync members, accepted on %s: %s", count,
-        count == 1 ? "hypha goes on" : "hyphae go on", septum->name, witness_name(core, node),
+        "%u %s of %s resumed without the last in-sync replicas; data loss was accepted on %s: %s",
+        count, count == 1 ? "shard" : "shards", septum->name, witness_name(core, node),
         *reason ? reason : "no reason was given");
 }
 
@@ -141,8 +142,7 @@ void witness_features(struct myco_core *core, uint64_t active)
         struct chronicle_note note = chronicle_note(MYCO_EVENT_FEATURE_ACTIVATED, name);
         chronicle_number(&note, "bit", bit);
         chronicle_tell(core->look->chronicle, &note,
-            "the feature %s is active: every member knows it, and nodes without it can't join",
-            name);
+            "feature %s is active: all members support it, and nodes without it cannot join", name);
     }
 }
 
@@ -159,7 +159,7 @@ static void tell_failed(
     chronicle_field(&note, "node", newest->author);
     MYCO_METRIC_ADD(core->env->metrics, POLICY_FAILED, 1);
     chronicle_tell(core->look->chronicle, &note,
-        "%s: version %llu failed on %s, %s is in force again: %s", kind,
+        "%s policy: version %llu failed on %s, so %s is active again: %s", kind,
         (unsigned long long)newest->failed, newest->author,
         newest->source_size ? newest->name : "the built-in policy",
         newest->reason ? newest->reason : "");
@@ -184,12 +184,14 @@ void witness_policy(struct myco_core *core, int kind, const struct myco_policy_v
     chronicle_number(&note, "version", now);
     if (newest) chronicle_field(&note, "author", newest->author);
     if (!version)
-        chronicle_tell(core->look->chronicle, &note, "%s: back to the built-in policy%s%s",
-            kind_name, *reason ? ": " : "", reason);
+        chronicle_tell(core->look->chronicle, &note,
+            "%s policy: rolled back to the built-in policy%s%s", kind_name, *reason ? ": " : "",
+            reason);
     else
         chronicle_tell(core->look->chronicle, &note,
-            "%s: %s is in force%s, version %llu, by %s%s%s", kind_name, name, back ? " again" : "",
-            (unsigned long long)now, version->author, *reason ? ": " : "", reason);
+            "%s policy: %s is active%s, version %llu, set by %s%s%s", kind_name, name,
+            back ? " again" : "", (unsigned long long)now, version->author, *reason ? ": " : "",
+            reason);
 }
 
 /* ── workflows ── */

@@ -85,8 +85,8 @@ static void took_over(int status, const char *message, struct myco_manifest *man
         core_fail(core, status, message);
     } else if (status) {
         MYCO_WARN(core->env->log, "mycel",
-            "the object store can't be read, and a cluster is not born without it", "error=\"%s\"",
-            message);
+            "cannot read the object store; the cluster will not bootstrap until it is readable",
+            "error=\"%s\"", message);
     } else if (myco_rlog_is_established(core->log) && !core->state->cluster) {
         if (manifest)
             MYCO_INFO(core->env->log, "mycel", "restoring from the object store",

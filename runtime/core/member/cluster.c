@@ -43,8 +43,8 @@ static void save(struct myco_core *core)
     int rc = disk->ops->put_now(disk, "cluster", myco_buf_as_slice(&out), 0);
     myco_buf_free(&out);
     if (rc)
-        MYCO_WARN(core->env->log, "nodosum", "the file cluster in the data folder can't be written",
-            "error=%s", myco_strerror(rc));
+        MYCO_WARN(core->env->log, "nodosum",
+            "cannot write the file 'cluster' in the data directory", "error=%s", myco_strerror(rc));
 }
 
 /* A damaged one is as none: it only spares a wrong choice. */
@@ -127,7 +127,7 @@ static void choose(struct myco_core *core, uint64_t id)
 {
     core->member->home.id = id;
     core->member->home.agreed = false;
-    MYCO_INFO(core->env->log, "nodosum", "this node belongs to a cluster", "cluster_id=%016llx",
+    MYCO_INFO(core->env->log, "nodosum", "this node is a member of a cluster", "cluster_id=%016llx",
         (unsigned long long)id);
     save(core);
     core->member->home.sift_due = true;
@@ -161,10 +161,8 @@ static void warn(struct myco_core *core, const struct myco_member *word, uint64_
     foreign->addr = word->addr;
     myco_text_copy(foreign->name, sizeof foreign->name, word->name);
     MYCO_ERROR(core->env->log, "nodosum",
-        "another cluster bears the same name; its members are kept out: give one of the two a name "
-        "of its own (--cluster), or stop its nodes and start them with empty data folders, and "
-        "they "
-        "join this one",
+        "another cluster has the same name, and its members are rejected: rename one cluster "
+        "(--cluster), or restart the other's nodes with empty data directories to join this one",
         "name=%s own_id=%016llx other_id=%016llx node=%s addr=%s", core->cluster,
         (unsigned long long)home->id, (unsigned long long)cluster, word->name,
         myco_addr_text(&word->addr, addr));

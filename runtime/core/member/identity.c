@@ -27,8 +27,8 @@ int myco_identity_read(struct myco_disk *disk, struct myco_identity *identity, s
     uint32_t crc = myco_read_u32(&in);
     if (rc || magic != IDENTITY || in.bad || crc != myco_crc32c(0, bytes, 32))
         return myco_err(err, rc ? rc : MYCO_ECORRUPT,
-            "the file node in the data folder is damaged: move the folder away, and the node joins "
-            "as a new one");
+            "the file 'node' in the data directory is corrupted: move the directory away to join "
+            "as a new node");
     return 0;
 }
 
@@ -41,7 +41,7 @@ int myco_identity_load(struct myco_disk *disk, struct myco_env *env, const char 
     if (rc) return rc;
     if (identity->id && identity->cluster != hash)
         return myco_err(err, MYCO_EWRONGCLUSTER,
-            "the data folder belongs to another cluster than '%s'", cluster);
+            "the data directory belongs to a cluster other than '%s'", cluster);
     while (!identity->id) identity->id = myco_random_u64(env);
     identity->generation++;
     identity->cluster = hash;
@@ -53,6 +53,7 @@ int myco_identity_load(struct myco_disk *disk, struct myco_env *env, const char 
     myco_buf_u32(&out, myco_crc32c(0, out.data, out.size));
     rc = disk->ops->put_now(disk, "node", myco_buf_as_slice(&out), 0);
     myco_buf_free(&out);
-    return rc ? myco_err(err, rc, "write the file node in the data folder: %s", myco_strerror(rc))
+    return rc ? myco_err(err, rc, "cannot write the file 'node' in the data directory: %s",
+                    myco_strerror(rc))
               : 0;
 }

@@ -46,9 +46,10 @@ static int parse_line(
     struct myco_seal_key key;
     if (!myco_seal_key_parse(&key, myco_bytes(from, (size_t)(to - from))))
         return myco_err(err, MYCO_EINVAL,
-            "line %u is not a key: 44 characters as `mycorrizal keygen` prints them", number);
+            "line %u is not a key: expected 44 characters, as printed by `mycorrizal keygen`",
+            number);
     if (myco_keys_has(keys, myco_seal_fingerprint(&key)))
-        return myco_err(err, MYCO_EEXISTS, "line %u: this key was there before", number);
+        return myco_err(err, MYCO_EEXISTS, "line %u: duplicate key", number);
     if (keys->count == MYCO_KEYS_MAX)
         return myco_err(err, MYCO_ETOOBIG, "line %u: more than %d keys", number, MYCO_KEYS_MAX);
     keys->keys[keys->count++] = key;
@@ -66,7 +67,7 @@ int myco_keys_parse(struct myco_slice text, struct myco_keys *keys, struct myco_
         if (rc) return rc;
         at = stop + 1;
     }
-    return keys->count ? 0 : myco_err(err, MYCO_ENOTFOUND, "there is no key in it");
+    return keys->count ? 0 : myco_err(err, MYCO_ENOTFOUND, "the file contains no key");
 }
 
 void myco_keys_write(const struct myco_keys *keys, struct myco_buf *out)
@@ -89,7 +90,7 @@ int myco_keys_read(
     ssize_t size = read(fd, text, sizeof text);
     int status = size < 0 ? errno : 0;
     if (fstat(fd, &stat) == 0 && (stat.st_mode & (S_IRWXG | S_IRWXO)))
-        MYCO_WARN(log, "gossip", "others on this machine can read the file of keys: chmod 600",
+        MYCO_WARN(log, "gossip", "the key file is readable by other users: run chmod 600 on it",
             "file=%s mode=%03o", path, stat.st_mode & 0777);
     close(fd);
     if (status) return myco_err_sys(err, status, "key %s", path);

@@ -151,7 +151,7 @@ static int load_file(struct myco_core *core, struct myco_keys *keys, struct myco
     disk->ops->close(file);
     if (rc == 0) rc = myco_keys_parse(myco_bytes(text, got), keys, err);
     myco_seal_wipe(text, sizeof text);
-    return rc ? myco_err_wrap(err, "the file %s in the data folder", FILE_NAME) : 0;
+    return rc ? myco_err_wrap(err, "the file '%s' in the data directory", FILE_NAME) : 0;
 }
 
 static void save_file(struct myco_core *core, const struct myco_keys *ring)
@@ -162,8 +162,8 @@ static void save_file(struct myco_core *core, const struct myco_keys *ring)
         core->options.disk, FILE_NAME, myco_buf_as_slice(&text), MYCO_DISK_PRIVATE);
     if (rc)
         MYCO_ERROR(core->env->log, "gossip",
-            "the ring of keys can't be kept: after a start this node may not be heard", "error=%s",
-            myco_strerror(rc));
+            "cannot save the gossip key ring: after a restart, peers may reject this node's gossip",
+            "error=%s", myco_strerror(rc));
     if (text.size) myco_seal_wipe(text.data, text.size);
     myco_buf_free(&text);
 }
@@ -266,7 +266,7 @@ void core_keys_agreed(struct myco_core *core)
     chronicle_number(&note, "keys", ring.count);
     chronicle_field(&note, "seals", seals);
     chronicle_tell(core->look->chronicle, &note,
-        "the ring of keys is in force, version %llu: %u keys, %s seals",
+        "gossip key ring version %llu is active: %u keys, encrypting with %s",
         (unsigned long long)record->version, ring.count, seals);
     myco_seal_wipe(&ring, sizeof ring);
 }
@@ -276,9 +276,10 @@ void core_keys_agreed(struct myco_core *core)
 static int install(struct myco_keys *ring, const struct myco_seal_key *key, struct myco_err *err)
 {
     if (myco_keys_has(ring, myco_seal_fingerprint(key)))
-        return myco_err(err, MYCO_EEXISTS, "this key is installed already");
+        return myco_err(err, MYCO_EEXISTS, "this key is already installed");
     if (ring->count == MYCO_KEYS_MAX)
-        return myco_err(err, MYCO_EFULL, "there are %d keys already: remove one", MYCO_KEYS_MAX);
+        return myco_err(err, MYCO_EFULL,
+            "the key ring already has the maximum of %d keys: remove one first", MYCO_KEYS_MAX);
     myco_keys_add(ring, key);
     return 0;
 }
@@ -301,7 +302,7 @@ static int change(struct myco_keys *ring, const char *verb, const char *text, st
     if (strcmp(verb, "install") == 0) {
         if (!myco_seal_key_parse(&key, myco_str(text)))
             return myco_err(err, MYCO_EINVAL,
-                "that is not a key: 44 characters as `mycorrizal keygen` prints them");
+                "invalid key: expected 44 characters, as printed by `mycorrizal keygen`");
         return install(ring, &key, err);
     }
     int rc = pick(ring, text, &at, err);
@@ -313,8 +314,11 @@ static int change(struct myco_keys *ring, const char *verb, const char *text, st
         return 0;
     }
     if (strcmp(verb, "remove") != 0)
-        return myco_err(err, MYCO_EINVAL, "'%.32s' is none of install, use, remove", verb);
-    if (at == 0) return myco_err(err, MYCO_EBUSY, "this key seals: use another one first");
+        return myco_err(err, MYCO_EINVAL,
+            "unknown key operation '%.32s': expected install, use or remove", verb);
+    if (at == 0)
+        return myco_err(err, MYCO_EBUSY,
+            "cannot remove the key that encrypts gossip: switch to another key first");
     memmove(&ring->keys[at], &ring->keys[at + 1], (ring->count - at - 1) * sizeof key);
     ring->count--;
     return 0;
@@ -340,9 +344,10 @@ int core_keys_change(
     struct myco_keys ring = core->member->keys->known;
     if (!ring.count)
         return myco_err(err, MYCO_EUNAVAILABLE,
-            "this cluster does not seal its gossip: start its nodes with --key");
+            "this cluster does not encrypt its gossip: start its nodes with --key");
     if (!myco_state_feature(core->state, MYCO_FEATURE_KEYRING))
-        return myco_err(err, MYCO_EVERSION, "a member is of a version that can't change keys");
+        return myco_err(err, MYCO_EVERSION,
+            "a member runs an older version that does not support key rotation");
     int rc = change(&ring, verb, text, err);
     if (rc == 0) rc = propose(core, &ring, err);
     myco_seal_wipe(&ring, sizeof ring);

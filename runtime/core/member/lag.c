@@ -149,11 +149,12 @@ static void say(struct myco_core *core)
     chronicle_number(&note, "limit_ms", core->state->lease_ms / 4);
     if (core->member->lag.slow)
         chronicle_tell(core->look->chronicle, &note,
-            "this node's loop is late, by %u ms at p99: what it leads goes to others until it has "
-            "recovered",
+            "this node's event loop lags by %u ms (p99): other nodes take over its leaderships "
+            "until it recovers",
             core->member->lag.p99_ms);
     else
-        chronicle_tell(core->look->chronicle, &note, "this node's loop is in time again");
+        chronicle_tell(
+            core->look->chronicle, &note, "this node's event-loop lag is back to normal");
 }
 
 static uint32_t uneasy_ms(const struct myco_core *core)

@@ -240,12 +240,13 @@ static void record_result(struct myco_core *core)
     struct remaining remaining = count_remaining(core);
     if (!remaining.durable) return;
     if (cluster_stops(core)) {
-        MYCO_INFO(core->env->log, "hypha", "the whole cluster stops: this node keeps its data",
-            "hyphae=%u", remaining.copies);
+        MYCO_INFO(core->env->log, "hypha",
+            "the whole cluster is stopping: this node retains its data", "hyphae=%u",
+            remaining.copies);
         return;
     }
     myco_err(result, MYCO_EUNAVAILABLE,
-        "leave: could not hand over %u hyphae (of %.40s, for example): %s. Keep this node's data "
+        "leave: could not hand over %u shards (of %.40s, for example): %s. Keep this node's data "
         "directory and start the node again",
         remaining.durable, remaining.septum, failure_reason(core));
     MYCO_ERROR(core->env->log, "hypha", "stopping with data that no other node took over",
@@ -345,8 +346,9 @@ static void step_hand_over(struct myco_core *core)
     bool pending = sealed || votes || remaining.needed || !has_departed(core);
     if (pending && !gives_up) return;
     if (pending)
-        MYCO_WARN(core->env->log, "hypha", "left without handing everything over",
-            "primaries=%u vote=%s", core_hyphae_primary_count(core), votes ? "yes" : "no");
+        MYCO_WARN(core->env->log, "hypha",
+            "left the cluster before all shards and votes were handed over", "primaries=%u vote=%s",
+            core_hyphae_primary_count(core), votes ? "yes" : "no");
     farewell(core);
 }
 
@@ -371,12 +373,14 @@ static void depart(struct myco_core *core)
     } else if (!anybody_stays(core)) {
         if (leaves_visitors(core))
             MYCO_WARN(core->env->log, "hypha",
-                "went without leaving: only members that come and go are left, and wait for who "
-                "votes",
+                "stopped without leaving the cluster: only transient members remain, and they wait "
+                "for a voter to return",
                 NULL);
         farewell(core);
     } else if (core_hyphae_awaited(core)) {
-        MYCO_WARN(core->env->log, "hypha", "went without leaving: it is awaited", NULL);
+        MYCO_WARN(core->env->log, "hypha",
+            "stopped without leaving the cluster: the other members expect this node to return",
+            NULL);
         say_goodbye(core);
     } else {
         hand_over_lead(core); /* who stays takes our vote away */

@@ -71,8 +71,8 @@ bool core_voters_missing(struct myco_core *core, char *text, size_t size)
     myco_buf_u8(&names, 0);
     bool missing = here <= voters / 2 && voters && !names.failed;
     if (missing)
-        snprintf(text, size, "%u of %u voters %s here, and %u are needed: start %s", here, voters,
-            here == 1 ? "is" : "are", voters / 2 + 1, (const char *)names.data);
+        snprintf(text, size, "%u of %u voters %s reachable, and a quorum needs %u: start %s", here,
+            voters, here == 1 ? "is" : "are", voters / 2 + 1, (const char *)names.data);
     myco_buf_free(&names);
     return missing;
 }

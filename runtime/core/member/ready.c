@@ -70,18 +70,19 @@ static void look(struct myco_core *core, char *why, size_t size)
     *why = 0;
     if (core_voters_missing(core, why, size)) return;
     if (!core->joined || !core->state->cluster) {
-        if (!core_store_problem(core, why, size)) snprintf(why, size, "no cluster took it in yet");
+        if (!core_store_problem(core, why, size))
+            snprintf(why, size, "this node has not joined a cluster yet");
     } else if (core->member->founder && members < core->options.expect) {
         /* Only the bootstrap waits for them. Members that have left since are still counted. */
-        snprintf(why, size, "%u of %u members are there", members, core->options.expect);
+        snprintf(why, size, "%u of %u expected members have joined", members, core->options.expect);
     } else if (!was_placed(core)) {
-        snprintf(why, size, "the leader has not said yet what it is to hold");
+        snprintf(why, size, "the leader has not assigned shards to this node yet");
     } else if (!core_compare_delays_ready(core, why, size) &&
                !core_latency_unready(core, why, size)) {
         for (uint32_t i = 0; !*why && i < core->state->septum_count; i++) {
             const struct myco_septum_record *septum = core->state->septa[i];
             if (core_septum_whole(core, septum, &missing)) continue;
-            snprintf(why, size, "%u of %u hyphae of %s do not have all their copies yet", missing,
+            snprintf(why, size, "%u of %u shards of %s do not have all their replicas yet", missing,
                 septum->options.hyphae, septum->name);
         }
     }
@@ -171,5 +172,6 @@ void myco_core_wait_ready(
 void core_ready_close(struct myco_core *core)
 {
     MYCO_LIST_EACH (item, &core->member->ready_waits)
-        end_wait(MYCO_CONTAINER(item, struct ready_wait, link), MYCO_ECLOSED, "the node closes");
+        end_wait(
+            MYCO_CONTAINER(item, struct ready_wait, link), MYCO_ECLOSED, "the node is closing");
 }

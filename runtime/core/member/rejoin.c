@@ -43,10 +43,11 @@ void myco_core_rejoined(struct myco_core *core, const char *folder)
     chronicle_number(&note, "alone", alone);
     if (alone)
         chronicle_tell(core->look->chronicle, &note,
-            "%s joined anew, for its data was damaged; what %" PRIu64
-            " hyphae had, no other living node has: it is in %s now",
+            "%s rejoined as a new node because its data was corrupted; no other running node has "
+            "the data of %" PRIu64 " of its shards. The old data is now in %s",
             core->name, alone, folder);
     else
         chronicle_tell(core->look->chronicle, &note,
-            "%s joined anew, for its data was damaged; that is in %s now", core->name, folder);
+            "%s rejoined as a new node because its data was corrupted; the old data is now in %s",
+            core->name, folder);
 }

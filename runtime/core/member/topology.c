@@ -181,7 +181,7 @@ static bool ask(struct core_topology *topology, const struct myco_buf *world,
     } else {
         MYCO_METRIC_ADD(core->env->metrics, POLICY_REFUSED, 1);
         MYCO_LOG_AT(core->env->log, topology->warned ? MYCO_LOG_DEBUG : MYCO_LOG_WARN, "policy",
-            "a policy gave no answer, connections stay as they are", "kind=topology reason=\"%s\"",
+            "the topology policy failed; connections are unchanged", "kind=topology reason=\"%s\"",
             err.message);
     }
     topology->warned = !ok;

@@ -33,7 +33,7 @@ void persist_succeeded(struct core_persist *persist)
     persist->away_told = false;
     struct chronicle_note note = chronicle_note(MYCO_EVENT_STORE_BACK, core->name);
     chronicle_number(&note, "seconds", seconds);
-    chronicle_tell(core->look->chronicle, &note, "the object store answers again, after %llu s",
+    chronicle_tell(core->look->chronicle, &note, "the object store is reachable again after %llu s",
         (unsigned long long)seconds);
 }
 
@@ -56,7 +56,8 @@ static void tell_away(struct core_persist *persist, uint64_t bytes)
     chronicle_number(&note, "behind_bytes", bytes);
     chronicle_field(&note, "reason", persist->failure);
     chronicle_tell(core->look->chronicle, &note,
-        "the object store is away, and what is new stays on the nodes: %.140s", persist->failure);
+        "the object store is unreachable, so new data is stored only on the nodes: %.140s",
+        persist->failure);
 }
 
 bool core_persist_owes(struct myco_core *core)

@@ -34,7 +34,7 @@ bool persist_uploads_blocked(struct core_persist *persist, char *why, size_t siz
         return true;
     }
     if (persist->failing_since_ms && now - persist->failing_since_ms >= PERSIST_AWAY_MS) {
-        snprintf(why, size, "the object store has been away for %llu s: %.90s",
+        snprintf(why, size, "the object store has been unreachable for %llu s: %.90s",
             (unsigned long long)(now - persist->failing_since_ms) / 1000, persist->failure);
         return true;
     }
@@ -42,7 +42,7 @@ bool persist_uploads_blocked(struct core_persist *persist, char *why, size_t siz
     if (persist->vouched && now - persist->vouched_since_ms >=
                                 PERSIST_AWAY_MS + core_persist_allowance_ms(persist->core)) {
         snprintf(why, size,
-            "the leader of mycel has not named an upload in the manifest for %llu s",
+            "the leader of mycel has not recorded an upload in the manifest for %llu s",
             (unsigned long long)(now - persist->vouched_since_ms) / 1000);
         return true;
     }
@@ -55,7 +55,7 @@ int core_object_ready(
     if (!septum->options.object) return 0;
     if (persist_uploads_blocked(core->persist, why, size)) return MYCO_EUNAVAILABLE;
     if (core->persist->held_count < HELD_MAX) return 0;
-    snprintf(why, size, "%d writes wait for the object store", HELD_MAX);
+    snprintf(why, size, "%d writes are waiting for the object store", HELD_MAX);
     return MYCO_EFULL;
 }
 
@@ -118,11 +118,12 @@ void persist_held_check(struct core_persist *persist)
             release(persist, held, 0, NULL);
         } else if (!still_primary(core, held)) {
             release(persist, held, MYCO_EUNKNOWN,
-                "another node became primary before it was in the object store");
+                "the primary changed before the write reached the object store");
         } else if (now - held->since_ms >= HELD_MS + core_persist_allowance_ms(core)) {
             if (!persist_uploads_blocked(persist, reason, sizeof reason))
                 snprintf(reason, sizeof reason, "the object store is slow");
-            snprintf(why, sizeof why, "on disk, but not in the object store yet: %s", reason);
+            snprintf(why, sizeof why, "the write is on disk, but not in the object store yet: %s",
+                reason);
             release(persist, held, MYCO_EUNKNOWN, why);
         }
     }

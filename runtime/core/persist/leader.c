@@ -249,10 +249,10 @@ static void taken_over(int status, const char *message, struct myco_manifest *ma
             myco_chain_salvage(persist->chain);
         if (persist->fenced)
             MYCO_WARN(core->env->log, "mycel",
-                "fenced: the object store belongs to a newer cluster", "error=\"%s\"", message);
+                "backups have stopped: the object store belongs to a newer cluster", "error=\"%s\"",
+                message);
         else
-            persist_failed(
-                persist, "the manifests can't be taken over, it is tried again", message);
+            persist_failed(persist, "cannot take over the backup manifests; retrying", message);
         return;
     }
     myco_manifest_free(&persist->manifest);
@@ -266,7 +266,7 @@ static void taken_over(int status, const char *message, struct myco_manifest *ma
         myco_free(persist->manifest.dropped[i]);
     persist->manifest.dropped_count = 0; /* the chain carries them on until they are deleted */
     persist->took_over = persist->dirty = true;
-    MYCO_INFO(core->env->log, "mycel", "leads persistence", "epoch=%llx hyphae=%u",
+    MYCO_INFO(core->env->log, "mycel", "this node now coordinates backups", "epoch=%llx hyphae=%u",
         (unsigned long long)persist->epoch, persist->manifest.hypha_count);
 }
 
@@ -290,13 +290,14 @@ static void written(int status, const char *message, void *data)
         return;
     }
     if (status != MYCO_EFENCED)
-        persist_failed(persist, "the manifest can't be written, it is tried again", message);
+        persist_failed(persist, "cannot write the backup manifest; retrying", message);
     persist->dirty = true;
     persist->write_again_ms = myco_now_ms(core->env) + AGAIN_MS;
     if (status != MYCO_EFENCED) return;
     persist->fenced = true;
     persist->took_over = false;
-    MYCO_WARN(core->env->log, "mycel", "fenced: another leader took the manifests over",
+    MYCO_WARN(core->env->log, "mycel",
+        "this node stopped coordinating backups: another leader took over the manifests",
         "error=\"%s\"", message);
 }
 

@@ -81,8 +81,7 @@ static void fail(struct persist_load *load, const char *what, const char *messag
     struct myco_core *core = load->persist->core;
     MYCO_METRIC_ADD(core->env->metrics, STORE_ERRORS, 1);
     if (strncmp(load->failure, message, sizeof load->failure - 1) != 0)
-        MYCO_ERROR(core->env->log, "mycel",
-            "a hypha can't be loaded from the object store, it is tried again",
+        MYCO_ERROR(core->env->log, "mycel", "cannot load a shard from the object store; retrying",
             "septum=%llu hypha=%u what=%s error=\"%s\"", (unsigned long long)load->septum,
             load->hypha, what, message);
     myco_text_copy(load->failure, sizeof load->failure, message);
@@ -170,7 +169,7 @@ static void take_some(struct persist_load *load, struct core_hypha *copy)
         load->crc = myco_crc32c(load->crc, load->bytes.data + load->summed, left);
         load->summed += left;
     } else if (bytes.size != section->size || load->crc != section->crc) {
-        fail(load, "section", "the checksum does not match the manifest's: the object is damaged");
+        fail(load, "section", "the object is corrupted: its checksum does not match the manifest");
     } else if (myco_hypha_import_some(copy->hypha, bytes, &load->taken, MYCO_TURN_PIECE, &err)) {
         fail(load, "import", err.message);
     } else if (load->taken == bytes.size) {

@@ -338,7 +338,8 @@ static void request_tick(struct core_persist *persist, struct request *request)
     if (request->pass && persist->upkeep->verify.ended >= request->pass) {
         end_with(persist, request, 0, "");
     } else if (now_ms >= request->deadline_ms) {
-        end_with(persist, request, MYCO_ETIMEDOUT, "it has not finished yet, and continues");
+        end_with(persist, request, MYCO_ETIMEDOUT,
+            "the operation has not finished yet, and continues in the background");
     } else if (!request->pass && now_ms - request->heard_ms >= STALL_MS) {
         end_with(persist, request, MYCO_EUNAVAILABLE,
             "the leader of mycel does not respond: run pulse doctor");

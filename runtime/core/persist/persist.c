@@ -141,7 +141,7 @@ static void uploaded(int status, const char *message, void *data)
     persist->uploading = false;
     if (status == MYCO_ECANCELED) return; /* closing */
     if (status) {
-        persist_failed(persist, "an upload failed, it is tried again", message);
+        persist_failed(persist, "an upload to the object store failed; retrying", message);
         persist->backoff_until_ms = myco_now_ms(core->env) + BACKOFF_MS;
         for (uint32_t i = 0; i < persist->plan_count; i++)
             persist->plans[i].due_ms = persist->backoff_until_ms;

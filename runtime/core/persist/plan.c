@@ -26,7 +26,7 @@ struct myco_zone *core_zone_read(const char *name, struct myco_err *err)
     struct myco_buf bytes = {0};
     struct myco_zone *zone = NULL;
     if (!file) {
-        myco_err(err, MYCO_ENOTFOUND, "there is no %s", path);
+        myco_err(err, MYCO_ENOTFOUND, "%s does not exist", path);
         return NULL;
     }
     if (myco_buf_reserve(&bytes, MYCO_ZONE_SIZE_MAX + 1)) {
@@ -50,8 +50,8 @@ static void plan_cron(struct core_persist *persist, struct persist_plan *plan,
     if (rc == 0 && plan->cron.zone[0]) plan->zone = core_zone_read(plan->cron.zone, &err);
     if (err.message[0])
         MYCO_WARN(persist->core->env->log, "policy",
-            plan->has_cron ? "the time zone can't be read: the schedule goes by UTC"
-                           : "the schedule can't be read",
+            plan->has_cron ? "cannot read the time zone of the backup schedule; using UTC"
+                           : "cannot parse the backup schedule",
             "septum=%s error=\"%s\"", septum, err.message);
 }
 
@@ -119,8 +119,8 @@ static void ask_policy(struct core_persist *persist, const struct myco_septum_re
         read_answer(persist, plan, &doc.data, septum->name);
     else
         MYCO_WARN(persist->core->env->log, "policy",
-            "the persistence policy gave no answer, the built-in rule decides",
-            "septum=%s reason=\"%s\"", septum->name, err.message);
+            "the persistence policy failed; using the built-in rule", "septum=%s reason=\"%s\"",
+            septum->name, err.message);
     msgpack_unpacked_destroy(&doc);
     myco_buf_free(&world);
     myco_buf_free(&answer);

@@ -107,7 +107,7 @@ static void remember_rejection(
 {
     uint32_t at = 0;
     while (at < store->rejected_count && strcmp(store->rejected[at].name, name) != 0) at++;
-    MYCO_WARN(store->core->env->log, "mycel", "a node may not join the cluster",
+    MYCO_WARN(store->core->env->log, "mycel", "rejected a node that tried to join the cluster",
         "node=%s reason=\"%s\"", name, store_verdict_text(verdict));
     if (at == STORE_REJECTED_MAX) return;
     if (at == store->rejected_count) store->rejected_count++;

@@ -24,7 +24,7 @@
 #define SAMPLE_READS      32 /* What a check on request reads, up to PIECE_SIZE bytes. */
 #define BAD_READS_MAX     2  /* One bad read can be a fault of the transfer. */
 
-static const char missing[] = "is missing";
+static const char missing[] = "the file is missing";
 
 static struct persist_verify *verify_of(struct core_persist *persist)
 {

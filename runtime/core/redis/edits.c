@@ -133,12 +133,11 @@ static bool may_edit(const struct redis_call *call, struct myco_slice key, struc
     if (right && has_oversized_edit(myco_buf_as_slice(edits)))
         return redis_refuse(call, "ERR an element of a collection must be smaller than 8 MiB");
     if (!call->run->septum->options.types)
-        myco_resp_error(call->out,
-            "ERR the septum of this database has ordinary values only: it takes "
-            "the option types=yes");
+        myco_resp_error(call->out, "ERR the septum of this database supports only strings: create "
+                                   "it with the option types=yes");
     else if (!right)
-        myco_resp_error(call->out, edits->failed ? "OOM no memory for so many elements"
-                                                 : "ERR a key has 1 byte to 64 KiB");
+        myco_resp_error(call->out, edits->failed ? "OOM not enough memory for this many elements"
+                                                 : "ERR a key must be 1 byte to 64 KiB long");
     return right && call->run->septum->options.types;
 }
 

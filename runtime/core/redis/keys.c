@@ -195,8 +195,8 @@ static void tell_use(struct redis_call *call)
                 : !core_limits_latest(run->core, run->copy, key, &item))
         myco_resp_null(call->out, run->version);
     else if (!myco_table_hinted(table))
-        myco_resp_error(call->out, "ERR the use of keys is not tracked: the septum of this "
-                                   "database drops none for being idle or rarely used");
+        myco_resp_error(call->out, "ERR key access is not tracked: the septum of this database has "
+                                   "neither eviction nor an idle timeout");
     else if (drafted || !myco_table_find(table, key, &item) || !item.hint)
         myco_resp_integer(call->out, 0);
     else
@@ -207,10 +207,12 @@ static void tell_use(struct redis_call *call)
 void redis_do_object(struct redis_call *call)
 {
     static const struct redis_subcommand all[] = {
-        {"encoding", 3, tell_encoding, "ENCODING <key>: how Redis would keep such a value"},
-        {"freq", 3, tell_use, "FREQ <key>: how often it is used, as a logarithm up to 255"},
-        {"idletime", 3, tell_use, "IDLETIME <key>: seconds since it was used"},
-        {"refcount", 3, tell_references, "REFCOUNT <key>: 1, since keys share no values"},
+        {"encoding", 3, tell_encoding,
+            "ENCODING <key>: the encoding that Redis would use for the value"},
+        {"freq", 3, tell_use, "FREQ <key>: the logarithmic access frequency, up to 255"},
+        {"idletime", 3, tell_use, "IDLETIME <key>: seconds since the last access"},
+        {"refcount", 3, tell_references,
+            "REFCOUNT <key>: always 1, because keys do not share values"},
         {0},
     };
     redis_run_subcommand(call, all);

@@ -154,7 +154,7 @@ bool redis_put(
         myco_resp_error(call->out, "ERR string exceeds maximum allowed size: %u bytes", value_max);
     else
         myco_resp_error(
-            call->out, key.size ? "ERR a key has at most 64 KiB" : "ERR the key is empty");
+            call->out, key.size ? "ERR the key is longer than 64 KiB" : "ERR the key is empty");
     return fits;
 }
 

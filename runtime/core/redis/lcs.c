@@ -41,8 +41,8 @@ static bool read_arguments(const struct redis_call *call, struct comparing *comp
         return redis_refuse(
             call, "ERR If you want both the length and indexes, please just use IDX.");
     return (uint64_t)a.value.size * b.value.size <= CELLS_MAX ||
-           redis_refuse(call, "ERR Insufficient memory, LCS takes values whose lengths, "
-                              "multiplied, are at most 16,777,216");
+           redis_refuse(call, "ERR Insufficient memory, the product of the lengths of the LCS "
+                              "values must not exceed 16,777,216");
 }
 
 /* What the first i bytes of a have in common with the first j of b. */

@@ -36,9 +36,9 @@ enum redis_flag {
     X(append, 3, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, string,                          \
         "Appends a string to the value of a key")                                                  \
     X(decr, 2, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, string,                            \
-        "Takes one from a whole number")                                                           \
+        "Decrements an integer by one")                                                            \
     X(decrby, 3, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, string,                          \
-        "Takes a number from a whole number")                                                      \
+        "Decrements an integer by a given amount")                                                 \
     X(get, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, string, "Returns the value of a key")              \
     X(getdel, 2, REDIS_WRITE | REDIS_FAST, 1, 1, 1, string,                                        \
         "Returns the value of a key, and deletes it")                                              \
@@ -46,62 +46,59 @@ enum redis_flag {
         "Returns the value of a key, and sets when it expires")                                    \
     X(getrange, 4, REDIS_READ, 1, 1, 1, string, "Returns a part of a value")                       \
     X(getset, 3, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, string,                          \
-        "Returns the former value of a key, and sets another")                                     \
+        "Sets a key and returns its previous value")                                               \
     X(incr, 2, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, string,                            \
-        "Adds one to a whole number")                                                              \
+        "Increments an integer by one")                                                            \
     X(incrby, 3, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, string,                          \
-        "Adds a number to a whole number")                                                         \
+        "Increments an integer by a given amount")                                                 \
     X(incrbyfloat, 3, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, string,                     \
-        "Adds to a number that may have a fraction")                                               \
+        "Increments a floating-point number by a given amount")                                    \
     X(mget, -2, REDIS_READ | REDIS_FAST, 1, -1, 1, string, "Returns the values of several keys")   \
-    X(mset, -3, REDIS_WRITE | REDIS_GROWS, 1, -1, 2, string, "Sets several keys at once")          \
+    X(mset, -3, REDIS_WRITE | REDIS_GROWS, 1, -1, 2, string, "Sets several keys atomically")       \
     X(msetnx, -3, REDIS_WRITE | REDIS_GROWS, 1, -1, 2, string,                                     \
-        "Sets several keys at once, if none of them is there")                                     \
+        "Sets several keys atomically if none of them exists")                                     \
     X(psetex, 4, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, string,                                       \
-        "Sets a key that expires after so many milliseconds")                                      \
+        "Sets a key with a TTL in milliseconds")                                                   \
     X(set, -3, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, string, "Sets the value of a key")              \
-    X(setex, 4, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, string,                                        \
-        "Sets a key that expires after so many seconds")                                           \
+    X(setex, 4, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, string, "Sets a key with a TTL in seconds")    \
     X(setnx, 3, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, string,                           \
-        "Sets a key if it is not there")                                                           \
+        "Sets a key if it does not exist")                                                         \
     X(setrange, 4, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, string,                                     \
-        "Writes over a part of a value, from an offset on")                                        \
-    X(strlen, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, string, "Returns how long a value is")          \
+        "Overwrites part of a value, starting at an offset")                                       \
+    X(strlen, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, string, "Returns the length of a value")        \
     X(substr, 4, REDIS_READ, 1, 1, 1, string, "Returns a part of a value")                         \
     X(copy, -3, REDIS_WRITE | REDIS_GROWS, 1, 2, 1, generic,                                       \
         "Copies the value of a key to another")                                                    \
     X(dbsize, 1, REDIS_READ | REDIS_FAST | REDIS_WHOLE, 0, 0, 0, server,                           \
-        "Returns how many keys there are")                                                         \
+        "Returns the number of keys")                                                              \
     X(del, -2, REDIS_WRITE, 1, -1, 1, generic, "Deletes keys")                                     \
     X(exists, -2, REDIS_READ | REDIS_FAST, 1, -1, 1, generic,                                      \
-        "Returns how many of these keys are there")                                                \
-    X(expire, -3, REDIS_WRITE | REDIS_FAST, 1, 1, 1, generic,                                      \
-        "Sets in how many seconds a key expires")                                                  \
+        "Returns how many of the given keys exist")                                                \
+    X(expire, -3, REDIS_WRITE | REDIS_FAST, 1, 1, 1, generic, "Sets the TTL of a key in seconds")  \
     X(expireat, -3, REDIS_WRITE | REDIS_FAST, 1, 1, 1, generic,                                    \
-        "Sets at which Unix time a key expires")                                                   \
+        "Sets the expiry of a key as a Unix time")                                                 \
     X(expiretime, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, generic,                                    \
         "Returns the Unix time at which a key expires")                                            \
-    X(object, -2, REDIS_READ, 2, 2, 1, generic, "Tells how a value is kept")                       \
-    X(persist, 2, REDIS_WRITE | REDIS_FAST, 1, 1, 1, generic, "Has a key never expire")            \
+    X(object, -2, REDIS_READ, 2, 2, 1, generic, "Returns internal details of a value")             \
+    X(persist, 2, REDIS_WRITE | REDIS_FAST, 1, 1, 1, generic, "Removes the TTL of a key")          \
     X(pexpire, -3, REDIS_WRITE | REDIS_FAST, 1, 1, 1, generic,                                     \
-        "Sets in how many milliseconds a key expires")                                             \
+        "Sets the TTL of a key in milliseconds")                                                   \
     X(pexpireat, -3, REDIS_WRITE | REDIS_FAST, 1, 1, 1, generic,                                   \
-        "Sets at which Unix time in milliseconds a key expires")                                   \
+        "Sets the expiry of a key as a Unix time in milliseconds")                                 \
     X(pexpiretime, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, generic,                                   \
         "Returns the Unix time in milliseconds at which a key expires")                            \
     X(pttl, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, generic,                                          \
-        "Returns in how many milliseconds a key expires")                                          \
-    X(randomkey, 1, REDIS_READ | REDIS_WHOLE, 0, 0, 0, generic, "Returns any key")                 \
-    X(rename, 3, REDIS_WRITE, 1, 2, 1, generic, "Gives a key another name")                        \
+        "Returns the TTL of a key in milliseconds")                                                \
+    X(randomkey, 1, REDIS_READ | REDIS_WHOLE, 0, 0, 0, generic, "Returns a random key")            \
+    X(rename, 3, REDIS_WRITE, 1, 2, 1, generic, "Renames a key")                                   \
     X(renamenx, 3, REDIS_WRITE | REDIS_FAST, 1, 2, 1, generic,                                     \
-        "Gives a key another name, if nothing has that")                                           \
+        "Renames a key if the new name does not exist")                                            \
     X(scan, -2, REDIS_READ | REDIS_WHOLE, 0, 0, 0, generic,                                        \
-        "Returns some of the keys, and where to go on")                                            \
+        "Iterates over the keys with a cursor")                                                    \
     X(touch, -2, REDIS_READ | REDIS_FAST, 1, -1, 1, generic,                                       \
-        "Returns how many of these keys are there, and has them count as used")                    \
-    X(ttl, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, generic,                                           \
-        "Returns in how many seconds a key expires")                                               \
-    X(type, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, generic, "Returns what kind of value a key has")  \
+        "Updates the access time of keys, and returns how many exist")                             \
+    X(ttl, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, generic, "Returns the TTL of a key in seconds")    \
+    X(type, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, generic, "Returns the type of a key's value")     \
     X(unlink, -2, REDIS_WRITE | REDIS_FAST, 1, -1, 1, generic, "Deletes keys")                     \
     /* clear CURSOR: deletes some keys; where to go on */                                          \
     X(clear, 2, REDIS_WRITE | REDIS_HIDDEN, 0, 0, 0, server, "")                                   \
@@ -113,73 +110,77 @@ enum redis_flag {
 /* Likewise: each is a command that does not wait, whose reply may be none. */
 #define REDIS_WAITING(X)                                                                           \
     X(blmove, 6, REDIS_WRITE | REDIS_GROWS | REDIS_WAITS, 1, 2, 1, list,                           \
-        "LMOVE, once there is something")                                                          \
+        "Blocking variant of LMOVE")                                                               \
     X(blpop, -3, REDIS_WRITE | REDIS_WAITS, 1, -2, 1, list,                                        \
-        "LPOP of the first list that has something, once one has")                                 \
-    X(blmpop, -5, REDIS_WRITE | REDIS_WAITS, 0, 0, 0, list, "LMPOP, once there is something")      \
+        "Blocking variant of LPOP, for the first non-empty list")                                  \
+    X(blmpop, -5, REDIS_WRITE | REDIS_WAITS, 0, 0, 0, list, "Blocking variant of LMPOP")           \
     X(brpop, -3, REDIS_WRITE | REDIS_WAITS, 1, -2, 1, list,                                        \
-        "RPOP of the first list that has something, once one has")                                 \
+        "Blocking variant of RPOP, for the first non-empty list")                                  \
     X(brpoplpush, 4, REDIS_WRITE | REDIS_GROWS | REDIS_WAITS, 1, 2, 1, list,                       \
-        "RPOPLPUSH, once there is something")                                                      \
-    X(bzmpop, -5, REDIS_WRITE | REDIS_WAITS, 0, 0, 0, sorted_set,                                  \
-        "ZMPOP, once there is something")                                                          \
+        "Blocking variant of RPOPLPUSH")                                                           \
+    X(bzmpop, -5, REDIS_WRITE | REDIS_WAITS, 0, 0, 0, sorted_set, "Blocking variant of ZMPOP")     \
     X(bzpopmax, -3, REDIS_WRITE | REDIS_FAST | REDIS_WAITS, 1, -2, 1, sorted_set,                  \
-        "ZPOPMAX of the first sorted set that has something, once one has")                        \
+        "Blocking variant of ZPOPMAX, for the first non-empty sorted set")                         \
     X(bzpopmin, -3, REDIS_WRITE | REDIS_FAST | REDIS_WAITS, 1, -2, 1, sorted_set,                  \
-        "ZPOPMIN of the first sorted set that has something, once one has")
+        "Blocking variant of ZPOPMIN, for the first non-empty sorted set")
 
 /* Likewise, but only in transactions and scripts. */
 #define REDIS_INSIDE(X)                                                                            \
-    X(echo, 2, REDIS_HERE | REDIS_FAST, 0, 0, 0, connection, "Returns what was given")             \
+    X(echo, 2, REDIS_HERE | REDIS_FAST, 0, 0, 0, connection, "Returns its argument")               \
     X(flushdb, -1, REDIS_HERE | REDIS_WRITE, 0, 0, 0, server, "Deletes all keys of this database") \
-    X(keys, 2, REDIS_HERE | REDIS_READ, 0, 0, 0, generic, "Returns all keys that fit a pattern")   \
-    X(ping, -1, REDIS_HERE | REDIS_FAST, 0, 0, 0, connection, "Returns PONG, or what was given")   \
+    X(keys, 2, REDIS_HERE | REDIS_READ, 0, 0, 0, generic, "Returns all keys that match a pattern") \
+    X(ping, -1, REDIS_HERE | REDIS_FAST, 0, 0, 0, connection, "Returns PONG, or its argument")     \
     X(publish, 3, REDIS_HERE | REDIS_FAST | REDIS_TELLS, 0, 0, 0, pubsub,                          \
-        "Sends a message to who listens to a channel")                                             \
+        "Publishes a message to a channel")                                                        \
     X(spublish, 3, REDIS_HERE | REDIS_FAST | REDIS_TELLS, 1, 1, 1, pubsub,                         \
-        "Sends a message to who listens to a channel of a shard")                                  \
-    X(time, 1, REDIS_HERE | REDIS_FAST, 0, 0, 0, server, "Returns the time")                       \
+        "Publishes a message to a shard channel")                                                  \
+    X(time, 1, REDIS_HERE | REDIS_FAST, 0, 0, 0, server, "Returns the server's time")              \
     X(unwatch, 1, REDIS_HERE | REDIS_FAST | REDIS_NO_SCRIPT, 0, 0, 0, transactions,                \
-        "Forgets what is watched")
+        "Stops watching all keys")
 
 #define REDIS_AT_PRIMARY(X)                                                                        \
     REDIS_COMMANDS(X) REDIS_CONTAINERS(X) REDIS_WAITING(X) REDIS_INSIDE(X) REDIS_SCRIPTS(X)
 
 /* The node that the client is connected to answers these. */
 #define REDIS_TALK(X)                                                                              \
-    X(acl, -2, 0, 0, 0, 0, server, "Tells who the user of this connection is, and what there is")  \
-    X(asking, 1, REDIS_FAST, 0, 0, 0, cluster, "Does nothing: no slot is half moved")              \
-    X(auth, -2, REDIS_FAST | REDIS_EARLY, 0, 0, 0, connection, "Says who the client is")           \
-    X(client, -2, 0, 0, 0, 0, connection, "Names this connection, and lists or ends others")       \
-    X(cluster, -2, 0, 0, 0, 0, cluster, "Tells which node has which slots")                        \
-    X(command, -1, 0, 0, 0, 0, server, "Describes the commands that there are")                    \
-    X(config, -2, 0, 0, 0, 0, server,                                                              \
-        "Returns what is configured, and says which events are told")                              \
-    X(discard, 1, REDIS_FAST, 0, 0, 0, transactions, "Forgets what was queued since MULTI")        \
-    X(exec, 1, 0, 0, 0, 0, transactions, "Runs what was queued since MULTI, all at once")          \
+    X(acl, -2, 0, 0, 0, 0, server, "Reports the current user and access control information")      \
+    X(asking, 1, REDIS_FAST, 0, 0, 0, cluster,                                                     \
+        "Has no effect, because slots are never partly migrated")                                  \
+    X(auth, -2, REDIS_FAST | REDIS_EARLY, 0, 0, 0, connection, "Authenticates the connection")     \
+    X(client, -2, 0, 0, 0, 0, connection, "Names, lists or closes client connections")             \
+    X(cluster, -2, 0, 0, 0, 0, cluster, "Reports which nodes serve which hash slots")              \
+    X(command, -1, 0, 0, 0, 0, server, "Describes the supported commands")                         \
+    X(config, -2, 0, 0, 0, 0, server, "Returns the configuration, or sets keyspace notifications") \
+    X(discard, 1, REDIS_FAST, 0, 0, 0, transactions, "Discards the commands queued since MULTI")   \
+    X(exec, 1, 0, 0, 0, 0, transactions, "Atomically runs the commands queued since MULTI")        \
     X(flushall, -1, REDIS_WRITE | REDIS_ALONE, 0, 0, 0, server,                                    \
         "Deletes all keys of all databases")                                                       \
     X(hello, -1, REDIS_FAST | REDIS_EARLY, 0, 0, 0, connection,                                    \
-        "Chooses the version of the protocol, and tells what this server is")                      \
-    X(info, -1, 0, 0, 0, 0, server, "Returns facts about the server")                              \
-    X(module, -2, 0, 0, 0, 0, server, "Returns no modules: there are none of Redis'")              \
+        "Selects the protocol version and returns server details")                                 \
+    X(info, -1, 0, 0, 0, 0, server, "Returns server information and statistics")                   \
+    X(module, -2, 0, 0, 0, 0, server,                                                              \
+        "Returns an empty list, because Redis modules are not supported")                          \
     X(multi, 1, REDIS_FAST, 0, 0, 0, transactions, "Begins a transaction")                         \
-    X(psubscribe, -2, REDIS_LISTENS, 0, 0, 0, pubsub, "Listens to channels that fit patterns")     \
-    X(pubsub, -2, REDIS_LISTENS, 0, 0, 0, pubsub, "Tells who listens to what at this node")        \
-    X(punsubscribe, -1, 0, 0, 0, 0, pubsub, "Listens to patterns no more")                         \
-    X(quit, -1, REDIS_FAST | REDIS_EARLY, 0, 0, 0, connection, "Ends the connection")              \
-    X(readonly, 1, REDIS_FAST, 0, 0, 0, cluster, "Does nothing: primaries answer")                 \
-    X(readwrite, 1, REDIS_FAST, 0, 0, 0, cluster, "Does nothing: primaries answer")                \
+    X(psubscribe, -2, REDIS_LISTENS, 0, 0, 0, pubsub,                                              \
+        "Subscribes to channels that match patterns")                                              \
+    X(pubsub, -2, REDIS_LISTENS, 0, 0, 0, pubsub, "Reports the subscriptions on this node")        \
+    X(punsubscribe, -1, 0, 0, 0, 0, pubsub, "Unsubscribes from patterns")                          \
+    X(quit, -1, REDIS_FAST | REDIS_EARLY, 0, 0, 0, connection, "Closes the connection")            \
+    X(readonly, 1, REDIS_FAST, 0, 0, 0, cluster,                                                   \
+        "Has no effect, because primaries serve all reads")                                        \
+    X(readwrite, 1, REDIS_FAST, 0, 0, 0, cluster,                                                  \
+        "Has no effect, because primaries serve all reads")                                        \
     X(reset, 1, REDIS_FAST | REDIS_EARLY, 0, 0, 0, connection,                                     \
-        "Has the connection be as it was at first")                                                \
-    X(select, 2, REDIS_FAST, 0, 0, 0, connection, "Chooses the database")                          \
-    X(ssubscribe, -2, REDIS_LISTENS, 1, -1, 1, pubsub, "Listens to channels of a shard")           \
-    X(subscribe, -2, REDIS_LISTENS, 0, 0, 0, pubsub, "Listens to channels")                        \
-    X(sunsubscribe, -1, 0, 1, -1, 1, pubsub, "Listens to channels of a shard no more")             \
-    X(unsubscribe, -1, 0, 0, 0, 0, pubsub, "Listens to channels no more")                          \
-    X(wait, 3, 0, 0, 0, 0, generic, "Returns how many copies have what was acknowledged")          \
+        "Resets the state of the connection")                                                      \
+    X(select, 2, REDIS_FAST, 0, 0, 0, connection, "Selects the database")                          \
+    X(ssubscribe, -2, REDIS_LISTENS, 1, -1, 1, pubsub, "Subscribes to shard channels")             \
+    X(subscribe, -2, REDIS_LISTENS, 0, 0, 0, pubsub, "Subscribes to channels")                     \
+    X(sunsubscribe, -1, 0, 1, -1, 1, pubsub, "Unsubscribes from shard channels")                   \
+    X(unsubscribe, -1, 0, 0, 0, 0, pubsub, "Unsubscribes from channels")                           \
+    X(wait, 3, 0, 0, 0, 0, generic,                                                                \
+        "Returns the number of replicas that have the acknowledged writes")                        \
     X(watch, -2, REDIS_FAST, 1, -1, 1, transactions,                                               \
-        "Has the next transaction be refused if one of these keys changes before")
+        "Aborts the next transaction if any of the given keys changes")
 
 enum redis_command {
 #define X(name, arity, flags, first, last, step, family, doc) REDIS_DO_##name,

@@ -5,15 +5,13 @@
 /* The primary runs these. */
 #define REDIS_SCRIPTS(X)                                                                           \
     X(eval, -3, REDIS_WRITE | REDIS_NO_SCRIPT, 0, 0, 0, scripting, "Runs a script")                \
-    X(eval_ro, -3, REDIS_READ | REDIS_NO_SCRIPT, 0, 0, 0, scripting,                               \
-        "Runs a script that only reads")                                                           \
+    X(eval_ro, -3, REDIS_READ | REDIS_NO_SCRIPT, 0, 0, 0, scripting, "Runs a read-only script")    \
     X(evalsha, -3, REDIS_WRITE | REDIS_NO_SCRIPT, 0, 0, 0, scripting,                              \
-        "Runs the script of that SHA1")                                                            \
+        "Runs a script by its SHA1 digest")                                                        \
     X(evalsha_ro, -3, REDIS_READ | REDIS_NO_SCRIPT, 0, 0, 0, scripting,                            \
-        "Runs the script of that SHA1, which only reads")                                          \
+        "Runs a read-only script by its SHA1 digest")                                              \
     X(fcall, -3, REDIS_WRITE | REDIS_NO_SCRIPT, 0, 0, 0, scripting, "Runs a function")             \
-    X(fcall_ro, -3, REDIS_READ | REDIS_NO_SCRIPT, 0, 0, 0, scripting,                              \
-        "Runs a function that only reads")                                                         \
+    X(fcall_ro, -3, REDIS_READ | REDIS_NO_SCRIPT, 0, 0, 0, scripting, "Runs a read-only function") \
     /* shelve SOURCE: keeps a script by its SHA1, which it returns */                              \
     X(shelve, 2, REDIS_WRITE | REDIS_HIDDEN, 0, 0, 0, scripting, "")                               \
     /* library CODE: the functions that it registers, as engine.h has them */                      \
@@ -25,6 +23,7 @@
 #define REDIS_SCRIPT_TALK(X)                                                                       \
     X(function, -2, REDIS_READ | REDIS_NO_SCRIPT, 0, 0, 0, scripting,                              \
         "Loads, lists and deletes libraries of functions")                                         \
-    X(script, -2, REDIS_READ | REDIS_NO_SCRIPT, 0, 0, 0, scripting, "Loads and forgets scripts")
+    X(script, -2, REDIS_READ | REDIS_NO_SCRIPT, 0, 0, 0, scripting,                                \
+        "Loads, checks and flushes cached scripts")
 
 #endif

@@ -62,8 +62,8 @@ static void refuse_call(struct redis_call *call)
         myco_resp_error(call->out, "ERR wrong number of arguments for '%s' command",
             redis_names[call->command].name);
     else
-        myco_resp_error(
-            call->out, "ERR %s writes, and this run is to read", redis_names[call->command].name);
+        myco_resp_error(call->out, "ERR %s is a write command, and this request is read-only",
+            redis_names[call->command].name);
 }
 
 static void run_command(struct redis_run *run, struct myco_buf *out, enum redis_command command,
@@ -186,8 +186,8 @@ static void explain_size(struct redis_run *run)
     struct redis_write_limits limits = redis_write_limits(run);
     myco_buf_clear(&run->reply);
     myco_resp_error(&run->reply,
-        "ERR too much at once: a command or transaction writes at most %u keys with %zu MiB, and "
-        "its replies have at most 12 MiB",
+        "ERR request too large: a command or transaction can write at most %u keys and %zu MiB, "
+        "and return at most 12 MiB",
         limits.keys, limits.size >> 20);
 }
 

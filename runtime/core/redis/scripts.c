@@ -78,10 +78,10 @@ static bool is_ready(struct redis_call *call)
 {
     struct myco_core *core = call->run->core;
     struct core_scripts *room = core->scripts;
-    struct myco_err err = {.message = "it has no engine for them"};
+    struct myco_err err = {.message = "the script engine is not available"};
     if (!room->calls && core->options.engine) room->calls = core->options.engine(&err);
     if (!room->calls) {
-        myco_resp_error(call->out, "ERR the node %s runs no scripts: %s", core->name, err.message);
+        myco_resp_error(call->out, "ERR node %s cannot run scripts: %s", core->name, err.message);
         return false;
     }
     bool has_begun = call->run->long_run || (call->run->atomic && call->run->scripts_ns);
@@ -179,8 +179,8 @@ static void host_log(struct redis_script_host *host, int level, struct myco_slic
 {
     const struct running *running = MYCO_CONTAINER(host, struct running, host);
     int size = text.size < LOGGED_MAX ? (int)text.size : LOGGED_MAX;
-    MYCO_LOG_AT(running->run->core->env->log, MYCO_LOG_TRACE + level, "redis", "a script says",
-        "septum=%s text=%.*s", running->run->septum->name, size,
+    MYCO_LOG_AT(running->run->core->env->log, MYCO_LOG_TRACE + level, "redis",
+        "log message from a Redis script", "septum=%s text=%.*s", running->run->septum->name, size,
         size ? (const char *)text.data : "");
 }
 
@@ -191,16 +191,16 @@ static void explain(const struct redis_call *call, enum redis_outcome outcome, b
     const struct myco_core *core = call->run->core;
     if (outcome == REDIS_TOO_LONG)
         myco_resp_error(call->out,
-            "ERR %s took more than %llu ms (the node's option script_time), and nothing of it "
-            "happened",
+            "ERR %s took more than %llu ms (node option script_time), and none of its writes were "
+            "applied",
             call->command == REDIS_DO_library ? "FUNCTION LOAD timeout: the library"
-            : call->run->atomic               ? "with those before it in the transaction the script"
-                                              : "the script",
+            : call->run->atomic ? "the script, with the earlier scripts of the transaction,"
+                                : "the script",
             (unsigned long long)limit_ms(core, compiles));
     else
         myco_resp_error(call->out,
-            "OOM the script took more than %zu MiB (the node's option script_memory), and "
-            "nothing of it happened",
+            "OOM the script used more than %zu MiB (node option script_memory), and none of its "
+            "writes were applied",
             size_max(core) >> 20);
 }
 

@@ -241,8 +241,8 @@ static void on_shelf(const struct myco_result *result, void *data)
     const struct redis_script *script = errand->kind == PUT_SCRIPT ? find(room, errand->sha) : NULL;
     struct myco_slice key = myco_str(errand->kind == GET_LIBRARIES ? LIBRARIES : errand->sha);
     if (result->status && !room->closing)
-        MYCO_WARN(
-            room->core->env->log, "redis", "no septum for scripts", "why=%s", result->message);
+        MYCO_WARN(room->core->env->log, "redis",
+            "cannot create the septum that stores Redis scripts", "why=%s", result->message);
     if (result->status || room->closing || (errand->kind == PUT_SCRIPT && !script))
         end_errand(result->status ? result : &in_vain, errand);
     else if (script)

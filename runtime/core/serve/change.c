@@ -80,17 +80,17 @@ int core_change_check(const struct myco_change *change, size_t value_size_max, c
                   change->kind == MYCO_CHANGE_APPEND || change->kind >= MYCO_CHANGE_PROCESS;
     *why = "";
     if (change->kind < MYCO_CHANGE_GET || change->kind > MYCO_CHANGE_LAST)
-        *why = "no such kind of change";
+        *why = "unknown kind of change";
     else if (change->key.size == 0)
         *why = "the key is empty";
     else if (!valued && change->value.size)
         *why = "this kind of change takes no value";
     else if (change->kind != MYCO_CHANGE_PROCESS && change->processor)
-        *why = "only a change of kind PROCESS has a processor";
+        *why = "only a change of kind PROCESS can have a processor";
     else if (change->if_absent && change->if_present)
-        *why = "if_absent and if_present exclude each other";
+        *why = "if_absent and if_present are mutually exclusive";
     else if (change->kind == MYCO_CHANGE_EDIT && !myco_edits_public(change->value))
-        *why = "the value is no edits of a type: see myco_edits_pack()";
+        *why = "the value is not a valid list of edits: see myco_edits_pack()";
     if (**why) return MYCO_EINVAL;
     if (change->key.size > MYCO_KEY_SIZE_MAX)
         *why = "the key is longer than 64 KiB";
@@ -189,12 +189,12 @@ static void compute_incr(const struct myco_change *change, const struct core_cha
         struct myco_slice bytes = world->item->value;
         packed = is_packed(bytes);
         if (!(packed ? read_packed(bytes, &number) : read_text(bytes, &number))) {
-            refuse(out, MYCO_EINVAL, "the value is no whole number of 64 bits");
+            refuse(out, MYCO_EINVAL, "the value is not a 64-bit integer");
             return;
         }
     }
     if (__builtin_add_overflow(number, change->delta, &number)) {
-        refuse(out, MYCO_ERANGE, "the counter would pass what 64 bits hold");
+        refuse(out, MYCO_ERANGE, "the counter would overflow 64 bits");
         return;
     }
     write_number(number, packed, &out->made);
@@ -227,9 +227,10 @@ static bool conditions_hold(const struct myco_change *change, const struct core_
     if (change->if_version && (!item || item->version != change->if_version))
         refuse(out, MYCO_ECONFLICT, "version does not match");
     else if (change->if_absent && item)
-        refuse(out, MYCO_ECONFLICT, "the key is there already");
+        refuse(out, MYCO_ECONFLICT, "the key already exists");
     else if (change->kind == MYCO_CHANGE_CHECK)
-        return !change->if_present || item || (refuse(out, MYCO_ECONFLICT, "the key is absent"), 0);
+        return !change->if_present || item ||
+               (refuse(out, MYCO_ECONFLICT, "the key does not exist"), 0);
     else if (!item && (needs || change->if_present))
         refuse(out, MYCO_ENOTFOUND, "not found");
     else
@@ -273,7 +274,8 @@ static void compute_kind(const struct myco_change *change, const struct core_cha
         return;
     }
     if (change->kind >= MYCO_CHANGE_EDIT && !world->types) {
-        refuse(out, MYCO_EINVAL, "the septum has ordinary values only: create one with types=yes");
+        refuse(
+            out, MYCO_EINVAL, "the septum supports only plain values: create one with types=yes");
         return;
     }
     switch (change->kind) {

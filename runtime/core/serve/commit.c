@@ -49,7 +49,7 @@ static void judge(const struct myco_change *change, struct step *step)
     step->refuses = outcome->status && (outcome->status != MYCO_ENOTFOUND || change->if_present);
     if (!step->refuses || outcome->status != MYCO_ENOTFOUND) return;
     outcome->status = MYCO_ECONFLICT;
-    outcome->message = "the key is absent";
+    outcome->message = "the key does not exist";
 }
 
 static int compute(struct myco_core *core, struct core_hypha *copy,

@@ -24,11 +24,11 @@ static void refuse(struct core_outcome *out, int status, const char *message)
 const char *core_type_why(const struct myco_container *container)
 {
     static const char *const whys[] = {
-        [MYCO_TYPE_HASH] = "the key has a hash: it is read by its fields",
-        [MYCO_TYPE_LIST] = "the key has a list: it is read by its places",
-        [MYCO_TYPE_SET] = "the key has a set: it is read by its members",
-        [MYCO_TYPE_SORTED] = "the key has a sorted set: it is read by its members",
-        [MYCO_TYPE_STREAM] = "the key has a stream: it is read by its entries",
+        [MYCO_TYPE_HASH] = "the key holds a hash: read it with the hash operations",
+        [MYCO_TYPE_LIST] = "the key holds a list: read it with the list operations",
+        [MYCO_TYPE_SET] = "the key holds a set: read it with the set operations",
+        [MYCO_TYPE_SORTED] = "the key holds a sorted set: read it with the sorted set operations",
+        [MYCO_TYPE_STREAM] = "the key holds a Redis stream: read it with the stream commands",
     };
     return whys[container->type];
 }
@@ -65,7 +65,7 @@ void core_edit_compute(const struct myco_change *change, const struct core_chang
     enum myco_type type = myco_edits_type(change->value);
     bool anew = myco_edits_anew(change->value);
     if (world->item && !anew && (!there || there->type != type)) {
-        snprintf(out->why, sizeof out->why, "the key has a %s, no %s",
+        snprintf(out->why, sizeof out->why, "the key holds a %s, not a %s",
             myco_type_name(there ? there->type : MYCO_TYPE_STRING), myco_type_name(type));
         refuse(out, MYCO_EINVAL, out->why);
         return;
@@ -127,7 +127,7 @@ void core_elements_compute(const struct myco_change *change, const struct core_c
     const struct myco_container *container = world->item->container;
     struct myco_reader in = myco_reader(change->value.data, change->value.size);
     if (!container || container->type == MYCO_TYPE_STRING) {
-        refuse(out, MYCO_EINVAL, "the key has an ordinary value: get it");
+        refuse(out, MYCO_EINVAL, "the key holds a plain value: read it with get");
         return;
     }
     enum core_question what = (enum core_question)myco_read_u8(&in);
@@ -146,5 +146,5 @@ void core_elements_compute(const struct myco_change *change, const struct core_c
     }
     out->answer = myco_buf_as_slice(&out->made);
     out->count = container->count;
-    if (in.bad) refuse(out, MYCO_EINVAL, "no such question to what the key has");
+    if (in.bad) refuse(out, MYCO_EINVAL, "this query is not supported for the key's type");
 }

@@ -63,7 +63,7 @@ void core_eviction_ask(struct myco_core *core, const struct myco_septum_record *
         read_answer(&doc.data, eviction);
     else
         MYCO_WARN(core->env->log, "policy",
-            "the eviction policy gave no answer: what is used least often goes",
+            "the eviction policy failed; evicting the least frequently used entries",
             "septum=%s reason=\"%s\"", septum->name, err.message);
     msgpack_unpacked_destroy(&doc);
     myco_buf_free(&world);

@@ -51,23 +51,25 @@ int core_fence_check(const struct myco_core *core, const struct myco_fence *fenc
     size_t name = strlen(fence->name);
     if (!myco_state_feature(core->state, MYCO_FEATURE_FENCES)) {
         snprintf(message, size,
-            "no fences yet: a member is of an older version that would not check them");
+            "fencing tokens are not available yet: a member runs an older version that does not "
+            "check them");
         return MYCO_EVERSION;
     }
     if (!name || name > MYCO_FENCE_NAME_SIZE_MAX || !fence->epoch) {
-        snprintf(message, size, "a fence has a name of 1 to %d bytes and an epoch above 0",
+        snprintf(message, size,
+            "a fencing token requires a name of 1 to %d bytes and an epoch above 0",
             MYCO_FENCE_NAME_SIZE_MAX);
         return MYCO_EINVAL;
     }
     if (septum->options.kind != MYCO_SEPTUM_DURABLE) {
         snprintf(message, size,
-            "%s is a cache, which may forget a fence with its primary: use kind=durable",
+            "%s is a cache, which can lose fencing tokens in a failover: use kind=durable",
             septum->name);
         return MYCO_ENOTSUP;
     }
     bool ahead;
     if (!core_fence_agreed(core, fence, &ahead) || !ahead) return 0;
-    snprintf(message, size, "epoch %llu of '%s' was given to nobody, as far as this node knows",
+    snprintf(message, size, "epoch %llu of '%s' has not been granted, as far as this node knows",
         (unsigned long long)fence->epoch, fence->name);
     return MYCO_EUNAVAILABLE;
 }
@@ -119,7 +121,8 @@ const char *core_fence_why(
     const struct core_fence *fence, int status, uint64_t version, char *message, size_t size)
 {
     if (fence && status == MYCO_EFENCED)
-        snprintf(message, size, "fenced: epoch %llu of '%s' is over, %llu was seen here",
+        snprintf(message, size,
+            "fenced: epoch %llu of '%s' is stale; the current epoch is at least %llu",
             (unsigned long long)fence->epoch, fence->name, (unsigned long long)version);
     else
         snprintf(message, size, "%s", status ? myco_strerror(status) : "");
@@ -132,7 +135,8 @@ void core_fence_refusal(const struct myco_core *core, const struct myco_fence *f
     struct core_fence shown = {.epoch = fence->epoch};
     myco_text_copy(shown.name, sizeof shown.name, fence->name);
     if (status == MYCO_ETOOBIG)
-        snprintf(message, size, "the hypha keeps the epochs of %d fences already", MYCO_FENCES_MAX);
+        snprintf(message, size, "the shard already tracks the maximum of %d fence names",
+            MYCO_FENCES_MAX);
     else
         core_fence_why(&shown, status, core_fence_newer(core, fence), message, size);
 }

@@ -440,17 +440,19 @@ void core_limits_why(const struct myco_core *core, uint64_t id, uint32_t hypha, 
         core_memory_explain(copy, message, size);
     else if (status == MYCO_ENOSPC && copy && copy->full && limited(options))
         snprintf(message, size,
-            "the septum %s is full in hypha %u: delete, or raise its limits (pulse septum alter)",
+            "the septum %s is full in shard %u: delete entries, or raise its limits (pulse septum "
+            "alter)",
             septum->name, hypha);
     else if (status == MYCO_ENOSPC && options->stream && core_space_low(core))
         snprintf(message, size,
-            "the disk of the primary of %s has less left than its disk_reserve: no new messages",
+            "cannot append to %s: free disk space on its primary is below disk_reserve",
             septum->name);
     else if (status == MYCO_ENOSPC && options->stream)
         snprintf(message, size,
-            "the stream %s is full, and refuses: its readers are behind, or it is to be trimmed",
+            "the stream %s is full and rejects new messages: let its readers catch up, or trim it",
             septum->name);
     else if (status == MYCO_ETOOBIG && (options->value_max || options->size_max))
-        snprintf(message, size, "too large for the septum %s: see its options value_size and size",
+        snprintf(message, size,
+            "the value is too large for the septum %s: see its options value_size and size",
             septum->name);
 }

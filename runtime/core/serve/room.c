@@ -21,8 +21,9 @@ static void tick(struct myco_core *core)
     bool stood = core_reads_stood(core->reads);
     uint64_t reads = core_reads_tick(core->reads, led);
     if (stood) {
-        MYCO_WARN(core->env->log, "consensus", "the machine stood still: its lease is given up",
-            "lease_ms=%u", core->state->lease_ms);
+        MYCO_WARN(core->env->log, "consensus",
+            "the machine was suspended or stalled: this node gives up its lease", "lease_ms=%u",
+            core->state->lease_ms);
         myco_lease_drop(core->lease);
     }
     MYCO_METRIC_ADD(core->env->metrics, GETS, reads);

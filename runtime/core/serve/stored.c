@@ -7,7 +7,7 @@
 
 #define SIZE_MIN_DEFAULT 1024
 
-const char core_stored_damaged[] = "the value is damaged: it can't be decompressed";
+const char core_stored_damaged[] = "the value is corrupted and cannot be decompressed";
 
 size_t core_store_min(const struct myco_septum_options *options)
 {

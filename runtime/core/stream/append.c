@@ -299,7 +299,7 @@ static int judge_append(struct core_part *part, const struct append *ask,
     if (shown) return answer_after_message(part, token, fence, part->next - 1, MYCO_EFENCED, "");
     if (ask->if_next && ask->if_next != part->next)
         return answer_after_message(part, token, fence, part->next - 1, MYCO_ECONFLICT,
-            "the last offset is another one: others appended, too");
+            "the stream's last offset is not the expected one: another producer has appended");
     int full = is_full(part);
     return full ? full : append(part, token, ask, fence);
 }
@@ -312,7 +312,7 @@ static int judge_numbered(struct core_part *part, struct append *ask, struct cor
     struct myco_slice bytes = myco_bytes(key.bytes, key.size);
     if (mark < ask->after)
         return answer_after(part, token, &no_fence, bytes, mark, MYCO_ECONFLICT,
-            "what came before these messages is missing");
+            "the producer's earlier messages are missing from the stream");
     if (mark >= ask->upto) return answer_after(part, token, &no_fence, bytes, mark, 0, "");
     while (ask->count && ask->messages->number <= mark) ask->messages++, ask->count--;
     if (is_too_large(part, ask)) return MYCO_ETOOBIG;

@@ -148,7 +148,7 @@ static void failed(struct core_consumer_part *part, const struct myco_result *re
         return;
     }
     if (waited) return;
-    MYCO_WARN(consumer->core->env->log, "cytoplasm", "a consumer gets no messages",
+    MYCO_WARN(consumer->core->env->log, "cytoplasm", "a consumer cannot fetch messages",
         "group=%s partition=%u error=\"%s\"", consumer->name, part->index, result->message);
     part->again = true;
     part->gone = result->status == MYCO_ECLOSED;
@@ -264,7 +264,7 @@ static void dead_letters_made(const struct myco_result *result, void *data)
 {
     struct myco_core *core = data;
     if (result->status && result->status != MYCO_ECLOSED)
-        MYCO_WARN(core->env->log, "cytoplasm", "a stream of dead letters can't be made",
+        MYCO_WARN(core->env->log, "cytoplasm", "cannot create the dead-letter stream",
             "error=\"%s\"", result->message);
 }
 
@@ -335,7 +335,7 @@ void core_consumer_close(struct core_consumer *consumer)
 
 void core_consumers_close(struct myco_core *core)
 {
-    struct myco_result closed = {.status = MYCO_ECLOSED, .message = "the node closes"};
+    struct myco_result closed = {.status = MYCO_ECLOSED, .message = "the node is closing"};
     MYCO_LIST_EACH (item, &core->streams->consumers) {
         struct core_consumer *consumer = MYCO_CONTAINER(item, struct core_consumer, link);
         for (uint32_t i = 0; i < consumer->count; i++) {

@@ -151,10 +151,11 @@ void core_consumer_fetch(
     struct myco_kept_page refused = {.message = ""};
     if (consumer->cb) {
         refused.status = MYCO_EINVAL;
-        refused.message = "it has a callback, and gets messages by itself";
+        refused.message =
+            "cannot fetch from a consumer that has a callback: it receives messages automatically";
     } else if (pull->cb) {
         refused.status = MYCO_EBUSY;
-        refused.message = "another fetch of this consumer is under way";
+        refused.message = "another fetch of this consumer is in progress";
     }
     if (refused.status) {
         cb(&refused, data);

@@ -421,7 +421,8 @@ static void look_after_dead(struct core_group *group)
             bury(group, to, offset, attempts, reason);
             return;
         }
-        MYCO_WARN(core->env->log, "cytoplasm", "a message was given up: there is no dead_letters",
+        MYCO_WARN(core->env->log, "cytoplasm",
+            "discarded a message that exhausted its retries: the group has no dead_letters stream",
             "group=%s offset=%" PRIu64 " attempts=%u reason=\"%s\"", group->name, offset, attempts,
             reason);
         MYCO_METRIC_ADD(core->env->metrics, STREAM_DEAD, 1);
@@ -464,8 +465,8 @@ void core_groups_tick(struct core_part *part)
         if (lost) {
             MYCO_METRIC_ADD(core->env->metrics, STREAM_MISSED, lost);
             MYCO_WARN(core->env->log, "cytoplasm",
-                "messages were dropped before a group had settled them", "group=%s count=%" PRIu64,
-                group->name, lost);
+                "the stream dropped messages before a consumer group acknowledged them",
+                "group=%s count=%" PRIu64, group->name, lost);
         }
         look_after_members(group);
         myco_group_tick(group->machine, myco_now_ms(core->env));

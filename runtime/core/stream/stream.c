@@ -30,7 +30,7 @@ static void made(const struct myco_result *result, void *data)
         result->status ? NULL : myco_state_septum(making->core->state, result->version);
     if (septum && !septum->options.stream) {
         checked.status = MYCO_EEXISTS;
-        checked.message = "a septum of that name exists, which is no stream";
+        checked.message = "a septum with this name exists and is not a stream";
     }
     if (result->status == MYCO_ENOTFOUND) {
         myco_err(&err, MYCO_ENOTFOUND, "there is no stream %s", making->name);
@@ -160,7 +160,8 @@ static void on_read(const struct myco_result *result, void *data)
     while (!page.status && myco_read_left(&in)) {
         bool good = page.count < CORE_FETCH_COUNT_MAX &&
                     core_kept_read(&in, reading->partition, &items[page.count]);
-        if (!good) page.status = MYCO_EPROTO, page.message = "a page of a stream is malformed";
+        if (!good)
+            page.status = MYCO_EPROTO, page.message = "the reply to a stream read is malformed";
         page.count += good;
     }
     if (page.status) page.count = 0;
@@ -218,7 +219,8 @@ static void on_trimmed(const struct myco_result *result, void *data)
     struct myco_result trimmed = *result;
     trimmed.value = myco_bytes(NULL, 0);
     if (!result->status && result->value.size && *more)
-        trimmed.status = MYCO_ETIMEDOUT, trimmed.message = "some of it went; the rest stays";
+        trimmed.status = MYCO_ETIMEDOUT,
+        trimmed.message = "timed out after removing only some of the messages";
     trimming->cb(&trimmed, trimming->data);
     myco_free(trimming);
 }

@@ -73,8 +73,8 @@ void core_tier_add(struct core_part *part, struct myco_slice record)
     struct myco_segment segment;
     if (!myco_segment_read(record, &segment)) {
         MYCO_ERROR(part->copy->core->env->log, "cytoplasm",
-            "the record of a segment is malformed: its messages can't be read", "partition=%u",
-            part->copy->index);
+            "the metadata of a stream segment is malformed: its messages cannot be read",
+            "partition=%u", part->copy->index);
         return;
     }
     uint32_t at = ending_before(part, segment.first);
@@ -164,7 +164,8 @@ static void stored(int status, const char *message, void *data)
         persist_succeeded(core->persist);
         MYCO_METRIC_ADD(core->env->metrics, STREAM_SEGMENTS, 1);
     } else if (status != MYCO_ECANCELED) {
-        persist_failed(core->persist, "old messages of a stream stay in memory", message);
+        persist_failed(
+            core->persist, "cannot upload old stream messages; they remain in memory", message);
     }
     if (part && (status || !name_it(part, &cooling->segment))) {
         part->cooling = 0;

@@ -70,13 +70,14 @@ static void got(int status, const char *message, struct myco_buf *bytes, void *d
     if (status == MYCO_ECANCELED) return;
     core->streams->loading_count--;
     loaded->used_ms = myco_now_ms(core->env);
-    if (!status) status = take(loaded, bytes), message = "its checksum is not that of its record";
+    if (!status) status = take(loaded, bytes), message = "the segment has a wrong checksum";
     if (status) {
         loaded->again_ms = loaded->again_ms ? loaded->again_ms * 2 : AGAIN_MS;
         if (loaded->again_ms > AGAIN_MAX) loaded->again_ms = AGAIN_MAX;
         MYCO_METRIC_ADD(core->env->metrics, STORE_ERRORS, 1);
         MYCO_ERROR(core->env->log, "cytoplasm",
-            "a stream's old messages can't be read from the object store: who wants them waits",
+            "cannot read a stream's old messages from the object store; readers wait while the "
+            "node retries",
             "object=%s error=\"%s\" again_in_ms=%u", loaded->name, message, loaded->again_ms);
         return;
     }

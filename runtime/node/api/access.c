@@ -13,7 +13,7 @@
 #include "node/guests.h"
 #include "node/logins.h"
 
-#define DENIED "the credential is not valid, or not any more"
+#define DENIED "the credential is invalid, expired or revoked"
 
 static void answer(int status, const char *message, const char *name, myco_result_cb cb, void *data)
 {
@@ -76,7 +76,9 @@ static void compare_secret(struct myco *node, struct login_post *login)
     }
     struct myco_slice secret = myco_bytes(colon + 1, login->size - size - 1);
     int rc = node_logins_hash(node, secret, salt, on_hashed, login);
-    if (rc) end_login(login, rc, rc == MYCO_EFULL ? "too many log in at once" : DENIED);
+    if (rc)
+        end_login(
+            login, rc, rc == MYCO_EFULL ? "too many logins are in progress; retry later" : DENIED);
 }
 
 static void run_login(struct myco *node, struct node_post *post, bool closed)
@@ -85,7 +87,7 @@ static void run_login(struct myco *node, struct node_post *post, bool closed)
     struct myco_slice credential = myco_bytes(login->credential, login->size);
     struct myco_ticket ticket;
     if (closed) {
-        end_login(login, MYCO_ECLOSED, "the node closes");
+        end_login(login, MYCO_ECLOSED, "the node is closing");
     } else if (myco_ticket_read(credential, &ticket, NULL) != 0) {
         compare_secret(node, login);
     } else if (!node_guests_is_user(node->guests, credential, &ticket)) {
@@ -165,7 +167,7 @@ static void run_change(struct myco *node, struct node_post *post, bool closed)
     struct change_post *change = MYCO_CONTAINER(post, struct change_post, post);
     static const uint8_t none = 0;
     if (closed) {
-        fail(change, MYCO_ECLOSED, "the node closes");
+        fail(change, MYCO_ECLOSED, "the node is closing");
         return;
     }
     change->node = node;
@@ -190,7 +192,8 @@ int myco_access_async(
     struct myco_access_change wanted;
     int rc = NODE_GIVEN(wanted, myco_access_change, given, myco_err_said());
     if (rc) return rc;
-    if (!wanted.name) return node_refuse(MYCO_EINVAL, "which document? It has no name");
+    if (!wanted.name)
+        return node_refuse(MYCO_EINVAL, "the name of the access control document is missing");
     struct change_post *change = myco_alloc(sizeof *change);
     *change = (struct change_post){
         .post.run = run_change, .cb = cb, .data = data, .version = wanted.version};

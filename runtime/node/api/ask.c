@@ -14,7 +14,7 @@ void node_ask_free(struct node_ask *ask)
 static void run(struct myco *node, struct node_post *post, bool closed)
 {
     struct node_ask *ask = MYCO_CONTAINER(post, struct node_ask, post);
-    struct myco_result gone = {.status = MYCO_ECLOSED, .message = "the node closes"};
+    struct myco_result gone = {.status = MYCO_ECLOSED, .message = "the node is closing"};
     if (!closed)
         ask->begin(node, ask);
     else if (ask->cb)

@@ -62,8 +62,8 @@ int myco_channel_open(struct myco *node, const char *name, myco_channel_cb cb, v
     struct myco_channel **channel_out, struct myco_err *err)
 {
     if (!is_name(name))
-        return myco_err(
-            err, MYCO_EINVAL, "channel: '%.80s' is not 1 to 63 letters, digits, '-' and '_'", name);
+        return myco_err(err, MYCO_EINVAL,
+            "channel name '%.80s' must be 1 to 63 letters, digits, '-' or '_'", name);
     struct myco_channel *channel = myco_alloc(sizeof *channel);
     myco_text_copy(channel->name, sizeof channel->name, name);
     channel->cb = cb;

@@ -37,11 +37,12 @@ static int check_consume(
 {
     if (name && !myco__state_name_ok(name))
         return myco_err(err, MYCO_EINVAL,
-            "consume: '%.80s' is not 1 to 63 printable characters without spaces", name);
+            "consume: group name '%.80s' must be 1 to 63 printable characters without spaces",
+            name);
     if (options->dead_letters && !myco__state_name_ok(options->dead_letters))
-        return myco_err(err, MYCO_EINVAL, "consume: dead_letters is not the name of a stream");
+        return myco_err(err, MYCO_EINVAL, "consume: dead_letters is not a valid stream name");
     if (options->filter && myco_subject_check(myco_str(options->filter), true, err))
-        return myco_err_wrap(err, "consume: filter");
+        return myco_err_wrap(err, "consume: invalid filter");
     return 0;
 }
 
@@ -107,7 +108,7 @@ static int settle(struct myco_consumer *consumer, const struct myco_position *po
 {
     struct myco *node = consumer->handle.node;
     if (node_on_loop(node)) {
-        if (!node->core) return node_refuse(MYCO_ECLOSED, "the node closes");
+        if (!node->core) return node_refuse(MYCO_ECLOSED, "the node is closing");
         core_consumer_settle(consumer->consumer, position, verdict, after_ms, reason);
         return 0;
     }

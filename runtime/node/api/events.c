@@ -221,10 +221,11 @@ static int check_campaign(
 {
     if (!myco__state_name_ok(name))
         return myco_err(err, MYCO_EINVAL,
-            "campaign: '%.80s' is not 1 to 63 printable characters without spaces", name);
+            "campaign: election name '%.80s' must be 1 to 63 printable characters without spaces",
+            name);
     if (options->labels && strlen(options->labels) > MYCO_LABELS_MAX)
-        return myco_err(
-            err, MYCO_EINVAL, "campaign %s: labels of more than %d bytes", name, MYCO_LABELS_MAX);
+        return myco_err(err, MYCO_EINVAL, "campaign %s: the labels are longer than %d bytes", name,
+            MYCO_LABELS_MAX);
     return 0;
 }
 
@@ -305,7 +306,7 @@ int myco_expose(struct myco *node, const char *name, myco_function_cb cb, void *
 {
     struct expose ask = {name, cb, data};
     if (!name || !*name || strlen(name) >= sizeof((struct node_function *)0)->name)
-        return node_refuse(MYCO_EINVAL, "the name of a function has 1 to 63 bytes");
+        return node_refuse(MYCO_EINVAL, "a function name must be 1 to 63 bytes long");
     return node_call(node, do_expose, &ask);
 }
 
@@ -321,9 +322,11 @@ int myco_call(struct myco *node, const char *name, struct myco_slice arguments,
 {
     struct node_function *function = node->functions;
     if (!node_on_loop(node))
-        return myco_err(err, MYCO_EINVAL, "call %s: only on the loop's thread", name);
+        return myco_err(err, MYCO_EINVAL,
+            "call %s: host functions can be called only on the event-loop thread", name);
     while (function && strcmp(function->name, name) != 0) function = function->next;
-    if (!function) return myco_err(err, MYCO_ENOTFOUND, "the host has no function '%s'", name);
+    if (!function)
+        return myco_err(err, MYCO_ENOTFOUND, "the host program has no function '%s'", name);
     struct myco_reply reply = {0};
     int rc = function->cb(arguments, &reply, function->data);
     if (rc) {

@@ -120,7 +120,7 @@ static int ask(struct myco_septum *septum, const struct core_gates *gates, struc
             node_waiter_done(&asking.waiter, 0);
             rc = asking.waiter.result.status;
         } else if (sent) {
-            rc = myco_err(err, MYCO_ETIMEDOUT, "no answer from the primary in time");
+            rc = myco_err(err, MYCO_ETIMEDOUT, "timed out waiting for the primary to reply");
         }
     }
     __atomic_fetch_sub(&node->posting, 1, __ATOMIC_RELEASE);

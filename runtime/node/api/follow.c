@@ -29,9 +29,10 @@ int myco_follow(struct myco *node, uint64_t from, myco_event_cb cb, void *data,
     struct follow ask = {.from = from, .cb = cb, .data = data};
     int rc = node_call(node, do_follow, &ask);
     if (rc == MYCO_EFULL)
-        return myco_err(
-            err, rc, "follow: %d follow this node's events already", CHRONICLE_FOLLOWERS_MAX);
-    if (rc) return myco_err(err, rc, "follow: %s", myco_strerror(rc));
+        return myco_err(err, rc,
+            "cannot follow events: this node already has the maximum of %d followers",
+            CHRONICLE_FOLLOWERS_MAX);
+    if (rc) return myco_err(err, rc, "cannot follow events: %s", myco_strerror(rc));
     *follower = myco_alloc(sizeof **follower);
     (*follower)->follower = ask.follower;
     node_handle_keep(&(*follower)->handle, node);

@@ -52,13 +52,15 @@ int myco_publish_kept(struct myco *node, const struct myco_msg *msg, uint64_t if
 {
     uint64_t stream = keeper_of(node, msg->subject);
     struct myco_slice id = myco_str(msg->id);
-    if (!stream) return myco_err(err, MYCO_ENOTFOUND, "no stream keeps this subject");
+    if (!stream) return myco_err(err, MYCO_ENOTFOUND, "no stream stores this subject");
     if (id.size > MYCO_ENTRY_TEXT_MAX)
-        return myco_err(err, MYCO_ETOOBIG, "an id has at most %d bytes", MYCO_ENTRY_TEXT_MAX);
-    if (!myco_headers_ok(msg->headers)) return myco_err(err, MYCO_EINVAL, "malformed headers");
+        return myco_err(err, MYCO_ETOOBIG, "a message ID must not be longer than %d bytes",
+            MYCO_ENTRY_TEXT_MAX);
+    if (!myco_headers_ok(msg->headers))
+        return myco_err(err, MYCO_EINVAL, "the message headers are malformed");
     struct keeping *keeping = myco_try_alloc(
         sizeof *keeping + msg->subject.size + msg->reply.size + msg->headers.size + msg->data.size);
-    if (!keeping) return myco_err(err, MYCO_ENOMEM, "no memory for the message");
+    if (!keeping) return myco_err(err, MYCO_ENOMEM, "out of memory for the message");
     char *at = keeping->bytes;
     *keeping = (struct keeping){.core = node->core, .cb = cb, .data = data};
     keeping->msg.subject = copy(&at, msg->subject);

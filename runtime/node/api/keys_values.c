@@ -64,7 +64,7 @@ static int check_key(struct myco_slice key)
     if (key.size == 0) return node_refuse(MYCO_EINVAL, "the key is empty");
     if (key.size <= MYCO_KEY_SIZE_MAX) return 0;
     return node_refuse(
-        MYCO_ETOOBIG, "the key has %zu bytes, at most %d are allowed", key.size, MYCO_KEY_SIZE_MAX);
+        MYCO_ETOOBIG, "the key is %zu bytes long; the limit is %d", key.size, MYCO_KEY_SIZE_MAX);
 }
 
 /* ── putting ── */
@@ -85,7 +85,7 @@ int myco_put_async(struct myco_septum *septum, struct myco_slice key, struct myc
     int rc = check_key(key);
     if (rc) return rc;
     if (value.size > value_max)
-        return node_refuse(MYCO_ETOOBIG, "the value has %zu bytes, more than the node's limit, %u",
+        return node_refuse(MYCO_ETOOBIG, "the value is %zu bytes long; the node's limit is %u",
             value.size, value_max);
     struct core_gates *gates = __atomic_load_n(&septum->gates, __ATOMIC_ACQUIRE);
     struct myco_buf stored = {0};
@@ -181,7 +181,7 @@ int myco_count_prefix_async(struct myco_septum *septum, struct myco_slice prefix
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     if (prefix.size > MYCO_KEY_SIZE_MAX)
-        return node_refuse(MYCO_ETOOBIG, "the prefix is longer than a key may be");
+        return node_refuse(MYCO_ETOOBIG, "the prefix exceeds the maximum key size");
     struct op *op = make_op(septum, begin_count, prefix, myco_bytes(NULL, 0), cb, data);
     if (op) op->timeout_ms = timeout_ms;
     return submit(op, septum);
@@ -230,7 +230,9 @@ static void begin_cancel(struct myco *node, struct node_ask *ask)
 
 int myco_cancel(struct myco *node, const void *data)
 {
-    if (!data) return node_refuse(MYCO_EINVAL, "what was begun without data can't be named");
+    if (!data)
+        return node_refuse(MYCO_EINVAL,
+            "cannot cancel: data must be the non-NULL pointer that started the operation");
     struct node_ask *ask = myco_try_alloc(sizeof *ask);
     if (!ask) return MYCO_ENOMEM;
     *ask = (struct node_ask){.begin = begin_cancel, .data = (void *)(uintptr_t)data};

@@ -174,7 +174,7 @@ void myco_load_failed(struct myco_load *load, int status, const char *message)
 void myco_loaded(struct myco_load *load, struct myco_slice value, uint64_t ttl_ms)
 {
     if (value.size > node_value_max(load->owner)) {
-        myco_load_failed(load, MYCO_ETOOBIG, "what was loaded is larger than the node's limit");
+        myco_load_failed(load, MYCO_ETOOBIG, "the loaded value is larger than the node's limit");
         return;
     }
     struct answer_post *answer = myco_try_alloc(sizeof *answer + value.size);

@@ -64,11 +64,11 @@ static int check(const char *name, unsigned permits, struct myco_err *err)
 {
     if (!name || !myco__state_name_ok(name))
         return myco_err(err, MYCO_EINVAL,
-            "lock: '%.80s' is not 1 to 63 printable characters without spaces or '/'",
+            "lock name '%.80s' must be 1 to 63 printable characters without spaces or '/'",
             name ? name : "");
     if (permits > MYCO_LOCK_PERMITS_MAX)
-        return myco_err(err, MYCO_EINVAL, "lock %s: %u permits, at most %d are allowed", name,
-            permits, MYCO_LOCK_PERMITS_MAX);
+        return myco_err(err, MYCO_EINVAL, "lock %s: %u permits were requested; the limit is %d",
+            name, permits, MYCO_LOCK_PERMITS_MAX);
     return 0;
 }
 
@@ -116,7 +116,8 @@ int myco_lock(struct myco *node, const char *name, const struct myco_lock_option
 {
     struct waiter waiter = {.done = false};
     if (node_on_loop(node))
-        return myco_err(err, MYCO_EBUSY, "myco_lock on the loop's thread: use myco_lock_async");
+        return myco_err(
+            err, MYCO_EBUSY, "myco_lock would block the event-loop thread: use myco_lock_async");
     int rc = check(name, options ? options->permits : 0, err);
     if (rc) return rc;
     pthread_mutex_init(&waiter.mutex, NULL);
@@ -238,7 +239,9 @@ int myco_barrier_async(struct myco *node, const char *name, unsigned parties, un
     myco_result_cb cb, void *data)
 {
     if (check(name, parties, myco_err_said())) return MYCO_EINVAL;
-    if (parties == 0) return node_refuse(MYCO_EINVAL, "barrier %s: at least 1 has to come", name);
+    if (parties == 0)
+        return node_refuse(
+            MYCO_EINVAL, "barrier %s: the number of participants must be at least 1", name);
     struct arriving *asked = myco_alloc(sizeof *asked);
     *asked = (struct arriving){.ask = {.begin = begin_barrier, .cb = cb, .data = data},
         .parties = parties,
@@ -257,10 +260,12 @@ int myco_barrier(
 {
     struct waiter waiter = {.done = false};
     if (node_on_loop(node))
-        return myco_err(err, MYCO_EBUSY, "myco_barrier on the loop's thread: use the _async one");
+        return myco_err(err, MYCO_EBUSY,
+            "myco_barrier would block the event-loop thread: use myco_barrier_async");
     int rc = check(name, parties, err);
     if (rc == 0 && parties == 0)
-        rc = myco_err(err, MYCO_EINVAL, "barrier %s: at least 1 has to come", name);
+        rc = myco_err(
+            err, MYCO_EINVAL, "barrier %s: the number of participants must be at least 1", name);
     if (rc) return rc;
     pthread_mutex_init(&waiter.mutex, NULL);
     node_wait_init(&waiter.cond);

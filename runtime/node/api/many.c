@@ -49,18 +49,18 @@ static int check(struct myco_septum *septum, const struct myco_change *changes, 
     bool whole, const struct myco_fence *fence, const char **why)
 {
     size_t limit = septum->node->options.value_size_max, size = 0;
-    *why = "there is nothing to do";
+    *why = "the list of changes is empty";
     if (count == 0) return MYCO_EINVAL;
     for (size_t i = 0; i < count && count <= MYCO_MANY_MAX; i++) {
         int rc = core_change_check(&changes[i], limit ? limit : MYCO_VALUE_SIZE_MAX, why);
         if (rc) return rc;
-        *why = "a read among many takes no fence";
+        *why = "a read in a batch cannot have a fencing token";
         if (!whole && fence->name && changes[i].kind == MYCO_CHANGE_GET) return MYCO_EINVAL;
         size += changes[i].key.size + changes[i].value.size;
     }
-    *why = "more than 1,024 changes, or 8 MiB, in a transaction";
+    *why = "a transaction is limited to 1,024 changes and 8 MiB";
     if (whole && (count > MYCO_GROUP_MAX || size > MYCO_VALUE_SIZE_MAX)) return MYCO_ETOOBIG;
-    *why = "more than 65,536 changes, or 64 MiB, at once";
+    *why = "a batch is limited to 65,536 changes and 64 MiB";
     return count > MYCO_MANY_MAX || size > MYCO_MANY_SIZE_MAX ? MYCO_ETOOBIG : 0;
 }
 

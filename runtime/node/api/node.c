@@ -24,7 +24,7 @@ static void flush_late(void *data)
 {
     struct flush *flush = data;
     struct myco_result result = {
-        .status = MYCO_ETIMEDOUT, .message = "not every node has confirmed it in time"};
+        .status = MYCO_ETIMEDOUT, .message = "timed out before every node confirmed the change"};
     flush->cb(&result, flush->data);
     flush->cb = NULL;
 }
@@ -34,7 +34,7 @@ static void flushed(void *data)
     struct flush *flush = data;
     bool closing = flush->node->closing;
     struct myco_result result = {
-        .status = closing ? MYCO_ECLOSED : 0, .message = closing ? "the node closes" : ""};
+        .status = closing ? MYCO_ECLOSED : 0, .message = closing ? "the node is closing" : ""};
     myco_timer_stop(&flush->timer);
     if (flush->cb) flush->cb(&result, flush->data);
     myco_free(flush);
@@ -93,7 +93,7 @@ static void begin_inspect(struct myco *node, struct node_ask *ask)
         .status = rc, .message = rc ? myco_strerror(rc) : "", .value = myco_buf_as_slice(&out)};
     if (rc == MYCO_ENOTFOUND)
         result.message =
-            "no such topic: members, leaders, septa, hyphae, policies, status, metrics";
+            "unknown topic: use members, leaders, septa, hyphae, policies, status or metrics";
     ask->cb(&result, ask->data);
     myco_buf_free(&out);
 }
@@ -148,7 +148,7 @@ int myco_wait_ready(struct myco *node, unsigned timeout_ms, struct myco_err *err
     if (ready) return 0;
     if (failure) return failure;
     return myco_err(err, MYCO_ETIMEDOUT, "not ready after %u ms: %s", timeout_ms,
-        *why ? why : "is the rest of the cluster there?");
+        *why ? why : "check that the other nodes are running");
 }
 
 static void begin_ready(struct myco *node, struct node_ask *ask)

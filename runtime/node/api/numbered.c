@@ -27,7 +27,7 @@ static void release_carry(struct node_ask *ask)
     myco_buf_free(&MYCO_CONTAINER(ask, struct carrying, ask)->messages);
 }
 
-#define NO_PRODUCER "the name of a producer has 1 to 255 bytes"
+#define NO_PRODUCER "a producer name must be 1 to 255 bytes long"
 
 static int write_message(const struct myco_stream *stream,
     const struct myco_stream_numbered *message, struct myco_buf *out)
@@ -41,7 +41,7 @@ static int write_message(const struct myco_stream *stream,
         return node_refuse(
             MYCO_ETOOBIG, "the key of a message is longer than %d bytes", MYCO_STREAM_TEXT_MAX);
     if (message->data.size > value_max)
-        return node_refuse(MYCO_ETOOBIG, "a message of %zu bytes, more than the node's limit, %u",
+        return node_refuse(MYCO_ETOOBIG, "the message is %zu bytes long; the node's limit is %u",
             message->data.size, value_max);
     int rc = myco_headers_write(&headers, message->headers, message->header_count, myco_err_said());
     myco_buf_u64(out, message->number);
@@ -61,12 +61,12 @@ static int write_messages(const struct myco_stream *stream, uint64_t after, uint
     for (size_t i = 0; i < count; after = messages[i++].number) {
         if (messages[i].number <= after || messages[i].number > upto)
             return node_refuse(
-                MYCO_EINVAL, "the numbers of the messages do not rise from `after` to `upto`");
+                MYCO_EINVAL, "the messages' sequence numbers must increase from `after` to `upto`");
         int rc = write_message(stream, &messages[i], out);
         if (rc) return rc;
     }
     if (out->size > MYCO_VALUE_SIZE_MAX)
-        return node_refuse(MYCO_ETOOBIG, "the messages have more than 8 MiB together");
+        return node_refuse(MYCO_ETOOBIG, "the messages exceed 8 MiB in total");
     return out->failed ? MYCO_ENOMEM : 0;
 }
 
@@ -78,9 +78,10 @@ int myco_stream_carry_async(struct myco_stream *stream, const char *producer, ui
     if (!upto && count) upto = messages[count - 1].number;
     if (!size || size > MYCO_STREAM_TEXT_MAX) return node_refuse(MYCO_EINVAL, NO_PRODUCER);
     if (!upto || upto < after)
-        return node_refuse(MYCO_EINVAL, "`upto` is not above `after`, or there is no message");
+        return node_refuse(MYCO_EINVAL,
+            "`upto` must be greater than `after`, and there must be at least one message");
     if (count > MYCO_STREAM_NUMBERED_MAX)
-        return node_refuse(MYCO_ETOOBIG, "%zu messages at once, at most %d are allowed", count,
+        return node_refuse(MYCO_ETOOBIG, "the batch has %zu messages; the limit is %d", count,
             MYCO_STREAM_NUMBERED_MAX);
     struct carrying *carrying = myco_alloc(sizeof *carrying);
     int rc = write_messages(stream, after, upto, messages, count, &carrying->messages);

@@ -27,7 +27,7 @@ int myco_observe(struct myco *node, const char *pattern, myco_leadership_cb cb, 
 {
     if (!pattern || !myco__state_name_ok(pattern))
         return myco_err(err, MYCO_EINVAL,
-            "observe: '%.80s' is no name of an election, nor the beginning of one with a * behind",
+            "observe: '%.80s' is not an election name, or a prefix followed by *",
             pattern ? pattern : "");
     struct myco_observer *observer = myco_alloc(sizeof *observer);
     observer->pattern = pattern;
@@ -77,7 +77,7 @@ int myco_transfer_async(struct myco *node, const char *name, const char *to, uns
     myco_result_cb cb, void *data)
 {
     if (!name || !to || !myco__state_name_ok(name) || strlen(to) > MYCO_STATE_NAME_MAX)
-        return node_refuse(MYCO_EINVAL, "the name of the election or of the node is none");
+        return node_refuse(MYCO_EINVAL, "the election name or the node name is invalid");
     struct transferring *asked = myco_alloc(sizeof *asked);
     *asked = (struct transferring){
         .ask = {.begin = begin_transfer, .cb = cb, .data = data}, .timeout_ms = timeout_ms};

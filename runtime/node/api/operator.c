@@ -128,7 +128,8 @@ int myco_accept_loss_async(struct myco *node, const char *septum, const uint32_t
     if (!reason) reason = "";
     if (count > MYCO_LOSSES_MAX || strlen(septum) > MYCO_STATE_NAME_MAX ||
         strlen(reason) > MYCO_LOSS_REASON_MAX)
-        return node_refuse(MYCO_ETOOBIG, "more than %d hyphae, or a reason of more than %d bytes",
+        return node_refuse(MYCO_ETOOBIG,
+            "cannot accept the loss: the limits are %d shards and a reason of %d bytes",
             MYCO_LOSSES_MAX, MYCO_LOSS_REASON_MAX);
     struct losing *lose = myco_try_alloc(sizeof *lose);
     if (!lose) return MYCO_ENOMEM;
@@ -153,7 +154,7 @@ struct transfer {
 static const char *name_of(const struct myco_core *core, uint64_t id)
 {
     const struct myco_member_record *member = id ? myco_state_member(core->state, id) : NULL;
-    return member ? member->name : "nobody that is known";
+    return member ? member->name : "no known node";
 }
 
 /* A live one, when a dead one bears the same name. */
@@ -182,11 +183,12 @@ static int transfer(struct myco *node, void *arg)
             core->name, name_of(core, myco_rlog_leader(core->log)));
     if (id == core->identity.id) return 0;
     if (id && myco_rlog_role(core->log, id) != MYCO_ROLE_VOTER)
-        return myco_err(ask->err, MYCO_EINVAL, "%s is no voter, but %s: it can't lead", to,
+        return myco_err(ask->err, MYCO_EINVAL,
+            "%s cannot lead the consensus group: it is not a voter (its role is %s)", to,
             myco_role_name(myco_rlog_role(core->log, id)));
     myco_lease_prepare(core->lease);
     int rc = myco_rlog_transfer(core->log, id);
-    return rc ? myco_err(ask->err, rc, "hand the consensus group over to %s: %s", to,
+    return rc ? myco_err(ask->err, rc, "cannot transfer consensus leadership to %s: %s", to,
                     rc == MYCO_ENOTFOUND ? "there is no other voter" : myco_strerror(rc))
               : 0;
 }

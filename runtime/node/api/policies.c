@@ -59,7 +59,8 @@ static void submit(struct myco *node, const struct policy_ask *policy)
     bool compares = policy->if_version != 0;
     if (compares && !myco_state_feature(core->state, MYCO_FEATURE_POLICY_IF)) {
         /* A member is of the version before: what this node knows has to do. */
-        struct myco_result late = {.status = MYCO_ECONFLICT, .message = "another is in force"};
+        struct myco_result late = {
+            .status = MYCO_ECONFLICT, .message = "another policy version is active"};
         if (!is_in_force(core->state, policy->kind, policy->if_version)) {
             policy->ask.cb(&late, policy->ask.data);
             return;
@@ -86,7 +87,7 @@ static void submit(struct myco *node, const struct policy_ask *policy)
 static int check(struct myco *node, const struct policy_ask *policy, struct myco_err *err)
 {
     if (!node->policies)
-        return myco_err(err, MYCO_ENOTSUP, "this node runs without Lua: it can't check a policy");
+        return myco_err(err, MYCO_ENOTSUP, "cannot check the policy: this node runs without Lua");
     struct myco_policy_port port = myco_policies_port(node->policies);
     return port.check(
         policy->kind, policy->name, myco_buf_as_slice(&policy->source), err, port.data);
@@ -115,7 +116,7 @@ static int start(struct myco *node, struct policy_ask *policy, const char *kind,
     policy->kind = myco_policy_kind_from_name(myco_str(kind));
     policy->to = MYCO_POLICY_BEFORE;
     if (!rc && policy->kind < 0)
-        rc = node_refuse(MYCO_ENOTFOUND, "there is no kind of policy %.40s", kind);
+        rc = node_refuse(MYCO_ENOTFOUND, "unknown policy kind %.40s", kind);
     if (rc == 0) {
         bool built_in = options.version == MYCO_POLICY_BUILT_IN;
         if (options.version) policy->to = built_in ? 0 : options.version;
@@ -135,7 +136,7 @@ int myco_policy_apply_with_async(struct myco *node, const char *kind, const char
     myco_result_cb cb, void *data)
 {
     if (source.size > MYCO_POLICY_SIZE_MAX)
-        return node_refuse(MYCO_ETOOBIG, "a policy of %zu bytes, at most %d are allowed",
+        return node_refuse(MYCO_ETOOBIG, "the policy is %zu bytes long; the limit is %d",
             source.size, MYCO_POLICY_SIZE_MAX);
     struct policy_ask *policy = myco_alloc(sizeof *policy);
     *policy = (struct policy_ask){.ask = {.cb = cb, .data = data}, .timeout_ms = timeout_ms};

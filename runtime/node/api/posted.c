@@ -102,7 +102,8 @@ static void wait(struct myco *node, const struct entry *entry, const struct myco
     size_t size = sizeof(struct waiting) + myco_msg_size(msg);
     struct waiting *waiting = myco_try_alloc(size);
     if (!waiting) {
-        struct myco_result result = {.status = MYCO_ENOMEM, .message = "no memory to let it wait"};
+        struct myco_result result = {
+            .status = MYCO_ENOMEM, .message = "cannot queue the message: out of memory"};
         if (entry->cb) entry->cb(&result, entry->data);
         return;
     }
@@ -128,7 +129,7 @@ static void publish(struct myco *node, const struct entry *entry, bool closed)
     }
     if (!entry->cb) return;
     struct myco_result result = {.status = status, .message = status ? err.message : ""};
-    if (closed) result.message = "the node closes";
+    if (closed) result.message = "the node is closing";
     entry->cb(&result, entry->data);
 }
 
@@ -308,7 +309,8 @@ int node_post_message(
     struct node_batches *batches = &node->batches;
     if (node_is_forked(node)) return MYCO_EFORKED;
     if (line_full(node, msg))
-        return node_refuse(MYCO_EFULL, "a subscriber that may not miss anything has no room");
+        return node_refuse(MYCO_EFULL,
+            "the buffer of a subscriber that must not miss messages is full; retry later");
     size_t size = entry_size(msg);
     pthread_mutex_lock(&batches->mutex);
     struct node_batch *batch = open_batch(node, size), *fresh = NULL;
@@ -321,7 +323,8 @@ int node_post_message(
     }
     pthread_mutex_unlock(&batches->mutex);
     if (!batch && full)
-        return node_refuse(MYCO_EFULL, "too many messages wait for this node's loop");
+        return node_refuse(
+            MYCO_EFULL, "too many messages are waiting for this node's event loop; retry later");
     if (!batch) return MYCO_ENOMEM;
     return fresh ? post_new(node, fresh) : 0;
 }

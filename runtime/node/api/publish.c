@@ -30,7 +30,7 @@ static void run_waiting(struct myco *node, struct node_post *post, bool closed)
 {
     struct waiting *waiting = MYCO_CONTAINER(post, struct waiting, post);
     if (closed)
-        wake(&waiting->publishing, MYCO_ECLOSED, "the node closes");
+        wake(&waiting->publishing, MYCO_ECLOSED, "the node is closing");
     else
         myco_core_publish_wait(node->core, &waiting->publishing);
 }
@@ -38,10 +38,10 @@ static void run_waiting(struct myco *node, struct node_post *post, bool closed)
 static int publish(struct myco *node, const struct myco_msg *msg, struct myco_err *err)
 {
     if (node_on_loop(node)) {
-        if (!node->core) return myco_err(err, MYCO_ECLOSED, "the node closes");
+        if (!node->core) return myco_err(err, MYCO_ECLOSED, "the node is closing");
         if (core_bound_to(node->core, msg->subject))
             return myco_err(err, MYCO_EBUSY,
-                "a stream keeps this subject, which takes a moment: use myco_publish_async()");
+                "a stream stores this subject, so publishing must wait: use myco_publish_async()");
         return myco_core_publish(node->core, msg, NULL, err);
     }
     struct waiting waiting = {
@@ -80,13 +80,16 @@ int myco_publish_now(
     struct myco *node, const struct myco_msg *msg, size_t *receivers, struct myco_err *err)
 {
     int status;
-    if (node_is_forked(node)) return myco_err(err, MYCO_EFORKED, "the node is another process's");
+    if (node_is_forked(node))
+        return myco_err(err, MYCO_EFORKED,
+            "the node belongs to the parent process and cannot be used after fork");
     if (!node_on_loop(node))
         return myco_err(
-            err, MYCO_EINVAL, "myco_publish_now() is for the thread of the node's loop");
-    if (!node->core) return myco_err(err, MYCO_ECLOSED, "the node closes");
+            err, MYCO_EINVAL, "myco_publish_now() must be called on the node's event-loop thread");
+    if (!node->core) return myco_err(err, MYCO_ECLOSED, "the node is closing");
     if (myco_core_publish_now(node->core, msg, receivers, &status, err)) return status;
-    return myco_err(err, MYCO_EBUSY, "it has to wait: use myco_publish_async()");
+    return myco_err(err, MYCO_EBUSY,
+        "the message cannot be published without waiting: use myco_publish_async()");
 }
 
 /* ── not waiting ── */
@@ -94,7 +97,7 @@ int myco_publish_now(
 static int post(struct myco *node, const struct myco_msg *msg, myco_result_cb cb, void *cb_data)
 {
     if (msg->data.size > MYCO_MESSAGE_DATA_MAX)
-        return node_refuse(MYCO_ETOOBIG, "a message of %zu bytes, at most %d are allowed",
+        return node_refuse(MYCO_ETOOBIG, "the message is %zu bytes long; the limit is %d",
             msg->data.size, (int)MYCO_MESSAGE_DATA_MAX);
     return node_post_message(node, msg, cb, cb_data);
 }

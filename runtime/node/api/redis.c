@@ -10,8 +10,9 @@ int myco_redis(struct myco_septum *septum, struct myco_slice commands, unsigned 
     struct myco *node = septum->node;
     if (node_is_forked(node)) return MYCO_EFORKED;
     if (!node_on_loop(node))
-        return node_refuse(MYCO_EBUSY, "only on the thread of the node's loop");
-    if (!node->core || node->closing) return node_refuse(MYCO_ECLOSED, "the node closes");
+        return node_refuse(
+            MYCO_EBUSY, "this function must be called on the node's event-loop thread");
+    if (!node->core || node->closing) return node_refuse(MYCO_ECLOSED, "the node is closing");
     myco_core_redis(node->core, septum->id, commands, flags, timeout_ms, cb, data);
     return 0;
 }

@@ -196,7 +196,7 @@ static int delete (struct myco *node, const char *name, bool stream, unsigned ti
         .timeout_ms = timeout_ms};
     if (myco_text_copy(asked->name, sizeof asked->name, name)) return node_ask(node, &asked->ask);
     node_ask_free(&asked->ask);
-    return node_refuse(MYCO_ENOTFOUND, "nothing has so long a name");
+    return node_refuse(MYCO_ENOTFOUND, "the name is too long for a septum or stream");
 }
 
 static int delete_now(struct myco *node, const char *name, bool stream, struct myco_err *err)

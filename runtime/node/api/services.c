@@ -94,7 +94,7 @@ int myco_service_watch(struct myco *node, const char *name, const char *tag, myc
     struct myco_service_watch asked = {
         .name = name ? name : "", .tag = tag ? tag : "", .cb = cb, .data = data};
     if (strlen(asked.name) > MYCO_STATE_NAME_MAX || strlen(asked.tag) > CORE_SERVICE_TAGS_MAX)
-        return myco_err(err, MYCO_EINVAL, "service watch: nothing is offered under so long a %s",
+        return myco_err(err, MYCO_EINVAL, "service watch: the %s is too long",
             strlen(asked.name) > MYCO_STATE_NAME_MAX ? "name" : "tag");
     struct myco_service_watch *watch = myco_alloc(sizeof *watch);
     *watch = asked;
@@ -147,7 +147,7 @@ int myco_lookup_async(struct myco *node, const char *name, const char *tag, unsi
                 myco_text_copy(asked->tag, sizeof asked->tag, tag ? tag : "");
     if (fits) return node_ask(node, &asked->ask);
     node_ask_free(&asked->ask);
-    return node_refuse(MYCO_EINVAL, "no service has so long a name or tag");
+    return node_refuse(MYCO_EINVAL, "the service name or tag is too long");
 }
 
 int myco_lookup(struct myco *node, const char *name, const char *tag, struct myco_value *value,

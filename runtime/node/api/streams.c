@@ -90,10 +90,10 @@ static int check_publish(const struct myco_stream *stream, struct myco_slice sub
     if (!value_max) value_max = MYCO_VALUE_SIZE_MAX;
     if (myco_subject_check(subject, false, myco_err_said())) return MYCO_EINVAL;
     if (options->key.size > MYCO_STREAM_TEXT_MAX || options->id.size > MYCO_STREAM_TEXT_MAX)
-        return node_refuse(MYCO_ETOOBIG, "the key or the id of a message is longer than %d bytes",
+        return node_refuse(MYCO_ETOOBIG, "the key or the ID of a message is longer than %d bytes",
             MYCO_STREAM_TEXT_MAX);
     if (data.size <= value_max) return 0;
-    return node_refuse(MYCO_ETOOBIG, "a message of %zu bytes, more than the node's limit, %u",
+    return node_refuse(MYCO_ETOOBIG, "the message is %zu bytes long; the node's limit is %u",
         data.size, value_max);
 }
 
@@ -200,15 +200,16 @@ int myco_stream_publish_many_async(struct myco_stream *stream,
     struct myco_buf bytes = {0};
     int rc = NODE_GIVEN(options, myco_stream_publish_options, given, myco_err_said());
     if (rc) return rc;
-    if (!count) return node_refuse(MYCO_EINVAL, "there is no message");
+    if (!count) return node_refuse(MYCO_EINVAL, "at least one message is required");
     if (options.header_count)
-        return node_refuse(MYCO_EINVAL, "of several messages each has headers of its own");
+        return node_refuse(
+            MYCO_EINVAL, "when appending several messages, set the headers on each message");
     if (count > MYCO_STREAM_PUBLISH_MAX)
-        return node_refuse(MYCO_ETOOBIG, "%zu messages at once, at most %d are allowed", count,
+        return node_refuse(MYCO_ETOOBIG, "the batch has %zu messages; the limit is %d", count,
             MYCO_STREAM_PUBLISH_MAX);
     rc = write_messages(stream, messages, count, &options, &bytes);
     if (!rc && bytes.size > MYCO_VALUE_SIZE_MAX)
-        rc = node_refuse(MYCO_ETOOBIG, "the messages have more than 8 MiB together");
+        rc = node_refuse(MYCO_ETOOBIG, "the messages exceed 8 MiB in total");
     struct core_append append = {.subject = myco_str(messages[0].subject),
         .key = options.key,
         .id = options.id,
@@ -355,7 +356,7 @@ int myco_stream_trim_async(struct myco_stream *stream, const struct myco_positio
     return post_ask(stream, trim, *first, NULL, timeout_ms, cb, data);
 }
 
-#define NO_READER "the name of a reader is 1 to 63 printable characters without spaces or '/'"
+#define NO_READER "a reader name must be 1 to 63 printable characters without spaces or '/'"
 
 static void reach(struct myco_core *core, const struct asking *asked)
 {
@@ -398,7 +399,7 @@ int myco_stream_settle_async(struct myco_stream *stream, const char *group,
         CORE_SETTLE_ACK, CORE_SETTLE_NACK, CORE_SETTLE_WORKING, CORE_SETTLE_RETURN};
     if (!group || !myco__state_name_ok(group)) return node_refuse(MYCO_EINVAL, NO_READER);
     if ((unsigned)verdict > MYCO_VERDICT_PUT_BACK)
-        return node_refuse(MYCO_EINVAL, "no such verdict");
+        return node_refuse(MYCO_EINVAL, "invalid acknowledgement verdict");
     struct asking *asked = new_ask(stream, settle_anybodys, *position, group, timeout_ms, cb, data);
     asked->verdict = verdicts[verdict];
     asked->after_ms = after_ms;
@@ -419,8 +420,8 @@ int myco_stream_subjects_async(struct myco_stream *stream, const char *subjects,
     for (const char *at = subjects; myco_subjects_next(&at, &pattern);)
         if (myco_subject_check(pattern, true, myco_err_said())) return MYCO_EINVAL;
     if (strlen(subjects) > MYCO_SUBJECTS_MAX)
-        return node_refuse(MYCO_ETOOBIG,
-            "the subjects of a stream have more than %d bytes together", MYCO_SUBJECTS_MAX);
+        return node_refuse(
+            MYCO_ETOOBIG, "the subjects of the stream exceed %d bytes in total", MYCO_SUBJECTS_MAX);
     return post_ask(stream, bind_subjects, none, subjects, timeout_ms, cb, data);
 }
 

@@ -46,12 +46,12 @@ int myco_edits_pack(enum myco_type type, const struct myco_edit *edits, size_t c
         write_edit(&written, type, &edits[i]);
         if (written.size > before || written.failed) continue;
         myco_buf_free(&written);
-        return myco_err(err, MYCO_EINVAL, "edit %zu of %zu: no such kind of edit", i + 1, count);
+        return myco_err(err, MYCO_EINVAL, "edit %zu of %zu: unknown kind of edit", i + 1, count);
     }
     if (!written.failed && !myco_edits_right(myco_buf_as_slice(&written))) {
         const char *name = myco_type_name(type);
         myco_buf_free(&written);
-        return myco_err(err, MYCO_EINVAL, "not all of these %zu are edits of a %s", count,
+        return myco_err(err, MYCO_EINVAL, "not all of the %zu edits are valid for a %s", count,
             name && type != MYCO_TYPE_STRING ? name : "container");
     }
     int rc = give(&written, bytes);
@@ -67,7 +67,7 @@ int myco_query_pack(const struct myco_query *query, struct myco_value *bytes, st
     uint8_t score[MYCO_SCORE_SIZE];
     if (!query) query = &first;
     if (query->scored && (isnan(query->low) || isnan(query->high)))
-        return myco_err(err, MYCO_EINVAL, "a score that is no number");
+        return myco_err(err, MYCO_EINVAL, "the score is not a number");
     if (query->keys) {
         myco_buf_u8(&out, CORE_QUESTION_KEYS);
         for (size_t i = 0; i < query->key_count; i++)
@@ -179,7 +179,7 @@ static int ask(struct myco_septum *septum, struct myco_slice key, enum myco_chan
         edited->total = changed.count;
     }
     myco_value_release(&changed.value);
-    return rc ? myco_err(err, rc, "the answer: %s", myco_strerror(rc)) : 0;
+    return rc ? myco_err(err, rc, "cannot decode the reply: %s", myco_strerror(rc)) : 0;
 }
 
 int myco_edit(struct myco_septum *septum, struct myco_slice key, enum myco_type type,

@@ -47,7 +47,7 @@ static void give_value(struct node_waiter *waiter, const struct myco_result *res
     int rc = myco_value_give(waiter->value, result->value, result->version, result->expires_in_ms);
     if (rc)
         waiter->result.status =
-            myco_err(waiter->err, rc, "no memory for a value of %zu bytes", result->value.size);
+            myco_err(waiter->err, rc, "out of memory for a value of %zu bytes", result->value.size);
 }
 
 /* By the loop, since the node may be gone once the waiter is awake. An eighth of the way each time.
@@ -113,11 +113,11 @@ int node_refuse_on_loop(const struct myco *node, struct myco_err *err)
 {
     if (node_is_forked(node))
         return myco_err(err, MYCO_EFORKED,
-            "node %s runs in the process that opened it, and this one was forked off: open a node "
-            "here, or fork before",
+            "node %s runs in the process that opened it, not in this forked child: open a new node "
+            "here, or fork before opening it",
             node->name);
-    return node_on_loop(node)
-               ? myco_err(err, MYCO_EBUSY,
-                     "a waiting call on the node's own loop thread: use the _async one")
-               : 0;
+    return node_on_loop(node) ? myco_err(err, MYCO_EBUSY,
+                                    "a blocking call is not allowed on the node's event-loop "
+                                    "thread: use the _async variant")
+                              : 0;
 }

@@ -35,7 +35,7 @@ static int begin(struct asked asked, struct myco_watch **watch)
     struct myco_septum *septum = asked.septum;
     struct myco_err *err = asked.err;
     if (asked.prefix.size > MYCO_KEY_SIZE_MAX)
-        return myco_err(err, MYCO_ETOOBIG, "watch: the prefix is longer than a key may be");
+        return myco_err(err, MYCO_ETOOBIG, "watch: the prefix exceeds the maximum key size");
     *watch = myco_alloc(sizeof **watch); /* before: the callback may want it at once */
     int rc = node_call(septum->node, do_watch, &asked);
     if (rc) {

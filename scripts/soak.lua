@@ -110,7 +110,7 @@ local function read_log(node)
     local name, state = logs.member(line)
     if state == "dead" then note(at_ms, "dead", name, ("%s holds %s dead"):format(node.name, name)) end
     if state == "suspect" then seen.suspected = seen.suspected + 1 end
-    if line:find("nodosum: the lease ran out", 1, true) then
+    if line:find("nodosum: this node's lease expired", 1, true) then
       note(at_ms, "lost", node.name, ("%s lost its lease"):format(node.name))
     end
   end)

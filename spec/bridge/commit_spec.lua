@@ -36,7 +36,7 @@ describe("transactions", function()
     }
     assert.is_nil(done)
     assert.equal("ECONFLICT", code)
-    assert.equal("change 3 of 3: the key is there already", message)
+    assert.equal("change 3 of 3: the key already exists", message)
     assert.equal("1", (septum:get("{u:8}.a")))
     assert.is_nil(septum:get("{u:8}.b"))
     assert.equal("ECONFLICT", select(3, septum:commit { { "touch", "{u:8}.b", { if_present = true } } }))
@@ -47,7 +47,7 @@ describe("transactions", function()
     local done, message, code = septum:commit { { "put", "a", 1 }, { "put", "b", 1 }, { "put", "c", 1 } }
     assert.is_nil(done)
     assert.equal("EINVAL", code)
-    assert.matches("give them one {tag}", message, 1, true)
+    assert.matches("give them the same {tag}", message, 1, true)
   end)
 
   it("read what is there, in one turn", function()

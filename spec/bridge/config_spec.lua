@@ -65,7 +65,7 @@ describe("a configuration file", function()
       ["{ dns = 'x', color = 1 }"] = "dns: has no option 'color'; it has: every timeout port server",
       ["{ dns = print or type }"] = "it holds a function", ["'multicast:10.0.0.1:5'"] = "is not multicast:GROUP:PORT",
       ["'consul:ftp://x/y'"] = "is not consul:http", ["{ store = true }"] = "the option store is not set",
-      ["{ dns = 'x' }, no_lua = true"] = "is looked up by Lua, and no_lua is set", ["'dns:x:0'"] = "is not dns:NAME",
+      ["{ dns = 'x' }, no_lua = true"] = "requires Lua, but no_lua is set", ["'dns:x:0'"] = "is not dns:NAME",
     }
     for join, reason in pairs(bad) do
       local status, err = check(("return {\njoin = %s }"):format(join))

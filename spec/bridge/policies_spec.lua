@@ -67,7 +67,7 @@ describe("policies of a cluster", function()
     assert.equal("b", newest("queue").name)
     assert(node.nodosum:rollback_policy("queue", { to = 0 }))
     assert.equal("", newest("queue").source)
-    assert.same({ nil, "the built-in policy is in force: there is nothing to go back to", "ENOTFOUND" },
+    assert.same({ nil, "cannot roll back: the built-in policy is already active", "ENOTFOUND" },
       { node.nodosum:rollback_policy "queue" })
   end)
 
@@ -93,7 +93,7 @@ describe("policies of a cluster", function()
       for event in node.hypha:events() do
         if event.kind == "policy.failed" then told = event end
       end
-      assert.matches(("version %d failed on here, good is in force again: "):format(bad), told.text, 1, true)
+      assert.matches(("version %d failed on here, so good is active again: "):format(bad), told.text, 1, true)
       assert.matches(why, told.text, 1, true)
     end)
   end

@@ -64,7 +64,7 @@ describe("a stream that is kept for its readers", function()
     local offset, message, code
     for _ = 1, 7 do offset, message, code = orders:publish("orders", 1) end
     assert.same({ nil, "ENOSPC" }, { offset, code })
-    assert.truthy(message:find("the stream orders is full, and refuses", 1, true))
+    assert.truthy(message:find("the stream orders is full and rejects", 1, true))
     local last <const> = part_of("orders").last
     assert.equal(3, (assert(orders:trim(3))))
     assert.equal(last + 1, (assert(orders:publish("orders", 1))))
@@ -85,7 +85,7 @@ describe("a stream that is kept for its readers", function()
       message = why
       return not offset and code == "ENOSPC"
     end)
-    assert.truthy(message:find("less left than its disk_reserve", 1, true))
+    assert.truthy(message:find("is below disk_reserve", 1, true))
     assert(orders:reached("archive", 1))
     begins_at("orders", 2)
     assert(assert(node.mycel:septum("positions", { kind = "durable" })):put("a", 1))

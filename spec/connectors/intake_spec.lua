@@ -105,7 +105,7 @@ describe("the intake of a source", function()
       if done then kept = kept + 1 else refusal = { code, message } end
     until refusal or kept > 100
     assert.equal("EFULL", refusal[1])
-    assert.truthy(refusal[2]:find("is full, and refuses", 1, true))
+    assert.truthy(refusal[2]:find("is full and rejects", 1, true))
     assert.is_true(kept >= 10 and kept <= 12, kept .. " were kept")
     local _, part, to = side.read(handle)
     side.settled(handle, part, to)

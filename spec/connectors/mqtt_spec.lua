@@ -140,7 +140,7 @@ describe("the source mqtt", function()
       ["the broker rejected the connection: the user is not authorized, or the password is wrong"] = {
         user, ca = broker.ca,
       },
-      ["TLS: nobody who is trusted has signed the certificate"] = { user },
+      ["TLS: the certificate is not signed by a trusted CA"] = { user },
       ["TLS: the certificate is for another name"] = { user, ca = broker.ca, host = "127.0.0.1" },
       ["topics: 'a/#/b' is not a valid topic filter"] = { 'topics = "a/#/b"' },
       ["url: expected mqtt://HOST:PORT"] = { user, host = "ana:wrong word@localhost" },

@@ -50,7 +50,7 @@ describe("a source that listens with a certificate", function()
     start "tcp"
     local function refusal(host, files) return { select(2, connect(host, files)) } end
     assert.same({ "TLS: the certificate is for another name", "EDENIED" }, refusal("example.org", { ca = ca }))
-    assert.same({ "TLS: nobody who is trusted has signed the certificate", "EDENIED" }, refusal("localhost", {}))
+    assert.same({ "TLS: the certificate is not signed by a trusted CA", "EDENIED" }, refusal("localhost", {}))
     certificates.make(folder .. "/old", "localhost")
     certificates.expire(folder .. "/old", "localhost")
     local renewed = folder .. "/localhost/node."
@@ -75,15 +75,15 @@ describe("a source that listens with a certificate", function()
     local good <close> = assert(connect("localhost", shown "sensor"))
     good:write "good\n"
     for name, reason in pairs {
-      none = "127.0.0.1: TLS: the other side shows no certificate",
-      ["others/sensor"] = "127.0.0.1: TLS: nobody who is trusted has signed the certificate",
+      none = "127.0.0.1: TLS: the peer presented no certificate",
+      ["others/sensor"] = "127.0.0.1: TLS: the certificate is not signed by a trusted CA",
     } do
       local files = name == "none" and { ca = ca } or shown(name)
       local bad = connect("localhost", files)
       if bad then -- a client of TLS 1.3 hears it when it reads
         local _, message, code = bad:read()
         assert.same("EDENIED", code)
-        assert.matches("TLS: the other side refuses: ", message, 1, true)
+        assert.matches("TLS: the peer rejected the TLS connection: ", message, 1, true)
         bad:close()
       end
       helper.wait_until(reason, 5, function() return source:said():find(reason, 1, true) end)
@@ -95,8 +95,8 @@ describe("a source that listens with a certificate", function()
     for what, reason in pairs {
       ['certificate = "none.pem"'] = "none.pem: No such file",
       ['certificate = "%s/localhost/node.pem", key = "%s/sensor/node.key"'] =
-        "sensor/node.key: it does not belong to the certificate",
-      ['certificate = "in.lua"'] = "in.lua: it is not PEM",
+        "sensor/node.key: the key does not match the certificate",
+      ['certificate = "in.lua"'] = "in.lua: the data is not in PEM format",
       ['key = "node.key"'] = "the options key and clients require the option certificate",
     } do
       local place = helper.new_folder()

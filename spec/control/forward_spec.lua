@@ -196,7 +196,7 @@ describe("what a daemon forwards", function()
     write_log(20000)
     helper.wait_until("a full outbox", 20, function()
       for _, line in ipairs(ask_daemon("workflow", "log", "orders", "--json") or {}) do
-        if line.text:find("is full, and refuses", 1, true) then return true end
+        if line.text:find("is full and rejects", 1, true) then return true end
       end
     end)
     assert.is_true(ask_daemon("streams", "--json")[1].messages < 20000)

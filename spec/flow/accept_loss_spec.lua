@@ -67,7 +67,7 @@ describe("accept-loss", function()
     assert.equal(0, cluster:pulse("c", "put", "orders", "new", "2").status)
     local early = cluster:pulse("c", "hypha", "accept-loss", "orders", "0", "--yes")
     assert.equal(2, early.status, early.out)
-    assert.is_truthy(early.err:find("an in-sync member is alive", 1, true), early.err)
+    assert.is_truthy(early.err:find("an in-sync replica is alive", 1, true), early.err)
 
     -- c and d are a majority only once b does not count any more
     helper.wait_until("three voters", 15, function()
@@ -83,7 +83,7 @@ describe("accept-loss", function()
     local away
     helper.wait_until("a is away", 15, function()
       away = cluster:pulse("c", "hypha", "accept-loss", "orders", "--all-lost")
-      return away.err:find("may come back", 1, true)
+      return away.err:find("may return with their data", 1, true)
     end)
     assert.equal(2, away.status)
     local look = cluster:pulse("c", "hypha", "accept-loss", "orders", "--all-lost", "--dry-run")

@@ -96,11 +96,11 @@ describe("a backup", function()
 
     local without = helper.run { "backup", "verify", "--store", store }
     assert.equal(1, without.status)
-    assert.matches("sealed with the key %x+: start the node with %-%-store%-key", without.err)
+    assert.matches("encrypted with key %x+: start the node with %-%-store%-key", without.err)
     local other = helper.write(folder .. "/other.key", helper.run({ "keygen" }).out)
     local wrong = helper.run { "backup", "list", "--store", store, "--store-key", other }
     assert.equal(1, wrong.status)
-    assert.matches("the key %x+, which is not among ours", wrong.err)
+    assert.matches("key %x+, which is not among this node's store keys", wrong.err)
 
     local path = some_object()
     local file <close> = assert(io.open(path, "r+b"))
@@ -134,7 +134,7 @@ describe("a backup", function()
     use(new .. "," .. old)
     assert.equal(0, verify().status)
     uv.os_setenv("SPEC_STORE_KEY", old)
-    assert.matches("the key %x+, which is not among ours", verify().err)
+    assert.matches("key %x+, which is not among this node's store keys", verify().err)
     uv.os_unsetenv "SPEC_STORE_KEY"
     assert.matches("the variable SPEC_STORE_KEY is not set", verify().err, 1, true)
   end)
@@ -205,7 +205,7 @@ describe("a backup", function()
       table.move({ "--store", store }, 1, 2, #words + 1, words)
       local done = helper.run(words)
       assert.equal(1, done.status)
-      assert.matches("there is no such folder", done.err)
+      assert.matches("the directory does not exist", done.err)
       assert.is_nil(io.open(folder .. "/store"))
     end
   end)

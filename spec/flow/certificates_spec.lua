@@ -104,7 +104,7 @@ describe("certificates", function()
     end
     finish_writer()
     for _, name in ipairs(NAMES) do
-      assert.not_matches("datagram refused", cluster:log(name))
+      assert.not_matches("rejected a gossip datagram", cluster:log(name))
       assert.equal(0, secured.metric(cluster, name, "mycorrizal_tls_optional"))
       assert.is_true(secured.presents(cluster.nodes[name].listen, tls(name, "node.pem")))
     end

@@ -206,7 +206,7 @@ LogFile "%s"
     local token = pulse("daemon", "invite", "--labels", "site=berlin"):match "%x+"
     started_with = { "https://localhost:" .. port }
     start_daemon("d1", token)
-    says("d1", "daemon: away: TLS: nobody who is trusted has signed the certificate")
+    says("d1", "daemon: away: TLS: the certificate is not signed by a trusted CA")
     kill "d1"
     started_with[2], started_with[3] = "--control-ca", folder .. "/ca.pem"
     proxy.stop()

@@ -41,7 +41,7 @@ describe("after a gossip key rotation", function()
     cluster.join = cluster.nodes.a.listen
     cluster:spawn("e", { args = { "--tls", secured.tls(cluster, "e") } })
     helper.wait_until("the revoked node to be rejected", 30, function()
-      return cluster:log("a"):find("not good any more [^\n]*request for gossip keys")
+      return cluster:log("a"):find("no longer valid [^\n]*request for gossip keys")
     end)
     assert.not_equal(key_id("a"), key_id("e"))
   end)

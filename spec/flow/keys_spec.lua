@@ -83,7 +83,7 @@ describe("a change of gossip's key", function()
     change("install", keys.new)
     await_ring(2)
     local new = ring("a")[2]
-    assert.matches("seals: use another one first", cluster:pulse("b", "keys", "remove", old).err)
+    assert.matches("encrypts gossip: switch to another key first", cluster:pulse("b", "keys", "remove", old).err)
     change("use", new)
     await_first(new)
     cluster:start({ "d" }, only_old_key("d")) -- one of the ring, though no longer the first

@@ -98,7 +98,7 @@ describe("recover", function()
     os.rename(cluster.nodes.b.data .. ".old", cluster.nodes.b.data)
     cluster:spawn("b", { expect = false })
     assert.not_equal(0, cluster:wait_end("b"))
-    assert.is_truthy(cluster:log("b"):find("was removed from the cluster for ever", 1, true))
+    assert.is_truthy(cluster:log("b"):find("was permanently removed from the cluster", 1, true))
   end)
 
   --- Listens at an address, as a node does, and takes no connection.

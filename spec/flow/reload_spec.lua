@@ -122,7 +122,7 @@ describe("SIGHUP", function()
       assert.is_true(secured.presents(cluster.nodes.a.listen, good_peer))
     end
     helper.write(pem, "not a certificate")
-    assert_rejected("server/node.pem: it is not PEM")
+    assert_rejected("server/node.pem: the data is not in PEM format")
     certificates.expire(cluster.folder .. "/listeners", "server")
     assert_rejected("the certificate has expired")
     new_listener_certificate()

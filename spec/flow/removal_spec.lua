@@ -45,7 +45,7 @@ describe("a member that is cut off (scripts/lab)", function()
 
     lab:run("heal")
     helper.wait_until("it to be told", 20, function()
-      return lab:log(holder):find("was removed from the cluster for ever", 1, true)
+      return lab:log(holder):find("was permanently removed from the cluster", 1, true)
     end)
     helper.wait_until("its process to end", 10, function() return lab:state_of(holder, asked) ~= "alive" end)
     assert.equal("ours", lab:ask(asked, "get", { septum = "things", key = "k" }))

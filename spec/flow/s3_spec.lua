@@ -168,11 +168,11 @@ describe("persistence to S3", function()
 
   -- Two clusters would write there side by side.
   s3_it("refuses a store that overwrites what is there", function()
-    assert.matches("the store overwrites .*If%-None%-Match", run_refused("overwrites", "overwrites"))
+    assert.matches("store ignores conditional writes .*If%-None%-Match", run_refused("overwrites", "overwrites"))
   end)
 
   s3_it("refuses a store that does not know the condition, at once", function()
-    assert.matches("the store can't put only where nothing is .*NotImplemented", run_refused("unable", "unable"))
+    assert.matches("store does not support conditional writes .*NotImplemented", run_refused("unable", "unable"))
     assert.equal(1, s3.counts.unable)
   end)
 
@@ -259,12 +259,12 @@ describe("persistence to S3", function()
     helper.wait_until("the store to be asked in vain", 20, function() return (s3.counts.busy or 0) >= 3 end)
     assert.equal(RECORDS, tonumber(helper.pulse(node, { "count", "things" }).out))
     helper.wait_until("the event", 20, function()
-      return helper.pulse(node, { "events", "--kind", "store.away" }).out:find("is away", 1, true)
+      return helper.pulse(node, { "events", "--kind", "store.away" }).out:find("is unreachable", 1, true)
     end)
     assert.is_truthy(helper.pulse(node, { "metrics" }).out:match("mycorrizal_store_behind_bytes [1-9]"))
     s3.fault = function() end
     wait_persisted(node)
-    assert.matches("answers again", helper.pulse(node, { "events", "--kind", "store.back" }).out)
+    assert.matches("is reachable again", helper.pulse(node, { "events", "--kind", "store.back" }).out)
     assert.equal(0, helper.stop_node(node))
   end)
 end)

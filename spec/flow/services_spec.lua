@@ -96,6 +96,6 @@ describe("a service", function()
   end)
 
   it("is refused with the reason when it can't be offered", function()
-    assert.matches("is not 1 to 63 printable characters", eval("a", "(select(2, hypha:advertise('a/b')))"))
+    assert.matches("must be 1 to 63 printable characters", eval("a", "(select(2, hypha:advertise('a/b')))"))
   end)
 end)

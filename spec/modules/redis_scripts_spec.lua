@@ -140,7 +140,7 @@ describe("scripts of Redis' clients", function()
       "local t = { ('x'):rep(1e6) }; for _ = 1, 15 do t = { t, t } end; return #cmsgpack.pack(t)",
     } do
       local script <const> = "redis.call('set', 'm', 1); " .. greedy
-      assert.matches("^%-OOM the script took more", client:ask("eval", script, 0), greedy)
+      assert.matches("^%-OOM the script used more", client:ask("eval", script, 0), greedy)
     end
     assert.equal(":0", client:ask("exists", "m", "large"))
   end)
@@ -214,7 +214,7 @@ describe("scripts of Redis' clients", function()
       helper.remove(own)
     end)
     local client <close> = resp.connect(at)
-    assert.matches("^%-ERR the node api%-1 runs no scripts.*liblua5%.1%-0%-dev", client:ask("eval", "return 1", 0))
+    assert.matches("^%-ERR node api%-1 cannot run scripts.*liblua5%.1%-0%-dev", client:ask("eval", "return 1", 0))
     assert.equal("+OK", client:ask("set", "k", "v"))
   end)
 

@@ -142,7 +142,7 @@ describe("on keys, pulse", function()
     assert.matches("invalid change 'set {c} x'; see `pulse commit", pulse("commit", "carts", "set {c} x").err)
     assert.matches("'put {c}': see pulse commit", pulse("commit", "carts", "put {c}").err)
     local apart = pulse("commit", "carts", "put one x", "put two x", "put three x")
-    assert.matches("the keys are of several hyphae", apart.err)
+    assert.matches("the keys are in different shards", apart.err)
   end)
 
   it("runs a function of the policy processor", function()
@@ -196,7 +196,7 @@ return {
     local large = helper.write(folder .. "/large", ("x"):rep(100000))
     for _ = 1, 8 do done("put", "watched", "large", "--file", large) end
     local ran = pulse("watch", "watched", "--from", token, "--count", "1", "--timeout", "10")
-    assert.matches("^resync\tcompacted: changes were missed that are not kept any more\n", ran.out)
+    assert.matches("^resync\tthe watch missed changes that are no longer retained\n", ran.out)
   end)
 
   it("says where a key lies", function()

@@ -92,7 +92,7 @@ describe("pulse on three nodes", function()
     local mycel = election("mycel")
     assert.equal(3, #mycel.standing)
     assert.is_true(mycel.since_ms > 0)
-    assert.matches("it was free", mycel.reason)
+    assert.matches("the election was vacant", mycel.reason)
   end)
 
   it("tells events once, with their numbers in order, and only of the wanted kinds", function()
@@ -199,7 +199,7 @@ describe("pulse on three nodes", function()
     end
     local ran = helper.pulse(nodes.a, { "transfer", "rota", "nobody" })
     assert.equal(2, ran.status)
-    assert.matches("nobody is no candidate of 'rota'", ran.err)
+    assert.matches("nobody is not a candidate in election 'rota'", ran.err)
     for _, name in ipairs(NAMES) do candidates[name]:kill("sigterm") end
   end)
 

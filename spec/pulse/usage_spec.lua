@@ -11,7 +11,7 @@ describe("a wrong command line", function()
       ["mycorrizal backup: there is no command lst: did you mean list? (see mycorrizal backup --help)"] =
         { "backup", "lst" },
       ["mycorrizal backup: which of its commands is meant? (see mycorrizal backup --help)"] = { "backup" },
-      ["mycorrizal run: there is no option --lissten: did you mean --listen? (see mycorrizal run --help)"] =
+      ["mycorrizal run: unknown option --lissten: did you mean --listen? (see mycorrizal run --help)"] =
         { "run", "--lissten", ":0" },
       ["mycorrizal check: --config FILE.lua is missing (see mycorrizal check --help)"] = { "check" },
       ["mycorrizal: there is no command rnu: did you mean run? (see mycorrizal --help) "] = { "help", "rnu" },

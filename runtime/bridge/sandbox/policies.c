@@ -43,6 +43,7 @@ struct policy {
 struct myco_policies {
     struct myco_log *log;
     uint64_t (*cpu_ns)(void); /* NULL: they are not timed */
+    bool loaded;              /* the defaults have been loaded */
     struct policy current[MYCO_POLICY_KIND_COUNT];
     struct policy
         initial[MYCO_POLICY_KIND_COUNT]; /* the defaults, for when all others were rolled back */
@@ -210,7 +211,9 @@ static void put_in_force(
     myco_text_copy(policy->name, sizeof policy->name, name);
     myco_buf_clear(&policy->source);
     myco_buf_bytes(&policy->source, source.data, source.size);
-    MYCO_INFO(policies->log, "policy", "policy is in force", "kind=%s name=%s",
+    /* Loading the defaults at startup is routine; only later changes are logged at info level. */
+    int level = policies->loaded ? MYCO_LOG_INFO : MYCO_LOG_DEBUG;
+    MYCO_LOG_AT(policies->log, level, "policy", "policy is active", "kind=%s name=%s",
         myco_policy_kind_name(kind), name);
 }
 
@@ -299,6 +302,7 @@ int myco_policies_new(
             return status;
         }
     }
+    fresh->loaded = true;
     *policies = fresh;
     return 0;
 }

@@ -20,8 +20,9 @@ static void grant(struct myco_council *council, const struct myco_election_recor
     struct myco_buf body = {0};
     myco_command_grant(
         &body, name, node, member ? member->generation : 0, election ? election->epoch : 0);
-    MYCO_INFO(council->options.env->log, "nodosum", node ? "granting" : "vacating",
-        "election=%s to=%s", name, member ? member->name : "");
+    MYCO_INFO(council->options.env->log, "nodosum",
+        node ? "granting leadership" : "revoking leadership", "election=%s to=%s", name,
+        member ? member->name : "");
     if (node) myco_buf_u64(&council->granted, node);
     myco__council_propose(council, MYCO_COMMAND_GRANT, &body);
 }

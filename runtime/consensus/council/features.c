@@ -48,7 +48,7 @@ bool myco__council_features(struct myco_council *council)
         myco_command_features_member(&body, record, features_of(council, record));
     }
     state->features_proposed = common;
-    MYCO_INFO(council->options.env->log, "nodosum", "activating features that all members support",
+    MYCO_DEBUG(council->options.env->log, "nodosum", "activating features that all members support",
         "features=\"%s\"", myco_features_text(common & ~state->features_active, text, sizeof text));
     myco__council_propose(council, MYCO_COMMAND_FEATURES, &body);
     return true;

@@ -61,7 +61,7 @@ static void tell_move(struct myco_core *core, const struct witness_move *move)
     chronicle_field(&note, "to", witness_name(core, move->to));
     chronicle_number(&note, "epoch", move->epoch);
     chronicle_field(&note, "reason", move->reason);
-    const char *noun = move->count == 1 ? "hypha" : "hyphae", *to = witness_name(core, move->to);
+    const char *noun = move->count == 1 ? "shard" : "shards", *to = witness_name(core, move->to);
     if (!move->from)
         chronicle_tell(core->look->chronicle, &note, "%u %s of %s assigned to primary %s",
             move->count, noun, name, to);
@@ -136,6 +136,10 @@ void witness_features(struct myco_core *core, uint64_t active)
 {
     uint64_t news = active & ~core->look->witness->features;
     core->look->witness->features = active;
+    if (core->joined && news)
+        MYCO_INFO(core->env->log, "nodosum",
+            "activated the features that all members support; see pulse features", "count=%d",
+            __builtin_popcountll(news));
     for (unsigned bit = 0; core->joined && bit < 64; bit++) {
         if (!(news >> bit & 1)) continue;
         const char *name = myco_feature_name(bit) ? myco_feature_name(bit) : "?";

@@ -74,15 +74,16 @@ static void test_errors(void)
     static const struct {
         const char *spec, *message;
     } wrong[] = {
-        {"king=cache", "there is no option king: did you mean kind?"},
-        {"hypha=1", "there is no option hypha: did you mean hypha_count?"},
-        {"zzzzzz=1", "there is no option zzzzzz, only: name, kind, tags, ttl, size, hypha_count, "
-                     "level, fast, slow"},
+        {"king=cache", "unknown option king: did you mean kind?"},
+        {"hypha=1", "unknown option hypha: did you mean hypha_count?"},
+        {"zzzzzz=1",
+            "unknown option zzzzzz; valid options: name, kind, tags, ttl, size, hypha_count, "
+            "level, fast, slow"},
         {"kind=cold", "option kind: \"cold\" is none of cache,durable"},
         {"kind=cach", "option kind: \"cach\" is none of cache,durable"},
-        {"ttl=5x",
-            "option ttl: \"5x\" is not a duration: a number and ms, s, m, h, d or w, such as "
-            "200ms or 30d"},
+        {"ttl=5x", "option ttl: \"5x\" is not a duration: use a number followed by ms, s, m, h, d "
+                   "or w, such as "
+                   "200ms or 30d"},
         {"ttl=9ms", "option ttl: \"9ms\" is not between 10ms and 60000ms"},
         {"ttl=2h", "option ttl: \"2h\" is not between 10ms and 60000ms"},
         {"hypha_count=0", "option hypha_count: \"0\" is not between 1 and 4294967295"},
@@ -90,7 +91,8 @@ static void test_errors(void)
             "option hypha_count: \"4294967296\" is not between 1 and 4294967295"},
         {"tags=a,long", "option tags: \"long\" is no tag"},
         {"tags=a,,b", "option tags: \"a,,b\" has an element that is empty or too long"},
-        {"fast=maybe", "option fast: \"maybe\" is not true, false, yes, no, on, off, 1 or 0"},
+        {"fast=maybe",
+            "option fast: \"maybe\" is not a boolean: use true, false, yes, no, on, off, 1 or 0"},
         {"fast", "\"fast\" has no value: write fast=…"},
         {"name=\"a", "option name: the closing quote is missing"},
         {"name=\"a\"b", "option name: a space is missing after its value"},
@@ -144,21 +146,21 @@ static void test_args(void)
     ok(!sample.fast && sample.slow == 1, "a boolean with a value");
 
     is_int(ARGS("--naem", "x"), MYCO_EINVAL, "an unknown one");
-    is_str(err.message, "there is no option --naem: did you mean --name?", "is named");
+    is_str(err.message, "unknown option --naem: did you mean --name?", "is named");
     ARGS("--nam=x");
-    is_str(err.message, "there is no option --nam: did you mean --name?", "also with a value");
+    is_str(err.message, "unknown option --nam: did you mean --name?", "also with a value");
     ARGS("--hypha", "x");
-    is_str(err.message, "there is no option --hypha: did you mean --hypha-count?", "as written");
+    is_str(err.message, "unknown option --hypha: did you mean --hypha-count?", "as written");
     ARGS("--zzzzzz");
-    is_str(err.message, "there is no option --zzzzzz", "one that is like none");
+    is_str(err.message, "unknown option --zzzzzz", "one that is like none");
     ARGS("--hypha-count", "x");
-    is_str(err.message, "--hypha-count: \"x\" is not a whole number from 0", "a wrong value");
+    is_str(err.message, "--hypha-count: \"x\" is not a non-negative integer", "a wrong value");
     ARGS("--hypha-count=x");
-    is_str(err.message, "--hypha-count: \"x\" is not a whole number from 0", "after =");
+    is_str(err.message, "--hypha-count: \"x\" is not a non-negative integer", "after =");
     ARGS("--name");
-    is_str(err.message, "--name: its value is missing", "a missing value");
+    is_str(err.message, "--name requires a value", "a missing value");
     ARGS("-n", "x");
-    is_str(err.message, "-n: options begin with two dashes", "one dash");
+    is_str(err.message, "unexpected argument -n: options start with two dashes", "one dash");
     is_int(ARGS("--no-name"), MYCO_EINVAL, "--no- is for booleans: %s", err.message);
 }
 

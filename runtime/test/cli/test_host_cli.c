@@ -257,7 +257,7 @@ static void test_wrong(void)
 {
     is_int(run_wrong("--lissten", ":0"), 2, "an unknown option");
     is_str(said,
-        "mycorrizal run: there is no option --lissten: did you mean --listen? (see mycorrizal run "
+        "mycorrizal run: unknown option --lissten: did you mean --listen? (see mycorrizal run "
         "--help)\n",
         "and what was meant");
     static const char *const wrong[][2] = {{"--listen", "nowhere"}, {"--timeout", "0"},
@@ -269,8 +269,8 @@ static void test_wrong(void)
         note("%.*s", (int)strcspn(said, "\n"), said);
     }
     is_int(run_wrong("--config", "bad.lua"), 2, "a wrong configuration");
-    is_str(said, "bad.lua:3: there is no option tymeout: did you mean timeout?\n",
-        "names file and line");
+    is_str(
+        said, "bad.lua:3: unknown option tymeout: did you mean timeout?\n", "names file and line");
     fake.open_result = MYCO_EADDRINUSE;
     is_int(run_wrong("--listen", "127.0.0.1:1"), 1, "a node that can't start");
     is_str(said, "mycorrizal: listen on 127.0.0.1:1: no (EADDRINUSE)\n", "says why");

@@ -278,7 +278,7 @@ int main(void)
 {
     uv_loop_init(&loop);
     kit_pair(&loop, &a, &b);
-    test_garbage("HTTP", "GET / HTTP/1.1\r\nHost: x\r\n\r\n", 27, "not our protocol");
+    test_garbage("HTTP", "GET / HTTP/1.1\r\nHost: x\r\n\r\n", 27, "uses an unknown protocol");
     uint8_t noise[100];
     memset(noise, 0xff, sizeof noise);
     test_garbage("noise", noise, sizeof noise, NULL);

@@ -181,7 +181,7 @@ static void test_revoked(void)
     unsigned failed = b.failed;
     kit_until(&loop, b.failed > failed + 1, "and it does not come back");
     is_int(a.up, 1, "not once");
-    ok(kit_logged(&a, "is not good any more"), "it is said why");
+    ok(kit_logged(&a, "is revoked or no longer valid"), "it is said why");
     kit_close(&a);
     kit_close(&b);
     kit_done(&loop);
@@ -205,7 +205,7 @@ static void test_old_list(void)
     kit_link(&a, &c);
     kit_link(&c, &a);
     kit_until(&loop, a.up && c.up, "a list that ended long ago refuses nobody who is not on it");
-    ok(kit_logged(&a, "crl.pem is old"), "it is said that it is old");
+    ok(kit_logged(&a, "crl.pem has expired"), "it is said that it is old");
     is_int(a.metrics.values[MYCO_METRIC_CRL_EXPIRES], 1578528000, "and counted since when");
     kit_link(&a, &b);
     kit_link(&b, &a);

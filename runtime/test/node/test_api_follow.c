@@ -143,7 +143,7 @@ static void test_leaving(void)
 {
     myco_close(nodes[2]);
     told("member.left", "carl", "on purpose", "a member leaves");
-    told("voter.removed", "carl", "out of the consensus group", "and its vote goes");
+    told("voter.removed", "carl", "removed from the consensus group", "and its vote goes");
     is_int(count_of("member.dead", "carl"), 0, "it is not called dead");
 }
 

@@ -98,7 +98,7 @@ static void test_job(struct myco *node)
         .id = "img/7",
         .fence = job.fence - 1};
     is_int(myco_later(node, &done, NULL, &err), MYCO_EFENCED, "an older attempt is refused");
-    ok(strstr(err.message, "another one is under way") != NULL, "and told why");
+    ok(strstr(err.message, "another attempt is in progress") != NULL, "and told why");
     done.fence = job.fence;
     is_int(myco_later(node, &done, NULL, &err), 0, "this one is done");
     myco_value_release(&answer);
@@ -124,7 +124,7 @@ static void test_refused(struct myco *node)
     struct myco_later later = {
         .size = sizeof later, .verb = MYCO_LATER_PUSH, .data = myco_str("7")};
     is_int(myco_later(node, &later, NULL, &err), MYCO_EINVAL, "a job without a queue is refused");
-    is_str(err.message, "a job needs the name of its queue", "with the reason");
+    is_str(err.message, "a job requires a queue name", "with the reason");
     later.queue = "a.b";
     is_int(myco_later(node, &later, NULL, &err), MYCO_EINVAL, "so is a name that is none");
     later.size = 8;

@@ -156,9 +156,9 @@ static void test_addresses(void)
     refused(&options, MYCO_EUNAVAILABLE, "192.0.2.1:0");
     options.listen = NULL;
     options.advertise = "0.0.0.0:7000";
-    refused(&options, MYCO_EINVAL, "nobody can dial that");
+    refused(&options, MYCO_EINVAL, "other nodes cannot connect to this address");
     options.advertise = "[::]:7000";
-    refused(&options, MYCO_EINVAL, "nobody can dial that");
+    refused(&options, MYCO_EINVAL, "other nodes cannot connect to this address");
     options.advertise = "nowhere";
     refused(&options, MYCO_EINVAL, "nowhere");
     options.advertise = NULL;
@@ -403,7 +403,7 @@ static void hear_alone(
     int level, const char *subsystem, const char *message, const char *fields, void *data)
 {
     (void)level, (void)subsystem;
-    if (strstr(message, "no other node answers") && strstr(fields, "127.0.0.1:"))
+    if (strstr(message, "no other node responds") && strstr(fields, "127.0.0.1:"))
         __atomic_store_n((bool *)data, true, __ATOMIC_SEQ_CST);
 }
 

@@ -97,7 +97,8 @@ static void test_fence(struct myco_stream *stream)
     options.fence.epoch = 6;
     is_int(myco_stream_publish(stream, "a", myco_str("x"), &options, &at, &err), MYCO_EFENCED,
         "an older one is refused");
-    ok(strstr(err.message, "epoch 6 of 'boss' is over, 7 was seen here"), "with both epochs");
+    ok(strstr(err.message, "epoch 6 of 'boss' is stale; the current epoch is at least 7"),
+        "with both epochs");
 }
 
 struct answered {
@@ -159,7 +160,7 @@ static void test_unformed(void)
     options.timeout_ms = 200;
     struct myco *node = kit_open(&options);
     ok(myco_stream(node, "orders", "hyphae=1", &stream, &err) != 0, "one of three makes no stream");
-    ok(strstr(err.message, "no cluster yet"), "and says why: %s", err.message);
+    ok(strstr(err.message, "has not formed yet"), "and says why: %s", err.message);
     myco_close(node);
 }
 

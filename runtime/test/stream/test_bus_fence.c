@@ -121,12 +121,14 @@ static void test_publisher(void)
     pump(world);
     agreed = 8;
     is_int(fenced(world, 0, "x", "boss", 7, &err), MYCO_EFENCED, "what is over is refused");
-    is_str(err.message, "fenced: epoch 7 of 'boss' is over, 8 was seen here", "with both epochs");
+    is_str(err.message, "fenced: epoch 7 of 'boss' is stale; the current epoch is at least 8",
+        "with both epochs");
     agreed = 0;
     fenced(world, 1, "y", "boss", 12, NULL);
     pump(world);
     is_int(fenced(world, 0, "x", "boss", 11, &err), MYCO_EFENCED, "so is what is older than seen");
-    is_str(err.message, "fenced: epoch 11 of 'boss' is over, 12 was seen here", "and that said");
+    is_str(err.message, "fenced: epoch 11 of 'boss' is stale; the current epoch is at least 12",
+        "and that said");
     is_int(fenced(world, 0, "x", "", 1, &err), MYCO_EINVAL, "a fence has a name");
     is_int(fenced(world, 0, "x", "boss", 0, &err), MYCO_EINVAL, "and an epoch");
     char name[MYCO_FENCE_NAME_SIZE_MAX + 2];
@@ -166,7 +168,8 @@ static void test_subjects(void)
     fenced_on(world, 0, "jobs.1", "duty", 7, NULL);
     is_int(fenced_on(world, 0, "jobs.2", "duty", 6, NULL), MYCO_EFENCED, "an agreed epoch does");
     is_int(fenced_on(world, 0, "jobs.1", "duty", 8, &err), MYCO_EUNAVAILABLE, "of those given out");
-    is_str(err.message, "epoch 8 of 'duty' was given to nobody, as far as this node knows", "told");
+    is_str(
+        err.message, "epoch 8 of 'duty' has not been granted, as far as this node knows", "told");
     is_int(fenced_on(world, 0, "jobs.2", "duty", 7, NULL), 0, "and that one ends nothing");
     bus_world_free(world);
 }

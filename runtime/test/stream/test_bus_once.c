@@ -115,7 +115,7 @@ static void test_refused(void)
     struct myco_msg msg = {.subject = myco_str("a"), .id = "i", .fence = {"boss", 1}};
     is_int(myco_bus_publish_message(world->nodes[0].bus, &msg, NULL, &err), MYCO_EINVAL,
         "nor beside a fence");
-    is_str(err.message, "a message has an id or a fence, not both", "which is said");
+    is_str(err.message, "a message cannot have both an ID and a fencing token", "which is said");
     bus_world_free(world);
 }
 

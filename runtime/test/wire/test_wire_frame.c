@@ -249,7 +249,7 @@ static void test_small_frames(void)
     ok(myco_link_get_ready(&session, message.payload) == 0 && session == 42, "READY");
     myco_frames_next(&frames, &input, &message, NULL);
     ok(myco_link_get_goodbye(&reason, message.payload) == 0 && reason == 2, "GOODBYE");
-    is_str(myco_goodbye_text(reason), "the peer stops", "has a text");
+    is_str(myco_goodbye_text(reason), "the peer is stopping", "has a text");
     is_str(myco_goodbye_text(200), "unknown reason", "also one from a later version");
     is_int(myco_frames_next(&frames, &input, &message, NULL), 1, "PING has no payload");
     is_int(myco_link_get_ready(&session, message.payload), MYCO_EPROTO, "which is no READY");

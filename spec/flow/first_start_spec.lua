@@ -33,7 +33,7 @@ describe("the first start of a node", function()
   end)
 
   it("still logs a policy that is applied later", function()
-    local applied = cluster:pulse("a", "policy", "apply", "eviction", "longest-ago")
+    local applied = cluster:pulse("a", "policy", "apply", "lua/mycorrizal/policy/eviction/longest-ago.lua")
     assert.equal(0, applied.status, applied.err)
     helper.wait_until("the policy to be logged", 10, function()
       return cluster:log("a"):find("policy is active kind=eviction name=longest-ago", 1, true)

@@ -418,7 +418,7 @@ int core_behind_check(const char *septum, const char *name,
     if (size > MYCO_STATE_NAME_MAX || !*name || !myco__state_name_ok(name))
         return myco_err(err, MYCO_EINVAL,
             "write-behind: '" ELECTION "%s.%.80s' is not a valid election name: use at most %d "
-                                       "printable characters without spaces or '/'",
+            "printable characters without spaces or '/'",
             septum, name, MYCO_STATE_NAME_MAX);
     if (options && options->prefix.size > MYCO_KEY_SIZE_MAX)
         return myco_err(

@@ -214,11 +214,19 @@ static void ignore_result(const struct myco_result *result, void *data)
     (void)result, (void)data; /* expect_whole() waits for the septum. */
 }
 
+static bool is_upgraded(void *data)
+{
+    struct sim_world *world = data;
+    return world->violation[0] || sim_upgraded(world);
+}
+
 void sim_latency_scenarios(struct sim_world *world)
 {
     struct sim_latency *latency = world->latency;
     if (world->violation[0]) return;
     sim_upgrade_finish(world); /* Older nodes do not adapt. */
+    if (!myco_sim_run_until(world->sim, is_upgraded, world, SIM_HEALING_MS))
+        sim_violated(world, "features do not become active after the upgrade");
     myco_sim_run(world->sim, STEADY_MS);
     if (world->violation[0]) return;
     myco_core_septum(world->nodes[0].core, "timing", SEPTUM, SIM_HEALING_MS, ignore_result, NULL);

@@ -18,13 +18,11 @@ local M <const> = { parse = right.parse, covers = right.covers }
 
 local SECRET_WORDS <const> = 4 -- of 64 bits
 local CLOCKS_DIFFER_S <const> = 3600
-local DENIED <const> = "that is not allowed"
-local STALE <const> = "the credential is not valid, or not any more"
-local UNKNOWN <const> = "this node has not found its cluster yet, and does not know who may do what: ask it by its "
-  .. "socket, or another node"
+local DENIED <const> = "permission denied"
+local STALE <const> = "the token is invalid, expired or revoked"
+local UNKNOWN <const> = "this node has not joined its cluster yet, so it cannot check permissions: connect through " .. "its Unix socket, or to another node"
 
-local UNSAID <const> = "this cluster came from a store that does not say who may do what: on a node's socket say "
-  .. "pulse user set, or pulse user open"
+local UNSAID <const> = "this cluster was restored from a backup without access control settings: run `pulse user " .. "set` or `pulse user open` through a node's Unix socket"
 
 -- Roles that are there without being made. One of the same name takes the place of all but admin.
 local BUILT_IN <const> = {
@@ -49,7 +47,7 @@ local BUILT_IN <const> = {
 ---@field private unsaid integer? who may do what is still to be said: version of the document that notes it
 ---@field private revoked table<string, table>
 ---@field private rights table<string, table> compiled, by user
-local Access <const> = { STRANGER = "who asks? Show a credential: pulse --token FILE" }
+local Access <const> = { STRANGER = "authentication is required: pass a token with pulse --token FILE" }
 Access.__index = Access
 
 -- ── What is agreed on ──
@@ -94,7 +92,7 @@ local function refine(self, name, roles, rights)
   local world = { user = name, roles = roles, rights = rights }
   local answer, message = policies.ask("authz", policy.name, policy.source, world)
   if type(answer) == "table" then return answer end
-  core.report(("policy authz/%s: %s: %s may do nothing"):format(policy.name, tostring(message), name))
+  core.report(("policy authz/%s failed: %s; the user %s is denied all access"):format(policy.name, tostring(message), name))
   task.start(take_back, self.node, policy, tostring(message))
   return {}
 end
@@ -272,7 +270,7 @@ end
 ---@return string? code
 function Access:set(kind, name, document, secret, if_version)
   if not name:match("^[%w._-]+$") or #name > 63 then
-    return nil, ("'%s' is no name: 1 to 63 letters, digits, dots, dashes and underscores"):format(name), "EINVAL"
+    return nil, ("'%s' is not a valid name: use 1 to 63 letters, digits, dots, dashes and underscores"):format(name), "EINVAL"
   end
   refresh(self)
   local full = kind .. "/" .. name
@@ -281,7 +279,7 @@ function Access:set(kind, name, document, secret, if_version)
     return nil, ("there is no %s '%s'"):format(kind, name), "ENOTFOUND"
   end
   if if_version and if_version ~= (there and there.version or 0) then
-    return nil, ("%s %s was changed meanwhile: look at it again"):format(kind, name), "ECONFLICT"
+    return nil, ("%s %s was changed concurrently: read it again and retry"):format(kind, name), "ECONFLICT"
   end
   if kind == "user" then
     document, secret = life_of(self, before and before.document, document, secret)

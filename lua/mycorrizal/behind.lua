@@ -34,7 +34,7 @@ local function begin(node, owed, handler, batch)
   if not ok then core.written(node, owed, tostring(raised)) end
 end
 
---- Ends it here; another node that has it goes on.
+--- Stops the writer on this node. Another node that has registered the same name takes over.
 function Behind:close()
   belongings.remove(self)
   core.release(self.held)
@@ -48,17 +48,16 @@ return function(methods)
   ---@class myco.septum
   local Septum <const> = methods
 
-  --- Calls handler(batch) with committed changes of this septum, on one node of all that call this with the same name:
-  --- a list of { kind = "put" | "del" | "expire" | "edit", key =, value =, version = }, only the newest of each key, in
-  --- order. Each comes at least once: when the handler raises, the same batch comes again; when its node dies, another
-  --- goes on where the last whole batch ended. The first ever begins within a second, with what is written from then
-  --- on.
-  --- batch.resync: changes were missed (the handler was away for longer than the log goes back): what follows is all
-  --- that is there.
+  --- Calls handler(batch) with the committed changes of this septum. Of all nodes that register the same name, one
+  --- runs the handler. A batch is an ordered list of { kind = "put" | "del" | "expire" | "edit", key =, value =,
+  --- version = }, with only the newest change of each key. Delivery is at-least-once: if the handler raises an error,
+  --- the batch is retried, and if its node fails, another node resumes after the last completed batch. A new writer
+  --- starts within a second, and receives the changes from then on. If `batch.resync` is true, the writer fell behind
+  --- the retained log and missed changes, so it receives all current entries instead.
   ---@param name string
   ---@param handler fun(batch: table)
-  ---@param options { prefix: string?, size: integer?, every: number|string? }? size: at most about so many changes
-  --- (1000); every: waits so long for more ("1s")
+  ---@param options { prefix: string?, size: integer?, every: number|string? }? `size` is the approximate maximum
+  --- number of changes per batch (default: 1000). `every` is how long to wait for more changes (default: "1s").
   ---@return myco.behind?
   ---@return string? message
   ---@return string? code

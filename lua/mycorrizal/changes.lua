@@ -11,23 +11,23 @@ local value <const> = require "mycorrizal.value"
 
 --- The options of atomic updates such as `septum:incr()`.
 ---@class myco.change.options
----@field ttl number|string|false|nil how long it lives from now; false or 0: for ever
----@field keep_ttl boolean? what is there keeps its time
----@field if_version integer? only when this is its version
----@field if_absent boolean? only when there is no such key
----@field if_present boolean? only when there is one
+---@field ttl number|string|false|nil TTL, counted from now. false or 0 means no expiry.
+---@field keep_ttl boolean? Preserve the TTL of an existing entry.
+---@field if_version integer? Write only if the entry has this version.
+---@field if_absent boolean? Write only if the key does not exist.
+---@field if_present boolean? Write only if the key exists.
 ---@field timeout number|string? Timeout of the call. (default: the node's timeout)
----@field fence any a duty, a lock, { name =, epoch = } or "NAME:EPOCH"
+---@field fence any Fencing token: a duty, a lock, { name =, epoch = } or "NAME:EPOCH".
 
 local M <const> = {}
 
 --- Of all that changes a key; `initial` is that of incr(), `raw` of put_many().
-M.check = known("a change of a septum", {
+M.check = known("a septum write", {
   "ttl", "keep_ttl", "if_version", "if_absent", "if_present", "fence", "initial", "raw",
 }, { "timeout" })
 
 --- Of what reads or writes several keys.
-M.check_many = known("a call of a septum", { "fence" }, { "timeout" })
+M.check_many = known("a septum operation", { "fence" }, { "timeout" })
 
 --- Whether a time to live is none: false or 0.
 ---@param ttl number|string|false|nil
@@ -77,10 +77,11 @@ local function install(methods)
   ---@class myco.septum
   local Septum <const> = methods
 
-  --- Adds to a counter, and returns the sum. One that is absent begins at options.initial (0), as
-  --- text; a number that `put` stored stays a number. ERANGE: beyond 64 bits. EINVAL: no number.
+  --- Adds `delta` to a counter, and returns the new value. A missing counter starts at options.initial (default: 0)
+  --- and is stored as text. A number that `put` stored remains a number. Fails with ERANGE if the result exceeds 64
+  --- bits, and with EINVAL if the value is not a number.
   ---@param key string
-  ---@param delta integer? default 1
+  ---@param delta integer? Amount to add. (default: 1)
   ---@param options (myco.change.options|{ initial: integer? })?
   ---@return integer? sum
   ---@return integer|string? version or message
@@ -93,7 +94,7 @@ local function install(methods)
     return sum, version
   end
 
-  --- Adds bytes to the end of a value, and returns its size.
+  --- Appends bytes to a value, and returns the new size.
   ---@param key string
   ---@param bytes string
   ---@param options myco.change.options?
@@ -106,8 +107,8 @@ local function install(methods)
     return size, version
   end
 
-  --- Gets a value, and lets it live for `ttl` from now (nil: the septum's default, false: for
-  --- ever); nil alone when it is absent.
+  --- Returns a value, and resets its TTL to `ttl` (nil: the septum's default; false: no expiry). Returns nil without
+  --- a message if the key does not exist.
   ---@param key string
   ---@param ttl number|string|false|nil
   ---@param options myco.change.options?
@@ -122,7 +123,7 @@ local function install(methods)
     return value.decode(bytes), version, expires > 0 and expires or nil
   end
 
-  --- Another time to live, as of `touch`; false when there is no such key.
+  --- Sets the TTL of a key, as `touch` does. Returns false if the key does not exist.
   ---@param key string
   ---@param ttl number|string|false|nil
   ---@param options myco.change.options?
@@ -137,12 +138,12 @@ local function install(methods)
     return true
   end
 
-  --- Stores a value and gives the former one: nil when there was none.
+  --- Stores a value and returns the previous value, or nil if the key did not exist.
   ---@param key string
   ---@param item any
   ---@param options myco.change.options?
   ---@return any former
-  ---@return integer|string? version of the new one or message
+  ---@return integer|string? version of the new value, or the error message
   ---@return string? code
   function Septum:swap(key, item, options)
     local bytes, message, why = value.encode(item)
@@ -153,7 +154,7 @@ local function install(methods)
     return value.decode(former), version
   end
 
-  --- Deletes a key and gives what was there; nil alone when it is absent.
+  --- Deletes a key and returns its value. Returns nil without a message if the key does not exist.
   ---@param key string
   ---@param options myco.change.options?
   ---@return any former
@@ -165,9 +166,9 @@ local function install(methods)
     return value.decode(former)
   end
 
-  --- Runs a function of the policy `processor` at the primary of the key, on its value: what it returns first is stored
-  --- (nil: deleted), what it returns second is given here. One round trip, nothing comes between. EPOLICY: none has
-  --- that name (`pulse policy apply FILE`), or it failed.
+  --- Atomically applies a function of the `processor` policy to a key's value, on the key's primary, in one round
+  --- trip. The function's first result is stored (nil deletes the key), and its second result is returned to the
+  --- caller. Fails with EPOLICY if the function fails or does not exist; install it with `pulse policy apply FILE`.
   ---@param key string
   ---@param name string
   ---@param argument any

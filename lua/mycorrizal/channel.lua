@@ -55,7 +55,7 @@ end
 ---@return string? code
 function M.open(node, name, handler)
   if not name:match("^[%w_-]+$") or #name > 63 then
-    return nil, ("channel: '%s' is not 1 to 63 letters, digits, '-' and '_'"):format(name), "EINVAL"
+    return nil, ("invalid channel name '%s': use 1 to 63 letters, digits, '-' and '_'"):format(name), "EINVAL"
   end
   local self = setmetatable({ name = name, node = node }, Channel)
   local function hear(msg)
@@ -74,9 +74,9 @@ function M.open(node, name, handler)
   return nil, message, code
 end
 
---- Sends to all others that have joined, or to these nodes, by their names. As of publish(): at most once;
---- what is sent to all comes in order, and so does what is sent to one. A node that is away misses it; what has to come
---- belongs into a stream, or a job.
+--- Sends data to all other nodes that have joined the channel, or to the nodes named in `to`. Delivery is
+--- at-most-once, as with publish(). Broadcasts arrive in order, and so do the messages to any one node. An
+--- unreachable node misses the message, so use a stream or a job for data that must arrive.
 ---@param data any
 ---@param to string|string[]|nil
 ---@return true?
@@ -94,7 +94,7 @@ function Channel:send(data, to)
   return true
 end
 
---- The names of the nodes that have joined, this one too.
+--- Returns the names of the nodes that have joined the channel, including this node.
 ---@return string[]?
 ---@return string? message
 ---@return string? code

@@ -15,7 +15,8 @@ local check_consume <const> = known("consume", {
 }, { "ack", "backoff", "backoff_max", "parallel", "in_flight", "pending", "idle" })
 local check_fetch <const> = known("fetch", { "bytes" }, { "wait" })
 
----@class myco.kept a message of a stream
+--- A message that was read from a stream.
+---@class myco.kept
 ---@field subject string The subject of the message.
 ---@field data any The payload.
 ---@field key string? The partition key.
@@ -23,9 +24,9 @@ local check_fetch <const> = known("fetch", { "bytes" }, { "wait" })
 ---@field headers table<string, string>? Headers of the message.
 ---@field partition integer The partition that stores the message.
 ---@field offset integer The offset in that partition.
----@field time_ms integer since 1970
----@field publisher integer node id
----@field attempt integer? of a consumer: 1, then one more for each that failed
+---@field time_ms integer Time of publication, in milliseconds since 1970.
+---@field publisher integer ID of the publishing node.
+---@field attempt integer? Number of this delivery attempt to a consumer, starting at 1.
 ---@field private consumer myco.consumer?
 ---@field private came_ms number?
 ---@field private failure string? that nack() was told
@@ -34,7 +35,7 @@ Kept.__index = Kept
 
 --- A member of a consumer group, as `stream:consume()` returns it.
 ---@class myco.consumer
----@field name string? of its group
+---@field name string? Name of the consumer group.
 ---@field private stream myco.stream
 ---@field private handler fun(msg: myco.kept)?
 ---@field private held userdata?
@@ -48,7 +49,7 @@ Kept.__index = Kept
 ---@field private stop_looking fun()?
 local Consumer <const> = {}
 Consumer.__index = Consumer
-Consumer.__tostring = function(self) return ("consumer %s of %s"):format(self.name or "(its own)", self.stream) end
+Consumer.__tostring = function(self) return ("consumer %s of %s"):format(self.name or "(private group)", self.stream) end
 
 --- A message as it is handed over.
 ---@param msg table
@@ -78,26 +79,27 @@ local function settle(msg, ...)
   if held and not msg.settled then core.settle(held, msg.partition, msg.offset, ...) end
 end
 
---- Done with: what a handler does not have to say, since its return means it.
+--- Acknowledges the message. A handler does not need to call this, because returning acknowledges the message.
 function Kept:ack()
   settle(self, "ack")
   self.settled = true
 end
 
---- It failed: again after a while, here or elsewhere. As an error of the handler.
----@param after number|string? default: by the group's back-off
+--- Marks the message as failed, like an error in the handler. The message is redelivered later, to any member of the
+--- group.
+---@param after number|string? Delay before redelivery. (default: the group's backoff)
 ---@param reason string?
 function Kept:nack(after, reason)
   settle(self, "nack", after and math.tointeger(text.duration_ms(after)), reason)
   self.settled, self.failure = true, reason or ""
 end
 
---- It takes longer than `ack`: the time begins anew.
+--- Restarts the `ack` timeout, for a message that takes longer to process.
 function Kept:working()
   settle(self, "working")
 end
 
---- Untouched: it goes to whoever asks next, and the attempt does not count.
+--- Returns the message to the group unprocessed. The next consumer receives it, and the attempt is not counted.
 function Kept:put_back()
   settle(self, "put back")
   self.settled = true
@@ -202,9 +204,9 @@ function M.open(stream, name, options, handler)
   return nil, message, code
 end
 
---- Of a consumer without a handler: up to `count` messages (1), as many as there are now; when there are none it waits
---- for the first, at most `wait`. Each is to be settled: msg:ack(), msg:nack(). An empty list: none came.
---- bytes: true leaves data as the bytes that they are.
+--- Returns up to `count` available messages (default: 1), for a consumer without a handler. If none is available,
+--- waits up to `wait` for the first one, and returns an empty list on timeout. Call msg:ack() or msg:nack() on each
+--- message. With `bytes = true`, the data is returned as raw bytes.
 ---@param count integer?
 ---@param options { wait: any, bytes: boolean? }?
 ---@return myco.kept[]?
@@ -219,7 +221,7 @@ function Consumer:fetch(count, options)
   return page
 end
 
---- Leaves the group: what is not settled goes to others at once.
+--- Leaves the group. Unacknowledged messages are immediately redelivered to other members.
 function Consumer:close()
   belongings.remove(self)
   local held = self.held

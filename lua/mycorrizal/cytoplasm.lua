@@ -25,45 +25,46 @@ Cytoplasm.__tostring = function() return "cytoplasm" end
 
 --- The options of `cytoplasm:publish()`.
 ---@class myco.publish.options
----@field reply string? subject where an answer is waited for
----@field fence any a duty, a lock, { name =, epoch = } or "NAME:EPOCH"
+---@field reply string? Subject on which a reply is expected.
+---@field fence any Fencing token: a duty, a lock, { name =, epoch = } or "NAME:EPOCH".
 ---@field id string? Message ID for deduplication.
 ---@field headers table<string, string>? Headers of the message.
----@field delay number|string? kept durably, and published so much later
----@field at number? the same, at this time: seconds since 1970
----@field timeout number|string? of one that is published later
+---@field delay number|string? Store the message durably, and publish it after this delay.
+---@field at number? Store the message durably, and publish it at this time, in seconds since 1970.
+---@field timeout number|string? Timeout for storing a delayed message.
 
 --- A message that a subscription received.
 ---@class myco.message
 ---@field subject string The subject on which it was published.
 ---@field data any The payload.
----@field reply string? where an answer is waited for
----@field publisher integer node id
----@field fence myco.fence? that the publisher showed
----@field headers table<string, string>? that the publisher gave it
----@field id string? that the publisher gave it; of a timed message "cron/NAME/INSTANT" or its own
+---@field reply string? Subject on which the publisher expects a reply.
+---@field publisher integer ID of the publishing node.
+---@field fence myco.fence? Fencing token that the publisher passed.
+---@field headers table<string, string>? Headers that the publisher set.
+---@field id string? ID that the publisher set. Scheduled and delayed messages get an ID automatically.
 ---@field private cytoplasm myco.cytoplasm
 local Message <const> = {}
 Message.__index = Message
 
---- Answers a request.
+--- Sends a reply to a request.
 ---@param item any
 ---@param options { headers: table<string, string>? }?
 ---@return true?
 ---@return string? message
 ---@return string? code
 function Message:respond(item, options)
-  if not self.reply then return nil, "no answer is wanted", "EINVAL" end
+  if not self.reply then return nil, "cannot respond: the message has no reply subject", "EINVAL" end
   return self.cytoplasm:publish(self.reply, item, options)
 end
 
 -- ── Subscribing ──
 
---- Calls handler(msg) for each message, one after the other, in a task: it may wait. What it
---- returns answers a request. An error of the handler is logged, and the next message is handled.
---- In subjects `*` stands for one token, `>` for the rest. When its messages take more than `waiting`
---- (16 MiB), `slow` says what happens: "block" (who publishes has to wait), "drop_oldest", "drop_newest",
---- "disconnect"; without it the policy does. on_gap is called where some were dropped.
+--- Subscribes to a subject, and calls handler(msg) for one message at a time. The handler runs in a task, so it can
+--- wait. Its return value is the reply to a request. If it raises an error, the error is logged and the next message
+--- is handled. In a subject, `*` matches one token and `>` matches all remaining tokens. When the queued messages
+--- exceed `waiting` (default: 16 MiB), `slow` selects the action: "block" (publishers wait), "drop_oldest",
+--- "drop_newest" or "disconnect". Without `slow`, the slow_subscriber policy decides. `on_gap` is called where
+--- messages were dropped.
 ---@param subject string
 ---@param handler fun(msg: myco.message): any
 ---@param options myco.subscription.options?
@@ -83,16 +84,17 @@ end
 
 -- ── Publishing ──
 
---- At most once, to all who subscribe now. While a subscriber that may not miss anything has no room, a
---- task waits (ETIMEDOUT after the node's default deadline); outside of tasks: EFULL. With a fence (a
---- duty, a lock, { name =, epoch = } or "NAME:EPOCH") EFENCED once a newer epoch is known here; nodes
---- that know one drop the message. With an id (and no fence) it may be published again: a node hands
---- it over once. Headers are strings by name, such as { trace = "7f3a" }. What a stream keeps (its
---- `subjects`) is acknowledged by that first, and gives its offset.
+--- Publishes a message to all current subscribers, with at-most-once delivery. If the queue of a blocking subscriber
+--- is full, a task waits, and fails with ETIMEDOUT after the node's default timeout; outside a task, the call fails
+--- with EFULL. With `fence` (a duty, a lock, { name =, epoch = } or "NAME:EPOCH"), the call fails with EFENCED if
+--- this node knows a newer epoch, and other nodes that know one drop the message. A message with an `id` and no fence
+--- is safe to publish again, because each node delivers it only once. `headers` maps names to strings, such as {
+--- trace = "7f3a" }. If a stream captures the subject, the call waits until the stream has stored the message, and
+--- returns the offset.
 ---@param subject string
 ---@param item any
 ---@param options myco.publish.options?
----@return true|integer|string? done the offset in a stream; the id of one that is published later
+---@return true|integer|string? done true, the offset in a stream, or the ID of a delayed message
 ---@return string? message
 ---@return string? code
 function Cytoplasm:publish(subject, item, options)
@@ -116,9 +118,9 @@ function Cytoplasm:publish(subject, item, options)
   return done, message, code
 end
 
---- Asks all who subscribe, and returns their answers as messages, in the order in which they come:
---- `count` of them, or all that come in time. ENORESPONDERS at once when nobody subscribes, ETIMEDOUT
---- when nobody answered.
+--- Sends a request to all subscribers, and returns their replies as messages, in order of arrival. Returns after
+--- `count` replies, or at the timeout. Fails immediately with ENORESPONDERS if there are no subscribers, and with
+--- ETIMEDOUT if none replied.
 ---@param subject string
 ---@param item any
 ---@param options { count: integer?, timeout: number|string?, headers: table<string, string>? }?
@@ -142,7 +144,8 @@ function Cytoplasm:gather(subject, item, options)
   return answers
 end
 
---- The first answer (gather() with a count of 1 also gives its headers). Errors as of gather().
+--- Sends a request and returns the first reply. The errors are those of gather(). To get the reply's headers, use
+--- gather() with a count of 1.
 ---@param subject string
 ---@param item any
 ---@param options { timeout: number|string?, headers: table<string, string>? }?

@@ -6,8 +6,8 @@ local DIGITS_MAX <const> = 18 -- that a whole number always holds
 
 --- An exact decimal number.
 ---@class myco.decimal
----@field [1] integer without the point
----@field [2] integer digits behind it
+---@field [1] integer All digits of the number, without the decimal point.
+---@field [2] integer Number of digits after the decimal point.
 
 M.ZERO = { 0, 0 } ---@type myco.decimal
 

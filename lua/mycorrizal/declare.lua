@@ -26,7 +26,7 @@ local function insist(what, fn, ...)
     if not PASSING[code] then break end
     task.sleep(1)
   end
-  core.report(("configuration: %s: %s (%s)"):format(what, tostring(message), tostring(code)))
+  core.report(("cannot apply the configuration: %s: %s (%s)"):format(what, tostring(message), tostring(code)))
   return false
 end
 
@@ -79,7 +79,7 @@ local function wanted_policy(kind, declared)
   local given = {}
   for option, value in pairs(type(declared) == "table" and declared or {}) do given[option] = value end
   local name = type(declared) == "table" and table.remove(given, 1) or declared
-  if type(name) ~= "string" then return nil, "it names no policy: { \"NAME\", OPTION = VALUE }", "EINVAL" end
+  if type(name) ~= "string" then return nil, "the policy name is missing: use { \"NAME\", OPTION = VALUE }", "EINVAL" end
   local source, found, code = M.find_policy(kind, name)
   if not source then return nil, found, code end
   local set, message, wrong = settings.set(found, source, given)
@@ -92,7 +92,7 @@ local function apply_policy(node, kind, declared)
   local present, failures = in_force(node, kind)
   if present and present.source == source then return true end
   if failures[source] then
-    return nil, "it is not applied again, since it was taken back: " .. failures[source], "EPOLICY"
+    return nil, "the policy is not applied again, because it was rolled back: " .. failures[source], "EPOLICY"
   end
   local ok, message, failed = policies.check(kind, found, source)
   if not ok then return nil, message, failed end

@@ -8,7 +8,7 @@
 local M <const> = {}
 
 M.TYPES = { A = 1, CNAME = 5, AAAA = 28, SRV = 33 }
-M.CODES = { [0] = "no error", "malformed query", "the server failed", "there is no such name", "not implemented",
+M.CODES = { [0] = "no error", "malformed query", "DNS server failure", "name not found", "not implemented",
   "refused" }
 
 local NAME_MAX <const> = 254
@@ -62,7 +62,7 @@ end
 ---@return string? code
 function M.query(id, name, kind)
   local packed = pack_name(name)
-  if not packed then return nil, ("'%s' is no name"):format(name), "EINVAL" end
+  if not packed then return nil, ("'%s' is not a valid DNS name"):format(name), "EINVAL" end
   return string.pack(">I2I2I2I2I2I2", id, 0x0100, 1, 0, 0, 0) .. packed .. string.pack(">I2I2", M.TYPES[kind], 1)
 end
 

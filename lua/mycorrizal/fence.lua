@@ -5,8 +5,8 @@ local M <const> = {}
 
 --- A fencing token. Operations that receive it as their option `fence` reject a stale epoch with EFENCED.
 ---@class myco.fence
----@field name string of an election, "lock/NAME" of a lock, or a name of your own
----@field epoch integer rises with every new holder
+---@field name string Name of an election, "lock/NAME" for a lock, or a name of your choice.
+---@field epoch integer Number that increases with every new holder.
 
 --- The fence that "NAME:EPOCH" says, as people type it.
 ---@param word string
@@ -17,7 +17,7 @@ function M.parse(word)
   local name, epoch = word:match("^(.+):(%d+)$")
   epoch = math.tointeger(tonumber(epoch))
   if not name or not epoch or epoch == 0 then
-    return nil, ("fence: '%s' is not NAME:EPOCH, with an epoch above 0"):format(word), "EINVAL"
+    return nil, ("invalid fencing token '%s': use NAME:EPOCH, with an epoch above 0"):format(word), "EINVAL"
   end
   return { name = name, epoch = epoch }
 end
@@ -37,7 +37,7 @@ function M.of(options)
   if type(fence.duty) == "table" then fence = fence.duty end
   local name, epoch = fence.fence or fence.name, fence.epoch
   if type(name) ~= "string" or math.type(epoch) ~= "integer" then
-    error("fence: a duty, a lock, { name =, epoch = }, or \"NAME:EPOCH\"", 3)
+    error("fence must be a duty, a lock, { name =, epoch = }, or \"NAME:EPOCH\"", 3)
   end
   return name, epoch
 end

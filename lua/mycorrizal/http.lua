@@ -27,16 +27,16 @@ local check_route <const> = known("route", {}, { "body", "patience" })
 
 --- The options of `http.serve()`.
 ---@class myco.http.options
----@field listen string numeric HOST:PORT; port 0 binds a free one
----@field certificate string? file in PEM, with those that signed it; without one it speaks without TLS
----@field key string? file in PEM
----@field clients string? file of certificates: only who shows one that these signed gets in
----@field connections integer? open at once; one more is answered 503
----@field requests integer? waiting for an answer at once; one more is answered 503
----@field head string|integer? bytes of a request before its body; more is answered 431
----@field held string|integer? bytes of all requests that are under way; more is answered 503
----@field patience string|number? for a request's head to come; who is slower than 1 KB a second for so long is cut off
----@field idle string|number? between two requests of a connection
+---@field listen string Numeric HOST:PORT to listen on. Port 0 selects a free port.
+---@field certificate string? PEM file with the certificate chain. Without it, the server does not use TLS.
+---@field key string? PEM file with the private key.
+---@field clients string? File of CA certificates. Clients must present a certificate that one of them signed.
+---@field connections integer? Maximum number of open connections. Further connections get 503.
+---@field requests integer? Maximum number of concurrent requests. Further requests get 503.
+---@field head string|integer? Maximum size of a request's headers. Larger requests get 431.
+---@field held string|integer? Maximum total size of all requests in progress. Further requests get 503.
+---@field patience string|number? Timeout for request headers, and for clients that are slower than 1 KB per second.
+---@field idle string|number? Maximum idle time between two requests on a connection.
 
 local DEFAULTS <const> = {
   connections = 1000, requests = 256, head = "16KiB", held = "64MiB", patience = "10s", idle = "75s",
@@ -45,36 +45,36 @@ local DEFAULTS <const> = {
 --- An HTTP request, as the handler of a route receives it.
 ---@class myco.http.request
 ---@field method string The method, such as "GET".
----@field path string as it was sent
----@field query table<string, string> what stands behind "?", decoded; of those with one name the last
----@field headers table<string, string> by their names in lower case; those that are there twice with ", " between
----@field params table<string, string> of the route: { name = "Ada" }
+---@field path string Request path, as the client sent it.
+---@field query table<string, string> Decoded query parameters. If a name is repeated, the last value is used.
+---@field headers table<string, string> Headers by lowercase name. Repeated headers are joined with ", ".
+---@field params table<string, string> Path parameters of the route, such as { name = "Ada" }.
 ---@field body string The request body.
----@field client string its address
----@field left fun()? a handler that waits for long sets it: called when the client hangs up before its answer
+---@field client string Address of the client.
+---@field left fun()? Callback that a handler can set. It is called if the client disconnects before the response.
 
 --- The HTTP response that the handler of a route returns.
 ---@class myco.http.answer
----@field status integer? default: 200, or 204 without a body
+---@field status integer? HTTP status. (default: 200, or 204 without a body)
 ---@field headers table<string, string>? The response headers.
----@field body string|fun(send: fun(bytes: string): true?)|nil a function sends it in parts, as fast as the client takes
----them; send() gives nil once that left
----@field later (fun(reply: fun(give: fun(): myco.http.answer)): fun())? in place of all others: the answer is what
----give() returns, once somebody calls reply(give); until then nothing is kept of the request. It returns what is called
----when nobody waits for that any more
----@field socket fun(socket: myco.http.socket)? in place of all others: the client asked for a WebSocket, and this talks
----with it; when it returns, that is closed
----@field listener (fun(socket: myco.http.socket): myco.http.listener)? the same without a task that waits: thousands
----may talk so
+---@field body string|fun(send: fun(bytes: string): true?)|nil Response body. A function streams the body at the
+--- client's pace, and send() returns nil after the client has disconnected.
+---@field later (fun(reply: fun(give: fun(): myco.http.answer)): fun())? Defers the response, instead of all other
+--- fields. Call reply(give) later to respond with the result of give(). The request is not retained meanwhile. The
+--- function returns a callback that is called if the response is no longer awaited.
+---@field socket fun(socket: myco.http.socket)? Accepts a WebSocket upgrade, instead of all other fields. The function
+--- communicates over the socket, which is closed when the function returns.
+---@field listener (fun(socket: myco.http.socket): myco.http.listener)? Like `socket`, but uses callbacks instead of
+--- a task per connection, so it scales to thousands of connections.
 
 --- The limits of one route.
 ---@class myco.http.route_options
----@field body string|integer? bytes of a body; default 10MiB, more is answered 413
----@field patience string|number? for an answer to begin; default 30s, then 503
+---@field body string|integer? Maximum size of a request body. Larger requests get 413. (default: 10MiB)
+---@field patience string|number? Timeout for the handler to start its response, after which 503 is sent. (default: 30s)
 
 --- An HTTP server, as `http.serve()` returns it.
 ---@class myco.http.server
----@field address string as bound
+---@field address string Address to which the server is bound.
 ---@field private desk any
 ---@field private poll myco.io.poll
 ---@field private routes { handler: function, names: string[], pattern: string }[]
@@ -92,7 +92,7 @@ local function decode(value)
   return (value:gsub("%%(%x%x)", function(digits) return string.char(tonumber(digits, 16)) end))
 end
 
---- The fields of a form, or of what stands behind "?".
+--- Parses a URL query string or URL-encoded form data into a table.
 ---@param query string?
 ---@return table<string, string>
 function M.parse_query(query)
@@ -123,9 +123,9 @@ end
 
 local compiled <const> = {} -- by the paths of routes, which are few
 
---- What stands in a path where that of a route has names; nil: it is another path.
----@param route string "/hooks/:name"
----@param path string as it was sent: "/hooks/ada"
+--- Matches a path against a route. Returns the path parameters, or nil if the path does not match.
+---@param route string Route pattern, such as "/hooks/:name".
+---@param path string Request path as the client sent it, such as "/hooks/ada".
 ---@return table<string, string>?
 function M.match(route, path)
   local found = compiled[route]
@@ -144,7 +144,7 @@ local function header_lines(headers)
   for name, value in pairs(headers or {}) do
     value = tostring(value)
     if not name:find("^[%w_-]+$") or value:find("[%z\1-\8\10-\31\127]") then
-      error(("'%s' is no header, or its value has control characters"):format(name), 0)
+      error(("the header '%s' has an invalid name, or control characters in its value"):format(name), 0)
     end
     lines[#lines + 1] = ("%s: %s\r\n"):format(name, value)
   end
@@ -185,7 +185,7 @@ end
 local function upgrade(self, key, exchange)
   local socket = sockets.new(exchange, self, key)
   if not exchange:upgrade() then
-    exchange:answer(426, "Upgrade: websocket\r\n", "this speaks WebSocket, version 13\n")
+    exchange:answer(426, "Upgrade: websocket\r\n", "this endpoint requires WebSocket version 13\n")
     return nil
   end
   self.sockets[key] = socket
@@ -220,7 +220,7 @@ end
 
 local function answer(self, key, exchange, response, what)
   if response == nil then response = {} end
-  if type(response) ~= "table" then error("a handler returns { status =, headers =, body = }", 0) end
+  if type(response) ~= "table" then error("a handler must return { status =, headers =, body = }", 0) end
   if response.later then return answer_later(self, key, exchange, response.later, what) end
   if response.socket then return talk(self, key, exchange, response.socket) end
   if response.listener then
@@ -288,7 +288,7 @@ local function settle(given)
   for name, value in pairs(given) do options[name] = value end
   local address, message, code = stream.parse_address(options.listen or "")
   if not address then return nil, "listen: " .. message, code end
-  if address.path then return nil, "listen: this is no HOST:PORT", "EINVAL" end
+  if address.path then return nil, "listen: the address must be HOST:PORT, not a socket path", "EINVAL" end
   if not options.certificate ~= not options.key or options.clients and not options.key then
     return nil, "TLS needs both a certificate and its key", "EINVAL"
   end
@@ -300,7 +300,7 @@ local function settle(given)
   }
 end
 
---- Listens. Nothing is there until routes are added. Does not wait.
+--- Starts an HTTP server and returns immediately. The server has no routes until you add them.
 ---@param given myco.http.options
 ---@return myco.http.server?
 ---@return string? message
@@ -322,38 +322,39 @@ function M.serve(given)
   return self
 end
 
---- Answers requests for a path by handler(request), in a task of its own. HEAD and OPTIONS are answered without one.
----@param method string "GET"
----@param path string "/hooks/:name": a part that begins with ":" is any one; with "*", at the end, all that follow
----@param options myco.http.route_options|fun(request: myco.http.request): myco.http.answer? may be left out
+--- Adds a route. Each request runs handler(request) in its own task. HEAD and OPTIONS requests need no route of their
+--- own.
+---@param method string HTTP method, such as "GET".
+---@param path string Pattern such as "/hooks/:name". ":name" matches one segment; a final "*name" matches the rest.
+---@param options myco.http.route_options|fun(request: myco.http.request): myco.http.answer? Optional limits.
 ---@param handler (fun(request: myco.http.request): myco.http.answer?)?
 ---@return true?
 ---@return string? message
----@return string? code EEXISTS: somebody serves it already
+---@return string? code EEXISTS if the route already exists
 function Server:route(method, path, options, handler)
   local limits = options
   if type(options) == "function" then limits, handler = {}, options end
   check_route(limits)
-  if not path:find("^/[^%s?#]*$") then error(("'%s' is no path"):format(path), 2) end
-  if not method:find("^%u+$") then error(("'%s' is no method"):format(method), 2) end
+  if not path:find("^/[^%s?#]*$") then error(("'%s' is not a valid route path"):format(path), 2) end
+  if not method:find("^%u+$") then error(("'%s' is not a valid HTTP method"):format(method), 2) end
   local pattern, names = compile(path)
   local id, size = #self.routes + 1, text.size_bytes(limits.body or "10MiB")
   if not self.desk:route(id, method, path, size, text.duration_ms(limits.patience or "30s") // 1 | 0) then
-    return nil, ("%s %s is served here already"):format(method, path), "EEXISTS"
+    return nil, ("the route %s %s already exists"):format(method, path), "EEXISTS"
   end
   self.routes[id] = { handler = handler, pattern = pattern, names = names }
   return true
 end
 
---- What the server does now, for all who share it.
----@return { connections: integer, requests: integer, refused: integer, held: integer, answered: table } `answered`: how
----many with each status
+--- Returns the server's current statistics, including those of other users of the same address.
+---@return { connections: integer, requests: integer, refused: integer, held: integer, answered: table } `answered` is
+--- the number of responses by status
 function Server:counts()
   return self.desk:counts()
 end
 
---- Stops listening, unless others serve the same address. What waits for a handler is answered 503; handlers that are
---- under way may still answer.
+--- Stops listening, unless another server object uses the same address. Queued requests get 503. Handlers that are
+--- already running can still respond.
 function Server:close()
   if self.closed then return end
   self.closed = true

@@ -26,7 +26,8 @@ Hypha.__tostring = function(self) return ("hypha %s"):format(self.node.name) end
 local Exposed <const> = {}
 Exposed.__index = Exposed
 
---- {name, cluster, id, generation, ready, leader, term, commit_index, uptime_ms, version, …}
+--- Returns the node's status: {name, cluster, id, generation, ready, leader, term, commit_index, uptime_ms, version,
+--- …}.
 ---@return table?
 ---@return string? message
 ---@return string? code
@@ -34,7 +35,7 @@ function Hypha:status()
   return self.node:inspect("status")
 end
 
---- {name, kind, help, value} each.
+--- Returns the node's metrics as a list of {name, kind, help, value}.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -42,7 +43,7 @@ function Hypha:metrics()
   return self.node:inspect("metrics")
 end
 
---- Every hypha of every septum, with its holders, as this node knows them.
+--- Returns every hypha (shard) of every septum, with the nodes that hold it, as known to this node.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -50,8 +51,8 @@ function Hypha:hyphae()
   return self.node:inspect("hyphae")
 end
 
---- {mesh, role, hub, connections, over_hubs, peers = {{name, path = "direct"|"hubs"|"none", via, …}}, …}: who is linked
---- with this node, and who is reached over which hub.
+--- Returns which nodes this node is connected to directly, and which it reaches through a hub: {mesh, role, hub,
+--- connections, over_hubs, peers = {{name, path = "direct"|"hubs"|"none", via, …}}, …}.
 ---@return table?
 ---@return string? message
 ---@return string? code
@@ -61,10 +62,11 @@ end
 
 local TRACE_READ <const> = 1 -- MYCO_TRACE_READ
 
---- The way of one operation over the nodes, with times; it changes nothing. Of a write, { septum = "carts", key =
---- "u:7" }, or with `read` of a get: {septum, hypha, level, primary, in_sync, steps = {{step, node, at_ns}, …}}. Of a
---- message, { subject = "orders.7" }: {subject, stream, key, nodes = {{node, answered, took_ns, subscriptions}, …}}.
---- What the steps are says myco_trace_async() in mycorrizal.h.
+--- Traces the path and timing of one operation across nodes, without changing any data. To trace a write, pass {
+--- septum = "carts", key = "u:7" }, and add `read` to trace a read. The result is {septum, hypha, level, primary,
+--- in_sync, steps = {{step, node, at_ns}, …}}. To trace a message, pass { subject = "orders.7" }. The result is
+--- {subject, stream, key, nodes = {{node, answered, took_ns, subscriptions}, …}}. The C function myco_trace_async()
+--- documents the steps.
 ---@param what { septum: string?, key: string?, read: boolean?, subject: string?, timeout: number|string? }
 ---@return table?
 ---@return string? message
@@ -78,7 +80,7 @@ end
 
 -- ── Services ──
 
---- Offers a service to all nodes, until it is closed: see services.lua.
+--- Advertises a service to all nodes for service discovery, until the returned object is closed.
 ---@param name string
 ---@param options table?
 ---@return myco.service?
@@ -88,7 +90,8 @@ function Hypha:advertise(name, options)
   return services.advertise(self.node, name, options)
 end
 
---- Somebody who offers it now, another each time; nil alone: nobody does.
+--- Returns one available instance of a service, a different one on each call. Returns nil without a message if there
+--- is no instance.
 ---@param name string
 ---@param options { tag: string?, timeout: number|string? }?
 ---@return myco.offer?
@@ -100,7 +103,7 @@ function Hypha:lookup(name, options)
   return offers[1]
 end
 
---- All that offer it; without a name all that is offered.
+--- Returns all instances of a service, or of all services if `name` is nil.
 ---@param name string?
 ---@param options { tag: string?, timeout: number|string? }?
 ---@return myco.offer[]?
@@ -110,9 +113,9 @@ function Hypha:services(name, options)
   return services.lookup(self.node, name, options)
 end
 
---- Calls the handler with all that offer it, soon and each time that this has changed, until it is closed:
---- hypha:watch_services("http", function(offers) … end, { tag = "eu" }).
----@param name string? nil: every service
+--- Calls the handler with the list of a service's instances: once initially, and then after every change, until the
+--- watch is closed. Example: hypha:watch_services("http", function(offers) … end, { tag = "eu" }).
+---@param name string? Name of the service, or nil for all services.
 ---@param handler fun(offers: myco.offer[])
 ---@param options { tag: string? }?
 ---@return myco.service_watch?
@@ -122,8 +125,9 @@ function Hypha:watch_services(name, handler, options)
   return services.watch(self.node, name, handler, options)
 end
 
---- Joins the channel of an application: hypha:channel("shop", function(data, from) … end), then :send(data) to all
---- others, :send(data, "n2") or { "n2", "n3" } to some, :nodes(), :close(). See channel.lua.
+--- Joins an application channel, as in hypha:channel("shop", function(data, from) … end). On the returned channel,
+--- :send(data) sends to all other nodes, and :send(data, "n2") or :send(data, { "n2", "n3" }) sends to specific
+--- nodes.
 ---@param name string
 ---@param handler fun(data: any, from: string)
 ---@return myco.channel?
@@ -137,11 +141,11 @@ end
 
 --- A cluster event, as `hypha:events()` reports it.
 ---@class myco.event
----@field sequence integer of this node, from 1 with each start
----@field time_ms integer since 1970, by this node's clock
----@field kind string "member.dead", "election.moved", …
+---@field sequence integer Sequence number on this node. It restarts at 1 when the node starts.
+---@field time_ms integer Time of the event by this node's clock, in milliseconds since 1970.
+---@field kind string Kind of event, such as "member.dead" or "election.moved".
 ---@field subject string Name of the member, election or septum that the event concerns.
----@field text string a sentence
+---@field text string Human-readable description.
 ---@field fields table<string, string|integer> Details that depend on the kind.
 
 local WAITING_MAX <const> = 65536 -- events for one iterator; the oldest give way
@@ -181,13 +185,13 @@ local function follow(node, from)
   end, nil, nil, closer
 end
 
---- What this node saw happen to the cluster, oldest first, for a `for` loop. `from`: from this number
---- on, -1: only what is to come. `follow`: goes on with what happens from now on, and waits for it.
+--- Returns an iterator over the cluster events that this node has observed, oldest first. `from` is the first
+--- sequence number to return, or -1 for future events only. With `follow`, the iterator waits for new events.
 ---@param options { from: integer?, follow: boolean? }?
 ---@return (fun(): myco.event?)? next
 ---@return string? message
 ---@return string? code
----@return table? closing for the loop
+---@return table? closing the closing value of the `for` loop
 function Hypha:events(options)
   check_events(options)
   local from = options and options.from or 0
@@ -197,7 +201,7 @@ function Hypha:events(options)
   return kept(list, from < 0 and math.maxinteger or from)
 end
 
---- Calls a function that the host exposed.
+--- Calls a function that the host program has registered.
 ---@param name string
 ---@param ... any
 ---@return any result
@@ -207,7 +211,7 @@ function Hypha:call(name, ...)
   return core.call(self.node.handle, name, { ... })
 end
 
---- The names of what the host exposed.
+--- Returns the names of the functions that the host program has registered.
 ---@return string[]?
 ---@return string? message
 ---@return string? code
@@ -218,7 +222,7 @@ function Hypha:functions()
   return names
 end
 
---- Offers a function by name to C, Lua and pulse on this node. It must not wait.
+--- Registers a function that C code, Lua code and pulse can call by name on this node. The function must not wait.
 ---@param name string
 ---@param fn fun(...): any
 ---@return myco.exposed?

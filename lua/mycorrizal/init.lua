@@ -19,8 +19,8 @@ local M <const> = {}
 
 M.version = core.version()
 
---- Starts a node on this program's loop, or with `thread` on one of its own; its addresses are bound when this
---- returns. Closing it leaves the cluster.
+--- Starts a node on this program's event loop, or on a separate thread if `thread` is set. The node's addresses are
+--- bound when the call returns. Closing the node leaves the cluster.
 ---@param given myco.options
 ---@return myco.node? node
 ---@return string? message
@@ -36,18 +36,18 @@ local running = false
 local function turn_until_ended(started)
   while started.status == "running" do
     if not loop.turn() and started.status == "running" then
-      error("it waits for something that can't come: nothing is open any more", 4)
+      error("the task is waiting for an event that cannot occur: no timers or connections are open", 4)
     end
   end
 end
 
---- Runs fn(…) as a task on this program's loop until it has ended; nodes that it left open leave the cluster then.
---- Inside a task it just calls fn: so one program runs in a plain `lua5.4` and under `mycorrizal lua`.
+--- Runs fn(…) as a task on this program's event loop until it finishes, and then closes any nodes that it left open.
+--- Inside a task, it simply calls fn, so the same program runs under both `lua5.4` and `mycorrizal lua`.
 ---@param fn fun(...): any
----@return any ... what fn returned; what it raised is raised
+---@return any ... the results of fn; an error in fn is raised again
 function M.run(fn, ...)
   if task.current() then return fn(...) end
-  if running then error("the loop runs already: use mycorrizal.task's start() in a callback", 2) end
+  if running then error("the event loop is already running: in a callback, use start() from mycorrizal.task", 2) end
   running = true
   local started = task.start(fn, ...)
   started.joined = true -- its error is raised here

@@ -32,9 +32,9 @@ Jobs.__tostring = function() return "jobs" end
 ---@field id string ID of the job.
 ---@field queue string Name of its queue.
 ---@field data any The payload.
----@field attempts integer which attempt this is, from 1
----@field note string what the attempt before said last, or why it failed
----@field epoch integer rises with each attempt: as a fence { name = …, epoch = job.epoch } it keeps out older ones
+---@field attempts integer Number of this attempt, starting at 1.
+---@field note string Last progress note or failure reason of the previous attempt.
+---@field epoch integer Increases with each attempt. Use { name = …, epoch = job.epoch } as a fencing token.
 ---@field private node myco.node
 ---@field private timeout_ms integer
 ---@field private percent integer? as it was last said
@@ -69,8 +69,8 @@ local function report(job, verb, fields)
   return told(later.ask(job.node, fields))
 end
 
---- Says how far it is. EFENCED or ENOTFOUND: the attempt is over (its node was away for too long), or the job was
---- cancelled: stop.
+--- Reports the job's progress. Stop working if the call fails with EFENCED or ENOTFOUND: the job was cancelled, or
+--- this attempt expired because its node was unreachable for too long.
 ---@param percent integer
 ---@param note string?
 ---@return true?
@@ -81,7 +81,8 @@ function Job:progress(percent, note)
   return report(self, "progress", { progress = self.percent, text = note })
 end
 
---- Ends the attempt as failed; with `retry` = false for good, with a duration again after it.
+--- Marks the attempt as failed. If `retry` is false, the job is not retried. If it is a duration, the job is retried
+--- after that delay.
 ---@param reason string
 ---@param retry (number|string|false)?
 function Job:fail(reason, retry)
@@ -154,7 +155,7 @@ local function run(worker, job)
   if not results[1] and type(results[2]) == "table" then error(results[2], 0) end -- the task was cancelled
   local _, message, code = conclude(job, table.unpack(results, 1, 3))
   if code and code ~= "ENOTFOUND" and code ~= "EFENCED" then
-    core.report(("%s: its end could not be told, it will run again: %s"):format(job, message))
+    core.report(("%s: cannot record the result, so the job will run again: %s"):format(job, message))
   end
 end
 
@@ -174,7 +175,7 @@ local function work(worker)
   end
 end
 
---- Takes no more jobs; those under way go on to their end.
+--- Stops accepting jobs. Jobs in progress run to completion.
 function Worker:stop()
   belongings.remove(self)
   self.stopped = true
@@ -186,13 +187,13 @@ end
 Worker.close = Worker.stop
 Worker.__close = Worker.stop
 
---- Works on jobs of a queue: handler(job) for each, `concurrency` at a time, in tasks. When it returns,
---- the job is done; when it raises, or returns nil and a message, it is tried again later. All workers
---- of a queue, on all nodes, share its jobs. A handler may take as long as it wants: only when its node is gone, or
---- stands still, for the job's time-out, another worker runs it again. With `limit` ("10m") it is cancelled after that
---- time, and has failed.
+--- Starts a worker that calls handler(job) for each job of a queue, in up to `concurrency` tasks. If the handler
+--- returns normally, the job is complete. If it raises an error, or returns nil and a message, the job is retried
+--- later. The workers of a queue on all nodes share its jobs. By default, a handler has no time limit: another worker
+--- runs the job again only if this node is unreachable or stalled for the job's timeout. With `limit`, such as "10m",
+--- the handler is cancelled after that time and the attempt fails.
 ---@param queue string
----@param options { concurrency: integer?, limit: any }|(fun(job: myco.job): any, string?)|nil may be left out
+---@param options { concurrency: integer?, limit: any }|(fun(job: myco.job): any, string?)|nil Optional settings.
 ---@param handler (fun(job: myco.job): any, string?)?
 ---@return myco.worker?
 ---@return string? message
@@ -217,16 +218,17 @@ end
 
 --- The options of `jobs:push()`.
 ---@class myco.job.options
----@field priority integer? higher ones first
----@field delay number|string? not before
----@field at number? not before, in seconds since 1970
----@field unique string? the job's id: while there is one with it, none is pushed
----@field retries integer? after the first attempt; default 5
----@field timeout number|string? an attempt has failed when nothing was heard of its worker for so long; default 60 s
----@field backoff number|string? before the first retry, doubled for each next; default 1 s
----@field fence any a duty, a lock, { name =, epoch = } or "NAME:EPOCH": EFENCED once a newer epoch is known
+---@field priority integer? Jobs with a higher priority run first.
+---@field delay number|string? Minimum delay before the job runs.
+---@field at number? Earliest time at which the job runs, in seconds since 1970.
+---@field unique string? ID of the job. The job is not added if a job with this ID already exists.
+---@field retries integer? Number of retries after the first attempt. (default: 5)
+---@field timeout number|string? An attempt fails if its worker is unresponsive for this long. (default: 60 s)
+---@field backoff number|string? Delay before the first retry, doubled for each further retry. (default: 1 s)
+---@field fence any Fencing token: a duty, a lock, { name =, epoch = } or "NAME:EPOCH".
 
---- Pushes a job, and returns its id once it is kept durably; false: one with this id is there already.
+--- Adds a job to a queue, and returns its ID once it is stored durably. Returns false if a job with this ID already
+--- exists.
 ---@param queue string
 ---@param data any
 ---@param options myco.job.options?
@@ -249,7 +251,7 @@ function Jobs:push(queue, data, options)
   return id, count > 0
 end
 
---- Takes a job back, also one that is running: its worker hears it with the next word that it sends.
+--- Cancels a job, even if it is running. The worker finds out the next time that it reports on the job.
 ---@param queue string
 ---@param id string
 ---@return true?
@@ -259,7 +261,7 @@ function Jobs:cancel(queue, id)
   return told(later.ask(self.node, { verb = "cancel", queue = queue, id = id }))
 end
 
---- Lets a dead job begin anew, or one that waits for its time run now.
+--- Restarts a dead job, or runs a delayed job immediately.
 ---@param queue string
 ---@param id string
 ---@return true?
@@ -271,7 +273,7 @@ end
 
 local STATES <const> = { waiting = 1, running = 2, dead = 4 }
 
---- Jobs of a queue, or of all (nil), in one state or in any; 1,000 at most.
+--- Returns up to 1,000 jobs of a queue, or of all queues if `queue` is nil. `state` optionally filters the jobs.
 ---@param queue string?
 ---@param state "waiting"|"running"|"dead"|nil
 ---@return table[]?
@@ -281,7 +283,7 @@ function Jobs:list(queue, state)
   return later.list(self.node, { verb = "list", queue = queue, states = STATES[state] or 7 })
 end
 
---- How many jobs each queue has: {queue, waiting, running, dead}.
+--- Returns the job counts of each queue, as a list of {queue, waiting, running, dead}.
 ---@return table[]?
 ---@return string? message
 ---@return string? code

@@ -28,7 +28,7 @@ local function write_number(value)
   return number.text(value)
 end
 
---- Whether a table is written as a list: its keys are 1 … n.
+--- Returns whether a table is encoded as a JSON array, which is the case if its keys are 1 … n.
 ---@param value table
 ---@return boolean
 function M.is_array(value)
@@ -75,11 +75,12 @@ function write(value, depth)
   if kind == "string" then return write_string(value) end
   if kind == "number" then return write_number(value) end
   if kind ~= "table" then return kind == "boolean" and tostring(value) or "null" end
-  if depth > DEPTH_MAX then error("a table is nested too deeply, or holds itself", 0) end
+  if depth > DEPTH_MAX then error("a table is nested too deeply, or contains itself", 0) end
   return M.is_array(value) and write_array(value, depth) or write_object(value, depth)
 end
 
---- One line of JSON. Raises for a table that holds itself; functions and the like become null.
+--- Encodes a value as one line of JSON. Raises an error if a table contains itself. Functions and other values that
+--- JSON cannot represent become null.
 ---@param value any
 ---@return string
 function M.encode(value)
@@ -100,10 +101,10 @@ end
 
 local function read_unicode(source, at)
   local high = tonumber(source:match("^%x%x%x%x", at) or "none", 16)
-  if not high then fail(source, at, "a wrong \\u") end
+  if not high then fail(source, at, "invalid \\u escape") end
   if high < 0xD800 or high > 0xDBFF then return utf8.char(high), at + 4 end
   local low = tonumber(source:match("^\\u(%x%x%x%x)", at + 4) or "none", 16)
-  if not low or low < 0xDC00 or low > 0xDFFF then fail(source, at, "half of a surrogate pair") end
+  if not low or low < 0xDC00 or low > 0xDFFF then fail(source, at, "incomplete surrogate pair") end
   return utf8.char(0x10000 + (high - 0xD800) * 1024 + low - 0xDC00), at + 10
 end
 
@@ -111,7 +112,7 @@ local function read_string(source, at)
   local out, start = {}, at + 1
   while true do
     local stop = source:find('["\\%c]', start)
-    if not stop then fail(source, #source + 1, "a string without an end") end
+    if not stop then fail(source, #source + 1, "unterminated string") end
     out[#out + 1] = source:sub(start, stop - 1)
     local char = source:sub(stop, stop)
     if char == '"' then return table.concat(out), stop + 1 end
@@ -124,7 +125,7 @@ local function read_string(source, at)
     elseif UNESCAPES[escaped] or escaped:match('["\\/]') then
       out[#out + 1], start = UNESCAPES[escaped] or escaped, stop + 2
     else
-      fail(source, stop, "a wrong escape")
+      fail(source, stop, "invalid escape sequence")
     end
   end
 end
@@ -134,10 +135,10 @@ local function read_number(source, at)
   local digits, value = text and text:match("^-?(%d+)"), text and tonumber(text)
   if not digits or not value or (
     #digits > 1 and digits:byte() == 48) or text:match("%.$") or text:match("%.[eE]") then
-    fail(source, at, "a wrong number")
+    fail(source, at, "invalid number")
   end
   local changed = not text:find("[.eE]") and math.type(value) == "float" or math.abs(value) == math.huge
-  if changed then fail(source, at, "a number that is too large", "ERANGE") end
+  if changed then fail(source, at, "number out of range", "ERANGE") end
   return value, at + #text
 end
 
@@ -147,12 +148,12 @@ local function read_array(source, at, depth)
   if source:sub(at, at) == "]" then return out, at + 1 end
   while true do
     local item, stop = read(source, at, depth + 1)
-    if item == nil then fail(source, skip(source, at), "null in a list, where Lua has none,", "EINVAL") end
+    if item == nil then fail(source, skip(source, at), "unsupported null in an array", "EINVAL") end
     out[#out + 1], at = item, stop
     at = skip(source, at)
     local char = source:sub(at, at)
     if char == "]" then return out, at + 1 end
-    if char ~= "," then fail(source, at, "neither , nor ]") end
+    if char ~= "," then fail(source, at, "expected ',' or ']'") end
     at = at + 1
   end
 end
@@ -163,15 +164,15 @@ local function read_object(source, at, depth)
   if source:sub(at, at) == "}" then return out, at + 1 end
   while true do
     at = skip(source, at)
-    if source:sub(at, at) ~= '"' then fail(source, at, "no name of a member") end
+    if source:sub(at, at) ~= '"' then fail(source, at, "expected a member name") end
     local key, colon = read_string(source, at)
     at = skip(source, colon)
-    if source:sub(at, at) ~= ":" then fail(source, at, "no :") end
+    if source:sub(at, at) ~= ":" then fail(source, at, "expected ':'") end
     out[key], at = read(source, at + 1, depth + 1)
     at = skip(source, at)
     local char = source:sub(at, at)
     if char == "}" then return next(out) == nil and out or setmetatable(out, nil), at + 1 end
-    if char ~= "," then fail(source, at, "neither , nor }") end
+    if char ~= "," then fail(source, at, "expected ',' or '}'") end
     at = at + 1
   end
 end
@@ -187,12 +188,12 @@ function read(source, at, depth)
   if char == "[" then return read_array(source, at, depth) end
   local word = WORDS[char]
   if not word then return read_number(source, at) end
-  if source:sub(at, at + #word[1] - 1) ~= word[1] then fail(source, at, "an unknown word") end
+  if source:sub(at, at + #word[1] - 1) ~= word[1] then fail(source, at, "invalid literal") end
   return word[2], at + #word[1]
 end
 
---- The value of a JSON text; null is nil, so that a member that is null is absent. What Lua would hold as something
---- else is refused: ERANGE a number that is too large, EINVAL null in a list; EPROTO is no JSON.
+--- Decodes a JSON string. null becomes nil, so object members that are null are omitted. Fails with ERANGE if a
+--- number is too large, with EINVAL if an array contains null, and with EPROTO if the input is not valid JSON.
 ---@param source string
 ---@return any value
 ---@return string? message
@@ -203,11 +204,11 @@ function M.decode(source)
     if type(value) ~= "table" then error(value, 0) end
     return nil, value.json, value.code or "EPROTO"
   end
-  if skip(source, stop) <= #source then return nil, ("more text at byte %d"):format(stop), "EPROTO" end
+  if skip(source, stop) <= #source then return nil, ("unexpected text after the JSON value at byte %d"):format(stop), "EPROTO" end
   return value
 end
 
---- What encode() wrote, exactly: in a value that decode() gave, {"base64": "…"} becomes bytes again.
+--- Restores binary strings in a decoded value: each {"base64": "…"} that encode() wrote becomes a string again.
 ---@param value any
 ---@return any
 function M.restore(value)

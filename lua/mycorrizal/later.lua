@@ -51,7 +51,7 @@ end
 function M.when(fields, options)
   if not options then return fields end
   fields.shown, fields.epoch = fence.of(options)
-  if options.delay and options.at then error("delay and at exclude each other", 3) end
+  if options.delay and options.at then error("specify either delay or at, not both", 3) end
   if options.delay then fields.delay_ms = text.duration_ms(options.delay) end
   if options.at then fields.at_ms = options.at * 1000 end
   return fields
@@ -73,11 +73,11 @@ local function change(verb)
   end
 end
 
---- It does not fire until it is resumed, and misses nothing.
+--- Pauses the schedule until it is resumed. Times that pass while it is paused do not count as missed.
 Schedule.pause = change("pause")
 --- Resumes a paused schedule.
 Schedule.resume = change("resume")
---- Fires it now, besides its instants.
+--- Fires the schedule now, in addition to its regular times.
 Schedule.fire = change("now")
 --- Ends it, for all.
 Schedule.remove = change("cancel")
@@ -88,8 +88,9 @@ function M.install(methods)
   ---@class myco.cytoplasm
   local Cytoplasm <const> = methods
 
-  --- What publish() does with a delay or a time. Returns once it lies durably in the cluster. One of
-  --- the same id that waits already is replaced. A fence is judged now (EFENCED), not when it is due.
+  --- Publishes a delayed message, as publish() does with `delay` or `at`. Returns once the cluster has stored the
+  --- message durably. A pending message with the same ID is replaced. A fencing token is checked now (EFENCED), not
+  --- when the message is due.
   ---@param subject string
   ---@param bytes string
   ---@param options myco.publish.options
@@ -105,7 +106,7 @@ function M.install(methods)
     return id
   end
 
-  --- Takes back a message that waits for its time. ENOTFOUND: it was published, or is about to be.
+  --- Cancels a delayed message. Fails with ENOTFOUND if the message has been published, or is about to be.
   ---@param id string
   ---@return true?
   ---@return string? message
@@ -116,7 +117,7 @@ function M.install(methods)
     return true
   end
 
-  --- Messages that wait for their time, the next one first: {id, subject, due_ms, made_ms, size, data}.
+  --- Returns the pending delayed messages, earliest first, as a list of {id, subject, due_ms, made_ms, size, data}.
   ---@return table[]?
   ---@return string? message
   ---@return string? code
@@ -124,8 +125,8 @@ function M.install(methods)
     return M.list(self.node, { verb = "list" })
   end
 
-  --- The subject of the message or schedule that waits under this id; nil alone: there is none. EFULL: too many begin
-  --- with it to be sure.
+  --- Returns the subject of the delayed message or schedule with this ID, or nil without a message if there is none.
+  --- Fails with EFULL if too many IDs start with `id` to find the exact match.
   ---@param id string
   ---@param schedule boolean?
   ---@return string? subject
@@ -137,15 +138,15 @@ function M.install(methods)
     for _, item in ipairs(list) do
       if item.id == id then return item.subject end
     end
-    if #list >= LIST_MAX then return nil, "too many ids begin with " .. id, "EFULL" end
+    if #list >= LIST_MAX then return nil, "too many IDs start with " .. id, "EFULL" end
   end
 
-  --- Publishes on `subject` at each instant of the line: minute, hour, day, month, weekday, and a time
-  --- zone ("0 3 * * * Europe/Berlin"; else UTC). Every instance may say it when it starts: it is made
-  --- once, by its name. With a name alone: the schedule of that name, to be changed.
-  --- Where clocks change, a time that is skipped fires right after the gap, one that comes twice fires once.
-  --- `missed`: of instants that nobody could fire for more than a minute, "once" fires one for all,
-  --- "skip" none, "all" each. The message's id is "c/NAME@INSTANT", in ms since 1970.
+  --- Creates a schedule that publishes on `subject` according to a cron expression: minute, hour, day, month, weekday
+  --- and an optional time zone (default: UTC), as in "0 3 * * * Europe/Berlin". The call is idempotent by name, so
+  --- every instance can make it at startup. With only a name, it returns the existing schedule. When daylight saving
+  --- time changes, a skipped time fires right after the gap, and a repeated time fires once. `missed` selects what
+  --- happens to times that could not fire for more than a minute: "once" fires once for all of them, "skip" fires
+  --- none, and "all" fires each. The message ID is "c/NAME@INSTANT", with INSTANT in milliseconds since 1970.
   ---@param name string
   ---@param line string?
   ---@param subject string?
@@ -170,7 +171,7 @@ function M.install(methods)
     return schedule
   end
 
-  --- All schedules: {id, line, subject, due_ms, last_ms, fired, skipped, paused, missed, …}.
+  --- Returns all schedules, as a list of {id, line, subject, due_ms, last_ms, fired, skipped, paused, missed, …}.
   ---@return table[]?
   ---@return string? message
   ---@return string? code

@@ -38,9 +38,9 @@ local function begin(node, owed, load, key)
   if not ok then core.load_failed(node, owed, "ELUA", tostring(raised)) end
 end
 
---- The value of a key; loaded and stored when it is absent. Who asks while it is being loaded waits for the same load:
---- what it returns is for all of them, on this node also what it raises. nil alone: the function returned nil, nothing
---- is stored.
+--- Returns the value of a key, loading and storing it first if it is missing. Concurrent callers wait for the same
+--- load and share its result; callers on this node also share its error. If the load function returns nil, nothing is
+--- stored, and the call returns nil without a message.
 ---@param key string
 ---@return any value
 ---@return integer|string|nil version or message
@@ -55,7 +55,7 @@ function Loader:get(key)
   return value.decode(bytes), version
 end
 
---- Ends it: who waits gets ECLOSED. One that nobody has any more ends by itself.
+--- Closes the loader. Waiting calls fail with ECLOSED. An unreferenced loader is closed automatically.
 function Loader:close()
   belongings.remove(self)
   core.release(self.held)
@@ -70,11 +70,12 @@ return function(methods)
   ---@class myco.septum
   local Septum <const> = methods
 
-  --- A read-through view: load(key) returns the value of a key that is absent, or nil, message, code. It runs in a task
-  --- and may wait; at most once at a time for each key, on all nodes that have a loader of this septum.
+  --- Creates a read-through view of the septum. load(key) returns the value for a missing key, or nil, a message and
+  --- a code. It runs in a task, so it can wait. Across all nodes that have a loader for this septum, at most one load
+  --- per key runs at a time.
   ---@param load fun(key: string): any, string?, string?
-  ---@param options { ttl: number|string|nil, timeout: number|string|nil }? ttl: how long what it loaded lives; default:
-  --- as the septum says; 0: for ever. timeout: how long a load may take; default: that of the node
+  ---@param options { ttl: number|string|nil, timeout: number|string|nil }? `ttl` is the TTL of loaded values, or 0
+  --- for no expiry (default: the septum's TTL). `timeout` limits one load (default: the node's timeout).
   ---@return myco.loader?
   ---@return string? message
   ---@return string? code

@@ -14,14 +14,14 @@ local check_barrier <const> = known("a barrier", {}, { "wait" })
 --- An acquired lock or semaphore permit, as `nodosum:lock()` returns it.
 ---@class myco.lock
 ---@field name string Name of the lock.
----@field fence string what septa know it by: give the lock itself as their option `fence`
----@field epoch integer the fencing token
----@field held boolean false once it was given back or lost
+---@field fence string Name of the lock's fencing token. Pass the lock itself as the option `fence`.
+---@field epoch integer Epoch of the lock's fencing token.
+---@field held boolean False after the lock was released or lost.
 local Lock <const> = {}
 Lock.__index = Lock
 Lock.__tostring = function(self) return ("lock %s"):format(self.name) end
 
---- Gives it back.
+--- Releases the lock or the semaphore permit.
 function Lock:unlock()
   belongings.remove(self)
   self.held = false
@@ -75,7 +75,7 @@ end
 ---@return string? code
 function M.lock(node, name, permits, options)
   if permits == 1 and held_by_this_task(node, name) then
-    return nil, ("lock %s: this task holds it already, and would wait for itself"):format(name), "EBUSY"
+    return nil, ("cannot acquire lock %s: this task already holds it, and locks are not re-entrant"):format(name), "EBUSY"
   end
   check(options)
   local wait = options and options.wait
@@ -105,7 +105,7 @@ local function meet(barrier, name, options)
   return task.await(core.barrier, barrier.node.handle, name, barrier.parties, wait_ms)
 end
 
---- Waits until all parties entered; then all pass. Returns an epoch, the same for all of them.
+--- Waits until all parties have entered the barrier. Returns an epoch, which is the same for all parties.
 ---@param options { wait: number|string? }?
 ---@return integer? epoch
 ---@return string? message
@@ -114,7 +114,7 @@ function Barrier:enter(options)
   return meet(self, self.name, options)
 end
 
---- Waits until all parties left: for what is to begin and to end together.
+--- Waits until all parties have left the barrier. Use it for work that must start and finish together.
 ---@param options { wait: number|string? }?
 ---@return integer? epoch
 ---@return string? message

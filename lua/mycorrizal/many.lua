@@ -45,8 +45,8 @@ return function(methods)
   ---@class myco.septum
   local Septum <const> = methods
 
-  --- The values of many keys: { [key] = value }, without those that are absent, and their versions.
-  --- When some could not be had: nil, message, code of the first, and { [key] = { message, code } }.
+  --- Reads several keys. Returns { [key] = value }, omitting missing keys, and a table of versions. If some reads
+  --- fail, returns nil, the message and code of the first failure, and { [key] = { message, code } }.
   ---@param keys string[]
   ---@param options { timeout: number|string? }?
   ---@return table<string, any>? values
@@ -64,11 +64,10 @@ return function(methods)
     return values, versions
   end
 
-  --- Stores many values: { [key] = value }, or a list of { key, value } to keep an order; a third field of these says
-  --- for how many milliseconds it lives, and `if_version` of which one it takes the place. Gives
-  --- their versions, { [key] = version }; when some failed: nil, message and code of the first, and
-  --- { [key] = { message =, code = } } of all that did. options.raw: values are bytes, stored as
-  --- they are.
+  --- Stores several values, given as { [key] = value } or as an ordered list of { key, value }. In a list item, an
+  --- optional third element is the TTL in milliseconds, and `if_version` is the version that the entry must have.
+  --- Returns { [key] = version }. If some writes fail, returns nil, the message and code of the first failure, and {
+  --- [key] = { message =, code = } } for all failures. With options.raw, values are stored as raw bytes.
   ---@param items table
   ---@param options (myco.change.options|{ raw: boolean? })?
   ---@return table<string, integer>? versions
@@ -96,7 +95,7 @@ return function(methods)
     return versions
   end
 
-  --- Deletes many keys; gives how many were there.
+  --- Deletes several keys. Returns the number of keys that were deleted.
   ---@param keys string[]
   ---@param options { timeout: number|string? }?
   ---@return integer? deleted

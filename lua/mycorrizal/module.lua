@@ -92,7 +92,7 @@ local function new_require(name, folder, env)
     if wanted == "mycorrizal" or wanted:find("^mycorrizal%.") then return require(wanted) end
     local path = find_own(name, folder, wanted)
     if not path then
-      error(("there is no '%s': this module sees mycorrizal.* and its own files, %s.*"):format(wanted, name), 2)
+      error(("cannot require '%s': a module can load only mycorrizal.* and its own files, %s.*"):format(wanted, name), 2)
     end
     if loaded[wanted] == nil then
       local value = assert(loadfile(path, "t", env))(wanted, path)
@@ -114,7 +114,7 @@ end
 local function new_env(name, folder)
   local env = { print = new_print(name) }
   for _, global in ipairs(GLOBALS) do env[global] = _G[global] end
-  local function exit() error("this would end the node", 2) end
+  local function exit() error("a module must not exit the process, because that would stop the node", 2) end
   env.os = setmetatable({ exit = exit }, { __index = os })
   env.load = function(chunk, title, mode, own) return load(chunk, title, mode, own or env) end
   env.require = new_require(name, folder, env)
@@ -139,27 +139,27 @@ end
 -- The same shape as a policy's options.
 local function check_described(name, option)
   local what = ("option '%s'"):format(tostring(name))
-  if type(name) ~= "string" then return what .. " has a name that is no string" end
-  if type(option) ~= "table" then return what .. " is not {type, default, doc}" end
+  if type(name) ~= "string" then return what .. " must have a string as its name" end
+  if type(option) ~= "table" then return what .. " must be a table {type, default, doc}" end
   if not is_text(option.doc) then return what .. " has no doc" end
   if not TYPES[option.type] or not fits(option.type, option.default) then
-    return ("%s: its default is not of type '%s' (string, number, integer, boolean)"):format(
+    return ("%s: the default is not of type '%s' (valid types: string, number, integer, boolean)"):format(
       what, tostring(option.type))
   end
 end
 
 -- What is wrong with what init.lua returned.
 local function check_module(module, name)
-  if type(module) ~= "table" then return "it returns no table" end
+  if type(module) ~= "table" then return "the file does not return a table" end
   for field in pairs(module) do
     if not FIELDS[field] then
-      return ("it has an unknown field '%s' (known: name, doc, options, start)"):format(tostring(field))
+      return ("unknown field '%s' (known: name, doc, options, start)"):format(tostring(field))
     end
   end
-  if module.name ~= name then return ("its name is '%s', that of its folder '%s'"):format(module.name, name) end
-  if not is_text(module.doc) then return "it has no doc" end
-  if type(module.start) ~= "function" then return "it has no function 'start'" end
-  if type(module.options or {}) ~= "table" then return "its options are no table" end
+  if module.name ~= name then return ("the name '%s' does not match the directory name '%s'"):format(module.name, name) end
+  if not is_text(module.doc) then return "the field 'doc' is missing" end
+  if type(module.start) ~= "function" then return "the function 'start' is missing" end
+  if type(module.options or {}) ~= "table" then return "the field 'options' must be a table" end
   for option, described in pairs(module.options or {}) do
     local wrong = check_described(option, described)
     if wrong then return wrong end
@@ -213,9 +213,9 @@ end
 ---@return string? code
 function M.load(word)
   local folder, name, script = find(word)
-  if not folder and script then return nil, ("there is no script %s"):format(script), "ENOTFOUND" end
+  if not folder and script then return nil, ("the script %s does not exist"):format(script), "ENOTFOUND" end
   if not folder then
-    return nil, ("there is no module '%s'; there are: %s"):format(word, table.concat(M.available(), ", ")), "ENOTFOUND"
+    return nil, ("unknown module '%s'; available modules: %s"):format(word, table.concat(M.available(), ", ")), "ENOTFOUND"
   end
   local module, message, code = run(folder, name, script)
   if message then return nil, message, code end
@@ -231,7 +231,7 @@ local function describe_options(module)
   local names = {}
   for name, option in pairs(module.options or {}) do names[#names + 1] = ("%s (%s)"):format(name, option.type) end
   table.sort(names)
-  return #names > 0 and "it has: " .. table.concat(names, ", ") or "it has none"
+  return #names > 0 and "valid options are " .. table.concat(names, ", ") or "the module has no options"
 end
 
 --- The options of a module: those that are given, and the defaults of the others.

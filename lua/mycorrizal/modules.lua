@@ -43,7 +43,7 @@ local function add(entries, kind, given)
   local before = entries[kind.name]
   if before and next(given) == nil then return true end
   if before and next(before.given) ~= nil then
-    return nil, ("module %s is named twice with options"):format(kind.name), "EINVAL"
+    return nil, ("module %s is declared twice with options: declare it once"):format(kind.name), "EINVAL"
   end
   local options, message, code = module.settle(kind, given)
   if not options then return nil, message, code end
@@ -60,15 +60,15 @@ end
 ---@return string? code
 function M.resolve(declared)
   local entries = {}
-  if type(declared or {}) ~= "table" then return nil, "modules is no table", "EINVAL" end
+  if type(declared or {}) ~= "table" then return nil, "modules must be a table", "EINVAL" end
   for key in pairs(declared or {}) do
     if math.type(key) ~= "integer" then
-      return nil, ('modules: "%s" is in the place of a number; write { "%s", option = … }'):format(key, key), "EINVAL"
+      return nil, ('modules: "%s" is used as a key, but modules must be a list; write { "%s", option = … }'):format(key, key), "EINVAL"
     end
   end
   for _, item in ipairs(declared or {}) do
     local word, given = split_item(item)
-    if not word then return nil, 'modules: an item is neither "NAME" nor { "NAME", option = … }', "EINVAL" end
+    if not word then return nil, 'modules: each item must be "NAME" or { "NAME", option = … }', "EINVAL" end
     local kind, message, code = module.load(word)
     local added = kind and true
     if kind then added, message, code = add(entries, kind, given) end
@@ -85,8 +85,8 @@ local function stop_handle(running)
   running.handle = nil
   if not handle then return nil end
   local ok, stopped, _, code = pcall(task.deadline, STOP_LIMIT, handle.stop, handle)
-  if not ok then core.report(("module %s: stop: %s"):format(running.name, stopped)) end
-  if code == "ETIMEDOUT" then core.report(("module %s: it took too long to stop"):format(running.name)) end
+  if not ok then core.report(("module %s failed to stop: %s"):format(running.name, stopped)) end
+  if code == "ETIMEDOUT" then core.report(("module %s did not stop in time"):format(running.name)) end
   return ok and stopped or nil
 end
 
@@ -108,7 +108,7 @@ local function run(node, running, kind, state)
   local handle, message, code = kind.start(node, running.options, state)
   if handle == nil and message then return fail(node, running, ("%s (%s)"):format(message, code)) end
   if type(handle) ~= "table" or type(handle.stop) ~= "function" then
-    return fail(node, running, "its start returned no handle with a function 'stop'")
+    return fail(node, running, "start() must return a handle with a function 'stop'")
   end
   running.handle = handle
   if running.status == "stopped" then return stop_handle(running) end
@@ -137,7 +137,7 @@ local function replace(node, running)
   if kind then options, message = module.settle(kind, running.given) end
   if not options then
     running.error = message:match("^[^\n]*")
-    return core.report(message .. "\n" .. running.name .. " goes on as it was")
+    return core.report(message .. "\n" .. running.name .. " continues to run its previous version")
   end
   local former = running.former -- of one that changed again before it had started
   if running.status == "running" then former = { kind = running.kind, options = running.options } end

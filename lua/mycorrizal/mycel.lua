@@ -48,7 +48,7 @@ local function spec(options)
   if options == nil or type(options) == "string" then return options end
   local fields = {}
   for name, field in pairs(options) do
-    if type(field) == "table" then error(("option %s of a septum is a table"):format(name), 4) end
+    if type(field) == "table" then error(("the septum option %s must not be a table"):format(name), 4) end
     fields[#fields + 1] = ("%s=%s"):format(
       name, math.type(field) == "float" and ("%g"):format(field) or tostring(field))
   end
@@ -58,8 +58,8 @@ end
 
 M.spec = spec
 
---- Opens a septum; with options (kind, ttl, replicas, idle, size …: `pulse septum NAME` shows all) it is created
---- when it is absent. `mycel.NAME` opens one that exists.
+--- Opens a septum. If options are given (kind, ttl, replicas, idle, size …), a missing septum is created. `pulse
+--- septum NAME` shows all options. `mycel.NAME` is a shorthand for opening an existing septum.
 ---@param name string
 ---@param options table|string?
 ---@return myco.septum?
@@ -76,18 +76,18 @@ function Mycel.septum(self, name, options)
   return open
 end
 
---- Changes options of a septum: what is named; the rest stays. mycel:alter("carts", { ttl = "1d" })
+--- Changes the given options of a septum, and leaves the others unchanged: mycel:alter("carts", { ttl = "1d" })
 ---@param name string
 ---@param options table|string
----@param if_version integer? only if they were changed so often until now: ECONFLICT
----@return integer? version how often they were changed
+---@param if_version integer? Fail with ECONFLICT unless the septum's options have this version.
+---@return integer? version of the options, which counts their changes
 ---@return string? message
 ---@return string? code
 function Mycel.alter(self, name, options, if_version)
   return task.await(core.septum_alter, rawget(self, "node").handle, name, if_version, spec(options), 0)
 end
 
---- Deletes a septum on all nodes, with all that is in it. One of the same name begins empty.
+--- Deletes a septum and all its data on all nodes. A new septum with the same name starts empty.
 ---@param name string
 ---@param options { timeout: number|string? }?
 ---@return true?
@@ -101,7 +101,7 @@ function Mycel.delete_septum(self, name, options)
   return true
 end
 
---- What septa there are: {name, id, kind, hyphae, replicas, ttl_ms, level} each.
+--- Returns all septa, as a list of {name, id, kind, hyphae, replicas, ttl_ms, level}.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -112,13 +112,15 @@ end
 local LOSS_AWAY <const>, LOSS_LOOK <const> = 1, 2 -- MYCO_LOSS_AWAY, MYCO_LOSS_LOOK
 local LOSS_WITHOUT_STORE <const> = 4 -- MYCO_LOSS_WITHOUT_STORE
 
---- Goes on without data that is lost: of hyphae whose last in-sync members never come back, the copy that goes furthest
---- among those that live becomes the primary, or an empty one. Options: septum, hyphae (a list of numbers; nil: all of
---- the septum that are lost), look (true: only looks), away (true: also where the members are merely away, and may come
---- back with what they had), reason (kept in the log and the events), timeout.
---- Returns for each hypha {septum, hypha, epoch, in_sync = {{node, state}}, copies = {{node, epoch, offset, keys}},
---- goes_on, empty, from_store, store_error, persisted, certain, accepted}. EBUSY: an in-sync member lives, or may come
---- back. A hypha is loaded from the object store if its backup is newer than every copy, unless without_store is true.
+--- Accepts data loss, so that hyphae (shards) whose in-sync replicas are all permanently lost become available again.
+--- The most up-to-date surviving replica becomes the primary; if there is none, the hypha starts empty. A hypha is
+--- loaded from the object store if its backup is newer than every replica, unless `without_store` is true.
+--- The other options are `septum`, `hyphae` (a list of numbers; default: all lost hyphae of the septum), `look` (dry
+--- run), `away` (also include hyphae whose replicas are only unreachable, and might return with their data), `reason`
+--- (recorded in the log and the events) and `timeout`.
+--- Returns {septum, hypha, epoch, in_sync = {{node, state}}, copies = {{node, epoch, offset, keys}}, goes_on, empty,
+--- from_store, store_error, persisted, certain, accepted} for each hypha. Fails with EBUSY if an in-sync replica is
+--- running or might return.
 ---@param options { septum: string, hyphae: integer[]?, look: boolean?, away: boolean?, without_store: boolean?,
 ---  reason: string?, timeout: any }
 ---@return table[]?
@@ -179,11 +181,11 @@ local META <const> = { __index = index, __names = names, __methods = Mycel, __to
 
 -- ── One key ──
 
---- Stores a value. Options: ttl (false or 0: for ever), keep_ttl (what is there keeps its own),
---- if_version, if_absent, if_present, timeout, and fence: a duty, a lock, { name =, epoch = } or
---- "NAME:EPOCH". EFENCED: the septum was shown a newer epoch of that name.
+--- Stores a value. The options are `ttl` (false or 0 for no expiry), `keep_ttl` (preserve the existing TTL),
+--- `if_version`, `if_absent`, `if_present`, `timeout` and `fence` (a duty, a lock, { name =, epoch = } or
+--- "NAME:EPOCH"). Fails with EFENCED if the septum has seen a newer epoch for that fencing token.
 ---@param key string
----@param item any a string, number, boolean, or table of such
+---@param item any A string, number or boolean, or a table of such values.
 ---@param options myco.change.options?
 ---@return integer? version
 ---@return string? message
@@ -194,7 +196,7 @@ function Septum:put(key, item, options)
   return self:put_bytes(key, bytes, options)
 end
 
---- Stores bytes as they are: what another program will read.
+--- Stores raw bytes without encoding them, for example for another program to read.
 ---@param key string
 ---@param bytes string
 ---@param options table?
@@ -212,9 +214,9 @@ function Septum:put_bytes(key, bytes, options)
   return task.await(core.put, self.handle, key, bytes, version, ttl_ms, if_absent, timeout_ms, name, epoch)
 end
 
---- The value and its version; nil alone when it is absent. After a read with a fence older epochs
---- are refused. With read=local or near only who has a version of the key's hypha, version_min, answers: the one of a
---- write that this node was not told of.
+--- Returns the value and its version, or nil without a message if the key does not exist. After a read with a fencing
+--- token, the septum rejects older epochs. With read=local or read=near, `version_min` ensures that the result is at
+--- least as new as that version of the key's hypha. Use it to see a write that was made through another node.
 ---@param key string
 ---@param options { timeout: number|string?, fence: any, version_min: integer? }?
 ---@return any value
@@ -226,7 +228,7 @@ function Septum:get(key, options)
   return value.decode(bytes), version, expires
 end
 
---- The bytes as they lie there.
+--- Returns the stored bytes of a value without decoding them.
 ---@param key string
 ---@param options { timeout: number|string?, fence: any, version_min: integer? }?
 ---@return string? bytes
@@ -247,7 +249,7 @@ function Septum:get_bytes(key, options)
   return task.await(core.get, self.handle, key, timeout_ms, name, epoch, options and options.version_min)
 end
 
---- true when it was deleted, false when it was absent.
+--- Deletes a key. Returns true if the key was deleted, and false if it did not exist.
 ---@param key string
 ---@param options { if_version: integer?, timeout: number|string?, fence: any }?
 ---@return boolean?
@@ -261,12 +263,12 @@ function Septum:del(key, options)
   return task.await(core.del, self.handle, key, version, timeout_ms, name, epoch)
 end
 
---- Changes a value by compare-and-swap until it holds: change(value or nil) returns the new one, or
---- nil to leave it. It may run several times.
+--- Updates a value with compare-and-set, and retries on conflict. change(value) receives the current value or nil,
+--- and returns the new value, or nil to leave it unchanged. The function can run several times.
 ---@param key string
 ---@param change fun(value: any): any
----@param options table? as put's
----@return any value the new one; what was there when `change` returned nil
+---@param options table? The options of `put`.
+---@return any value the new value, or the existing value if `change` returned nil
 ---@return integer|string? version or message
 ---@return string? code
 function Septum:update(key, change, options)
@@ -285,7 +287,7 @@ function Septum:update(key, change, options)
     if failed ~= "ECONFLICT" and failed ~= "EEXISTS" then return nil, message, failed end
     task.sleep(math.random() * 0.001 * math.min(attempt, 20))
   end
-  return nil, ("'%s' changed under %d attempts"):format(key, ATTEMPTS_MAX), "ECONFLICT"
+  return nil, ("cannot update '%s': it was changed concurrently in each of %d attempts"):format(key, ATTEMPTS_MAX), "ECONFLICT"
 end
 
 changes(Septum)
@@ -296,15 +298,15 @@ require("mycorrizal.loader")(Septum)
 require("mycorrizal.behind")(Septum)
 require("mycorrizal.containers")(Septum)
 
---- The number of the hypha that a key belongs to: the versions of its writes are compared with `persisted` of that one
---- (inspect "hyphae").
+--- Returns the number of the hypha (shard) that contains a key. To check whether a write is backed up, compare its
+--- version with the `persisted` field of that hypha in node:inspect("hyphae").
 ---@param key string
 ---@return integer
 function Septum:hypha_of(key) return core.hypha_of(self.handle, key) end
 
 -- ── Many keys ──
 
---- How many keys there are, that begin with `prefix` if it is given.
+--- Returns the number of keys, or the number of keys that start with `prefix` if it is given.
 ---@param prefix string?
 ---@param options { timeout: number|string? }?
 ---@return integer?
@@ -318,12 +320,13 @@ end
 
 --- The options of `septum:scan()` and `septum:page()`.
 ---@class myco.scan.options
----@field limit integer? records of one page; default 512
+---@field limit integer? Number of records per page. (default: 512)
 ---@field keys_only boolean? Omits the values.
----@field timeout number|string? of each page
+---@field timeout number|string? Timeout for each page.
 
---- One page of a scan by prefix: a flat list of key, value bytes, version; the cursor of the next page ("" at the end);
---- of the keys that expire, in how many milliseconds; and of those with a hash, list, set or sorted set, the type.
+--- Returns one page of a prefix scan. The results are a flat list of key, value bytes and version for each entry; the
+--- cursor of the next page ("" after the last page); the remaining TTLs in milliseconds; and the types of the keys
+--- that hold a hash, list, set or sorted set.
 ---@param prefix string?
 ---@param cursor string?
 ---@param options myco.scan.options?
@@ -338,8 +341,8 @@ function Septum:page(prefix, cursor, options)
   return task.await(core.scan, self.handle, prefix or "", cursor or "", limit, keys_only, timeout_ms)
 end
 
---- for key, value, version in septum:scan("u:") do … end. By hypha, then by key; raises when a page
---- can't be had.
+--- Iterates over the keys with a prefix: for key, value, version in septum:scan("u:") do … end. Entries are ordered
+--- by hypha, and then by key. Raises an error if a page cannot be read.
 ---@param prefix string?
 ---@param options myco.scan.options?
 ---@return fun(): string?, any, integer?

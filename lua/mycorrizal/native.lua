@@ -16,7 +16,7 @@ local PACKAGES <const> = {
 
 local function explain(name, message)
   local missing = message:match("^(%S+): cannot open shared object file")
-  if not missing then return ("the module %s can't be loaded: %s"):format(name, message) end
+  if not missing then return ("cannot load the module %s: %s"):format(name, message) end
   local package = PACKAGES[missing]
   return ("%s needs %s, which is not installed%s"):format(
     name, missing, package and (": sudo apt install %s"):format(package) or "")
@@ -31,7 +31,7 @@ function M.load(name)
   if loaded[name] then return loaded[name] end
   local path = core.library(name)
   if not path then
-    return nil, ("%s.so is not beside the library: it was built without the modules in C"):format(name), "ENOTFOUND"
+    return nil, ("cannot find %s.so next to the library: this build does not include the C modules"):format(name), "ENOTFOUND"
   end
   local open, message = package.loadlib(path, "luaopen_" .. name)
   if not open then return nil, explain(name, message), "ENOTFOUND" end

@@ -16,20 +16,20 @@ local M <const> = {}
 --- A running node, as `myco.open()` returns it. Its fields lead to the subsystems.
 ---@class myco.node
 ---@field name string Name of the node.
----@field id string 16 hex digits
----@field listen string address of its peers' port
----@field admin string TCP address for pulse, "" without
----@field data string path of its folder
----@field socket string path of pulse's socket, "" where it would be too long for one
+---@field id string ID of the node, as 16 hexadecimal digits.
+---@field listen string Address on which the node listens for other nodes.
+---@field admin string TCP address for pulse, or "" if there is none.
+---@field data string Path of the data directory.
+---@field socket string Path of the Unix socket for pulse, or "" if the path would be too long for a socket.
 ---@field mycel myco.mycel The key-value store.
 ---@field cytoplasm myco.cytoplasm Messaging and streams.
 ---@field nodosum myco.nodosum Membership, elections, locks and policies.
 ---@field hypha myco.hypha The local node: status, events, services and host functions.
 ---@field jobs myco.jobs Job queues.
 ---@field traces myco.traces OpenTelemetry tracing.
----@field access myco.access who may do what by way of pulse
+---@field access myco.access Access control for pulse users.
 ---@field modules table<string, myco.running_module> The running modules, by name.
----@field workflows myco.workflows? that its configuration names
+---@field workflows myco.workflows? The workflows that the node's configuration declares.
 ---@field private asks myco.asks? of daemons
 ---@field private watched myco.daemon.watched? daemons whose numbers somebody looks at
 ---@field private history table[]? of a control node: what the cluster did within the last hour
@@ -49,14 +49,14 @@ Node.__index = Node
 
 local READY_EVERY <const> = 0.01
 
---- Whether the cluster exists and this node serves in it.
+--- Returns whether the node has joined its cluster and can serve requests.
 ---@return boolean
 function Node:is_ready()
   return core.is_open(self.handle) and core.ready(self.handle)
 end
 
---- Waits until it is ready.
----@param timeout number|string? default 30 s
+--- Waits until the node is ready.
+---@param timeout number|string? Maximum time to wait. (default: 30 s)
 ---@return true?
 ---@return string? message
 ---@return string? code
@@ -70,7 +70,8 @@ function Node:ready(timeout)
   return true
 end
 
---- A document about the node or the cluster: members, leaders, septa, hyphae, policies, status, metrics.
+--- Returns a status document about the node or the cluster. Topics include members, leaders, septa, hyphae, policies,
+--- status and metrics.
 ---@param topic string
 ---@return table? document
 ---@return string? message
@@ -79,8 +80,9 @@ function Node:inspect(topic)
   return core.inspect(self.handle, topic)
 end
 
---- Leaves the cluster: hands over, flushes, frees. Also at the end of a `local node <close>`.
---- Fails with EUNAVAILABLE if other nodes could not take over its data: keep the data directory, and open it again.
+--- Shuts the node down gracefully: hands over its work, flushes its data and frees its resources. A `local node
+--- <close>` does this automatically. Fails with EUNAVAILABLE if other nodes could not take over the node's data. In
+--- that case, keep the data directory and open the node again.
 ---@return true?
 ---@return string? message
 ---@return string? code

@@ -16,7 +16,7 @@ local check_sync <const> = known("sync", {}, { "timeout" })
 local check_remove <const> = known("remove", {}, { "force", "timeout" })
 local check_drain <const> = known("drain", {}, { "undo", "timeout" })
 local check_set_lease <const> = known("set_lease", {}, { "timeout" })
-local check_look <const> = known("a list of nodosum", { "linearizable" }, { "timeout" })
+local check_look <const> = known("a nodosum query", { "linearizable" }, { "timeout" })
 local check_apply <const> = known("apply_policy", { "if_version" }, { "author", "reason", "timeout" })
 local check_rollback <const> = known(
   "rollback_policy", { "to", "failed", "if_version" }, { "author", "reason", "timeout" })
@@ -31,14 +31,14 @@ Nodosum.__tostring = function() return "nodosum" end
 --- The state of an election, as one candidate sees it.
 ---@class myco.duty
 ---@field name string Name of the election.
----@field held boolean this node leads
----@field epoch integer the fencing token
----@field leader string name of the node that leads, "" when none is known
+---@field held boolean True if this node is the leader.
+---@field epoch integer Epoch of the leadership, for use as a fencing token.
+---@field leader string Name of the leader, or "" if no leader is known.
 
 --- A candidacy in an election, as `nodosum:campaign()` returns it.
 ---@class myco.election
 ---@field name string Name of the election.
----@field duty myco.duty as last heard
+---@field duty myco.duty Last known state of the election.
 ---@field private held userdata?
 ---@field private work myco.task? of on_gained
 local Election <const> = {}
@@ -70,18 +70,18 @@ local function label_text(labels)
   local words = {}
   for name, label in pairs(labels) do
     local word = ("%s=%s"):format(name, tostring(label))
-    if word:find("[,%s]") or tostring(name):find("=") then error(("campaign: '%s' is no label"):format(word), 3) end
+    if word:find("[,%s]") or tostring(name):find("=") then error(("campaign: '%s' is not a valid label"):format(word), 3) end
     words[#words + 1] = word
   end
   table.sort(words)
   return table.concat(words, ",")
 end
 
---- Stands as a candidate for `name`. on_gained(duty) runs as a task, which is cancelled when the
---- duty is lost; on_lost(duty) runs then; on_change(duty) at each change, also of another's
---- leadership. duty.epoch fences what is done with it. What the policy sees of this candidate: priority
---- (higher is preferred; default 0) and labels (above those of the node). After it was lost it stands
---- again `cooldown` later; default: at once.
+--- Makes this node a candidate in the election `name`. on_gained(duty) runs as a task when the node becomes the
+--- leader, and is cancelled when the node loses the leadership; on_lost(duty) then runs. on_change(duty) runs on
+--- every change of leader. Use the duty as a fencing token. The election policy receives the options `priority`
+--- (higher is preferred; default: 0) and `labels` (which override the node's labels). After losing the leadership,
+--- the node becomes a candidate again after `cooldown` (default: immediately).
 ---@param name string
 ---@param handlers table<"on_gained"|"on_lost"|"on_change", fun(duty: myco.duty)>?
 ---@param options { priority: integer?, labels: table<string, any>?, cooldown: number|string? }?
@@ -102,7 +102,7 @@ function Nodosum:campaign(name, handlers, options)
   return belongings.add(election)
 end
 
---- Gives it up and withdraws. Work under it is cancelled first.
+--- Gives up the leadership and withdraws the candidacy. The on_gained task is cancelled first.
 function Election:resign()
   belongings.remove(self)
   if self.work then self.work:cancel() end
@@ -123,8 +123,8 @@ local Observer <const> = {}
 Observer.__index = Observer
 Observer.__tostring = function(self) return ("observer of %s"):format(self.name) end
 
---- Calls handler(leadership) as a task with who leads now, and with every change: {name, leader,
---- epoch, reason}. `name` is one election, or "jobs.*" for all whose names begin so.
+--- Calls handler(leadership) in a task, first with the current leader and then after every change. The argument is
+--- {name, leader, epoch, reason}. `name` is one election, or a prefix pattern such as "jobs.*".
 ---@param name string
 ---@param handler fun(leadership: table)
 ---@return myco.observer?
@@ -147,7 +147,7 @@ end
 
 Observer.__close = Observer.close
 
---- Hands a leadership over to a candidate, by its node's name.
+--- Transfers a leadership to the candidate on the named node.
 ---@param name string
 ---@param to string
 ---@param options { timeout: number|string? }?
@@ -161,10 +161,10 @@ end
 
 -- ── Locks ──
 
---- Waits until this lock is held: local lock <close> = assert(nodosum:lock("import", { wait = "2s" })).
---- wait = 0 asks only whether it is free; on_lost(lock) runs when the node's lease ran out. It is
---- not re-entrant: a task that holds it and asks again is refused (EBUSY). Show it to what it protects:
---- septum:put(key, value, { fence = lock }).
+--- Acquires a lock, waiting if necessary: local lock <close> = assert(nodosum:lock("import", { wait = "2s" })).
+--- With wait = 0, the call fails immediately if the lock is taken. on_lost(lock) runs if the node's lease expires.
+--- Locks are not re-entrant: a task that already holds the lock gets EBUSY. Pass the lock as a fencing token to the
+--- operations that it protects: septum:put(key, value, { fence = lock }).
 ---@param name string
 ---@param options { wait: number|string?, on_lost: fun(lock: myco.lock)? }?
 ---@return myco.lock?
@@ -174,7 +174,8 @@ function Nodosum:lock(name, options)
   return lock.lock(self.node, name, 1, options)
 end
 
---- The same for one of `permits`, which all who use the name must agree on.
+--- Acquires one of a semaphore's `permits`, in the same way as lock(). All users of a name must pass the same number
+--- of permits.
 ---@param name string
 ---@param permits integer
 ---@param options { wait: number|string?, on_lost: fun(lock: myco.lock)? }?
@@ -185,8 +186,8 @@ function Nodosum:semaphore(name, permits, options)
   return lock.lock(self.node, name, permits, options)
 end
 
---- A barrier: assert(nodosum:barrier("start", 3):enter { wait = "1m" }) returns once three entered it;
---- :leave() waits for all of them again.
+--- Returns a barrier for `parties` participants. For example, nodosum:barrier("start", 3):enter { wait = "1m" }
+--- returns once three participants have entered. :leave() waits for all of them again.
 ---@param name string
 ---@param parties integer
 ---@return myco.barrier
@@ -194,7 +195,8 @@ function Nodosum:barrier(name, parties)
   return lock.barrier(self.node, name, parties)
 end
 
---- Locks and barriers in use: {kind, name, permits, holders = {{node, epoch, fence}}, waiters = {node}}.
+--- Returns the locks and barriers in use, as a list of {kind, name, permits, holders = {{node, epoch, fence}},
+--- waiters = {node}}.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -204,8 +206,8 @@ end
 
 -- ── What there is ──
 
---- Waits until this node knows all that was agreed on before the call: what is looked at then is linearizable. It is a
---- barrier in the log of the consensus group; no clock is trusted.
+--- Waits until this node has applied everything that the cluster committed before the call, so that subsequent reads
+--- of cluster state are linearizable. The call uses a barrier in the Raft log, and does not depend on clocks.
 ---@param options { timeout: number|string? }?
 ---@return true?
 ---@return string? message
@@ -216,9 +218,9 @@ function Nodosum:sync(options)
 end
 
 --- Sets the minimum length of node leases for the whole cluster, from 50ms to 60s.
----@param lease number|string a duration
+---@param lease number|string Lease duration.
 ---@param options { timeout: number|string? }?
----@return integer? ms the lease in effect, which is longer while round-trip times need that
+---@return integer? ms the effective lease, which is longer if round-trip times require it
 ---@return string? message
 ---@return string? code
 function Nodosum:set_lease(lease, options)
@@ -226,7 +228,8 @@ function Nodosum:set_lease(lease, options)
   return task.await(core.set_lease, self.node.handle, text.duration_ms(lease), text.optional_ms(options, "timeout"))
 end
 
---- Removes a member for ever, by its name or id. Without `force`, it must be down and hold no last copy.
+--- Permanently removes a member, given by name or ID. Without `force`, the member must be down and must not hold the
+--- last replica of any data.
 ---@param member string
 ---@param options { force: boolean?, timeout: number|string? }?
 ---@return true?
@@ -239,7 +242,7 @@ function Nodosum:remove(member, options)
 end
 
 --- Starts to move the data and the vote of a running member to other nodes. `undo` makes it a normal member again.
----@param member string its name or id
+---@param member string Name or ID of the member.
 ---@param options { undo: boolean?, timeout: number|string? }?
 ---@return string? id
 ---@return string? message
@@ -260,8 +263,8 @@ local function look(self, topic, options)
   return self.node:inspect(topic)
 end
 
---- The members: {name, id, addr, state, generation, labels, role, self} each.
----@param options { linearizable: boolean?, timeout: number|string? }? linearizable: after a sync
+--- Returns the members, as a list of {name, id, addr, state, generation, labels, role, self}.
+---@param options { linearizable: boolean?, timeout: number|string? }? `linearizable` calls sync() first.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -269,8 +272,8 @@ function Nodosum:members(options)
   return look(self, "members", options)
 end
 
---- Elections and who holds them: {name, leader, epoch, held_here} each.
----@param options { linearizable: boolean?, timeout: number|string? }? linearizable: after a sync
+--- Returns the elections and their leaders, as a list of {name, leader, epoch, held_here}.
+---@param options { linearizable: boolean?, timeout: number|string? }? `linearizable` calls sync() first.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -281,9 +284,9 @@ function Nodosum:leaders(options)
   return leaders
 end
 
---- Hands the lead of the consensus group from this node to another voter; returns once it began.
---- ENOTLEADER: the message names the leader.
----@param to string? name of a voter; nil: the one with the longest log
+--- Transfers the Raft leadership from this node to another voter, and returns once the transfer has started. If this
+--- node is not the leader, fails with ENOTLEADER and a message that names the leader.
+---@param to string? Name of a voter. (default: the voter with the longest log)
 ---@return true?
 ---@return string? message
 ---@return string? code
@@ -293,8 +296,8 @@ end
 
 -- ── Keys of gossip ──
 
---- The ring of keys that seal gossip, the one that seals first: {id, seals, version} each. Keys themselves are never
---- shown.
+--- Returns the gossip encryption keys as a list of {id, seals, version}. The first one is the key that encrypts. The
+--- secret keys themselves are never returned.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -302,8 +305,8 @@ function Nodosum:keys()
   return self.node:inspect("keys")
 end
 
---- Changes the ring on all nodes: "install" a key, then "use" it, and "remove" the old one, by their ids; returns once
---- it began.
+--- Changes the gossip keys on all nodes, and returns once the change has started. To rotate keys, "install" the new
+--- key, "use" it by its ID, and then "remove" the old key by its ID.
 ---@param verb "install"|"use"|"remove"
 ---@param key string
 ---@return true?
@@ -315,8 +318,9 @@ end
 
 -- ── Policies ──
 
---- The last 16 versions of each kind: {kind, name, version, author, time_ms, source, reason, restores, failed,
---- current} each, newest last. restores: the version that it repeats; failed: that the cluster took back by itself.
+--- Returns the last 16 versions of each kind of policy, newest last, as a list of {kind, name, version, author,
+--- time_ms, source, reason, restores, failed, current}. `restores` is the earlier version that this one reinstates,
+--- and `failed` is the version that the cluster rolled back automatically.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -324,12 +328,12 @@ function Nodosum:policies()
   return self.node:inspect("policies")
 end
 
---- Applies a policy to the cluster; it is checked and its examples are run first.
+--- Validates a policy, runs its examples, and then applies it to the cluster.
 ---@param kind string
 ---@param name string
 ---@param source string
 ---@param options { author: string?, reason: string?, if_version: integer?, timeout: number|string? }?
---- if_version: only in the place of this one (ECONFLICT); 0: of the built-in one
+--- With `if_version`, the call fails with ECONFLICT unless that version is active (0: the built-in policy).
 ---@return integer? version
 ---@return string? message
 ---@return string? code
@@ -340,10 +344,11 @@ function Nodosum:apply_policy(kind, name, source, options)
     options.reason or "", options.if_version, text.optional_ms(options, "timeout"))
 end
 
---- Goes back to the policy that was in force before, or to the version `to` (0: the built-in one).
+--- Rolls back to the previously active policy, or to the version `to` (0: the built-in policy). With `if_version`,
+--- the rollback happens only if that version is active. `failed` does the same, and records that the version failed.
 ---@param kind string
 ---@param options { author: string?, reason: string?, to: integer?, failed: integer?, if_version: integer?,
---- timeout: number|string? }? failed: only if this version is in force, and since it failed; if_version: only if it is
+--- timeout: number|string? }?
 ---@return integer? version
 ---@return string? message
 ---@return string? code

@@ -7,36 +7,36 @@ local M <const> = {}
 
 --- The options of `myco.open()`.
 ---@class myco.options
----@field name string? of this node, unique; default: the host's name
----@field cluster string? default "default"
----@field listen string? peers, TCP and UDP; default "127.0.0.1:0"
----@field advertise string? what peers dial, when it differs from listen
----@field admin string? TCP address for pulse besides the socket in the data folder
----@field join string|table? where others are looked for: "HOST:PORT", { dns = "shop.internal" }, or a list of such
----@field data string? folder of this node's state; default "NAME.myco"
----@field store string? object store, "file:DIR"
+---@field name string? Name of this node, unique in the cluster. (default: the host name)
+---@field cluster string? Name of the cluster. (default: "default")
+---@field listen string? TCP and UDP address for connections from other nodes. (default: "127.0.0.1:0")
+---@field advertise string? Address that other nodes connect to, if it differs from `listen`.
+---@field admin string? TCP address for pulse, in addition to the Unix socket in the data directory.
+---@field join string|table? Where to find the cluster: "HOST:PORT", { dns = "shop.internal" }, or a list of these.
+---@field data string? Directory in which this node stores its data. (default: "NAME.myco")
+---@field store string? Object store for backups, such as "file:DIR".
 ---@field labels table<string,string>|string? Labels for policies, such as { zone = "a" }.
----@field tls string? folder with ca.pem, node.pem, node.key
----@field tls_mode "require"|"prefer"|"accept"? the last two also admit peers without TLS; default "require"
----@field insecure_network boolean? listen without TLS where other machines can come
----@field key string? file of keys that seal gossip, as `mycorrizal keygen` prints them
----@field store_key string? file of keys that seal objects in the store, or "env:NAME"
----@field expect integer? form one cluster once so many fresh nodes met
----@field timeout number|string? default deadline of every call
----@field lease number|string? of all that a node leads
+---@field tls string? Directory that contains ca.pem, node.pem and node.key.
+---@field tls_mode "require"|"prefer"|"accept"? "prefer" and "accept" also admit peers without TLS. (default: "require")
+---@field insecure_network boolean? Allow listening without TLS on an address that other machines can reach.
+---@field key string? File of gossip encryption keys from `mycorrizal keygen`.
+---@field store_key string? File of encryption keys for the object store, or "env:NAME".
+---@field expect integer? Bootstrap a new cluster once this many new nodes have found each other.
+---@field timeout number|string? Timeout for calls that do not specify one.
+---@field lease number|string? Minimum lease duration of a new cluster.
 ---@field value_size_max integer|string? Maximum size of a value. (default: "8MiB")
----@field disk_reserve integer|string? with less left on its disk, streams take no messages; default "64MiB"
----@field memory integer|string? limit for the whole process: near it, caches evict and other writes fail
----@field script_time number|string? that a script of Redis' clients gets; default "5s"
----@field script_memory integer|string? that those scripts have together; default "128MiB"
----@field events_max integer? events kept in memory for hypha:events(); default 4096
----@field log "text"|"json"? lines on stderr
----@field log_level string? trace, debug, info, warn (default), error
----@field config string? Lua source of declarations, run once ready
----@field no_nap boolean? the cluster stays awake while nothing happens
----@field no_rejoin boolean? with damaged data do not start, rather than set it aside and join anew
----@field no_lua boolean? no Lua state and no pulse in this node
----@field thread boolean? a loop thread of its own, so that a program which computes for long costs it no lease
+---@field disk_reserve integer|string? Free disk space below which streams reject new messages. (default: "64MiB")
+---@field memory integer|string? Memory limit of the process. Near it, caches evict entries and other writes fail.
+---@field script_time number|string? CPU time limit for one Redis script. (default: "5s")
+---@field script_memory integer|string? Memory limit for all Redis scripts together. (default: "128MiB")
+---@field events_max integer? Number of events to retain in memory for hypha:events(). (default: 4096)
+---@field log "text"|"json"? Format of the log lines on standard error.
+---@field log_level string? Minimum log level: trace, debug, info, warn or error. (default: warn)
+---@field config string? Lua source of a configuration, whose declarations are applied once the node is ready.
+---@field no_nap boolean? Disable idle mode, so that an idle cluster keeps renewing its leases.
+---@field no_rejoin boolean? Fail to start if the data is corrupt, instead of moving it aside and rejoining.
+---@field no_lua boolean? Run the node without its own Lua state. Pulse cannot connect to such a node.
+---@field thread boolean? Run the node on its own thread, so that long computations do not make it lose its lease.
 
 local SCHEMES <const> = { "static", "dns", "srv", "multicast", "consul", "store", "policy" }
 
@@ -47,10 +47,10 @@ end
 local function find_scheme(place)
   local found
   for _, scheme in ipairs(SCHEMES) do
-    if place[scheme] ~= nil and found then error(("join: both '%s' and '%s' in one place"):format(found, scheme), 0) end
+    if place[scheme] ~= nil and found then error(("join: one discovery source cannot be both '%s' and '%s'"):format(found, scheme), 0) end
     if place[scheme] ~= nil then found = scheme end
   end
-  return found or error("join: a place names none of " .. table.concat(SCHEMES, ", "), 0)
+  return found or error("join: a discovery source must have one of these fields: " .. table.concat(SCHEMES, ", "), 0)
 end
 
 local function add_words(words, given, skipped)
@@ -65,7 +65,7 @@ end
 -- "dns:shop.internal?every=10s" of { dns = "shop.internal", every = "10s" }, as in a configuration file.
 local function place_text(place)
   if type(place) == "string" then return place end
-  if type(place) ~= "table" then error(("join: %s is no place"):format(tostring(place)), 0) end
+  if type(place) ~= "table" then error(("join: %s is not a valid discovery source"):format(tostring(place)), 0) end
   local scheme, words = find_scheme(place), {}
   local value = place[scheme]
   if type(value) == "table" then
@@ -112,7 +112,7 @@ local function unknown(name)
   for known in pairs(KNOWN) do names[#names + 1] = known end
   table.sort(names)
   local meant = core.nearest(names, tostring(name))
-  return ("'%s' is no option of a node%s"):format(tostring(name), meant and (": did you mean %s?"):format(meant) or "")
+  return ("unknown node option '%s'%s"):format(tostring(name), meant and (": did you mean %s?"):format(meant) or "")
 end
 
 local function milliseconds(value)

@@ -8,14 +8,14 @@
 ---@class myco.record.module
 local record = {}
 
---- The names and shapes of one workflow's records. All below is made by one, and goes with no other.
----@param limits? { memory: integer?, batch_ms: integer? } of functions: 64 MiB, and 10 s for a batch, without
+--- Creates the record engine for one workflow. Objects that one engine creates cannot be used with another engine.
+---@param limits? { memory: integer?, batch_ms: integer? } Limits for Lua steps. (default: 64 MiB, 10 s per batch)
 ---@return myco.record.engine
 function record.engine(limits) end
 
---- For many records into a file: whole blocks go to the disk without a copy in the system's memory.
----@param fd integer opened to write at its end
----@param size integer that it has
+--- Creates a bulk writer, which writes records to a file in whole blocks and bypasses the page cache.
+---@param fd integer File descriptor, opened for appending.
+---@param size integer Current size of the file.
 ---@return myco.record.bulk?, string? message, string? code
 function record.bulk(fd, size) end
 
@@ -23,10 +23,10 @@ function record.bulk(fd, size) end
 ---@class myco.record.engine
 local engine = {}
 
---- A format by its name, such as "jsonl".
+--- Creates a parser for a format, such as "jsonl".
 ---@param format string
 ---@param options? table
----@return myco.record.parser?, string? message, string? code EINVAL: an option is wrong
+---@return myco.record.parser?, string? message, string? code (EINVAL for an invalid option)
 function engine:parser(format, options) end
 
 --- Creates a writer for a format, such as "jsonl".
@@ -36,33 +36,33 @@ function engine:parser(format, options) end
 function engine:writer(format, options) end
 
 --- Creates an empty batch.
----@param size_max? integer bytes that it may hold; 64 MiB without
+---@param size_max? integer Maximum size in bytes. (default: 64 MiB)
 ---@return myco.record.batch
 function engine:batch(size_max) end
 
---- For sources in Lua: a batch with a record for each table.
+--- Creates a batch with one record for each table. Use it in sources that are written in Lua.
 ---@param rows table[]
 ---@return myco.record.batch
 function engine:rows(rows) end
 
---- What is done to each record: steps that come along, as in a workflow, and functions. A function gets
---- the record, which is there only during the call; `false` drops it, an error lets it fail. It runs in a
---- state of its own, without I/O: what it uses of its surroundings goes there with it, as a copy.
+--- Compiles a list of built-in transforms and Lua functions, as in a workflow. A function receives the record, which
+--- is valid only during the call. Returning `false` drops the record, and raising an error marks it as failed.
+--- Functions run in a separate Lua state without I/O, with copies of their upvalues.
 ---@param list (table|fun(record: myco.record): boolean?)[]
 ---@return myco.record.steps?, string? message, string? code
 function engine:steps(list) end
 
 --- Describes an input whose format `record.sniff()` detects.
 ---@class myco.record.input
----@field name? string a file's
----@field options? table what the user said of it
----@field before? myco.record.found what the last input was
----@field once? boolean it can't be read again
+---@field name? string File name of the input.
+---@field options? table Format options that the user specified.
+---@field before? myco.record.found Detection result for the previous input.
+---@field once? boolean True if the input cannot be read again.
 
---- Finds out what an input is: encoding and format; of a table separator, header, and in which order
---- its dates are written. It wants the input's own bytes from the first one on.
+--- Creates a detector for an input's encoding and format. For tabular data, it also detects the separator, the header
+--- and the date order. Feed it the raw input, starting at the first byte.
 ---@param input myco.record.input
----@return myco.record.sniff?, string? message, string? code EINVAL: an option is wrong
+---@return myco.record.sniff?, string? message, string? code (EINVAL for an invalid option)
 function record.sniff(input) end
 
 --- Detects the encoding and format of an input.
@@ -70,31 +70,32 @@ function record.sniff(input) end
 local sniff = {}
 
 --- Supplies the next bytes of the input.
----@param bytes string 64 KiB are mostly enough
----@param is_end? boolean nothing follows now
----@return boolean more it wants what follows
+---@param bytes string Input bytes. 64 KiB is usually enough.
+---@param is_end? boolean True if no more input is available.
+---@return boolean more true if the detector needs more input
 function sniff:feed(bytes, is_end) end
 
---- Plain data, to be stored beside a position: so the input is read as before after a restart.
+--- The result of format detection. Store it with the source's position, so that the input is parsed in the same way
+--- after a restart.
 ---@class myco.record.found
----@field format? string for a parser; nil: there was nothing yet
----@field options table for a parser
----@field encoding string for batch:encoding()
----@field begin integer where the first record lies
----@field lines integer before it
----@field dates? "dmy"|"mdy" what its rows showed
+---@field format? string Format name for a parser, or nil if there was no input yet.
+---@field options table Options for the parser.
+---@field encoding string Encoding name for batch:encoding().
+---@field begin integer Byte offset of the first record.
+---@field lines integer Number of lines before the first record.
+---@field dates? "dmy"|"mdy" Date order that was detected in the rows.
 ---@field decimal? "."|"," The detected decimal separator.
----@field says string for a log: "UTF-16LE, separator ;, header in row 1"
+---@field says string Summary for the log, such as "UTF-16LE, separator ;, header in row 1".
 
 --- Returns the detected encoding and format.
 ---@return myco.record.found?
----@return string? message two readings are possible; which rows, and what to say
+---@return string? message if the input is ambiguous: the affected rows, and the option to set
 ---@return string? code
 function sniff:found() end
 
---- What a function gets: fields are read and written by their names, nil removes one, pairs() goes over
---- them. Numbers keep their digits, also from field to field; lists and maps are tables. The methods are
---- steps; a field of the same name comes before them.
+--- The record that a Lua step receives. Read and write fields by name, assign nil to remove a field, and iterate with
+--- pairs(). Numbers retain their exact digits, even when copied between fields. Lists and maps are tables. Transforms
+--- are available as methods, unless a field has the same name.
 ---@class myco.record
 ---@field [string] any The value of the field with that name.
 ---@field cast fun(record: myco.record, field: string, type: string, ...: string) Converts fields to other types.
@@ -109,13 +110,13 @@ function sniff:found() end
 ---@class myco.record.steps
 local steps = {}
 
---- All of them, or those from `first` to `last`.
+--- Runs all steps on a batch, or only the steps from `first` to `last`.
 ---@param batch myco.record.batch
 ---@param first? integer
 ---@param last? integer
 function steps:run(batch, first, last) end
 
---- What each of them did since it was made, in their order.
+--- Returns the cumulative counters of each step, in the order of the steps.
 ---@return { received: integer, sent: integer, failed: integer, took_ms: number }[]
 function steps:counts() end
 
@@ -123,7 +124,7 @@ function steps:counts() end
 ---@class myco.record.writer
 local of_table = {}
 
---- The names of a table's columns, once they are known.
+--- Returns the column names of a tabular format, once they are known.
 ---@return string[]
 function of_table:columns() end
 
@@ -131,11 +132,11 @@ function of_table:columns() end
 ---@class myco.record.parser
 local parser = {}
 
---- Finds the whole records in what was filled in; a part of one waits for more.
+--- Parses the complete records in the batch's input. An incomplete record remains until more input arrives.
 ---@param batch myco.record.batch
----@param is_end? boolean nothing follows
----@return integer? records also those that failed
----@return string? message the whole input is refused
+---@param is_end? boolean True if this is the end of the input.
+---@return integer? records the number of records, including failed ones
+---@return string? message if the whole input is rejected
 ---@return string? code
 function parser:parse(batch, is_end) end
 
@@ -143,57 +144,57 @@ function parser:parse(batch, is_end) end
 ---@class myco.record.batch
 local batch = {}
 
---- Forgets the records; what waits for more stays.
+--- Clears the records, and retains any unparsed input.
 function batch:turn() end
 
---- The same, and gives back the memory that they took.
+--- Clears the records like turn(), and also frees their memory.
 function batch:shrink() end
 
---- Forgets the records, and lends the memory that they took to a spare batch, for who gets input next.
----@param spare myco.record.batch that is used for nothing else
+--- Clears the records, and moves their memory to a spare batch, from which another batch can borrow it.
+---@param spare myco.record.batch A batch that is used only for this purpose.
 function batch:lend(spare) end
 
---- Takes what others have lent, before it gets input.
+--- Takes the memory that other batches have lent to `spare`. Call it before adding input.
 ---@param spare myco.record.batch
 function batch:borrow(spare) end
 
---- The next input lies there.
----@param begin integer bytes before it
----@param lines? integer lines before it
+--- Sets the position of the next input bytes.
+---@param begin integer Byte offset in the input.
+---@param lines? integer Number of lines before that offset.
 function batch:seek(begin, lines) end
 
---- How the bytes that follow are written; UTF-8 without. Places stay those of the input's own bytes.
---- With "ascii" the first other letter tells which it is.
----@param name? string such as "utf-16le", "windows-1252"
+--- Sets the encoding of subsequent input (default: UTF-8). Positions still count the original bytes. With "ascii",
+--- the encoding is detected at the first non-ASCII character.
+---@param name? string Encoding, such as "utf-16le" or "windows-1252".
 ---@return string before
 function batch:encoding(name) end
 
---- What the input is called, such as a file's path: for the step `tag`. Without an argument only says it.
+--- Sets the name of the input, such as a file path, for the `tag` step. Without an argument, returns the name.
 ---@param name? string
 ---@return string
 function batch:name(name) end
 
 --- Appends input bytes to the batch, for a parser to read.
 ---@param bytes string
----@return true?, string? message, string? code ENOMEM: more than it may hold
+---@return true?, string? message, string? code (ENOMEM if the batch's size limit is exceeded)
 function batch:fill(bytes) end
 
---- The same from a file, without a string.
+--- Reads input bytes from a file directly into the batch.
 ---@param fd integer
----@param offset integer -1: from where the file stands
+---@param offset integer File offset, or -1 for the current file position.
 ---@param size integer
----@param callback fun(count?: integer, message?: string, code?: string) 0: the end
+---@param callback fun(count?: integer, message?: string, code?: string) Receives a count of 0 at the end of the file.
 ---@return true?, string? message, string? code
 function batch:read(fd, offset, size, callback) end
 
---- The same at once, when the bytes are in memory; nil: that would have to wait.
+--- Reads like read(), but synchronously, if the bytes are in the page cache. Returns nil if the read would block.
 ---@param fd integer
 ---@param offset integer
 ---@param size integer
----@return integer? count fewer when only a part is in memory; 0: the end
+---@return integer? count the bytes read, which can be fewer than requested; 0 at the end of the file
 function batch:read_now(fd, offset, size) end
 
---- Where the input begins that it holds; begin() + used() is the place up to which records are whole.
+--- Returns the input offset at which the batch starts. The last complete record ends at begin() + used().
 ---@return integer
 function batch:begin() end
 
@@ -201,66 +202,67 @@ function batch:begin() end
 ---@return integer
 function batch:used() end
 
---- Lines of the input before that place.
+--- Returns the number of input lines up to the end of the last complete record.
 ---@return integer
 function batch:lines() end
 
---- Bytes that wait for the rest of their record.
+--- Returns the number of input bytes that belong to an incomplete record.
 ---@return integer
 function batch:left() end
 
---- Another batch with the same records, for a second way.
----@param into? myco.record.batch one that is not needed any more
+--- Returns another batch with the same records, for a second branch of the workflow.
+---@param into? myco.record.batch An unused batch to reuse for the copy.
 ---@return myco.record.batch
 function batch:copy(into) end
 
---- Records that were not dropped, and did not fail.
+--- Returns the number of records that were not dropped and did not fail.
 ---@return integer
 function batch:count() end
 
---- Bytes of text that it holds.
+--- Returns the size of the batch's text in bytes.
 ---@return integer
 function batch:size() end
 
---- Each record as a table, and its number for fail(). The slow way. A number that Lua would round is there as text.
+--- Returns each record as a table, with its row number for fail(). This is slower than the other methods. Numbers
+--- that Lua would round are returned as strings.
 ---@return fun(): table?, integer?
 function batch:rows() end
 
---- JSON, by row, of the first records that go on, from this row on; for who wants to see some.
+--- Returns up to `most` remaining records as JSON, indexed by row, starting at row `first`. Use it for previews.
 ---@param first integer
 ---@param most integer
 ---@return table<integer, string>
----@return integer last row that there is
+---@return integer last the number of the last row
 function batch:sample(first, most) end
 
---- The fields that records have, in the order in which they came.
+--- Returns the field names of the records, in order of first appearance.
 ---@return string[]
 function batch:names() end
 
---- JSON lines of what is left.
+--- Returns the remaining records as JSON Lines.
 ---@return string
 function batch:json() end
 
 --- Encodes the records, and returns them as a string.
----@param writer myco.record.writer|string one that is kept, or a format
----@param options? table of that format
+---@param writer myco.record.writer|string A reusable writer, or the name of a format.
+---@param options? table Options of the format.
 ---@return string
 function batch:write(writer, options) end
 
---- The same into a file.
+--- Encodes the records, and writes them to a file asynchronously.
 ---@param fd integer
----@param writer? myco.record.writer|string JSON lines without
+---@param writer? myco.record.writer|string A writer or a format name. (default: JSON Lines)
 ---@param callback fun(size?: integer, message?: string, code?: string)
 ---@return true?, string? message, string? code
 function batch:write_fd(fd, writer, callback) end
 
---- The same at once, for a file; mostly the system only copies.
+--- Encodes the records, and writes them to a file synchronously. The write usually only copies to the page cache.
 ---@param fd integer
 ---@param writer? myco.record.writer|string
 ---@return integer? size, string? message, string? code
 function batch:write_now(fd, writer) end
 
---- Takes the records, and begins to write them into a file in bulk: only when that is ready.
+--- Starts to write the records with a bulk writer. Call it only when bulk:is_ready() is true.
 ---@param bulk myco.record.bulk
 ---@param writer? myco.record.writer|string
 ---@return integer size
@@ -270,63 +272,64 @@ function batch:write_bulk(bulk, writer) end
 ---@class myco.record.bulk
 local bulk <const> = {}
 
---- Whether all that was given is in the file, but for a part of a block.
+--- Returns whether all submitted data has been written to the file, except for a final partial block.
 ---@return boolean
 function bulk:is_ready() end
 
---- Waits until then; what could not be written is tried again by the next call.
+--- Calls the callback once the writer is ready. If a write fails, the next call retries it.
 ---@param callback fun(ok?: true, message?: string, code?: string)
 ---@return true
 function bulk:wait(callback) end
 
---- Begins to write that part, too: wait() for it.
+--- Starts to write the final partial block. Call wait() to wait for completion.
 function bulk:finish() end
 
---- Nobody writes into the file any more, and what is not there yet is gone.
+--- Closes the writer, and discards any data that has not been written yet.
 function bulk:close() end
 
 --- A record that could not be parsed, or that a step rejected.
 ---@class myco.record.failure
----@field line string as it came
+---@field line string Original input of the record.
 ---@field reason string The error message.
----@field step integer which one refused it; 0: it could not be read
+---@field step integer Number of the step that rejected the record, or 0 if parsing failed.
 ---@field row integer The record's row in the batch.
----@field offset? integer where its line lies in the input
----@field number? integer of the line
+---@field offset? integer Byte offset of the record in the input.
+---@field number? integer Line number of the record.
 
 --- Returns the records that failed.
 ---@return myco.record.failure[]
 function batch:failures() end
 
---- Where a record came from, for a destination that refuses it while others may take it.
+--- Returns the origin of a record, for a destination that rejects the record while other destinations may accept it.
 ---@param row integer
 ---@return { row: integer, line: string, offset: integer?, number: integer? }
 function batch:origin(row) end
 
---- The keys of the records that go on, by row; equal ones are equal texts, however they are spelled. One that lacks a
---- field has none.
+--- Returns the keys of the remaining records, indexed by row. Equal values produce equal strings, regardless of their
+--- formatting. A record that lacks one of the fields has no key.
 ---@param fields string[]
----@param wanted? table<string, any> only of those whose key is here
+---@param wanted? table<string, any> Return only the keys that are in this table.
 ---@return table<integer, string>
 function batch:keyed(fields, wanted) end
 
---- The values of a field as texts, by row, of the records that go on; false where one has none.
+--- Returns a field's values in the remaining records as strings, indexed by row. A missing value is false.
 ---@param field string
----@param as_json? boolean as JSON has them: texts in quotes
+---@param as_json? boolean Return JSON values, in which strings are quoted.
 ---@return table<integer, string|false>
 function batch:column(field, as_json) end
 
---- Records get the fields of those in another batch of the same engine, over their own.
+--- Merges the fields of records from another batch of the same engine into this batch's records, overwriting fields
+--- with the same name.
 ---@param other myco.record.batch
----@param rows table<integer, integer> by row, the one of `other`
----@param anew? boolean in place of their own
+---@param rows table<integer, integer> Maps each row of this batch to a row of `other`.
+---@param anew? boolean Replace all fields instead of merging.
 function batch:take(other, rows, anew) end
 
---- A record goes no further.
+--- Drops a record from the batch.
 ---@param row integer
 function batch:drop(row) end
 
---- A destination refuses a record.
+--- Marks a record as failed because a destination rejected it.
 ---@param row integer
 ---@param reason string
 function batch:fail(row, reason) end

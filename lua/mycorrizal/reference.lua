@@ -275,11 +275,11 @@ local function about_word(word)
     parts[#parts + 1] = table.concat(describe(entry, entries), "\n")
   end
   local definition = command.find(word)
-  if definition then parts[#parts + 1] = "the command :" .. word .. "\n" .. help.of(definition) end
+  if definition then parts[#parts + 1] = "REPL command :" .. word .. "\n" .. help.of(definition) end
   if parts[1] then return table.concat(parts, "\n\n") end
   local rows = search(entries, word)
-  if not rows[1] then return ("nothing is called '%s', or speaks of it"):format(word) end
-  return ("nothing is called '%s'; these speak of it:\n"):format(word) .. table.concat(table_of(rows), "\n")
+  if not rows[1] then return ("no help entry is named '%s' or mentions it"):format(word) end
+  return ("no help entry is named '%s'; these entries mention it:\n"):format(word) .. table.concat(table_of(rows), "\n")
 end
 
 local function about_function(fn)
@@ -290,8 +290,8 @@ local function about_function(fn)
       return table.concat(describe(entry, entries), "\n")
     end
   end
-  return path and ("a function of %s:%d, without a description"):format(path, source.linedefined)
-    or "a function without a description"
+  return path and ("undocumented function, defined at %s:%d"):format(path, source.linedefined)
+    or "undocumented function"
 end
 
 -- An object's class is that whose methods it has.

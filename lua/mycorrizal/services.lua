@@ -11,10 +11,11 @@ local text <const> = require "mycorrizal.text"
 local M <const> = {}
 
 local check_offer <const> = known("advertise", { "port", "address", "version", "tags", "check" }, { "every" })
-local check_lookup <const> = known("a lookup of services", { "tag" }, { "timeout" })
+local check_lookup <const> = known("a service lookup", { "tag" }, { "timeout" })
 local check_watch <const> = known("watch_services", { "tag" })
 
----@class myco.service what this node offers
+--- A service instance that this node provides, as `hypha:advertise()` returns it.
+---@class myco.service
 ---@field name string Name of the service.
 ---@field well boolean True while the service is healthy.
 ---@field private held userdata?
@@ -26,10 +27,10 @@ Service.__tostring = function(self) return ("service %s"):format(self.name) end
 --- One instance of a service, as a lookup returns it.
 ---@class myco.offer
 ---@field name string Name of the service.
----@field node string name of the node that offers it
----@field id string of that node
+---@field node string Name of the node that provides the instance.
+---@field id string ID of that node.
 ---@field address string The advertised address.
----@field host string? of an address HOST:PORT
+---@field host string? Host part of the address, if the address has the form HOST:PORT.
 ---@field port integer? The port, if the address has the form HOST:PORT.
 ---@field version string The advertised version.
 ---@field tags string[] The advertised tags.
@@ -83,7 +84,7 @@ function M.advertise(node, name, options)
   return belongings.add(self, self.checking)
 end
 
---- What is not well is not found.
+--- Sets the health of this instance. Lookups do not return unhealthy instances.
 ---@param well boolean
 function Service:health(well)
   if not self.held then return end
@@ -110,9 +111,9 @@ local function read_offers(bytes)
   return offers
 end
 
---- All that offer it now; the first is another each time.
+--- Returns all available instances of a service. The first instance differs from call to call.
 ---@param node myco.node
----@param name string? nil: every service
+---@param name string? Name of the service, or nil for all services.
 ---@param options { tag: string?, timeout: number|string? }?
 ---@return myco.offer[]?
 ---@return string? message
@@ -150,7 +151,7 @@ local function work(self)
   end
 end
 
---- Ends it: the handler is not called again.
+--- Stops the watch. The handler is not called again.
 function Watch:close()
   belongings.remove(self)
   if self.held then core.release(self.held) end
@@ -159,9 +160,9 @@ end
 
 Watch.__close = Watch.close
 
---- Calls the handler with who offers it, soon and each time that this has changed.
+--- Calls the handler with the list of a service's instances: once initially, and then after every change.
 ---@param node myco.node
----@param name string? nil: every service
+---@param name string? Name of the service, or nil for all services.
 ---@param handler fun(offers: myco.offer[])
 ---@param options { tag: string? }?
 ---@return myco.service_watch?

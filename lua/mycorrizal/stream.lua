@@ -11,10 +11,10 @@ local text <const> = require "mycorrizal.text"
 local traces <const> = require "mycorrizal.traces"
 local value <const> = require "mycorrizal.value"
 
-local check_publish <const> = known("publish of a stream", {
+local check_publish <const> = known("stream:publish", {
   "key", "id", "headers", "if_next", "bytes", "fence",
 }, { "timeout" })
-local check_publish_many <const> = known("publish_many of a stream", {
+local check_publish_many <const> = known("stream:publish_many", {
   "key", "id", "if_next", "bytes", "fence",
 }, { "timeout" })
 local check_carry <const> = known("carry", { "upto", "bytes" }, { "timeout" })
@@ -33,16 +33,17 @@ Stream.__tostring = function(self) return ("stream %s"):format(self.name) end
 
 -- ── Publishing and reading ──
 
---- Appends a message; acknowledged as the stream's level says. Options: key (messages of one key keep their order;
---- default: the subject), id (with it the message is kept once, however often it is sent), headers (a table), if_next
---- (only if it gets this offset: ECONFLICT), bytes (true: `item` is a string, and travels as it is), timeout, and
---- fence: a duty, a lock, { name =, epoch = } or "NAME:EPOCH". EFENCED: the partition knows a newer epoch of that name.
+--- Appends a message, and returns when it has reached the stream's durability level. The options are `key` (messages
+--- with the same key stay in order; default: the subject), `id` (for deduplication, so that a retry is stored only
+--- once), `headers` (a table), `if_next` (fail with ECONFLICT unless the message gets this offset), `bytes` (store
+--- the string `item` as raw bytes), `timeout` and `fence` (a duty, a lock, { name =, epoch = } or "NAME:EPOCH").
+--- Fails with EFENCED if the partition has seen a newer epoch for that fencing token.
 ---@param subject string
 ---@param item any
 ---@param options { key: string?, id: string?, headers: table?, if_next: integer?, bytes: boolean?,
 ---  timeout: any, fence: any }?
 ---@return integer? offset
----@return integer|string? partition or the message of a failure
+---@return integer|string? partition or the error message
 ---@return string? code
 function Stream:publish(subject, item, options)
   options = options or {}
@@ -58,13 +59,13 @@ function Stream:publish(subject, item, options)
     headers, options.if_next, text.optional_ms(options, "timeout"), name, epoch))
 end
 
---- Appends several messages, all or none, with one commit and one answer. They lie one behind the other in one
---- partition: the offset is that of the first. Each is { subject, item, headers }; the options hold for all of them: as
---- of publish().
----@param messages { [1]: string, [2]: any, [3]: table? }[] up to 1,024, together at most 8 MiB
+--- Appends several messages atomically, at consecutive offsets in one partition. Returns the offset of the first
+--- message. Each message is { subject, item, headers }. The options are those of publish(), and apply to all
+--- messages.
+---@param messages { [1]: string, [2]: any, [3]: table? }[] Up to 1,024 messages, with at most 8 MiB in total.
 ---@param options { key: string?, id: string?, if_next: integer?, bytes: boolean?, timeout: any, fence: any }?
 ---@return integer? offset
----@return integer|string? partition or the message of a failure
+---@return integer|string? partition or the error message
 ---@return string? code
 function Stream:publish_many(messages, options)
   options = options or {}
@@ -86,15 +87,16 @@ function Stream:publish_many(messages, options)
     options.if_next, text.optional_ms(options, "timeout"), name, epoch))
 end
 
---- Appends messages that a producer numbered, each once, however often and however late they are sent: the partitions
---- keep the number of the last one that they have, its mark, and leave out what is not above it. `after` is the number
---- up to which all were sent before: ECONFLICT when some of these are missing, as after a return from a backup.
+--- Appends messages with producer sequence numbers, so that each is stored exactly once, even if it is sent again
+--- much later. Each partition records the producer's highest number (its "mark"), and skips messages at or below it.
+--- `after` is the number up to which all messages were sent earlier. The call fails with ECONFLICT if some of those
+--- are missing, for example after a restore from a backup.
 ---@param producer string
 ---@param after integer
----@param messages { number: integer, subject: string, data: any, key: string?, headers: table? }[] up to 1,023, their
----  numbers rise
----@param options { upto: integer?, bytes: boolean?, timeout: any }? upto: where the mark is then; bytes: data are
----  strings, and travel as they are
+---@param messages { number: integer, subject: string, data: any, key: string?, headers: table? }[] Up to 1,023
+--- messages, with increasing numbers.
+---@param options { upto: integer?, bytes: boolean?, timeout: any }? `upto` is the producer's mark after the call.
+--- With `bytes`, the data are strings that are stored as raw bytes.
 ---@return integer? mark
 ---@return string? message
 ---@return string? code
@@ -114,8 +116,9 @@ function Stream:carry(producer, after, messages, options)
   return mark
 end
 
---- What the partitions have of a producer: {partition, number, version} each, number 0: nothing. The lowest number is
---- where it goes on. `version` is that of the log record, to be compared with `persisted` of inspect "hyphae".
+--- Returns a producer's mark in each partition, as a list of {partition, number, version}. The number is 0 if the
+--- partition has no mark. The producer should resume after the lowest number. To check whether a mark is backed up,
+--- compare `version` with the `persisted` field in node:inspect("hyphae").
 ---@param producer string
 ---@return { partition: integer, number: integer, version: integer }[]?
 ---@return string? message
@@ -126,7 +129,7 @@ function Stream:marks(producer)
   return (msgpack.unpack(bytes))
 end
 
---- Forgets the marks of a producer that does not come again.
+--- Deletes the marks of a producer that is no longer used.
 ---@param producer string
 ---@return true?
 ---@return string? message
@@ -137,10 +140,10 @@ function Stream:unmark(producer)
   return nil, message, code
 end
 
---- Messages of one partition (default 0) as they were appended, without a consumer: a list whose `next` is the offset
---- to go on from. from: "start" (the default), "end" or an offset; or since = "1h", or at = a time in ms since 1970.
---- Waits up to `wait` for the first.
---- bytes: true leaves data as the bytes that they are.
+--- Reads messages from one partition (default: 0) in order, without a consumer group. Returns a list whose field
+--- `next` is the offset at which to continue. Set the start with `from` ("start", "end" or an offset; default:
+--- "start"), `since` (such as "1h") or `at` (milliseconds since 1970). Waits up to `wait` for the first message. With
+--- `bytes = true`, the data is returned as raw bytes.
 ---@param options { partition: integer?, from: string|integer?, since: any, at: integer?, count: integer?, wait: any,
 ---  bytes: boolean? }?
 ---@return myco.kept[]?
@@ -157,9 +160,9 @@ function Stream:read(options)
   return page
 end
 
---- Takes one message out, for good; the others keep their offsets.
+--- Permanently deletes one message. The offsets of other messages do not change.
 ---@param offset integer
----@param partition integer? 0
+---@param partition integer? Partition number. (default: 0)
 ---@return true?
 ---@return string? message
 ---@return string? code
@@ -167,21 +170,22 @@ function Stream:drop(offset, partition)
   return task.await(core.stream_drop, self.handle, partition or 0, offset, 0)
 end
 
---- All messages of a partition before an offset go, for good, whoever has not read them.
----@param offset integer the first that stays
----@param partition integer? 0
----@return integer? offset where the partition begins now
+--- Permanently deletes all messages of a partition before an offset, even if they have not been read.
+---@param offset integer Offset of the first message to retain.
+---@param partition integer? Partition number. (default: 0)
+---@return integer? offset the new first offset of the partition
 ---@return string|integer? message
 ---@return string? code
 function Stream:trim(offset, partition)
   return task.await(core.stream_trim, self.handle, partition or 0, offset, 0)
 end
 
---- Says that a reader has all messages of a partition up to this one. It is kept as the messages are, and shown by
---- look() as the floor of a group: so who reads by read() counts where keep = "unread". 0: it has none yet.
+--- Records that a named reader has processed a partition up to this offset (0: nothing yet). The position is as
+--- durable as the messages, and look() shows it as the `floor` of a group. Use it with read(), so that a stream with
+--- keep = "unread" takes the reader into account.
 ---@param reader string
 ---@param offset integer
----@param partition integer? 0
+---@param partition integer? Partition number. (default: 0)
 ---@return true?
 ---@return string? message
 ---@return string? code
@@ -189,13 +193,14 @@ function Stream:reached(reader, offset, partition)
   return task.await(core.stream_reached, self.handle, reader, partition or 0, offset, 0)
 end
 
---- Settles a message of a group, whichever member has it, and waits until that is committed.
+--- Acknowledges or rejects a message of a consumer group, regardless of which member holds it, and waits for the
+--- commit.
 ---@param group string
 ---@param offset integer
 ---@param verdict "ack"|"nack"|"working"|"put back"
----@param options { partition: integer?, after: any }? after: of "nack"; default: by the group's back-off
+---@param options { partition: integer?, after: any }? `after` is the delay for "nack". (default: group backoff)
 ---@return true?
----@return string? message ENOTFOUND: there is no such group
+---@return string? message ENOTFOUND if the group does not exist
 ---@return string? code
 function Stream:settle(group, offset, verdict, options)
   options = options or {}
@@ -204,10 +209,10 @@ function Stream:settle(group, offset, verdict, options)
   return task.await(core.stream_settle, self.handle, group, options.partition or 0, offset, verdict, after_ms, 0)
 end
 
---- Forgets a reader, or a group of consumers, that does not come again: it holds nothing back any more.
+--- Deletes a reader or a consumer group, so that the stream no longer retains messages for it.
 ---@param reader string
 ---@return true?
----@return string? message ENOTFOUND: there was none
+---@return string? message ENOTFOUND if the reader or group does not exist
 ---@return string? code
 function Stream:forget(reader)
   local parts, message, code = self:look()
@@ -223,9 +228,9 @@ function Stream:forget(reader)
   return nil, ("%s has no reader %s"):format(self.name, reader), "ENOTFOUND"
 end
 
---- What its partitions hold, and how far its groups are: {partition, first, last, bytes (in memory), stored (bytes in
---- the object store), segments, asked (questions that wait for messages), first_ms, groups = {{name,
---- floor, lag, given, waiting, held, dead, failures, members}}} each.
+--- Returns the state of each partition and its consumer groups: {partition, first, last, bytes (in memory), stored
+--- (bytes in the object store), segments, asked (reads that are waiting for messages), first_ms, groups = {{name,
+--- floor, lag, given, waiting, held, dead, failures, members}}}.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -237,14 +242,16 @@ end
 
 -- ── Consuming ──
 
---- Becomes a member of a group (nil: one of its own), and calls handler(msg) for each message that it gets, in a task:
---- its return acknowledges, its error means again later. Every message goes to one member of each group, at least once.
---- Options: from ("start", "end", an offset), since or at, where a new group begins; filter (of subjects); retries and
---- dead_letters (a stream: where messages go that failed more often); ack ("30s": how long a handler may take; see
---- msg:working), backoff ("1s", doubling up to backoff_max, "1m"); order ("key": messages of one key one after the
---- other; "all"); parallel (handlers at once, 1), in_flight (256), pending (1,024), idle (forgets the group when
---- nobody asked for so long). They hold for the group, as the last who came says.
---- Without a handler nothing comes by itself: see consumer:fetch().
+--- Joins a consumer group, or a private group if `name` is nil, and calls handler(msg) in a task for each message.
+--- Returning acknowledges the message, and raising an error schedules a retry. Each message is delivered at least
+--- once, to one member of each group. Without a handler, use consumer:fetch().
+--- A new group starts at `from` ("start", "end" or an offset), `since` or `at`. `filter` selects subjects. After
+--- `retries` retries, a message moves to the stream `dead_letters`. `ack` is the time limit for a handler (default:
+--- "30s"; see msg:working). `backoff` is the first retry delay (default: "1s"), which doubles up to `backoff_max`
+--- (default: "1m"). `order` is "key" to process the messages of each key sequentially, or "all". `parallel` is the
+--- number of concurrent handlers (default: 1). `in_flight` (default: 256) and `pending` (default: 1,024) limit
+--- unacknowledged messages. `idle` deletes the group after it has been unused for that long. The options of the
+--- member that joined last apply to the whole group, except `parallel` and `in_flight`.
 ---@param name string?
 ---@param options table?
 ---@param handler fun(msg: myco.kept)?
@@ -272,12 +279,14 @@ return function(methods)
   ---@class myco.cytoplasm
   local Cytoplasm <const> = methods
 
-  --- Opens a stream; with options it is created when it is absent: retain ("7d"), size ("1GiB") and messages say what
-  --- is kept, the newest; memory ("256MiB") how much of it stays on the nodes, while older messages go to the object
-  --- store; replicas, partitions (1), level, dedupe ("2m"), and the other options of a durable septum.
-  --- keep = "unread": a message goes once all readers have it, and when the stream is full it refuses (ENOSPC); so does
-  --- one with eviction = "none", from which messages go by trim().
-  --- subjects ({ "orders.>" }): what is published there goes into the stream, and then to those who subscribe.
+  --- Opens a stream. If options are given, a missing stream is created. `retain` (such as "7d"), `size` (such as
+  --- "1GiB") and `messages` limit retention. `memory` (such as "256MiB") limits how much stays on the nodes; older
+  --- messages move to the object store. The stream also accepts `replicas`, `partitions` (default: 1), `level`,
+  --- `dedupe` (default: "2m") and the other options of a durable septum.
+  --- With keep = "unread", a message is deleted once all readers have processed it. With eviction = "none", only
+  --- trim() deletes messages. In both modes, a full stream rejects new messages with ENOSPC. With `subjects`, such as
+  --- { "orders.>" }, messages that are published on those subjects are stored in the stream and then delivered to
+  --- subscribers.
   ---@param name string
   ---@param options table?
   ---@return myco.stream?
@@ -300,7 +309,8 @@ return function(methods)
     return stream
   end
 
-  --- Deletes a stream on all nodes, with its messages and groups. (One group alone: stream:forget().)
+  --- Deletes a stream on all nodes, with its messages and consumer groups. To delete only a group, use
+  --- stream:forget().
   ---@param name string
   ---@param options { timeout: number|string? }?
   ---@return true?
@@ -314,7 +324,7 @@ return function(methods)
     return true
   end
 
-  --- The names of all streams.
+  --- Returns the names of all streams.
   ---@return string[]?
   ---@return string? message
   ---@return string? code

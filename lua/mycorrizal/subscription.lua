@@ -11,16 +11,16 @@ local M <const> = {}
 
 --- The options of `cytoplasm:subscribe()`.
 ---@class myco.subscription.options
----@field queue string? shares the messages with the others of this group
+---@field queue string? Queue group. Each message is delivered to only one subscriber in the group.
 ---@field slow "block"|"drop_oldest"|"drop_newest"|"disconnect"|nil What happens when the subscriber's queue is full.
----@field waiting integer|string|nil bytes that may wait for the handler
+---@field waiting integer|string|nil Maximum size of the messages that are queued for the handler.
 ---@field on_gap fun(missed: integer, ended: boolean)? Called when messages were lost.
 
 --- A subscription, as `cytoplasm:subscribe()` returns it.
 ---@class myco.subscription
 ---@field subject string The subject, which may contain wildcards.
----@field group string? its queue group
----@field missed integer messages that were dropped because its handler, or its node, was too slow
+---@field group string? Queue group of the subscription.
+---@field missed integer Number of messages that were dropped because the handler or its node was too slow.
 local Subscription <const> = {}
 Subscription.__index = Subscription
 Subscription.__tostring = function(self) return ("subscription to %s"):format(self.subject) end
@@ -61,8 +61,8 @@ end
 
 local function note_gap(subscription, missed, ended)
   if subscription.missed == 0 or ended then
-    core.report(("%s: its handler is too slow, %d messages were dropped%s"):format(
-      subscription, missed, ended and ", and it ended" or ""))
+    core.report(("%s: the handler is too slow, so %d messages were dropped%s"):format(
+      subscription, missed, ended and ", and the subscription was closed" or ""))
   end
   subscription.missed = subscription.missed + missed
   receive(subscription, { missed = missed, ended = ended })
@@ -82,7 +82,7 @@ function M.new(node, subject, handler, options, wrap)
   check(options)
   local slow = options.slow and SLOW[options.slow]
   if options.slow and not slow then
-    error(("slow: '%s' is none of block, drop_oldest, drop_newest, disconnect"):format(options.slow), 3)
+    error(("invalid value '%s' for slow: use block, drop_oldest, drop_newest or disconnect"):format(options.slow), 3)
   end
   local subscription = setmetatable({
     subject = subject, handler = handler, on_gap = options.on_gap, queue = {}, first = 1, last = 0, missed = 0,
@@ -97,7 +97,7 @@ function M.new(node, subject, handler, options, wrap)
   return belongings.add(subscription)
 end
 
---- Ends it: no message is handled after the present one.
+--- Cancels the subscription. No message is handled after the current one.
 function Subscription:unsubscribe()
   belongings.remove(self)
   if self.held then core.release(self.held) end

@@ -13,10 +13,10 @@ local text <const> = require "mycorrizal.text"
 --- A task is a coroutine that the event loop runs. It can wait without blocking other tasks.
 ---@class myco.task
 ---@field status "running"|"done"|"failed"|"cancelled" The current state.
----@field results table? what its function returned, as table.pack
----@field error any what it raised
+---@field results table? Return values of the task's function, as from table.pack.
+---@field error any Error that the task raised.
 ---@field traceback string? Stack trace of a task that failed.
----@field span myco.span? that it is in: see mycorrizal.traces
+---@field span myco.span? Current tracing span. See mycorrizal.traces.
 ---@field private co thread
 ---@field private parent myco.task?
 ---@field private children myco.task[]
@@ -40,8 +40,8 @@ local CANCELED <const> = setmetatable({}, { __tostring = function() return "the 
 local current
 local ready, ready_count = {}, 0
 
---- What happens to the error of a task that has no parent: by default it is logged.
----@param message string with its traceback
+--- Handles the error of a task that has no parent. By default, it logs the error.
+---@param message string Error message with a traceback.
 function M.on_error(message)
   core.report(message)
 end
@@ -113,8 +113,8 @@ local function running_task()
   return task
 end
 
---- Calls start(…, callback) and waits for the callback, whose arguments it returns. When `start`
---- returns nothing true, no callback is to come, and its results are returned: nil, message, code.
+--- Calls start(…, callback), waits for the callback, and returns the callback's arguments. If `start` returns nil or
+--- false, no callback is expected, and the results of `start` (nil, message, code) are returned immediately.
 ---@param start fun(...): any, string?, string?
 ---@param ... any
 ---@return any ...
@@ -133,8 +133,8 @@ function M.await(start, ...)
   return woken(task, coroutine.yield(WAIT))
 end
 
---- Waits.
----@param duration number|string seconds, or "200ms"
+--- Suspends the running task for a duration.
+---@param duration number|string Seconds, or a string such as "200ms".
 function M.sleep(duration)
   local ms = text.duration_ms(duration)
   local stop
@@ -147,7 +147,7 @@ function M.sleep(duration)
   task.on_cancel = nil
 end
 
---- Lets everything else that is ready run first.
+--- Suspends this task until all other ready tasks have run.
 function M.yield()
   local task = running_task()
   check_cancelled(task)
@@ -256,7 +256,8 @@ local function new(parent, guard, fn, ...)
   return task
 end
 
---- Starts a child of the running task. Its error, unless somebody joins it, ends the parent too.
+--- Starts a child of the running task. An error in the child also terminates the parent, unless a task joins the
+--- child.
 ---@param fn fun(...): ...
 ---@return myco.task
 function M.spawn(fn, ...)
@@ -265,20 +266,20 @@ function M.spawn(fn, ...)
   return new(parent, parent.guard, fn, ...)
 end
 
---- Starts a task without a parent, from anywhere.
+--- Starts a task without a parent. It can be called outside a task.
 ---@param fn fun(...): ...
 ---@return myco.task
 function M.start(fn, ...)
   return belongings.add(new(nil, nil, fn, ...))
 end
 
---- Works on what an owner has, in tasks without a parent: work(owner) runs while has_work(owner) says so. Call it each
---- time that something came. `owner.working` says how many run.
+--- Processes an owner's pending work in tasks without a parent, by calling work(owner) while has_work(owner) is true.
+--- Call it whenever new work arrives. `owner.working` is the number of running tasks.
 ---@generic T: { working: integer }
 ---@param owner T
 ---@param has_work fun(owner: T): boolean
 ---@param work fun(owner: T)
----@param parallel integer? at once at most: 1
+---@param parallel integer? Maximum number of concurrent tasks. (default: 1)
 function M.serve(owner, has_work, work, parallel)
   if owner.working >= (parallel or 1) or not has_work(owner) then return end
   owner.working = owner.working + 1
@@ -290,8 +291,8 @@ function M.serve(owner, has_work, work, parallel)
   end
 end
 
---- Starts a task without a parent that is suspended every 10 ms that it runs, and raises after
---- `limit`, so that code which people typed can't hang the loop. Slower than others.
+--- Starts a task without a parent, for code that must not block the event loop, such as REPL input. The task is
+--- suspended after every 10 ms of execution, and raises an error after `limit`. It runs more slowly than other tasks.
 ---@param limit number|string
 ---@param fn fun(...): ...
 ---@return myco.task
@@ -303,7 +304,8 @@ function M.start_guarded(limit, fn, ...)
   return task
 end
 
---- Cancels it and its children: each ends at its next checkpoint, at once when it waits.
+--- Cancels the task and its children. A waiting task stops immediately, and a running task stops at its next
+--- checkpoint.
 ---@param reason string?
 function Task:cancel(reason)
   if self.status ~= "running" or self.cancelled then return end
@@ -318,7 +320,8 @@ end
 --- An alias of `task:cancel()`.
 Task.close = Task.cancel
 
---- Of a task that ended: what it returned; raises what it raised; nil, message, code when it was cancelled.
+--- Returns the results of a finished task, or raises its error. Returns nil, a message and a code if the task was
+--- cancelled.
 ---@return any ...
 function Task:result()
   if self.status == "failed" then error(self.error, 0) end
@@ -329,7 +332,7 @@ function Task:result()
   return table.unpack(self.results, 1, self.results.n)
 end
 
---- Waits until it ended, and gives its result().
+--- Waits until the task has finished, and returns its result().
 ---@return any ...
 function Task:join()
   self.joined = true
@@ -342,7 +345,7 @@ function Task:join()
   return self:result()
 end
 
---- Runs fn(…), at most for `limit`: then nil, "timed out", "ETIMEDOUT".
+--- Runs fn(…) with a time limit. If `limit` expires, returns nil, "timed out", "ETIMEDOUT".
 ---@param limit number|string
 ---@param fn fun(...): ...
 ---@return any ...
@@ -352,7 +355,7 @@ function M.deadline(limit, fn, ...)
   return child:join()
 end
 
---- Runs fn(…) to its end even when the task is cancelled meanwhile: for cleaning up that has to wait.
+--- Runs fn(…) to completion, even if the task is cancelled meanwhile. Use it for cleanup code that needs to wait.
 ---@param fn fun(...): ...
 ---@return any ...
 function M.shield(fn, ...)
@@ -364,7 +367,7 @@ function M.shield(fn, ...)
   return table.unpack(results, 2, results.n)
 end
 
---- The running task, or nil outside of tasks.
+--- Returns the running task, or nil outside a task.
 ---@return myco.task?
 function M.current()
   return current

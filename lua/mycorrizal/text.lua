@@ -23,7 +23,7 @@ function M.parse_duration(value)
     return nil, message:format(tostring(value)), "EINVAL"
   end
   if number > DURATION_MAX_MS / factor then
-    return nil, ("'%s' is too long: at most %dd"):format(tostring(value), DURATION_MAX_MS // MS.d), "EINVAL"
+    return nil, ("the duration '%s' is too long: the maximum is %dd"):format(tostring(value), DURATION_MAX_MS // MS.d), "EINVAL"
   end
   return number * factor
 end
@@ -82,10 +82,10 @@ function M.parse_time(value, now_ms)
     if os.date("!%Y-%m-%d %H:%M:%S", ms // 1000) == ("%s-%s-%s %s:%s:%s"):format(year, month, day, hour, minute, second)
     then
       if ms < now_ms + 1000 then return ms end
-      return nil, ("%s is still to come"):format(value), "EINVAL"
+      return nil, ("%s is in the future"):format(value), "EINVAL"
     end
   end
-  return nil, ("'%s' is no time: write 2026-12-24T10:00:00Z (in UTC), or how long ago: 90m"):format(value), "EINVAL"
+  return nil, ("'%s' is not a valid time: use a UTC time such as 2026-12-24T10:00:00Z, or an age such as 90m"):format(value), "EINVAL"
 end
 
 --- A time as people read it: "2026-12-24T10:00:00Z".

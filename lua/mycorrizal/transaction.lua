@@ -77,7 +77,7 @@ local function note(self, key)
   if not self.seen[key] and not self.writes[key] then self.order[#self.order + 1] = key end
 end
 
---- A value as this transaction sees it: with its own writes, and the same however often it is read.
+--- Returns a value as this transaction sees it, including its own writes. Repeated reads return the same value.
 ---@param key string
 ---@return any value
 ---@return string? message
@@ -136,11 +136,12 @@ return function(methods)
   ---@class myco.septum
   local Septum <const> = methods
 
-  --- Several changes as one, in one round trip: { "put", key, item, options }, { "swap", … }, { "append", key, … },
-  --- { "incr", key, delta }, { "process", key, name, argument }, and { kind, key, options } of the kinds get, del,
-  --- take, touch, expire and check. Each sees what was there before all; no key is written twice. Gives the version,
-  --- and a list of what each gives (by its index; nil: absent). ECONFLICT: a condition (if_version, if_absent,
-  --- if_present) does not hold, and nothing happened. With the option raw a put stores a string as its bytes.
+  --- Applies several operations atomically, in one round trip. An operation is { "put", key, item, options }, {
+  --- "swap", … }, { "append", key, … }, { "incr", key, delta }, { "process", key, name, argument }, or { kind, key,
+  --- options } for get, del, take, touch, expire and check. Every operation sees the state before the commit, and a
+  --- key can be written only once. Returns the version, and the result of each operation by index (nil for a missing
+  --- key). If a condition (if_version, if_absent, if_present) fails, nothing is changed and the call fails with
+  --- ECONFLICT. With the option `raw`, a put stores a string as raw bytes.
   ---@param items table[]
   ---@param options { timeout: number|string?, fence: any }?
   ---@return integer? version
@@ -162,10 +163,11 @@ return function(methods)
     return version_of(results), out
   end
 
-  --- Runs body(tx), which reads and writes by tx:get(key), tx:put(key, item), tx:del(key); then all that it wrote
-  --- happens at once, if nothing that it read has changed; else it runs again, up to 100 times (ECONFLICT). `key`
-  --- chooses the hypha, and all keys are of it. Gives what the body returned, or the version when that is nothing. The
-  --- body writes nothing when it returns false first, or raises an error.
+  --- Runs body(tx) as an optimistic transaction, which uses tx:get(key), tx:put(key, item) and tx:del(key). The
+  --- writes are committed atomically if nothing that the body read has changed. Otherwise the body runs again, up to
+  --- 100 times, and then the call fails with ECONFLICT. `key` selects the hypha (shard), which must contain all keys.
+  --- Returns the body's results, or the version if the body returns nothing. Nothing is written if the body returns
+  --- false or raises an error.
   ---@param key string
   ---@param body fun(tx: myco.transaction): any
   ---@param options { timeout: number|string?, fence: any }?
@@ -187,6 +189,6 @@ return function(methods)
       if refused.code ~= "ECONFLICT" then return nil, refused.message, refused.code end
       task.sleep(math.random() * 0.001 * math.min(attempt, 20))
     end
-    return nil, ("'%s': others changed what was read under %d attempts"):format(key, ATTEMPTS_MAX), "ECONFLICT"
+    return nil, ("the transaction on '%s' conflicted with concurrent writes in each of %d attempts"):format(key, ATTEMPTS_MAX), "ECONFLICT"
   end
 end

@@ -13,14 +13,14 @@ local TOKEN <const>, ANY_EPOCH <const> = "<I1i8I4i8i8", -1
 
 --- A change or notification that a watch passes to its handler.
 ---@class myco.watch.event
----@field kind string "put", "del", "expire", "edit" (a hash, list, set or sorted set has other elements); "resync":
---- changes were missed, read anew; "end": it is over
+---@field kind string "put", "del", "expire", "edit" (the elements of a hash, list, set or sorted set changed),
+--- "resync" (changes were missed, so read the data again) or "end" (the watch has stopped).
 ---@field key string? The key that changed.
----@field value any of a put
+---@field value any New value, for a put.
 ---@field version integer? Version of the change.
 ---@field time_ms integer? Unix time of the change in milliseconds.
----@field rest integer? how many came with it and follow: a token counts them as seen, too
----@field message string? of resync and end
+---@field rest integer? Number of events that follow in the same batch. A token counts them as already seen.
+---@field message string? Reason for a "resync" or "end" event.
 ---@field code string? The error code, if the event reports a failure.
 
 --- A running watch, as `septum:watch()` returns it.
@@ -88,8 +88,8 @@ local function is_waiting(watch)
   return false
 end
 
---- Where it is: give it to a later watch, as `from`. What a handler is at work on counts as seen, with the `event.rest`
---- that came along.
+--- Returns the watch's position, which a later watch accepts as `from`. The event that is being handled counts as
+--- seen, and so do the `event.rest` events that follow it.
 ---@return string? token
 ---@return string? message
 ---@return string? code
@@ -99,14 +99,15 @@ function Watch:token()
   return core.watch_token(self.held)
 end
 
---- The same of a septum of one hypha, as the version up to which it has all changes: for `after`.
+--- Returns the version up to which the watch has seen all changes, for use as `after`. The septum must have only one
+--- hypha.
 ---@return integer? version
 ---@return string? message
 ---@return string? code
 function Watch:version()
   local token, message, code = self:token()
   if not token then return nil, message, code end
-  if #token ~= TOKEN:packsize() then return nil, "versions are in one order only within one hypha", "EINVAL" end
+  if #token ~= TOKEN:packsize() then return nil, "this requires a septum with one hypha, because versions are ordered only within a hypha", "EINVAL" end
   return (select(5, TOKEN:unpack(token)))
 end
 
@@ -119,7 +120,7 @@ local function token_after(septum, version)
   return nil, ("the septum %s was deleted"):format(septum.name), "ECLOSED"
 end
 
---- Ends it: no event is handled after the present one.
+--- Stops the watch. No event is handled after the current one.
 function Watch:close()
   belongings.remove(self)
   local held = self.held
@@ -135,11 +136,11 @@ return function(methods)
   ---@class myco.septum
   local Septum <const> = methods
 
-  --- Calls handler(event) for each committed change of a key with the prefix, one after the other,
-  --- in a task: it may wait. From the return on nothing is missed. `from`: the token of an earlier
-  --- watch. While the handler is slow, changes wait at their primaries, which keep about 256 KiB of
-  --- each hypha; then an event "resync" (ECOMPACTED) says that some were missed. `after`: of a septum of one hypha,
-  --- the changes above this version. bytes: true leaves values as the bytes that they are.
+  --- Calls handler(event) for each committed change to a key with the prefix, one event at a time. The handler runs
+  --- in a task, so it can wait. The watch sees every change from the time the call returns. If the handler is slow,
+  --- each primary buffers about 256 KiB of changes per hypha. After that, a "resync" event (ECOMPACTED) reports that
+  --- changes were missed. `from` resumes at the token of an earlier watch. `after` starts after a version, in a
+  --- septum with one hypha. With `bytes = true`, values are delivered as raw bytes.
   ---@param prefix string?
   ---@param handler fun(event: myco.watch.event)
   ---@param options { from: string?, after: integer?, bytes: boolean? }?

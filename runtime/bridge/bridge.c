@@ -47,7 +47,7 @@ static void set_text(lua_State *L, const char *name, const char *text)
 static int take_function(lua_State *L, const char *name)
 {
     if (lua_getfield(L, -1, name) != LUA_TFUNCTION)
-        luaL_error(L, "mycorrizal.start gave no function '%s'", name);
+        luaL_error(L, "mycorrizal.start did not provide the function '%s'", name);
     return luaL_ref(L, LUA_REGISTRYINDEX);
 }
 
@@ -77,7 +77,8 @@ static int ask_policy(lua_State *L)
     const char *why, *kind = myco__check_text(L, 1);
     luaL_checktype(L, 2, LUA_TTABLE);
     struct myco_buf *world = myco__new_buf(L), *answer = myco__new_buf(L);
-    if (!myco__msgpack_pack(L, 2, world, &why)) return luaL_error(L, "the world: %s", why);
+    if (!myco__msgpack_pack(L, 2, world, &why))
+        return luaL_error(L, "cannot encode the policy's input: %s", why);
     if (bridge->ask_policy(kind, myco_buf_as_slice(world), answer, &err, bridge->data))
         return myco__push_err(L, &err);
     if (myco__msgpack_push(L, myco_buf_as_slice(answer), &why) == 0)
@@ -144,7 +145,7 @@ int myco_bridge_open(
         if (starting.refused.code && err) *err = starting.refused;
         if (starting.refused.code) status = starting.refused.code;
     }
-    return status ? myco_err_wrap(err, "start Lua") : 0;
+    return status ? myco_err_wrap(err, "cannot start Lua") : 0;
 }
 
 const char *myco_bridge_admin(const struct myco_bridge *bridge)

@@ -40,7 +40,7 @@ static int config_env(lua_State *L)
     if (value && *value)
         lua_pushstring(L, value);
     else if (lua_isnil(L, 2))
-        return luaL_error(L, "the environment has no %s", name);
+        return luaL_error(L, "the environment variable %s is not set", name);
     return 1;
 }
 
@@ -57,8 +57,9 @@ static int config_secret(lua_State *L)
     size_t size = source ? fread(text, 1, sizeof text, source) : 0;
     bool is_read = source && !ferror(source);
     if (source) fclose(source);
-    if (!is_read) return luaL_error(L, "can't read the secret in %s", lua_tostring(L, -1));
-    if (size > SECRET_MAX) return luaL_error(L, "%s is too long for a secret", lua_tostring(L, -1));
+    if (!is_read) return luaL_error(L, "cannot read the secret file %s", lua_tostring(L, -1));
+    if (size > SECRET_MAX)
+        return luaL_error(L, "the secret file %s is too large", lua_tostring(L, -1));
     while (size > 0 && isspace((unsigned char)text[size - 1])) size--;
     lua_pushlstring(L, text, size);
     return 1;
@@ -133,7 +134,7 @@ static void push_plain(lua_State *L, int index)
 static void push_joined(lua_State *L, int table)
 {
     size_t count;
-    if (!myco__push_sorted_keys(L, table, &count)) luaL_error(L, "a name in it is a table");
+    if (!myco__push_sorted_keys(L, table, &count)) luaL_error(L, "a table cannot be used as a key");
     int keys = lua_gettop(L);
     lua_pushliteral(L, "");
     for (size_t i = 1; i <= count; i++) {
@@ -159,7 +160,7 @@ static const char *push_option(lua_State *L, int index)
     else if (type == LUA_TSTRING || type == LUA_TNUMBER || type == LUA_TBOOLEAN)
         push_plain(L, index);
     else
-        luaL_error(L, "it is a %s", lua_typename(L, type));
+        luaL_error(L, "a %s is not allowed here", lua_typename(L, type));
     return myco__text(L, -1);
 }
 
@@ -170,9 +171,9 @@ static void write_value(lua_State *L, int index, struct myco_buf *out, int depth
 static void write_table(lua_State *L, int index, struct myco_buf *out, int depth)
 {
     size_t count;
-    if (depth > DEPTH_MAX) luaL_error(L, "it is nested too deeply, or holds itself");
+    if (depth > DEPTH_MAX) luaL_error(L, "the table is nested too deeply, or contains itself");
     luaL_checkstack(L, 8, "declarations");
-    if (!myco__push_sorted_keys(L, index, &count)) luaL_error(L, "a name in it is a table");
+    if (!myco__push_sorted_keys(L, index, &count)) luaL_error(L, "a table cannot be used as a key");
     int keys = lua_gettop(L);
     myco_buf_printf(out, "{");
     for (size_t i = 1; i <= count; i++) {
@@ -213,7 +214,7 @@ static void write_value(lua_State *L, int index, struct myco_buf *out, int depth
     else if (type == LUA_TBOOLEAN)
         myco_buf_printf(out, "%s", lua_toboolean(L, index) ? "true" : "false");
     else
-        luaL_error(L, "it holds a %s", lua_typename(L, type));
+        luaL_error(L, "the table contains a %s, which is not allowed here", lua_typename(L, type));
 }
 
 /* ── Reading ── */
@@ -236,7 +237,7 @@ static void check_septum(lua_State *L, const struct reading *reading)
     int spec = lua_gettop(L);
     const char *name = lua_type(L, spec - 1) == LUA_TSTRING ? myco__text(L, spec - 1) : "";
     if (!myco__state_name_ok(name))
-        myco_err(&err, MYCO_EINVAL, "the name is not 1 to 63 printable characters without spaces");
+        myco_err(&err, MYCO_EINVAL, "the name must be 1 to 63 printable characters without spaces");
     else
         myco_septum_options_parse(&options, push_option(L, spec), &err);
     if (!err.code) return;
@@ -263,12 +264,12 @@ static void check_septa(lua_State *L, int table, const struct reading *reading)
 static int work_entry(lua_State *L)
 {
     struct reading *reading = lua_touserdata(L, 1);
-    if (lua_type(L, 2) != LUA_TSTRING) return luaL_error(L, "a name that is no string");
+    if (lua_type(L, 2) != LUA_TSTRING) return luaL_error(L, "the name must be a string");
     const char *name = myco__text(L, 2);
     struct myco_buf *out = reading->declarations;
     if (is_declared(name)) {
         if (!lua_istable(L, 3))
-            return luaL_error(L, "it is a %s, not a table", luaL_typename(L, 3));
+            return luaL_error(L, "the value is a %s, not a table", luaL_typename(L, 3));
         myco_buf_printf(out, out->size ? ",%s=" : "return {%s=", name);
         write_value(L, 3, out, 0);
         if (strcmp(name, "septa") == 0) check_septa(L, 3, reading);
@@ -311,10 +312,10 @@ static int work_read(lua_State *L)
     lua_call(L, 0, 1);
     int table = lua_gettop(L);
     if (!lua_istable(L, table))
-        return luaL_error(
-            L, "%s: it returns a %s, not a table", reading->file, luaL_typename(L, table));
+        return luaL_error(L, "%s: the configuration returns a %s, not a table", reading->file,
+            luaL_typename(L, table));
     if (!myco__push_sorted_keys(L, table, &count))
-        return luaL_error(L, "%s: a name in it is a table", reading->file);
+        return luaL_error(L, "%s: a table cannot be used as a key", reading->file);
     for (size_t i = 1; i <= count && reading->status == 0; i++) {
         lua_rawgeti(L, table + 1, (lua_Integer)i);
         lua_pushvalue(L, -1);
@@ -355,7 +356,7 @@ int myco_bridge_config(const char *file, myco_config_set_cb set, void *data,
 {
     struct reading reading = {file, set, data, declarations, err, 0};
     lua_State *L = luaL_newstate();
-    if (!L) return myco_err(err, MYCO_ENOMEM, "no memory for Lua");
+    if (!L) return myco_err(err, MYCO_ENOMEM, "out of memory while starting Lua");
     struct memory_limit limit = {0};
     limit.allocate = lua_getallocf(L, &limit.data);
     lua_setallocf(L, allocate_limited, &limit);
@@ -372,7 +373,7 @@ int myco_bridge_config(const char *file, myco_config_set_cb set, void *data,
     } else if (status != LUA_OK) {
         const char *why = lua_type(L, -1) == LUA_TSTRING
                               ? lua_tostring(L, -1)
-                              : "it raised something that is not a message";
+                              : "the configuration raised an error that is not a string";
         reading.status = myco_err(err, MYCO_EINVAL, "%s", why);
     }
     lua_close(L);

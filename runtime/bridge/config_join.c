@@ -20,7 +20,7 @@ static void push_escaped(lua_State *L, int index)
     int type = lua_type(L, index);
     luaL_Buffer out;
     if (type != LUA_TSTRING && type != LUA_TNUMBER && type != LUA_TBOOLEAN)
-        luaL_error(L, "it holds a %s", lua_typename(L, type));
+        luaL_error(L, "the table contains a %s, which is not allowed here", lua_typename(L, type));
     lua_pushvalue(L, index);
     int value = lua_gettop(L);
     luaL_tolstring(L, value, NULL);
@@ -49,11 +49,13 @@ static const char *find_scheme(lua_State *L, int table)
     for (size_t i = 0; i < sizeof schemes / sizeof *schemes; i++) {
         bool there = lua_getfield(L, table, schemes[i]) != LUA_TNIL;
         lua_pop(L, 1);
-        if (there && found) luaL_error(L, "both '%s' and '%s' in one place", found, schemes[i]);
+        if (there && found)
+            luaL_error(L, "one discovery source cannot be both '%s' and '%s'", found, schemes[i]);
         if (there) found = schemes[i];
     }
     if (!found)
-        luaL_error(L, "a place names none of static, dns, srv, multicast, consul, store, policy");
+        luaL_error(L, "a discovery source must have one of these fields: static, dns, srv, "
+                      "multicast, consul, store, policy");
     return found;
 }
 
@@ -61,7 +63,7 @@ static const char *find_scheme(lua_State *L, int table)
 static void add_options(lua_State *L, int table, const char *scheme, bool *any)
 {
     size_t count;
-    if (!myco__push_sorted_keys(L, table, &count)) luaL_error(L, "a name in it is a table");
+    if (!myco__push_sorted_keys(L, table, &count)) luaL_error(L, "a table cannot be used as a key");
     lua_insert(L, -2);
     int keys = lua_gettop(L) - 1;
     for (size_t i = 1; i <= count; i++) {
@@ -117,7 +119,8 @@ void myco__push_join(lua_State *L, int index)
         lua_pushvalue(L, index);
         return;
     }
-    if (lua_type(L, index) != LUA_TTABLE) luaL_error(L, "it is a %s", luaL_typename(L, index));
+    if (lua_type(L, index) != LUA_TTABLE)
+        luaL_error(L, "a %s is not allowed here", luaL_typename(L, index));
     size_t count = lua_rawlen(L, index);
     if (count == 0) {
         push_place(L, index);
@@ -131,7 +134,8 @@ void myco__push_join(lua_State *L, int index)
             push_place(L, lua_gettop(L));
             lua_remove(L, -2);
         } else if (lua_type(L, -1) != LUA_TSTRING) {
-            luaL_error(L, "it holds a %s", luaL_typename(L, -1));
+            luaL_error(
+                L, "the table contains a %s, which is not allowed here", luaL_typename(L, -1));
         }
         lua_concat(L, i > 1 ? 3 : 2);
     }

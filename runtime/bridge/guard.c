@@ -23,7 +23,7 @@ static void on_count(lua_State *L, lua_Debug *event)
     if (now < state->guard.slice_end_ns) return;
     if (now >= state->guard.abort_at_ns) {
         lua_sethook(L, on_count, LUA_MASKCOUNT, 1); /* a pcall around this can't go on for long */
-        luaL_error(L, "it ran past its deadline");
+        luaL_error(L, "the code exceeded its time limit");
     }
     if (L == state->guard.task && lua_isyieldable(L)) {
         lua_yield(L, 0);
@@ -31,7 +31,7 @@ static void on_count(lua_State *L, lua_Debug *event)
     }
     if (now > state->guard.slice_end_ns + STUCK_NS && myco_cpu_ns() > state->guard.stuck_at_ns) {
         lua_sethook(L, on_count, LUA_MASKCOUNT, 1);
-        luaL_error(L, "it ran for too long in a place where it can't be suspended");
+        luaL_error(L, "the code ran for too long in a place where it cannot be suspended");
     }
 }
 

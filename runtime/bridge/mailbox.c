@@ -94,7 +94,7 @@ static void fill_letter(
     pthread_mutex_lock(&mailbox->copying);
     if (!write_letter(mailbox->scratch, push, payload, letter))
         write_letter(mailbox->scratch, push_failure,
-            "there was no memory to hand this over to the thread that asked", letter);
+            "out of memory while passing the result to the calling thread", letter);
     pthread_mutex_unlock(&mailbox->copying);
 }
 
@@ -138,8 +138,8 @@ void myco__mailbox_post(struct myco__call *call, myco__push_cb push, const void 
     *letter = (struct letter){.call = call, .last = last, .count = -1};
     if (push) fill_letter(mailbox, push, payload, letter);
     if (is_full(mailbox, letter))
-        fill_letter(mailbox, push_failure,
-            "more answers wait for the thread that asked than it has memory for", letter);
+        fill_letter(
+            mailbox, push_failure, "too many results are queued for the calling thread", letter);
     if (append(mailbox, letter)) return;
     free_letter(letter);
     if (!last) return;
@@ -157,7 +157,8 @@ static int push_values(lua_State *L, const void *payload)
     luaL_checkstack(L, letter->count + 4, "arguments");
     for (int i = 0; i < letter->count; i++) {
         size_t size = myco__msgpack_push(L, left, &why);
-        if (size == 0) return luaL_error(L, "a letter from a node: %s", why);
+        if (size == 0)
+            return luaL_error(L, "cannot decode a result from the node's thread: %s", why);
         left = myco_bytes((const char *)left.data + size, left.size - size);
     }
     return letter->count;
@@ -268,7 +269,8 @@ int myco__mailbox_open(struct myco__state *state, struct myco_err *err)
     if (rc) {
         if (mailbox->scratch) lua_close(mailbox->scratch);
         myco_free(mailbox);
-        return myco_err(err, MYCO_EIO, "a mailbox for answers: %s", uv_strerror(rc));
+        return myco_err(err, MYCO_EIO,
+            "cannot create a queue for results from the node's thread: %s", uv_strerror(rc));
     }
     uv_unref((uv_handle_t *)&mailbox->async);
     pthread_mutex_init(&mailbox->mutex, NULL);

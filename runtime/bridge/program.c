@@ -68,7 +68,8 @@ static void run_loop(struct program *program)
     while (!program->done && uv_run(program->state.loop, UV_RUN_DEFAULT)) continue;
     if (program->done) return;
     fprintf(stderr,
-        "mycorrizal: %s waits for something that can't come: nothing is open any more\n",
+        "mycorrizal: %s is waiting for an event that cannot occur: no timers or connections are "
+        "open\n",
         program->script);
     program->status = 1;
 }
@@ -81,7 +82,8 @@ int myco_bridge_run(const char *lua_path, const char *script, int argc, char **a
     struct myco_err err = {0};
     uv_loop_t loop;
     myco_sigpipe_ignore();
-    if (uv_loop_init(&loop)) return myco_complain(&(struct myco_err){MYCO_ENOMEM, "no loop"});
+    if (uv_loop_init(&loop))
+        return myco_complain(&(struct myco_err){MYCO_ENOMEM, "cannot create an event loop"});
     if (myco__state_open(&program.state, &loop, lua_path, NULL, &err)) return myco_complain(&err);
     if (myco__state_enter(&program.state, work_start, &program, NULL) == 0) run_loop(&program);
     myco__state_end(&program.state);

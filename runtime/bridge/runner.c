@@ -46,7 +46,8 @@ int myco__push_packed(lua_State *L, const void *slice)
 {
     const char *why;
     if (myco__msgpack_push(L, *(const struct myco_slice *)slice, &why) == 0)
-        return luaL_error(L, "a message: %s", why);
+        return luaL_error(
+            L, "cannot decode a message between the node and the workflow thread: %s", why);
     return 1;
 }
 
@@ -74,7 +75,9 @@ static int script_tell(lua_State *L) /* tell(message) */
 {
     const char *why;
     struct myco_buf *packed = myco__new_buf(L);
-    if (!myco__msgpack_pack(L, 1, packed, &why)) return luaL_error(L, "tell: %s", why);
+    if (!myco__msgpack_pack(L, 1, packed, &why))
+        return luaL_error(
+            L, "cannot encode a message between the node and the workflow thread: %s", why);
     struct myco_slice value = myco_buf_as_slice(packed);
     myco__call_deliver(runner_of(L)->options.told, myco__push_packed, &value);
     return 0;
@@ -135,7 +138,9 @@ static int work_load(lua_State *L)
 static int open_state(struct myco__runner *runner, struct myco_err *err)
 {
     int rc = uv_loop_init(&runner->loop);
-    if (rc) return myco_err(err, MYCO_EIO, "libuv: %s", uv_strerror(rc));
+    if (rc)
+        return myco_err(
+            err, MYCO_EIO, "cannot create the event loop for workflows: %s", uv_strerror(rc));
     rc = myco__state_open(&runner->state, &runner->loop, "", runner->options.log, err);
     if (rc) {
         uv_loop_close(&runner->loop);
@@ -199,7 +204,7 @@ int myco__runner_open(
     int rc = pthread_create(&runner->thread, NULL, run, runner);
     if (rc) {
         runner->holds = 1;
-        myco_err_sys(err, rc, "start a thread for workflows");
+        myco_err_sys(err, rc, "cannot start the thread for workflows");
     } else {
         pthread_mutex_lock(&runner->mutex);
         while (!runner->started) pthread_cond_wait(&runner->changed, &runner->mutex);

@@ -101,8 +101,7 @@ static int protected_call(
     uselocale(hosts);
     lua_remove(L, handler);
     if (status == LUA_OK) return 0;
-    const char *sentence =
-        lua_type(L, -1) == LUA_TSTRING ? lua_tostring(L, -1) : "there is no memory left";
+    const char *sentence = lua_type(L, -1) == LUA_TSTRING ? lua_tostring(L, -1) : "out of memory";
     myco__state_report(state, sentence);
     if (err) myco_err(err, MYCO_ELUA, "%.*s", (int)strcspn(sentence, "\n"), sentence);
     lua_pop(L, 1);
@@ -133,7 +132,7 @@ static int on_luv_callback(lua_State *L, int arguments, int results, int flags)
     int bottom = lua_gettop(L) - arguments - 1;
     if (!has_room(state)) {
         lua_settop(L, bottom);
-        myco__state_report(state, "a callback is left out: Lua holds too much memory");
+        myco__state_report(state, "a callback was skipped because Lua is using too much memory");
         return -LUA_ERRRUN;
     }
     if (protected_call(state, L, arguments, results, NULL)) return -LUA_ERRRUN;
@@ -220,7 +219,7 @@ int myco__state_open(struct myco__state *state, uv_loop_t *loop, const char *lua
     state->loop = loop;
     state->log = log;
     state->L = lua_newstate(allocate, state);
-    if (!state->L) return myco_err(err, MYCO_ENOMEM, "no memory for Lua");
+    if (!state->L) return myco_err(err, MYCO_ENOMEM, "out of memory while starting Lua");
     lua_gc(state->L, LUA_GCINC, COLLECT_AT_PERCENT, 0, 0);
     struct opening opening = {state, lua_path};
     int status = myco__state_enter(state, work_open, &opening, err);

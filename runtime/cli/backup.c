@@ -73,7 +73,8 @@ static int parse_time(struct backup *backup, uint64_t *ms, struct myco_err *err)
         return 0;
     }
     return myco_err(err, MYCO_EINVAL,
-        "--at %.60s: write 2026-11-22T07:30:00Z (in UTC), or how long ago: 90m", backup->at);
+        "invalid --at %.60s: use a UTC time such as 2026-11-22T07:30:00Z, or an age such as 90m",
+        backup->at);
 }
 
 /* ── choosing ── */
@@ -89,7 +90,7 @@ static int load(struct backup *backup, struct myco_err *err)
 static bool is_skipped(int status, const struct myco_err *err)
 {
     if (status != MYCO_ENOTFOUND && status != MYCO_ECORRUPT) return false;
-    fprintf(stderr, "skipped a manifest that is missing or damaged: %s\n", err->message);
+    fprintf(stderr, "skipped a manifest that is missing or corrupt: %s\n", err->message);
     return true;
 }
 
@@ -135,8 +136,9 @@ static int choose(struct backup *backup, struct myco_manifest *manifest, struct 
     if (rc) return rc;
     time_text(oldest_ms, text);
     return oldest_ms ? myco_err(err, MYCO_ENOTFOUND,
-                           "nothing is kept of that time: the oldest manifest is of %s", text)
-                     : myco_err(err, MYCO_ENOTFOUND, "there is no manifest in the store");
+                           "no backup exists for that time: the oldest manifest is from %s", text)
+                     : myco_err(err, MYCO_ENOTFOUND,
+                           "the object store contains no backup (no manifest was found)");
 }
 
 /* ── list ── */
@@ -200,7 +202,7 @@ static void check_sections(struct backup *backup, const struct myco_manifest *ma
             if (inside && myco_crc32c(0, bytes->data + section->at, section->size) == section->crc)
                 continue;
             backup->damaged++;
-            fprintf(stderr, "damaged: %s, hypha %u of septum %llu: %s\n",
+            fprintf(stderr, "corrupt: %s, hypha %u of septum %llu: %s\n",
                 manifest->objects[object].key, hypha->hypha, (unsigned long long)hypha->septum,
                 inside ? "the checksum does not match" : "the object is too short");
         }
@@ -278,10 +280,10 @@ static void print_verdict(const struct backup *backup, const struct myco_manifes
     char text[32], key[64];
     time_text(manifest->written_ms, text);
     myco_manifest_key(key, manifest->epoch, manifest->sequence);
-    printf(backup->json ? "{\"time\":\"%s\",\"objects\":%llu,\"sections\":%llu,\"segments\":%llu,"
-                          "\"bytes\":%llu,\"damaged\":%llu"
-                        : "%s: %llu objects, %llu sections, %llu segments, %llu bytes read: %llu "
-                          "damaged\n",
+    printf(backup->json
+               ? "{\"time\":\"%s\",\"objects\":%llu,\"sections\":%llu,\"segments\":%llu,"
+                 "\"bytes\":%llu,\"damaged\":%llu"
+               : "%s: %llu objects, %llu sections, %llu segments, %llu bytes read: %llu corrupt\n",
         text, (unsigned long long)backup->objects, (unsigned long long)backup->sections,
         (unsigned long long)backup->segments, (unsigned long long)backup->bytes,
         (unsigned long long)backup->damaged);
@@ -298,7 +300,7 @@ static int verify(struct backup *backup, struct myco_err *err)
         check_objects(backup, &manifest);
         backup_segments(&backup->store, &manifest, check_segment, backup);
         print_verdict(backup, &manifest);
-        if (backup->damaged) rc = myco_err(err, MYCO_ECORRUPT, "the backup is damaged");
+        if (backup->damaged) rc = myco_err(err, MYCO_ECORRUPT, "the backup is corrupt");
     }
     myco_manifest_free(&manifest);
     return rc;
@@ -316,10 +318,12 @@ static int check_target(struct backup *backup, struct backup_store *target, stru
     for (size_t i = 0; i < count; i++)
         if (list[i].modified_ms > newest_ms) newest_ms = list[i].modified_ms;
     if (rc == 0 && backup->to && count > 0)
-        rc = myco_err(err, MYCO_EEXISTS, "--to %.100s holds a cluster already", backup->to);
+        rc = myco_err(err, MYCO_EEXISTS,
+            "--to %.100s already contains a cluster's data: choose an empty store", backup->to);
     else if (rc == 0 && !backup->force && newest_ms + LIVE_MS > wall_ms(backup))
         rc = myco_err(err, MYCO_EBUSY,
-            "a cluster wrote to the store %llu s ago: stop it, or say --force to fence it",
+            "a cluster wrote to the store %llu s ago: stop it, or pass --force to block its "
+            "further writes",
             (unsigned long long)(wall_ms(backup) - newest_ms) / 1000);
     myco_free(list);
     return rc;
@@ -333,7 +337,7 @@ static int copy_object(struct backup *backup, struct backup_store *target,
     int rc = backup_get(&backup->store, manifest->objects[object].key, &bytes, err);
     if (rc == 0) check_sections(backup, manifest, object, &bytes);
     if (rc == 0 && backup->damaged)
-        rc = myco_err(err, MYCO_ECORRUPT, "the backup is damaged: nothing was restored");
+        rc = myco_err(err, MYCO_ECORRUPT, "the backup is corrupt: nothing was restored");
     snprintf(key, sizeof key, "d/restored/%llu-%u", (unsigned long long)incarnation, object + 1);
     if (rc == 0)
         rc = backup_put(target, key, myco_buf_as_slice(&bytes), MYCO_OBJECT_IF_ABSENT, err);
@@ -414,11 +418,11 @@ static int restore(struct backup *backup, struct myco_err *err)
     if (rc == 0) rc = restore_into(backup, target, &manifest, err);
     if (rc == 0)
         printf(backup->json ? "{\"restored\":\"%s\",\"hyphae\":%u,\"objects\":%u,\"bytes\":%llu}\n"
-                            : "restored the state of %s: %u hyphae, %u objects, %llu bytes\n",
+                            : "restored the state as of %s: %u hyphae, %u objects, %llu bytes\n",
             text, manifest.hypha_count, manifest.object_count,
             (unsigned long long)data_size(&manifest));
     if (rc == 0 && !backup->json)
-        printf("start all nodes with empty data folders and --store %s%s%s\n",
+        printf("start all nodes with empty data directories and --store %s%s%s\n",
             backup->to ? backup->to : backup->url, to_key ? " --store-key " : "",
             to_key ? to_key : "");
     myco_manifest_free(&manifest);
@@ -430,35 +434,41 @@ static int restore(struct backup *backup, struct myco_err *err)
 
 #define FIELD(name) MYCO_OPTION_AT(struct backup, name)
 #define STORE                                                                                      \
-    {"store", MYCO_OPTION_TEXT, FIELD(url), .hint = "URL", .doc = "file:DIR or s3://…",            \
-        .needed = true},                                                                           \
+    {"store", MYCO_OPTION_TEXT, FIELD(url), .hint = "URL",                                         \
+        .doc = "object store that holds the backup: file:DIR or s3://…", .needed = true},          \
     {                                                                                              \
         "store_key", MYCO_OPTION_TEXT, FIELD(key),                                                 \
-            .hint = "FILE", .doc = "as of run, when the store is sealed; or env:NAME"              \
+            .hint = "FILE",                                                                        \
+            .doc = "encryption keys of the store, as a file or env:NAME; required if the store "   \
+                   "is encrypted"                                                                  \
     }
 
 static const struct myco_option list_table[] = {STORE,
-    {"all", MYCO_OPTION_BOOL, FIELD(all), .doc = "more than the newest 50"},
-    {"json", MYCO_OPTION_BOOL, FIELD(json), .doc = "one line of JSON for each"}, {0}};
+    {"all", MYCO_OPTION_BOOL, FIELD(all), .doc = "list all manifests, not only the newest 50"},
+    {"json", MYCO_OPTION_BOOL, FIELD(json), .doc = "print one line of JSON per manifest"}, {0}};
 static const struct myco_option verify_table[] = {STORE,
     {"at", MYCO_OPTION_TEXT, FIELD(at), .hint = "TIME",
-        .doc = "2026-11-22T07:30:00Z, or how long ago: 90m", .shown = "the newest manifest"},
-    {"septum", MYCO_OPTION_TEXT, FIELD(septum), .hint = "NAME", .doc = "Check only this septum."},
-    {"json", MYCO_OPTION_BOOL, FIELD(json), .doc = "the verdict as one line of JSON"}, {0}};
+        .doc = "time of the backup to verify: a UTC time such as 2026-11-22T07:30:00Z, or an age "
+               "such as 90m",
+        .shown = "the newest manifest"},
+    {"septum", MYCO_OPTION_TEXT, FIELD(septum), .hint = "NAME", .doc = "verify only this septum"},
+    {"json", MYCO_OPTION_BOOL, FIELD(json), .doc = "print the result as one line of JSON"}, {0}};
 static const struct myco_option restore_table[] = {STORE,
     {"at", MYCO_OPTION_TEXT, FIELD(at), .hint = "TIME", .needed = true,
-        .doc = "2026-11-22T07:30:00Z, or how long ago: 90m; the newest manifest of that time or "
-               "before it"},
+        .doc = "time to restore: a UTC time such as 2026-11-22T07:30:00Z, or an age such as 90m; "
+               "the newest manifest at or before that time is used"},
     {"to", MYCO_OPTION_TEXT, FIELD(to), .hint = "URL",
-        .doc = "Copy the backup to this empty store. A cluster with any name can start from it."},
-    {"to_key", MYCO_OPTION_TEXT, FIELD(to_key), .hint = "FILE",
-        .doc = "Keys that encrypt the copy.", .shown = "those of --store-key"},
-    {"to_plain", MYCO_OPTION_BOOL, FIELD(to_plain), .doc = "Write the copy without encryption."},
+        .doc =
+            "copy the backup to this empty store; a cluster with any name can start from the copy"},
+    {"to_key", MYCO_OPTION_TEXT, FIELD(to_key), .hint = "FILE", .doc = "keys that encrypt the copy",
+        .shown = "the keys of --store-key"},
+    {"to_plain", MYCO_OPTION_BOOL, FIELD(to_plain), .doc = "write the copy without encryption"},
     {"skip_missing", MYCO_OPTION_BOOL, FIELD(skip_missing),
-        .doc = "Restore a septum empty if its objects have expired or are lost."},
+        .doc = "restore a septum as empty if its objects have expired or are lost"},
     {"force", MYCO_OPTION_BOOL, FIELD(force),
-        .doc = "also when a cluster seems to write to the store: it is fenced"},
-    {"json", MYCO_OPTION_BOOL, FIELD(json), .doc = "the outcome as one line of JSON"}, {0}};
+        .doc = "restore even if a cluster appears to be writing to the store, and block its "
+               "further writes"},
+    {"json", MYCO_OPTION_BOOL, FIELD(json), .doc = "print the result as one line of JSON"}, {0}};
 
 static int run(const struct myco_command *command, int (*what)(struct backup *, struct myco_err *),
     int argc, char **argv, struct myco_err *err)
@@ -494,24 +504,25 @@ static int restore_command(int argc, char **argv, struct myco_err *err)
 
 const struct myco_command myco_backup_list_command = {.name = "backup list",
     .usage = "--store URL [OPTION…]",
-    .summary = "show the states of the cluster that an object store holds",
-    .doc = "Lists the manifests of an object store, oldest first: each is a state of the cluster.",
+    .summary = "list the restore points in an object store",
+    .doc = "Lists the manifests in an object store, oldest first. Each manifest is a point in time "
+           "to which the cluster can be restored.",
     .options = list_table,
     .run = list_command};
 
 const struct myco_command myco_backup_verify_command = {.name = "backup verify",
     .usage = "--store URL [OPTION…]",
-    .summary = "read all that a backup holds, and check it",
-    .doc =
-        "Reads everything that a manifest names, and the old messages that its streams have in the "
-        "store, and checks every checksum. Exit status 1: something is damaged, or it failed.",
+    .summary = "read a backup and verify its checksums",
+    .doc = "Reads every object that a manifest lists, and the stream messages that were moved to "
+           "the store, and verifies all checksums. The exit status is 1 if data is corrupt or the "
+           "verification fails.",
     .options = verify_table,
     .run = verify_command};
 
 const struct myco_command myco_restore_command = {.name = "restore",
     .usage = "--store URL --at TIME [OPTION…]",
-    .summary = "choose the point in time that the next cluster starts from",
-    .doc = "Makes a point in time what the next cluster of that store (or of --to) starts from. "
-           "Start all nodes with empty data folders afterwards.",
+    .summary = "restore a backup to a point in time",
+    .doc = "Prepares the store (or the copy given by --to) so that the next cluster starts from "
+           "the chosen point in time. Afterwards, start all nodes with empty data directories.",
     .options = restore_table,
     .run = restore_command};

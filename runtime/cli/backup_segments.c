@@ -27,7 +27,7 @@ static void follow(struct looking *looking, const struct myco_segment *segment)
     struct myco_err err = {0};
     int rc = backup_get(looking->store, segment->name, &bytes, &err);
     if (rc == 0 && bytes.size != segment->size)
-        rc = myco_err(&err, MYCO_ECORRUPT, "%s: %zu bytes, and %llu were written", segment->name,
+        rc = myco_err(&err, MYCO_ECORRUPT, "%s has %zu bytes, but %llu were written", segment->name,
             bytes.size, (unsigned long long)segment->size);
     else if (rc == 0 && myco_crc32c(0, bytes.data, bytes.size) != segment->crc)
         rc = myco_err(&err, MYCO_ECORRUPT, "%s: the checksum does not match", segment->name);
@@ -50,7 +50,8 @@ static bool look_at(const struct myco_table_item *item, void *data)
         follow(looking, &segment);
         myco_segment_free(&segment);
     } else {
-        int rc = myco_err(&err, MYCO_ECORRUPT, "the record of the segment from message %llu on",
+        int rc = myco_err(&err, MYCO_ECORRUPT,
+            "the record of the segment that starts at message %llu is corrupt",
             (unsigned long long)first);
         tell_failure(looking, rc, &err);
     }
@@ -85,7 +86,8 @@ static void look_through(struct looking *looking, const struct myco_manifest *ma
     struct myco_err err = {0};
     int rc = load(looking->store, manifest, partition, hypha, &err);
     if (rc) {
-        myco_err_wrap(&err, "old messages of stream %s, partition %u", stream, partition->hypha);
+        myco_err_wrap(
+            &err, "archived messages of stream %s, partition %u", stream, partition->hypha);
         tell_failure(looking, rc, &err);
     } else {
         myco_table_each(myco_hypha_table(hypha), look_at, looking);

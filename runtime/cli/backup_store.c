@@ -25,7 +25,8 @@ static void wait_for(struct backup_store *store, struct answer *answer)
 {
     while (!answer->done && uv_run(&store->loop, UV_RUN_ONCE)) {
     }
-    if (!answer->done) answer->status = myco_err(answer->err, MYCO_EIO, "the store gave no answer");
+    if (!answer->done)
+        answer->status = myco_err(answer->err, MYCO_EIO, "the object store did not respond");
 }
 
 static void note(struct answer *answer, int status, const char *message)
@@ -93,7 +94,8 @@ static int claim_above(struct backup_store *store, struct myco_chain *chain, uin
         struct answer answer = {.err = err, .manifest = &claim};
         myco_chain_claim(chain, cluster, on_chain, &answer);
         wait_for(store, &answer);
-        if (answer.status) return myco_err_wrap(err, "claim an incarnation");
+        if (answer.status)
+            return myco_err_wrap(err, "cannot claim the store for a new cluster incarnation");
         *incarnation = claim.incarnation;
         myco_manifest_free(&claim);
     }
@@ -111,7 +113,7 @@ static int owner_of(struct backup_store *store, uint64_t *cluster, struct myco_e
     *cluster = claim.cluster;
     myco_manifest_free(&claim);
     myco_chain_free(chain);
-    return answer.status ? myco_err_wrap(err, "read whose store it is") : 0;
+    return answer.status ? myco_err_wrap(err, "cannot read which cluster owns the store") : 0;
 }
 
 /* ── life ── */
@@ -222,7 +224,9 @@ int backup_take_over(struct backup_store *store, struct myco_chain *chain, uint6
     struct answer taken = {.err = err, .manifest = newest};
     myco_chain_take_over(chain, *incarnation << 48 | 1, on_chain, &taken);
     wait_for(store, &taken);
-    return taken.status ? myco_err_wrap(err, "take the manifests over") : 0;
+    return taken.status
+               ? myco_err_wrap(err, "cannot take over the manifests from the previous cluster")
+               : 0;
 }
 
 int backup_write(struct backup_store *store, struct myco_chain *chain,
@@ -231,5 +235,5 @@ int backup_write(struct backup_store *store, struct myco_chain *chain,
     struct answer answer = {.err = err};
     myco_chain_write(chain, manifest, on_done, &answer);
     wait_for(store, &answer);
-    return answer.status ? myco_err_wrap(err, "write the manifest") : 0;
+    return answer.status ? myco_err_wrap(err, "cannot write the manifest") : 0;
 }

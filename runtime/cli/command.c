@@ -59,8 +59,8 @@ static int check_needed(
 {
     for (size_t i = 0; options[i].name; i++) {
         if (options[i].needed && !myco_option_in(given, i))
-            return myco_err(
-                err, MYCO_EINVAL, "--%s %s is missing", options[i].name, options[i].hint);
+            return myco_err(err, MYCO_EINVAL, "the required option --%s %s is missing",
+                options[i].name, options[i].hint);
     }
     return 0;
 }
@@ -71,8 +71,8 @@ int myco_command_read(const struct myco_command *command, void *object, int argc
     int used = 0;
     int rc = myco_options_args(command->options, object, argc, argv, &used, given, err);
     if (rc == 0 && used < argc)
-        rc = myco_err(err, MYCO_EINVAL, "it takes no \"%.80s\"%s", argv[used],
-            command->options->name ? ": all options begin with --" : "");
+        rc = myco_err(err, MYCO_EINVAL, "unexpected argument \"%.80s\"%s", argv[used],
+            command->options->name ? ": options begin with --" : "");
     return rc ? rc : check_needed(command->options, given, err);
 }
 
@@ -120,7 +120,10 @@ bool myco_command_group_help(const char *group)
             myco_commands[i]->usage);
         found = true;
     }
-    if (found) printf("\nmycorrizal %s COMMAND --help says more.\n", group);
+    if (found)
+        printf("\n"
+               "Run `mycorrizal %s COMMAND --help` for details.\n",
+            group);
     return found;
 }
 
@@ -131,14 +134,14 @@ int myco_command_unknown(int count, char **words)
     struct myco_err err = {0};
     const char *group = myco_command_words(words[0], &known) > 0 ? words[0] : "";
     if (*group && count == 1) {
-        myco_err(&err, MYCO_EINVAL, "which of its commands is meant?");
+        myco_err(&err, MYCO_EINVAL, "a subcommand is required");
         return myco_command_wrong(group, &err);
     }
     myco_command_words(group, &known);
     const char *word = words[*group != '\0'];
     bool is_option = *word == '-';
     const char *nearest = myco_nearest(is_option ? options : known.all, word);
-    myco_err(&err, MYCO_EINVAL, "there is no %s %.80s%s%s%s", is_option ? "option" : "command",
-        word, nearest ? ": did you mean " : "", nearest ? nearest : "", nearest ? "?" : "");
+    myco_err(&err, MYCO_EINVAL, "unknown %s %.80s%s%s%s", is_option ? "option" : "command", word,
+        nearest ? ": did you mean " : "", nearest ? nearest : "", nearest ? "?" : "");
     return myco_command_wrong(group, &err);
 }

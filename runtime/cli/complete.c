@@ -69,7 +69,7 @@ static void offer_options(const struct completion *completion, const struct myco
             if (*at == '_') *at = '-';
         offer(completion, word, (int)sizeof word, options->doc);
     }
-    offer(completion, "--help", 6, "say more");
+    offer(completion, "--help", 6, "show help");
 }
 
 /* The option that the word before waits for, or that stands before = in the last one. */
@@ -140,11 +140,11 @@ int myco_complete(int count, char **words)
         complete_line(command, count - used, words + used, &completion);
     } else if (count == 1 && *completion.word != '-') {
         offer_commands(&completion, "");
-        if (!help) offer(&completion, "help", 4, "explain a command");
+        if (!help) offer(&completion, "help", 4, "show the help of a command");
     } else if (count == 1) {
-        offer(&completion, "--help", 6, "say more");
-        offer(&completion, "--version", 9, "say which one this is");
-        offer(&completion, "--completion", 12, "write the completion of a shell");
+        offer(&completion, "--help", 6, "show help");
+        offer(&completion, "--version", 9, "print the version");
+        offer(&completion, "--completion", 12, "print a shell completion script");
     } else if (count == 2 && strcmp(words[0], "--completion") == 0) {
         offer_values(&completion, NULL, "bash,zsh,fish");
     } else if (count == 2) {
@@ -161,14 +161,14 @@ int myco_completion(const char *shell)
     size_t known = 0, size;
     while (known < 3 && strcmp(shells[known], shell) != 0) known++;
     if (known == 3) {
-        myco_err(&err, MYCO_EINVAL, "--completion wants bash, zsh or fish");
+        myco_err(&err, MYCO_EINVAL, "--completion requires bash, zsh or fish");
         return myco_command_wrong("", &err);
     }
     if (myco_lua_path(NULL, lua_path, &err) < 0) return myco_complain(&err);
     snprintf(path, sizeof path, "%s/pulse/complete.%s", lua_path, shell);
     FILE *file = fopen(path, "r");
     if (!file) {
-        myco_err(&err, MYCO_ENOTFOUND, "there is no %s", path);
+        myco_err(&err, MYCO_ENOTFOUND, "cannot find the completion script %s", path);
         return myco_complain(&err);
     }
     while ((size = fread(bytes, 1, sizeof bytes, file)) > 0) fwrite(bytes, 1, size, stdout);

@@ -33,21 +33,23 @@ struct init_options {
 #define FIELD(name) MYCO_OPTION_AT(struct init_options, name)
 
 static const struct myco_option init_table[] = {
-    {"name", MYCO_OPTION_TEXT, FIELD(name), .hint = "NAME", .doc = "of the first node",
-        .shown = "the host's name"},
-    {"dir", MYCO_OPTION_TEXT, FIELD(dir), .hint = "DIR", .doc = "where to put it all",
-        .shown = "NAME.tls, where `mycorrizal run` looks by itself"},
+    {"name", MYCO_OPTION_TEXT, FIELD(name), .hint = "NAME", .doc = "name of the first node",
+        .shown = "the host name"},
+    {"dir", MYCO_OPTION_TEXT, FIELD(dir), .hint = "DIR",
+        .doc = "directory in which to create the files",
+        .shown = "NAME.tls, which `mycorrizal run` uses automatically"},
     {0}};
 static const struct myco_option token_table[] = {
-    {"dir", MYCO_OPTION_TEXT, FIELD(dir), .hint = "DIR", .doc = "where ca.key is",
-        .shown = "the only *.tls here that has it"},
+    {"dir", MYCO_OPTION_TEXT, FIELD(dir), .hint = "DIR", .doc = "directory that contains ca.key",
+        .shown = "the only *.tls directory here that contains ca.key"},
     {"name", MYCO_OPTION_TEXT, FIELD(name), .hint = "NODE",
-        .doc = "only for a node of this name, which may be one that is known",
-        .shown = "for one new node"},
+        .doc = "restrict the token to the node with this name, which may be an existing member",
+        .shown = "any one new node"},
     {"user", MYCO_OPTION_TEXT, FIELD(user), .hint = "USER",
-        .doc = "no node but a person, for pulse: what they may do, roles say"},
-    {"ttl", MYCO_OPTION_DURATION, FIELD(ttl_ms), .min = 1000, .doc = "how long it is good",
-        .shown = TOKEN_TTL ", for a person 365d"},
+        .doc = "issue a token for this user of pulse instead of for a node; the user's roles "
+               "determine the permissions"},
+    {"ttl", MYCO_OPTION_DURATION, FIELD(ttl_ms), .min = 1000, .doc = "lifetime of the token",
+        .shown = TOKEN_TTL ", or 365d with --user"},
     {0}};
 
 static uint64_t now_s(void)
@@ -104,7 +106,7 @@ static int write_all(const struct made *made, const char *dir, struct myco_err *
     int rc = 0;
     for (size_t i = 0; i < sizeof files / sizeof *files; i++)
         if (myco_secret_exists(dir, files[i].name))
-            return myco_err(err, MYCO_EEXISTS, "%s/%s is there already: give another --dir", dir,
+            return myco_err(err, MYCO_EEXISTS, "%s/%s already exists: choose another --dir", dir,
                 files[i].name);
     for (size_t i = 0; i < sizeof files / sizeof *files && rc == 0; i++)
         rc = myco_secret_write(dir, files[i].name, myco_buf_as_slice(files[i].bytes), err);
@@ -113,16 +115,16 @@ static int write_all(const struct made *made, const char *dir, struct myco_err *
 
 static void say_next(const char *dir, const char *name)
 {
-    printf(
-        "%s holds, all of it for you alone:\n"
-        "  ca.pem ca.key      the cluster's CA. Who has ca.key lets others in: keep a copy safe\n"
-        "  node.pem node.key  the certificate of the node %s, good for %d days\n"
-        "  gossip.key         seals gossip between nodes\n"
-        "  admin.token        lets pulse do everything, for %d days\n\n"
-        "Next, with this machine's address for HOST:\n"
-        "  mycorrizal run --name %s --tls %s --listen HOST:7946\n"
-        "  mycorrizal token --dir %s          # a token for each further node, on which then:\n"
-        "  mycorrizal run --name OTHER --listen OTHERHOST:7946 --join HOST:7946 --token TOKEN\n",
+    printf("Created these files in %s, readable only by you:\n"
+           "  ca.pem ca.key       the cluster's CA. Anyone with ca.key can add nodes: keep a copy "
+           "safe\n"
+           "  node.pem node.key   the certificate of the node %s, valid for %d days\n"
+           "  gossip.key          encrypts gossip between nodes\n"
+           "  admin.token         gives pulse full access, valid for %d days\n\n"
+           "Next, replace HOST with this machine's address and run:\n"
+           "  mycorrizal run --name %s --tls %s --listen HOST:7946\n"
+           "  mycorrizal token --dir %s       # one token per additional node; on that node, run:\n"
+           "  mycorrizal run --name OTHER --listen OTHERHOST:7946 --join HOST:7946 --token TOKEN\n",
         dir, name, MYCO_CA_NODE_DAYS, USER_DAYS, name, dir, dir);
 }
 
@@ -159,9 +161,10 @@ static int init_command(int argc, char **argv, struct myco_err *err)
 
 const struct myco_command myco_init_command = {.name = "init",
     .usage = "[--name NAME] [--dir DIR]",
-    .summary = "make certificates for a cluster that lets nobody else in",
-    .doc = "Makes what a cluster needs that lets nobody else in: a CA, the certificate of its "
-           "first node, a key for gossip, and a token with which pulse may do everything.",
+    .summary = "create the certificates and keys for a secure cluster",
+    .doc = "Creates the files that a cluster needs for mutual TLS: a certificate authority (CA), "
+           "the certificate of the first node, a gossip encryption key, and an admin token that "
+           "gives pulse full access.",
     .options = init_table,
     .run = init_command};
 
@@ -173,7 +176,8 @@ static int make_token(const struct init_options *options, char *text, struct myc
     struct myco_ticket ticket = {.kind = options->user ? MYCO_TICKET_LOGIN : MYCO_TICKET_JOIN};
     const char *name = options->user ? options->user : options->name ? options->name : "";
     if (options->user && options->name)
-        return myco_err(err, MYCO_EINVAL, "--user is a person, --name a node: give one of them");
+        return myco_err(err, MYCO_EINVAL,
+            "pass either --user (a token for a person) or --name (a token for a node), not both");
     if (!myco_text_copy(ticket.name, sizeof ticket.name, name))
         return myco_err(err, MYCO_EINVAL, "the name is longer than %d bytes", MYCO_CA_NAME_MAX);
     uint64_t ttl_s = options->ttl_ms / 1000;
@@ -183,9 +187,11 @@ static int make_token(const struct init_options *options, char *text, struct myc
     glob_t found = {0};
     bool one = options->dir || (glob("*.tls/ca.key", 0, NULL, &found) == 0 && found.gl_pathc == 1);
     if (one && !options->dir) *strrchr(found.gl_pathv[0], '/') = '\0';
-    int rc = one ? myco_secret_open_ca(
-                       options->dir ? options->dir : found.gl_pathv[0], "ca.key", &ca, err)
-                 : myco_err(err, MYCO_EINVAL, "--dir: where is ca.key? `mycorrizal init` said it");
+    int rc =
+        one ? myco_secret_open_ca(
+                  options->dir ? options->dir : found.gl_pathv[0], "ca.key", &ca, err)
+            : myco_err(err, MYCO_EINVAL,
+                  "cannot find ca.key: pass the directory that `mycorrizal init` created as --dir");
     globfree(&found);
     if (rc) return rc;
     rc = myco_ticket_write(ca, &ticket, text, err);
@@ -210,11 +216,11 @@ static int token_command(int argc, char **argv, struct myco_err *err)
 
 const struct myco_command myco_token_command = {.name = "token",
     .usage = "[OPTION…]",
-    .summary = "print a token for one more node, or for a person",
-    .doc =
-        "Prints a token, a secret: with it one new node gets its certificate from one that has "
-        "ca.key, and by it knows that it talks to the right cluster. It is good once. With --user "
-        "it is for a person, until it expires. A file that it goes to is for you alone to read.",
+    .summary = "print a token for a new node or for a user",
+    .doc = "Prints a secret, single-use token. A new node uses the token to verify the cluster's "
+           "identity and to get its certificate from a node that has ca.key. With --user, the "
+           "token authenticates a person until it expires. If the output is redirected to a file, "
+           "the file is made readable only by you.",
     .options = token_table,
     .run = token_command};
 
@@ -238,7 +244,7 @@ static int ask_place(const char *place, const char *token, const char *name,
     char *bare = host[0] == '[' ? host + 1 : host;
     bare[strcspn(bare, "]")] = '\0';
     if (getaddrinfo(bare, colon + 1, &hints, &found) != 0)
-        return myco_err(err, MYCO_ENOTFOUND, "%s: there is no such host", place);
+        return myco_err(err, MYCO_ENOTFOUND, "cannot resolve %s: host not found", place);
     int rc = MYCO_ENOTFOUND;
     for (at = found; at && !is_said(rc); at = at->ai_next) {
         struct myco_addr addr;
@@ -252,8 +258,8 @@ static int ask_place(const char *place, const char *token, const char *name,
 static int ask_all(const char *join, const char *token, const char *name, struct myco_slice request,
     struct myco_enrolment *got, struct myco_err *err)
 {
-    int rc =
-        myco_err(err, MYCO_ENOTFOUND, "--token wants --join HOST:PORT of a node that has ca.key");
+    int rc = myco_err(err, MYCO_ENOTFOUND,
+        "--token requires --join with the HOST:PORT of a node that has ca.key");
     char *places = myco_strdup(join ? join : ""), *rest = places, *place;
     while (!is_said(rc) && (place = strsep(&rest, ",")))
         if (*place) rc = ask_place(place, token, name, request, got, err);
@@ -306,7 +312,7 @@ static int enrol(
     myco_buf_free(&got.ca);
     myco_buf_free(&got.certificate);
     myco_buf_free(&request);
-    return rc ? myco_err_wrap(err, "get a certificate") : 0;
+    return rc ? myco_err_wrap(err, "cannot get a certificate") : 0;
 }
 
 /* Returns the option `tls`, or else its default, which is stored in `dir`. */

@@ -23,18 +23,21 @@ static int run(const struct myco_command *command, int argc, char **argv, struct
 
 static const struct myco_option install_options[] = {
     {"control", MYCO_OPTION_LIST, AT(control), .hint = "URL,…",
-        .doc = "https://HOST[:PORT] of nodes with the module control", .needed = true},
-    {"token", MYCO_OPTION_TEXT, AT(token), .hint = "TOKEN",
-        .doc = "of `pulse daemon invite`, to join with; - reads it from standard input",
+        .doc = "URL of the control plane, https://HOST[:PORT]: one or more nodes that run the "
+               "control module",
         .needed = true},
+    {"token", MYCO_OPTION_TEXT, AT(token), .hint = "TOKEN",
+        .doc = "token from `pulse daemon invite`; - reads it from standard input", .needed = true},
     {"control_ca", MYCO_OPTION_TEXT, AT(control_ca), .hint = "FILE",
-        .doc = "certificates to trust in its place", .shown = "those of the system"},
-    {"name", MYCO_OPTION_TEXT, AT(name), .hint = "NAME", .doc = "of this daemon, unique there",
-        .shown = "the host's name"},
+        .doc = "CA certificates with which to verify the control plane",
+        .shown = "the system's CA certificates"},
+    {"name", MYCO_OPTION_TEXT, AT(name), .hint = "NAME",
+        .doc = "name of this daemon, unique within the control plane", .shown = "the host name"},
     {"user", MYCO_OPTION_TEXT, AT(user), .hint = "USER",
-        .doc = "as whom it runs; made when there is none of that name",
-        .shown = "mycorrizal; who is not root installs it for themselves"},
-    {"print", MYCO_OPTION_BOOL, AT(print), .doc = "only show what would be written"}, {0}};
+        .doc = "system user that runs the daemon; created if it does not exist",
+        .shown = "mycorrizal, or the current user if you are not root"},
+    {"print", MYCO_OPTION_BOOL, AT(print), .doc = "print the files instead of installing them"},
+    {0}};
 
 static int install_command(int argc, char **argv, struct myco_err *err)
 {
@@ -43,9 +46,10 @@ static int install_command(int argc, char **argv, struct myco_err *err)
 
 const struct myco_command myco_daemon_install_command = {.name = "daemon install",
     .usage = "--control URL --token TOKEN [OPTION…]",
-    .summary = "make a daemon a service of this machine",
-    .doc = "Writes a configuration and a unit of systemd for a daemon, and starts it: now, and "
-           "with the machine. What its configuration names may be reached by workflows.",
+    .summary = "install a daemon as a systemd service",
+    .doc = "Writes a configuration file and a systemd unit for a daemon, starts the service, and "
+           "enables it at boot. Workflows can access the connections that the configuration file "
+           "declares.",
     .options = install_options,
     .run = install_command};
 
@@ -58,8 +62,9 @@ static int uninstall_command(int argc, char **argv, struct myco_err *err)
 
 const struct myco_command myco_daemon_uninstall_command = {.name = "daemon uninstall",
     .usage = "",
-    .summary = "end the service, and say what it leaves",
-    .doc = "Ends the service of `daemon install` and removes its unit. Says what it leaves on this "
-           "machine and elsewhere, such as its data and replication slots, and how to remove that.",
+    .summary = "remove the service, and list what remains",
+    .doc = "Stops the service that `daemon install` created and removes its systemd unit. Lists "
+           "what remains on this machine and elsewhere, such as data and replication slots, and "
+           "how to remove it.",
     .options = no_options,
     .run = uninstall_command};

@@ -16,10 +16,10 @@ int myco_keygen_print(const char *secret, struct myco_err *err)
                           (file.st_mode & (S_IRWXG | S_IRWXO)) != 0;
     if (open_to_others && fchmod(STDOUT_FILENO, file.st_mode & S_IRWXU))
         return myco_err(err, MYCO_EDENIED,
-            "others may read the file that this secret would go to, and that can't be changed: %s",
+            "the output file is readable by other users, and its permissions cannot be changed: %s",
             strerror(errno));
     if (printf("%s\n", secret) < 0 || fflush(stdout))
-        return myco_err(err, MYCO_EIO, "can't write the secret: %s", strerror(errno));
+        return myco_err(err, MYCO_EIO, "cannot write the secret: %s", strerror(errno));
     return 0;
 }
 
@@ -42,9 +42,11 @@ static int keygen_command(int argc, char **argv, struct myco_err *err)
 
 const struct myco_command myco_keygen_command = {.name = "keygen",
     .usage = "",
-    .summary = "make a new key that seals gossip, or an object store",
-    .doc = "Prints a new key that seals gossip, or an object store: a secret, the same for all "
-           "nodes of a cluster. A file that it goes to is for you alone to read.\n\n    mycorrizal "
-           "keygen > cluster.key\n    mycorrizal run --key cluster.key …",
+    .summary = "generate an encryption key for gossip or an object store",
+    .doc = "Prints a new secret key for encrypting gossip or an object store. Give all nodes of a "
+           "cluster the same key. If the output is redirected to a file, the file is made readable "
+           "only by you.\n\n"
+           "  mycorrizal keygen > cluster.key\n"
+           "  mycorrizal run --key cluster.key …",
     .options = no_options,
     .run = keygen_command};

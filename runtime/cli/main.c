@@ -29,15 +29,16 @@ static const struct myco_option no_options[] = {{0}};
 static int lua_command(int argc, char **argv, struct myco_err *err)
 {
     char lua_path[MYCO_LUA_PATH_MAX];
-    if (argc < 1) return myco_err(err, MYCO_EINVAL, "FILE is missing");
+    if (argc < 1) return myco_err(err, MYCO_EINVAL, "the argument FILE is missing");
     if (myco_lua_path(NULL, lua_path, err) < 0) return myco_complain(err);
     return myco_bridge_main(lua_path, argv[0], argc - 1, argv + 1);
 }
 
 static const struct myco_command myco_lua_command = {.name = "lua",
     .usage = "FILE [ARGUMENT…]",
-    .summary = "run a Lua program with the layer `mycorrizal`",
-    .doc = "Runs a Lua program with luv and the layer `mycorrizal`; - is stdin.",
+    .summary = "run a Lua program that uses the `mycorrizal` library",
+    .doc = "Runs a Lua program in which the modules `mycorrizal` and `luv` are available. If FILE "
+           "is -, the program is read from standard input.",
     .options = no_options,
     .argument = "FILE",
     .forwards = true,
@@ -46,10 +47,11 @@ static const struct myco_command myco_lua_command = {.name = "lua",
 #if HAS_SIM
 static const struct myco_command myco_sim_command = {.name = "sim",
     .usage = "[OPTION…]",
-    .summary = "run a cluster in virtual time, on a network that fails",
-    .doc = "Runs a cluster of whole nodes in virtual time on a network and disks that fail, and "
-           "checks that nothing acknowledged is lost, no two nodes hold the same at once, and "
-           "every history is linearizable. The same seed gives the same run, to the byte.",
+    .summary = "simulate a cluster with network and disk faults",
+    .doc = "Simulates a cluster of complete nodes in virtual time, and injects network and disk "
+           "faults. Checks that no acknowledged write is lost, that no two nodes hold the same "
+           "leadership or lock at the same time, and that every history is linearizable. The same "
+           "seed reproduces the same run exactly.",
     .options = myco_sim_options,
     .run = myco_sim_main};
 #endif
@@ -78,8 +80,10 @@ static int print_usage(FILE *file)
     for (size_t i = 0; myco_commands[i]; i++) {
         fprintf(file, "  %-*s  %s\n", width, myco_commands[i]->name, myco_commands[i]->summary);
     }
-    fprintf(file, "\nmycorrizal COMMAND --help says more, mycorrizal --version which one this is;\n"
-                  "source <(mycorrizal --completion bash) completes it all (also zsh, fish).\n");
+    fprintf(file,
+        "\n"
+        "Run `mycorrizal COMMAND --help` for details, or `mycorrizal --version` for the version.\n"
+        "Enable shell completion with: source <(mycorrizal --completion bash) (also zsh, fish).\n");
     return file == stdout ? MYCO_EXIT_OK : MYCO_EXIT_USAGE;
 }
 

@@ -8,8 +8,10 @@ static const struct myco_option no_options[] = {{0}};
 static int run(int argc, char **argv, struct myco_err *err)
 {
     static const struct myco_option_set nothing;
-    if (argc < 1) return myco_err(err, MYCO_EINVAL, "NAME is missing");
-    if (argc > 1) return myco_err(err, MYCO_EINVAL, "it takes one name, and no \"%.80s\"", argv[1]);
+    if (argc < 1) return myco_err(err, MYCO_EINVAL, "the argument NAME is missing");
+    if (argc > 1)
+        return myco_err(
+            err, MYCO_EINVAL, "unexpected argument \"%.80s\": specify only one name", argv[1]);
     struct myco_program_call call = {.script = "workflow/new_connector.lua",
         .options = no_options,
         .given = &nothing,
@@ -19,10 +21,10 @@ static int run(int argc, char **argv, struct myco_err *err)
 
 const struct myco_command myco_new_connector_command = {.name = "new connector",
     .usage = "NAME",
-    .summary = "write a connector of one's own, to begin with",
-    .doc = "Writes the folder connectors/NAME with a connector that runs, as a source and as a "
-           "destination, and checks of it. Workflows find it where MYCORRIZAL_MODULE_PATH names "
-           "the folder that `connectors` lies in.",
+    .summary = "create a custom connector from a template",
+    .doc = "Creates the directory connectors/NAME with a working connector, which is both a source "
+           "and a destination, and with tests for it. To use the connector in workflows, add the "
+           "parent directory of `connectors` to MYCORRIZAL_MODULE_PATH.",
     .options = no_options,
     .argument = "NAME",
     .run = run};

@@ -37,5 +37,7 @@ void myco_notify(const char *state)
 {
     const char *path = getenv("NOTIFY_SOCKET");
     int error = path ? send_to(path, state) : 0;
-    if (error) fprintf(stderr, "mycorrizal: NOTIFY_SOCKET=%s: %s\n", path, strerror(error));
+    if (error)
+        fprintf(stderr, "mycorrizal: cannot notify systemd at NOTIFY_SOCKET=%s: %s\n", path,
+            strerror(error));
 }

@@ -27,15 +27,15 @@ static int check_name(const char *value, struct myco_err *err)
     size_t size = strlen(value);
     if (size > 0 && size <= NAME_SIZE_MAX && strspn(value, NAME_CHARS) == size) return 0;
     return myco_err(err, MYCO_EINVAL,
-        "\"%.80s\" is not a name: 1 to %d letters, digits, dots, dashes and underscores", value,
-        NAME_SIZE_MAX);
+        "\"%.80s\" is not a valid name: use 1 to %d letters, digits, dots, dashes and underscores",
+        value, NAME_SIZE_MAX);
 }
 
 static int check_label(const char *value, struct myco_err *err)
 {
     const char *equals = strchr(value, '=');
     if (equals != NULL && equals > value && equals[1] != '\0') return 0;
-    return myco_err(err, MYCO_EINVAL, "\"%.80s\" is not a label: write KEY=VALUE", value);
+    return myco_err(err, MYCO_EINVAL, "\"%.80s\" is not a valid label: use KEY=VALUE", value);
 }
 
 /* They become strings of Lua's. */
@@ -48,117 +48,130 @@ static int check_control(const char *value, struct myco_err *err)
 {
     bool is_http = strncmp(value, "http://", 7) == 0 || strncmp(value, "https://", 8) == 0;
     if (is_http && is_quotable(value)) return 0;
-    return myco_err(err, MYCO_EINVAL, "\"%.80s\" is not https://HOST[:PORT]", value);
+    return myco_err(
+        err, MYCO_EINVAL, "\"%.80s\" is not a valid URL: use https://HOST[:PORT]", value);
 }
 
 static int check_plain(const char *value, struct myco_err *err)
 {
     if (is_quotable(value)) return 0;
-    return myco_err(err, MYCO_EINVAL, "it has quotes, backslashes or newlines");
+    return myco_err(err, MYCO_EINVAL, "the value must not contain quotes, backslashes or newlines");
 }
 
 static int check_script(const char *value, struct myco_err *err)
 {
     size_t size = strlen(value);
     if (is_quotable(value) && size > 4 && strcmp(value + size - 4, ".lua") == 0) return 0;
-    return myco_err(err, MYCO_EINVAL, "\"%.80s\" is not a script: the name of a file.lua", value);
+    return myco_err(err, MYCO_EINVAL,
+        "\"%.80s\" is not a script: specify a file name that ends in .lua", value);
 }
 
 static int check_store(const char *value, struct myco_err *err)
 {
     size_t scheme_size = strspn(value, "abcdefghijklmnopqrstuvwxyz0123456789-");
     if (scheme_size > 0 && value[scheme_size] == ':' && value[scheme_size + 1] != '\0') return 0;
-    return myco_err(err, MYCO_EINVAL, "\"%.80s\" is not a store: file:DIR or s3://…", value);
+    return myco_err(
+        err, MYCO_EINVAL, "\"%.80s\" is not a store URL: use file:DIR or s3://…", value);
 }
 
 const struct myco_option myco_run_options[] = {
     {"config", MYCO_OPTION_TEXT, RUN(config), .hint = "FILE.lua",
-        .doc = "configuration; what is written here on the command line goes before it"},
+        .doc = "configuration file; command-line options override it"},
     {"name", MYCO_OPTION_TEXT, NODE(name), .check = check_name, .hint = "NAME",
-        .doc = "of this node, unique in the cluster", .shown = "the host's name"},
+        .doc = "name of this node, unique in the cluster", .shown = "the host name"},
     {"cluster", MYCO_OPTION_TEXT, NODE(cluster), .initial = "default", .check = check_name,
-        .hint = "NAME", .doc = "nodes of other clusters are refused"},
+        .hint = "NAME", .doc = "name of the cluster; nodes with another cluster name are rejected"},
     {"listen", MYCO_OPTION_TEXT, NODE(listen), .initial = "127.0.0.1:0", .check = check_addr,
-        .hint = "HOST:PORT", .doc = "for peers, TCP and UDP; port 0 is any free one"},
+        .hint = "HOST:PORT",
+        .doc = "TCP and UDP address for connections from other nodes; port 0 selects a free port"},
     {"advertise", MYCO_OPTION_TEXT, NODE(advertise), .check = node_advertise_check,
-        .hint = "HOST:PORT", .doc = "what peers dial, when it is not what is listened on"},
+        .hint = "HOST:PORT",
+        .doc = "address that other nodes connect to, if it differs from --listen"},
     {"admin", MYCO_OPTION_TEXT, NODE(admin), .check = check_addr, .hint = "HOST:PORT",
-        .doc = "for pulse, over TCP", .shown = "only a Unix socket in the data folder"},
+        .doc = "TCP address on which to accept connections from pulse",
+        .shown = "only a Unix socket in the data directory"},
     {"join", MYCO_OPTION_LIST, NODE(join), .check = myco_join_check, .hint = "HOST:PORT,…",
-        .doc = "where to look for the cluster: addresses, dns:NAME, srv:NAME, "
-               "multicast:GROUP:PORT, consul:URL, store:, policy:FILE.lua"},
+        .doc = "addresses or discovery sources through which to find the cluster: HOST:PORT, "
+               "dns:NAME, srv:NAME, multicast:GROUP:PORT, consul:URL, store:, policy:FILE.lua"},
     {"expect", MYCO_OPTION_U64, NODE(expect), .hint = "N", .max = 4096,
-        .doc = "form the cluster once N new nodes have met",
-        .shown = "1 without --join, else never"},
-    {"data", MYCO_OPTION_TEXT, NODE(data), .hint = "DIR", .doc = "what this node keeps",
-        .shown = "NAME.myco"},
+        .doc = "bootstrap a new cluster once N new nodes have found each other",
+        .shown = "1 without --join; with --join, never bootstrap"},
+    {"data", MYCO_OPTION_TEXT, NODE(data), .hint = "DIR",
+        .doc = "directory in which this node stores its data", .shown = "NAME.myco"},
     {"no_rejoin", MYCO_OPTION_BOOL, NODE(no_rejoin),
-        .doc = "with damaged data do not start, rather than set it aside and join anew by --join"},
+        .doc = "fail to start if the data directory is corrupt, instead of moving it aside and "
+               "rejoining through --join as a new node"},
     {"store", MYCO_OPTION_TEXT, NODE(store), .check = check_store, .hint = "URL",
-        .doc = "object store: file:DIR or s3://…", .shown = "none"},
+        .doc = "object store for backups: file:DIR or s3://…", .shown = "none"},
     {"labels", MYCO_OPTION_LIST, NODE(labels), .check = check_label, .hint = "KEY=VALUE,…",
-        .doc = "for policies, such as zone=a"},
+        .doc = "labels of this node for use by policies, such as zone=a"},
     {"tls", MYCO_OPTION_TEXT, NODE(tls), .hint = "DIR",
-        .doc =
-            "ca.pem, node.pem and node.key, for TLS between peers, as `mycorrizal init` makes them",
-        .shown = "NAME.tls when it is there, else no TLS"},
+        .doc = "directory with ca.pem, node.pem and node.key for TLS between nodes, as created by "
+               "`mycorrizal init`",
+        .shown = "NAME.tls if it exists, otherwise no TLS"},
     {"tls_mode", MYCO_OPTION_CHOICE_TEXT, NODE(tls_mode), .initial = "require",
         .choices = "require,prefer,accept", .hint = "MODE",
-        .doc = "accept, then prefer, then require enables TLS in a running cluster; the first two "
-               "also admit peers without TLS"},
-    {"token", MYCO_OPTION_TEXT, RUN(token), .secret = true, .check = check_plain, .hint = "TOKEN",
-        .doc = "of `mycorrizal token`: to get a certificate from a node of --join, when there is "
-               "none; with --control of `pulse daemon invite`"},
-    {"control", MYCO_OPTION_LIST, RUN(control), .check = check_control, .hint = "URL,…",
-        .doc = "makes this node a daemon of the control plane there: it runs the workflows that it "
-               "is told"},
-    {"control_ca", MYCO_OPTION_TEXT, RUN(control_ca), .check = check_plain, .hint = "FILE",
-        .doc = "certificates to trust in its place", .shown = "those of the system"},
-    {"insecure_network", MYCO_OPTION_BOOL, NODE(insecure_network),
-        .doc = "listen without TLS where other machines can come: whoever does is then let in"},
-    {"key", MYCO_OPTION_TEXT, NODE(key), .hint = "FILE",
-        .doc = "keys that seal gossip, one a line: the first seals, all open",
-        .shown = "gossip.key beside the certificates, else gossip is not sealed"},
-    {"store_key", MYCO_OPTION_TEXT, NODE(store_key), .hint = "FILE",
-        .doc = "keys that seal what goes into the store, one a line, or env:NAME: the first seals, "
-               "all open",
-        .shown = "the store is not sealed"},
-    {"module", MYCO_OPTION_LIST, RUN(modules), .check = check_name, .hint = "MODULE",
-        .doc = "to load, besides those of the configuration; may be there several times"},
-    {"script", MYCO_OPTION_LIST, RUN(scripts), .check = check_script, .hint = "FILE.lua",
-        .doc = "a program of yours to run in the node, loaded anew when it changes; may be there "
-               "several times"},
-    {"timeout", MYCO_OPTION_DURATION, NODE(timeout_ms), .min = 1,
-        .doc = "default deadline of every call", .shown = "5s, more on slow disks and networks"},
-    {"lease", MYCO_OPTION_DURATION, NODE(lease_ms), .initial = "300ms", .min = 50, .max = 60000,
-        .doc = "minimum lease of a new cluster; change it later with pulse lease set"},
-    {"no_nap", MYCO_OPTION_BOOL, NODE(no_nap),
         .doc =
-            "the cluster stays awake while nothing happens: the first operation does not wait for "
-            "a lease, and an idle node takes several times the processor"},
+            "whether peers must use TLS. To enable TLS in a running cluster, set all nodes to "
+            "accept, then prefer, then require; the first two also admit peers without TLS. Modes"},
+    {"token", MYCO_OPTION_TEXT, RUN(token), .secret = true, .check = check_plain, .hint = "TOKEN",
+        .doc = "token from `mycorrizal token`, with which a node that has no certificate requests "
+               "one through --join; with --control, the token from `pulse daemon invite`"},
+    {"control", MYCO_OPTION_LIST, RUN(control), .check = check_control, .hint = "URL,…",
+        .doc = "run this node as a daemon of the control plane at this URL, which assigns "
+               "workflows to it"},
+    {"control_ca", MYCO_OPTION_TEXT, RUN(control_ca), .check = check_plain, .hint = "FILE",
+        .doc = "CA certificates with which to verify the control plane",
+        .shown = "the system's CA certificates"},
+    {"insecure_network", MYCO_OPTION_BOOL, NODE(insecure_network),
+        .doc = "allow listening without TLS on an address that other machines can reach; peers are "
+               "then not authenticated"},
+    {"key", MYCO_OPTION_TEXT, NODE(key), .hint = "FILE",
+        .doc = "gossip encryption keys, one per line; the first encrypts, and any can decrypt",
+        .shown = "gossip.key in the TLS directory; without it, gossip is not encrypted"},
+    {"store_key", MYCO_OPTION_TEXT, NODE(store_key), .hint = "FILE",
+        .doc = "encryption keys for the object store, one per line in a file or in env:NAME; the "
+               "first encrypts, and any can decrypt",
+        .shown = "no encryption"},
+    {"module", MYCO_OPTION_LIST, RUN(modules), .check = check_name, .hint = "MODULE",
+        .doc = "load this module in addition to those in the configuration file; can be repeated"},
+    {"script", MYCO_OPTION_LIST, RUN(scripts), .check = check_script, .hint = "FILE.lua",
+        .doc = "run this Lua script in the node, and reload it when the file changes; can be "
+               "repeated"},
+    {"timeout", MYCO_OPTION_DURATION, NODE(timeout_ms), .min = 1,
+        .doc = "timeout for calls that do not specify one",
+        .shown = "5s, longer on slow disks and networks"},
+    {"lease", MYCO_OPTION_DURATION, NODE(lease_ms), .initial = "300ms", .min = 50, .max = 60000,
+        .doc = "minimum lease duration of a new cluster; change it later with `pulse lease set`"},
+    {"no_nap", MYCO_OPTION_BOOL, NODE(no_nap),
+        .doc = "disable idle mode: the first operation after an idle period does not wait for a "
+               "lease, but an idle node uses several times as much CPU"},
     {"value_size_max", MYCO_OPTION_SIZE, NODE(value_size_max), .initial = "8MiB", .min = 1024,
-        .max = MYCO_VALUE_SIZE_MAX, .doc = "of one value"},
+        .max = MYCO_VALUE_SIZE_MAX, .doc = "maximum size of one value"},
     {"disk_reserve", MYCO_OPTION_SIZE, NODE(disk_reserve), .initial = "64MiB", .min = 1,
-        .doc = "with less left on the disk of --data, streams take no new messages: it is for what "
-               "makes room again"},
+        .doc =
+            "free space to reserve on the disk of --data; below it, streams reject new messages"},
     {"memory", MYCO_OPTION_SIZE, NODE(memory_max), .min = 1 << 20,
-        .doc = "near this limit, caches evict and other writes fail; default: 90 % of the cgroup "
-               "limit or of the machine's memory"},
+        .doc = "memory limit of the process; near it, caches evict entries and other writes fail "
+               "(default: 90 % of the cgroup limit or of the machine's memory)"},
     {"script_time", MYCO_OPTION_DURATION, NODE(script_ms), .max = 60000,
-        .doc = "of the processor, that a script of Redis' clients gets; default: 5s"},
+        .doc = "CPU time limit for one Redis script (default: 5s)"},
     {"script_memory", MYCO_OPTION_SIZE, NODE(script_size_max), .initial = "128MiB", .min = 1 << 20,
-        .max = 1u << 31, .doc = "that the scripts of Redis' clients have together"},
-    {"lua_path", MYCO_OPTION_TEXT, NODE(lua_path), .hint = "DIR", .doc = "folder of the Lua layer",
-        .shown = "$MYCORRIZAL_LUA, or where it is installed"},
+        .max = 1u << 31, .doc = "memory limit for all Redis scripts together"},
+    {"lua_path", MYCO_OPTION_TEXT, NODE(lua_path), .hint = "DIR",
+        .doc = "directory of the library's Lua modules",
+        .shown = "$MYCORRIZAL_LUA, or the installed location"},
     {"no_lua", MYCO_OPTION_BOOL, NODE(no_lua),
-        .doc = "neither Lua nor pulse: the built-in policies, and no configuration of septa or "
-               "modules"},
+        .doc = "run without Lua: pulse cannot connect, only built-in policies apply, and the "
+               "configuration cannot declare septa or modules"},
     {"events_max", MYCO_OPTION_U64, NODE(events_max), .hint = "N", .min = 16,
-        .max = MYCO_EVENTS_MAX, .doc = "events kept in memory for pulse events", .shown = "4096"},
+        .max = MYCO_EVENTS_MAX, .doc = "number of events to retain in memory for `pulse events`",
+        .shown = "4096"},
     {"log", MYCO_OPTION_CHOICE, NODE(log_level), .initial = "info",
-        .choices = "trace,debug,info,warn,error,off", .hint = "LEVEL", .doc = "on stderr"},
+        .choices = "trace,debug,info,warn,error,off", .hint = "LEVEL",
+        .doc = "minimum level of the messages logged to standard error"},
     {"log_format", MYCO_OPTION_CHOICE, RUN(log_format), .initial = "text", .choices = "text,json",
-        .hint = "FORMAT", .doc = "one line for each event"},
+        .hint = "FORMAT", .doc = "format of log lines"},
     {0}};
 
 void myco_run_options_init(struct myco_run_options *options)
@@ -172,12 +185,14 @@ int myco_run_options_from_config(
 {
     const struct myco_option *option = myco_options_find(myco_run_options, name);
     if (option != NULL && strcmp(option->name, "config") == 0) {
-        return myco_err(err, MYCO_EINVAL, "option config is for the command line");
+        return myco_err(err, MYCO_EINVAL, "option config is only valid on the command line");
     }
     bool module = option != NULL && strcmp(option->name, "module") == 0;
     if (module || (option != NULL && strcmp(option->name, "script") == 0)) {
         return myco_err(err, MYCO_EINVAL,
-            "option %s is for the command line: write modules = { … }", option->name);
+            "option %s is only valid on the command line: in a configuration file, use modules = { "
+            "… }",
+            option->name);
     }
     if (strcmp(name, "log_level") == 0) name = "log"; /* as it is called in Lua and C */
     struct myco_run_options *options = data;

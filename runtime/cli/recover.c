@@ -78,7 +78,8 @@ static int load(struct recover *recover, struct myco_err *err)
     if (rc == 0) rc = myco_identity_read(recover->disk, &recover->identity, err);
     if (rc) return rc;
     if (!recover->identity.id)
-        return myco_err(err, MYCO_ENOTFOUND, "there is no node in it: is it the right folder?");
+        return myco_err(err, MYCO_ENOTFOUND,
+            "the directory contains no node data: check the path given as --data");
     recover->state = myco_state_new(&none);
     struct myco_rlog_options options = {.env = myco_uv_env(recover->env),
         .disk = recover->disk,
@@ -87,7 +88,8 @@ static int load(struct recover *recover, struct myco_err *err)
     rc = myco_rlog_recover_open(&options, &events, &recover->rlog, &recover->recovery, err);
     if (rc == 0 && recover->failed)
         return myco_err(err, MYCO_EVERSION,
-            "its log holds what this version does not know: use the node's own version");
+            "the node's log has entries that this version does not support: run recover with the "
+            "version that the node ran");
     return rc;
 }
 
@@ -139,13 +141,15 @@ static int judge_others(const struct recover *recover, struct myco_err *err)
     const struct recover_other *other = first_that(recover, RECOVER_ANSWERS);
     if (other)
         return myco_err(err, MYCO_EBUSY,
-            "'%s' answers at its address %s: stop it, or leave the cluster as it is",
+            "node '%s' is still responding at %s: stop it before you recover, or do not recover "
+            "this cluster",
             other->member->name, myco_addr_text(&other->member->addr, addr));
     other = recover->yes || recover->dry_run ? NULL : first_that(recover, RECOVER_SILENT);
     if (other)
         return myco_err(err, MYCO_EBUSY,
-            "'%s' is silent at %s: it may be cut off, and serve on with others. See to it, or say "
-            "that all who are silent are lost (--yes)",
+            "node '%s' does not respond at %s: it may be behind a network partition and still "
+            "serving. Make sure that it is stopped, or pass --yes to confirm that all silent nodes "
+            "are lost",
             other->member->name, myco_addr_text(&other->member->addr, addr));
     return 0;
 }
@@ -163,13 +167,14 @@ static int judge_voters(const struct recover *recover, struct myco_err *err)
         bool named = is_named(recover, server->id);
         if (server->role == MYCO_ROLE_VOTER && !named && !recover->dry_run)
             return myco_err(err, MYCO_EINVAL,
-                "the voter '%s' is not named by --lost: if it lives, start it, and nothing has to "
-                "be recovered",
+                "the voter '%s' is not listed in --lost: list it if it is lost; otherwise start "
+                "it, and no recovery is needed",
                 name_of(recover, server->id));
     }
     if (!votes)
         return myco_err(err, MYCO_EINVAL,
-            "this node was no voter: its log may lack what was agreed on; recover a voter");
+            "this node was not a voter, so its log may lack committed entries: run recover on a "
+            "voter");
     return 0;
 }
 
@@ -214,12 +219,12 @@ static void print_lost_hyphae(const struct recover *recover, bool next_step)
         const struct myco_septum_record *septum = recover->state->septa[s];
         uint32_t lost = count_lost(recover, septum);
         if (lost && next_step)
-            printf(
-                "then  pulse hypha accept-loss %s --all-lost --dry-run   (%u hyphae wait for the "
-                "lost nodes; without --dry-run they go on)\n",
+            printf("next step       pulse hypha accept-loss %s --all-lost --dry-run (%u hyphae are "
+                   "waiting for the lost nodes; run it without --dry-run to make them available)\n",
                 septum->name, lost);
         else if (lost)
-            printf("lost with them  %u of the %u hyphae of %s had no copy in sync elsewhere\n",
+            printf("lost data       %u of the %u hyphae of %s had no in-sync replica on another "
+                   "node\n",
                 lost, septum->options.hyphae, septum->name);
     }
 }
@@ -230,9 +235,9 @@ static void print_outcome(const struct recover *recover)
         printf("nothing was changed (--dry-run)\n");
         return;
     }
-    printf("recovered: start this node; start all others with empty data folders\n");
+    printf("recovered: start this node, then start all other nodes with empty data directories\n");
     if (!myco_state_feature(recover->state, MYCO_FEATURE_REMOVAL))
-        printf("the cluster's version can't bar the lost nodes: delete their data folders\n");
+        printf("the cluster's version cannot ban the lost nodes: delete their data directories\n");
     print_lost_hyphae(recover, true);
 }
 
@@ -310,14 +315,15 @@ static int recover_it(struct recover *recover, struct myco_err *err)
 
 static const struct myco_option table[] = {
     {"data", MYCO_OPTION_TEXT, FIELD(data), .hint = "DIR",
-        .doc = "of the survivor, whose node is stopped", .needed = true},
+        .doc = "data directory of the surviving node, which must be stopped", .needed = true},
     {"lost", MYCO_OPTION_LIST, FIELD(lost_names), .hint = "NAME,…",
-        .doc = "every other voter, by name: it is barred from coming back"},
+        .doc = "names of all other voters; they are banned from rejoining"},
     {"yes", MYCO_OPTION_BOOL, FIELD(yes),
-        .doc = "also where members are silent: none of them is cut off and serves on"},
+        .doc = "confirm that members that do not respond are lost, and are not still serving "
+               "behind a network partition"},
     {"dry_run", MYCO_OPTION_BOOL, FIELD(dry_run),
-        .doc = "say what is there and what would be done"},
-    {"json", MYCO_OPTION_BOOL, FIELD(json), .doc = "say it as one line of JSON"}, {0}};
+        .doc = "show the node's state and the planned changes without changing anything"},
+    {"json", MYCO_OPTION_BOOL, FIELD(json), .doc = "print the result as one line of JSON"}, {0}};
 
 static int read_line(struct recover *recover, int argc, char **argv, struct myco_err *err)
 {
@@ -368,14 +374,16 @@ static int recover_command(int argc, char **argv, struct myco_err *err)
 
 const struct myco_command myco_recover_command = {.name = "recover",
     .usage = "--data DIR [OPTION…]",
-    .summary = "make a cluster anew around one survivor of a lost majority",
+    .summary = "recover a cluster from one node after losing its quorum",
     .doc =
-        "For a cluster whose majority of voters is lost for good. Stop what is left; run this with "
-        "--dry-run on each survivor's data folder, and recover the one with the highest last term, "
-        "and of those the highest last index. Then start it, and start all others with empty "
-        "folders: they join as new nodes. Entries of the log that only the lost had are "
-        "lost.\n\nEvery member that the folder knows is dialled. Refused while one answers; where "
-        "one is silent, and not just stopped on a machine that is there, --yes says that it is "
-        "lost. Nodes that joined after this one was stopped are not known here: see to them first.",
+        "Recovers a cluster that has permanently lost a majority of its voters. Stop the remaining "
+        "nodes, and run this command with --dry-run on each one's data directory. Recover the node "
+        "with the highest last term; if several have it, choose the highest last index. Then start "
+        "that node, and start all others with empty data directories, so that they join as new "
+        "nodes. Log entries that existed only on the lost nodes are lost.\n\n"
+        "The command tries to connect to every member that is recorded in the data directory, and "
+        "fails if any member responds. If a member's machine does not respond at all, pass --yes "
+        "to confirm that the member is lost. Nodes that joined after this node stopped are not "
+        "recorded in its directory: stop them first.",
     .options = table,
     .run = recover_command};

@@ -26,7 +26,7 @@ static const struct myco_option renew_table[] = {
     {"dir", MYCO_OPTION_TEXT, FIELD(dir), .hint = "DIR", .doc = "TLS directory of the node",
         .shown = "NAME.tls with --name, else the only *.tls here"},
     {"ca", MYCO_OPTION_TEXT, FIELD(ca), .hint = "DIR",
-        .doc = "directory that has ca.key and ca.pem", .shown = "that of --dir"},
+        .doc = "directory that contains ca.key and ca.pem", .shown = "the value of --dir"},
     {"name", MYCO_OPTION_TEXT, FIELD(name), .hint = "NODE",
         .doc = "node name; needed if the directory has no certificate yet",
         .shown = "the name in node.pem"},
@@ -35,7 +35,7 @@ static const struct myco_option renew_table[] = {
     {"token", MYCO_OPTION_TEXT, FIELD(token), .secret = true, .hint = "TOKEN",
         .doc = "token from `mycorrizal token --name NODE`, for --join"},
     {"only", MYCO_OPTION_CHOICE_TEXT, FIELD(only), .choices = "certificate,admin-token",
-        .hint = "WHAT", .doc = "renew only this", .shown = "both, if there is an admin.token"},
+        .hint = "WHAT", .doc = "renew only this item", .shown = "both, if there is an admin.token"},
     {"ttl", MYCO_OPTION_DURATION, FIELD(ttl_ms), .min = 1000, .max = MYCO_CA_DAYS * DAY_S * 1000,
         .doc = "lifetime; not with --join", .shown = "825d for a certificate, 365d for a token"},
     {0}};
@@ -80,7 +80,7 @@ static int read_name(
     int rc = myco_secret_read(options->dir, "node.pem", &certificate, err);
     if (rc == 0) rc = myco_ca_node_name(myco_buf_as_slice(&certificate), name, err);
     myco_buf_free(&certificate);
-    return rc ? myco_err_wrap(err, "find the node's name (pass --name)") : 0;
+    return rc ? myco_err_wrap(err, "cannot determine the node's name (pass --name)") : 0;
 }
 
 static int sign_locally(const struct renew_options *options, const struct myco_ca *ca,
@@ -150,7 +150,7 @@ static int renew_certificate(
     myco_buf_free(&got.ca);
     myco_buf_free(&got.certificate);
     myco_buf_free(&request);
-    return rc ? myco_err_wrap(err, "renew the certificate") : 0;
+    return rc ? myco_err_wrap(err, "cannot renew the certificate") : 0;
 }
 
 static int renew_token(
@@ -170,7 +170,7 @@ static int renew_token(
     }
     myco_seal_wipe(text, sizeof text);
     if (rc == 0) print_renewed(options->dir, "admin.token", admin.expires_s);
-    return rc ? myco_err_wrap(err, "renew the admin token") : 0;
+    return rc ? myco_err_wrap(err, "cannot renew the admin token") : 0;
 }
 
 static int renew(const struct renew_options *options, struct myco_err *err)

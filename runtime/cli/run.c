@@ -161,7 +161,7 @@ static void on_hangup(int number)
 static int listen_to_hangups(struct myco_err *err)
 {
     struct sigaction action = {.sa_handler = on_hangup, .sa_flags = SA_RESTART};
-    if (pipe(hangups) < 0) return myco_err_sys(err, errno, "listen to signals");
+    if (pipe(hangups) < 0) return myco_err_sys(err, errno, "cannot set up signal handling");
     for (int i = 0; i < 2; i++) {
         fcntl(hangups[i], F_SETFD, FD_CLOEXEC);
         fcntl(hangups[i], F_SETFL, O_NONBLOCK);
@@ -202,7 +202,7 @@ static void take_signals(void (*handler)(int number))
 
 static int listen_to_signals(struct myco_err *err)
 {
-    if (pipe(signals) < 0) return myco_err_sys(err, errno, "listen to signals");
+    if (pipe(signals) < 0) return myco_err_sys(err, errno, "cannot set up signal handling");
     for (int i = 0; i < 2; i++) fcntl(signals[i], F_SETFD, FD_CLOEXEC);
     take_signals(on_first_signal);
     myco_sigpipe_ignore(); /* a peer that hangs up must not end the process */
@@ -246,7 +246,7 @@ static int live(struct myco *node, struct program *program)
 {
     struct myco_err err = {0};
     int result;
-    myco_notify("STATUS=Waits until its cluster can serve");
+    myco_notify("STATUS=Waiting for the cluster to become ready");
     while ((result = myco_wait_ready(node, READY_SLICE_MS, &err)) == MYCO_ETIMEDOUT) {
         if (signal_came(0)) return MYCO_EXIT_OK;
         if (hangup_came()) reload(node, program);
@@ -281,7 +281,8 @@ static int run(struct program *program, struct myco_log *log)
     int status = myco_told_expose(node, options, &err) ? myco_complain(&err) : MYCO_EXIT_OK;
     if (status == MYCO_EXIT_OK) status = live(node, program);
     take_signals(on_second_signal); /* while the node leaves, it ends the process at once */
-    myco_notify("STOPPING=1\nSTATUS=Leaves its cluster");
+    myco_notify("STOPPING=1\n"
+                "STATUS=Leaving the cluster");
     myco_keep(node);
     myco_close(node);
     if (myco_close_status(node, &err)) status = myco_complain(&err);
@@ -305,7 +306,8 @@ static int load_and_run(int argc, char **argv, bool is_daemon, struct myco_err *
     }
     if (status == MYCO_ENOMEM) status = myco_complain(err);
     if (status == 0 && is_daemon && !options->control)
-        status = myco_err(err, MYCO_EINVAL, "--control is missing: https://HOST[:PORT]");
+        status = myco_err(
+            err, MYCO_EINVAL, "the required option --control https://HOST[:PORT] is missing");
     if (status == 0) status = run(&program, &log);
     options->node.config = NULL;
     myco_options_release(myco_run_options, options);
@@ -325,13 +327,13 @@ static int daemon_command(int argc, char **argv, struct myco_err *err)
 
 const struct myco_command myco_daemon_command = {.name = "daemon",
     .usage = "--control URL [--token TOKEN] [OPTION…]",
-    .summary = "run workflows of a control plane elsewhere",
-    .doc =
-        "Runs a node of its own that calls home to a control plane, and runs the workflows that "
-        "it is told, until SIGTERM or SIGINT; also without the network, and after a restart. The "
-        "token, of `pulse daemon invite`, is needed once. Its configuration says what may be "
-        "reached here:\n\n    return { connections = { logs = { \"file\", path = "
-        "\"/var/log/shop/*.jsonl\" } } }",
+    .summary = "run workflows for a remote control plane",
+    .doc = "Runs a standalone node that connects to a control plane and runs the workflows "
+           "assigned to it, until SIGTERM or SIGINT. The workflows continue while the control "
+           "plane is unreachable, and resume after a restart. The token from `pulse daemon invite` "
+           "is needed only for the first start. The daemon's configuration file declares what "
+           "workflows can access on this machine:\n\n"
+           "  return { connections = { logs = { \"file\", path = \"/var/log/shop/*.jsonl\" } } }",
     .options = myco_run_options,
     .run = daemon_command};
 
@@ -347,7 +349,7 @@ const struct myco_command myco_run_command = {.name = "run",
 
 static const struct myco_option check_options[] = {
     {"config", MYCO_OPTION_TEXT, 0, sizeof(char *), .hint = "FILE.lua",
-        .doc = "the same, as `run` names it", .needed = true},
+        .doc = "configuration file to check; an alternative to the argument", .needed = true},
     {0}};
 
 static int check_file(const char *file, struct myco_err *err)
@@ -388,8 +390,8 @@ static int check_command(int argc, char **argv, struct myco_err *err)
 
 const struct myco_command myco_check_command = {.name = "check",
     .usage = "FILE.lua",
-    .summary = "read a configuration and say what is wrong with it",
-    .doc = "Reads a configuration and says what is wrong with it.",
+    .summary = "validate a configuration file",
+    .doc = "Validates a node's configuration file and reports any errors.",
     .options = check_options,
     .argument = "FILE.lua",
     .run = check_command};

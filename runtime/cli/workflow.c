@@ -25,13 +25,16 @@ static int read_line(const struct myco_command *command, struct workflow_options
         argv += used;
         if (argc == 0) break;
         if (!command->argument)
-            return myco_err(err, MYCO_EINVAL, "it takes options alone, and no \"%.80s\"", *argv);
-        if (*file) return myco_err(err, MYCO_EINVAL, "it takes one file, and no \"%.80s\"", *argv);
+            return myco_err(err, MYCO_EINVAL,
+                "unexpected argument \"%.80s\": this command accepts only options", *argv);
+        if (*file)
+            return myco_err(
+                err, MYCO_EINVAL, "unexpected argument \"%.80s\": specify only one file", *argv);
         *file = *argv++;
         argc--;
     }
     if (*file || !command->argument) return 0;
-    return myco_err(err, MYCO_EINVAL, "%s is missing", command->argument);
+    return myco_err(err, MYCO_EINVAL, "the argument %s is missing", command->argument);
 }
 
 /* What else a configuration says is for a node, and was checked by `mycorrizal check`. */
@@ -89,33 +92,34 @@ static int run(const struct myco_command *command, int argc, char **argv, struct
 #define AT(field) MYCO_OPTION_AT(struct workflow_options, field)
 #define JSON_OPTION                                                                                \
     {                                                                                              \
-        "json", MYCO_OPTION_BOOL, AT(json), .doc = "as JSON, for scripts"                          \
+        "json", MYCO_OPTION_BOOL, AT(json), .doc = "print the output as JSON"                      \
     }
 
 #define CONFIG_OPTION                                                                              \
     {                                                                                              \
         "config", MYCO_OPTION_TEXT, AT(config),                                                    \
             .hint = "FILE.lua",                                                                    \
-            .doc = "a node's configuration, whose connections the workflow may use"                \
+            .doc = "node configuration file whose connections the workflow may use"                \
     }
 
 /* ── run ── */
 
 static const struct myco_option run_options[] = {
     {"once", MYCO_OPTION_BOOL, AT(once),
-        .doc = "end at the end of the input, rather than wait for more"},
+        .doc = "exit at the end of the input instead of waiting for more"},
     {"data", MYCO_OPTION_TEXT, AT(data), .hint = "DIR",
-        .doc = "folder of positions and failed records", .shown = "NAME.myco beside the file"},
+        .doc = "directory for source positions and failed records",
+        .shown = "NAME.myco next to the workflow file"},
     CONFIG_OPTION,
     {"from", MYCO_OPTION_TEXT, AT(from), .hint = "start|now|TIME",
-        .doc =
-            "begin anew: at the start of the sources, with what comes from now on, or where it was "
-            "then: 2026-12-24T10:00:00Z, or how long ago: 90m",
-        .shown = "go on where it was"},
-    {"yes", MYCO_OPTION_BOOL, AT(yes), .doc = "ask nothing"},
+        .doc = "reset the position: to the start of the sources, to now, or to an earlier time, "
+               "given as 2026-12-24T10:00:00Z or as an age such as 90m",
+        .shown = "resume from the saved position"},
+    {"yes", MYCO_OPTION_BOOL, AT(yes), .doc = "do not ask for confirmation"},
     {"patience", MYCO_OPTION_DURATION, AT(patience_ms), .initial = "30s",
-        .doc = "with --once: how long a source or destination may be away"},
-    {"json", MYCO_OPTION_BOOL, AT(json), .doc = "progress as JSON lines, on a terminal, too"}, {0}};
+        .doc = "with --once, how long to wait for an unreachable source or destination"},
+    {"json", MYCO_OPTION_BOOL, AT(json), .doc = "print progress as JSON lines, even on a terminal"},
+    {0}};
 
 static int run_command(int argc, char **argv, struct myco_err *err)
 {
@@ -124,12 +128,14 @@ static int run_command(int argc, char **argv, struct myco_err *err)
 
 const struct myco_command myco_workflow_run_command = {.name = "workflow run",
     .usage = "FILE.lua [OPTION…]",
-    .summary = "move records as a file says",
-    .doc = "Moves records from sources through steps to destinations, as the file says, until "
-           "SIGINT or SIGTERM, of which a second one ends it at once; started again, it goes on "
-           "where it was. Standard output belongs to the destination `stdout`; progress, log and "
-           "summary go to standard error.\n\nExit status: 0, every record arrived; 1, some failed, "
-           "or it could not go on; 2, the call or the file is wrong.",
+    .summary = "run a workflow from a file",
+    .doc = "Runs the workflow in FILE.lua, which moves records from sources through steps to "
+           "destinations. SIGINT or SIGTERM stops it gracefully, and a second signal stops it "
+           "immediately. After a restart, it resumes from its saved position. Standard output is "
+           "reserved for the destination `stdout`. Progress, the log and the summary are written "
+           "to standard error.\n\n"
+           "Exit status: 0 if every record was delivered; 1 if some records failed or the workflow "
+           "could not continue; 2 if the arguments or the file are invalid.",
     .options = run_options,
     .argument = "FILE.lua",
     .run = run_command};
@@ -138,7 +144,7 @@ const struct myco_command myco_workflow_run_command = {.name = "workflow run",
 
 static const struct myco_option try_options[] = {
     {"records", MYCO_OPTION_U64, AT(records), .initial = "10", .min = 1, .max = 10000,
-        .doc = "how many"},
+        .doc = "number of records to read"},
     CONFIG_OPTION, JSON_OPTION, {0}};
 
 static int try_command(int argc, char **argv, struct myco_err *err)
@@ -150,7 +156,7 @@ const struct myco_command myco_workflow_try_command = {.name = "workflow try",
     .usage = "FILE.lua [OPTION…]",
     .summary = "show real records before and after each step",
     .doc = "Reads the first records of the sources, and shows them before and after each step. "
-           "Nothing is written, and no position moves.",
+           "Nothing is written, and the saved positions do not change.",
     .options = try_options,
     .argument = "FILE.lua",
     .run = try_command};
@@ -166,8 +172,9 @@ static int check_command(int argc, char **argv, struct myco_err *err)
 
 const struct myco_command myco_workflow_check_command = {.name = "workflow check",
     .usage = "FILE.lua [OPTION…]",
-    .summary = "say all that is wrong with a workflow",
-    .doc = "Says all that is wrong with a workflow, with file and line. Nothing is opened.",
+    .summary = "validate a workflow file",
+    .doc = "Reports all errors in a workflow file, with file names and line numbers. Does not "
+           "connect to any source or destination.",
     .options = json_options,
     .argument = "FILE.lua",
     .run = check_command};
@@ -179,9 +186,10 @@ static int test_command(int argc, char **argv, struct myco_err *err)
 
 const struct myco_command myco_workflow_test_command = {.name = "workflow test",
     .usage = "FILE.lua [OPTION…]",
-    .summary = "run the examples that a workflow bears",
-    .doc = "Sends the records of each example through the steps, and compares what comes out:\n\n"
-           "    examples = { { given = { { id = 1 } }, expect = { { id = 1, new = true } } } }",
+    .summary = "run the examples in a workflow file",
+    .doc = "Sends the records of each example through the steps, and compares the output with the "
+           "expected records:\n\n"
+           "  examples = { { given = { { id = 1 } }, expect = { { id = 1, new = true } } } }",
     .options = json_options,
     .argument = "FILE.lua",
     .run = test_command};
@@ -195,8 +203,8 @@ static int new_command(int argc, char **argv, struct myco_err *err)
 
 const struct myco_command myco_workflow_new_command = {.name = "workflow new",
     .usage = "FILE.lua",
-    .summary = "write a first workflow by asking",
-    .doc = "Asks for a source and a destination, and writes a workflow that runs.",
+    .summary = "create a workflow file interactively",
+    .doc = "Prompts for a source and a destination, and writes a working workflow file.",
     .options = no_options,
     .argument = "FILE.lua",
     .run = new_command};
@@ -205,21 +213,26 @@ const struct myco_command myco_workflow_new_command = {.name = "workflow new",
 
 #define CONTROL_OPTIONS                                                                            \
     {"control", MYCO_OPTION_TEXT, AT(control), .hint = "URL",                                      \
-        .doc = "a control plane, such as https://control.example",                                 \
-        .shown = "a node of this machine"},                                                        \
+        .doc = "URL of a control plane, such as https://control.example",                          \
+        .shown = "a node on this machine"},                                                        \
         {"token_file", MYCO_OPTION_TEXT, AT(token_file), .hint = "FILE",                           \
-            .doc = "a user's credential: the file that $PULSE_TOKEN names, unless you say"},       \
+            .doc =                                                                                 \
+                "file that contains the user's token (default: the file named by $PULSE_TOKEN)"},  \
         {"control_ca", MYCO_OPTION_TEXT, AT(control_ca), .hint = "FILE",                           \
-            .doc = "certificates to trust instead of the system's"},                               \
+            .doc = "CA certificates to trust instead of the system's"},                            \
     {                                                                                              \
         "connect", MYCO_OPTION_TEXT, AT(connect),                                                  \
-            .hint = "ADDRESS", .doc = "without --control: which node, as pulse has it"             \
+            .hint = "ADDRESS",                                                                     \
+            .doc =                                                                                 \
+                "address of the node to use without --control, in the format of `pulse --connect`" \
     }
 
 static const struct myco_option apply_options[] = {CONTROL_OPTIONS,
-    {"prune", MYCO_OPTION_BOOL, AT(prune), .doc = "remove workflows that are not in the folder"},
-    {"dry_run", MYCO_OPTION_BOOL, AT(dry_run), .doc = "only say what would change"},
-    {"note", MYCO_OPTION_TEXT, AT(note), .hint = "TEXT", .doc = "why, for the history"},
+    {"prune", MYCO_OPTION_BOOL, AT(prune), .doc = "remove workflows that are not in the directory"},
+    {"dry_run", MYCO_OPTION_BOOL, AT(dry_run),
+        .doc = "show what would change without changing anything"},
+    {"note", MYCO_OPTION_TEXT, AT(note), .hint = "TEXT",
+        .doc = "reason for the change, recorded in the history"},
     JSON_OPTION, {0}};
 
 static int apply_command(int argc, char **argv, struct myco_err *err)
@@ -229,10 +242,10 @@ static int apply_command(int argc, char **argv, struct myco_err *err)
 
 const struct myco_command myco_workflow_apply_command = {.name = "workflow apply",
     .usage = "PATH [OPTION…]",
-    .summary = "have a cluster run what a file or folder says",
-    .doc = "Publishes a workflow, or a folder with all that a cluster is to have: workflows, and "
-           "perhaps roles and policies, as `workflow export` writes it. The same again changes "
-           "nothing, so CI may do it at each commit.",
+    .summary = "deploy a workflow file or directory to a cluster",
+    .doc = "Publishes one workflow, or a directory of workflows with optional roles and policies, "
+           "in the layout that `workflow export` writes. The command is idempotent, so CI can run "
+           "it on every commit.",
     .options = apply_options,
     .argument = "PATH",
     .run = apply_command};
@@ -246,8 +259,8 @@ static int list_command(int argc, char **argv, struct myco_err *err)
 
 const struct myco_command myco_workflow_list_command = {.name = "workflow list",
     .usage = "[OPTION…]",
-    .summary = "show the workflows of a cluster",
-    .doc = "Shows the workflows of a cluster: where they run, and how far they are.",
+    .summary = "list the workflows of a cluster",
+    .doc = "Lists the workflows of a cluster, with the nodes that run them and their progress.",
     .options = control_options,
     .run = list_command};
 
@@ -258,10 +271,9 @@ static int export_command(int argc, char **argv, struct myco_err *err)
 
 const struct myco_command myco_workflow_export_command = {.name = "workflow export",
     .usage = "DIR [OPTION…]",
-    .summary = "write into a folder what a cluster has, for `apply`",
-    .doc =
-        "Writes all workflows that were published, roles, policies, and the names of connections: "
-        "no secret. An empty cluster is as this one after `workflow apply DIR`.",
+    .summary = "export a cluster's workflows to a directory for `apply`",
+    .doc = "Writes all published workflows, roles, policies and connection names to DIR. Secrets "
+           "are not exported. Run `workflow apply DIR` to give an empty cluster the same setup.",
     .options = control_options,
     .argument = "DIR",
     .run = export_command};

@@ -10,7 +10,7 @@ local ATTEMPTS_MAX <const> = 100
 ---@class myco.hash: myco.container
 local Hash <const> = setmetatable({}, { __index = shared.Container })
 
---- Sets a field; true when it is new.
+--- Sets a field. Returns true if the field is new.
 ---@param field string
 ---@param item any
 ---@param options myco.change.options?
@@ -23,7 +23,7 @@ function Hash:put(field, item, options)
   return new > 0
 end
 
---- Sets several fields as one; how many are new.
+--- Sets several fields atomically. Returns the number of new fields.
 ---@param fields table<string, any>
 ---@param options myco.change.options?
 ---@return integer? new
@@ -41,7 +41,7 @@ function Hash:put_all(fields, options)
   return elements.total - elements.before
 end
 
---- The value of a field; nil alone when there is none.
+--- Returns the value of a field, or nil without a message if the field does not exist.
 ---@param field string
 ---@param options table?
 ---@return any
@@ -54,7 +54,7 @@ function Hash:get(field, options)
   return nil
 end
 
---- The values of these fields, as far as they are there.
+--- Returns the values of the given fields, omitting fields that do not exist.
 ---@param fields string[]
 ---@param options table?
 ---@return table<string, any>?
@@ -68,7 +68,7 @@ function Hash:get_many(fields, options)
   return out
 end
 
---- Deletes a field, or a list of them; how many were there.
+--- Deletes a field or a list of fields. Returns the number of fields that were deleted.
 ---@param fields string|string[]
 ---@param options myco.change.options?
 ---@return integer?
@@ -76,7 +76,8 @@ end
 ---@return string? code
 function Hash:del(fields, options) return shared.del(self, fields, options) end
 
---- All fields with their values. A large hash comes in parts: what changes meanwhile may be seen or not.
+--- Returns all fields with their values. A large hash is read in parts, so concurrent changes may or may not be
+--- included.
 ---@param options table?
 ---@return table<string, any>?
 ---@return string? message
@@ -88,9 +89,9 @@ function Hash:all(options)
   return out
 end
 
---- Adds to a number, and returns the sum; a field that is absent begins at 0.
+--- Adds `delta` to a numeric field, and returns the new value. A missing field starts at 0.
 ---@param field string
----@param delta number? default 1
+---@param delta number? Amount to add. (default: 1)
 ---@param options { timeout: number|string?, fence: any }?
 ---@return number? sum
 ---@return string? message
@@ -101,7 +102,7 @@ function Hash:incr(field, delta, options)
     if not elements then return nil, values, version end
     local there = elements[1] and value.decode(values[1]) or 0
     if type(there) == "string" then there = math.tointeger(there) or tonumber(there) end
-    if type(there) ~= "number" then return nil, ("'%s' is no number"):format(field), "EINVAL" end
+    if type(there) ~= "number" then return nil, ("the value of the field '%s' is not a number"):format(field), "EINVAL" end
     local sum <const> = there + (delta or 1)
     local put <const> = { fence = options and options.fence, timeout = options and options.timeout }
     put.if_version, put.if_absent = version, version == nil
@@ -110,7 +111,7 @@ function Hash:incr(field, delta, options)
     if code ~= "ECONFLICT" then return nil, message, code end
     task.sleep(math.random() * 0.001 * math.min(attempt, 20))
   end
-  return nil, ("'%s' changed under %d attempts"):format(self.key, ATTEMPTS_MAX), "ECONFLICT"
+  return nil, ("cannot update '%s': it was changed concurrently in each of %d attempts"):format(self.key, ATTEMPTS_MAX), "ECONFLICT"
 end
 
 return Hash

@@ -20,7 +20,7 @@ for kind, methods in pairs(KINDS) do
 end
 
 local function new(septum, kind, key)
-  if type(key) ~= "string" then error("a key is a string", 3) end
+  if type(key) ~= "string" then error("the key must be a string", 3) end
   return setmetatable({ septum = septum, kind = kind, key = key }, METAS[kind])
 end
 
@@ -46,7 +46,7 @@ local function edits_of(kind, items)
     elseif type(item) == "table" and type(item[2]) == "number" then
       edits[i + 1] = { kind = "put", key = tostring(item[1]), score = item[2] }
     else
-      return nil, "a sorted set is a list of [member, score]", "EINVAL"
+      return nil, "a sorted set must be a list of [member, score]", "EINVAL"
     end
   end
   return edits
@@ -58,8 +58,8 @@ return function(methods)
   ---@class myco.septum
   local Septum <const> = methods
 
-  --- The hash of a key: it comes with its first field, and goes with its last. EINVAL: the key has another type, or the
-  --- septum was made without types=yes.
+  --- Returns a handle for the hash at a key. The hash is created with its first field, and deleted with its last
+  --- field. Operations fail with EINVAL if the key has another type, or if the septum was created without types=yes.
   ---@param key string
   ---@return myco.hash
   function Septum:hash(key) return new(self, "hash", key) end
@@ -74,27 +74,27 @@ return function(methods)
   ---@return myco.set
   function Septum:set(key) return new(self, "set", key) end
 
-  --- The sorted set of a key.
+  --- Returns a handle for the sorted set at a key.
   ---@param key string
   ---@return myco.sorted
   function Septum:sorted(key) return new(self, "sorted", key) end
 
-  --- The stream of a key, as clients of Redis make it with XADD.
+  --- Returns a handle for the Redis stream at a key, as Redis clients create it with XADD.
   ---@param key string
   ---@return myco.entries
   function Septum:entries(key) return new(self, "stream", key) end
 
-  --- Puts a whole container in the place of what a key has: a table of fields, a list of values or members, or a list
-  --- of { member, score }. A large one comes in parts.
+  --- Replaces the value of a key with a whole container: a table of fields, a list of values or members, or a list of
+  --- { member, score }. A large container is written in parts.
   ---@param key string
-  ---@param kind string "hash", "list", "set", "sorted"; or "stream", with what `whole` gave
+  ---@param kind string "hash", "list", "set", "sorted", or "stream" for a value that `whole` returned.
   ---@param items table
   ---@param options myco.change.options?
   ---@return true?
   ---@return string? message
   ---@return string? code
   function Septum:put_whole(key, kind, items, options)
-    if not KINDS[kind] or type(items) ~= "table" then return nil, ("'%s': no %s"):format(key, kind), "EINVAL" end
+    if not KINDS[kind] or type(items) ~= "table" then return nil, ("cannot store '%s': the value is not a valid %s"):format(key, kind), "EINVAL" end
     local edits, message, code = edits_of(kind, items)
     if not edits then return nil, message, code end
     for first = 1, #edits, PART do
@@ -106,8 +106,8 @@ return function(methods)
     return true
   end
 
-  --- What a key has, whatever its type, and the type: of a hash a table, of a list and a set a list, of a sorted set a
-  --- list of { member, score }, of a stream { entries =, state = }.
+  --- Returns the contents of a key of any type, and the type. A hash is returned as a table, a list or set as a list,
+  --- a sorted set as a list of { member, score }, and a stream as { entries =, state = }.
   ---@param key string
   ---@param options table?
   ---@return any

@@ -19,7 +19,7 @@ local function insert_all(self, items, place, options)
   return elements.total
 end
 
---- Adds a value behind the last one; how many there are then.
+--- Appends a value to the list. Returns the new length.
 ---@param item any
 ---@param options myco.change.options?
 ---@return integer?
@@ -27,7 +27,7 @@ end
 ---@return string? code
 function List:push(item, options) return insert_all(self, { item }, -1, options) end
 
---- Adds several as one.
+--- Appends several values atomically. Returns the new length.
 ---@param items any[]
 ---@param options myco.change.options?
 ---@return integer?
@@ -35,7 +35,7 @@ function List:push(item, options) return insert_all(self, { item }, -1, options)
 ---@return string? code
 function List:push_all(items, options) return insert_all(self, items, -1, options) end
 
---- Adds a value before the first one.
+--- Prepends a value to the list.
 ---@param item any
 ---@param options myco.change.options?
 ---@return integer?
@@ -43,7 +43,7 @@ function List:push_all(items, options) return insert_all(self, items, -1, option
 ---@return string? code
 function List:push_first(item, options) return insert_all(self, { item }, 0, options) end
 
---- Adds a value that will stand at this place.
+--- Inserts a value at the given position.
 ---@param place integer
 ---@param item any
 ---@param options myco.change.options?
@@ -65,30 +65,30 @@ local function take_one(self, place, options)
   return items[1]
 end
 
---- Takes the last value away; nil alone when there is none.
+--- Removes and returns the last value. Returns nil without a message if the list is empty.
 ---@param options myco.change.options?
 ---@return any
 ---@return string? message
 ---@return string? code
 function List:pop(options) return take_one(self, -1, options) end
 
---- Takes the first value away; nil alone when there is none.
+--- Removes and returns the first value. Returns nil without a message if the list is empty.
 ---@param options myco.change.options?
 ---@return any
 ---@return string? message
 ---@return string? code
 function List:pop_first(options) return take_one(self, 0, options) end
 
---- Takes `count` values away, from a place on; of a place below 0, up to it.
+--- Removes `count` values, starting at a position. If the position is negative, the removed range ends there.
 ---@param place integer
----@param count integer? default 1
+---@param count integer? Number of values to remove. (default: 1)
 ---@param options myco.change.options?
 ---@return any[]?
 ---@return string? message
 ---@return string? code
 function List:remove(place, count, options) return take(self, shared.place_of(place), count or 1, options) end
 
---- Puts a value in the place of another; false when there is no such place.
+--- Replaces the value at a position. Returns false if the position is out of range.
 ---@param place integer
 ---@param item any
 ---@param options myco.change.options?
@@ -104,7 +104,7 @@ function List:set(place, item, options)
   return (place > 0 and place or -place) <= elements.total
 end
 
---- The value at a place; nil alone when there is none.
+--- Returns the value at a position, or nil without a message if the position is out of range.
 ---@param place integer
 ---@param options table?
 ---@return any
@@ -117,7 +117,7 @@ function List:get(place, options)
   return items[1]
 end
 
---- The values of places first to last; default: all.
+--- Returns the values at positions `first` to `last`, or all values by default.
 ---@param first integer?
 ---@param last integer?
 ---@param options table?

@@ -6,7 +6,7 @@ local shared <const> = require "mycorrizal.containers.shared"
 ---@class myco.set: myco.container
 local Set <const> = setmetatable({}, { __index = shared.Container })
 
---- Adds a member, or a list of them; how many are new.
+--- Adds a member or a list of members. Returns the number of new members.
 ---@param members string|string[]
 ---@param options myco.change.options?
 ---@return integer?
@@ -20,7 +20,7 @@ function Set:add(members, options)
   return elements.total - elements.before
 end
 
---- Deletes a member, or a list of them; how many were there.
+--- Deletes a member or a list of members. Returns the number of members that were deleted.
 ---@param members string|string[]
 ---@param options myco.change.options?
 ---@return integer?
@@ -28,7 +28,7 @@ end
 ---@return string? code
 function Set:del(members, options) return shared.del(self, members, options) end
 
---- Whether it has a member.
+--- Returns whether the set contains a member.
 ---@param member string
 ---@param options table?
 ---@return boolean?
@@ -40,7 +40,7 @@ function Set:has(member, options)
   return elements[1] ~= nil
 end
 
---- All members, in no order.
+--- Returns all members, in no particular order.
 ---@param options table?
 ---@return string[]?
 ---@return string? message

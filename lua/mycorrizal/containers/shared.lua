@@ -42,13 +42,13 @@ function M.look(self, query, options)
   local elements, values, version = M.ask(self, "elements", core.query(query), options)
   if elements == false then return { total = 0, place = 0 }, {} end
   if elements and elements.type ~= self.kind then
-    return nil, ("the key has a %s, no %s"):format(elements.type, self.kind), "EINVAL"
+    return nil, ("the key holds a %s, not a %s"):format(elements.type, self.kind), "EINVAL"
   end
   return elements, values, version
 end
 
 function M.place_of(place)
-  if math.type(place) ~= "integer" or place == 0 then error("a place is 1, 2, … or -1, -2, …", 3) end
+  if math.type(place) ~= "integer" or place == 0 then error("the position must be 1, 2, … or -1, -2, …", 3) end
   return place > 0 and place - 1 or place
 end
 
@@ -67,7 +67,7 @@ function M.each(self, options, call)
   return true
 end
 
---- How many elements it has; 0 when there is no such key.
+--- Returns the number of elements, or 0 if the key does not exist.
 ---@param options table?
 ---@return integer?
 ---@return string? message

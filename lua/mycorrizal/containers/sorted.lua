@@ -6,7 +6,7 @@ local shared <const> = require "mycorrizal.containers.shared"
 ---@class myco.sorted: myco.container
 local Sorted <const> = setmetatable({}, { __index = shared.Container })
 
---- Gives a member a score; true when it is new.
+--- Sets the score of a member. Returns true if the member is new.
 ---@param member string
 ---@param score number
 ---@param options myco.change.options?
@@ -19,7 +19,7 @@ function Sorted:put(member, score, options)
   return new > 0
 end
 
---- The same for several, as one; how many are new.
+--- Sets the scores of several members atomically. Returns the number of new members.
 ---@param scores table<string, number>
 ---@param options myco.change.options?
 ---@return integer? new
@@ -33,7 +33,7 @@ function Sorted:put_all(scores, options)
   return elements.total - elements.before
 end
 
---- Deletes a member, or a list of them; how many were there.
+--- Deletes a member or a list of members. Returns the number of members that were deleted.
 ---@param members string|string[]
 ---@param options myco.change.options?
 ---@return integer?
@@ -41,7 +41,7 @@ end
 ---@return string? code
 function Sorted:del(members, options) return shared.del(self, members, options) end
 
---- The score of a member, and its place; nil alone when there is none.
+--- Returns the score and the position of a member, or nil without a message if the member does not exist.
 ---@param member string
 ---@param options table?
 ---@return number?
@@ -54,7 +54,8 @@ function Sorted:score(member, options)
   return scores[1], elements.place + 1
 end
 
---- Members of places first to last, the lowest score first, and a list of their scores; default: all.
+--- Returns the members at positions `first` to `last` (default: all) in ascending order of score, and a list of their
+--- scores.
 ---@param first integer?
 ---@param last integer?
 ---@param options table?
@@ -66,10 +67,10 @@ function Sorted:range(first, last, options) return shared.range(self, first or 1
 --- Returns the whole set, in the same form as `range()`.
 Sorted.all = function(self, options) return self:range(1, -1, options) end
 
---- Members with scores from `low` to `high`, and a list of their scores.
+--- Returns the members with scores from `low` to `high`, and a list of their scores.
 ---@param low number
 ---@param high number
----@param limit integer? at most so many
+---@param limit integer? Maximum number of members to return.
 ---@param options table?
 ---@return string[]?
 ---@return number[]|string scores or message
@@ -86,7 +87,7 @@ function Sorted:between(low, high, limit, options)
   return out, scores
 end
 
---- Takes the member with the lowest score away; nil alone when there is none.
+--- Removes and returns the member with the lowest score. Returns nil without a message if the set is empty.
 ---@param options myco.change.options?
 ---@return string? member
 ---@return number|string? score or message
@@ -97,7 +98,7 @@ function Sorted:pop_first(options)
   return elements[1], scores[1]
 end
 
---- Takes the member with the highest score away; nil alone when there is none.
+--- Removes and returns the member with the highest score. Returns nil without a message if the set is empty.
 ---@param options myco.change.options?
 ---@return string? member
 ---@return number|string? score or message

@@ -12,13 +12,13 @@ local Entries <const> = setmetatable({}, { __index = shared.Container })
 
 --- One entry of a Redis stream.
 ---@class myco.entries.entry
----@field id string "1700000000000-0"
----@field fields string[] field, value, field, value, …
+---@field id string ID of the entry, such as "1700000000000-0".
+---@field fields string[] Flat list of alternating field names and values.
 
 --- The complete contents of a Redis stream.
 ---@class myco.entries.whole
 ---@field entries myco.entries.entry[] All entries, in ID order.
----@field state string its last id and its groups, in hexadecimal digits
+---@field state string The stream's last ID and consumer groups, encoded in hexadecimal.
 
 -- ── Bytes ── numbers have no sign
 
@@ -79,7 +79,7 @@ end
 
 -- ── Calls ──
 
---- How many entries it has.
+--- Returns the number of entries.
 ---@param options table?
 ---@return integer?
 ---@return string? message
@@ -90,7 +90,7 @@ function Entries:count(options)
   return elements.place
 end
 
---- The entries of places first to last: 1, 2, … or -1, -2, … from the newest.
+--- Returns the entries at positions `first` to `last`. Position 1 is the oldest entry, and -1 is the newest.
 ---@param first integer
 ---@param last integer
 ---@param options table?
@@ -109,7 +109,7 @@ function Entries:range(first, last, options)
   return entries
 end
 
---- All of it, as `put_whole` takes it.
+--- Returns the whole stream, in the form that `put_whole` accepts.
 ---@param options table?
 ---@return myco.entries.whole?
 ---@return string? message
@@ -133,12 +133,12 @@ end
 ---@private
 function Entries.edits_of(whole, edits)
   local state <const> = type(whole.state) == "string" and text.from_hex(whole.state)
-  if not state or type(whole.entries) ~= "table" then return nil, "a stream has entries and a state", "EINVAL" end
+  if not state or type(whole.entries) ~= "table" then return nil, "a stream must have the fields entries and state", "EINVAL" end
   local kept <const> = unpack_pairs(state)
   for i = 2, #kept, 2 do edits[#edits + 1] = { kind = "put", key = kept[i - 1], value = kept[i] } end
   for _, entry in ipairs(whole.entries) do
     local ms, number = tostring(type(entry) == "table" and entry.id):match "^(%d+)%-(%d+)$"
-    if not ms or type(entry.fields) ~= "table" then return nil, "an entry has an id and fields", "EINVAL" end
+    if not ms or type(entry.fields) ~= "table" then return nil, "each stream entry must have an id and fields", "EINVAL" end
     local key <const> = ENTRY .. ID:pack(number_of(ms), number_of(number))
     edits[#edits + 1] = { kind = "put", key = key, value = pack_pairs(entry.fields) }
   end

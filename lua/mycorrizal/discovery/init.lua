@@ -103,7 +103,7 @@ local function call(self, source, name, limit_ms)
   local ok, answer, message, code = pcall(guarded, limit_ms, source.policy[name], world, source.options)
   if task.current().cancelled then error("cancelled", 0) end
   if not ok then return nil, tostring(answer):match("^[^\n]*"), "ELUA" end
-  if answer == nil and name == "discover" then return nil, message or "it answers nothing", code end
+  if answer == nil and name == "discover" then return nil, message or "the discovery policy returned no result", code end
   return answer or true, nil, nil, world.own
 end
 
@@ -111,12 +111,12 @@ local function fail(source, message)
   source.status, source.error = "failed", message
   source.failures = source.failures + 1
   if source.failures == 1 then
-    core.warned("discovery", ("%s: %s; it is tried again"):format(source.place, message))
+    core.warned("discovery", ("discovery through %s failed: %s; retrying"):format(source.place, message))
   end
 end
 
 local function succeed(source, found)
-  if source.failures > 0 then core.note("discovery", ("%s answers again"):format(source.place)) end
+  if source.failures > 0 then core.note("discovery", ("discovery through %s is working again"):format(source.place)) end
   source.status, source.error, source.failures, source.found = "found", nil, 0, found
 end
 
@@ -173,8 +173,8 @@ local function serve(self, source)
     if task.current().cancelled then error("cancelled", 0) end
     if not source.serve_failed then
       source.serve_failed = true
-      core.warned("discovery", ("%s: serve: %s; it is started again"):format(
-        source.place, ok and "it ended" or tostring(message):match("^[^\n]*")))
+      core.warned("discovery", ("the discovery responder for %s stopped: %s; restarting it"):format(
+        source.place, ok and "its function returned" or tostring(message):match("^[^\n]*")))
     end
     task.sleep(SERVE_AGAIN_MS / 1000)
   end
@@ -212,7 +212,7 @@ end
 
 local function leave_one(self, source)
   local answer, message = call(self, source, "leave", source.timeout_ms)
-  if not answer then core.warned("discovery", ("%s: leave: %s"):format(source.place, message)) end
+  if not answer then core.warned("discovery", ("cannot deregister from %s: %s"):format(source.place, message)) end
 end
 
 local function leave_all(self)

@@ -42,7 +42,7 @@ end
 
 -- What is open is closed when the kit is.
 local function open_socket(kit, options)
-  if #kit.opened >= SOCKETS_MAX then return nil, "too many sockets", "EFULL" end
+  if #kit.opened >= SOCKETS_MAX then return nil, "the discovery policy has opened too many sockets", "EFULL" end
   local socket, message, code = udp.open(options)
   if not socket then return nil, message, code end
   kit.opened[#kit.opened + 1] = socket

@@ -41,12 +41,12 @@ local GLOBALS <const> = {
 local TYPES <const> = { string = "string", number = "number", integer = "number", boolean = "boolean" }
 
 local function check_option(name, option)
-  if type(name) ~= "string" then return "an option's name is no string" end
-  if type(option) ~= "table" then return ("option '%s' is not {type, default, doc}"):format(name) end
+  if type(name) ~= "string" then return "option names must be strings" end
+  if type(option) ~= "table" then return ("option '%s' must be a table {type, default, doc}"):format(name) end
   if type(option.doc) ~= "string" or option.doc == "" then return ("option '%s' has no doc"):format(name) end
   local fits = TYPES[option.type] == type(option.default)
   if not fits or option.type == "integer" and math.type(option.default) ~= "integer" then
-    return ("option '%s': its default is not of type '%s' (string, number, integer, boolean)"):format(
+    return ("option '%s': the default is not of type '%s' (valid types: string, number, integer, boolean)"):format(
       name, tostring(option.type))
   end
 end
@@ -67,10 +67,10 @@ local function check_policy(policy)
       return ("has an unknown field '%s' (known: kind, doc, options, discover, serve, leave, examples)"):format(
         tostring(field))
     end
-    if type(value) ~= FIELDS[field] then return ("its %s is a %s"):format(field, type(value)) end
+    if type(value) ~= FIELDS[field] then return ("the field %s has the wrong type (%s)"):format(field, type(value)) end
   end
   if policy.kind ~= "discovery" then return ("is of kind '%s', not 'discovery'"):format(tostring(policy.kind)) end
-  if not policy.doc or policy.doc == "" then return "it has no doc" end
+  if not policy.doc or policy.doc == "" then return "the field 'doc' is missing" end
   if not policy.discover then return "has no function 'discover'" end
   for name, option in pairs(policy.options or {}) do
     local wrong = check_option(name, option)
@@ -102,7 +102,7 @@ end
 ---@return string? code
 function M.load(name, source)
   local function refuse(why) return nil, ("policy discovery/%s: %s"):format(name, why), "EPOLICY" end
-  if #source > SOURCE_MAX then return refuse("its source is longer than 64 KiB") end
+  if #source > SOURCE_MAX then return refuse("the source code is longer than 64 KiB") end
   local chunk, message = load(source, "=" .. name, "t", new_globals())
   if not chunk then return refuse(message) end
   local ok, policy = pcall(chunk)
@@ -144,7 +144,7 @@ function M.recorded_kit(answers)
       if type(word) == "string" and word ~= "" then words[#words + 1] = word end
     end
     local found = answers[table.concat(words, " ")]
-    if found == nil then return nil, table.concat(words, " ") .. ": not in the example", "ENOTFOUND" end
+    if found == nil then return nil, table.concat(words, " ") .. ": the example defines no response for this call", "ENOTFOUND" end
     return found
   end
   for _, name in ipairs { "resolve", "http_get", "http_put", "read_file" } do
@@ -184,7 +184,7 @@ function M.run_examples(name, policy)
     if type(expect) ~= "function" then expect = function(answer) return same(answer, example.expect) end end
     local good, holds = pcall(expect, found)
     if not good then return refuse(tostring(holds)) end
-    if holds == false then return refuse("the answer is not what it expects") end
+    if holds == false then return refuse("the result does not match 'expect'") end
   end
   return true
 end
@@ -204,7 +204,7 @@ end
 local function find_policy(scheme, address)
   local path = scheme == "policy" and address or package.searchpath("mycorrizal.policy.discovery." .. scheme,
     package.path)
-  if not path then return nil, ("there is no source '%s'"):format(scheme), "ENOTFOUND" end
+  if not path then return nil, ("unknown discovery source '%s'"):format(scheme), "ENOTFOUND" end
   local source, message, code = read_file(path)
   if not source then return nil, message, code end
   return M.load(path:match("([^/]+)%.lua$") or path, source)
@@ -220,12 +220,12 @@ local READERS <const> = {
 local function set_option(source, name, value)
   if name == "every" or name == "timeout" then
     local ms, message = text.parse_duration(value)
-    if not ms or ms < 100 then return nil, message or name .. " is less than 100ms" end
+    if not ms or ms < 100 then return nil, message or name .. " must be at least 100ms" end
     source[name .. "_ms"] = ms
     return true
   end
   local described = source.policy.options and source.policy.options[name]
-  if not described then return nil, ("has no option '%s'"):format(name) end
+  if not described then return nil, ("unknown option '%s'"):format(name) end
   local read = READERS[described.type](value)
   if read == nil then return nil, ("option %s: '%s' is not of type %s"):format(name, value, described.type) end
   source.options[name] = read
@@ -255,7 +255,7 @@ end
 ---@return string? code
 function M.read(place)
   local scheme, address, words = place:match("^(%l+):([^?]*)%??(.*)$")
-  if not scheme then return nil, ("'%s' is no place"):format(place), "EINVAL" end
+  if not scheme then return nil, ("'%s' is not a valid discovery source"):format(place), "EINVAL" end
   address = unescape(address)
   local policy, message, code = find_policy(scheme, address)
   if not policy then return nil, ("join: %s: %s"):format(place, message), code end
@@ -281,7 +281,7 @@ local FOUND_MAX <const> = 64
 ---@return string[]?
 ---@return string? message
 function M.check_answer(answer, own)
-  if type(answer) ~= "table" then return nil, ("answers a %s, not a list"):format(type(answer)) end
+  if type(answer) ~= "table" then return nil, ("returned a %s, not a list"):format(type(answer)) end
   local mine, out = {}, {}
   for _, address in ipairs(own.addresses) do mine[address] = true end
   for i, item in ipairs(answer) do
@@ -289,7 +289,7 @@ function M.check_answer(answer, own)
     if type(item) == "table" then address, id = item.address, item.id end
     local parsed = type(address) == "string" and stream.parse_address(address)
     if not parsed or parsed.path or parsed.port == 0 then
-      return nil, ("its answer %d is not ADDRESS:PORT: %s"):format(i, tostring(address))
+      return nil, ("result %d is not ADDRESS:PORT: %s"):format(i, tostring(address))
     end
     if id ~= own.id and not mine[address] and #out < FOUND_MAX then
       out[#out + 1] = address

@@ -2,11 +2,13 @@
 
 local task <const> = require "mycorrizal.task"
 
----@class myco.http.listener neither function may wait
----@field take fun(listener: myco.http.listener, bytes: string, is_text: boolean) a message came
----@field over fun(listener: myco.http.listener) nothing more comes
+--- The callbacks of a WebSocket connection. Neither callback may wait.
+---@class myco.http.listener
+---@field take fun(listener: myco.http.listener, bytes: string, is_text: boolean) Called when a message arrives.
+---@field over fun(listener: myco.http.listener) Called when the connection has closed.
 
----@class myco.http.socket thousands may be open, and hear little: so they are small
+--- The server side of a WebSocket connection.
+---@class myco.http.socket
 ---@field private exchange any
 ---@field private server { forget: fun(server: any, key: any), wait_for_room: fun(server: any, key: any): true? }
 ---@field private key any by which the server knows it
@@ -14,7 +16,7 @@ local task <const> = require "mycorrizal.task"
 ---@field private first integer
 ---@field private last integer
 ---@field private callback fun(came: boolean)? of who receives
----@field closed boolean? nothing more comes
+---@field closed boolean? True after the connection has closed.
 ---@field private listener myco.http.listener? who hears what comes, in place of receive()
 local Socket <const> = {}
 Socket.__index = Socket
@@ -29,7 +31,7 @@ function M.new(exchange, server, key)
   return (setmetatable({ exchange = exchange, server = server, key = key, first = 1, last = 0 }, Socket))
 end
 
---- For the server: a message came.
+--- Delivers an incoming message to the socket. The server calls this method.
 ---@param bytes string
 ---@param is_text boolean
 function Socket:put(bytes, is_text)
@@ -42,7 +44,7 @@ function Socket:put(bytes, is_text)
   if self.callback then self.callback(true) end
 end
 
---- Nothing more comes: who receives hears it.
+--- Marks the socket as closed, and notifies its receiver.
 function Socket:finish()
   if self.listener and not self.closed then
     self.closed = true
@@ -54,17 +56,17 @@ function Socket:finish()
   if self.callback then self.callback(false) end
 end
 
---- For the server: has somebody hear what comes, until it ends.
+--- Sets the listener that receives messages until the socket closes. The server calls this method.
 ---@param listener myco.http.listener
 function Socket:listen(listener) self.listener = listener end
 
---- The next message; waits for it.
+--- Waits for the next message and returns it.
 ---@return string? bytes
----@return boolean|string is_text or why nothing comes any more
+---@return boolean|string is_text or the reason why the connection closed
 ---@return string? code
 function Socket:receive()
   while self.first > self.last do
-    if self.closed then return nil, "the other side closed it", "ECLOSED" end
+    if self.closed then return nil, "the peer closed the WebSocket connection", "ECLOSED" end
     task.await(function(callback)
       self.callback = callback
       return true
@@ -77,9 +79,9 @@ function Socket:receive()
   return message.bytes, message.is_text
 end
 
---- Sends a message; waits while the client is slow.
+--- Sends a message. Waits if the client is not reading fast enough.
 ---@param bytes string
----@param is_text boolean? else it is binary
+---@param is_text boolean? Send a text message instead of a binary message.
 ---@return true?
 ---@return string? message
 ---@return string? code
@@ -87,7 +89,7 @@ function Socket:send(bytes, is_text)
   local is_free = not self.closed and self.exchange:send(bytes, is_text)
   if is_free == false and not self.closed then is_free = self.server:wait_for_room(self.key) end
   if is_free then return true end
-  return nil, "the other side closed it", "ECLOSED"
+  return nil, "the peer closed the WebSocket connection", "ECLOSED"
 end
 
 return M

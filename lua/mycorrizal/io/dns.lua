@@ -114,7 +114,7 @@ local function over_tcp(server, question)
   bytes, message, code = read_exactly(connection, bytes, 2 + size)
   if not bytes then return nil, message, code end
   local answer = matching(bytes:sub(3, 2 + size), question)
-  if not answer then return nil, "its answer is none", "EPROTO" end
+  if not answer then return nil, "the DNS response does not match the query", "EPROTO" end
   return answer
 end
 
@@ -132,7 +132,7 @@ local function over_udp(server, question)
     local answer = from == server and matching(bytes, question)
     if answer then return answer end
   end
-  return nil, "too many datagrams that are not its answer", "EPROTO"
+  return nil, "received too many datagrams that do not match the DNS query", "EPROTO"
 end
 
 local function ask(server, question)
@@ -143,7 +143,7 @@ local function ask(server, question)
     answer, message, code = task.deadline(PATIENCE, over_tcp, server, question)
   end
   if answer and answer.code ~= 0 and answer.code ~= 3 then
-    return nil, dns.CODES[answer.code] or ("code %d"):format(answer.code), "EIO"
+    return nil, dns.CODES[answer.code] or ("DNS response code %d"):format(answer.code), "EIO"
   end
   return answer, message, code
 end
@@ -163,9 +163,9 @@ local function by_servers(name, kind, servers)
       if not question then return nil, wrong, why end
       local answer
       answer, message, code = ask(server, question)
-      if answer and answer.code == 3 then return nil, ("%s: there is no such name"):format(name), "ENOTFOUND" end
+      if answer and answer.code == 3 then return nil, ("cannot resolve %s: name not found"):format(name), "ENOTFOUND" end
       if answer then return dns.pick(answer, kind) end
-      message = ("%s %s, asked of %s: %s"):format(name, kind, server, message)
+      message = ("cannot resolve %s (%s) with the DNS server %s: %s"):format(name, kind, server, message)
     end
   end
   return nil, message, code
@@ -191,7 +191,7 @@ end
 ---@return string? message
 ---@return string? code
 function M.resolve(name, kind, server)
-  if not dns.TYPES[kind] or kind == "CNAME" then error("resolve: the type is A, AAAA or SRV", 2) end
+  if not dns.TYPES[kind] or kind == "CNAME" then error("resolve: the record type must be A, AAAA or SRV", 2) end
   if server == "" then server = nil end
   if kind ~= "SRV" and not server then return by_system(name, kind) end
   local records, message, code

@@ -12,9 +12,9 @@ local CODES <const> = {
 }
 
 local SENTENCES <const> = {
-  ENOENT = "there is no such file or folder", EACCES = "it is not allowed", EPERM = "it is not allowed",
-  EISDIR = "it is a folder", EROFS = "the file system can only be read", ENOSPC = "the disk is full",
-  EDQUOT = "the quota is used up",
+  ENOENT = "no such file or directory", EACCES = "permission denied", EPERM = "permission denied",
+  EISDIR = "the path is a directory", EROFS = "the file system is read-only", ENOSPC = "the disk is full",
+  EDQUOT = "the disk quota is exceeded",
   EMFILE = "too many files are open", ENFILE = "too many files are open",
 }
 
@@ -44,7 +44,7 @@ end
 function M.open(path, flags)
   -- Who is cancelled meanwhile would lose the descriptor.
   local descriptor, message = task.shield(ask, uv.fs_open, path, flags, 420) -- 0644
-  if not descriptor then return failure("open " .. path, message) end
+  if not descriptor then return failure("cannot open " .. path, message) end
   return descriptor
 end
 
@@ -112,7 +112,7 @@ function M.sync_folder(folder)
   if not descriptor then return nil, message, code end
   local ok, why = ask(uv.fs_fsync, descriptor)
   M.close(descriptor)
-  if not ok then return failure("sync " .. folder, why) end
+  if not ok then return failure("cannot sync " .. folder, why) end
   return true
 end
 
@@ -124,7 +124,7 @@ end
 ---@return string? code
 function M.cut(descriptor, size)
   local ok, message = ask(uv.fs_ftruncate, descriptor, size)
-  if not ok then return failure("cut a file back", message) end
+  if not ok then return failure("cannot truncate a file", message) end
   return true
 end
 
@@ -136,7 +136,7 @@ end
 ---@return string? code
 function M.rename(from, to)
   local ok, message = ask(uv.fs_rename, from, to)
-  if not ok then return failure(("rename %s to %s"):format(from, to), message) end
+  if not ok then return failure(("cannot rename %s to %s"):format(from, to), message) end
   return true
 end
 
@@ -147,7 +147,7 @@ end
 ---@return string? code
 function M.remove(path)
   local ok, message = ask(uv.fs_unlink, path)
-  if not ok then return failure("remove " .. path, message) end
+  if not ok then return failure("cannot remove " .. path, message) end
   return true
 end
 
@@ -190,7 +190,7 @@ end
 ---@return string? code
 function M.stat(path)
   local found, message = uv.fs_stat(path)
-  if not found then return failure("look at " .. path, message) end
+  if not found then return failure("cannot stat " .. path, message) end
   return as_stat(found)
 end
 
@@ -201,7 +201,7 @@ end
 ---@return string? code
 function M.stat_open(descriptor)
   local found, message = uv.fs_fstat(descriptor)
-  if not found then return failure("look at a file", message) end
+  if not found then return failure("cannot stat a file", message) end
   return as_stat(found)
 end
 

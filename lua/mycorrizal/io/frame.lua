@@ -15,7 +15,7 @@ function M.encode(message)
   local body, why, code = msgpack.pack(message)
   if not body then return nil, why, code end
   if #body > M.SIZE_MAX then
-    return nil, ("the answer has %d bytes, a frame at most %d"):format(#body, M.SIZE_MAX), "ETOOBIG"
+    return nil, ("the response has %d bytes, but the frame limit is %d"):format(#body, M.SIZE_MAX), "ETOOBIG"
   end
   return string.pack(">s4", body)
 end
@@ -55,14 +55,14 @@ function Reader:next()
   if self.size < (self.wanted or 4) then return nil end
   local bytes = joined(self)
   local length = (">I4"):unpack(bytes)
-  if length > self.size_max then return nil, ("a frame of %d bytes"):format(length), "ETOOBIG" end
+  if length > self.size_max then return nil, ("a frame of %d bytes exceeds the size limit"):format(length), "ETOOBIG" end
   self.wanted = 4 + length
   if self.size < self.wanted then return nil end
   local body = bytes:sub(5, self.wanted)
   self.chunks, self.size, self.wanted = { bytes:sub(self.wanted + 1) }, self.size - self.wanted, nil
   local message, stop = msgpack.unpack(body)
-  if type(message) ~= "table" then return nil, "a frame that holds no map", "EPROTO" end
-  if stop ~= #body + 1 then return nil, "a frame with something after its map", "EPROTO" end
+  if type(message) ~= "table" then return nil, "invalid frame: the content is not a map", "EPROTO" end
+  if stop ~= #body + 1 then return nil, "invalid frame: unexpected data follows the map", "EPROTO" end
   return message
 end
 

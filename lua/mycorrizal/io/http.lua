@@ -27,13 +27,13 @@ local WAIT_MAX <const> = 3600 -- seconds that a server may ask for
 ---@return string? code
 function M.parse_url(url)
   local secure, authority, target = url:match("^http(s?)://([^/?#]+)([^#]*)$")
-  if not authority then return nil, ("'%s' is not http://HOST:PORT/…"):format(url), "EINVAL" end
+  if not authority then return nil, ("'%s' is not a valid URL: use http://HOST:PORT/…"):format(url), "EINVAL" end
   local host, port = authority:match("^(.-):(%d+)$")
   host = (host or authority):gsub("^%[(.*)%]$", "%1")
   port = math.tointeger(tonumber(port or secure == "s" and 443 or 80))
   if target:sub(1, 1) ~= "/" then target = "/" .. target end
   if host == "" or port < 1 or port > 65535 or url:find("[%c%s]") then
-    return nil, ("'%s' is not http://HOST:PORT/…"):format(url), "EINVAL"
+    return nil, ("'%s' is not a valid URL: use http://HOST:PORT/…"):format(url), "EINVAL"
   end
   return { host = host, port = port, target = target, host_field = authority, tls = secure == "s" }
 end
@@ -58,14 +58,14 @@ local function read_until(reader, mark, limit)
       reader.bytes = reader.bytes:sub(stop + 1)
       return found
     end
-    if #reader.bytes >= limit then return nil, "its answer is too long", "ETOOBIG" end
+    if #reader.bytes >= limit then return nil, "the HTTP response is too large", "ETOOBIG" end
     local ok, message, code = more(reader)
     if not ok then return nil, message, code end
   end
 end
 
 local function read_size(reader, size)
-  if size > most_of(reader) then return nil, "its answer is too long", "ETOOBIG" end
+  if size > most_of(reader) then return nil, "the HTTP response is too large", "ETOOBIG" end
   while #reader.bytes < size do
     local ok, message, code = more(reader)
     if not ok then return nil, message, code end
@@ -80,10 +80,10 @@ local function read_chunks(reader)
   while true do
     local line, message, code = read_until(reader, "\r\n", 256)
     local size = line and tonumber(line:match("^%s*(%x+)"), 16)
-    if not size then return nil, message or "a chunk has no size", code or "EPROTO" end
+    if not size then return nil, message or "invalid HTTP response: a chunk has no size", code or "EPROTO" end
     if size == 0 then return table.concat(parts) end
     total = total + size
-    if total > most_of(reader) then return nil, "its answer is too long", "ETOOBIG" end
+    if total > most_of(reader) then return nil, "the HTTP response is too large", "ETOOBIG" end
     local chunk
     chunk, message, code = read_size(reader, size + 2)
     if not chunk then return nil, message, code end
@@ -95,14 +95,14 @@ local function read_rest(reader)
   while #reader.bytes <= most_of(reader) do
     if not more(reader) then return reader.bytes end
   end
-  return nil, "its answer is too long", "ETOOBIG"
+  return nil, "the HTTP response is too large", "ETOOBIG"
 end
 
 local function read_response(reader)
   local head, message, code = read_until(reader, "\r\n\r\n", HEAD_MAX)
   if not head then return nil, message, code end
   local status = math.tointeger(tonumber(head:match("^HTTP/1%.%d (%d%d%d)")))
-  if not status then return nil, "its answer is not HTTP", "EPROTO" end
+  if not status then return nil, "the server's response is not valid HTTP", "EPROTO" end
   local response = { status = status, fields = {}, is_old = head:find("^HTTP/1%.0") ~= nil }
   for name, value in head:gmatch("\n([^:\r\n]+):[ \t]*([^\r\n]-)[ \t]*\r") do response.fields[name:lower()] = value end
   local size = tonumber(response.fields["content-length"])
@@ -180,9 +180,9 @@ local function open_tunnel(connection, address, url)
   if not ok then return nil, message, code end
   local head
   head, message, code = read_until({ stream = connection, bytes = "" }, "\r\n\r\n", HEAD_MAX)
-  if not head then return nil, "the proxy: " .. message, code end
+  if not head then return nil, "cannot use the proxy: " .. message, code end
   if head:match("^HTTP/1%.%d 2%d%d") then return true end
-  return nil, "the proxy says: " .. head:match("^[^\r]*"), "EDENIED"
+  return nil, "the proxy rejected the connection: " .. head:match("^[^\r]*"), "EDENIED"
 end
 
 -- ── Asking ──
@@ -202,7 +202,7 @@ Session.__index = Session
 local function dial(address, url, ca, proxy, has_tunnel)
   local first, message, code = address, nil, nil
   if proxy then first, message, code = M.parse_url((proxy:gsub("//[^/@]*@", "//"))) end
-  if not first then return nil, "the proxy: " .. message, code end
+  if not first then return nil, "cannot use the proxy: " .. message, code end
   local plain
   plain, message, code = hosts.connect(first.host, first.port)
   if not plain then return nil, message, code end
@@ -251,7 +251,7 @@ function Session:request(method, target, body, fields)
     if not (fields or {})["Content-Type"] then lines[#lines + 1] = "Content-Type: application/json" end
   end
   for name, value in pairs(fields or {}) do
-    if (name .. value):find("[%c]") then return nil, "a header field has a control character", "EINVAL" end
+    if (name .. value):find("[%c]") then return nil, "an HTTP header contains a control character", "EINVAL" end
     lines[#lines + 1] = name .. ": " .. value
   end
   local head = table.concat(lines, "\r\n") .. "\r\n" .. self.fields .. "\r\n"

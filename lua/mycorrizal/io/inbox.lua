@@ -53,14 +53,14 @@ end
 ---@return string? code
 function M.open(text)
   local address, wrong, code = stream.parse_address(text)
-  if not address or address.path then return nil, wrong or "a socket's path is no UDP address", code or "EINVAL" end
+  if not address or address.path then return nil, wrong or "a UDP address must be HOST:PORT, not a socket path", code or "EINVAL" end
   local handle = assert(uv.new_udp()) -- with `mmsgs`, what came along with the last one before a pause would be lost
   local self = setmetatable({ handle = handle, texts = {}, senders = {}, size = 0, dropped = 0 }, Inbox)
   local ok, message = handle:bind(address.host, address.port)
   if ok then ok, message = receive(self) end
   if not ok then
     handle:close()
-    return stream.failure("listen on UDP " .. text, message)
+    return stream.failure("cannot listen on UDP " .. text, message)
   end
   handle:recv_buffer_size(BUFFER_SIZE)
   core.own(handle:fileno())

@@ -70,7 +70,7 @@ function Packed:read(size)
     if not bytes then return nil, message, code end
     self.from, self.is_whole = message, code
   until #bytes > 0 or not more
-  if #bytes == 0 and not self.is_whole then return nil, "the compressed file is cut off", "EUNAVAILABLE" end
+  if #bytes == 0 and not self.is_whole then return nil, "the compressed file is truncated", "EUNAVAILABLE" end
   self.at = self.at + #bytes
   return bytes
 end

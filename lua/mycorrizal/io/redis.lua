@@ -35,7 +35,7 @@ end
 local function read_line(self)
   local stop = self.text:find("\r\n", self.at, true)
   while not stop do
-    if #self.text - self.at > LINE_MAX then error({ message = "its reply is no RESP", code = "EPROTO" }, 0) end
+    if #self.text - self.at > LINE_MAX then error({ message = "the server's reply is not valid RESP (Redis protocol)", code = "EPROTO" }, 0) end
     fill(self)
     stop = self.text:find("\r\n", self.at, true)
   end
@@ -46,7 +46,7 @@ end
 
 -- A large one is gathered in pieces, so that it is copied once.
 local function read_bytes(self, size)
-  if size > REPLY_MAX then error({ message = "its reply is too long", code = "ETOOBIG" }, 0) end
+  if size > REPLY_MAX then error({ message = "the server's reply is too large", code = "ETOOBIG" }, 0) end
   local pieces, count = {}, 0
   while count < size + 2 do
     if self.at > #self.text then fill(self) end
@@ -63,11 +63,11 @@ local function read_reply(self)
   if kind == "+" then return rest end
   if kind == "-" then return { err = rest } end
   local number = math.tointeger(tonumber(rest))
-  if not number then error({ message = "its reply is no RESP", code = "EPROTO" }, 0) end
+  if not number then error({ message = "the server's reply is not valid RESP (Redis protocol)", code = "EPROTO" }, 0) end
   if kind == ":" then return number end
   if number < 0 then return false end
   if kind == "$" then return read_bytes(self, number) end
-  if kind ~= "*" then error({ message = "its reply is no RESP", code = "EPROTO" }, 0) end
+  if kind ~= "*" then error({ message = "the server's reply is not valid RESP (Redis protocol)", code = "EPROTO" }, 0) end
   local list = {}
   for i = 1, number do list[i] = read_reply(self) end
   return list
@@ -83,7 +83,7 @@ local function read_replies(self, count)
   return nil, raised.message, raised.code
 end
 
-local NO_MORE <const> = { read = function() return nil, "a reply is missing", "EPROTO" end }
+local NO_MORE <const> = { read = function() return nil, "a reply from the server is missing", "EPROTO" end }
 
 --- So many replies of bytes that are all there.
 ---@param bytes string
@@ -99,7 +99,7 @@ function M.decode(bytes, count) return read_replies({ stream = NO_MORE, text = b
 ---@return string? code
 function Client:hear()
   local replies <const>, message, code = read_replies(self, 1)
-  if not replies then return nil, ("the server is away: %s"):format(message), code end
+  if not replies then return nil, ("the server is unreachable: %s"):format(message), code end
   return replies[1]
 end
 
@@ -144,7 +144,7 @@ end
 function M.trouble(reply)
   if type(reply) ~= "table" or not reply.err then return nil end
   local word <const> = reply.err:match "^%u+"
-  return "the server says: " .. reply.err,
+  return "the server returned an error: " .. reply.err,
     FOR_PEOPLE[word] and "EDENIED" or LASTING[word] and "EINVAL" or "EBUSY"
 end
 
@@ -155,11 +155,11 @@ end
 ---@return string? message
 ---@return string? code
 function Client:ask(commands, timeout)
-  if not self.stream then return nil, "the server is away: the connection broke", "ECLOSED" end
+  if not self.stream then return nil, "the server is unreachable: the connection was lost", "ECLOSED" end
   local replies, message, code = task.deadline(timeout or self.settings.timeout, exchange, self, commands)
   if replies then return replies end
   self:close()
-  return nil, ("the server is away: %s"):format(message), code
+  return nil, ("the server is unreachable: %s"):format(message), code
 end
 
 --- The same of one command, of which an error is nil, message, code.
@@ -205,7 +205,7 @@ function M.parse_url(url, instead)
   local user, place = (authority or ""):match "^([^@]*)@(.*)$"
   local host, port = (place or authority or ""):match "^(.-):?(%d*)$"
   if not authority or host == "" or (user or ""):find(":", 1, true) then
-    return nil, ("'%s' is not redis://USER@HOST:PORT/DATABASE; a password belongs into %s"):format(
+    return nil, ("'%s' is not a valid URL: use redis://USER@HOST:PORT/DATABASE, and put the password in %s"):format(
       url:gsub("(//[^:]*):.*@", "%1:…@"), instead), "EINVAL"
   end
   return {
@@ -221,7 +221,7 @@ end
 function M.open(settings)
   local files <const> = settings.tls and { ca = settings.ca } or nil
   local stream, message, code = task.deadline(settings.timeout, hosts.connect, settings.host, settings.port, files)
-  if not stream then return nil, ("the server is away: %s"):format(message), code end
+  if not stream then return nil, ("the server is unreachable: %s"):format(message), code end
   local self = setmetatable({ settings = settings, stream = stream, text = "", at = 1 }, Client)
   local greeting = {}
   if settings.password then greeting[1] = { "AUTH", settings.user or "default", settings.password } end

@@ -30,8 +30,8 @@ local CODES <const> = {
 }
 
 local SENTENCES <const> = {
-  ECONNREFUSED = "nobody listens there", ENOENT = "there is no such socket", EADDRINUSE = "the address is in use",
-  EACCES = "it is not allowed",
+  ECONNREFUSED = "connection refused", ENOENT = "the socket does not exist", EADDRINUSE = "the address is in use",
+  EACCES = "permission denied",
 }
 
 --- What luv says ("ECONNREFUSED", or "ECONNREFUSED: connection refused") as nil, message, code.
@@ -59,7 +59,7 @@ function M.parse_address(address)
   local number = math.tointeger(tonumber(port))
   local numeric = host and (host:match("^%d+%.%d+%.%d+%.%d+$") or host:find(":", 1, true))
   if not numeric or number > 65535 then
-    return nil, ("'%s' is neither HOST:PORT nor the path of a socket"):format(address), "EINVAL"
+    return nil, ("invalid address '%s': use HOST:PORT or the path of a Unix socket"):format(address), "EINVAL"
   end
   return { host = host, port = number }
 end
@@ -197,7 +197,7 @@ function M.connect(text)
     if not is_connected then handle:close() end
   end })
   local refused, reason = task.await(start_connecting, handle, address)
-  if refused == nil or refused then return M.failure("connect " .. text, refused or reason) end
+  if refused == nil or refused then return M.failure("cannot connect to " .. text, refused or reason) end
   is_connected = true
   return wrap(handle)
 end
@@ -256,7 +256,7 @@ function M.listen(text, on_stream, options)
   end
   if not ok then
     server:close()
-    return M.failure("listen on " .. text, message)
+    return M.failure("cannot listen on " .. text, message)
   end
   core.own(server:fileno())
   local bound = address.path or M.format_address(server:getsockname())

@@ -65,7 +65,7 @@ end
 ---@return string? code
 function M.open(options)
   local address, wrong, code = stream.parse_address(options.bind or "0.0.0.0:0")
-  if not address or address.path then return nil, wrong or "a socket's path is no UDP address", code or "EINVAL" end
+  if not address or address.path then return nil, wrong or "a UDP address must be HOST:PORT, not a socket path", code or "EINVAL" end
   local handle = assert(uv.new_udp())
   local self = setmetatable({ handle = handle, unread = {}, dropped = 0, closed = false }, Socket)
   local ok, message = handle:bind(address.host, address.port, { reuseaddr = options.shared or false })
@@ -75,7 +75,7 @@ function M.open(options)
   end
   if not ok then
     self:close()
-    return nil, ("UDP %s: %s"):format(options.bind or "", message), "EIO"
+    return nil, ("cannot open the UDP socket %s: %s"):format(options.bind or "", message), "EIO"
   end
   core.own(handle:fileno())
   self.address = stream.format_address(handle:getsockname())
@@ -93,7 +93,7 @@ function Socket:send(data, to)
   if not address then return nil, wrong, code end
   if self.closed then return nil, "closed", "ECLOSED" end
   local sent, message = self.handle:try_send(data, address.host, address.port)
-  if not sent then return nil, ("send to %s: %s"):format(to, message), "EIO" end
+  if not sent then return nil, ("cannot send to %s: %s"):format(to, message), "EIO" end
   return true
 end
 

@@ -66,8 +66,8 @@ local function read(self)
     if not length then return nil, message, code end
     size = (">I" .. digits):unpack(length)
   end
-  if second > 127 or first & 0x70 ~= 0 then return nil, "it sends what is no frame of a server", "EPROTO" end
-  if size < 0 or size > MESSAGE_MAX then return nil, "its message is too long", "ETOOBIG" end
+  if second > 127 or first & 0x70 ~= 0 then return nil, "the server sent an invalid WebSocket frame", "EPROTO" end
+  if size < 0 or size > MESSAGE_MAX then return nil, "the server sent a WebSocket message that is too large", "ETOOBIG" end
   local bytes
   bytes, message, code = self.session:read(size)
   if not bytes then return nil, message, code end
@@ -92,16 +92,16 @@ function Socket:receive()
   while true do
     local opcode, bytes, is_last = read(self)
     if not opcode then return nil, bytes, is_last end
-    if opcode == CLOSE then return nil, "the other side closed it", "ECLOSED" end
+    if opcode == CLOSE then return nil, "the peer closed the WebSocket connection", "ECLOSED" end
     if opcode == PING then
       local ok, message, code = write(self, PONG, bytes)
       if not ok then return nil, message, code end
     elseif opcode ~= PONG then
       if opcode > BINARY or (opcode == MORE) ~= (parts[1] ~= nil) then
-        return nil, "its frames are mixed up", "EPROTO"
+        return nil, "the server sent WebSocket frames in an invalid order", "EPROTO"
       end
       parts[#parts + 1], size = bytes, size + #bytes
-      if size > MESSAGE_MAX then return nil, "its message is too long", "ETOOBIG" end
+      if size > MESSAGE_MAX then return nil, "the server sent a WebSocket message that is too large", "ETOOBIG" end
       if is_last then return table.concat(parts) end
     end
   end
@@ -124,9 +124,9 @@ local function greet(self, target, credential)
   local session <const> = self.session
   local response <const>, message, code = task.deadline(GREETING, session.request, session, "GET", target, nil, fields)
   if not response then return nil, message, code end
-  if response.status ~= 101 then return nil, ("it answers with status %d"):format(response.status), "ENOTSUP" end
+  if response.status ~= 101 then return nil, ("the server rejected the WebSocket upgrade with status %d"):format(response.status), "ENOTSUP" end
   if response.fields["sec-websocket-accept"] ~= base64.encode(core.sha1(key .. SALT)) then
-    return nil, "it answers what nobody asked", "EPROTO"
+    return nil, "the server sent an invalid WebSocket handshake", "EPROTO"
   end
   return true
 end

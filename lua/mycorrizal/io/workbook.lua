@@ -111,8 +111,8 @@ local function find_sheet(zip, wanted)
     end
   end
   if not id then
-    return nil, wanted and ("it has no sheet '%s'; there are: %s"):format(wanted, table.concat(names, ", "))
-      or "it has no sheet that is shown", "ECORRUPT"
+    return nil, wanted and ("the workbook has no sheet '%s'; available sheets: %s"):format(wanted, table.concat(names, ", "))
+      or "the workbook has no visible sheet", "ECORRUPT"
   end
   local relations
   relations, message, code = zip:content("xl/_rels/workbook.xml.rels", PART_MAX)
@@ -123,7 +123,7 @@ local function find_sheet(zip, wanted)
       return target:sub(1, 1) == "/" and target:sub(2) or "xl/" .. target, xml:find 'date1904="[1t]' ~= nil
     end
   end
-  return nil, "its sheets are not where it says", "ECORRUPT"
+  return nil, "the workbook is corrupt: it refers to a sheet that is missing", "ECORRUPT"
 end
 
 -- ── Cells ──
@@ -256,7 +256,7 @@ local function more(self)
   end
   if self.head and (self.is_over or #self.head >= HEAD_ROWS) then settle(self, lines) end
   self.rest = self.rest:sub(from)
-  if #self.rest > ROW_MAX then return nil, "a row is too long", "ECORRUPT" end
+  if #self.rest > ROW_MAX then return nil, "a row of the workbook is too long", "ECORRUPT" end
   self.ready = self.ready .. table.concat(lines)
   return true
 end
@@ -286,7 +286,7 @@ function Workbook.close() end
 ---@return string? code
 function M.new(descriptor, sheet)
   local zip <const>, _, wrong = zips.open(descriptor)
-  if not zip then return nil, "it is no workbook of today: perhaps it has a password, or is an old .xls", wrong end
+  if not zip then return nil, "the file is not an .xlsx workbook: it may be password-protected, or in the old .xls format", wrong end
   local name, is_1904, code = find_sheet(zip, sheet)
   if not name then return nil, is_1904, code end
   local message

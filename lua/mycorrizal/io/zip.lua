@@ -32,7 +32,7 @@ local function find_directory(descriptor, size)
       return begin, bytes
     end
   end
-  return corrupt "it is no archive, or it is cut off"
+  return corrupt "the file is not a ZIP archive, or it is truncated"
 end
 
 --- The archive in an open file, which it borrows.
@@ -44,7 +44,7 @@ function M.open(descriptor)
   local stat <const> = assert(file.stat_open(descriptor))
   local begin, size, code = find_directory(descriptor, stat.size)
   if not begin then return nil, size, code end
-  if size > DIRECTORY_MAX or begin + size > stat.size then return corrupt "its directory is damaged" end
+  if size > DIRECTORY_MAX or begin + size > stat.size then return corrupt "the directory of the ZIP archive is corrupt" end
   local directory, message
   directory, message, code = file.read(descriptor, size, begin)
   if not directory then return nil, message, code end
@@ -73,21 +73,21 @@ function Zip:size(name) return self.entries[name] and self.entries[name].size en
 ---@return string? code
 function Zip:read(name)
   local entry <const> = self.entries[name]
-  if not entry then return corrupt(("there is no %s in it"):format(name)) end
+  if not entry then return corrupt(("the ZIP archive does not contain %s"):format(name)) end
   local head, message, code = file.read(self.descriptor, 30, entry.at)
   if not head then return nil, message, code end
-  if #head < 30 or head:sub(1, 4) ~= LOCAL then return corrupt(("%s is damaged"):format(name)) end
+  if #head < 30 or head:sub(1, 4) ~= LOCAL then return corrupt(("the ZIP entry %s is corrupt"):format(name)) end
   local name_size, extra = ("<I2I2"):unpack(head, 27)
   local at, left = entry.at + 30 + name_size + extra, entry.packed
   local function raw()
     local bytes, why, which = file.read(self.descriptor, math.min(PIECE, left), at)
     if not bytes then return nil, why, which end
-    if left > 0 and bytes == "" then return corrupt "it is cut off" end
+    if left > 0 and bytes == "" then return corrupt "the ZIP archive is truncated" end
     at, left = at + #bytes, left - #bytes
     return bytes
   end
   if entry.method == STORED then return raw end
-  if entry.method ~= DEFLATED then return nil, ("%s is packed in a way that few know"):format(name), "ENOTSUP" end
+  if entry.method ~= DEFLATED then return nil, ("the ZIP entry %s uses an unsupported compression method"):format(name), "ENOTSUP" end
   local unpack <const> = core.unpack_open "gzip"
   local chunk, from, is_over = GZIP_HEAD, 1, false
   return function()
@@ -129,7 +129,7 @@ function Zip:content(name, size_max)
     piece, message, code = read()
     if not piece then return nil, message, code end
     pieces[#pieces + 1], size = piece, size + #piece
-    if size > size_max then return corrupt(("%s is larger than it says"):format(name)) end
+    if size > size_max then return corrupt(("the ZIP entry %s is larger than its declared size"):format(name)) end
   until piece == ""
   return table.concat(pieces)
 end

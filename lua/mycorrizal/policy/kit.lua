@@ -36,10 +36,10 @@ local M <const> = {}
 local Policy <const> = {}
 Policy.__index = Policy
 
---- A policy from its source.
+--- Loads a policy from its source code.
 ---@param name string
 ---@param source string
----@param options table<string, string|number|boolean>? of the policy, in place of their defaults
+---@param options table<string, string|number|boolean>? Values that override the policy's default options.
 ---@return myco.policy.tested?
 ---@return string? message
 ---@return string? code
@@ -53,9 +53,9 @@ function M.from(name, source, options)
   return (setmetatable({ kind = about.kind, name = name, source = source, doc = about.doc }, Policy))
 end
 
---- A policy from its file.
+--- Loads a policy from a file.
 ---@param path string
----@param options table<string, string|number|boolean>? as pulse policy apply sets them: { hours = "7-19" }
+---@param options table<string, string|number|boolean>? Values of the policy's options, such as { hours = "7-19" }.
 ---@return myco.policy.tested?
 ---@return string? message
 ---@return string? code
@@ -65,7 +65,7 @@ function M.load(path, options)
   return M.from(path:match("([^/]+)%.lua$") or path:match("[^/]+$"), file:read("a"), options)
 end
 
---- Whether it keeps the contract and its examples hold: true, or nil and why not.
+--- Validates the policy and runs its examples. Returns true, or nil and the reason for the failure.
 ---@return true?
 ---@return string? message
 ---@return string? code
@@ -76,7 +76,8 @@ function Policy:check()
   return discovery.run_examples(self.name, policy)
 end
 
---- Its answer, as a cluster would get it; nil and why it would be taken back.
+--- Evaluates the policy as a cluster would. Returns its result, or nil and the reason why the cluster would roll the
+--- policy back.
 ---@param world table
 ---@return any
 ---@return string? message
@@ -85,7 +86,8 @@ function Policy:ask(world)
   return policies.ask(self.kind, self.name, self.source, world)
 end
 
---- What an answer takes: instructions of 2,000,000, bytes of 16 MiB.
+--- Returns the instructions and the bytes of memory that one evaluation uses. The limits are 2,000,000 instructions
+--- and 16 MiB.
 ---@param world table
 ---@return { instructions: integer, bytes: integer }?
 ---@return string? message
@@ -151,13 +153,14 @@ local WORLDS <const> = {
   processor = function() return { name = "", septum = "carts", key = "u:7", now_ms = 1700000000000, version = 0 } end,
 }
 
---- A world to ask a policy of this kind about. `given`: nodes (how many, or a list of {name, labels, …}), zones (over
---- which they are spread), and whatever field of the world shall be another than the usual one. Ids are names here.
+--- Builds a test input (a "world") for a policy of this kind. In `given`, `nodes` is a number or a list of {name,
+--- labels, …}, and `zones` gives the zones across which the nodes are spread. Any other field overrides the default
+--- of that field. Node names are used as node IDs.
 ---@param kind string
 ---@param given table?
 ---@return table
 function M.world(kind, given)
-  if not WORLDS[kind] then error(("there is no world for policies of kind '%s'"):format(kind), 2) end
+  if not WORLDS[kind] then error(("no test world is defined for policies of kind '%s'"):format(kind), 2) end
   local world = WORLDS[kind](given or {})
   for key, value in pairs(given or {}) do
     if key ~= "nodes" and key ~= "zones" then world[key] = value end
@@ -165,7 +168,7 @@ function M.world(kind, given)
   return world
 end
 
---- The same world after this node went.
+--- Returns the same world without the named node.
 ---@param world table
 ---@param name string
 ---@return table
@@ -186,8 +189,8 @@ end
 
 -- ── What a placement does ──
 
---- What changes from one placement to another: hyphae with other holders, copies that have to be sent, and hyphae with
---- another primary.
+--- Compares two placements. Returns the number of hyphae whose nodes change, of replicas that must be transferred,
+--- and of hyphae whose primary changes.
 ---@param before string[][]
 ---@param after string[][]
 ---@return { hyphae: integer, copies: integer, primaries: integer }
@@ -196,7 +199,7 @@ function M.moves(before, after)
   return { hyphae = change.moved, copies = change.bytes, primaries = change.primaries }
 end
 
---- How many copies the busiest member holds, compared with the mean: 1.0 is even.
+--- Returns the ratio of the busiest member's replica count to the mean. 1.0 is an even distribution.
 ---@param world table
 ---@param map string[][]
 ---@return number
@@ -211,7 +214,7 @@ function M.spread(world, map)
   return sum > 0 and most * #world.members / sum or 1.0
 end
 
---- How many hyphae have two copies on members with the same value of the label.
+--- Returns the number of hyphae that have two replicas on members with the same value for a label.
 ---@param world table
 ---@param map string[][]
 ---@param label string

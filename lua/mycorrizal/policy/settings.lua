@@ -32,10 +32,10 @@ local function names_of(options)
 end
 
 local function unknown(what, option, names)
-  if not names[1] then return ("%s has no options, and so no %s"):format(what, option) end
+  if not names[1] then return ("%s has no options, so %s cannot be set"):format(what, option) end
   local nearest = core.nearest(names, option)
   return ("%s has no option %s: %s"):format(
-    what, option, nearest and ("did you mean %s?"):format(nearest) or "it has " .. table.concat(names, ", "))
+    what, option, nearest and ("did you mean %s?"):format(nearest) or "valid options are " .. table.concat(names, ", "))
 end
 
 -- A line of Lua for each that is set.
@@ -46,7 +46,7 @@ local function lines(about, given)
     if not option then return nil, unknown(what, name, names_of(about.options)), "EINVAL" end
     local value = READ[option.type] and READ[option.type](given[name])
     if value == nil then
-      local message = ("%s: %s=%s is no %s (%s)"):format(what, name, tostring(given[name]), option.type, option.doc)
+      local message = ("%s: %s=%s is not a valid %s (%s)"):format(what, name, tostring(given[name]), option.type, option.doc)
       return nil, message, "EINVAL"
     end
     out[i] = ("policy.options[%q].default = %q\n"):format(name, value)
@@ -66,7 +66,7 @@ function M.set(name, source, given)
   local about, message, code = policies.describe(name, source)
   if not about then return nil, message, code end
   if about.kind == "discovery" then
-    return nil, "options of a discovery policy are set where a node names it, in its option join", "ENOTSUP"
+    return nil, "the options of a discovery policy cannot be set here: set them in each node's option join", "ENOTSUP"
   end
   local kept
   kept, message, code = policies.check(about.kind, name, source)
@@ -86,7 +86,7 @@ function M.read(words)
   local given = {}
   for _, word in ipairs(words or {}) do
     local name, value = word:match "^([%w_-]+)=(.*)$"
-    if not name then return nil, ("'%s' is no option of a policy: write NAME=VALUE"):format(word), "EINVAL" end
+    if not name then return nil, ("'%s' is not a valid policy option: use NAME=VALUE"):format(word), "EINVAL" end
     if given[name] then return nil, ("the option %s is given twice"):format(name), "EINVAL" end
     given[name] = value
   end

@@ -129,7 +129,7 @@ void myco__check_headers(lua_State *L, int index, struct myco__headers *headers)
     for (lua_pushnil(L); lua_next(L, index); lua_pop(L, 1)) {
         struct myco_header *header = &headers->items[headers->count];
         if (lua_type(L, -2) != LUA_TSTRING || lua_type(L, -1) != LUA_TSTRING)
-            luaL_argerror(L, index, "headers are strings by name");
+            luaL_argerror(L, index, "header names and values must be strings");
         if (headers->count++ == MYCO_HEADERS_MAX) luaL_argerror(L, index, "too many headers");
         header->name.data = lua_tolstring(L, -2, &header->name.size);
         header->value.data = lua_tolstring(L, -1, &header->value.size);

@@ -28,7 +28,8 @@ static void on_answer(const struct myco_result *result, void *data)
 static const char *text_of(lua_State *L, const char *name)
 {
     lua_getfield(L, 2, name);
-    if (!lua_isnil(L, -1) && lua_type(L, -1) != LUA_TSTRING) luaL_error(L, "%s: no text", name);
+    if (!lua_isnil(L, -1) && lua_type(L, -1) != LUA_TSTRING)
+        luaL_error(L, "%s must be a string", name);
     const char *text = myco__text(L, -1);
     lua_pop(L, 1);
     return text;
@@ -38,7 +39,7 @@ static lua_Number number_of(lua_State *L, const char *name, lua_Number min, lua_
 {
     lua_getfield(L, 2, name);
     lua_Number number = lua_isnil(L, -1) ? 0 : luaL_checknumber(L, -1);
-    if (!(number >= min && number <= max)) luaL_error(L, "%s: out of range", name);
+    if (!(number >= min && number <= max)) luaL_error(L, "%s is out of range", name);
     lua_pop(L, 1);
     return number;
 }
@@ -48,7 +49,7 @@ static int choice_of(lua_State *L, const char *name, const char *const *choices)
     const char *text = text_of(L, name);
     int at = 0;
     while (text && choices[at] && strcmp(choices[at], text) != 0) at++;
-    if (text && !choices[at]) luaL_error(L, "%s: there is no '%s'", name, text);
+    if (text && !choices[at]) luaL_error(L, "%s: unknown value '%s'", name, text);
     return at;
 }
 
@@ -103,7 +104,8 @@ static int later_ask(lua_State *L)
 static int later_job(lua_State *L)
 {
     struct myco_job job;
-    if (!myco_job_read(myco__check_slice(L, 1), &job)) return luaL_argerror(L, 1, "no job");
+    if (!myco_job_read(myco__check_slice(L, 1), &job))
+        return luaL_argerror(L, 1, "not a valid job");
     lua_createtable(L, 0, 8);
     lua_pushlstring(L, job.id.data, job.id.size);
     lua_setfield(L, -2, "id");

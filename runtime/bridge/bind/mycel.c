@@ -110,7 +110,7 @@ static struct myco_put_options check_put_options(lua_State *L, int first)
     struct myco_put_options options = {0};
     options.if_version = (uint64_t)luaL_optinteger(L, first, 0);
     lua_Integer ttl_ms = luaL_optinteger(L, first + 1, 0);
-    luaL_argcheck(L, ttl_ms >= 0, first + 1, "milliseconds, not negative");
+    luaL_argcheck(L, ttl_ms >= 0, first + 1, "milliseconds must not be negative");
     options.ttl_ms = (uint64_t)ttl_ms;
     options.if_absent = lua_toboolean(L, first + 2);
     options.timeout_ms = myco__optional_ms(L, first + 3);
@@ -250,7 +250,7 @@ static int mycel_scan(lua_State *L)
     struct myco_septum *septum = myco__check_septum(L, 1);
     struct myco_slice prefix = myco__check_slice(L, 2), cursor = myco__check_slice(L, 3);
     lua_Integer limit = luaL_checkinteger(L, 4);
-    luaL_argcheck(L, limit >= 1 && limit <= 100000, 4, "from 1 to 100000");
+    luaL_argcheck(L, limit >= 1 && limit <= 100000, 4, "must be from 1 to 100000");
     bool keys_only = lua_toboolean(L, 5);
     unsigned timeout_ms = myco__optional_ms(L, 6);
     struct myco__call *call = myco__call_new(L, 7);

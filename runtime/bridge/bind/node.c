@@ -52,9 +52,8 @@ bool myco__is_apart(lua_State *L, struct myco *node)
 int myco__refuse_apart(lua_State *L, const char *what)
 {
     const char *message = lua_pushfstring(L,
-        "%s: this node runs on a thread of its own, which can't wait for functions of this "
-        "program; "
-        "open it without `thread`, or do it in a script of the node",
+        "%s is not supported when the node runs on its own thread, because that thread cannot call "
+        "this program's functions: open the node without `thread`, or use a node script",
         what);
     return myco__push_failure(L, MYCO_ENOTSUP, message);
 }
@@ -83,7 +82,7 @@ static unsigned number_option(lua_State *L, const char *name, unsigned fallback)
     lua_pop(L, 1);
     if (type == LUA_TNIL) return fallback;
     if (!is_integer || value < 0 || value > UINT32_MAX)
-        luaL_error(L, "option %s is not a number from 0 to 2^32-1", name);
+        luaL_error(L, "option %s must be an integer from 0 to 2^32-1", name);
     return (unsigned)value;
 }
 
@@ -92,7 +91,7 @@ static uint64_t size_option(lua_State *L, const char *name)
     lua_getfield(L, 1, name);
     lua_Integer bytes = luaL_optinteger(L, -1, 0);
     lua_pop(L, 1);
-    if (bytes < 0) luaL_error(L, "option %s is below 0", name);
+    if (bytes < 0) luaL_error(L, "option %s must not be negative", name);
     return (uint64_t)bytes;
 }
 
@@ -135,7 +134,8 @@ static void read_log(lua_State *L, struct myco_options *options, struct myco__lu
 {
     const char *style = text_option(L, "log"), *level = text_option(L, "log_level");
     holder->log.level = level ? myco_log_level_from_text(level) : MYCO_LOG_WARN;
-    if (holder->log.level < 0) luaL_error(L, "option log_level: '%s' is no level", level);
+    if (holder->log.level < 0)
+        luaL_error(L, "option log_level: '%s' is not a valid log level", level);
     snprintf(holder->log.name, sizeof holder->log.name, "%s", options->name ? options->name : "");
     options->log_level = holder->log.level;
     if (!style) return;
@@ -272,7 +272,8 @@ static int node_close(lua_State *L)
     luaL_checktype(L, 2, LUA_TFUNCTION);
     if (!holder->node) return myco__push_failure(L, MYCO_ECLOSED, "the node is closed");
     if (myco_list_empty(&holder->link))
-        return myco__push_failure(L, MYCO_EDENIED, "the host that opened this node closes it");
+        return myco__push_failure(
+            L, MYCO_EDENIED, "only the host program that opened this node can close it");
     start_closing(myco__state_of(L), holder, myco__call_new(L, 2));
     lua_pushboolean(L, 1);
     return 1;
@@ -388,7 +389,7 @@ static int node_call(lua_State *L)
     if (myco__is_apart(L, node)) return myco__refuse_apart(L, "call");
     struct myco_buf *arguments = myco__new_buf(L);
     if (!myco__msgpack_pack(L, 3, arguments, &why))
-        return luaL_error(L, "arguments of %s: %s", name, why);
+        return luaL_error(L, "cannot encode the arguments of %s: %s", name, why);
     struct myco_value *value = myco__new_value(L);
     if (myco_call(node, name, myco_buf_as_slice(arguments), value, &err))
         return myco__push_err(L, &err);
@@ -428,13 +429,14 @@ static int work_exposed(lua_State *L)
     struct myco_buf *out = myco__new_buf(L);
     lua_rawgeti(L, LUA_REGISTRYINDEX, exposed->function);
     if (myco__msgpack_push(L, exposed->arguments, &why) == 0)
-        return luaL_error(L, "arguments: %s", why);
+        return luaL_error(L, "cannot decode the arguments: %s", why);
     int list = lua_gettop(L), count = (int)lua_rawlen(L, list);
     luaL_checkstack(L, count + 4, "arguments");
     for (int i = 1; i <= count; i++) lua_rawgeti(L, list, i);
     lua_remove(L, list);
     lua_call(L, count, 1);
-    if (!myco__msgpack_pack(L, -1, out, &why)) return luaL_error(L, "its result: %s", why);
+    if (!myco__msgpack_pack(L, -1, out, &why))
+        return luaL_error(L, "cannot encode the function's result: %s", why);
     exposed->status = myco_reply_set(exposed->reply, myco_buf_as_slice(out));
     return 0;
 }
@@ -471,7 +473,7 @@ static int node_expose(lua_State *L)
     struct myco__held *held = myco__hold(L, node, myco__call_new(L, 3), unexpose);
     int status = myco_expose(node, name, on_exposed, held->call);
     if (status) {
-        myco_err(&err, status, "expose %s: %s", name, myco_strerror(status));
+        myco_err(&err, status, "cannot register the function %s: %s", name, myco_strerror(status));
         return myco__hold_failed(L, held, &err);
     }
     held->handle = myco_strdup(name);

@@ -32,7 +32,7 @@ static lua_Integer field_integer(lua_State *L, int index, const char *name, lua_
     lua_getfield(L, index, name);
     int whole = 1;
     lua_Integer number = lua_isnil(L, -1) ? otherwise : lua_tointegerx(L, -1, &whole);
-    if (!whole) luaL_error(L, "%s: not a whole number", name);
+    if (!whole) luaL_error(L, "%s must be an integer", name);
     lua_pop(L, 1);
     return number;
 }
@@ -53,7 +53,7 @@ static struct myco_slice field_slice(lua_State *L, int index, const char *name)
     if (lua_type(L, -1) == LUA_TSTRING)
         slice.data = lua_tolstring(L, -1, &slice.size);
     else if (!lua_isnil(L, -1))
-        luaL_error(L, "%s: not a string", name);
+        luaL_error(L, "%s must be a string", name);
     lua_pop(L, 1);
     return slice;
 }
@@ -137,7 +137,7 @@ static struct myco_change *check_changes(lua_State *L, int index, size_t *count)
 {
     luaL_checktype(L, index, LUA_TTABLE);
     *count = (size_t)luaL_len(L, index);
-    luaL_argcheck(L, *count >= 1 && *count <= 65536, index, "from 1 to 65536 changes");
+    luaL_argcheck(L, *count >= 1 && *count <= 65536, index, "must contain 1 to 65536 changes");
     struct myco_change *changes = lua_newuserdatauv(L, *count * sizeof *changes, 0);
     for (size_t i = 0; i < *count; i++) {
         lua_rawgeti(L, index, (lua_Integer)i + 1);

@@ -11,7 +11,7 @@ static int check_kind(lua_State *L, int index)
 {
     const char *name = myco__check_text(L, index);
     int kind = myco_policy_kind_from_name(myco_str(name));
-    if (kind < 0) luaL_argerror(L, index, "no kind of policy");
+    if (kind < 0) luaL_argerror(L, index, "unknown policy kind");
     return kind;
 }
 
@@ -55,7 +55,8 @@ static struct myco_buf *ask(lua_State *L, struct myco__policy_cost *cost)
     struct myco_slice source = myco__check_slice(L, 3);
     luaL_checktype(L, 4, LUA_TTABLE);
     struct myco_buf *world = myco__new_buf(L), *answer = myco__new_buf(L);
-    if (!myco__msgpack_pack(L, 4, world, &why)) luaL_error(L, "the world: %s", why);
+    if (!myco__msgpack_pack(L, 4, world, &why))
+        luaL_error(L, "cannot encode the policy's input: %s", why);
     if (!myco__policy_ask(kind, name, source, myco_buf_as_slice(world), answer, cost, &err))
         return answer;
     myco__push_err(L, &err);

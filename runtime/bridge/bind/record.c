@@ -32,14 +32,15 @@ static int make_engine(lua_State *L)
         memory = luaL_optinteger(L, -1, 0);
         lua_getfield(L, 1, "batch_ms");
         batch_ms = luaL_optinteger(L, -1, 0);
-        luaL_argcheck(L, memory >= 0, 1, "memory is no size");
-        luaL_argcheck(L, batch_ms >= 0 && batch_ms <= INT32_MAX, 1, "batch_ms is no time");
+        luaL_argcheck(L, memory >= 0, 1, "memory must not be negative");
+        luaL_argcheck(L, batch_ms >= 0 && batch_ms <= INT32_MAX, 1, "batch_ms is out of range");
     }
     struct record_engine *engine = lua_newuserdatauv(L, sizeof *engine, 1);
     memset(engine, 0, sizeof *engine);
     engine->memory = (size_t)memory;
     engine->batch_ms = (unsigned)batch_ms;
-    if (rec_keys_init(&engine->keys)) return luaL_error(L, "there is no memory for an engine");
+    if (rec_keys_init(&engine->keys))
+        return luaL_error(L, "out of memory while creating a record engine");
     luaL_setmetatable(L, MYCO_LUA_ENGINE);
     lua_newtable(L); /* what was moved to the state of its functions */
     lua_setiuservalue(L, -2, 1);
@@ -60,7 +61,7 @@ static int engine_batch(lua_State *L)
 {
     myco__check_engine(L, 1);
     lua_Integer most = luaL_optinteger(L, 2, 0);
-    luaL_argcheck(L, most >= 0 && most <= UINT32_MAX / 2, 2, "a size up to 2 GiB");
+    luaL_argcheck(L, most >= 0 && most <= UINT32_MAX / 2, 2, "the size must be from 0 to 2 GiB");
     myco__push_batch(L, 1)->batch.size_max += (uint32_t)most;
     return 1;
 }
@@ -75,7 +76,7 @@ static int engine_rows(lua_State *L)
     lua_Integer count = luaL_len(L, 2);
     for (lua_Integer i = 1; i <= count; i++) {
         lua_settop(L, 3);
-        if (lua_geti(L, 2, i) != LUA_TTABLE) return luaL_error(L, "record %I is no table", i);
+        if (lua_geti(L, 2, i) != LUA_TTABLE) return luaL_error(L, "record %I is not a table", i);
         myco__add_row(L, 4, engine, batch);
     }
     lua_settop(L, 3);
@@ -98,7 +99,7 @@ static int engine_parser(lua_State *L)
     lua_settop(L, 3);
     const struct rec_format *format = rec_format_find(name);
     if (!format) {
-        lua_pushfstring(L, "there is no format '%s'", name);
+        lua_pushfstring(L, "unknown format '%s'", name);
         return myco__push_failure(L, MYCO_EINVAL, lua_tostring(L, -1));
     }
     const struct rec_option *options = myco__record_options(L, 3, &count);
@@ -127,7 +128,8 @@ static int parser_parse(lua_State *L)
         ((struct lua_parser *)luaL_checkudata(L, 1, MYCO_LUA_PARSER))->parser;
     struct rec_batch *batch = &myco__check_record_batch(L, 2)->batch;
     struct myco_err err = {0};
-    luaL_argcheck(L, myco__engine_of(L, 1) == myco__engine_of(L, 2), 2, "it is of another engine");
+    luaL_argcheck(L, myco__engine_of(L, 1) == myco__engine_of(L, 2), 2,
+        "the object belongs to another record engine");
     if (parser->parse(parser, batch, lua_toboolean(L, 3), &err)) return myco__push_err(L, &err);
     lua_pushinteger(L, batch->row_count);
     return 1;

@@ -24,7 +24,7 @@ struct record_batch *myco__push_batch(lua_State *L, int engine)
 struct record_batch *myco__check_record_batch(lua_State *L, int index)
 {
     struct record_batch *owned = *(struct record_batch **)luaL_checkudata(L, index, MYCO_LUA_BATCH);
-    luaL_argcheck(L, !owned->is_busy, index, "something is being read into it");
+    luaL_argcheck(L, !owned->is_busy, index, "a read into the batch is in progress");
     return owned;
 }
 
@@ -56,10 +56,11 @@ static int batch_fill(lua_State *L)
 {
     struct rec_batch *batch = check(L);
     struct myco_slice bytes = myco__check_slice(L, 2);
-    luaL_argcheck(L, !batch->row_count, 1, "it has records: turn() it first");
+    luaL_argcheck(L, !batch->row_count, 1, "the batch still has records: call turn() first");
     uint8_t *room =
         bytes.size <= batch->size_max ? rec_batch_room(batch, (uint32_t)bytes.size) : NULL;
-    if (!room) return myco__push_failure(L, MYCO_ENOMEM, "this is more than a batch may hold");
+    if (!room)
+        return myco__push_failure(L, MYCO_ENOMEM, "the input exceeds the size limit of a batch");
     if (bytes.size) memcpy(room, bytes.data, bytes.size);
     rec_batch_filled(batch, (uint32_t)bytes.size);
     lua_pushboolean(L, 1);
@@ -83,7 +84,8 @@ static int batch_shrink(lua_State *L)
 static struct rec_batch *check_spare(lua_State *L)
 {
     struct rec_batch *batch = check(L), *spare = &myco__check_record_batch(L, 2)->batch;
-    luaL_argcheck(L, spare != batch && !spare->input && !spare->row_count, 2, "it is in use");
+    luaL_argcheck(
+        L, spare != batch && !spare->input && !spare->row_count, 2, "the spare batch is in use");
     return spare;
 }
 
@@ -97,7 +99,7 @@ static int batch_lend(lua_State *L)
 static int batch_borrow(lua_State *L)
 {
     struct rec_batch *spare = check_spare(L);
-    luaL_argcheck(L, !check(L)->row_count, 1, "it has records: turn() it first");
+    luaL_argcheck(L, !check(L)->row_count, 1, "the batch still has records: call turn() first");
     rec_batch_borrow(check(L), spare);
     return 0;
 }
@@ -106,8 +108,8 @@ static int batch_borrow(lua_State *L)
 static int batch_seek(lua_State *L)
 {
     lua_Integer begin = luaL_checkinteger(L, 2), lines = luaL_optinteger(L, 3, 0);
-    luaL_argcheck(L, begin >= 0, 2, "not a place");
-    luaL_argcheck(L, lines >= 0, 3, "not a count");
+    luaL_argcheck(L, begin >= 0, 2, "the offset must not be negative");
+    luaL_argcheck(L, lines >= 0, 3, "the line count must not be negative");
     rec_batch_seek(check(L), (uint64_t)begin, (uint64_t)lines);
     return 0;
 }
@@ -161,10 +163,10 @@ static int batch_copy(lua_State *L)
         is_given ? myco__check_record_batch(L, 2) : myco__push_batch(L, lua_gettop(L));
     if (is_given) {
         luaL_argcheck(L, copy->batch.keys == batch->keys && &copy->batch != batch, 2,
-            "it is the same, or of another engine");
+            "must be a different batch of the same record engine");
         lua_settop(L, 2);
     }
-    if (rec_batch_copy(&copy->batch, batch)) return luaL_error(L, "there is no memory left");
+    if (rec_batch_copy(&copy->batch, batch)) return luaL_error(L, "out of memory");
     return 1;
 }
 
@@ -248,14 +250,14 @@ static int batch_sample(lua_State *L)
     struct rec_batch *batch = check(L);
     lua_Integer number = luaL_checkinteger(L, 2), most = luaL_checkinteger(L, 3);
     struct myco_buf *out = &myco__engine_of(L, 1)->scratch;
-    luaL_argcheck(L, number >= 1, 2, "there is no such record");
+    luaL_argcheck(L, number >= 1, 2, "the row number is out of range");
     lua_newtable(L);
     for (; number <= batch->row_count && most > 0; number++) {
         const struct rec_row *row = &batch->rows[number - 1];
         if (row->flags) continue;
         myco_buf_clear(out);
         rec_write_json_row(out, batch, row);
-        if (out->failed) return luaL_error(L, "there is no memory for the records as text");
+        if (out->failed) return luaL_error(L, "out of memory while encoding records");
         lua_pushlstring(L, (const char *)out->data, out->size);
         lua_rawseti(L, -2, number);
         most--;
@@ -353,7 +355,7 @@ static int batch_origin(lua_State *L)
 {
     struct rec_batch *batch = check(L);
     lua_Integer row = luaL_checkinteger(L, 2);
-    luaL_argcheck(L, row >= 1 && row <= batch->row_count, 2, "there is no such record");
+    luaL_argcheck(L, row >= 1 && row <= batch->row_count, 2, "the row number is out of range");
     lua_createtable(L, 0, 8);
     set_line(L, batch, &batch->rows[row - 1]);
     set_number(L, "row", row);
@@ -365,7 +367,7 @@ static int batch_fail(lua_State *L)
 {
     struct rec_batch *batch = check(L);
     lua_Integer row = luaL_checkinteger(L, 2);
-    luaL_argcheck(L, row >= 1 && row <= batch->row_count, 2, "there is no such record");
+    luaL_argcheck(L, row >= 1 && row <= batch->row_count, 2, "the row number is out of range");
     rec_fail(batch, &batch->rows[row - 1], "%s", luaL_checkstring(L, 3));
     return 0;
 }

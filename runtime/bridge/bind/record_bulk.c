@@ -158,7 +158,7 @@ static bool place(struct bulk *bulk)
 static struct bulk *check_bulk(lua_State *L, int index)
 {
     struct bulk *bulk = *(struct bulk **)luaL_checkudata(L, index, MYCO_LUA_BULK);
-    luaL_argcheck(L, bulk, index, "it is closed");
+    luaL_argcheck(L, bulk, index, "the object is closed");
     return bulk;
 }
 
@@ -177,7 +177,7 @@ static int bulk_is_ready(lua_State *L)
 static int bulk_wait(lua_State *L)
 {
     struct bulk *bulk = check_bulk(L, 1);
-    luaL_argcheck(L, !is_ready(bulk), 1, "there is nothing to wait for");
+    luaL_argcheck(L, !is_ready(bulk), 1, "no write is in progress");
     if (bulk->call) myco__call_drop(bulk->call); /* a task that was cancelled meanwhile */
     bulk->call = myco__call_new(L, 2);
     if (!bulk->is_writing) begin(bulk);
@@ -189,7 +189,7 @@ static int bulk_wait(lua_State *L)
 static int bulk_finish(lua_State *L)
 {
     struct bulk *bulk = check_bulk(L, 1);
-    luaL_argcheck(L, is_ready(bulk), 1, "it is not ready");
+    luaL_argcheck(L, is_ready(bulk), 1, "the previous bulk write has not finished");
     bulk->until = bulk->last;
     begin(bulk);
     return 0;
@@ -201,12 +201,12 @@ int myco__batch_write_bulk(lua_State *L)
     struct rec_batch *batch = &myco__check_record_batch(L, 1)->batch;
     struct bulk *bulk = check_bulk(L, 2);
     lua_settop(L, 3);
-    luaL_argcheck(L, is_ready(bulk), 2, "it is not ready");
+    luaL_argcheck(L, is_ready(bulk), 2, "the previous bulk write has not finished");
     size_t before = bulk->last - bulk->first;
     if (place(bulk)) myco__write_batch(L, 3, 0, batch, &bulk->bytes);
-    if (bulk->bytes.failed) return luaL_error(L, "there is no memory for the records as text");
+    if (bulk->bytes.failed) return luaL_error(L, "out of memory while encoding records");
     bulk->last = bulk->bytes.size;
-    if (!place(bulk)) return luaL_error(L, "there is no memory for the records as text");
+    if (!place(bulk)) return luaL_error(L, "out of memory while encoding records");
     size_t size = bulk->last - bulk->first, rest = (bulk->size + size) % BLOCK;
     bulk->until = size - before < SMALL ? bulk->last : bulk->last - rest;
     begin(bulk);
@@ -219,13 +219,13 @@ static int make_bulk(lua_State *L)
 {
     int fd = (int)luaL_checkinteger(L, 1);
     lua_Integer size = luaL_checkinteger(L, 2);
-    luaL_argcheck(L, size >= 0, 2, "not a size");
+    luaL_argcheck(L, size >= 0, 2, "the size is out of range");
     struct bulk **made = lua_newuserdatauv(L, sizeof(struct bulk *), 0);
     *made = NULL;
     int own = fcntl(fd, F_DUPFD_CLOEXEC, 0);
     if (own < 0) {
         struct myco_err err = {0};
-        myco_err_sys(&err, errno, "use a file");
+        myco_err_sys(&err, errno, "cannot prepare the file for bulk writes");
         return myco__push_err(L, &err);
     }
     struct bulk *bulk = *made = myco_alloc(sizeof *bulk);

@@ -74,10 +74,11 @@ int myco__batch_read(lua_State *L)
     struct record_batch *owned = myco__check_record_batch(L, 1);
     int fd = (int)luaL_checkinteger(L, 2);
     lua_Integer offset = luaL_optinteger(L, 3, -1), size = luaL_checkinteger(L, 4);
-    luaL_argcheck(L, size > 0 && size <= UINT32_MAX / 2, 4, "not a size");
-    luaL_argcheck(L, !owned->batch.row_count, 1, "it has records: turn() it first");
+    luaL_argcheck(L, size > 0 && size <= UINT32_MAX / 2, 4, "the size is out of range");
+    luaL_argcheck(L, !owned->batch.row_count, 1, "the batch still has records: call turn() first");
     uint8_t *room = rec_batch_room(&owned->batch, (uint32_t)size);
-    if (!room) return myco__push_failure(L, MYCO_ENOMEM, "this is more than a batch may hold");
+    if (!room)
+        return myco__push_failure(L, MYCO_ENOMEM, "the input exceeds the size limit of a batch");
     struct myco__call *call = myco__call_new(L, 5);
     struct reading *reading = myco_alloc(sizeof *reading);
     *reading = (struct reading){.request.data = reading, .owned = owned, .call = call};
@@ -101,8 +102,8 @@ int myco__batch_read_now(lua_State *L)
     struct rec_batch *batch = &myco__check_record_batch(L, 1)->batch;
     int fd = (int)luaL_checkinteger(L, 2);
     lua_Integer offset = luaL_checkinteger(L, 3), size = luaL_checkinteger(L, 4);
-    luaL_argcheck(L, size > 0 && size <= UINT32_MAX / 2, 4, "not a size");
-    luaL_argcheck(L, !batch->row_count, 1, "it has records: turn() it first");
+    luaL_argcheck(L, size > 0 && size <= UINT32_MAX / 2, 4, "the size is out of range");
+    luaL_argcheck(L, !batch->row_count, 1, "the batch still has records: call turn() first");
     uint8_t *room = rec_batch_room(batch, (uint32_t)size);
     if (!room) return 0;
     struct iovec to = {room, (size_t)size};
@@ -129,7 +130,7 @@ int myco__engine_writer(lua_State *L)
     lua_settop(L, 3);
     const struct rec_writer_kind *kind = rec_writer_find(name);
     if (!kind) {
-        lua_pushfstring(L, "there is no format '%s' to write", name);
+        lua_pushfstring(L, "unknown output format '%s'", name);
         return myco__push_failure(L, MYCO_EINVAL, lua_tostring(L, -1));
     }
     const struct rec_option *options = myco__record_options(L, 3, &count);
@@ -191,14 +192,14 @@ void myco__write_batch(
         lua_replace(L, index);
     }
     struct lua_writer *writer = luaL_checkudata(L, index, MYCO_LUA_WRITER);
-    luaL_argcheck(
-        L, myco__engine_of(L, index) == myco__engine_of(L, 1), index, "it is of another engine");
+    luaL_argcheck(L, myco__engine_of(L, index) == myco__engine_of(L, 1), index,
+        "the object belongs to another record engine");
     writer->writer->write(writer->writer, out, batch);
 }
 
 static int give_text(lua_State *L, const struct myco_buf *out)
 {
-    if (out->failed) return luaL_error(L, "there is no memory for the records as text");
+    if (out->failed) return luaL_error(L, "out of memory while encoding records");
     lua_pushlstring(L, out->size ? (const char *)out->data : "", out->size);
     return 1;
 }
@@ -309,7 +310,7 @@ int myco__batch_write_fd(lua_State *L)
     struct myco_buf *out = &owned->output;
     myco_buf_clear(out);
     myco__write_batch(L, 3, 0, &owned->batch, out);
-    if (out->failed) return luaL_error(L, "there is no memory for the records as text");
+    if (out->failed) return luaL_error(L, "out of memory while encoding records");
     struct myco__call *call = myco__call_new(L, 4);
     struct writing *writing = myco_alloc(sizeof *writing);
     *writing = (struct writing){.request.data = writing, .owned = owned, .fd = fd, .call = call};
@@ -336,7 +337,7 @@ int myco__batch_write_now(lua_State *L)
     lua_settop(L, 3);
     myco_buf_clear(out);
     myco__write_batch(L, 3, 0, &owned->batch, out);
-    if (out->failed) return luaL_error(L, "there is no memory for the records as text");
+    if (out->failed) return luaL_error(L, "out of memory while encoding records");
     for (size_t done = 0; done < out->size;) {
         ssize_t count = write(fd, out->data + done, out->size - done);
         if (count < 0 && errno != EINTR) {

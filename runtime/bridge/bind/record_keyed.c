@@ -65,7 +65,8 @@ int myco__batch_keyed(lua_State *L)
     lua_settop(L, 3);
     if (!lua_isnil(L, 3)) luaL_checktype(L, 3, LUA_TTABLE);
     size_t count = lua_rawlen(L, 2);
-    luaL_argcheck(L, count >= 1 && count <= KEY_FIELDS_MAX, 2, "no key, or too many fields");
+    luaL_argcheck(
+        L, count >= 1 && count <= KEY_FIELDS_MAX, 2, "the key has no fields, or too many");
     struct rec_place *places = lua_newuserdatauv(L, count * sizeof *places, 0);
     for (size_t i = 0; i < count; i++) {
         lua_rawgeti(L, 2, (lua_Integer)i + 1);
@@ -78,7 +79,7 @@ int myco__batch_keyed(lua_State *L)
         myco_buf_clear(out);
         if (batch->rows[i].flags || !append_key(out, places, count, batch, &batch->rows[i]))
             continue;
-        if (out->failed) return luaL_error(L, "there is no memory left");
+        if (out->failed) return luaL_error(L, "out of memory");
         lua_pushlstring(L, (const char *)out->data, out->size);
         if (is_wanted(L, 3))
             lua_rawseti(L, 5, (lua_Integer)i + 1);

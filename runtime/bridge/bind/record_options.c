@@ -16,7 +16,7 @@ static struct myco_slice text_of(lua_State *L, struct writing *writing, int inde
     case LUA_TBOOLEAN: lua_pushstring(L, lua_toboolean(L, index) ? "true" : "false"); break;
     case LUA_TNUMBER:
     case LUA_TSTRING: lua_pushvalue(L, index); break;
-    default: luaL_error(L, "%s: a %s is not possible there", name, luaL_typename(L, index));
+    default: luaL_error(L, "%s: a %s is not allowed here", name, luaL_typename(L, index));
     }
     text.data = lua_tolstring(L, -1, &text.size);
     lua_rawseti(L, writing->texts, (lua_Integer)lua_rawlen(L, writing->texts) + 1);
@@ -32,7 +32,7 @@ static enum rec_type type_of(lua_State *L, int index)
 
 static struct rec_option *add(lua_State *L, struct writing *writing, const char *name)
 {
-    if (writing->count == writing->capacity) luaL_error(L, "%s: there are too many options", name);
+    if (writing->count == writing->capacity) luaL_error(L, "%s: too many options", name);
     struct rec_option *option = &writing->options[writing->count++];
     *option = (struct rec_option){.name = name};
     return option;
@@ -42,7 +42,8 @@ static struct rec_option *add(lua_State *L, struct writing *writing, const char 
 static void add_table(lua_State *L, struct writing *writing, int table, const char *name)
 {
     size_t count;
-    if (!myco__push_sorted_keys(L, table, &count)) luaL_error(L, "%s: a key is not a name", name);
+    if (!myco__push_sorted_keys(L, table, &count))
+        luaL_error(L, "%s: table keys must be option names", name);
     int keys = lua_gettop(L);
     for (size_t i = 1; i <= count; i++) {
         struct rec_option *option = add(L, writing, name);
@@ -86,7 +87,7 @@ const struct rec_option *myco__record_options(lua_State *L, int index, size_t *c
     writing.texts = list + 1;
     lua_pushvalue(L, -1);
     lua_setiuservalue(L, list, 1);
-    if (!myco__push_sorted_keys(L, index, &names)) luaL_error(L, "an option has no name");
+    if (!myco__push_sorted_keys(L, index, &names)) luaL_error(L, "option names must be strings");
     for (size_t i = 1; i <= names; i++) {
         lua_settop(L, list + 2);
         if (lua_rawgeti(L, list + 2, (lua_Integer)i) != LUA_TSTRING) continue;

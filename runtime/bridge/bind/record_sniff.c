@@ -55,7 +55,7 @@ static int sniff_gc(lua_State *L)
 static struct rec_sniff *check(lua_State *L)
 {
     struct lua_sniff *sniff = luaL_checkudata(L, 1, MYCO_LUA_SNIFF);
-    luaL_argcheck(L, sniff->sniff, 1, "it could not be made");
+    luaL_argcheck(L, sniff->sniff, 1, "the format detector failed to initialise");
     return sniff->sniff;
 }
 
@@ -135,7 +135,7 @@ int myco__batch_encoding(lua_State *L)
     rec_encoding_name(batch->encoding, name);
     if (!lua_isnoneornil(L, 2)) {
         int encoding = rec_encoding_find(luaL_checkstring(L, 2));
-        luaL_argcheck(L, encoding >= 0, 2, "there is no such encoding");
+        luaL_argcheck(L, encoding >= 0, 2, "unknown encoding");
         batch->encoding = (uint8_t)encoding;
     }
     lua_pushstring(L, name);

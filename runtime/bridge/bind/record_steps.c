@@ -44,11 +44,10 @@ static int make_step(lua_State *L, struct rec_keys *keys, lua_Integer number,
     int table = lua_gettop(L);
     if (!lua_istable(L, table) || lua_rawgeti(L, table, 1) != LUA_TSTRING)
         return myco_err(err, MYCO_EINVAL,
-            "step %d: a function is expected, or a table that begins with a name", (int)number);
+            "step %d must be a function, or a table that starts with a step name", (int)number);
     const char *name = myco__text(L, -1);
     const struct rec_step_kind *kind = rec_step_find(name);
-    if (!kind)
-        return myco_err(err, MYCO_EINVAL, "step %d: there is no step '%s'", (int)number, name);
+    if (!kind) return myco_err(err, MYCO_EINVAL, "step %d: unknown step '%s'", (int)number, name);
     const struct rec_option *options = myco__record_options(L, table, &count);
     int status = kind->make(step, keys, options, count, err);
     return status ? myco_err_wrap(err, "step %d, %s", (int)number, name) : 0;
@@ -83,7 +82,7 @@ static int make_apply(lua_State *L, struct record_engine *engine, lua_Integer nu
     int given = lua_gettop(L);
     size_t count;
     if (lua_getfield(L, given, "call") != LUA_TFUNCTION)
-        return myco_err(err, MYCO_EINVAL, "step %d, apply: call is a function", (int)number);
+        return myco_err(err, MYCO_EINVAL, "step %d, apply: call must be a function", (int)number);
     int result = move_function(L, engine, number, function, err);
     if (result) return result;
     lua_newtable(L);
@@ -132,11 +131,12 @@ static int steps_run(lua_State *L)
     struct lua_steps *steps = luaL_checkudata(L, 1, MYCO_LUA_STEPS);
     struct rec_batch *batch = &myco__check_record_batch(L, 2)->batch;
     struct record_engine *engine = myco__engine_of(L, 1);
-    luaL_argcheck(L, engine == myco__engine_of(L, 2), 2, "it is of another engine");
+    luaL_argcheck(
+        L, engine == myco__engine_of(L, 2), 2, "the object belongs to another record engine");
     lua_Integer first = luaL_optinteger(L, 3, 1);
     lua_Integer last = luaL_optinteger(L, 4, (lua_Integer)steps->count);
-    luaL_argcheck(L, first >= 1, 3, "there is no such step");
-    luaL_argcheck(L, last <= (lua_Integer)steps->count, 4, "there is no such step");
+    luaL_argcheck(L, first >= 1, 3, "the step number is out of range");
+    luaL_argcheck(L, last <= (lua_Integer)steps->count, 4, "the step number is out of range");
     uint64_t began_ns = uv_hrtime();
     uint32_t left = myco__batch_left(batch);
     for (lua_Integer i = first - 1; i < last; i++) {

@@ -16,7 +16,7 @@ static void push_json(lua_State *L, struct rec_batch *batch, const struct rec_ce
     struct myco_buf *out = &myco__engine_of(L, 1)->scratch;
     myco_buf_clear(out);
     rec_write_json_value(out, batch, value);
-    if (out->failed) luaL_error(L, "there is no memory left");
+    if (out->failed) luaL_error(L, "out of memory");
     lua_pushlstring(L, (const char *)out->data, out->size);
 }
 
@@ -50,7 +50,7 @@ int myco__batch_column(lua_State *L)
 static struct rec_row *check_row(lua_State *L, int index, struct rec_batch *batch)
 {
     lua_Integer number = lua_tointeger(L, index);
-    if (number < 1 || number > batch->row_count) luaL_error(L, "there is no such record");
+    if (number < 1 || number > batch->row_count) luaL_error(L, "the row number is out of range");
     return &batch->rows[number - 1];
 }
 
@@ -61,15 +61,15 @@ int myco__batch_take(lua_State *L)
     struct rec_batch *batch = &myco__check_record_batch(L, 1)->batch;
     struct rec_batch *other = &myco__check_record_batch(L, 2)->batch;
     luaL_checktype(L, 3, LUA_TTABLE);
-    luaL_argcheck(
-        L, other != batch && other->keys == batch->keys, 2, "it is the same, or of another engine");
+    luaL_argcheck(L, other != batch && other->keys == batch->keys, 2,
+        "must be a different batch of the same record engine");
     bool is_anew = lua_toboolean(L, 4);
     for (lua_pushnil(L); lua_next(L, 3); lua_pop(L, 1)) {
         struct rec_row *row = check_row(L, -2, batch);
         const struct rec_row *from = check_row(L, -1, other);
         if (is_anew) rec_row_clear(batch, row);
         if (rec_row_take(batch, row, other, from))
-            return luaL_error(L, "there is no memory left for the records");
+            return luaL_error(L, "out of memory while merging records");
     }
     return 0;
 }

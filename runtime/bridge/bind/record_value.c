@@ -93,7 +93,7 @@ static const uint8_t *push_json_map(lua_State *L, const uint8_t *at)
 /* Of text that was checked when it came in, and is at most 1,024 levels deep. */
 static const uint8_t *push_json(lua_State *L, const uint8_t *at)
 {
-    luaL_checkstack(L, 4, "a value is too deep");
+    luaL_checkstack(L, 4, "a value is nested too deeply");
     switch (*at) {
     case '"': return myco__push_string(L, at + 1);
     case '[': return push_json_list(L, at);
@@ -137,7 +137,8 @@ static size_t write_number(lua_State *L, int index, char text[REC_FLOAT_TEXT_MAX
 {
     if (lua_isinteger(L, index)) return rec_integer_write(lua_tointeger(L, index), text);
     double value = lua_tonumber(L, index);
-    if (!isfinite(value)) luaL_error(L, "%s is no value of a field", isnan(value) ? "nan" : "inf");
+    if (!isfinite(value))
+        luaL_error(L, "%s is not a valid field value", isnan(value) ? "nan" : "inf");
     return rec_float_write(value, text);
 }
 
@@ -203,7 +204,7 @@ static void write_map(lua_State *L, struct myco_buf *out, int table, int depth)
 {
     size_t count;
     if (!myco__push_sorted_keys(L, table, &count))
-        luaL_error(L, "a table or a function is no name in a map");
+        luaL_error(L, "a map key must not be a table or a function");
     int keys = lua_gettop(L);
     myco_buf_u8(out, '{');
     for (size_t i = 1; i <= count; i++) {
@@ -220,7 +221,7 @@ static void write_json(lua_State *L, struct myco_buf *out, int index, int depth)
 {
     char number[REC_FLOAT_TEXT_MAX];
     lua_Integer size;
-    luaL_checkstack(L, 8, "a value is too deep");
+    luaL_checkstack(L, 8, "a value is nested too deeply");
     switch (lua_type(L, index)) {
     case LUA_TNIL: myco_buf_bytes(out, "null", 4); break;
     case LUA_TBOOLEAN: myco_buf_printf(out, lua_toboolean(L, index) ? "true" : "false"); break;
@@ -233,7 +234,7 @@ static void write_json(lua_State *L, struct myco_buf *out, int index, int depth)
         else
             write_map(L, out, index, depth);
         break;
-    default: luaL_error(L, "a %s is no value of a field", luaL_typename(L, index));
+    default: luaL_error(L, "a %s is not a valid field value", luaL_typename(L, index));
     }
 }
 
@@ -255,7 +256,7 @@ void myco__make_string(lua_State *L, int value, struct rec_batch *batch, struct 
     uint8_t *to = batch->data + batch->size;
     if ((uint64_t)batch->size + size + REC_PAD > batch->capacity) {
         to = size < UINT32_MAX ? rec_batch_reserve(batch, (uint32_t)size) : NULL;
-        if (!to) return (void)luaL_error(L, "there is no memory for a string");
+        if (!to) return (void)luaL_error(L, "out of memory while storing a string");
     }
     memcpy(to, text, size);
     to[size] = '"';
@@ -274,7 +275,7 @@ static void make_text(lua_State *L, struct rec_batch *batch, struct rec_cell *ma
     made->type = (uint8_t)type;
     made->size = (uint32_t)text.size;
     made->at = rec_batch_text(batch, text.data, made->size);
-    if (batch->failed) luaL_error(L, "there is no memory for a value");
+    if (batch->failed) luaL_error(L, "out of memory while storing a value");
 }
 
 struct rec_cell myco__make_cell(
@@ -295,7 +296,7 @@ struct rec_cell myco__make_cell(
         struct myco_buf *out = &engine->scratch;
         myco_buf_clear(out);
         write_json(L, out, value, 0);
-        if (out->failed) luaL_error(L, "there is no memory for a value");
+        if (out->failed) luaL_error(L, "out of memory while storing a value");
         make_text(L, batch, &made, *out->data == '[' ? REC_LIST : REC_MAP, myco_buf_as_slice(out));
     }
     }
@@ -321,21 +322,20 @@ void myco__add_row(lua_State *L, int index, struct record_engine *engine, struct
 {
     size_t count;
     struct rec_row *row = rec_row_add(batch, 0, 0);
-    if (!row) luaL_error(L, "there is no memory for a record");
-    if (!myco__push_sorted_keys(L, index, &count)) luaL_error(L, "a field's name is a string");
+    if (!row) luaL_error(L, "out of memory while storing a record");
+    if (!myco__push_sorted_keys(L, index, &count)) luaL_error(L, "field names must be strings");
     int keys = lua_gettop(L);
     for (size_t i = 1; i <= count; i++) {
         struct myco_slice name;
         struct rec_cell value, *cell;
         if (lua_rawgeti(L, keys, (lua_Integer)i) != LUA_TSTRING)
-            luaL_error(L, "a field's name is a string, not a %s", luaL_typename(L, -1));
+            luaL_error(L, "a field name must be a string, not a %s", luaL_typename(L, -1));
         name.data = lua_tolstring(L, -1, &name.size);
         lua_pushvalue(L, -1);
         lua_rawget(L, index);
         value = myco__make_cell(L, keys + 2, lua_type(L, keys + 2), engine, batch);
         if (!(cell = rec_field_name(batch, row, name)))
-            return (void)luaL_error(
-                L, "there is no memory for a record, or it has too many fields");
+            return (void)luaL_error(L, "cannot store a record: out of memory, or too many fields");
         rec_cell_assign(cell, value);
         lua_settop(L, keys);
     }

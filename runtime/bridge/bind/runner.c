@@ -79,7 +79,9 @@ static int runner_tell(lua_State *L)
     struct myco__runner **runner = luaL_checkudata(L, 1, RUNNER);
     const char *why;
     struct myco_buf *packed = myco__new_buf(L);
-    if (!myco__msgpack_pack(L, 2, packed, &why)) return luaL_error(L, "tell: %s", why);
+    if (!myco__msgpack_pack(L, 2, packed, &why))
+        return luaL_error(
+            L, "cannot encode a message between the node and the workflow thread: %s", why);
     if (*runner) myco__runner_tell(*runner, myco_buf_as_slice(packed));
     return 0;
 }

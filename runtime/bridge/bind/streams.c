@@ -106,7 +106,7 @@ static int stream_publish_many(lua_State *L)
         .timeout_ms = myco__optional_ms(L, 6),
         .fence = myco__check_fence(L, 7)};
     if (!count || count > MYCO_STREAM_PUBLISH_MAX)
-        return myco__push_failure(L, MYCO_EINVAL, "1 to 1,024 messages are published at once");
+        return myco__push_failure(L, MYCO_EINVAL, "publish_many requires 1 to 1,024 messages");
     struct myco_stream_message *messages = lua_newuserdatauv(L, count * sizeof *messages, 0);
     memset(messages, 0, count * sizeof *messages);
     lua_newtable(L);
@@ -151,7 +151,7 @@ static int stream_carry(lua_State *L)
     size_t count = lua_rawlen(L, 5);
     unsigned timeout_ms = myco__optional_ms(L, 6);
     if (count > MYCO_STREAM_NUMBERED_MAX)
-        return myco__push_failure(L, MYCO_EINVAL, "up to 1,023 messages are carried at once");
+        return myco__push_failure(L, MYCO_EINVAL, "carry accepts at most 1,023 messages per call");
     struct myco_stream_numbered *messages = lua_newuserdatauv(L, (count + 1) * sizeof *messages, 0);
     memset(messages, 0, (count + 1) * sizeof *messages);
     lua_newtable(L);

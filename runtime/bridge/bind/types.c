@@ -13,7 +13,7 @@ static struct myco_slice slice_of(lua_State *L, int index, const char *name)
     if (lua_getfield(L, index, name) == LUA_TSTRING)
         slice.data = lua_tolstring(L, -1, &slice.size);
     else if (!lua_isnil(L, -1))
-        luaL_error(L, "%s: not a string", name);
+        luaL_error(L, "%s must be a string", name);
     lua_pop(L, 1);
     return slice;
 }
@@ -21,7 +21,7 @@ static struct myco_slice slice_of(lua_State *L, int index, const char *name)
 static lua_Number number_of(lua_State *L, int index, const char *name)
 {
     lua_getfield(L, index, name);
-    if (!lua_isnil(L, -1) && !lua_isnumber(L, -1)) luaL_error(L, "%s: not a number", name);
+    if (!lua_isnil(L, -1) && !lua_isnumber(L, -1)) luaL_error(L, "%s must be a number", name);
     lua_Number number = lua_tonumber(L, -1);
     lua_pop(L, 1);
     return number;
@@ -32,7 +32,7 @@ static lua_Integer integer_of(lua_State *L, int index, const char *name)
     int whole = 1;
     lua_getfield(L, index, name);
     lua_Integer number = lua_isnil(L, -1) ? 0 : lua_tointegerx(L, -1, &whole);
-    if (!whole) luaL_error(L, "%s: not a whole number", name);
+    if (!whole) luaL_error(L, "%s must be an integer", name);
     lua_pop(L, 1);
     return number;
 }
@@ -93,7 +93,7 @@ static int types_query(lua_State *L)
         struct myco_slice *keys = lua_newuserdatauv(L, (query.key_count + 1) * sizeof *keys, 0);
         for (size_t i = 0; i < query.key_count; i++) {
             lua_rawgeti(L, list, (lua_Integer)i + 1);
-            if (lua_type(L, -1) != LUA_TSTRING) return luaL_error(L, "a key that is no string");
+            if (lua_type(L, -1) != LUA_TSTRING) return luaL_error(L, "the key must be a string");
             keys[i].data = lua_tolstring(L, -1, &keys[i].size);
             lua_pop(L, 1);
         }

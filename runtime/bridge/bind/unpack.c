@@ -24,9 +24,10 @@ static int unpack_next(lua_State *L)
     struct myco_buf out = {0};
     struct myco_err err = {0};
     size_t taken = 0;
-    luaL_argcheck(L, *unpack != NULL, 1, "it is closed");
-    luaL_argcheck(L, from >= 1 && (size_t)from <= packed.size + 1, 3, "not a place in it");
-    luaL_argcheck(L, size > 0 && size <= INT32_MAX, 4, "not a size");
+    luaL_argcheck(L, *unpack != NULL, 1, "the object is closed");
+    luaL_argcheck(
+        L, from >= 1 && (size_t)from <= packed.size + 1, 3, "the position is out of range");
+    luaL_argcheck(L, size > 0 && size <= INT32_MAX, 4, "the size is out of range");
     packed = myco_bytes((const char *)packed.data + from - 1, packed.size - (size_t)from + 1);
     int rc = rec_unpack_next(*unpack, packed, &taken, (size_t)size, &out, &err);
     if (rc == 0) {
@@ -74,7 +75,7 @@ static int pack_next(lua_State *L)
     struct myco_slice bytes = myco__check_slice(L, 2);
     struct myco_buf out = {0};
     struct myco_err err = {0};
-    luaL_argcheck(L, *pack != NULL, 1, "it is closed");
+    luaL_argcheck(L, *pack != NULL, 1, "the object is closed");
     int rc = rec_pack_next(*pack, bytes, lua_toboolean(L, 3), &out, &err);
     if (rc == 0) lua_pushlstring(L, out.size ? (const char *)out.data : "", out.size);
     myco_buf_free(&out);

@@ -16,7 +16,7 @@ static lua_Integer world_integer(lua_State *L, int world, const char *field, lua
     int is_integer;
     lua_Integer value = lua_tointegerx(L, -1, &is_integer);
     if (!is_integer && (fallback < 0 || !lua_isnil(L, -1)))
-        luaL_error(L, "the world's '%s' is not an integer", field);
+        luaL_error(L, "the input field '%s' is not an integer", field);
     lua_pop(L, 1);
     return is_integer ? value : fallback;
 }
@@ -26,12 +26,12 @@ static size_t push_ids(lua_State *L, int world, const char *field)
 {
     lua_newtable(L);
     if (lua_getfield(L, world, field) != LUA_TTABLE)
-        luaL_error(L, "the world has no list of '%s'", field);
+        luaL_error(L, "the input has no list '%s'", field);
     size_t count = lua_rawlen(L, -1);
     for (size_t i = 1; i <= count; i++) {
         lua_geti(L, -1, (lua_Integer)i);
         if (!lua_istable(L, -1) || lua_getfield(L, -1, "id") != LUA_TSTRING)
-            luaL_error(L, "the world's '%s' hold one without an id", field);
+            luaL_error(L, "an item of the input list '%s' has no id", field);
         lua_pushboolean(L, 1);
         lua_rawset(L, -5);
         lua_pop(L, 1);
@@ -46,7 +46,7 @@ static size_t list_size(lua_State *L, const char *what)
     if (!lua_istable(L, -1)) luaL_error(L, "%s is a %s, not a list", what, luaL_typename(L, -1));
     size_t count = lua_rawlen(L, -1), found = 0;
     for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1)) found++;
-    if (found != count) luaL_error(L, "%s is not a list: keys are missing or too many", what);
+    if (found != count) luaL_error(L, "%s is not a list: it has gaps or non-integer keys", what);
     return count;
 }
 
@@ -56,11 +56,11 @@ static void check_ids(lua_State *L, size_t count, int known, int seen, const cha
 {
     for (size_t i = 1; i <= count; i++) {
         if (lua_geti(L, -1, (lua_Integer)i) != LUA_TSTRING)
-            luaL_error(L, "%s holds a %s, not an id", what, luaL_typename(L, -1));
+            luaL_error(L, "%s contains a %s, not an id", what, luaL_typename(L, -1));
         lua_pushvalue(L, -1);
         if (lua_rawget(L, known) == LUA_TNIL)
             luaL_error(
-                L, "%s names '%s', which is none of those it was given", what, lua_tostring(L, -2));
+                L, "%s names '%s', which is not in the policy's input", what, lua_tostring(L, -2));
         lua_pop(L, 1);
         lua_pushvalue(L, -1);
         if (lua_rawget(L, seen) != LUA_TNIL)
@@ -78,18 +78,19 @@ static void check_placement(lua_State *L, int world, int answer)
     size_t members = push_ids(L, world, "members");
     int known = lua_gettop(L);
     lua_pushvalue(L, answer);
-    size_t count = list_size(L, "the answer");
+    size_t count = list_size(L, "the result");
     if ((lua_Integer)count != hyphae)
-        luaL_error(L, "answered for %d hyphae of %d", (int)count, (int)hyphae);
+        luaL_error(L, "returned placements for %d hyphae instead of %d", (int)count, (int)hyphae);
     for (lua_Integer h = 1; h <= hyphae; h++) {
         const char *what = lua_pushfstring(L, "hypha %d", (int)h);
         lua_newtable(L);
         int seen = lua_gettop(L);
         lua_geti(L, answer, h);
         size_t holders = list_size(L, what);
-        if (holders == 0 && members > 0) luaL_error(L, "%s is left without a holder", what);
+        if (holders == 0 && members > 0) luaL_error(L, "%s is not assigned to any node", what);
         if ((lua_Integer)holders > copies)
-            luaL_error(L, "%s has %d holders where %d are wanted", what, (int)holders, (int)copies);
+            luaL_error(L, "%s is assigned to %d nodes, but the maximum is %d", what, (int)holders,
+                (int)copies);
         check_ids(L, holders, known, seen, what);
         lua_settop(L, known + 1);
     }
@@ -100,10 +101,10 @@ static void check_election(lua_State *L, int world, int answer)
     size_t candidates = push_ids(L, world, "candidates");
     if (lua_isnil(L, answer) && candidates == 0) return;
     if (lua_type(L, answer) != LUA_TSTRING)
-        luaL_error(L, "the answer is a %s, not the id of a candidate", luaL_typename(L, answer));
+        luaL_error(L, "the result is a %s, not the id of a candidate", luaL_typename(L, answer));
     lua_pushvalue(L, answer);
     if (lua_rawget(L, -2) == LUA_TNIL)
-        luaL_error(L, "the answer names '%s', which is no candidate", lua_tostring(L, answer));
+        luaL_error(L, "the result names '%s', which is not a candidate", lua_tostring(L, answer));
 }
 
 static void check_voter_list(lua_State *L, int answer, const char *field, int known, int seen,
@@ -114,7 +115,7 @@ static void check_voter_list(lua_State *L, int answer, const char *field, int kn
     size_t count = list_size(L, field);
     if (count < least) luaL_error(L, "%s is empty", field);
     if ((lua_Integer)count > most)
-        luaL_error(L, "%s has %d ids where at most %d are allowed", field, (int)count, (int)most);
+        luaL_error(L, "%s has %d ids, but the maximum is %d", field, (int)count, (int)most);
     check_ids(L, count, known, seen, field);
 }
 
@@ -126,7 +127,7 @@ static void check_range(
         luaL_error(L, "%s is a %s, not an integer", field, luaL_typename(L, -1));
     lua_Integer value = lua_tointeger(L, -1);
     if (value < low || value > high)
-        luaL_error(L, "%s is %I, outside of %I to %I", field, value, low, high);
+        luaL_error(L, "%s is %I, but must be from %I to %I", field, value, low, high);
     lua_pop(L, 1);
 }
 
@@ -138,7 +139,7 @@ static void check_voters(lua_State *L, int world, int answer)
     int known = lua_gettop(L);
     lua_newtable(L); /* one set for both: nobody is voter and stand-by */
     if (!lua_istable(L, answer))
-        luaL_error(L, "the answer is a %s, not {voters, standbys}", luaL_typename(L, answer));
+        luaL_error(L, "the result is a %s, not {voters, standbys}", luaL_typename(L, answer));
     check_voter_list(L, answer, "voters", known, known + 1, members > 0, voters_max);
     check_voter_list(L, answer, "standbys", known, known + 1, 0, standbys_max);
     lua_getfield(L, answer, "dead_voter_ms");
@@ -201,7 +202,7 @@ static void check_persistence(lua_State *L, int world, int answer)
 {
     (void)world;
     if (!lua_istable(L, answer))
-        luaL_error(L, "the answer is a %s, not a table", luaL_typename(L, answer));
+        luaL_error(L, "the result is a %s, not a table", luaL_typename(L, answer));
     bool other = check_persistence_also(L, answer);
     lua_getfield(L, answer, "every_ms");
     bool every = !other || !lua_isnil(L, -1);
@@ -242,10 +243,10 @@ static void check_stars(lua_State *L, int answer, lua_Integer members)
         lua_geti(L, -3, hub);
         lua_geti(L, -3, i);
         if (lua_tointeger(L, -2) != hub)
-            luaL_error(L, "member %d is to be the hub of %d, but has another hub itself", (int)hub,
-                (int)i);
+            luaL_error(L, "member %d is assigned as the hub of %d, but has another hub itself",
+                (int)hub, (int)i);
         if (lua_tointeger(L, -1) == hub)
-            luaL_error(L, "member %d is both the hub of %d and who stands by", (int)hub, (int)i);
+            luaL_error(L, "member %d is both the hub and the standby hub of %d", (int)hub, (int)i);
         lua_pop(L, 3);
     }
 }
@@ -254,7 +255,7 @@ static void check_topology(lua_State *L, int world, int answer)
 {
     lua_Integer members = (lua_Integer)push_ids(L, world, "members");
     if (!lua_istable(L, answer))
-        luaL_error(L, "the answer is a %s, not {hubs, standbys} or {mesh = true}",
+        luaL_error(L, "the result is a %s, not {hubs, standbys} or {mesh = true}",
             luaL_typename(L, answer));
     lua_getfield(L, answer, "mesh");
     if (lua_toboolean(L, -1)) return;
@@ -266,7 +267,7 @@ static void check_topology(lua_State *L, int world, int answer)
 static void check_balance(lua_State *L, int world, int answer)
 {
     if (!lua_istable(L, answer))
-        luaL_error(L, "the answer is a %s, not a table", luaL_typename(L, answer));
+        luaL_error(L, "the result is a %s, not a table", luaL_typename(L, answer));
     check_range(L, answer, "at_once", 1, 1000);
     check_range(L, answer, "bytes_per_s", 64 * 1024, 1LL << 40);
     check_optional(L, answer, "share", 1, 100);
@@ -276,7 +277,7 @@ static void check_balance(lua_State *L, int world, int answer)
     if (count > lua_rawlen(L, -1)) luaL_error(L, "order names more septa than there are");
     for (size_t i = 1; i <= count; i++)
         if (lua_geti(L, -2, (lua_Integer)i) != LUA_TSTRING)
-            luaL_error(L, "order holds a %s, not the name of a septum", luaL_typename(L, -1));
+            luaL_error(L, "order contains a %s, not the name of a septum", luaL_typename(L, -1));
         else
             lua_pop(L, 1);
 }
@@ -286,12 +287,12 @@ static void check_eviction(lua_State *L, int world, int answer)
     static const char *const algorithms[] = {"lfu", "lru", "none"};
     (void)world;
     if (!lua_istable(L, answer))
-        luaL_error(L, "the answer is a %s, not a table", luaL_typename(L, answer));
+        luaL_error(L, "the result is a %s, not a table", luaL_typename(L, answer));
     bool known = false;
     lua_getfield(L, answer, "algorithm");
     for (int i = 0; i < 3 && lua_type(L, -1) == LUA_TSTRING; i++)
         known = known || strcmp(myco__text(L, -1), algorithms[i]) == 0;
-    if (!known) luaL_error(L, "algorithm is none of lfu, lru, none");
+    if (!known) luaL_error(L, "algorithm must be lfu, lru or none");
     lua_pop(L, 1);
     check_optional(L, answer, "samples", 1, 64);
     check_optional(L, answer, "decay_s", 0, 24 * 60 * 60);
@@ -308,10 +309,10 @@ static void check_slow_subscriber(lua_State *L, int world, int answer)
     static const char *const words[] = {"block", "drop_oldest", "drop_newest", "disconnect", NULL};
     (void)world;
     if (lua_type(L, answer) != LUA_TSTRING)
-        luaL_error(L, "the answer is a %s, not a word", luaL_typename(L, answer));
+        luaL_error(L, "the result is a %s, not a string", luaL_typename(L, answer));
     for (int i = 0; words[i]; i++)
         if (strcmp(words[i], myco__text(L, answer)) == 0) return;
-    luaL_error(L, "the answer '%s' is none of block, drop_oldest, drop_newest, disconnect",
+    luaL_error(L, "the result '%s' is not one of block, drop_oldest, drop_newest, disconnect",
         lua_tostring(L, answer));
 }
 
@@ -332,15 +333,17 @@ static void check_topic(lua_State *L, int number)
     struct myco_septum_options options;
     struct myco_slice pattern;
     struct myco_err err = {0};
-    if (!lua_istable(L, -1)) luaL_error(L, "stream %d is a %s", number, luaL_typename(L, -1));
+    if (!lua_istable(L, -1))
+        luaL_error(L, "stream %d is a %s, not a table", number, luaL_typename(L, -1));
     const char *name = text_field(L, "name", false), *subjects = text_field(L, "subjects", true);
     lua_pushfstring(L, "kind=durable stream=yes %s", text_field(L, "options", true));
     if (!myco__state_name_ok(name))
-        luaL_error(L, "stream %d: its name is not 1 to 63 printable characters", number);
+        luaL_error(L, "stream %d: the name must be 1 to 63 printable characters", number);
     if (myco_septum_options_parse(&options, lua_tostring(L, -1), &err))
         luaL_error(L, "stream '%s': %s", name, err.message);
     if (strlen(subjects) > MYCO_SUBJECTS_MAX)
-        luaL_error(L, "stream '%s': its subjects are longer than %d", name, MYCO_SUBJECTS_MAX);
+        luaL_error(L, "stream '%s': the list of subjects is longer than %d bytes", name,
+            MYCO_SUBJECTS_MAX);
     for (const char *at = subjects; myco_subjects_next(&at, &pattern);)
         if (myco_subject_check(pattern, true, &err))
             luaL_error(L, "stream '%s': %s", name, err.message);
@@ -353,10 +356,10 @@ static void check_topics(lua_State *L, int world, int answer)
 {
     (void)world;
     if (!lua_istable(L, answer))
-        luaL_error(L, "the answer is a %s, not {streams = {…}}", luaL_typename(L, answer));
+        luaL_error(L, "the result is a %s, not {streams = {…}}", luaL_typename(L, answer));
     lua_getfield(L, answer, "streams");
     size_t count = list_size(L, "streams");
-    if (count > TOPICS_MAX) luaL_error(L, "more than %d streams", TOPICS_MAX);
+    if (count > TOPICS_MAX) luaL_error(L, "the result has more than %d streams", TOPICS_MAX);
     for (size_t i = 1; i <= count; i++) {
         lua_geti(L, -1, (lua_Integer)i);
         check_topic(L, (int)i);
@@ -369,16 +372,19 @@ static void check_queue(lua_State *L, int world, int answer)
 {
     push_ids(L, world, "members");
     if (!lua_istable(L, answer))
-        luaL_error(L, "the answer is a %s, not weights by id", luaL_typename(L, answer));
+        luaL_error(
+            L, "the result is a %s, not a table of weights by member id", luaL_typename(L, answer));
     for (lua_pushnil(L); lua_next(L, answer); lua_pop(L, 1)) {
         int is_integer;
         lua_Integer weight = lua_tointegerx(L, -1, &is_integer);
-        if (lua_type(L, -2) != LUA_TSTRING) luaL_error(L, "the answer is not by id");
+        if (lua_type(L, -2) != LUA_TSTRING)
+            luaL_error(L, "the keys of the result must be member ids");
         if (!is_integer || weight < 0 || weight > 1000)
-            luaL_error(L, "the weight of '%s' is no integer from 0 to 1000", lua_tostring(L, -2));
+            luaL_error(
+                L, "the weight of '%s' must be an integer from 0 to 1000", lua_tostring(L, -2));
         lua_pushvalue(L, -2);
         if (lua_rawget(L, -4) == LUA_TNIL)
-            luaL_error(L, "the answer names '%s', which is no member", lua_tostring(L, -3));
+            luaL_error(L, "the result names '%s', which is not a member", lua_tostring(L, -3));
         lua_pop(L, 1);
     }
 }
@@ -390,14 +396,15 @@ static void check_authz(lua_State *L, int world, int answer)
 {
     (void)world;
     lua_pushvalue(L, answer);
-    size_t count = list_size(L, "the answer");
-    if (count > RIGHTS_MAX) luaL_error(L, "more than %d rights", RIGHTS_MAX);
+    size_t count = list_size(L, "the result");
+    if (count > RIGHTS_MAX) luaL_error(L, "the result has more than %d permissions", RIGHTS_MAX);
     for (size_t i = 1; i <= count; i++) {
         lua_geti(L, -1, (lua_Integer)i);
         const char *right = lua_type(L, -1) == LUA_TSTRING ? myco__text(L, -1) : "";
         const char *method = strchr(right, ':'), *name = method ? strchr(method + 1, ':') : NULL;
         if (!name || name[1] == '\0')
-            luaL_error(L, "right %d is not SYSTEM:METHOD:NAME, such as mycel:read:carts", (int)i);
+            luaL_error(
+                L, "permission %d is not SYSTEM:METHOD:NAME, such as mycel:read:carts", (int)i);
         lua_pop(L, 1);
     }
 }
@@ -408,10 +415,10 @@ static void check_assignment(lua_State *L, int world, int answer)
     push_ids(L, world, "daemons");
     if (lua_isnil(L, answer)) return;
     if (lua_type(L, answer) != LUA_TSTRING)
-        luaL_error(L, "the answer is a %s, not the id of a daemon", luaL_typename(L, answer));
+        luaL_error(L, "the result is a %s, not the id of a daemon", luaL_typename(L, answer));
     lua_pushvalue(L, answer);
     if (lua_rawget(L, -2) == LUA_TNIL)
-        luaL_error(L, "the answer names '%s', which is none of those it was given",
+        luaL_error(L, "the result names '%s', which is not in the policy's input",
             lua_tostring(L, answer));
 }
 
@@ -419,13 +426,13 @@ static void check_rollout(lua_State *L, int world, int answer)
 {
     (void)world;
     if (!lua_istable(L, answer))
-        luaL_error(L, "the answer is a %s, not {next = \"wait\"}", luaL_typename(L, answer));
+        luaL_error(L, "the result is a %s, not {next = \"wait\"}", luaL_typename(L, answer));
     lua_pushvalue(L, answer);
     const char *next = text_field(L, "next", false);
     const char *reason = text_field(L, "reason", true);
     if (strcmp(next, "wait") != 0 && strcmp(next, "on") != 0 && strcmp(next, "back") != 0)
-        luaL_error(L, "next is none of wait, on, back");
-    if (strcmp(next, "back") == 0 && !*reason) luaL_error(L, "it goes back without a reason");
+        luaL_error(L, "next must be wait, on or back");
+    if (strcmp(next, "back") == 0 && !*reason) luaL_error(L, "next = \"back\" requires a reason");
 }
 
 typedef void (*check_cb)(lua_State *L, int world, int answer);

@@ -30,7 +30,7 @@ static bool known_field(const char *field, int kind)
 static void check_no_unknown_field(lua_State *L, int policy, int kind)
 {
     for (lua_pushnil(L); lua_next(L, policy); lua_pop(L, 1)) {
-        if (lua_type(L, -2) != LUA_TSTRING) luaL_error(L, "has a field whose name is no string");
+        if (lua_type(L, -2) != LUA_TSTRING) luaL_error(L, "has a field whose name is not a string");
         const char *field = myco__text(L, -2);
         if (!known_field(field, kind))
             luaL_error(L, "has an unknown field '%s' (known: kind, doc, options, %s, examples)",
@@ -41,11 +41,12 @@ static void check_no_unknown_field(lua_State *L, int policy, int kind)
 static void check_kind(lua_State *L, int policy, int kind)
 {
     const char *wanted = myco_policy_kind_name(kind);
-    if (lua_getfield(L, policy, "kind") != LUA_TSTRING) luaL_error(L, "does not say its kind");
+    if (lua_getfield(L, policy, "kind") != LUA_TSTRING) luaL_error(L, "has no field 'kind'");
     if (strcmp(myco__text(L, -1), wanted) != 0)
         luaL_error(L, "is of kind '%s', not '%s'", lua_tostring(L, -1), wanted);
     lua_pop(L, 1);
-    if (!myco__answer_known(kind)) luaL_error(L, "nothing asks a policy of kind '%s' yet", wanted);
+    if (!myco__answer_known(kind))
+        luaL_error(L, "policies of kind '%s' are not supported yet", wanted);
 }
 
 static void check_doc(lua_State *L, int table, const char *what)
@@ -58,10 +59,10 @@ static void check_doc(lua_State *L, int table, const char *what)
 /* The option's name and description are at the top. */
 static void check_option(lua_State *L)
 {
-    if (lua_type(L, -2) != LUA_TSTRING) luaL_error(L, "an option's name is no string");
+    if (lua_type(L, -2) != LUA_TSTRING) luaL_error(L, "option names must be strings");
     const char *what = lua_pushfstring(L, "option '%s'", myco__text(L, -2));
     int option = lua_gettop(L) - 1;
-    if (!lua_istable(L, option)) luaL_error(L, "%s is not {type, default, doc}", what);
+    if (!lua_istable(L, option)) luaL_error(L, "%s must be a table {type, default, doc}", what);
     check_doc(L, option, what);
     if (lua_getfield(L, option, "type") != LUA_TSTRING) luaL_error(L, "%s has no type", what);
     const char *type = myco__text(L, -1);
@@ -70,7 +71,8 @@ static void check_option(lua_State *L)
                                              : strcmp(type, lua_typename(L, value)) == 0;
     bool known = value == LUA_TSTRING || value == LUA_TNUMBER || value == LUA_TBOOLEAN;
     if (!fits || !known)
-        luaL_error(L, "%s: its default is not of type '%s' (string, number, integer, boolean)",
+        luaL_error(L,
+            "%s: the default is not of type '%s' (valid types: string, number, integer, boolean)",
             what, type);
     lua_settop(L, option);
 }
@@ -78,7 +80,8 @@ static void check_option(lua_State *L)
 static void check_options(lua_State *L, int policy)
 {
     int type = lua_getfield(L, policy, "options");
-    if (type != LUA_TNIL && type != LUA_TTABLE) luaL_error(L, "its options are no table");
+    if (type != LUA_TNIL && type != LUA_TTABLE)
+        luaL_error(L, "the field 'options' must be a table");
     if (type == LUA_TTABLE)
         for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1)) check_option(L);
     lua_pop(L, 1);
@@ -91,7 +94,7 @@ static void check_examples(lua_State *L, int policy)
     size_t count = lua_rawlen(L, -1);
     for (size_t i = 1; i <= count; i++) {
         if (lua_geti(L, -1, (lua_Integer)i) != LUA_TTABLE)
-            luaL_error(L, "example %d is no table", (int)i);
+            luaL_error(L, "example %d is not a table", (int)i);
         if (lua_getfield(L, -1, "given") != LUA_TTABLE)
             luaL_error(L, "example %d has no 'given'", (int)i);
         if (lua_getfield(L, -2, "expect") == LUA_TNIL)
@@ -112,7 +115,7 @@ static void check_function(lua_State *L, int policy, int kind)
         if (type != LUA_TTABLE) luaL_error(L, "has no table of functions '%s'", name);
         for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1))
             if (lua_type(L, -2) != LUA_TSTRING || !lua_isfunction(L, -1))
-                luaL_error(L, "its '%s' holds what is no function with a name", name);
+                luaL_error(L, "the table '%s' must contain only functions with string keys", name);
     }
     lua_pop(L, 1);
 }
@@ -151,7 +154,7 @@ static void call_processor(lua_State *L, int policy, int world)
     lua_getfield(L, world, "name");
     const char *name = myco__text(L, -1);
     if (!name || lua_getfield(L, -2, name) != LUA_TFUNCTION)
-        luaL_error(L, "there is no processor '%s'", name ? name : "?");
+        luaL_error(L, "unknown processor '%s'", name ? name : "?");
     lua_getfield(L, world, "value");
     lua_getfield(L, world, "args");
     lua_pushvalue(L, world);
@@ -206,7 +209,7 @@ static void push_copy(lua_State *L, struct myco_slice bytes)
 {
     const char *why;
     if (myco__msgpack_push(L, bytes, &why) == 0)
-        luaL_error(L, "its document can't be read: %s", why);
+        luaL_error(L, "cannot decode the stored value: %s", why);
 }
 
 static bool answers_equal(struct myco_buf *scratch, size_t first, size_t second)
@@ -247,13 +250,15 @@ static void run_example(lua_State *L, int kind, int policy, int number, struct m
         starts[i] = scratch->size;
         push_copy(L, myco_bytes(scratch->data, world));
         myco__contract_ask(L, kind, policy);
-        pack(L, scratch, "the answer");
+        pack(L, scratch, "the result");
     }
     if (!answers_equal(scratch, starts[0], starts[1]))
-        luaL_error(L, "example %d: asked twice, it answers differently", number);
+        luaL_error(L,
+            "example %d: the policy is not deterministic: two evaluations gave different results",
+            number);
     lua_getfield(L, example, "expect");
     if (!expectation_holds(L, scratch, starts[0], starts[1]))
-        luaL_error(L, "example %d: the answer is not what it expects", number);
+        luaL_error(L, "example %d: the result does not match 'expect'", number);
     lua_settop(L, example);
 }
 

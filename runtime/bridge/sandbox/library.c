@@ -32,7 +32,7 @@ static void push_ordered_keys(lua_State *L, int index)
 {
     size_t count;
     if (!myco__push_sorted_keys(L, index, &count))
-        luaL_error(L, "a key is a table or a function: such keys have no order");
+        luaL_error(L, "cannot iterate in a deterministic order: a key is a table or a function");
     myco__sandbox_charge(L, (double)count * (8 + 4 * log2((double)count + 1))); /* sorted */
 }
 
@@ -231,7 +231,7 @@ static int bounded_byte(lua_State *L)
     lua_Integer from = luaL_optinteger(L, 2, 1), to = luaL_optinteger(L, 3, from);
     if (from > 0 && to >= from && to - from < UNPACK_MAX) return call_original(L);
     if (from == to || (from < 0 && to < 0 && to - from < UNPACK_MAX)) return call_original(L);
-    return luaL_error(L, "string.byte: at most %d at once", UNPACK_MAX);
+    return luaL_error(L, "string.byte: a policy can get at most %d values per call", UNPACK_MAX);
 }
 
 /* ── Tables ── */
@@ -275,7 +275,8 @@ static int bounded_concat(lua_State *L)
 static int bounded_unpack(lua_State *L)
 {
     if (range_length(L, 2) > UNPACK_MAX)
-        return luaL_error(L, "table.unpack: at most %d at once", UNPACK_MAX);
+        return luaL_error(
+            L, "table.unpack: a policy can get at most %d values per call", UNPACK_MAX);
     return call_original(L);
 }
 

@@ -75,13 +75,14 @@ int myco_lua_path(const char *wanted, char path[MYCO_LUA_PATH_MAX], struct myco_
     if (wanted != NULL && wanted[0] != '\0') {
         if (myco_text_copy(path, MYCO_LUA_PATH_MAX, wanted) && is_there(path, layer.probe))
             return 0;
-        return myco_err(
-            err, MYCO_ENOTFOUND, "no Lua layer: %s/mycorrizal/init.lua is not there", wanted);
+        return myco_err(err, MYCO_ENOTFOUND,
+            "cannot find the library's Lua modules: %s/mycorrizal/init.lua does not exist", wanted);
     }
     if (try_all(&layer, path)) return 0;
     return myco_err(err, MYCO_ENOTFOUND,
-        "no Lua layer: " LAYER " is neither beside the program or library, nor in " MYCO_PREFIX
-        " or /usr; name its folder in the option lua_path, or in the environment: MYCORRIZAL_LUA");
+        "cannot find the library's Lua modules: " LAYER
+        " is not next to the program or library, or in " MYCO_PREFIX
+        " or /usr; set the option lua_path or the environment variable MYCORRIZAL_LUA");
 }
 
 bool myco_module_path(const char *name, char path[MYCO_LUA_PATH_MAX])

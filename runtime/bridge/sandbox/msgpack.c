@@ -21,7 +21,7 @@ static uint64_t read_big_endian(struct source *source, size_t size)
 {
     uint64_t value = 0;
     if ((size_t)(source->end - source->at) < size) {
-        source->why = "it ends in the middle of a value";
+        source->why = "the data ends in the middle of a value";
         source->at = source->end;
         return 0;
     }
@@ -50,7 +50,7 @@ static void push_float(lua_State *L, struct source *source, size_t size)
 static void push_string(lua_State *L, struct source *source, uint64_t size)
 {
     if (size > (uint64_t)(source->end - source->at)) {
-        source->why = "a string is longer than its document";
+        source->why = "a string extends beyond the end of the data";
         return;
     }
     lua_pushlstring(L, (const char *)source->at, size);
@@ -82,11 +82,11 @@ static void push_map_entry(lua_State *L, struct source *source, int depth)
     if (source->why) return;
     int type = lua_type(L, -1);
     if (type != LUA_TSTRING && type != LUA_TNUMBER && type != LUA_TBOOLEAN) {
-        source->why = "a map's key is neither string, number nor boolean";
+        source->why = "a map key must be a string, number or boolean";
         return;
     }
     if (type == LUA_TNUMBER && lua_tonumber(L, -1) != lua_tonumber(L, -1)) {
-        source->why = "a map's key is not a number (NaN)";
+        source->why = "a map key is NaN";
         return;
     }
     push_value(L, source, depth + 1);
@@ -133,7 +133,7 @@ static void push_tagged(lua_State *L, struct source *source, uint8_t tag, int de
     case 0xdd: push_array(L, source, read_big_endian(source, 2u << (tag - 0xdc)), depth); break;
     case 0xde:
     case 0xdf: push_map(L, source, read_big_endian(source, 2u << (tag - 0xde)), depth); break;
-    default: source->why = "it holds a type that is not known here";
+    default: source->why = "the data contains an unsupported type";
     }
 }
 
@@ -141,7 +141,7 @@ static void push_tagged(lua_State *L, struct source *source, uint8_t tag, int de
 static void push_value(lua_State *L, struct source *source, int depth)
 {
     if (depth > MYCO_MSGPACK_DEPTH_MAX || !lua_checkstack(L, 8)) {
-        source->why = "it is nested too deeply";
+        source->why = "the data is nested too deeply";
         return;
     }
     uint8_t tag = (uint8_t)read_big_endian(source, 1);
@@ -258,7 +258,7 @@ static void pack_map(lua_State *L, int index, struct sink *sink, int depth)
 {
     size_t count;
     if (!myco__push_sorted_keys(L, index, &count)) {
-        sink->why = "a table's key is neither string, number nor boolean";
+        sink->why = "a table key must be a string, number or boolean";
         return;
     }
     int keys = lua_gettop(L);
@@ -278,7 +278,7 @@ static void pack_table(lua_State *L, int index, struct sink *sink, int depth)
 {
     size_t count;
     if (depth > MYCO_MSGPACK_DEPTH_MAX || !lua_checkstack(L, 16))
-        sink->why = "a table is nested too deeply, or holds itself";
+        sink->why = "a table is nested too deeply, or contains itself";
     else if (is_array(L, index, &count))
         pack_array(L, index, count, sink, depth);
     else
@@ -288,7 +288,7 @@ static void pack_table(lua_State *L, int index, struct sink *sink, int depth)
 static void pack_value(lua_State *L, int index, struct sink *sink, int depth)
 {
     if (sink->left == 0) {
-        sink->why = "it holds too many values";
+        sink->why = "the data contains too many values";
         return;
     }
     sink->left--;
@@ -306,9 +306,9 @@ static void pack_value(lua_State *L, int index, struct sink *sink, int depth)
         break;
     case LUA_TSTRING: pack_string(L, index, sink); break;
     case LUA_TTABLE: pack_table(L, index, sink, depth); break;
-    default: sink->why = "it holds a function, a thread or userdata";
+    default: sink->why = "functions, threads and userdata cannot be encoded";
     }
-    if (sink->out->failed && !sink->why) sink->why = "it is too large";
+    if (sink->out->failed && !sink->why) sink->why = "the value is too large";
 }
 
 bool myco__msgpack_pack(lua_State *L, int index, struct myco_buf *out, const char **why)

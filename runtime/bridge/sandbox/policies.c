@@ -94,18 +94,18 @@ static int work_ask(lua_State *L)
     myco__sandbox_load(L, use->name, use->source);
     int policy = lua_gettop(L);
     if (myco__msgpack_push(L, use->world, &why) == 0)
-        return luaL_error(L, "the world can't be read: %s", why);
-    if (!lua_istable(L, -1)) return luaL_error(L, "the world is no map");
+        return luaL_error(L, "cannot decode the policy's input: %s", why);
+    if (!lua_istable(L, -1)) return luaL_error(L, "the policy's input is not a map");
     myco__contract_ask(L, use->kind, policy);
     if (!myco__msgpack_pack_few(L, -1, use->out, MYCO_SANDBOX_VALUES_MAX, &why))
-        return luaL_error(L, "the answer can't be written: %s", why);
+        return luaL_error(L, "cannot encode the result: %s", why);
     return 0;
 }
 
 static int check_kind(int kind, struct myco_err *err)
 {
     if (kind >= 0 && kind < MYCO_POLICY_KIND_COUNT) return 0;
-    return myco_err(err, MYCO_EINVAL, "there is no policy kind %d", kind);
+    return myco_err(err, MYCO_EINVAL, "unknown policy kind %d", kind);
 }
 
 /* ── Describing ── */
@@ -119,7 +119,7 @@ static int work_describe(lua_State *L)
     myco__sandbox_load(L, use->name, use->source);
     myco__sandbox_of(L)->strings_limited = false; /* its source */
     int policy = lua_gettop(L);
-    if (!lua_istable(L, policy)) return luaL_error(L, "returns no policy");
+    if (!lua_istable(L, policy)) return luaL_error(L, "does not return a policy table");
     static const char *const fields[] = {"kind", "doc", "options"};
     lua_newtable(L);
     for (int i = 0; i < 3; i++) {
@@ -270,7 +270,7 @@ static int read_source(const char *path, struct myco_buf *source, struct myco_er
         myco_buf_bytes(source, chunk, size);
     int failed = ferror(file);
     fclose(file);
-    return failed ? myco_err(err, MYCO_EIO, "default policy %s can't be read", path) : 0;
+    return failed ? myco_err(err, MYCO_EIO, "cannot read the default policy %s", path) : 0;
 }
 
 static int load_default(struct myco_policies *policies, const char *folder, int kind,

@@ -26,13 +26,13 @@ static bool allocation_allowed(
     struct myco__sandbox *sandbox, bool fresh_string, size_t before, size_t after)
 {
     if (fresh_string && sandbox->strings_limited && after > MYCO_SANDBOX_STRING_MAX + 64)
-        sandbox->exceeded = "made a string longer than 16 KiB";
+        sandbox->exceeded = "created a string longer than 16 KiB";
     else if (sandbox->used - before + after > MYCO_SANDBOX_MEMORY_MAX)
         sandbox->exceeded = "used more than 16 MiB of memory";
     else if (sandbox->refusals > REFUSALS_MAX && after > before)
         return false;
     else if (after > before && sandbox->allocated + after - before > MYCO_SANDBOX_CHURN_MAX)
-        sandbox->exceeded = "allocated more than 64 MiB in all";
+        sandbox->exceeded = "allocated more than 64 MiB in total";
     else
         return true;
     sandbox->refusals++;
@@ -136,7 +136,8 @@ int myco__sandbox_open(
     sandbox->cpu_ns = cpu_ns;
     sandbox->budget = MYCO_SANDBOX_BUDGET;
     sandbox->L = lua_newstate(allocate, sandbox);
-    if (!sandbox->L) return myco_err(err, MYCO_ENOMEM, "no memory for a sandbox");
+    if (!sandbox->L)
+        return myco_err(err, MYCO_ENOMEM, "out of memory while creating the policy sandbox");
     *(struct myco__sandbox **)lua_getextraspace(sandbox->L) = sandbox;
     return 0;
 }
@@ -149,10 +150,9 @@ void myco__sandbox_close(struct myco__sandbox *sandbox)
 
 static const char *sentence(struct myco__sandbox *sandbox, int status)
 {
-    if (status == LUA_ERRMEM)
-        return sandbox->exceeded ? sandbox->exceeded : "there is no memory left";
+    if (status == LUA_ERRMEM) return sandbox->exceeded ? sandbox->exceeded : "out of memory";
     if (lua_type(sandbox->L, -1) == LUA_TSTRING) return lua_tostring(sandbox->L, -1);
-    return "raised something that is not a message";
+    return "raised an error that is not a string";
 }
 
 int myco__sandbox_run(

@@ -7,7 +7,7 @@ const char *myco__text(lua_State *L, int index)
 {
     size_t size;
     const char *text = lua_tolstring(L, index, &size);
-    if (text && strlen(text) != size) luaL_error(L, "'%s…' has a zero byte in it", text);
+    if (text && strlen(text) != size) luaL_error(L, "'%s…' contains a zero byte", text);
     return text;
 }
 
@@ -15,7 +15,7 @@ const char *myco__check_text(lua_State *L, int index)
 {
     size_t size;
     const char *text = luaL_checklstring(L, index, &size);
-    luaL_argcheck(L, strlen(text) == size, index, "it has a zero byte in it");
+    luaL_argcheck(L, strlen(text) == size, index, "the string contains a zero byte");
     return text;
 }
 

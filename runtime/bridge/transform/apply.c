@@ -29,7 +29,7 @@ static int add(struct myco__applied *applied, struct rec_keys *keys,
 int myco__applied_make(struct myco__applied **applied, struct rec_keys *keys,
     const struct rec_option *options, size_t count, struct myco_err *err)
 {
-    if (count > 100) return myco_err(err, MYCO_EINVAL, "at most 100 fields");
+    if (count > 100) return myco_err(err, MYCO_EINVAL, "at most 100 fields are allowed");
     struct myco__applied *made = myco_alloc(sizeof *made + count * sizeof *made->places);
     int result = add(made, keys, options, count, "reads", err);
     made->reads = made->writes;
@@ -57,7 +57,7 @@ static void write_field(lua_State *L, struct record_view *view, struct rec_batch
     else
         value = myco__view_make(L, view, 4, index, type);
     struct rec_cell *cell = rec_place_field(place, batch, row);
-    if (!cell) return (void)luaL_error(L, "there is no memory for a field, or there are too many");
+    if (!cell) return (void)luaL_error(L, "cannot add a field: out of memory, or too many fields");
     rec_cell_assign(cell, value);
 }
 

@@ -34,8 +34,8 @@ static struct rec_step *make(lua_State *L, const struct myco__helper *wanted, st
     struct myco_err err = {0};
     for (unsigned i = 0; i < wanted->count; i++) luaL_checkstring(L, (int)i + 2);
     if (takes_pairs && wanted->count % 2)
-        luaL_error(
-            L, "%s: names come in pairs: record:%s(\"%s\", …)", name, name, lua_tostring(L, 2));
+        luaL_error(L, "%s: the arguments must come in pairs: record:%s(\"%s\", …)", name, name,
+            lua_tostring(L, 2));
     for (unsigned i = 0; i < wanted->count; i++) {
         struct rec_option *option = &options[count++];
         option->name = "fields";
@@ -65,7 +65,7 @@ static struct rec_step *find(
 {
     struct myco__helper wanted = {.kind = kind, .count = (unsigned)lua_gettop(L) - 1};
     if (wanted.count < 1 || wanted.count > MYCO_HELPER_NAMES)
-        luaL_error(L, "%s: from one name to %d", kinds[kind].name, MYCO_HELPER_NAMES);
+        luaL_error(L, "%s requires 1 to %d field names", kinds[kind].name, MYCO_HELPER_NAMES);
     uintptr_t hash = kind;
     for (unsigned i = 0; i < wanted.count; i++) {
         wanted.names[i] = name_at(L, (int)i + 2);

@@ -32,8 +32,8 @@ bool myco__transform_offers(const char *global)
 static int raise_missing(lua_State *L)
 {
     return luaL_error(L,
-        "%s is not there for a workflow's functions: what they need of the outside is read beside "
-        "them, and kept in a local variable",
+        "%s is not available in a workflow's functions: read external data outside the function, "
+        "and store it in a local variable",
         lua_tostring(L, lua_upvalueindex(1)));
 }
 
@@ -52,7 +52,7 @@ static int set_metatable(lua_State *L)
     if (luaL_getmetafield(L, 1, "__metatable") != LUA_TNIL)
         return luaL_error(L, "cannot change a protected metatable");
     if (lua_istable(L, 2) && lua_getfield(L, 2, "__gc") != LUA_TNIL)
-        return luaL_error(L, "__gc is not there for a workflow's functions");
+        return luaL_error(L, "__gc is not available in a workflow's functions");
     lua_settop(L, 2);
     lua_setmetatable(L, 1);
     return 1;

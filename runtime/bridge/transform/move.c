@@ -174,7 +174,7 @@ static void pack(struct packing *packing, int index, const char *name)
 {
     lua_State *L = packing->L;
     struct myco_buf *out = packing->out;
-    luaL_checkstack(L, 16, "a function uses too much");
+    luaL_checkstack(L, 16, "a function captures too many values");
     if (++packing->depth > DEPTH_MAX || out->size > SIZE_MAX_ALL) out->failed = true;
     if (out->failed) return;
     switch (lua_type(L, index)) {
@@ -222,7 +222,7 @@ static uint8_t peek(const struct unpacking *unpacking)
 static void push_object(lua_State *L, uint64_t number)
 {
     if (lua_rawgeti(L, OBJECTS, (lua_Integer)number) == LUA_TNIL)
-        luaL_error(L, "something that was moved is gone");
+        luaL_error(L, "a value that the function captures is no longer available");
 }
 
 static void unpack_table(lua_State *L, struct unpacking *unpacking)
@@ -298,7 +298,7 @@ static void unpack_c(lua_State *L, struct unpacking *unpacking)
 static void unpack(lua_State *L, struct unpacking *unpacking)
 {
     struct myco_reader *from = &unpacking->from;
-    luaL_checkstack(L, 16, "a function uses too much");
+    luaL_checkstack(L, 16, "a function captures too many values");
     switch (myco_read_u8(from)) {
     case 't': lua_pushboolean(L, 1); break;
     case 'f': lua_pushboolean(L, 0); break;
@@ -363,7 +363,7 @@ int myco__transform_move(
     pack(&packing, index, "it");
     if (out->failed)
         return myco_err(err, MYCO_EINVAL,
-            "it uses too much of what is around it: at most 16 MiB, 60 levels deep");
+            "the function captures too much data: the limits are 16 MiB and 60 levels of nesting");
     struct unpacking unpacking = {.from = myco_reader(out->data, out->size)};
     int result = myco__transform_protect(transform, unpack_all, &unpacking, err);
     return result ? result : (int)unpacking.function;

@@ -36,7 +36,7 @@ static void add_members(struct merging *merging, int table, int seen, size_t beg
     lua_State *L = merging->L;
     size_t count;
     if (!myco__push_sorted_keys(L, table, &count))
-        luaL_error(L, "a table or a function is no name in a map");
+        luaL_error(L, "a map key must not be a table or a function");
     int keys = lua_gettop(L);
     for (size_t i = 1; i <= count; i++, lua_settop(L, keys)) {
         lua_rawgeti(L, keys, (lua_Integer)i);
@@ -109,7 +109,7 @@ static void merge(struct merging *merging, int value, const struct rec_cell *bef
 {
     lua_State *L = merging->L;
     lua_Integer size;
-    luaL_checkstack(L, 12, "a value is too deep");
+    luaL_checkstack(L, 12, "a value is nested too deeply");
     if (lua_istable(L, value) && (before->type == REC_MAP || before->type == REC_LIST)) {
         bool is_list = myco__is_list(L, value, &size);
         if (before->type == REC_LIST && (is_list || size == 0)) {
@@ -167,7 +167,7 @@ void myco__nested_push(lua_State *L, struct myco__nested *nested, int tables,
     lua_rawseti(L, tables, nested->count + 1);
     if (!nested->count) myco_buf_clear(&nested->read);
     myco_buf_bytes(&nested->read, &field, sizeof field);
-    if (nested->read.failed) luaL_error(L, "there is no memory for a field");
+    if (nested->read.failed) luaL_error(L, "out of memory while reading a field");
     nested->count++;
 }
 
@@ -179,12 +179,12 @@ static bool make(lua_State *L, struct myco__nested *nested, struct rec_batch *ba
     struct merging merging = {L, batch, out, false};
     myco_buf_clear(out);
     merge(&merging, value, before);
-    if (out->failed) luaL_error(L, "there is no memory for a value");
+    if (out->failed) luaL_error(L, "out of memory while storing a value");
     if (!merging.is_changed) return false;
     *made = (struct rec_cell){.type = *out->data == '[' ? REC_LIST : REC_MAP, .id = REC_NO_ID};
     made->size = (uint32_t)out->size;
     made->at = rec_batch_text(batch, out->data, made->size);
-    if (batch->failed) luaL_error(L, "there is no memory for a value");
+    if (batch->failed) luaL_error(L, "out of memory while storing a value");
     return true;
 }
 

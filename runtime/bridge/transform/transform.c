@@ -31,7 +31,8 @@ static void on_late(lua_State *L, lua_Debug *event)
     struct myco__transform *transform = myco__transform_of(L);
     if (transform->record_end_ns && uv_hrtime() < transform->record_end_ns) return;
     lua_sethook(L, on_late, LUA_MASKCOUNT, 1); /* a pcall around this can't go on for long */
-    luaL_error(L, "it took too long: a batch may take %d ms", (int)(transform->batch_ns / 1000000));
+    luaL_error(L, "the function took too long: the limit is %d ms per batch",
+        (int)(transform->batch_ns / 1000000));
 }
 
 /* ── Opening ── */
@@ -61,7 +62,9 @@ int myco__transform_open(struct myco__transform *transform, struct record_engine
     transform->pool.most = memory ? memory : MYCO_TRANSFORM_MEMORY;
     transform->batch_ns = (batch_ms ? batch_ms : MYCO_TRANSFORM_MS) * 1000000ull;
     transform->L = lua_newstate(allocate, transform);
-    if (!transform->L) return myco_err(err, MYCO_ENOMEM, "no memory for functions");
+    if (!transform->L)
+        return myco_err(
+            err, MYCO_ENOMEM, "out of memory while creating the Lua state for workflow functions");
     *(struct myco__transform **)lua_getextraspace(transform->L) = transform;
     transform->watched.L = transform->L;
     transform->watched.hook = on_late;
@@ -69,7 +72,7 @@ int myco__transform_open(struct myco__transform *transform, struct record_engine
     if (result) {
         lua_close(transform->L);
         transform->L = NULL;
-        return myco_err(err, result, "no thread to watch functions");
+        return myco_err(err, result, "cannot start the watchdog thread for workflow functions");
     }
     result = myco__transform_protect(transform, prepare, engine, err);
     if (result) myco__transform_close(transform);
@@ -91,11 +94,13 @@ static const char *sentence(struct myco__transform *transform, int status, char 
 {
     lua_State *L = transform->L;
     if (status == LUA_ERRMEM && transform->pool.exceeded) {
-        snprintf(text, 64, "it used more than %zu MiB of memory", transform->pool.most >> 20);
+        snprintf(
+            text, 64, "the function used more than %zu MiB of memory", transform->pool.most >> 20);
         return text;
     }
-    if (status == LUA_ERRMEM) return "there is no memory left";
-    return lua_type(L, -1) == LUA_TSTRING ? lua_tostring(L, -1) : "it raised no text";
+    if (status == LUA_ERRMEM) return "out of memory";
+    return lua_type(L, -1) == LUA_TSTRING ? lua_tostring(L, -1)
+                                          : "the function raised an error that is not a string";
 }
 
 int myco__transform_protect(

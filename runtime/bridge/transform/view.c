@@ -52,7 +52,7 @@ static inline struct record_view *view_of(lua_State *L)
     struct record_view *view = myco__transform_of(L)->view;
     if (!view->batch)
         luaL_error(
-            L, "a record is there only while its function runs: keep its values, not itself");
+            L, "a record is valid only during the function call: store its values, not the record");
     return view;
 }
 
@@ -62,7 +62,7 @@ static struct slot *look_up(lua_State *L, struct record_view *view, struct slot 
 {
     struct myco_slice name;
     name.data = lua_tolstring(L, 2, &name.size); /* of a number its text */
-    if (!name.data) luaL_error(L, "the name of a field is a string, not a %s", luaL_typename(L, 2));
+    if (!name.data) luaL_error(L, "a field name must be a string, not a %s", luaL_typename(L, 2));
     uint32_t shape = view->row->shape;
     uint16_t id = rec_known(&view->engine->keys, name);
     int place = shape == REC_LOOSE ? rec_find_name(view->batch, view->row, name)
@@ -140,7 +140,7 @@ static int call_helper(lua_State *L)
     struct record_view *view = lua_touserdata(L, lua_upvalueindex(1));
     unsigned kind = (unsigned)lua_tointeger(L, lua_upvalueindex(2));
     if (lua_touserdata(L, 1) != view)
-        return luaL_error(L, "a method is called with a colon: record:mask(\"email\")");
+        return luaL_error(L, "call record methods with a colon, as in record:mask(\"email\")");
     view_of(L);
     myco__helper_run(L, &view->helpers, kind, lua_upvalueindex(3), view->batch, view->row);
     return 0;
@@ -180,7 +180,7 @@ static int view_newindex(lua_State *L)
         name.data = lua_tolstring(L, 2, &name.size);
         cell = rec_field_name(batch, row, name);
     }
-    if (!cell) return luaL_error(L, "there is no memory for a field, or there are too many");
+    if (!cell) return luaL_error(L, "cannot add a field: out of memory, or too many fields");
     rec_cell_assign(cell, value);
     return 0;
 }

@@ -1,8 +1,8 @@
--- Which daemon runs a workflow that only one may run: the first that is there, until somebody moves it.
+-- Chooses the daemon for a single-instance workflow: the first available one, until an operator moves the workflow.
 
 return {
   kind = "assignment",
-  doc = "Who has it keeps it, however long it is away; only `pulse workflow move` gives it to another one.",
+  doc = "A workflow stays on its daemon, even if that is offline; only `pulse workflow move` reassigns it.",
 
   assign = function(world)
     if world.holder then return world.holder end

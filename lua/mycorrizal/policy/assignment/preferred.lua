@@ -1,10 +1,10 @@
--- Which daemon runs a workflow that only one may run: the one whose label says that it is the best for it.
+-- Chooses the daemon for a single-instance workflow by the daemons' `preferred` label.
 
 return {
   kind = "assignment",
-  doc = "The daemon with the highest label `preferred` that calls home has it, and gets it back when it returns.",
+  doc = "The connected daemon with the highest `preferred` label runs the workflow, and regains it after an outage.",
   options = {
-    away_ms = { type = "integer", default = 600000, doc = "who is away for longer loses it" },
+    away_ms = { type = "integer", default = 600000, doc = "time offline after which a daemon loses the workflow" },
   },
 
   assign = function(world, options)

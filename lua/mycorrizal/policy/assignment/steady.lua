@@ -1,4 +1,4 @@
--- Which daemon runs a workflow that only one may run: whoever has it, while it calls home.
+-- Chooses the daemon for a single-instance workflow, and leaves the workflow there while the daemon stays connected.
 
 -- Whether a comes before b, when nobody has it.
 local function is_better(a, b)
@@ -9,9 +9,9 @@ end
 
 return {
   kind = "assignment",
-  doc = "Who has it keeps it, unless it is away for a day; what is free goes to the daemon that runs least.",
+  doc = "A workflow stays on its daemon unless that is offline for a day; new ones go to the least loaded daemon.",
   options = {
-    away_ms = { type = "integer", default = 86400000, doc = "who is away for longer loses it; 0: never" },
+    away_ms = { type = "integer", default = 86400000, doc = "time offline after which a daemon loses the workflow; 0: never" },
   },
 
   assign = function(world, options)

@@ -1,8 +1,8 @@
--- What a user may do: what their roles say.
+-- Authorisation: a user has exactly the permissions of their roles.
 
 return {
   kind = "authz",
-  doc = "Users have the rights of their roles.",
+  doc = "Users have the permissions of their roles.",
 
   allow = function(world) return world.rights end,
 

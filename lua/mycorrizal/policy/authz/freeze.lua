@@ -1,9 +1,9 @@
--- What a user may do while nothing shall change: look. Admins go on doing everything.
+-- Authorisation for a change freeze: users have read-only access. Admins retain all permissions.
 
 return {
   kind = "authz",
-  doc = "Users read what their roles let them read, and change nothing; but for those of one role.",
-  options = { except = { type = "string", default = "operator", doc = "who has this role keeps all rights" } },
+  doc = "Users have only the read permissions of their roles, except for users with one exempt role.",
+  options = { except = { type = "string", default = "operator", doc = "role that is exempt from the freeze" } },
 
   allow = function(world, options)
     local rights = {}

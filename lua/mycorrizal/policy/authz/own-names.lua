@@ -1,8 +1,9 @@
--- What a user may do: what their roles say, and everything with septa and subjects that begin with their name.
+-- Authorisation: users have the permissions of their roles, and full access to septa and subjects that start with
+-- their user name.
 
 return {
   kind = "authz",
-  doc = "Besides what roles say, all septa, streams and subjects that begin with NAME and a dot are the user's own.",
+  doc = "In addition to their roles, users own all septa, streams and subjects that start with their name and a dot.",
 
   allow = function(world)
     local rights = { "mycel:*:" .. world.user .. ".*", "cytoplasm:*:" .. world.user .. ".*" }

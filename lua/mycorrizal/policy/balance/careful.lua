@@ -1,10 +1,10 @@
--- How fast hyphae move to new holders: as slowly as can be, for clusters that are busy all day. What is durable goes
--- first.
+-- Rebalancing speed: moves hyphae (shards) as slowly as possible, for clusters that are busy all day. Durable data
+-- moves first.
 
 return {
   kind = "balance",
-  doc = "Each node copies one hypha at a time and 4 MiB a second; durable septa go before caches.",
-  options = { mib_per_s = { type = "integer", default = 4, doc = "MiB a second that a node sends for it" } },
+  doc = "Each node copies one hypha at a time, at 4 MiB per second; durable septa move before caches.",
+  options = { mib_per_s = { type = "integer", default = 4, doc = "rebalancing rate per node, in MiB per second" } },
 
   moves = function(world, options)
     local order = {}

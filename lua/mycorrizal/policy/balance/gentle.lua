@@ -1,13 +1,13 @@
--- How fast hyphae move to new holders: in the background, so that reads and writes hardly notice.
+-- Rebalancing speed: moves hyphae (shards) in the background, with little effect on reads and writes.
 
 return {
   kind = "balance",
-  doc = "Each node copies four hyphae at once, for 2 % of its time; those that lack copies go first, and faster.",
+  doc = "Each node copies four hyphae at a time, using 2 % of its time; under-replicated ones move first and faster.",
   options = {
-    at_once = { type = "integer", default = 4, doc = "hyphae that a node copies at once" },
-    mib_per_s = { type = "integer", default = 32, doc = "MiB a second that a node sends for it" },
-    share = { type = "integer", default = 2, doc = "percent of its time that a node gives it" },
-    first = { type = "string", default = "", doc = "a septum that goes before the others" },
+    at_once = { type = "integer", default = 4, doc = "number of hyphae that a node copies concurrently" },
+    mib_per_s = { type = "integer", default = 32, doc = "rebalancing rate per node, in MiB per second" },
+    share = { type = "integer", default = 2, doc = "percentage of a node's time to spend on rebalancing" },
+    first = { type = "string", default = "", doc = "name of a septum to move before all others" },
   },
 
   moves = function(world, options)

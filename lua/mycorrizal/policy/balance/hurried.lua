@@ -1,8 +1,9 @@
--- How fast hyphae move to new holders: at once, for a night in which machines are replaced.
+-- Rebalancing speed: moves hyphae (shards) quickly, for example in a maintenance window in which machines are
+-- replaced.
 
 return {
   kind = "balance",
-  doc = "Each node copies sixteen hyphae at once and 256 MiB a second: reads and writes will notice.",
+  doc = "Each node copies sixteen hyphae at a time, at 256 MiB per second; this slows down reads and writes.",
 
   moves = function() return { at_once = 16, bytes_per_s = 256 << 20, share = 60 } end,
 

@@ -1,7 +1,7 @@
--- A Consul agent (HTTP API v1): this node registers itself with a check that it has to renew, and
--- asks for those whose checks pass.
+-- Discovery through a Consul agent (HTTP API v1). The node registers itself with a TTL check that it must renew, and
+-- queries the instances whose checks pass.
 --
---     PUT /v1/agent/service/register                    at the first run, and when the agent forgot it
+--     PUT /v1/agent/service/register                    on the first run, and if the agent lost the registration
 --     PUT /v1/agent/check/pass/service:ID               each run
 --     GET /v1/health/service/SERVICE?passing=1          each run
 --     PUT /v1/agent/service/deregister/ID               when the node closes
@@ -9,7 +9,7 @@
 local function fields_of(kit, options)
   if options.token_file == "" then return {} end
   local token, message, code = kit.read_file(options.token_file)
-  if not token then return nil, "token_file: " .. message, code end
+  if not token then return nil, "cannot read token_file: " .. message, code end
   return { ["X-Consul-Token"] = token:match("^%s*(.-)%s*$") }
 end
 
@@ -92,12 +92,12 @@ end
 
 return {
   kind = "discovery",
-  doc = "http://AGENT:8500/SERVICE, or https: registers this node with Consul, and finds the others that pass.",
+  doc = "http://AGENT:8500/SERVICE, or https: registers this node with Consul, and finds the other healthy nodes.",
   options = {
-    address = { type = "string", default = "", doc = "HOST:PORT to register; empty: where peers reach this node" },
-    ca = { type = "string", default = "", doc = "file of certificates to trust instead of the system's" },
-    dc = { type = "string", default = "", doc = "data centre; empty: the agent's own" },
-    tag = { type = "string", default = "", doc = "to register with, and to ask for" },
+    address = { type = "string", default = "", doc = "HOST:PORT to register; empty: the node's advertised address" },
+    ca = { type = "string", default = "", doc = "file of CA certificates to trust instead of the system's" },
+    dc = { type = "string", default = "", doc = "Consul datacenter; empty: that of the agent" },
+    tag = { type = "string", default = "", doc = "service tag to register with and to filter by" },
     token_file = { type = "string", default = "", doc = "file that holds the ACL token" },
   },
 
@@ -116,7 +116,7 @@ return {
       return nil, ("/v1/health/service: %d %s"):format(response.status, response.body:sub(1, 120)), "EIO"
     end
     if #items == 0 and (response.fields or {})["x-consul-results-filtered-by-acls"] == "true" then
-      return nil, ("the token can't see who offers '%s': it needs service:read, node:read"):format(service), "EDENIED"
+      return nil, ("the Consul token cannot list the instances of '%s': grant service:read and node:read"):format(service), "EDENIED"
     end
     return addresses(items, world)
   end,

@@ -1,11 +1,11 @@
--- A name that stands for all nodes, such as a headless service: each of its addresses is one.
+-- Discovery through a DNS name that resolves to all nodes, such as a Kubernetes headless service.
 
 return {
   kind = "discovery",
-  doc = "NAME or NAME:PORT: every A and AAAA record of the name; without a port, the one that this node has.",
+  doc = "NAME or NAME:PORT: finds all A and AAAA records of the name; the default port is this node's own port.",
   options = {
-    port = { type = "integer", default = 0, doc = "the nodes' port; 0: as in the name, else this node's own" },
-    server = { type = "string", default = "", doc = "ADDRESS:PORT of a name server, in place of the system's" },
+    port = { type = "integer", default = 0, doc = "port of the nodes; 0: the port in the name, or this node's" },
+    server = { type = "string", default = "", doc = "ADDRESS:PORT of a DNS server to use instead of the system's" },
   },
 
   discover = function(world, options)

@@ -1,9 +1,9 @@
--- Nodes on one network segment: a question to a group, which every node of the cluster answers.
+-- Discovery on one network segment. A node sends a query to a multicast group, and every node of the cluster replies.
 --
 --     mycorrizal 1 ask|here CLUSTER ID ADDRESS        one datagram of text
 --
--- CLUSTER is the hash of the cluster's name, ID the node's, ADDRESS where its peers reach it. A node
--- listens for as long as it runs, and answers whoever asks, but not more often than ANSWERS_MAX a second.
+-- CLUSTER is the hash of the cluster name, ID is the node ID, and ADDRESS is the node's advertised address. A running
+-- node replies to every query, up to ANSWERS_MAX times per second.
 
 local ANSWERS_MAX <const> = 50
 local SIZE_MAX <const> = 200
@@ -30,11 +30,11 @@ end
 
 return {
   kind = "discovery",
-  doc = "GROUP:PORT: asks a multicast group who is there, and answers those who ask.",
+  doc = "GROUP:PORT: finds nodes by querying a multicast group, and replies to the queries of other nodes.",
   options = {
     interface = { type = "string", default = "", doc = "address of the interface to use; empty: the system's choice" },
-    ttl = { type = "integer", default = 1, doc = "hops that a question may go" },
-    wait = { type = "integer", default = 500, doc = "milliseconds to wait for answers" },
+    ttl = { type = "integer", default = 1, doc = "maximum number of network hops for a query" },
+    wait = { type = "integer", default = 500, doc = "time to wait for replies, in milliseconds" },
   },
 
   discover = function(world, options)

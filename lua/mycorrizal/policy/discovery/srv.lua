@@ -1,4 +1,4 @@
--- A service's records in DNS (RFC 2782), which name hosts and ports: the lowest priority first.
+-- Discovery through DNS SRV records (RFC 2782), which list hosts and ports. The lowest priority value comes first.
 
 local function by_rank(a, b)
   if a.priority ~= b.priority then return a.priority < b.priority end
@@ -10,9 +10,9 @@ local TARGETS_MAX <const> = 64
 
 return {
   kind = "discovery",
-  doc = "_mycorrizal._tcp.NAME: the host and port of every SRV record; the hosts are looked up in turn.",
+  doc = "_mycorrizal._tcp.NAME: finds the host and port of every SRV record, and resolves each host.",
   options = {
-    server = { type = "string", default = "", doc = "ADDRESS:PORT of a name server, in place of the system's" },
+    server = { type = "string", default = "", doc = "ADDRESS:PORT of a DNS server to use instead of the system's" },
   },
 
   discover = function(world, options)

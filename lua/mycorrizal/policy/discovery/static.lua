@@ -1,10 +1,11 @@
--- A host by its name or address, and a port: looked up again, so that a host may move.
+-- Discovery through a fixed host name or address and a port. The name is resolved repeatedly, so its address can
+-- change.
 
 return {
   kind = "discovery",
-  doc = "HOST:PORT; a name is looked up again each time, and all of its addresses are asked.",
+  doc = "HOST:PORT: resolves the host on every attempt, and contacts all of its addresses.",
   options = {
-    server = { type = "string", default = "", doc = "ADDRESS:PORT of a name server, in place of the system's" },
+    server = { type = "string", default = "", doc = "ADDRESS:PORT of a DNS server to use instead of the system's" },
   },
 
   discover = function(world, options)

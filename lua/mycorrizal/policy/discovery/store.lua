@@ -1,9 +1,9 @@
--- The cluster's object store as a meeting place: each node keeps one small object there.
+-- Discovery through the cluster's object store, in which each node maintains one small object.
 --
 --     discovery/HASH OF THE CLUSTER'S NAME/NODE ID    {"address": "10.0.0.1:7946", "name": "n1", "every_ms": 30000}
 --
--- Ages are differences of the store's own times, so that no two clocks are compared: each node
--- writes its own object first, and what is much older than that was left by a node that is gone.
+-- Ages are computed from the store's own timestamps, so node clocks are never compared. Each node writes its own
+-- object first, and treats much older objects as abandoned by nodes that no longer exist.
 
 -- The newest of all is not newer than this node's own, or only by what happened since.
 local function now_of(entries, own_key)
@@ -38,9 +38,9 @@ end
 
 return {
   kind = "discovery",
-  doc = "An object for each node below discovery/ of the node's own object store; those left behind are removed.",
+  doc = "Each node registers an object under discovery/ in its object store; abandoned objects are removed.",
   options = {
-    stale = { type = "integer", default = 5, doc = "times `every` after which an object was left behind" },
+    stale = { type = "integer", default = 5, doc = "age at which an object is abandoned, in multiples of `every`" },
   },
 
   discover = function(world, options)

@@ -1,6 +1,6 @@
--- Who leads: of the highest priority, then those with the label `preferred`; the holder only among equals. So what
--- somebody took over for a while goes back once the preferred one stands again. A `cooldown` of the campaign bounds how
--- often that can happen.
+-- Leader election: the candidate with the highest priority wins, and then a candidate with the label `preferred`. The
+-- current leader stays only if it ties on both. A leadership therefore returns to the preferred node when that node
+-- is a candidate again. The `cooldown` option of a campaign limits how often this happens.
 
 local function rank(candidate, label)
   return candidate.slow and -math.huge or candidate.priority or 0, candidate.labels[label] and 1 or 0
@@ -8,8 +8,8 @@ end
 
 return {
   kind = "election",
-  doc = "The highest priority leads, then who has the label; the holder stays among equals, then who leads least.",
-  options = { label = { type = "string", default = "preferred", doc = "the label of those that shall lead" } },
+  doc = "Chooses by highest priority, then by the label, then the current leader, then the fewest leaderships.",
+  options = { label = { type = "string", default = "preferred", doc = "label that marks the preferred leaders" } },
 
   elect = function(world, options)
     local best, best_priority, best_label

@@ -1,4 +1,5 @@
--- Who leads: whoever does already, else of the highest priority the candidate that leads least.
+-- Leader election: the current leader stays. Otherwise, of the candidates with the highest priority, the one with the
+-- fewest leaderships wins.
 
 local function first(a, b, name)
   if (a.slow or false) ~= (b.slow or false) then return not a.slow end
@@ -12,7 +13,7 @@ end
 
 return {
   kind = "election",
-  doc = "The holder stays while it is a candidate; else the highest priority, then the fewest leaderships.",
+  doc = "The leader stays while it is a candidate; otherwise the highest priority wins, then the fewest leaderships.",
 
   elect = function(world)
     local best

@@ -1,5 +1,6 @@
--- Who leads: whoever does already; what is free goes where its name belongs, whatever else is led there. So a name
--- comes back to the node that has its files and caches, and its priority only decides among those that are there.
+-- Leader election: the current leader stays. A vacant leadership is assigned by hashing its name, regardless of load,
+-- so it returns to the node that has its files and caches. Only the available candidates with the highest priority
+-- are considered.
 
 local function first(a, b, name)
   if (a.slow or false) ~= (b.slow or false) then return not a.slow end
@@ -12,7 +13,7 @@ end
 
 return {
   kind = "election",
-  doc = "The holder stays; what is free goes to the highest priority, then always to the same node for the same name.",
+  doc = "The leader stays; a vacancy goes to the highest priority, then always to the same node for the same name.",
 
   elect = function(world)
     local best

@@ -1,11 +1,11 @@
--- What a full cache drops: of some entries that are looked at, the one that was used least often.
+-- Eviction: a full cache samples some entries, and evicts the least frequently used one.
 
 return {
   kind = "eviction",
-  doc = "Of 12 entries the one used least often goes (sampled LFU); use fades by one step a minute.",
+  doc = "Evicts the least frequently used of 12 sampled entries (LFU); use counts decay by one step per minute.",
   options = {
-    samples = { type = "integer", default = 12, doc = "entries looked at for one victim; more is nearer to the truth" },
-    decay_s = { type = "integer", default = 60, doc = "seconds without use that take one step; 0: never" },
+    samples = { type = "integer", default = 12, doc = "entries to sample per eviction; more is more accurate" },
+    decay_s = { type = "integer", default = 60, doc = "idle seconds per decay step of a use count; 0: no decay" },
   },
 
   evict = function(_, options)

@@ -1,11 +1,11 @@
--- What a full cache drops: of some entries that are looked at, the one that was used longest ago. For what is used in
--- bursts, and then not again.
+-- Eviction: a full cache samples some entries, and evicts the least recently used one. This suits data that is used
+-- in bursts and then no longer needed.
 
 return {
   kind = "eviction",
-  doc = "Of 12 entries the one that nobody used for the longest time goes (sampled LRU).",
+  doc = "Evicts the least recently used of 12 sampled entries (LRU).",
   options = {
-    samples = { type = "integer", default = 12, doc = "entries looked at for one victim; more is nearer to the truth" },
+    samples = { type = "integer", default = 12, doc = "entries to sample per eviction; more is more accurate" },
   },
 
   evict = function(_, options)

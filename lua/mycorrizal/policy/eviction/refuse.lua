@@ -1,8 +1,8 @@
--- What a full cache drops: nothing. For caches whose writers shall notice, and decide themselves what goes.
+-- Eviction: a full cache evicts nothing. Use this when writers should get an error and decide what to delete.
 
 return {
   kind = "eviction",
-  doc = "A full cache refuses what is new (ENOSPC), and drops only what expires.",
+  doc = "A full cache rejects new entries (ENOSPC), and removes only expired entries.",
 
   evict = function() return { algorithm = "none" } end,
 

@@ -1,10 +1,11 @@
--- As steady, but the store is never more than about a second behind: more requests, smaller segments.
+-- Like `steady`, but the object store is at most about one second behind, at the cost of more requests and smaller
+-- segments.
 
 local MINUTE <const>, HOUR <const>, DAY <const> = 60000, 3600000, 86400000
 
 return {
   kind = "persistence",
-  doc = "Uploads what is new every second, and keeps restore points for seven days, thinned with age.",
+  doc = "Uploads changes every second, and retains restore points for seven days, with fewer as they age.",
 
   plan = function()
     return {

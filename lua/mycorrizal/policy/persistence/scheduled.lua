@@ -1,13 +1,13 @@
--- When a septum goes to the object store: by a line of cron, and sooner when much is new.
+-- Uploads a septum to the object store on a cron schedule, and earlier if many changes have accumulated.
 
 return {
   kind = "persistence",
-  doc = "Uploads by a line of cron (nightly by default), and sooner when many bytes or writes are new.",
+  doc = "Uploads on a cron schedule (nightly by default), and earlier if many bytes or writes have accumulated.",
   options = {
-    cron = { type = "string", default = "0 3 * * *", doc = "minute hour day month weekday [zone]; UTC without a zone" },
-    bytes = { type = "integer", default = 67108864, doc = "new bytes on a node after which it does not wait" },
-    writes = { type = "integer", default = 1000000, doc = "new writes on a node after which it does not wait" },
-    snapshot_segments = { type = "integer", default = 16, doc = "segments after which one snapshot replaces them" },
+    cron = { type = "string", default = "0 3 * * *", doc = "cron expression with an optional time zone (default: UTC)" },
+    bytes = { type = "integer", default = 67108864, doc = "new bytes on a node that trigger an early upload" },
+    writes = { type = "integer", default = 1000000, doc = "new writes on a node that trigger an early upload" },
+    snapshot_segments = { type = "integer", default = 16, doc = "number of log segments that triggers a snapshot" },
     retain_ms = { type = "integer", default = 604800000, doc = "how far back a septum can be restored" },
   },
 

@@ -1,9 +1,9 @@
--- For a store in the node's own folder, which holds old messages of streams rather than guards against a loss: little
--- of what the folder has anyway, and nothing for long.
+-- For an object store inside the node's data directory, which holds old stream messages and is not a backup. The
+-- policy duplicates little of the data that the directory already has, and retains it only briefly.
 
 return {
   kind = "persistence",
-  doc = "Uploads once a minute, mostly snapshots; what they replace stays for a minute.",
+  doc = "Uploads once a minute, mostly snapshots; replaced objects are retained for one minute.",
 
   plan = function()
     return { every_ms = 60000, snapshot_segments = 1, retain_ms = 60000 }

@@ -4,10 +4,10 @@ local MINUTE <const>, HOUR <const>, DAY <const> = 60000, 3600000, 86400000
 
 return {
   kind = "persistence",
-  doc = "Uploads what is new every five seconds, and keeps restore points for seven days, thinned with age.",
+  doc = "Uploads changes every five seconds, and retains restore points for seven days, with fewer as they age.",
   options = {
     every_ms = { type = "integer", default = 5000, doc = "time between uploads" },
-    snapshot_segments = { type = "integer", default = 16, doc = "segments after which one snapshot replaces them" },
+    snapshot_segments = { type = "integer", default = 16, doc = "number of log segments that triggers a snapshot" },
     retain_ms = { type = "integer", default = 604800000, doc = "how far back a septum can be restored" },
   },
 

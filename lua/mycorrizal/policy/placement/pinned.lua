@@ -1,5 +1,5 @@
--- Some septa lie on nodes of their own: one that is started with --labels septa=carts+orders holds those two, and
--- nothing else; all other septa lie on the nodes without that label.
+-- Placement on dedicated nodes. A node that is started with --labels septa=carts+orders holds only those two septa.
+-- All other septa are placed on the nodes without that label.
 
 --- Whether the list "carts+orders" names it.
 local function names(list, septum)
@@ -32,8 +32,8 @@ end
 
 return {
   kind = "placement",
-  doc = "Septa lie on the nodes whose label names them; the others on nodes without that label.",
-  options = { label = { type = "string", default = "septa", doc = "the label that names them" } },
+  doc = "Places septa on the nodes whose label lists them, and all other septa on nodes without that label.",
+  options = { label = { type = "string", default = "septa", doc = "label that lists a node's septa" } },
 
   place = function(world, options)
     local members, map = fit(world, options.label), {}

@@ -1,5 +1,5 @@
--- Contiguous runs: neighbouring hyphae lie on the same node, so that what belongs together is asked for at one place.
--- Members that join or leave move the borders between runs, and with them more than by rendezvous hashing.
+-- Placement by contiguous ranges: adjacent hyphae (shards) are on the same node, so related data can be read from one
+-- node. When a member joins or leaves, the range boundaries shift, which moves more data than rendezvous hashing.
 
 --- The member whose run it is, then those of the runs that follow.
 local function ranking(members, h, hyphae)
@@ -14,7 +14,7 @@ end
 
 return {
   kind = "placement",
-  doc = "Contiguous runs of hyphae, one for each node; the copies lie on the nodes of the next runs.",
+  doc = "Gives each node a contiguous range of hyphae, with replicas on the nodes of the following ranges.",
 
   place = function(world)
     local map = {}

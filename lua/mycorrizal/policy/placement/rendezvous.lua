@@ -1,8 +1,10 @@
--- Which members hold which hypha: each member draws a lot for each hypha, and the best lots hold it.
+-- Placement by rendezvous hashing: each member gets a score ("lot") for each hypha (shard), and the members with the
+-- best scores hold the hypha.
 --
--- Lots alone would give some members a tenth more than others, and one that joins might have to copy as much more. So
--- each gets its share: where a hypha lies it stays as long as it can, and one who joins takes the hyphae that its lots
--- win most clearly, from those who have more than their share. Nothing else moves.
+-- Scores alone would give some members about 10 % more than others, and a new member might have to copy that much
+-- extra data. Each member is therefore limited to its fair share. A hypha stays in place for as long as possible. A
+-- new member takes the hyphae for which its scores win most clearly, from members that exceed their share. Nothing
+-- else moves.
 
 local SPARE <const> = 0.97 -- who has so much of its share is left alone
 local STEPS <const> = 64   -- of how clearly a lot wins
@@ -174,7 +176,7 @@ end
 
 return {
   kind = "placement",
-  doc = "Rendezvous hashing, nobody more than its share: who joins gets that, and nothing else moves.",
+  doc = "Rendezvous hashing with equal shares: a new node receives its share, and nothing else moves.",
 
   place = function(world)
     local members = fit(world.members)
@@ -200,16 +202,16 @@ return {
       expect = function(map)
         local primaries = { a = 0, b = 0, c = 0 }
         for _, ids in ipairs(map) do
-          assert(#ids == 2 and ids[1] ~= ids[2], "two different holders")
+          assert(#ids == 2 and ids[1] ~= ids[2], "expected two different nodes")
           primaries[ids[1]] = primaries[ids[1]] + 1
         end
-        for id, count in pairs(primaries) do assert(count >= 8, id .. " has too few") end
+        for id, count in pairs(primaries) do assert(count >= 8, id .. " has too few primaries") end
       end,
     },
     {
       given = { septum = "carts", hyphae = 64, copies = 1, members = { member("a"), member("b", 0) }, current = {} },
       expect = function(map)
-        for _, ids in ipairs(map) do assert(ids[1] == "a", "no weight, no hypha") end
+        for _, ids in ipairs(map) do assert(ids[1] == "a", "a node with weight 0 must not be a primary") end
       end,
     },
     {
@@ -218,7 +220,7 @@ return {
         members = { member("a", 1, "x"), member("b", 1, "x"), member("c", 1, "y") },
       },
       expect = function(map)
-        for _, ids in ipairs(map) do assert(ids[1] == "c" or ids[2] == "c", "one copy in zone y") end
+        for _, ids in ipairs(map) do assert(ids[1] == "c" or ids[2] == "c", "expected one replica in zone y") end
       end,
     },
   },

@@ -1,4 +1,5 @@
--- Large machines hold more: a node that is started with --labels weight=2 gets twice as many hyphae as one without.
+-- Placement by capacity: a node that is started with --labels weight=2 gets twice as many hyphae (shards) as a node
+-- without the label.
 
 --- A number above zero; "0" keeps a node free of hyphae while there is another.
 local function weight(member, label)
@@ -22,8 +23,8 @@ end
 
 return {
   kind = "placement",
-  doc = "Rendezvous hashing in proportion to the label weight of each node.",
-  options = { label = { type = "string", default = "weight", doc = "the label that holds the number" } },
+  doc = "Rendezvous hashing in proportion to each node's `weight` label.",
+  options = { label = { type = "string", default = "weight", doc = "label that holds a node's weight" } },
 
   place = function(world, options)
     local map = {}
@@ -39,13 +40,13 @@ return {
       expect = function(map)
         local count = 0
         for _, ids in ipairs(map) do count = count + (ids[1] == "b" and 1 or 0) end
-        assert(count > 350 and count < 450, "two thirds of 600: " .. count)
+        assert(count > 350 and count < 450, "expected about two thirds of 600, got " .. count)
       end,
     },
     {
       given = { septum = "carts", hyphae = 8, copies = 2, members = { member("a", "0"), member("b") }, current = {} },
       expect = function(map)
-        for _, ids in ipairs(map) do assert(ids[1] == "b" and ids[2] == "a", "last choice") end
+        for _, ids in ipairs(map) do assert(ids[1] == "b" and ids[2] == "a", "expected b first and a last") end
       end,
     },
   },

@@ -1,5 +1,6 @@
--- As rendezvous hashing, but copies of a hypha lie in different zones while there is another zone: of every septum.
--- For one septum its option `spread` does the same, with any of these policies.
+-- Placement by rendezvous hashing, with the replicas of each hypha (shard) in different zones where possible. This
+-- policy applies to all septa. To get the same effect for one septum under any built-in policy, set its option
+-- `spread`.
 
 local function lot(seed, id, weight, h)
   local fraction = ((hash(seed .. "/" .. id, h) >> 11) + 0.5) / (1 << 53)
@@ -20,8 +21,8 @@ end
 
 return {
   kind = "placement",
-  doc = "Rendezvous hashing; never two copies in one zone while there is another zone.",
-  options = { spread = { type = "string", default = "zone", doc = "label in which copies must differ" } },
+  doc = "Rendezvous hashing that places the replicas of a hypha in different zones where possible.",
+  options = { spread = { type = "string", default = "zone", doc = "label that identifies a node's zone" } },
 
   place = function(world, options)
     local map = {}
@@ -39,8 +40,8 @@ return {
       },
       expect = function(map)
         for _, ids in ipairs(map) do
-          assert(#ids == 2, "two copies")
-          assert(ids[1] == "c" or ids[2] == "c", "one of them in zone y")
+          assert(#ids == 2, "expected two replicas")
+          assert(ids[1] == "c" or ids[2] == "c", "expected one replica in zone y")
         end
       end,
     },
@@ -49,7 +50,7 @@ return {
         septum = "carts", hyphae = 8, copies = 2, current = {}, members = { member("a", "x"), member("b", "x") },
       },
       expect = function(map)
-        for _, ids in ipairs(map) do assert(#ids == 2, "one zone only is no reason for one copy only") end
+        for _, ids in ipairs(map) do assert(#ids == 2, "expected two replicas even in a single zone") end
       end,
     },
   },

@@ -1,10 +1,10 @@
--- Who of a queue group gets the next message: in proportion to what the nodes can do. Weight 0 stands by: it gets
--- messages when nobody else can take them.
+-- Load balancing in a queue group: members receive messages in proportion to their node's weight. A node with weight
+-- 0 is a standby, and receives messages only if no other member can take them.
 
 return {
   kind = "queue",
-  doc = "A node whose label `weight` is 2 works on twice as many messages as others; 0 stands by.",
-  options = { label = { type = "string", default = "weight", doc = "the label of nodes; without it: 1" } },
+  doc = "A node whose `weight` label is 2 receives twice as many messages as others; weight 0 makes it a standby.",
+  options = { label = { type = "string", default = "weight", doc = "label that holds a node's weight" } },
 
   weights = function(world, options)
     local weights = {}

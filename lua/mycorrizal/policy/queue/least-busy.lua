@@ -1,8 +1,8 @@
--- Who of a queue group gets the next message: whoever is least busy, wherever it is.
+-- Load balancing in a queue group: the least busy member receives the next message, regardless of its location.
 
 return {
   kind = "queue",
-  doc = "The member that is least busy gets the next message; all count the same.",
+  doc = "The least busy member receives the next message; all members have the same weight.",
 
   weights = function() return {} end,
 

@@ -1,12 +1,12 @@
--- Who of a queue group gets the next message: one in the same zone as the publisher while it keeps up, since what
--- crosses zones takes longer and is paid for.
+-- Load balancing in a queue group: prefers a member in the publisher's zone while that member keeps up, because
+-- traffic between zones is slower and costs money.
 
 return {
   kind = "queue",
-  doc = "Members in the publisher's zone get messages first; others once those are many times as busy.",
+  doc = "Prefers members in the publisher's zone, until they are many times as busy as the others.",
   options = {
-    label = { type = "string", default = "zone", doc = "the label of nodes that says where they are" },
-    times = { type = "integer", default = 100, doc = "so many times as busy must those nearby be" },
+    label = { type = "string", default = "zone", doc = "label that identifies a node's zone" },
+    times = { type = "integer", default = 100, doc = "load factor at which other zones receive messages too" },
   },
 
   weights = function(world, options)

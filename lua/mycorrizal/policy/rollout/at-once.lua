@@ -1,8 +1,8 @@
--- How a new version of a workflow comes to its daemons: all have it as soon as one does, whatever it does there.
+-- Rollout of a new workflow version: all daemons receive it immediately, even if it fails.
 
 return {
   kind = "rollout",
-  doc = "A new version goes to all daemons at once, and never back by itself.",
+  doc = "Deploys a new version to all daemons immediately, and never rolls back automatically.",
 
   judge = function() return { next = "on" } end,
 

@@ -1,19 +1,19 @@
--- How a new version of a workflow comes to its daemons: slowly, and only while it fails nothing that the one before
--- did not.
+-- Rollout of a new workflow version: proceeds slowly, and only while the failure rate is no higher than that of the
+-- previous version.
 
 return {
   kind = "rollout",
-  doc = "A new version holds for an hour on one daemon, and has to fail no larger share than the one before.",
+  doc = "A new version must run for an hour on one daemon, with a failure rate no higher than the previous one.",
   options = {
-    hold_ms = { type = "integer", default = 3600000, doc = "how long it holds on one daemon, and then on all" },
-    records = { type = "integer", default = 1000, doc = "it waits for so many, however long that takes" },
+    hold_ms = { type = "integer", default = 3600000, doc = "observation time on one daemon, and then on all" },
+    records = { type = "integer", default = 1000, doc = "minimum number of records to observe, with no time limit" },
   },
 
   judge = function(world, options)
     local now, before = world.now, world.before
-    if now.stopped > before.stopped then return { next = "back", reason = "it ended with an error" } end
+    if now.stopped > before.stopped then return { next = "back", reason = "the new version stopped with an error" } end
     if now.failed * math.max(before.records, 1) > before.failed * math.max(now.records, 1) then
-      return { next = "back", reason = ("%d of its %d records failed, %d of %d before"):format(
+      return { next = "back", reason = ("%d of %d records failed, compared with %d of %d in the previous version"):format(
         now.failed, now.records, before.failed, before.records) }
     end
     local has_held = world.for_ms >= options.hold_ms and now.records >= options.records
@@ -27,7 +27,7 @@ return {
         now = { daemons = 1, stopped = 0, records = 1000, failed = 1 },
         before = { daemons = 3, stopped = 0, records = 90000, failed = 0 },
       },
-      expect = { next = "back", reason = "1 of its 1000 records failed, 0 of 90000 before" },
+      expect = { next = "back", reason = "1 of 1000 records failed, compared with 0 of 90000 in the previous version" },
     },
     {
       given = {

@@ -1,4 +1,4 @@
--- How a new version of a workflow comes to its daemons: one tries it; when it held there, the others have it, too.
+-- Rollout of a new workflow version: one canary daemon runs it first. If it succeeds there, the other daemons follow.
 
 -- A share, in words: "12 %".
 local function percent(part, whole) return ("%.3g %%"):format(100 * part / math.max(whole, 1)) end
@@ -7,22 +7,22 @@ local function share(part, whole) return part / math.max(whole, 1) end
 
 return {
   kind = "rollout",
-  doc = "A new version holds for a minute on one daemon, and fails no more of its records than the one before did.",
+  doc = "A new version must run for a minute on one daemon, and fail no more records than the previous one.",
   options = {
-    hold_ms = { type = "integer", default = 60000, doc = "how long it holds on one daemon, and then on all" },
-    records = { type = "integer", default = 100, doc = "fewer say nothing about the share that fails" },
-    more = { type = "number", default = 0.01, doc = "the share that may fail beyond that of the version before" },
-    stopped = { type = "number", default = 0.2, doc = "the same of daemons on which it ended with an error" },
+    hold_ms = { type = "integer", default = 60000, doc = "observation time on one daemon, and then on all" },
+    records = { type = "integer", default = 100, doc = "minimum number of records for comparing failure rates" },
+    more = { type = "number", default = 0.01, doc = "allowed increase in the fraction of failed records" },
+    stopped = { type = "number", default = 0.2, doc = "allowed increase in the fraction of failed daemons" },
   },
 
   judge = function(world, options)
     local now, before = world.now, world.before
     if share(now.stopped, now.daemons) > share(before.stopped, before.daemons) + options.stopped then
-      return { next = "back", reason = ("it ended with an error on %d of %d daemons"):format(now.stopped, now.daemons) }
+      return { next = "back", reason = ("the new version stopped with an error on %d of %d daemons"):format(now.stopped, now.daemons) }
     end
     if now.records >= options.records
       and share(now.failed, now.records) > share(before.failed, before.records) + options.more then
-      return { next = "back", reason = ("%s of its records failed, %s before"):format(
+      return { next = "back", reason = ("%s of the records failed, compared with %s in the previous version"):format(
         percent(now.failed, now.records), percent(before.failed, before.records)) }
     end
     return { next = world.for_ms >= options.hold_ms and "on" or "wait" }
@@ -35,7 +35,7 @@ return {
         now = { daemons = 1, stopped = 0, records = 1000, failed = 120 },
         before = { daemons = 3, stopped = 0, records = 90000, failed = 90 },
       },
-      expect = { next = "back", reason = "12 % of its records failed, 0.1 % before" },
+      expect = { next = "back", reason = "12 % of the records failed, compared with 0.1 % in the previous version" },
     },
     {
       given = {
@@ -51,7 +51,7 @@ return {
         now = { daemons = 3, stopped = 1, records = 0, failed = 0 },
         before = { daemons = 3, stopped = 0, records = 0, failed = 0 },
       },
-      expect = { next = "back", reason = "it ended with an error on 1 of 3 daemons" },
+      expect = { next = "back", reason = "the new version stopped with an error on 1 of 3 daemons" },
     },
   },
 }

@@ -1,8 +1,8 @@
--- What a subscriber loses that does not keep up: the newest, so that what it has is without gaps.
+-- Slow subscribers: drops the newest messages, so the messages that are already queued have no gaps.
 
 return {
   kind = "slow_subscriber",
-  doc = "The newest messages are dropped until there is room; the subscriber is told how many.",
+  doc = "Drops new messages until the queue has space, and tells the subscriber how many were dropped.",
 
   react = function() return "drop_newest" end,
 

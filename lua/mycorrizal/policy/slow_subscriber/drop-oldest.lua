@@ -1,8 +1,8 @@
--- What a subscriber loses that does not keep up: the oldest, since events are news.
+-- Slow subscribers: drops the oldest messages, because recent events are usually the most useful.
 
 return {
   kind = "slow_subscriber",
-  doc = "The oldest messages are dropped; the subscriber is told how many.",
+  doc = "Drops the oldest messages, and tells the subscriber how many were dropped.",
 
   react = function() return "drop_oldest" end,
 

@@ -1,5 +1,5 @@
--- What happens to a subscriber that does not keep up: queue groups have work to do, none of which may be lost, and so
--- publishers wait for them; for all others events are news.
+-- Slow subscribers: queue groups process work that must not be lost, so publishers wait for them. All other
+-- subscribers lose their oldest messages.
 
 return {
   kind = "slow_subscriber",

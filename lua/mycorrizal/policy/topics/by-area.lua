@@ -1,17 +1,17 @@
--- What is kept in streams: each area of subjects in one of its own. Write down your areas in a copy of this file, and
--- `pulse policy apply` it.
+-- Stream routing: stores each subject area (the first token of a subject) in its own stream. Copy this file, list
+-- your areas in it, and install it with `pulse policy apply`.
 
 return {
   kind = "topics",
-  doc = "What begins with the name of an area is kept in the stream of that name; the second token is the key.",
+  doc = "Stores subjects that start with an area's name in the stream of that name; the second token is the key.",
   options = {
-    areas = { type = "string", default = "orders invoices", doc = "the first tokens of subjects, with spaces between" },
-    retain = { type = "string", default = "7d", doc = "how long messages are kept" },
-    size = { type = "string", default = "4GiB", doc = "bytes of one area that are kept, the newest" },
-    message = { type = "string", default = "1MiB", doc = "the largest message that is taken" },
-    partitions = { type = "integer", default = 4, doc = "of each stream; messages of one key are in one" },
-    replicas = { type = "integer", default = 2, doc = "copies besides the primary" },
-    level = { type = "string", default = "disk", doc = "what an acknowledgement means" },
+    areas = { type = "string", default = "orders invoices", doc = "first tokens of the subjects, separated by spaces" },
+    retain = { type = "string", default = "7d", doc = "retention time of messages" },
+    size = { type = "string", default = "4GiB", doc = "maximum retained size per area" },
+    message = { type = "string", default = "1MiB", doc = "maximum size of one message" },
+    partitions = { type = "integer", default = 4, doc = "number of partitions per stream" },
+    replicas = { type = "integer", default = 2, doc = "number of replicas in addition to the primary" },
+    level = { type = "string", default = "disk", doc = "durability level at which messages are acknowledged" },
   },
 
   topic = function(_, options)

@@ -1,8 +1,9 @@
--- What is kept in streams: what programs bind themselves (cytoplasm:stream(name, { subjects = … })), and nothing else.
+-- Stream routing: stores only the subjects that programs bind to a stream with cytoplasm:stream(name, { subjects = …
+-- }).
 
 return {
   kind = "topics",
-  doc = "Subjects are kept only in streams that programs or operators bound them to.",
+  doc = "Stores a subject in a stream only if a program or an operator has bound it to that stream.",
 
   topic = function() return { streams = {} } end,
 

@@ -1,15 +1,15 @@
--- What is kept in streams: several areas of subjects in one, in the order in which they were said. For audits, and for
--- who must see everything in one order; one partition takes what one node can write.
+-- Stream routing: stores several subject areas in one stream, in the order of publication. Use it for audits, and for
+-- consumers that need a total order. The single partition limits the throughput to that of one node.
 
 return {
   kind = "topics",
-  doc = "All that is said in some areas is kept in one stream, in one order.",
+  doc = "Stores all messages of the listed subject areas in one stream, in a single order.",
   options = {
-    stream = { type = "string", default = "log", doc = "its name" },
-    areas = { type = "string", default = "orders invoices", doc = "the first tokens of subjects, with spaces between" },
-    retain = { type = "string", default = "90d", doc = "how long messages are kept" },
-    size = { type = "string", default = "8GiB", doc = "bytes that are kept, the newest" },
-    replicas = { type = "integer", default = 2, doc = "copies besides the primary" },
+    stream = { type = "string", default = "log", doc = "name of the stream" },
+    areas = { type = "string", default = "orders invoices", doc = "first tokens of the subjects, separated by spaces" },
+    retain = { type = "string", default = "90d", doc = "retention time of messages" },
+    size = { type = "string", default = "8GiB", doc = "maximum retained size of the stream" },
+    replicas = { type = "integer", default = 2, doc = "number of replicas in addition to the primary" },
   },
 
   topic = function(_, options)

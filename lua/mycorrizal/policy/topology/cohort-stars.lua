@@ -1,6 +1,7 @@
--- Cohorts of nodes form stars: each node is linked with the hub of its cohort, and with one that stands by; hubs are
--- linked with each other. A cohort is what bears the same label, else one of about √n groups by hash. The hub is chosen
--- among those who are there, so that when it is lost, all come to the same next one: who stood by.
+-- Topology: each cohort of nodes forms a star. Every node connects to its cohort's hub and to a standby hub, and the
+-- hubs connect to each other. A cohort consists of the nodes with the same label value, or else is one of about √n
+-- groups that are chosen by hash. The hub is chosen among the available nodes, so if it fails, all nodes switch to
+-- the same standby.
 
 --- How many groups for so many nodes: a power of two near √n, so that groups change only when n doubles or halves.
 local function group_count(n)
@@ -55,11 +56,11 @@ end
 
 return {
   kind = "topology",
-  doc = "Cohorts form stars around a hub, hubs are linked with each other; a second hub of each cohort stands by.",
+  doc = "Each cohort of nodes forms a star around a hub and a standby hub; the hubs connect to each other.",
   options = {
     label = { type = "string", default = "cohort", doc = "label whose value names the cohort" },
     hub = { type = "string", default = "hub", doc = "label that is \"true\" on nodes preferred as hubs" },
-    standby = { type = "boolean", default = true, doc = "each node keeps a link to a second hub, too" },
+    standby = { type = "boolean", default = true, doc = "also connect each node to a standby hub" },
   },
 
   links = function(world, options)
@@ -76,9 +77,9 @@ return {
     {
       given = { members = { member("a", "x"), member("b", "x", "true"), member("c", "y"), member("d", "x") } },
       expect = function(answer)
-        assert(answer.hubs[1] == 2 and answer.hubs[2] == 2 and answer.hubs[4] == 2, "the preferred one is the hub")
+        assert(answer.hubs[1] == 2 and answer.hubs[2] == 2 and answer.hubs[4] == 2, "expected the preferred node as the hub")
         assert(answer.hubs[3] == 3 and answer.standbys[3] == 0, "a cohort of one is its own hub")
-        assert(answer.standbys[1] == answer.standbys[4] and answer.standbys[1] ~= 2, "another stands by")
+        assert(answer.standbys[1] == answer.standbys[4] and answer.standbys[1] ~= 2, "expected another node as the standby")
       end,
     },
     {

@@ -1,8 +1,9 @@
--- Everybody is linked with everybody: n nodes keep n - 1 connections each. The default, for which nothing is asked.
+-- Topology: every node connects to every other node, so each of n nodes has n - 1 connections. This is the default,
+-- and the node applies it without evaluating a policy.
 
 return {
   kind = "topology",
-  doc = "Full mesh: each node is linked with all others.",
+  doc = "Full mesh: each node connects to all other nodes.",
 
   links = function() return { mesh = true } end,
 

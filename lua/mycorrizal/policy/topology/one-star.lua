@@ -1,5 +1,5 @@
--- One star: everybody is linked with one hub and with one that stands by. For a handful of nodes of which one or two
--- are reachable by all others.
+-- Topology: every node connects to one hub and one standby hub. Use it for a few nodes, of which only one or two are
+-- reachable by all others.
 
 local function better(a, b)
   if a.preferred ~= b.preferred then return a.preferred end
@@ -13,7 +13,7 @@ end
 
 return {
   kind = "topology",
-  doc = "All nodes are linked with one hub, and with a second one that stands by.",
+  doc = "All nodes connect to one hub and one standby hub.",
   options = {
     hub = { type = "string", default = "hub", doc = "label that is \"true\" on nodes preferred as the hub" },
   },
@@ -40,8 +40,8 @@ return {
       given = { members = { member("a"), member("b", "true"), member("c", "true") } },
       expect = function(answer)
         local hub, standby = answer.hubs[1], answer.standbys[1]
-        assert(hub ~= 1 and standby ~= 1 and hub ~= standby, "the two preferred ones")
-        assert(answer.hubs[2] == hub and answer.hubs[3] == hub, "one for all")
+        assert(hub ~= 1 and standby ~= 1 and hub ~= standby, "expected the two preferred nodes")
+        assert(answer.hubs[2] == hub and answer.hubs[3] == hub, "expected the same hub for all nodes")
       end,
     },
     { given = { members = { member("a") } }, expect = { hubs = { 1 }, standbys = { 0 } } },

@@ -1,5 +1,5 @@
--- Who votes in the consensus: the nodes that were made for it, with a disk that is quick to sync
--- (`--labels voter=true`). Others stand by, and vote only while fewer than three of those are there.
+-- Raft voters: the nodes that are started with `--labels voter=true`, typically those whose disks sync quickly. Other
+-- nodes are standbys, and vote only while fewer than three labelled nodes are available.
 
 --- Lower comes first: labelled, then who votes, the leader before all, then who stands by, then who is not slow.
 local function rank(world, member, role, label)
@@ -24,10 +24,10 @@ end
 
 return {
   kind = "voters",
-  doc = "An odd number of voters, only nodes with the label voter=true while there are three of them.",
+  doc = "An odd number of voters, chosen only from nodes labelled voter=true while at least three are available.",
   options = {
-    label = { type = "string", default = "voter", doc = 'label that is "true" on nodes that shall vote' },
-    dead_voter_ms = { type = "integer", default = 5000, doc = "after which a dead voter is replaced, 1,000 or more" },
+    label = { type = "string", default = "voter", doc = 'label that is "true" on the preferred voters' },
+    dead_voter_ms = { type = "integer", default = 5000, doc = "delay before a dead voter is replaced, at least 1,000" },
   },
 
   choose = function(world, options)

@@ -1,11 +1,11 @@
--- Who votes in the consensus: an odd number, at most five, in as many zones as there are. Of an even number one more
--- must agree, and not one more may be lost. Only of two both keep their vote: one alone is one disk for all that is
--- agreed on.
+-- Raft voters: an odd number, at most five, spread over as many zones as possible. An even number would need a larger
+-- quorum without tolerating more failures. The exception is two nodes, which both keep their vote, because a single
+-- voter would leave all committed state on one disk.
 --
--- Who votes stays while that is as good, the leader first of all: another takes a place only when the zones share them
--- more evenly then. New ones are stand-bys before others, then those with the least load; slow ones only when no other
--- is left. Load moves nobody who votes: a node that just joined has none, and gets its share within seconds. A dead
--- voter is replaced after `dead_voter_ms`, once a stand-by has the log.
+-- Existing voters stay, especially the leader, unless a replacement spreads the voters more evenly over the zones.
+-- New voters are chosen from standbys first, and then by lowest load; slow nodes are the last resort. Load never
+-- displaces a voter, because a new node has no load at first and receives its share within seconds. A dead voter is
+-- replaced after `dead_voter_ms`, once a standby has caught up with the log.
 
 local LOAD_MAX <const> = 1 << 20
 local ZONE <const> = 4 * LOAD_MAX -- one more of its zone is worse than any role and load
@@ -65,9 +65,9 @@ end
 
 return {
   kind = "voters",
-  doc = "An odd number of voters up to the maximum, spread over zones; who votes stays while that is as good.",
+  doc = "An odd number of voters up to the maximum, spread over zones; voters change only to improve the spread.",
   options = { spread = { type = "string", default = "zone", doc = "label over which voters are spread" },
-    dead_voter_ms = { type = "integer", default = 5000, doc = "after which a dead voter is replaced, 1,000 or more" },
+    dead_voter_ms = { type = "integer", default = 5000, doc = "delay before a dead voter is replaced, at least 1,000" },
   },
 
   choose = function(world, options)

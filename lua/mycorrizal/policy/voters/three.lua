@@ -1,5 +1,5 @@
--- Who votes in the consensus: three, however many nodes there are. A write of the log waits for two disks rather than
--- three; one voter may be lost at a time rather than two.
+-- Raft voters: three, regardless of the cluster size. Compared with five voters, a log write waits for two disks
+-- instead of three, but the cluster tolerates only one voter failure instead of two.
 
 --- Lower comes first: who votes stays, the leader before all.
 local function rank(member, role, leader)
@@ -11,7 +11,7 @@ local function member(id, slow) return { id = id, name = "node-" .. id, labels =
 
 return {
   kind = "voters",
-  doc = "Three voters, or one of two nodes that do not both vote yet; who votes stays.",
+  doc = "Three voters; a cluster of two nodes has one unless both already vote. Existing voters stay.",
 
   choose = function(world)
     local role, list = {}, {}

@@ -20,9 +20,11 @@ local SECRET_WORDS <const> = 4 -- of 64 bits
 local CLOCKS_DIFFER_S <const> = 3600
 local DENIED <const> = "permission denied"
 local STALE <const> = "the token is invalid, expired or revoked"
-local UNKNOWN <const> = "this node has not joined its cluster yet, so it cannot check permissions: connect through " .. "its Unix socket, or to another node"
+local UNKNOWN <const> = "this node has not joined its cluster yet, so it cannot check permissions: connect through "
+  .. "its Unix socket, or to another node"
 
-local UNSAID <const> = "this cluster was restored from a backup without access control settings: run `pulse user " .. "set` or `pulse user open` through a node's Unix socket"
+local UNSAID <const> = "this cluster was restored from a backup without access control settings: run "
+  .. "`pulse user set` or `pulse user open` through a node's Unix socket"
 
 -- Roles that are there without being made. One of the same name takes the place of all but admin.
 local BUILT_IN <const> = {
@@ -92,7 +94,8 @@ local function refine(self, name, roles, rights)
   local world = { user = name, roles = roles, rights = rights }
   local answer, message = policies.ask("authz", policy.name, policy.source, world)
   if type(answer) == "table" then return answer end
-  core.report(("policy authz/%s failed: %s; the user %s is denied all access"):format(policy.name, tostring(message), name))
+  core.report(("policy authz/%s failed: %s; the user %s is denied all access")
+    :format(policy.name, tostring(message), name))
   task.start(take_back, self.node, policy, tostring(message))
   return {}
 end
@@ -270,7 +273,8 @@ end
 ---@return string? code
 function Access:set(kind, name, document, secret, if_version)
   if not name:match("^[%w._-]+$") or #name > 63 then
-    return nil, ("'%s' is not a valid name: use 1 to 63 letters, digits, dots, dashes and underscores"):format(name), "EINVAL"
+    return nil, ("'%s' is not a valid name: use 1 to 63 letters, digits, dots, dashes and underscores"):format(name),
+      "EINVAL"
   end
   refresh(self)
   local full = kind .. "/" .. name

@@ -49,7 +49,7 @@ Kept.__index = Kept
 ---@field private stop_looking fun()?
 local Consumer <const> = {}
 Consumer.__index = Consumer
-Consumer.__tostring = function(self) return ("consumer %s of %s"):format(self.name or "(private group)", self.stream) end
+Consumer.__tostring = function(self) return ("consumer %s of %s"):format(self.name or "(private)", self.stream) end
 
 --- A message as it is handed over.
 ---@param msg table

@@ -79,7 +79,9 @@ local function wanted_policy(kind, declared)
   local given = {}
   for option, value in pairs(type(declared) == "table" and declared or {}) do given[option] = value end
   local name = type(declared) == "table" and table.remove(given, 1) or declared
-  if type(name) ~= "string" then return nil, "the policy name is missing: use { \"NAME\", OPTION = VALUE }", "EINVAL" end
+  if type(name) ~= "string" then
+    return nil, "the policy name is missing: use { \"NAME\", OPTION = VALUE }", "EINVAL"
+  end
   local source, found, code = M.find_policy(kind, name)
   if not source then return nil, found, code end
   local set, message, wrong = settings.set(found, source, given)

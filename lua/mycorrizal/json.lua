@@ -204,7 +204,9 @@ function M.decode(source)
     if type(value) ~= "table" then error(value, 0) end
     return nil, value.json, value.code or "EPROTO"
   end
-  if skip(source, stop) <= #source then return nil, ("unexpected text after the JSON value at byte %d"):format(stop), "EPROTO" end
+  if skip(source, stop) <= #source then
+    return nil, ("unexpected text after the JSON value at byte %d"):format(stop), "EPROTO"
+  end
   return value
 end
 

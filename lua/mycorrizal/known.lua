@@ -59,7 +59,8 @@ return function(call, decides, tunes)
           error(("%s has no option %s: did you mean %s?"):format(call, name, meant), level)
         end
         name_once(place, ("%s has no option %s: %s"):format(
-          call, name, meant and ("did you mean %s?"):format(meant) or "valid options are " .. table.concat(names, ", ")))
+          call, name, meant and ("did you mean %s?")
+            :format(meant) or "valid options are " .. table.concat(names, ", ")))
       end
     end
   end

@@ -75,7 +75,8 @@ end
 ---@return string? code
 function M.lock(node, name, permits, options)
   if permits == 1 and held_by_this_task(node, name) then
-    return nil, ("cannot acquire lock %s: this task already holds it, and locks are not re-entrant"):format(name), "EBUSY"
+    return nil, ("cannot acquire lock %s: this task already holds it, and locks are not re-entrant"):format(name),
+      "EBUSY"
   end
   check(options)
   local wait = options and options.wait

@@ -92,7 +92,8 @@ local function new_require(name, folder, env)
     if wanted == "mycorrizal" or wanted:find("^mycorrizal%.") then return require(wanted) end
     local path = find_own(name, folder, wanted)
     if not path then
-      error(("cannot require '%s': a module can load only mycorrizal.* and its own files, %s.*"):format(wanted, name), 2)
+      error(("cannot require '%s': a module can load only mycorrizal.* and its own files, %s.*")
+        :format(wanted, name), 2)
     end
     if loaded[wanted] == nil then
       local value = assert(loadfile(path, "t", env))(wanted, path)
@@ -156,7 +157,9 @@ local function check_module(module, name)
       return ("unknown field '%s' (known: name, doc, options, start)"):format(tostring(field))
     end
   end
-  if module.name ~= name then return ("the name '%s' does not match the directory name '%s'"):format(module.name, name) end
+  if module.name ~= name then
+    return ("the name '%s' does not match the directory name '%s'"):format(module.name, name)
+  end
   if not is_text(module.doc) then return "the field 'doc' is missing" end
   if type(module.start) ~= "function" then return "the function 'start' is missing" end
   if type(module.options or {}) ~= "table" then return "the field 'options' must be a table" end
@@ -215,7 +218,8 @@ function M.load(word)
   local folder, name, script = find(word)
   if not folder and script then return nil, ("the script %s does not exist"):format(script), "ENOTFOUND" end
   if not folder then
-    return nil, ("unknown module '%s'; available modules: %s"):format(word, table.concat(M.available(), ", ")), "ENOTFOUND"
+    return nil, ("unknown module '%s'; available modules: %s"):format(word, table.concat(M.available(), ", ")),
+      "ENOTFOUND"
   end
   local module, message, code = run(folder, name, script)
   if message then return nil, message, code end

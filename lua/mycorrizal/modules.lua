@@ -63,7 +63,8 @@ function M.resolve(declared)
   if type(declared or {}) ~= "table" then return nil, "modules must be a table", "EINVAL" end
   for key in pairs(declared or {}) do
     if math.type(key) ~= "integer" then
-      return nil, ('modules: "%s" is used as a key, but modules must be a list; write { "%s", option = … }'):format(key, key), "EINVAL"
+      return nil, ('modules: "%s" is used as a key, but modules must be a list; write { "%s", option = … }'):format(key,
+        key), "EINVAL"
     end
   end
   for _, item in ipairs(declared or {}) do

@@ -31,7 +31,8 @@ function M.load(name)
   if loaded[name] then return loaded[name] end
   local path = core.library(name)
   if not path then
-    return nil, ("cannot find %s.so next to the library: this build does not include the C modules"):format(name), "ENOTFOUND"
+    return nil, ("cannot find %s.so next to the library: this build does not include the C modules"):format(name),
+      "ENOTFOUND"
   end
   local open, message = package.loadlib(path, "luaopen_" .. name)
   if not open then return nil, explain(name, message), "ENOTFOUND" end

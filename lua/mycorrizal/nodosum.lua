@@ -70,7 +70,9 @@ local function label_text(labels)
   local words = {}
   for name, label in pairs(labels) do
     local word = ("%s=%s"):format(name, tostring(label))
-    if word:find("[,%s]") or tostring(name):find("=") then error(("campaign: '%s' is not a valid label"):format(word), 3) end
+    if word:find("[,%s]") or tostring(name):find("=") then
+      error(("campaign: '%s' is not a valid label"):format(word), 3)
+    end
     words[#words + 1] = word
   end
   table.sort(words)

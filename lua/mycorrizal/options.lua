@@ -47,7 +47,9 @@ end
 local function find_scheme(place)
   local found
   for _, scheme in ipairs(SCHEMES) do
-    if place[scheme] ~= nil and found then error(("join: one discovery source cannot be both '%s' and '%s'"):format(found, scheme), 0) end
+    if place[scheme] ~= nil and found then
+      error(("join: one discovery source cannot be both '%s' and '%s'"):format(found, scheme), 0)
+    end
     if place[scheme] ~= nil then found = scheme end
   end
   return found or error("join: a discovery source must have one of these fields: " .. table.concat(SCHEMES, ", "), 0)

@@ -23,7 +23,8 @@ function M.parse_duration(value)
     return nil, message:format(tostring(value)), "EINVAL"
   end
   if number > DURATION_MAX_MS / factor then
-    return nil, ("the duration '%s' is too long: the maximum is %dd"):format(tostring(value), DURATION_MAX_MS // MS.d), "EINVAL"
+    return nil, ("the duration '%s' is too long: the maximum is %dd"):format(tostring(value), DURATION_MAX_MS // MS.d),
+      "EINVAL"
   end
   return number * factor
 end
@@ -85,7 +86,8 @@ function M.parse_time(value, now_ms)
       return nil, ("%s is in the future"):format(value), "EINVAL"
     end
   end
-  return nil, ("'%s' is not a valid time: use a UTC time such as 2026-12-24T10:00:00Z, or an age such as 90m"):format(value), "EINVAL"
+  return nil, ("'%s' is not a valid time: use a UTC time such as 2026-12-24T10:00:00Z, or an age such as 90m")
+    :format(value), "EINVAL"
 end
 
 --- A time as people read it: "2026-12-24T10:00:00Z".

@@ -189,6 +189,7 @@ return function(methods)
       if refused.code ~= "ECONFLICT" then return nil, refused.message, refused.code end
       task.sleep(math.random() * 0.001 * math.min(attempt, 20))
     end
-    return nil, ("the transaction on '%s' conflicted with concurrent writes in each of %d attempts"):format(key, ATTEMPTS_MAX), "ECONFLICT"
+    return nil, ("the transaction on '%s' conflicted with concurrent writes in each of %d attempts")
+      :format(key, ATTEMPTS_MAX), "ECONFLICT"
   end
 end

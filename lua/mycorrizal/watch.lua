@@ -107,7 +107,7 @@ end
 function Watch:version()
   local token, message, code = self:token()
   if not token then return nil, message, code end
-  if #token ~= TOKEN:packsize() then return nil, "this requires a septum with one hypha, because versions are ordered only within a hypha", "EINVAL" end
+  if #token ~= TOKEN:packsize() then return nil, "watch:version() requires a septum with only one hypha", "EINVAL" end
   return (select(5, TOKEN:unpack(token)))
 end
 

@@ -418,7 +418,7 @@ static int restore(struct backup *backup, struct myco_err *err)
     if (rc == 0) rc = restore_into(backup, target, &manifest, err);
     if (rc == 0)
         printf(backup->json ? "{\"restored\":\"%s\",\"hyphae\":%u,\"objects\":%u,\"bytes\":%llu}\n"
-                            : "restored the state as of %s: %u hyphae, %u objects, %llu bytes\n",
+                            : "restored the state of %s: %u hyphae, %u objects, %llu bytes\n",
             text, manifest.hypha_count, manifest.object_count,
             (unsigned long long)data_size(&manifest));
     if (rc == 0 && !backup->json)

@@ -48,7 +48,7 @@ run(sh -c "cc ${CONSUMER}/consumer.c -o ${root}/static $(pkg-config --cflags --l
 run(${root}/static)
 execute_process(COMMAND ${CMAKE_COMMAND} -E env MYCORRIZAL_LUA=${root}/nowhere ${root}/static ${root}/lost.myco
   RESULT_VARIABLE result ERROR_VARIABLE output OUTPUT_QUIET)
-if(result EQUAL 0 OR NOT output MATCHES "no Lua layer: ${root}/nowhere/mycorrizal/init.lua is not there")
+if(result EQUAL 0 OR NOT output MATCHES "Lua modules: ${root}/nowhere/mycorrizal/init.lua does not exist")
   message(FATAL_ERROR "a static host without a Lua layer: ${result}, ${output}")
 endif()
 run(pkg-config --variable=lua_path mycorrizal-static)

@@ -29,10 +29,10 @@ describe("a configuration file", function()
   it("is refused with file and reason", function()
     local cases = {
       ["config.lua:2: unexpected symbol"] = "return {\n]", ["returns a number, not a table"] = "return 7",
-      ["config.lua:1: the environment has no NO_SUCH_THING"] = "return { name = env 'NO_SUCH_THING' }",
+      ["config.lua:1: the environment variable NO_SUCH_THING is not set"] = "return { name = env 'NO_SUCH_THING' }",
       ["config.lua:1: .*nmae"] = "return { nmae = 'x' }",
       ["config.lua:1: septa: it is a string, not a table"] = "return { septa = 'x' }",
-      ["config.lua:1: septa: it holds a function"] = "return { septa = { x = print or type } }",
+      ["config.lua:1: septa: the table contains a function"] = "return { septa = { x = print or type } }",
       ["config.lua:1: name: it is a function"] = "return { name = type }",
       ["config.lua:3: .*expect"] = "return {\n-- expect = 3\nexpect = 'many' }",
       ["config.lua:4: septum s: .*brick"] = "return {\nseptum = 1,\nsepta = {\n['s'] = { kind = 'brick' } } }",
@@ -60,10 +60,12 @@ describe("a configuration file", function()
       assert.equal(0, status)
     end
     local bad = {
-      ["'10.0.0.1'"] = "'10.0.0.1' is not HOST:PORT", ["{ dsn = 'x' }"] = "config.lua:2: join: a place names none of",
+      ["'10.0.0.1'"] = "'10.0.0.1' is not HOST:PORT", ["{ dsn = 'x' }"] =
+        "config.lua:2: join: a discovery source must have",
       ["{ dns = 'x', srv = 'y' }"] = "both 'dns' and 'srv'", ["{ dns = 'a b' }"] = "is not dns:NAME",
       ["{ dns = 'x', color = 1 }"] = "dns: has no option 'color'; it has: every timeout port server",
-      ["{ dns = print or type }"] = "it holds a function", ["'multicast:10.0.0.1:5'"] = "is not multicast:GROUP:PORT",
+      ["{ dns = print or type }"] = "the table contains a function", ["'multicast:10.0.0.1:5'"] =
+        "is not multicast:GROUP:PORT",
       ["'consul:ftp://x/y'"] = "is not consul:http", ["{ store = true }"] = "the option store is not set",
       ["{ dns = 'x' }, no_lua = true"] = "requires Lua, but no_lua is set", ["'dns:x:0'"] = "is not dns:NAME",
     }

@@ -72,7 +72,7 @@ describe("discovery", function()
       assert.same({ "0:0:0:0:0:0:0:1" }, dns.resolve("SHOP.internal.", "AAAA", server.address))
       local none, message, code = dns.resolve("other.internal", "A", server.address)
       assert.is_nil(none)
-      assert.matches("there is no such name", message)
+      assert.matches("name not found", message)
       assert.equal("ENOTFOUND", code)
     end)
 
@@ -232,7 +232,7 @@ describe("discovery", function()
       agent.hides = true
       local node = start("n1", { expect = 1, join = ("consul:http://%s/shop?every=200ms"):format(agent.address) })
       helper.wait_until("the reason", 5, function()
-        return helper.pulse(node, { "discovery" }).out:find("needs service:read", 1, true)
+        return helper.pulse(node, { "discovery" }).out:find("grant service:read", 1, true)
       end)
     end)
 

@@ -34,7 +34,7 @@ describe("a node opened from Lua", function()
   end)
 
   it("raises for what is no option", function()
-    assert.has_error(function() myco.open { nmae = "here" } end, "'nmae' is no option of a node: did you mean name?")
+    assert.has_error(function() myco.open { nmae = "here" } end, "unknown node option 'nmae': did you mean name?")
     assert.has_error(function() myco.open { name = 7 } end, "option name is a number, not a string")
   end)
 

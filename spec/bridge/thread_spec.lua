@@ -127,7 +127,7 @@ describe("a node with a thread of its own", function()
     } do
       local done, message, code = call()
       assert.is_nil(done)
-      assert.matches("^" .. what .. ": this node runs on a thread of its own", message)
+      assert.matches("^" .. what .. " is not supported when the node runs on its own thread", message)
       assert.equal("ENOTSUP", code)
     end
   end)

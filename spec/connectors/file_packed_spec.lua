@@ -75,7 +75,7 @@ describe("compressed files as a source", function()
       local tail <const> = logs:reader(name):once()
       assert.is_true(#tail.rows > 20000, name)
       assert.equal(1, #tail.failures, name)
-      assert.matches("cut off", tail.failures[1].reason)
+      assert.matches("truncated", tail.failures[1].reason)
       logs:run("rm " .. name)
     end
   end)

@@ -162,7 +162,7 @@ describe("objects of S3", function()
     end
     assert.same({ 1, 2, 3, 4, 5, 6, 7, 8 }, few)
     assert.equal(2, #got.failures)
-    assert.match("odd/3.jsonl.gz: the compressed file is cut off", got.failures[1].reason)
+    assert.match("odd/3.jsonl.gz: the compressed file is truncated", got.failures[1].reason)
     assert.match("line 2 of odd/4.jsonl is longer than record_max allows", got.failures[2].reason)
     assert.same({}, read("odd/", { positions = got.positions }, { match = "*.jsonl*" }).ids)
   end)

@@ -99,6 +99,6 @@ s  | s 1815-12-10 | s 2026-12-24T18:30:00Z | n 123456789012 | n None | s x
     local file <close> = assert(io.open(FROM .. "exceljs.xlsx", "rb"))
     helper.write(folder .. "/in.xlsx", file:read(3000))
     local _, err = run()
-    assert.truthy(err:find("it is no workbook of today", 1, true), err)
+    assert.truthy(err:find("the file is not an .xlsx workbook", 1, true), err)
   end)
 end)

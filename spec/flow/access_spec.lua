@@ -62,7 +62,7 @@ describe("who may do what", function()
     local there = assert(here:through(cluster.nodes.b.id))
     assert.equal("b", assert(there:request({ op = "hello" })).name)
     local reply, message, code = there:request({ op = "eval", code = "1 + 1" })
-    assert.same({ nil, "that is not allowed", "EDENIED" }, { reply, message, code })
+    assert.same({ nil, "permission denied", "EDENIED" }, { reply, message, code })
     there:close()
 
     local_pulse("b", "role", "set", "buyer", "--", "mycel:write:carts")
@@ -95,7 +95,7 @@ return {
       return ended.status == 0 and json.decode(ended.out)[2] and json.decode(ended.out)
     end)
     assert.same({ "carol", 1 }, { history[2].author, history[1].failed })
-    assert.matches("the answer is a string, not a list", history[1].reason, 1, true)
+    assert.matches("the result is a string, not a list", history[1].reason, 1, true)
 
     local entries = assert(cluster:ask("b", "audit", "--refused", "--user", "alice"))
     assert.same({ "alice", "eval", "refused" }, { entries[1].who, entries[1].what, entries[1].outcome })

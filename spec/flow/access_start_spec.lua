@@ -29,14 +29,14 @@ describe("a node that was started again", function()
       return cluster:pulse("a", "-e", "6 * 7").out == "42\n"
     end)
     for _, asked in ipairs { ask(), ask("--token", token) } do
-      assert.matches("does not know who may do what", asked.err, 1, true)
+      assert.matches("cannot check permissions", asked.err, 1, true)
       assert.equal("", asked.out)
     end
 
     cluster:spawn "b"
     cluster:wait_ready "a"
     assert.equal("42\n", ask("--token", token).out)
-    assert.matches("who asks?", ask().err, 1, true)
+    assert.matches("authentication is required", ask().err, 1, true)
     assert.is_nil(a.process.status)
   end)
 end)

@@ -74,7 +74,7 @@ describe("the history of a backup", function()
       assert.equal(time, json.decode(helper.pulse(node, { "backup", "verify", "--at", time, "--json" }).out).time)
     end
     local refused = helper.pulse(node, { "backup", "verify", "--at", "1h" })
-    assert.matches("the oldest manifest is of " .. times[1], refused.err, 1, true)
+    assert.matches("the oldest manifest is from " .. times[1], refused.err, 1, true)
   end)
 
   it("gets an intact restore point after backup verify has found damage", function()

@@ -216,8 +216,8 @@ describe("a backup", function()
     assert.equal(2, helper.run({ "restore", "--store", store }).status)
     local bad = helper.run { "restore", "--store", store, "--at", "yesterday" }
     assert.equal(1, bad.status)
-    assert.matches("write 2026%-11%-22T07:30:00Z", bad.err)
-    assert.matches("there is no manifest in the store",
+    assert.matches("such as 2026%-11%-22T07:30:00Z", bad.err)
+    assert.matches("the object store contains no backup",
       helper.run({ "restore", "--store", store, "--at", "1h" }).err)
   end)
 end)

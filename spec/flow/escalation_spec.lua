@@ -19,7 +19,7 @@ describe("a user", function()
   end
 
   local function refused(ran)
-    assert.same({ 2, "pulse: that is not allowed (EDENIED)\n" }, { ran.status, ran.err })
+    assert.same({ 2, "pulse: permission denied (EDENIED)\n" }, { ran.status, ran.err })
   end
 
   setup(function()

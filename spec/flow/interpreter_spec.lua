@@ -44,7 +44,7 @@ describe("require 'mycorrizal' in lua5.4", function()
     for line in out:gmatch "[^\n]+" do lines[#lines + 1] = line end
     assert.equal("3\ttrue", lines[1])
     assert.equal("false\traised", lines[2])
-    assert.matches("waits for something that can't come", lines[3], 1, true)
+    assert.matches("is waiting for an event that cannot occur", lines[3], 1, true)
   end)
 
   it("says to another Lua that it needs 5.4", function()
@@ -55,7 +55,7 @@ describe("require 'mycorrizal' in lua5.4", function()
       local path = ("LUA_CPATH=%s/lib/lua/5.4/?.so"):format(helper.build)
       local process = helper.spawn { "env", path, other, "-e", "print(pcall(require, 'mycorrizal'))" }
       assert.equal(0, process:wait_end(), other .. process.err)
-      assert.matches("mycorrizal needs Lua 5.4, and this is another", process.out, 1, true)
+      assert.matches("mycorrizal needs Lua 5.4, but this interpreter is another version", process.out, 1, true)
       others = others + 1
     end
     if others == 0 then pending "there is no other Lua here" end

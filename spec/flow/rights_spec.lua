@@ -97,7 +97,7 @@ describe("who has few rights", function()
     for _, words in ipairs { { "top", "--once" }, { "doctor" }, { "nodes" }, { "events" }, { "log" } } do
       local ended = as("narrow", table.unpack(words))
       assert.same({ 2, "" }, { ended.status, ended.out }, words[1])
-      assert.matches("not allowed", ended.err, 1, true)
+      assert.matches("permission denied", ended.err, 1, true)
     end
   end)
 
@@ -160,7 +160,7 @@ describe("who has few rights", function()
       return helper.pulse({ socket = address }, { "--token", reader, "backup", "list", "--store-key", file }).err
     end
     assert.equal(ask "/etc/passwd", ask "/no/such/file")
-    assert.matches("not allowed", ask "/etc/passwd", 1, true)
+    assert.matches("permission denied", ask "/etc/passwd", 1, true)
   end)
 
   it("loses with a right what goes on by it", function()

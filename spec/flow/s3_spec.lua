@@ -122,7 +122,7 @@ describe("persistence to S3", function()
       plan = function() return { every_ms = 5000, snapshot_segments = 16, retain_ms = 0 } end,
       examples = { { given = { septum = "s" }, expect = function(plan) return plan.retain_ms == 0 end } } }]]))
     pulse("backup", "now", "--full")
-    assert.matches("nothing is kept of that time", helper.pulse(node, { "backup", "verify", "--at", time }).err)
+    assert.matches("no backup exists for that time", helper.pulse(node, { "backup", "verify", "--at", time }).err)
     assert.is_true(batches > 0 and single < 5, ("%d batches and %d single deletes"):format(batches, single))
     assert.matches(" 0 damaged", pulse("backup", "verify"))
     assert.equal(0, helper.stop_node(node))

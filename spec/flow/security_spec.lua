@@ -142,7 +142,7 @@ describe("a cluster with certificates", function()
     assert.equal("42\n", ask(admin).out)
 
     own("user", "set", "admin", "--role", "reader", "--no-secret")
-    assert.matches("not allowed", ask(admin).err, 1, true)
+    assert.matches("permission denied", ask(admin).err, 1, true)
     own("user", "remove", "admin")
     own("user", "set", "admin", "--role", "admin", "--no-secret")
     assert.equal(3, ask(admin).status)

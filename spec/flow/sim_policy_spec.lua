@@ -53,7 +53,8 @@ return {
 
   it("refuses what it can't apply, before anything runs", function()
     local path = helper.write(folder .. "/wrong.lua", "return { kind = 'placement' }")
-    assert.matches("wrong.lua: policy placement/wrong: it has no doc", simulate("--policy", path).err, 1, true)
+    assert.matches("wrong.lua: policy placement/wrong: the field 'doc' is missing", simulate("--policy", path).err, 1,
+      true)
     local sticky = "lua/mycorrizal/policy/election/sticky.lua"
     assert.matches("another policy of kind 'election'", simulate("--policy", sticky, "--policy", sticky).err, 1, true)
     assert.matches("there is no file", simulate("--policy", folder .. "/none.lua").err, 1, true)

@@ -63,7 +63,7 @@ describe("a module", function()
       for _, word in ipairs { "metric", "../metrics", "", "metrics.nothing", folder .. "/nothing" } do
         local _, message, code = module.load(word)
         assert.equal(
-          ("there is no module '%s'; there are: %s"):format(word, table.concat(module.available(), ", ")), message)
+          ("unknown module '%s'; available modules: %s"):format(word, table.concat(module.available(), ", ")), message)
         assert.equal("ENOTFOUND", code)
       end
     end)
@@ -80,18 +80,19 @@ describe("a module", function()
     end)
 
     for source, expected in pairs {
-      ["return 7"] = "it returns no table",
-      ["return { name = 'other', doc = 'x', start = print }"] = "its name is 'other', that of its folder 'broken'",
-      ["return { name = 'broken', start = print }"] = "it has no doc",
-      ["return { name = 'broken', doc = 'x' }"] = "it has no function 'start'",
+      ["return 7"] = "the file does not return a table",
+      ["return { name = 'other', doc = 'x', start = print }"] = "'other' does not match the directory name 'broken'",
+      ["return { name = 'broken', start = print }"] = "the field 'doc' is missing",
+      ["return { name = 'broken', doc = 'x' }"] = "the function 'start' is missing",
       ["return { name = 'broken', doc = 'x', start = print, close = print }"] = "unknown field 'close'",
-      ["return { name = 'broken', doc = 'x', start = print, options = { a = 1 } }"] = "is not {type, default, doc}",
+      ["return { name = 'broken', doc = 'x', start = print, options = { a = 1 } }"] =
+        "must be a table {type, default, doc}",
       ["return { name = 'broken', doc = 'x', start = print, options = { a = { type = 'string', doc = 'x' } } }"] =
         "its default is not of type 'string'",
       ["return {"] = "unexpected symbol near",
       ["error('boom')"] = "boom",
-      ["require 'luv'"] = "there is no 'luv': this module sees mycorrizal.* and its own files, broken.*",
-      ["os.exit(1)"] = "this would end the node",
+      ["require 'luv'"] = "cannot require 'luv': a module can load only mycorrizal.* and its own files, broken.*",
+      ["os.exit(1)"] = "a module must not exit the process",
       ["debug.traceback()"] = "attempt to index a nil value",
     } do
       it("is refused when it is: " .. source, function()
@@ -118,22 +119,23 @@ describe("a module", function()
       assert.equal("no", assert(modules.resolve({ { word, word = "no" }, word }))[1].options.word)
       assert.equal("no", assert(modules.resolve({ word, { word, word = "no" } }))[1].options.word)
       local _, message = modules.resolve({ { word, word = "no" }, { word, count = 1 } })
-      assert.equal("module plain is named twice with options", message)
+      assert.equal("module plain is declared twice with options: declare it once", message)
     end)
 
     it("is refused where it is no list of names", function()
       local _, message = modules.resolve({ metrics = {} })
-      assert.equal('modules: "metrics" is in the place of a number; write { "metrics", option = … }', message)
+      assert.equal('modules: "metrics" is used as a key, but modules must be a list; write { "metrics", option = … }',
+        message)
       _, message = modules.resolve({ {} })
-      assert.equal('modules: an item is neither "NAME" nor { "NAME", option = … }', message)
+      assert.equal('modules: each item must be "NAME" or { "NAME", option = … }', message)
     end)
 
     it("refuses the node's start when it is wrong", function()
       local tries = 0
       for config, expected in pairs {
-        ["modules = { 'metric' }"] = "there is no module 'metric'; there are: ",
+        ["modules = { 'metric' }"] = "unknown module 'metric'; available modules: ",
         ["modules = { { 'metrics', port = 1 } }"] = "module metrics has no option 'port'",
-        ["modules = 'metrics'"] = "modules is no table",
+        ["modules = 'metrics'"] = "modules must be a table",
       } do
         tries = tries + 1
         local data = ("%s/%d.myco"):format(folder, tries)
@@ -217,7 +219,7 @@ describe("a module", function()
         helper.build .. "/bin/mycorrizal", "run", "--data", folder .. "/n.myco", "--log", "off", "--module", "metric",
       }, { input = "" })
       assert.equal(1, process:wait_end())
-      assert.matches("there is no module 'metric'; there are: ", process.err)
+      assert.matches("unknown module 'metric'; available modules: ", process.err)
       assert.equal("", process.out)
     end)
   end)

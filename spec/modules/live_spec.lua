@@ -131,7 +131,7 @@ describe("real records", function()
     assert.is_table(found.records, found.detail)
     local first, second = found.records[1].steps, found.records[2].steps
     assert.same({ '{"id":1}', '{"id":1,"new":true}' }, { first[1].json, first[2].json })
-    assert.matches("it took too long", second[2].failed)
+    assert.matches("the function took too long", second[2].failed)
     assert.equal("EDENIED", post("/definitions/try", { path = "made" }).code, "the cluster's take more")
   end)
 end)

@@ -161,13 +161,13 @@ describe("the metrics module", function()
   it("leaves a node running whose address is taken", function()
     local config = ('return { modules = { { "metrics", listen = "%s" } } }'):format(address)
     local second <close> = helper.open_node(folder, { name = "second", data = folder .. "/2.myco", config = config })
-    assert.matches("is served here already", address_of(second))
+    assert.matches("the route .* already exists", address_of(second))
   end)
 
   it("refuses options that make no sense, and runs nothing", function()
     for options, expected in pairs {
       ["connections = 0"] = "at least 1", ["patience = 'soon'"] = "'soon' is no duration",
-      ["listen = 'somewhere'"] = "neither HOST:PORT",
+      ["listen = 'somewhere'"] = "use HOST:PORT",
     } do
       local odd <close> = open(folder, options, "odd")
       assert.is_truthy(address_of(odd):find(expected, 1, true))

@@ -107,7 +107,7 @@ describe("a script of the application", function()
     assert.equal(0, helper.stop_node(node))
     local refused = helper.run { "run", "--data", folder .. "/n", "--log", "off", "--script", folder .. "/none.lua" }
     assert.equal(1, refused.status)
-    assert.matches("there is no script", refused.err)
+    assert.matches("the script .* does not exist", refused.err)
     assert.equal(2, helper.run({ "run", "--script", "none" }).status)
   end)
 end)

@@ -75,7 +75,8 @@ describe("a backup, by way of pulse,", function()
 
     local copy = "file:" .. folder .. "/copy"
     assert.same({ restored = time }, json.decode(pulse("restore", "--at", time, "--to", copy, "--json")))
-    assert.matches("holds a cluster already", helper.pulse(node, { "restore", "--at", time, "--to", copy }).err)
+    assert.matches("already contains a cluster's data", helper.pulse(node, { "restore", "--at", time, "--to",
+      copy }).err)
     assert.same({ out = "first", err = "", status = 0 }, get_from(copy, "k"))
     pulse("put", "carts", "k", "third") -- it goes on
   end)
@@ -104,7 +105,7 @@ describe("a backup, by way of pulse,", function()
     for _, words in ipairs {
       { "backup", "verify" }, { "restore", "--at", "1h", "--force" }, { "backup", "list", "--store", "file:/tmp" },
     } do
-      assert.matches("that is not allowed %(EDENIED%)", as_bob(table.unpack(words)).err)
+      assert.matches("permission denied %(EDENIED%)", as_bob(table.unpack(words)).err)
     end
     pulse("user", "remove", "bob", "--yes")
   end)

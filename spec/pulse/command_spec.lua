@@ -247,7 +247,7 @@ describe("a command of pulse", function()
     assert.equal(2, pulse("--frob").status)
     local ran = helper.pulse({ socket = folder .. "/no.sock" }, { "nodes" })
     assert.equal(3, ran.status)
-    assert.matches("there is no such socket", ran.err)
+    assert.matches("the socket does not exist", ran.err)
   end)
 
   it("names what is not there", function()

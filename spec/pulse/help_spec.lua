@@ -35,7 +35,7 @@ describe("pulse, for people,", function()
     assert.matches("^mycel\n  :septum%(name, options%)\n      Opens a septum", ask("help(mycel)"))
     assert.matches("septum:put_many%(items.*", ask("help 'septum.put_many'"))
     assert.matches("\n  :watch%(prefix.*\nusage: pulse septum NAME", ask("help 'septum'"))
-    assert.matches("these speak of it:\n.*cytoplasm:publish ", ask("help 'at most once'"))
+    assert.matches("these entries mention it:\n.*cytoplasm:publish ", ask("help 'at-most-once'"))
     assert.equal("nothing is called 'xyzzy', or speaks of it\n", ask("help 'xyzzy'"))
     assert.matches("mycel, cytoplasm, nodosum, hypha", ask("help()"))
     for row in ask("help()"):gmatch("[^\n]+") do assert.is_true(utf8.len(row) < 80, row) end

@@ -123,8 +123,8 @@ describe("on keys, pulse", function()
       assert.same({ "x" }, { item.value, item.expires_ms })
     end
     for _, long in ipairs { "9223372036854775807", "10000000000000000", "18446744073709552" } do
-      assert.matches("is too long: at most", pulse("put", "carts", "f", "y", "--ttl", long).err)
-      assert.matches("is too long: at most", pulse("expire", "carts", "f", long).err)
+      assert.matches("is too long: the maximum is", pulse("put", "carts", "f", "y", "--ttl", long).err)
+      assert.matches("is too long: the maximum is", pulse("expire", "carts", "f", long).err)
     end
     assert.equal("x", done("get", "carts", "f"))
   end)

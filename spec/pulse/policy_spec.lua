@@ -71,7 +71,7 @@ describe("pulse policy", function()
     assert.same({ 0, "" }, { ran.status, ran.err })
     ran = helper.pulse(nowhere, { "policy", "check", helper.write(folder .. "/bad.lua", "return { kind = 'queue' }") })
     assert.equal(2, ran.status)
-    assert.matches("it has no doc", ran.err, 1, true)
+    assert.matches("the field 'doc' is missing", ran.err, 1, true)
     local list = "lua/mycorrizal/policy/discovery/static.lua"
     assert.equal(0, helper.pulse(nowhere, { "policy", "check", list }).status)
   end)

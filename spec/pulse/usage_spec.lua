@@ -6,15 +6,15 @@ local helper = require "spec.support.helper"
 describe("a wrong command line", function()
   local CASES <const> = {
     mycorrizal = {
-      ["mycorrizal: there is no command rnu: did you mean run? (see mycorrizal --help)"] = { "rnu" },
-      ["mycorrizal: there is no option --versoin: did you mean --version? (see mycorrizal --help)"] = { "--versoin" },
-      ["mycorrizal backup: there is no command lst: did you mean list? (see mycorrizal backup --help)"] =
+      ["mycorrizal: unknown command rnu: did you mean run? (see mycorrizal --help)"] = { "rnu" },
+      ["mycorrizal: unknown option --versoin: did you mean --version? (see mycorrizal --help)"] = { "--versoin" },
+      ["mycorrizal backup: unknown command lst: did you mean list? (see mycorrizal backup --help)"] =
         { "backup", "lst" },
-      ["mycorrizal backup: which of its commands is meant? (see mycorrizal backup --help)"] = { "backup" },
+      ["mycorrizal backup: a subcommand is required (see mycorrizal backup --help)"] = { "backup" },
       ["mycorrizal run: unknown option --lissten: did you mean --listen? (see mycorrizal run --help)"] =
         { "run", "--lissten", ":0" },
       ["mycorrizal check: --config FILE.lua is missing (see mycorrizal check --help)"] = { "check" },
-      ["mycorrizal: there is no command rnu: did you mean run? (see mycorrizal --help) "] = { "help", "rnu" },
+      ["mycorrizal: unknown command rnu: did you mean run? (see mycorrizal --help) "] = { "help", "rnu" },
     },
     pulse = {
       ["pulse: unknown command scna: did you mean scan? (see pulse --help)"] = { "scna" },
@@ -41,7 +41,7 @@ end)
 describe("help", function()
   it("keeps each command of mycorrizal apart from what it does, within 80 columns", function()
     local rows <const> = helper.run({ "--help" }).out:match("\n\n(.-)\n\n")
-    assert.matches("\n  daemon uninstall  end the service", rows, 1, true)
+    assert.matches("\n  daemon uninstall  remove the service", rows, 1, true)
     for row in rows:gmatch("[^\n]+") do
       assert.matches("^  %l[%l ]*%l  +%l", row)
       assert.is_true(utf8.len(row) < 80, row)

@@ -30,7 +30,7 @@ local function check_guards(cluster, lacks)
   local address = assert(cluster:ask("n1", "members"))[1].admin
   local function ask() return helper.pulse({ socket = address }, { "-e", "6 * 7" }) end
   local is_unsaid = table.concat(lacks, " "):find "users"
-  assert.matches(is_unsaid and "older backup without users and roles" or "who asks?", ask().err, 1, true)
+  assert.matches(is_unsaid and "without access control settings" or "authentication is required", ask().err, 1, true)
   if not is_unsaid then return end
   assert.matches("restored from a backup without users", cluster:pulse("n1", "doctor").out, 1, true)
   assert.equal(0, cluster:pulse("n2", "user", "open").status)

@@ -61,8 +61,9 @@ describe("a place", function()
   it("is refused with a reason", function()
     local cases = {
       ["dns:x?prot=1"] = "has no option 'prot'",
-      ["dns:x?every=soon"] = "no duration", ["dns:x?every=1ms"] = "less than",
-      ["dns:x?port=a"] = "not of type integer", ["policy:/no/such.lua"] = "No such file", ["weather:x"] = "no source",
+      ["dns:x?every=soon"] = "no duration", ["dns:x?every=1ms"] = "at least 100ms",
+      ["dns:x?port=a"] = "not of type integer", ["policy:/no/such.lua"] = "No such file", ["weather:x"] =
+        "unknown discovery source",
     }
     for place, reason in pairs(cases) do
       local read, message = source.read(place)

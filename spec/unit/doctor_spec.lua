@@ -65,8 +65,8 @@ local CASES <const> = {
   ["its uploads to the object store are 5m behind"] = function(facts)
     facts.nodes[2].said.metrics.mycorrizal_store_behind_ms = 300000
   end,
-  ["it does not respond to pulse: nobody listens there"] = function(facts)
-    facts.nodes[2].said, facts.nodes[2].failed = nil, "nobody listens there"
+  ["it does not respond to pulse: connection refused"] = function(facts)
+    facts.nodes[2].said, facts.nodes[2].failed = nil, "connection refused"
   end,
 }
 

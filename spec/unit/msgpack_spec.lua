@@ -49,7 +49,7 @@ describe("msgpack", function()
     local cycle = {}
     cycle.me = cycle
     for reason, thing in pairs {
-      ["holds itself"] = cycle, ["a function"] = { print }, ["key is neither"] = { [{}] = 1 },
+      ["contains itself"] = cycle, ["functions, threads"] = { print }, ["key must be a string"] = { [{}] = 1 },
     } do
       local packed, message, code = msgpack.pack(thing)
       assert.is_nil(packed)
@@ -99,6 +99,6 @@ describe("a value", function()
   end)
 
   it("is never nil", function()
-    assert.same({ nil, "nil is no value", "EINVAL", n = 3 }, table.pack(value.encode(nil)))
+    assert.same({ nil, "nil is not a valid value", "EINVAL", n = 3 }, table.pack(value.encode(nil)))
   end)
 end)

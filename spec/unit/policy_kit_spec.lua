@@ -50,7 +50,7 @@ describe("the kit for policies", function()
     assert.equal("persistence/scheduled has no option corn: did you mean cron?", why { corn = "" })
     assert.matches("bytes=many is no integer (new bytes", why { bytes = "many" }, 1, true)
     local fixed = PATH:format("persistence", "every-second")
-    assert.matches("has no options, and so no cron", select(2, kit.load(fixed, { cron = "" })), 1, true)
+    assert.matches("has no options, so cron cannot be set", select(2, kit.load(fixed, { cron = "" })), 1, true)
   end)
 
   it("keeps the numbers of lines, and a file that ends in a comment", function()

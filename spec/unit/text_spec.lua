@@ -43,9 +43,9 @@ describe("times", function()
     end
     assert.equal("2026-12-24T10:00:00Z", text.show_time(now_ms))
     for _, wrong in ipairs { "monday", "", "-", "7", "2026-02-29", "2026-12-24T25:00:00Z", "2026-12-24 10:00" } do
-      assert.matches("is no time: write", select(2, text.parse_time(wrong, now_ms)), 1, true)
+      assert.matches("is not a valid time: use", select(2, text.parse_time(wrong, now_ms)), 1, true)
     end
-    assert.matches("is still to come", select(2, text.parse_time("2026-12-25", now_ms)), 1, true)
+    assert.matches("is in the future", select(2, text.parse_time("2026-12-25", now_ms)), 1, true)
   end)
 end)
 

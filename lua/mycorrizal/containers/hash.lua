@@ -102,7 +102,9 @@ function Hash:incr(field, delta, options)
     if not elements then return nil, values, version end
     local there = elements[1] and value.decode(values[1]) or 0
     if type(there) == "string" then there = math.tointeger(there) or tonumber(there) end
-    if type(there) ~= "number" then return nil, ("the value of the field '%s' is not a number"):format(field), "EINVAL" end
+    if type(there) ~= "number" then
+      return nil, ("the value of the field '%s' is not a number"):format(field), "EINVAL"
+    end
     local sum <const> = there + (delta or 1)
     local put <const> = { fence = options and options.fence, timeout = options and options.timeout }
     put.if_version, put.if_absent = version, version == nil
@@ -111,7 +113,8 @@ function Hash:incr(field, delta, options)
     if code ~= "ECONFLICT" then return nil, message, code end
     task.sleep(math.random() * 0.001 * math.min(attempt, 20))
   end
-  return nil, ("cannot update '%s': it was changed concurrently in each of %d attempts"):format(self.key, ATTEMPTS_MAX), "ECONFLICT"
+  return nil, ("cannot update '%s': it was changed concurrently in each of %d attempts"):format(self.key, ATTEMPTS_MAX),
+    "ECONFLICT"
 end
 
 return Hash

@@ -94,7 +94,9 @@ return function(methods)
   ---@return string? message
   ---@return string? code
   function Septum:put_whole(key, kind, items, options)
-    if not KINDS[kind] or type(items) ~= "table" then return nil, ("cannot store '%s': the value is not a valid %s"):format(key, kind), "EINVAL" end
+    if not KINDS[kind] or type(items) ~= "table" then
+      return nil, ("cannot store '%s': the value is not a valid %s"):format(key, kind), "EINVAL"
+    end
     local edits, message, code = edits_of(kind, items)
     if not edits then return nil, message, code end
     for first = 1, #edits, PART do

@@ -103,7 +103,9 @@ local function call(self, source, name, limit_ms)
   local ok, answer, message, code = pcall(guarded, limit_ms, source.policy[name], world, source.options)
   if task.current().cancelled then error("cancelled", 0) end
   if not ok then return nil, tostring(answer):match("^[^\n]*"), "ELUA" end
-  if answer == nil and name == "discover" then return nil, message or "the discovery policy returned no result", code end
+  if answer == nil and name == "discover" then
+    return nil, message or "the discovery policy returned no result", code
+  end
   return answer or true, nil, nil, world.own
 end
 

@@ -144,7 +144,9 @@ function M.recorded_kit(answers)
       if type(word) == "string" and word ~= "" then words[#words + 1] = word end
     end
     local found = answers[table.concat(words, " ")]
-    if found == nil then return nil, table.concat(words, " ") .. ": the example defines no response for this call", "ENOTFOUND" end
+    if found == nil then
+      return nil, table.concat(words, " ") .. ": the example defines no response for this call", "ENOTFOUND"
+    end
     return found
   end
   for _, name in ipairs { "resolve", "http_get", "http_put", "read_file" } do

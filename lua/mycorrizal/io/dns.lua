@@ -163,7 +163,9 @@ local function by_servers(name, kind, servers)
       if not question then return nil, wrong, why end
       local answer
       answer, message, code = ask(server, question)
-      if answer and answer.code == 3 then return nil, ("cannot resolve %s: name not found"):format(name), "ENOTFOUND" end
+      if answer and answer.code == 3 then
+        return nil, ("cannot resolve %s: name not found"):format(name), "ENOTFOUND"
+      end
       if answer then return dns.pick(answer, kind) end
       message = ("cannot resolve %s (%s) with the DNS server %s: %s"):format(name, kind, server, message)
     end

@@ -55,7 +55,9 @@ function Reader:next()
   if self.size < (self.wanted or 4) then return nil end
   local bytes = joined(self)
   local length = (">I4"):unpack(bytes)
-  if length > self.size_max then return nil, ("a frame of %d bytes exceeds the size limit"):format(length), "ETOOBIG" end
+  if length > self.size_max then
+    return nil, ("a frame of %d bytes exceeds the size limit"):format(length), "ETOOBIG"
+  end
   self.wanted = 4 + length
   if self.size < self.wanted then return nil end
   local body = bytes:sub(5, self.wanted)

@@ -10,7 +10,9 @@ local function addresses_of(host)
   if host:match("^%d+%.%d+%.%d+%.%d+$") or host:find(":", 1, true) then return { host } end
   local found, message, code = dns.resolve(host, "A")
   if not found or not found[1] then found = dns.resolve(host, "AAAA") end
-  if not found or not found[1] then return nil, message or host .. ": the host name has no IP address", code or "ENOTFOUND" end
+  if not found or not found[1] then
+    return nil, message or host .. ": the host name has no IP address", code or "ENOTFOUND"
+  end
   return found
 end
 

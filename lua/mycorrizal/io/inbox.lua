@@ -53,7 +53,9 @@ end
 ---@return string? code
 function M.open(text)
   local address, wrong, code = stream.parse_address(text)
-  if not address or address.path then return nil, wrong or "a UDP address must be HOST:PORT, not a socket path", code or "EINVAL" end
+  if not address or address.path then
+    return nil, wrong or "a UDP address must be HOST:PORT, not a socket path", code or "EINVAL"
+  end
   local handle = assert(uv.new_udp()) -- with `mmsgs`, what came along with the last one before a pause would be lost
   local self = setmetatable({ handle = handle, texts = {}, senders = {}, size = 0, dropped = 0 }, Inbox)
   local ok, message = handle:bind(address.host, address.port)

@@ -35,7 +35,9 @@ end
 local function read_line(self)
   local stop = self.text:find("\r\n", self.at, true)
   while not stop do
-    if #self.text - self.at > LINE_MAX then error({ message = "the server's reply is not valid RESP (Redis protocol)", code = "EPROTO" }, 0) end
+    if #self.text - self.at > LINE_MAX then
+      error({ message = "the server's reply is not valid RESP (Redis protocol)", code = "EPROTO" }, 0)
+    end
     fill(self)
     stop = self.text:find("\r\n", self.at, true)
   end
@@ -63,11 +65,15 @@ local function read_reply(self)
   if kind == "+" then return rest end
   if kind == "-" then return { err = rest } end
   local number = math.tointeger(tonumber(rest))
-  if not number then error({ message = "the server's reply is not valid RESP (Redis protocol)", code = "EPROTO" }, 0) end
+  if not number then
+    error({ message = "the server's reply is not valid RESP (Redis protocol)", code = "EPROTO" }, 0)
+  end
   if kind == ":" then return number end
   if number < 0 then return false end
   if kind == "$" then return read_bytes(self, number) end
-  if kind ~= "*" then error({ message = "the server's reply is not valid RESP (Redis protocol)", code = "EPROTO" }, 0) end
+  if kind ~= "*" then
+    error({ message = "the server's reply is not valid RESP (Redis protocol)", code = "EPROTO" }, 0)
+  end
   local list = {}
   for i = 1, number do list[i] = read_reply(self) end
   return list

@@ -65,7 +65,9 @@ end
 ---@return string? code
 function M.open(options)
   local address, wrong, code = stream.parse_address(options.bind or "0.0.0.0:0")
-  if not address or address.path then return nil, wrong or "a UDP address must be HOST:PORT, not a socket path", code or "EINVAL" end
+  if not address or address.path then
+    return nil, wrong or "a UDP address must be HOST:PORT, not a socket path", code or "EINVAL"
+  end
   local handle = assert(uv.new_udp())
   local self = setmetatable({ handle = handle, unread = {}, dropped = 0, closed = false }, Socket)
   local ok, message = handle:bind(address.host, address.port, { reuseaddr = options.shared or false })

@@ -67,7 +67,9 @@ local function read(self)
     size = (">I" .. digits):unpack(length)
   end
   if second > 127 or first & 0x70 ~= 0 then return nil, "the server sent an invalid WebSocket frame", "EPROTO" end
-  if size < 0 or size > MESSAGE_MAX then return nil, "the server sent a WebSocket message that is too large", "ETOOBIG" end
+  if size < 0 or size > MESSAGE_MAX then
+    return nil, "the server sent a WebSocket message that is too large", "ETOOBIG"
+  end
   local bytes
   bytes, message, code = self.session:read(size)
   if not bytes then return nil, message, code end
@@ -124,7 +126,9 @@ local function greet(self, target, credential)
   local session <const> = self.session
   local response <const>, message, code = task.deadline(GREETING, session.request, session, "GET", target, nil, fields)
   if not response then return nil, message, code end
-  if response.status ~= 101 then return nil, ("the server rejected the WebSocket upgrade with status %d"):format(response.status), "ENOTSUP" end
+  if response.status ~= 101 then
+    return nil, ("the server rejected the WebSocket upgrade with status %d"):format(response.status), "ENOTSUP"
+  end
   if response.fields["sec-websocket-accept"] ~= base64.encode(core.sha1(key .. SALT)) then
     return nil, "the server sent an invalid WebSocket handshake", "EPROTO"
   end

@@ -111,7 +111,8 @@ local function find_sheet(zip, wanted)
     end
   end
   if not id then
-    return nil, wanted and ("the workbook has no sheet '%s'; available sheets: %s"):format(wanted, table.concat(names, ", "))
+    return nil, wanted and ("the workbook has no sheet '%s'; available sheets: %s")
+      :format(wanted, table.concat(names, ", "))
       or "the workbook has no visible sheet", "ECORRUPT"
   end
   local relations
@@ -286,7 +287,9 @@ function Workbook.close() end
 ---@return string? code
 function M.new(descriptor, sheet)
   local zip <const>, _, wrong = zips.open(descriptor)
-  if not zip then return nil, "the file is not an .xlsx workbook: it may be password-protected, or in the old .xls format", wrong end
+  if not zip then
+    return nil, "the file is not an .xlsx workbook: it may be password-protected, or in the old .xls format", wrong
+  end
   local name, is_1904, code = find_sheet(zip, sheet)
   if not name then return nil, is_1904, code end
   local message

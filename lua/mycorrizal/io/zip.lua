@@ -44,7 +44,9 @@ function M.open(descriptor)
   local stat <const> = assert(file.stat_open(descriptor))
   local begin, size, code = find_directory(descriptor, stat.size)
   if not begin then return nil, size, code end
-  if size > DIRECTORY_MAX or begin + size > stat.size then return corrupt "the directory of the ZIP archive is corrupt" end
+  if size > DIRECTORY_MAX or begin + size > stat.size then
+    return corrupt "the directory of the ZIP archive is corrupt"
+  end
   local directory, message
   directory, message, code = file.read(descriptor, size, begin)
   if not directory then return nil, message, code end
@@ -87,7 +89,9 @@ function Zip:read(name)
     return bytes
   end
   if entry.method == STORED then return raw end
-  if entry.method ~= DEFLATED then return nil, ("the ZIP entry %s uses an unsupported compression method"):format(name), "ENOTSUP" end
+  if entry.method ~= DEFLATED then
+    return nil, ("the ZIP entry %s uses an unsupported compression method"):format(name), "ENOTSUP"
+  end
   local unpack <const> = core.unpack_open "gzip"
   local chunk, from, is_over = GZIP_HEAD, 1, false
   return function()

@@ -46,7 +46,8 @@ local function lines(about, given)
     if not option then return nil, unknown(what, name, names_of(about.options)), "EINVAL" end
     local value = READ[option.type] and READ[option.type](given[name])
     if value == nil then
-      local message = ("%s: %s=%s is not a valid %s (%s)"):format(what, name, tostring(given[name]), option.type, option.doc)
+      local message = ("%s: %s=%s is not a valid %s (%s)")
+        :format(what, name, tostring(given[name]), option.type, option.doc)
       return nil, message, "EINVAL"
     end
     out[i] = ("policy.options[%q].default = %q\n"):format(name, value)

@@ -49,10 +49,11 @@ static void check_kind(lua_State *L, int policy, int kind)
         luaL_error(L, "policies of kind '%s' are not supported yet", wanted);
 }
 
+/* `what` names an option, or is NULL for the policy itself. */
 static void check_doc(lua_State *L, int table, const char *what)
 {
     if (lua_getfield(L, table, "doc") != LUA_TSTRING || lua_rawlen(L, -1) == 0)
-        luaL_error(L, "%s has no doc", what);
+        luaL_error(L, what ? "%s has no doc" : "the field 'doc' is missing", what);
     lua_pop(L, 1);
 }
 
@@ -128,7 +129,7 @@ void myco__contract_check(lua_State *L, int kind)
         luaL_error(L, "returns a %s, not a policy", luaL_typename(L, policy));
     check_no_unknown_field(L, policy, kind);
     check_kind(L, policy, kind);
-    check_doc(L, policy, "it");
+    check_doc(L, policy, NULL);
     check_options(L, policy);
     check_function(L, policy, kind);
     check_examples(L, policy);

@@ -110,12 +110,12 @@ static void test_contract(void)
     refused(kind, "return 7", "returns a number, not a policy");
     refused(kind, "return {", "unexpected symbol");
     refused(kind, "\x1bLua", "attempt to load a binary chunk");
-    refused(kind, "return {}", "does not say its kind");
+    refused(kind, "return {}", "has no field 'kind'");
     refused(kind, "return {kind = 'placement'}", "is of kind 'placement', not 'persistence'");
     refused(MYCO_POLICY_DISCOVERY, "return {kind = 'discovery'}",
         "nothing asks a policy of kind 'discovery' yet");
-    refused(kind, "return {kind = 'persistence'}", "it has no doc");
-    refused(kind, "return {kind = 'persistence', doc = ''}", "it has no doc");
+    refused(kind, "return {kind = 'persistence'}", "the field 'doc' is missing");
+    refused(kind, "return {kind = 'persistence', doc = ''}", "the field 'doc' is missing");
     refused(kind, "return {kind = 'persistence', doc = 'd'}", "has no function 'plan'");
     refused(
         kind, "return {kind = 'persistence', doc = 'd', plan = function() end}", "has no examples");
@@ -142,7 +142,7 @@ static void test_contract(void)
     refused(kind,
         "return {kind = 'persistence', doc = 'd', plan = function() " PLAN
         " end, examples = {{given = {}, expect = {every_ms = 2}}}}",
-        "example 1: the answer is not what it expects");
+        "example 1: the result does not match 'expect'");
     refused(kind,
         "return {kind = 'persistence', doc = 'd', plan = function() " PLAN
         " end, examples = {{given = {}, expect = function(a) assert(a.every_ms == 2, 'too often') "
@@ -151,24 +151,24 @@ static void test_contract(void)
     refused(kind,
         "return {kind = 'persistence', doc = 'd', plan = function() " PLAN
         " end, examples = {{given = {}, expect = function(a) return a.every_ms == 2 end}}}",
-        "not what it expects");
+        "does not match 'expect'");
     accepted_body(PLAN, "the same, put right");
 }
 
 static void test_answers(void)
 {
-    refused_body("return nil", "the answer is a nil, not a table");
+    refused_body("return nil", "the result is a nil, not a table");
     refused_body("return {every_ms = 1, snapshot_segments = 4, retain_ms = 0}",
-        "every_ms is 1, outside of 100 to 86400000");
+        "every_ms is 1, but must be from 100 to 86400000");
     refused_body("return {every_ms = 1000.5, snapshot_segments = 4, retain_ms = 0}",
         "every_ms is a number, not an integer");
     refused_body("return {every_ms = 1000, retain_ms = 0}", "snapshot_segments is a nil");
     refused_body(
         "return {every_ms = 1000, snapshot_segments = 4, retain_ms = 0, x = print or type}",
-        "it holds a function");
+        "functions, threads and userdata cannot be encoded");
     refused_body(
         "local t = {every_ms = 1000, snapshot_segments = 4, retain_ms = 0} t.t = t return t",
-        "holds itself");
+        "contains itself");
 }
 
 static void refused_placement(const char *answer, const char *reason)
@@ -184,13 +184,14 @@ static void refused_placement(const char *answer, const char *reason)
 
 static void test_placement_answers(void)
 {
-    refused_placement("7", "the answer is a number, not a list");
-    refused_placement("{{'a'}}", "answered for 1 hyphae of 2");
-    refused_placement("{{'a'}, {}}", "hypha 2 is left without a holder");
+    refused_placement("7", "the result is a number, not a list");
+    refused_placement("{{'a'}}", "returned placements for 1 hyphae instead of 2");
+    refused_placement("{{'a'}, {}}", "hypha 2 is not assigned to any node");
     refused_placement("{{'a'}, {'z'}}", "hypha 2 names 'z', which is none");
     refused_placement("{{'a', 'a'}, {'a'}}", "hypha 1 names 'a' twice");
-    refused_placement("{{'a', 'b', 'a'}, {'a'}}", "hypha 1 has 3 holders where 2 are wanted");
-    refused_placement("{{'a', 7}, {'a'}}", "hypha 1 holds a number, not an id");
+    refused_placement(
+        "{{'a', 'b', 'a'}, {'a'}}", "hypha 1 is assigned to 3 nodes, but the maximum is 2");
+    refused_placement("{{'a', 7}, {'a'}}", "hypha 1 contains a number, not an id");
     refused_placement("{{'a'}, {'a', x = 'b'}}", "hypha 2 is not a list");
 }
 
@@ -210,7 +211,7 @@ static void test_other_answers(void)
 {
     refused_voters("{voters = {}, standbys = {}}", "voters is empty");
     refused_voters(
-        "{voters = {'a', 'b'}, standbys = {}}", "voters has 2 ids where at most 1 are allowed");
+        "{voters = {'a', 'b'}, standbys = {}}", "voters has 2 ids, but the maximum is 1");
     refused_voters("{voters = {'a'}, standbys = {'a'}}", "standbys names 'a' twice");
     refused_voters("{voters = {'x'}, standbys = {}}", "voters names 'x'");
     refused(MYCO_POLICY_ELECTION,
@@ -238,9 +239,11 @@ static void test_escapes(void)
     refused_body("return string.format('a\\0%10p', {})", "is not available to policies");
     refused_body(
         "error(tostring({}) .. tostring(error) .. string.format('%s', {}))", "tablefunctiontable");
-    refused_body("error({})", "raised something that is not a message");
-    refused_body("for k in pairs({[{}] = 1}) do end " PLAN, "such keys have no order");
-    refused_body("for k in next, {[error] = 1} do end " PLAN, "such keys have no order");
+    refused_body("error({})", "raised an error that is not a string");
+    refused_body(
+        "for k in pairs({[{}] = 1}) do end " PLAN, "cannot iterate in a deterministic order");
+    refused_body(
+        "for k in next, {[error] = 1} do end " PLAN, "cannot iterate in a deterministic order");
 }
 
 static void test_no_memory_of_the_past(void)
@@ -250,7 +253,7 @@ static void test_no_memory_of_the_past(void)
         "return "
         "{every_ms = n, snapshot_segments = 4, retain_ms = 0} end, examples = {{given = {}, expect "
         "= function() end}}}",
-        "asked twice, it answers differently");
+        "two evaluations gave different results");
     accepted_body("string.find = nil " PLAN, "one that spoils a library function");
     accepted_body("assert(string.find) " PLAN, "the next does not notice");
 }
@@ -314,7 +317,7 @@ static void test_runaways(void)
     cut("local function f() f() end f()", "used more than 16 MiB of memory");
     cut("local t = {} for i = 1, 1e9 do t[i] = i end", "used more than 16 MiB of memory");
     cut("local t = {} for i = 1, 1e9 do t[i % 100000] = {i} end", "exceeded its budget");
-    cut("local s = 'x' while true do s = s .. s end", "made a string longer than 16 KiB");
+    cut("local s = 'x' while true do s = s .. s end", "created a string longer than 16 KiB");
     cut("local s = ('x'):rep(16000) while true do local t = s .. 'y' end",
         "allocated more than 64 MiB");
     cut("return ('x'):rep(1e9)", "the result is longer than 16 KiB");
@@ -333,8 +336,8 @@ static void test_runaways(void)
     cut("local t = {} for i = 1, 50000 do t[i] = i end while true do table.sort(t) end",
         "exceeded its budget");
     cut("table.concat({}, '', 1, 1 << 40)", "exceeded its budget");
-    cut("table.unpack({}, 1, 1e8)", "at most 256 at once");
-    cut("return (('x'):rep(1000)):byte(1, -1)", "at most 256 at once");
+    cut("table.unpack({}, 1, 1e8)", "at most 256 values per call");
+    cut("return (('x'):rep(1000)):byte(1, -1)", "at most 256 values per call");
     cut("local t <close> = nil local n = 0 for i = 1, 1e9 do n = n + #('x' .. i) end",
         "exceeded its budget");
     refused(MYCO_POLICY_PERSISTENCE, "while true do end", "exceeded its budget");
@@ -345,10 +348,10 @@ static void test_attempts(void)
 {
     cut("local t = {} for i = 1, 40 do t = {t, t} end return {every_ms = 1000, snapshot_segments = "
         "4, retain_ms = 0, x = t}",
-        "it holds too many values"); /* 2^40 of them, in 40 tables */
+        "the data contains too many values"); /* 2^40 of them, in 40 tables */
     cut("local s, t = ('x'):rep(16000), {} for i = 1, 5000 do t[i] = s end return {every_ms = "
         "1000, snapshot_segments = 4, retain_ms = 0, x = t}",
-        "it holds too many values"); /* 80 MB, of one string */
+        "the data contains too many values"); /* 80 MB, of one string */
     cut("local t = {} for i = 1, 1000 do t = {t} end return {every_ms = 1000, snapshot_segments = "
         "4, retain_ms = 0, x = t}",
         "nested too deeply");
@@ -363,10 +366,10 @@ static void test_attempts(void)
     refused_body("('').x = 1", "attempt to index a string value");
     refused_body("local s = 'x' s.rep = nil", "attempt to index a string value");
     refused_body("local t <close> = {}", "non-closable value");
-    refused_body("error()", "raised something that is not a message");
-    refused_body("error({message = 'x'})", "raised something that is not a message");
-    refused_body("error(setmetatable)", "raised something that is not a message");
-    refused_body("assert(false, {})", "raised something that is not a message");
+    refused_body("error()", "raised an error that is not a string");
+    refused_body("error({message = 'x'})", "raised an error that is not a string");
+    refused_body("error(setmetatable)", "raised an error that is not a string");
+    refused_body("assert(false, {})", "raised an error that is not a string");
     refused_body("error(('x'):rep(16000))", "xxx");
     refused_body("return load('return 1')()", "attempt to call a nil value (global 'load')");
     refused_body("return coroutine.wrap(print)()", "attempt to index a nil value");
@@ -475,7 +478,8 @@ static void test_defaults(void)
         "every five seconds, and a thinned history of seven days");
     is_str(ask(MYCO_POLICY_DISCOVERY, "{}"), "there is no policy of kind 'discovery'",
         "none is said to be none");
-    ok(strstr(ask(MYCO_POLICY_ELECTION, "7"), "the world is no map"), "a world that is none");
+    ok(strstr(ask(MYCO_POLICY_ELECTION, "7"), "the policy's input is not a map"),
+        "a world that is none");
 }
 
 /* "{{a},{b}}" as Lua reads it. */

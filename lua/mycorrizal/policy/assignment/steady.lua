@@ -11,7 +11,7 @@ return {
   kind = "assignment",
   doc = "A workflow stays on its daemon unless that is offline for a day; new ones go to the least loaded daemon.",
   options = {
-    away_ms = { type = "integer", default = 86400000, doc = "time offline after which a daemon loses the workflow; 0: never" },
+    away_ms = { type = "integer", default = 86400000, doc = "time offline before reassignment; 0: never" },
   },
 
   assign = function(world, options)

@@ -116,7 +116,8 @@ return {
       return nil, ("/v1/health/service: %d %s"):format(response.status, response.body:sub(1, 120)), "EIO"
     end
     if #items == 0 and (response.fields or {})["x-consul-results-filtered-by-acls"] == "true" then
-      return nil, ("the Consul token cannot list the instances of '%s': grant service:read and node:read"):format(service), "EDENIED"
+      return nil, ("the Consul token cannot list the instances of '%s': grant service:read and node:read")
+        :format(service), "EDENIED"
     end
     return addresses(items, world)
   end,

@@ -13,7 +13,8 @@ return {
     local now, before = world.now, world.before
     if now.stopped > before.stopped then return { next = "back", reason = "the new version stopped with an error" } end
     if now.failed * math.max(before.records, 1) > before.failed * math.max(now.records, 1) then
-      return { next = "back", reason = ("%d of %d records failed, compared with %d of %d in the previous version"):format(
+      return { next = "back",
+        reason = ("%d of %d records failed, compared with %d of %d in the previous version"):format(
         now.failed, now.records, before.failed, before.records) }
     end
     local has_held = world.for_ms >= options.hold_ms and now.records >= options.records

@@ -18,7 +18,8 @@ return {
   judge = function(world, options)
     local now, before = world.now, world.before
     if share(now.stopped, now.daemons) > share(before.stopped, before.daemons) + options.stopped then
-      return { next = "back", reason = ("the new version stopped with an error on %d of %d daemons"):format(now.stopped, now.daemons) }
+      return { next = "back", reason = ("the new version stopped with an error on %d of %d daemons")
+        :format(now.stopped, now.daemons) }
     end
     if now.records >= options.records
       and share(now.failed, now.records) > share(before.failed, before.records) + options.more then

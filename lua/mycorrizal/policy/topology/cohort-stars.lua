@@ -77,9 +77,9 @@ return {
     {
       given = { members = { member("a", "x"), member("b", "x", "true"), member("c", "y"), member("d", "x") } },
       expect = function(answer)
-        assert(answer.hubs[1] == 2 and answer.hubs[2] == 2 and answer.hubs[4] == 2, "expected the preferred node as the hub")
+        assert(answer.hubs[1] == 2 and answer.hubs[2] == 2 and answer.hubs[4] == 2, "expected the preferred hub")
         assert(answer.hubs[3] == 3 and answer.standbys[3] == 0, "a cohort of one is its own hub")
-        assert(answer.standbys[1] == answer.standbys[4] and answer.standbys[1] ~= 2, "expected another node as the standby")
+        assert(answer.standbys[1] == answer.standbys[4] and answer.standbys[1] ~= 2, "expected a different standby")
       end,
     },
     {

@@ -4,7 +4,7 @@ package = "mycorrizal"
 version = "scm-1"
 source = { url = "git+file://." }
 description = {
-  summary = "Clustering, cache, events and elections inside one C library",
+  summary = "Embeddable clustering library: key-value store, messaging and leader election",
   license = "ISC",
 }
 dependencies = { "lua >= 5.4, < 5.5" }

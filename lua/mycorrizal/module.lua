@@ -18,8 +18,8 @@ local M <const> = {}
 ---@field doc string A short description.
 ---@field options table<string, { type: "string"|"number"|"integer"|"boolean", default: any, doc: string }>?
 --- The options, by name.
----@field start fun(node: myco.node, options: table, state: any): table?, string?, string? a handle with stop(); state:
---- what stop() of the former version of a script returned
+---@field start fun(node: myco.node, options: table, state: any): table?, string?, string? Returns a handle with
+--- stop(). `state` is the value that stop() of the script's previous version returned.
 ---@field file string? of a script
 
 -- ── Finding ──

@@ -19,7 +19,7 @@ function M.parse_duration(value)
     number, factor = tonumber(digits), unit == "" and MS.s or MS[unit]
   end
   if type(number) ~= "number" or not factor or number < 0 or number ~= number then
-    local message = [['%s' is no duration (a number of seconds, or "200ms", "5s", "30d")]]
+    local message = [['%s' is not a duration: use a number of seconds, or a string such as "200ms", "5s" or "30d"]]
     return nil, message:format(tostring(value)), "EINVAL"
   end
   if number > DURATION_MAX_MS / factor then

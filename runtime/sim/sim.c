@@ -30,78 +30,82 @@ struct tally {
 #define RUN(field)     MYCO_OPTION_AT(struct command, options.field)
 
 const struct myco_option myco_sim_options[] = {
-    {"seed", MYCO_OPTION_U64, RUN(seed), .initial = "1", .hint = "S", .doc = "the first seed"},
+    {"seed", MYCO_OPTION_U64, RUN(seed), .initial = "1", .hint = "S", .doc = "first random seed"},
     {"seeds", MYCO_OPTION_U64, COMMAND(seeds), .initial = "1", .hint = "N",
-        .doc = "how many, one after the other"},
+        .doc = "number of consecutive seeds to run"},
     {"nodes", MYCO_OPTION_U64, RUN(nodes), .initial = "3", .hint = "N", .min = 1,
-        .max = MYCO_SIM_HOSTS_MAX, .doc = "1 to 64, with --scale to 4096"},
+        .max = MYCO_SIM_HOSTS_MAX, .doc = "number of nodes: 1 to 64, or up to 4096 with --scale"},
     {"seconds", MYCO_OPTION_U64, RUN(seconds), .initial = "30", .hint = "T", .max = 86400,
-        .doc = "of virtual time with faults"},
-    {"no_faults", MYCO_OPTION_BOOL, COMMAND(no_faults), .doc = "nothing fails"},
+        .doc = "duration of the fault injection, in seconds of virtual time"},
+    {"no_faults", MYCO_OPTION_BOOL, COMMAND(no_faults), .doc = "inject no faults"},
     {"disk_faults", MYCO_OPTION_BOOL, RUN(disk_faults),
-        .doc = "disks are slow, full, broken and rotten, too"},
+        .doc = "also simulate slow, full, failing and corrupting disks"},
     {"all_faults", MYCO_OPTION_BOOL, RUN(all_faults),
-        .doc = "these, and: partial partitions, links that flap and break, storms of datagrams, "
-               "sleeping machines, wrong bits from the store; nodes leave, policies change, "
-               "restores are disturbed; disks hang, and the lease changes"},
+        .doc = "inject disk faults and all other faults: partial partitions, flapping and broken "
+               "links, datagram floods, suspended machines, corrupt objects, departing nodes, "
+               "policy changes, interrupted restores, hung disks and lease changes"},
     {"latency", MYCO_OPTION_BOOL, RUN(latency),
-        .doc = "before the other faults: slow disks, long round trips and hung disks, each with a "
-               "deadline for serving again"},
+        .doc = "before the other faults, simulate slow disks, long round trips and hung disks, and "
+               "check that the cluster recovers in time"},
     {"fsync", MYCO_OPTION_U64, RUN(fsync_ms), .hint = "MS", .max = 1000,
-        .doc = "with --failover: every fsync takes this long"},
+        .doc = "with --failover, the duration of every fsync"},
     {"rtt", MYCO_OPTION_U64, RUN(rtt_ms), .hint = "MS", .max = 1000,
-        .doc = "with --failover: every round trip takes this long"},
+        .doc = "with --failover, the duration of every network round trip"},
     {"starved", MYCO_OPTION_U64, RUN(starved_ms), .hint = "MS", .min = 1, .max = 10000,
-        .doc = "nothing fails, but one host stands still for up to MS again and again: it is not "
-               "to be declared dead, and with MS up to a third of the lease no lease is lost"},
-    {"no_store", MYCO_OPTION_BOOL, COMMAND(no_store), .doc = "without an object store"},
+        .doc = "inject no faults, but repeatedly stall one node for up to MS; check that it is not "
+               "declared dead, and that no lease is lost if MS is at most a third of the lease"},
+    {"no_store", MYCO_OPTION_BOOL, COMMAND(no_store), .doc = "run without an object store"},
     {"no_restore", MYCO_OPTION_BOOL, COMMAND(no_restore),
-        .doc = "the nodes do not lose everything at the end"},
+        .doc = "skip the final loss of all nodes and the restore from the object store"},
     {"no_lua", MYCO_OPTION_BOOL, COMMAND(no_lua),
-        .doc = "the built-in rules instead of the Lua policies"},
+        .doc = "use the rules that are compiled in instead of the Lua policies"},
     {"topology", MYCO_OPTION_TEXT, COMMAND(topology), .hint = "TOPOLOGY",
-        .doc = "a topology policy, in force from the beginning; with odd seeds it places voters, "
-               "too; with --all-faults it comes and goes"},
+        .doc = "topology policy to apply from the start; odd seeds also use it to place voters, "
+               "and --all-faults switches it on and off"},
     {"policy", MYCO_OPTION_LIST, COMMAND(policy_files), .hint = "FILE",
-        .doc = "a policy of yours, or KIND/NAME of one that comes along (one of each kind), in "
-               "force from the beginning: tells what it did, and fails when the policy does"},
-    {"twice", MYCO_OPTION_BOOL, COMMAND(twice), .doc = "each seed twice; the traces must be equal"},
+        .doc = "apply a policy file, or the built-in policy KIND/NAME, from the start (one per "
+               "kind); report its decisions, and fail if the policy fails"},
+    {"twice", MYCO_OPTION_BOOL, COMMAND(twice),
+        .doc = "run each seed twice, and check that the traces are identical"},
     {"trace", MYCO_OPTION_BOOL, RUN(trace),
-        .doc = "print the end of the trace also when all is well"},
-    {"quiet", MYCO_OPTION_BOOL, RUN(quiet), .doc = "one line for each seed"},
+        .doc = "print the end of the trace even if the run passes"},
+    {"quiet", MYCO_OPTION_BOOL, RUN(quiet), .doc = "print only one line per seed"},
     {"file", MYCO_OPTION_TEXT, COMMAND(file), .hint = "FILE",
-        .doc = "each line of FILE is options of a run (# begins a comment)"},
+        .doc = "read the options of one run from each line of FILE; # starts a comment"},
     {"object", MYCO_OPTION_BOOL, RUN(object),
-        .doc = "only a septum with level=object, and the loss of all nodes at any instant"},
+        .doc = "simulate only a septum with level=object, and lose all nodes at a random moment"},
     {"stores", MYCO_OPTION_BOOL, RUN(stores),
-        .doc = "Simulate nodes with another object store, stray clusters that use the same store, "
-               "and lost disks whose shards are loaded from the store."},
+        .doc = "simulate nodes with another object store, stray clusters that use the same store, "
+               "and lost disks whose shards are loaded from the store"},
     {"timed", MYCO_OPTION_BOOL, RUN(timed),
-        .doc = "schedules, delayed messages and jobs, whose primary is killed --kills times"},
+        .doc =
+            "simulate schedules, delayed messages and jobs, and kill their primary --kills times"},
     {"moves", MYCO_OPTION_BOOL, RUN(moves),
-        .doc = "large tables move to other nodes, --kills times, and each time their source, their "
-               "target or the leader dies meanwhile"},
+        .doc = "move large shards between nodes --kills times, and kill the source, the target or "
+               "the leader during each move"},
     {"restarts", MYCO_OPTION_BOOL, RUN(restarts),
-        .doc = "nodes restart with a journal that is truncated, deleted, corrupted or rolled back"},
+        .doc = "restart nodes with a journal that is truncated, deleted, corrupted or rolled back"},
     {"failover", MYCO_OPTION_BOOL, COMMAND(failover),
-        .doc = "how long a killed leader or primary is missed, over --kills"},
+        .doc = "measure the failover time after killing a leader or primary, --kills times"},
     {"kills", MYCO_OPTION_U64, RUN(kills), .initial = "200", .hint = "N", .min = 1, .max = 100000,
-        .doc = "of --timed, --moves and --failover"},
+        .doc = "number of kills for --timed, --moves and --failover"},
     {"scale", MYCO_OPTION_BOOL, COMMAND(scale),
-        .doc = "--nodes form a cluster, idle for --seconds, and are all started again at once: "
-               "connections and bytes of each, and times, as text and as one line of JSON"},
+        .doc =
+            "form a cluster of --nodes nodes, leave it idle for --seconds, and restart all nodes "
+            "together; report connections, traffic and times as text and as one line of JSON"},
     {0}};
 
 static int add_policy(struct command *command, const char *path, struct myco_err *err)
 {
     struct sim_options *options = &command->options;
     if (options->policy_count == MYCO_POLICY_KIND_COUNT)
-        return myco_err(err, MYCO_EINVAL, "--policy: there is one for each kind already");
+        return myco_err(
+            err, MYCO_EINVAL, "too many --policy options: only one policy per kind is allowed");
     struct sim_policy *policy = &command->policies[options->policy_count];
     int rc = sim_policy_read(policy, path, err);
     for (unsigned i = 0; rc == 0 && i < options->policy_count; i++)
         if (command->policies[i].kind == policy->kind)
-            rc = myco_err(err, MYCO_EINVAL, "%s: there is another policy of kind '%s'", path,
+            rc = myco_err(err, MYCO_EINVAL, "%s: another --policy already has the kind '%s'", path,
                 myco_policy_kind_name(policy->kind));
     options->policies = command->policies;
     options->policy_count++;
@@ -120,13 +124,13 @@ static int check(const struct command *command, struct myco_err *err)
     const struct sim_options *options = &command->options;
     const char *wrong = NULL;
     if (options->topology && command->no_lua)
-        wrong = "--topology is a Lua policy: leave --no-lua out";
+        wrong = "--topology needs Lua, and cannot be combined with --no-lua";
     else if (options->moves && (command->no_lua || options->nodes < 3))
         wrong = "--moves needs Lua policies, and three nodes or more";
     else if (options->policy_count && (command->no_lua || command->scale || command->failover ||
                                           options->object || options->timed || options->moves))
-        wrong = "--policy goes with none of --no-lua, --scale, --failover, --object, --timed, "
-                "--moves";
+        wrong = "--policy cannot be combined with --no-lua, --scale, --failover, --object, --timed "
+                "or --moves";
     else if (options->stores && (command->no_store || options->policy_count || options->nodes < 3 ||
                                     options->nodes >= SIM_NODES_MAX))
         wrong = "--stores needs 3 to 63 nodes, and cannot be combined with --no-store or --policy";
@@ -137,7 +141,7 @@ static int check(const struct command *command, struct myco_err *err)
     else if (options->latency && options->nodes < 3)
         wrong = "--latency needs three nodes or more";
     else if (options->nodes > SIM_NODES_MAX && !command->scale)
-        wrong = "--nodes: more than 64 go with --scale alone";
+        wrong = "more than 64 nodes require --scale";
     return wrong ? myco_err(err, MYCO_EINVAL, "%s", wrong) : 0;
 }
 
@@ -148,7 +152,8 @@ static int parse(struct command *command, int argc, char **argv, struct myco_err
     int used = 0;
     int rc = myco_options_args(myco_sim_options, command, argc, argv, &used, &given, err);
     if (rc == 0 && used < argc)
-        rc = myco_err(err, MYCO_EINVAL, "\"%.80s\" is no option: all begin with --", argv[used]);
+        rc = myco_err(
+            err, MYCO_EINVAL, "unexpected argument \"%.80s\": options begin with --", argv[used]);
     char *rest = command->policy_files, *path;
     while (rc == 0 && rest && (path = strsep(&rest, ","))) rc = add_policy(command, path, err);
     if (rc) return rc;
@@ -255,7 +260,7 @@ static int run_file(const struct command *defaults, struct tally *tally, struct 
     FILE *file = fopen(defaults->file, "r");
     int rc = 0;
     if (!file) {
-        myco_err(err, MYCO_ENOTFOUND, "can't open %s", defaults->file);
+        myco_err(err, MYCO_ENOTFOUND, "cannot open %s", defaults->file);
         return myco_complain(err);
     }
     while (rc == 0 && fgets(line, sizeof line, file)) {

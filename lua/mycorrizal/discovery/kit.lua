@@ -66,13 +66,13 @@ end
 --- Sends an HTTP GET request, and returns the response with its `status` and `body`.
 ---@field http_put fun(url: string, body: string?, fields: table?, ca: string?): myco.http.response?, string?, string?
 --- Sends an HTTP PUT request, and returns the response with its `status` and `body`.
----@field store { list: function, get: function, put: function, del: function } below discovery/ of the node's store
+---@field store { list: function, get: function, put: function, del: function } Objects under discovery/.
 ---@field read_file fun(path: string): string?, string?, string? Returns the contents of a file.
 ---@field sleep fun(duration: number|string) Waits for a duration.
----@field now_ms fun(): number of a clock that never goes back
----@field time fun(): integer seconds since 1970
+---@field now_ms fun(): number Returns the time of a monotonic clock, in milliseconds.
+---@field time fun(): integer Returns the current time, in seconds since 1970.
 ---@field log fun(sentence: string) Writes a line to the node's log.
----@field json table encode, decode
+---@field json table The JSON functions `encode` and `decode`.
 
 --- A kit; close it when the run is over.
 ---@param name string of the source, for its log

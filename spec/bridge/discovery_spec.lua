@@ -346,7 +346,7 @@ describe("discovery", function()
     local cases = {
       ["dns:x?colour=1"] = "has no option 'colour'", ["store:"] = "the option store is not set",
       ["weather:x"] = "is not HOST:PORT", ["policy:/no/such.lua"] = "No such file",
-      ["dns:x?every=never"] = "no duration",
+      ["dns:x?every=never"] = "not a duration",
     }
     for place, reason in pairs(cases) do
       local data = ("%s/%s.myco"):format(folder, reason:sub(1, 4)) -- the one before is still being closed

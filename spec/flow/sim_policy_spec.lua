@@ -56,7 +56,7 @@ return {
     assert.matches("wrong.lua: policy placement/wrong: the field 'doc' is missing", simulate("--policy", path).err, 1,
       true)
     local sticky = "lua/mycorrizal/policy/election/sticky.lua"
-    assert.matches("another policy of kind 'election'", simulate("--policy", sticky, "--policy", sticky).err, 1, true)
+    assert.matches("already has the kind 'election'", simulate("--policy", sticky, "--policy", sticky).err, 1, true)
     assert.matches("there is no file", simulate("--policy", folder .. "/none.lua").err, 1, true)
     assert.equal(2, simulate("--no-lua", "--policy", sticky).status)
   end)

@@ -166,7 +166,7 @@ describe("the metrics module", function()
 
   it("refuses options that make no sense, and runs nothing", function()
     for options, expected in pairs {
-      ["connections = 0"] = "at least 1", ["patience = 'soon'"] = "'soon' is no duration",
+      ["connections = 0"] = "at least 1", ["patience = 'soon'"] = "'soon' is not a duration",
       ["listen = 'somewhere'"] = "use HOST:PORT",
     } do
       local odd <close> = open(folder, options, "odd")

@@ -39,7 +39,7 @@ describe("a command line", function()
       { "takes no 'x'", "take", "s", "k", "x" }, { "no option %-%-ttl$", "get", "s", "k", "--ttl", "3" },
       { "no option %-%-tll: did you mean %-%-ttl%?", "put", "s", "k", "v", "--tll", "3" },
       { "its value is missing", "put", "s", "k", "v", "--ttl" },
-      { "is no duration", "put", "s", "k", "v", "--ttl", "soon" },
+      { "is not a duration", "put", "s", "k", "v", "--ttl", "soon" },
       { "not an integer", "scan", "s", "--limit", "ten" }, { "takes no value", "get", "s", "k", "--json=yes" },
     }
     for _, case in ipairs(cases) do

@@ -61,7 +61,7 @@ describe("a place", function()
   it("is refused with a reason", function()
     local cases = {
       ["dns:x?prot=1"] = "has no option 'prot'",
-      ["dns:x?every=soon"] = "no duration", ["dns:x?every=1ms"] = "at least 100ms",
+      ["dns:x?every=soon"] = "not a duration", ["dns:x?every=1ms"] = "at least 100ms",
       ["dns:x?port=a"] = "not of type integer", ["policy:/no/such.lua"] = "No such file", ["weather:x"] =
         "unknown discovery source",
     }

@@ -31,7 +31,7 @@ describe("a configuration file", function()
       ["config.lua:2: unexpected symbol"] = "return {\n]", ["returns a number, not a table"] = "return 7",
       ["config.lua:1: the environment variable NO_SUCH_THING is not set"] = "return { name = env 'NO_SUCH_THING' }",
       ["config.lua:1: .*nmae"] = "return { nmae = 'x' }",
-      ["config.lua:1: septa: it is a string, not a table"] = "return { septa = 'x' }",
+      ["config.lua:1: septa: the value is a string, not a table"] = "return { septa = 'x' }",
       ["config.lua:1: septa: the table contains a function"] = "return { septa = { x = print or type } }",
       ["config.lua:1: name: it is a function"] = "return { name = type }",
       ["config.lua:3: .*expect"] = "return {\n-- expect = 3\nexpect = 'many' }",

@@ -134,7 +134,7 @@ describe("the cytoplasm", function()
     assert.equal("c", seen[2].data)
     assert.is_nil(seen[2].fence)
     assert.has_error(function() cytoplasm:publish("jobs", "d", { fence = "boss" }) end,
-      "fence: 'boss' is not NAME:EPOCH, with an epoch above 0")
+      "invalid fencing token 'boss': use NAME:EPOCH, with an epoch above 0")
   end)
 
   it("refuses the epoch of a leadership that is over", function()

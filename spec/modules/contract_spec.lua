@@ -71,7 +71,7 @@ describe("a module", function()
     it("is refused with options that it does not have, or of another type", function()
       local kind = assert(module.load(write("plain", PLAIN)))
       local _, message = module.settle(kind, { wrod = "no" })
-      assert.equal("module plain has no option 'wrod'; it has: count (integer), loud (boolean), often (number), "
+      assert.equal("module plain has no option 'wrod'; valid options are count (integer), loud (boolean), often (number), "
         .. "word (string)", message)
       for option, value in pairs { word = 7, count = 1.5, often = "2", loud = "yes" } do
         _, message = module.settle(kind, { [option] = value })
@@ -88,7 +88,7 @@ describe("a module", function()
       ["return { name = 'broken', doc = 'x', start = print, options = { a = 1 } }"] =
         "must be a table {type, default, doc}",
       ["return { name = 'broken', doc = 'x', start = print, options = { a = { type = 'string', doc = 'x' } } }"] =
-        "its default is not of type 'string'",
+        "the default is not of type 'string'",
       ["return {"] = "unexpected symbol near",
       ["error('boom')"] = "boom",
       ["require 'luv'"] = "cannot require 'luv': a module can load only mycorrizal.* and its own files, broken.*",

@@ -30,7 +30,7 @@ describe("a discovery policy", function()
       ["os.exit()"] = "nil value",
       [policy_text("speed = 1")] = "unknown field 'speed'",
       [policy_text("options = { a = { type = 'integer', default = 1.5, doc = 'x' } }")] = "option 'a'",
-      [policy_text("serve = 1")] = "its serve is a number",
+      [policy_text("serve = 1")] = "the field serve has the wrong type",
       ["return { kind = 'discovery', doc = 'd', discover = print or type }"] = "has no examples",
       [("-"):rep(70000)] = "longer than 64 KiB",
     }
@@ -60,7 +60,7 @@ describe("a place", function()
 
   it("is refused with a reason", function()
     local cases = {
-      ["dns:x?prot=1"] = "has no option 'prot'",
+      ["dns:x?prot=1"] = "unknown option 'prot'",
       ["dns:x?every=soon"] = "not a duration", ["dns:x?every=1ms"] = "at least 100ms",
       ["dns:x?port=a"] = "not of type integer", ["policy:/no/such.lua"] = "No such file", ["weather:x"] =
         "unknown discovery source",

@@ -188,7 +188,7 @@ describe("what a function uses", function()
       return uv.hrtime()
     end)
     assert.matches("os.remove is not available in a workflow's functions", failures[1].reason)
-    assert.matches("hrtime is not there", failures[2].reason)
+    assert.matches("hrtime is not available", failures[2].reason)
   end)
 
   it("has limits of memory and of time", function()

@@ -113,7 +113,7 @@ static void test_contract(void)
     refused(kind, "return {}", "has no field 'kind'");
     refused(kind, "return {kind = 'placement'}", "is of kind 'placement', not 'persistence'");
     refused(MYCO_POLICY_DISCOVERY, "return {kind = 'discovery'}",
-        "nothing asks a policy of kind 'discovery' yet");
+        "policies of kind 'discovery' are not supported yet");
     refused(kind, "return {kind = 'persistence'}", "the field 'doc' is missing");
     refused(kind, "return {kind = 'persistence', doc = ''}", "the field 'doc' is missing");
     refused(kind, "return {kind = 'persistence', doc = 'd'}", "has no function 'plan'");
@@ -134,7 +134,7 @@ static void test_contract(void)
     refused(kind,
         "return {kind = 'persistence', doc = 'd', options = {n = {type = 'integer', default = 'x', "
         "doc = 'd'}}}",
-        "option 'n': its default is not of type 'integer'");
+        "option 'n': the default is not of type 'integer'");
     refused(kind,
         "return {kind = 'persistence', doc = 'd', options = {n = {type = 'string', default = "
         "'x'}}}",
@@ -187,7 +187,7 @@ static void test_placement_answers(void)
     refused_placement("7", "the result is a number, not a list");
     refused_placement("{{'a'}}", "returned placements for 1 hyphae instead of 2");
     refused_placement("{{'a'}, {}}", "hypha 2 is not assigned to any node");
-    refused_placement("{{'a'}, {'z'}}", "hypha 2 names 'z', which is none");
+    refused_placement("{{'a'}, {'z'}}", "hypha 2 names 'z', which is not in the policy's input");
     refused_placement("{{'a', 'a'}, {'a'}}", "hypha 1 names 'a' twice");
     refused_placement(
         "{{'a', 'b', 'a'}, {'a'}}", "hypha 1 is assigned to 3 nodes, but the maximum is 2");
@@ -218,7 +218,7 @@ static void test_other_answers(void)
         "return {kind = 'election', doc = 'd', elect = function() return 'z' end, examples = "
         "{{given = "
         "{name = 'n', candidates = {{id = 'a'}}}, expect = function() end}}}",
-        "the answer names 'z', which is no candidate");
+        "the result names 'z', which is not a candidate");
 }
 
 /* ── What must not be reached ── */

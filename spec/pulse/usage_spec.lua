@@ -13,7 +13,8 @@ describe("a wrong command line", function()
       ["mycorrizal backup: a subcommand is required (see mycorrizal backup --help)"] = { "backup" },
       ["mycorrizal run: unknown option --lissten: did you mean --listen? (see mycorrizal run --help)"] =
         { "run", "--lissten", ":0" },
-      ["mycorrizal check: the required option --config FILE.lua is missing (see mycorrizal check --help)"] = { "check" },
+      ["mycorrizal check: the required option --config FILE.lua is missing (see mycorrizal check --help)"] =
+        { "check" },
       ["mycorrizal: unknown command rnu: did you mean run? (see mycorrizal --help) "] = { "help", "rnu" },
     },
     pulse = {

@@ -21,7 +21,8 @@ describe("options of a call", function()
     check({ colour = 1 })
     for i, text in ipairs(said) do said[i] = text:gsub("^spec/unit/known_spec%.lua:%d+: ", "") end
     assert.same({
-      "put has no option tmeout: did you mean timeout?", "put has no option colour: valid options are ttl, fence, timeout",
+      "put has no option tmeout: did you mean timeout?",
+        "put has no option colour: valid options are ttl, fence, timeout",
       "put has no option colour: valid options are ttl, fence, timeout",
     }, said)
   end)

@@ -15,6 +15,7 @@
 #include "cli/reload.h"
 #include "cli/run.h"
 #include "cli/told.h"
+#include "node/address.h"
 #include "node/node.h"
 #include "node/store.h"
 #include "tap.h"
@@ -59,6 +60,28 @@ void myco_close(struct myco *node)
     (void)node;
     fprintf(stderr, "close\n");
     while (fake.hang_in_close) pause();
+}
+
+int myco_close_status(struct myco *node, struct myco_err *err)
+{
+    (void)node, (void)err;
+    return 0;
+}
+
+void myco_keep(struct myco *node)
+{
+    (void)node;
+}
+
+void myco_let_go(struct myco *node)
+{
+    (void)node;
+}
+
+int node_advertise_check(const char *text, struct myco_err *err)
+{
+    (void)text, (void)err;
+    return 0;
 }
 
 const char *myco_name(const struct myco *node)

@@ -71,8 +71,8 @@ describe("a module", function()
     it("is refused with options that it does not have, or of another type", function()
       local kind = assert(module.load(write("plain", PLAIN)))
       local _, message = module.settle(kind, { wrod = "no" })
-      assert.equal("module plain has no option 'wrod'; valid options are count (integer), loud (boolean), often (number), "
-        .. "word (string)", message)
+      assert.equal("module plain has no option 'wrod'; valid options are count (integer), loud (boolean), "
+        .. "often (number), word (string)", message)
       for option, value in pairs { word = 7, count = 1.5, often = "2", loud = "yes" } do
         _, message = module.settle(kind, { [option] = value })
         assert.matches(("^module plain: option %s is %%a+, not of type %%a+$"):format(option), message)

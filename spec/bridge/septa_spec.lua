@@ -59,9 +59,9 @@ describe("the options of a septum", function()
   it("are an error where they can't be so", function()
     assert(node.mycel:septum("light", { kind = "durable", level = "replicated", hyphae = 2 }))
     for spec, message in pairs {
-      ["kind=cache hyphae=2"] = "light exists with kind=durable, not cache",
-      ["kind=durable"] = "light exists with hyphae=2, not 64",
-      ["kind=durable hyphae=2 level=disk"] = "light exists with level=replicated, not disk",
+      ["kind=cache hyphae=2"] = "light already exists with kind=durable, not cache",
+      ["kind=durable"] = "light already exists with hyphae=2, not 64",
+      ["kind=durable hyphae=2 level=disk"] = "light already exists with level=replicated, not disk",
     } do
       local opened, said, code = node.mycel:septum("light", spec)
       assert.is_nil(opened)

@@ -23,7 +23,8 @@ static int admits_loss(
     uint64_t id;
     char reason[MYCO_LOSS_REASON_MAX + 1];
     struct myco_loss loss;
-    if (!myco_loss_head(in, &id, reason)) return myco_err(err, MYCO_EINVAL, "malformed");
+    if (!myco_loss_head(in, &id, reason))
+        return myco_err(err, MYCO_EINVAL, "the command is malformed");
     const struct myco_septum_record *septum = myco_state_septum(council->options.state, id);
     while (septum && myco_loss_next(in, &loss)) {
         if (loss.index >= septum->options.hyphae || loss.abandons_load) continue;

@@ -9,9 +9,8 @@
  *                 u32 count, each: u64 septum, u32 shard (incomplete in its current epoch) */
 #include "consensus/state/internal.h"
 
-const char myco_rolled_back_text[] =
-    "this node's data directory is a copy from before its last run: start the node again, or move "
-    "the directory away to join as a new node";
+const char myco_rolled_back_text[] = "this node's data directory is an outdated copy: start the "
+                                     "node again, or move the directory away to join as a new node";
 
 void myco_command_join_start(struct myco_buf *out, uint64_t start_id, uint64_t newest_epoch)
 {

@@ -79,8 +79,8 @@ static void test_errors(void)
         {"zzzzzz=1",
             "unknown option zzzzzz; valid options: name, kind, tags, ttl, size, hypha_count, "
             "level, fast, slow"},
-        {"kind=cold", "option kind: \"cold\" is none of cache,durable"},
-        {"kind=cach", "option kind: \"cach\" is none of cache,durable"},
+        {"kind=cold", "option kind: \"cold\" is not one of cache,durable"},
+        {"kind=cach", "option kind: \"cach\" is not one of cache,durable"},
         {"ttl=5x", "option ttl: \"5x\" is not a duration: use a number followed by ms, s, m, h, d "
                    "or w, such as "
                    "200ms or 30d"},
@@ -96,7 +96,7 @@ static void test_errors(void)
         {"fast", "\"fast\" has no value: write fast=…"},
         {"name=\"a", "option name: the closing quote is missing"},
         {"name=\"a\"b", "option name: a space is missing after its value"},
-        {"fast=1 fast=0", "option fast is there twice"},
+        {"fast=1 fast=0", "option fast is given twice"},
     };
     for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {
         int code = spec(wrong[i].spec);

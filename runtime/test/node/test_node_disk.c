@@ -209,7 +209,7 @@ static void test_rejoin(struct trio *trio)
         ok(kit_poll(holds_some, victim, KIT_WAIT_MS), "and holds hyphae");
         is_int(count_beside(trio->data[1], ".damaged", aside), i + 1, "its old folder is kept");
         is_int(count_beside(trio->data[1], ".anew", aside), 0, "the new one took its place");
-        ok(proc_says(victim, "joined anew", ".damaged-") != NULL,
+        ok(proc_says(victim, "rejoined as a new node", ".damaged-") != NULL,
             "and it says where the old one is");
     }
 }

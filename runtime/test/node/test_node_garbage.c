@@ -182,7 +182,7 @@ static void test_datagrams(void)
     }
     close(fd);
     ok(kit_poll(datagrams_counted, &want, KIT_WAIT_MS), "datagrams of nonsense are counted");
-    const char *line = proc_says(&node, "warn gossip:", "refused");
+    const char *line = proc_says(&node, "warn gossip:", "rejected");
     ok(line != NULL, "and it has said so");
     note("%s", line ? line : proc_log(&node));
 }

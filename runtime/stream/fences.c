@@ -124,7 +124,7 @@ int myco__fence_publish(struct myco_bus *bus, const struct myco_msg *msg, struct
             (unsigned long long)fence->epoch, fence->name);
     if (known)
         return myco_err(err, MYCO_EFENCED,
-            "fenced: epoch %llu of '%s' is stale; the current epoch is at least %llu",
+            "fenced: epoch %llu of '%s' has ended; the latest known epoch is %llu",
             (unsigned long long)fence->epoch, fence->name, (unsigned long long)known);
     saw(bus, &key, fence->epoch);
     return 0;

@@ -77,7 +77,7 @@ describe("things kept for later", function()
     } do
       local done, message, code = ask()
       assert.same({ name, nil, "EFENCED" }, { name, done, code })
-      assert.matches("epoch %d+ of 'planner' is over", message)
+      assert.matches("epoch %d+ of 'planner' has ended", message)
     end
     assert.equal("x", cytoplasm:delayed()[1].data)
     assert(cytoplasm:cancel("plan"))

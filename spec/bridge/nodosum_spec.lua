@@ -126,7 +126,7 @@ describe("nodosum", function()
     local done, message, code = septum:put("k", 2, { fence = lock })
     assert.is_nil(done)
     assert.equal("EFENCED", code)
-    assert.matches("epoch %d+ of 'lock/import' is over", message)
+    assert.matches("epoch %d+ of 'lock/import' has ended", message)
   end)
 
   it("lets as many in as there are permits, and nobody who waits too long", function()

@@ -30,7 +30,7 @@ describe("who may do what", function()
       if member.name == "a" then address = member.admin end
     end
     helper.wait_until("the feature to be active", 10, function()
-      return cluster:log("a"):find("feature access is active")
+      return cluster:log("a"):find("activated the features")
     end)
     local_pulse("a", "septum", "create", "carts")
   end)

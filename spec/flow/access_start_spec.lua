@@ -12,7 +12,7 @@ describe("a node that was started again", function()
 
   it("serves only its owner until it has found its cluster", function()
     cluster:start({ "a", "b" }, { args = { "--admin", "127.0.0.1:0" } })
-    helper.wait_until("users to be there", 10, function() return cluster:log("a"):find "feature access is active" end)
+    helper.wait_until("users to be there", 10, function() return cluster:log("a"):find("activated the features") end)
     local secret = cluster:pulse("a", "user", "set", "root", "--role", "admin").out
     local token = helper.write(cluster.folder .. "/root", secret)
     local address

@@ -27,7 +27,7 @@ describe("the audit log", function()
     path = cluster.nodes.a.data .. "/audit.log"
     cluster:start { "a" }
     helper.wait_until("documents to be agreed on", 10, function()
-      return cluster:log("a"):find "feature access is active"
+      return cluster:log("a"):find("activated the features")
     end)
     for _, name in ipairs { "one", "two", "three" } do create(name) end
   end)

@@ -136,7 +136,7 @@ describe("a backup", function()
     uv.os_setenv("SPEC_STORE_KEY", old)
     assert.matches("key %x+, which is not among this node's store keys", verify().err)
     uv.os_unsetenv "SPEC_STORE_KEY"
-    assert.matches("the variable SPEC_STORE_KEY is not set", verify().err, 1, true)
+    assert.matches("the environment variable SPEC_STORE_KEY is not set", verify().err, 1, true)
   end)
 
   -- Would catch: segments, which only the tables name, that are not read back, or not copied.

@@ -27,7 +27,7 @@ describe("a user", function()
     cluster:start({ "a" }, { args = { "--admin", "127.0.0.1:0" } })
     address = assert(cluster:ask("a", "members"))[1].admin
     helper.wait_until("the features to be active", 10, function()
-      return not admin("features"):find("\n%S+ +no ") and cluster:log("a"):find("feature access is active")
+      return not admin("features"):find("\n%S+ +no ") and cluster:log("a"):find("activated the features")
     end)
     admin("stream", "create", "own")
     admin("stream", "create", "others")

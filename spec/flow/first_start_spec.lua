@@ -16,13 +16,13 @@ describe("the first start of a node", function()
     return lines
   end
 
-  setup(function()
+  before_each(function()
     cluster = cluster_module.new({ "a" }, { expect = 1 })
     cluster:start { "a" }
     helper.wait_until("the features to be logged", 10, function() return logged()[1] end)
   end)
 
-  teardown(function() cluster:close() end)
+  after_each(function() cluster:close() end)
 
   it("logs one line about policies and features, and records an event for each feature", function()
     local events = cluster:ask("a", "events", "--kind", "feature.activated")

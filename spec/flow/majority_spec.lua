@@ -29,7 +29,7 @@ describe("a node that waits for a majority", function()
       missing[#missing + 1] = ("%s (%s)"):format(name, cluster.nodes[name].listen)
     end
     helper.wait_until("a says so", 20, function()
-      return cluster:log("a"):find("1 of 3 voters is here, and 2 are needed", 1, true)
+      return cluster:log("a"):find("1 of 3 voters is reachable, and a quorum needs 2", 1, true)
     end)
     local log, doctor = cluster:log("a"), cluster:pulse("a", "doctor")
     for _, one in ipairs(missing) do

@@ -30,7 +30,7 @@ describe("who has few rights", function()
   setup(function()
     cluster = cluster_module.new({ "a", "b" }, { expect = 2 })
     cluster:start({ "a", "b" }, { args = { "--admin", "127.0.0.1:0" } })
-    helper.wait_until("users to be there", 10, function() return cluster:log("a"):find "feature access is active" end)
+    helper.wait_until("users to be there", 10, function() return cluster:log("a"):find("activated the features") end)
     for _, member in ipairs(cluster:ask("a", "members")) do
       if member.name == "a" then address = member.admin end
     end

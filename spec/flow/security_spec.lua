@@ -50,7 +50,7 @@ describe("a cluster with certificates", function()
 
     cluster:start({ "a" }, { expect = 1, args = { "--tls", cluster.folder .. "/a.tls" } })
     helper.wait_until("the feature to be active", 10, function()
-      return cluster:log("a"):find("feature access is active")
+      return cluster:log("a"):find("activated the features")
     end)
     local first = token()
     cluster:start({ "b" }, with("b", first))
@@ -90,7 +90,7 @@ describe("a cluster with certificates", function()
   it("gives nobody else a certificate of the same name, before its node has joined, too", function()
     cluster:start({ "a" }, { expect = 1, args = { "--tls", cluster.folder .. "/a.tls" } })
     helper.wait_until("the feature to be active", 10, function()
-      return cluster:log("a"):find("feature access is active")
+      return cluster:log("a"):find("activated the features")
     end)
     local astray = with("c", token())
     table.insert(astray.args, "--cluster")
@@ -134,7 +134,7 @@ describe("a cluster with certificates", function()
 
   it("takes no token of a user who was removed, for a new one of that name neither", function()
     cluster:start({ "a" }, { expect = 1, args = { "--tls", cluster.folder .. "/a.tls", "--admin", "127.0.0.1:0" } })
-    helper.wait_until("users to be there", 10, function() return cluster:log("a"):find "feature access is active" end)
+    helper.wait_until("users to be there", 10, function() return cluster:log("a"):find("activated the features") end)
     local address = cluster:ask("a", "members")[1].admin
     local function ask(file) return helper.pulse({ socket = address }, { "--token", file, "-e", "6 * 7" }) end
     local function own(...) assert.equal(0, cluster:pulse("a", ...).status) end

@@ -108,21 +108,22 @@ describe("a command of pulse", function()
   it("shows an epoch, and refuses one that is over", function()
     assert.equal(0, pulse("put", "carts", "job", "1", "--fence", "import:7").status)
     local ran = pulse("put", "carts", "job", "2", "--fence", "import:6")
-    assert.matches("epoch 6 of 'import' is over, 7 was seen", ran.err)
+    assert.matches("epoch 6 of 'import' has ended; the latest known epoch is 7", ran.err)
     assert.equal(0, pulse("pub", "jobs", "x", "--fence", "import:9").status)
-    assert.matches("epoch 8 of 'import' is over, 9 was seen", pulse("pub", "jobs", "x", "--fence", "import:8").err)
+    assert.matches("epoch 8 of 'import' has ended; the latest known epoch is 9",
+      pulse("pub", "jobs", "x", "--fence", "import:8").err)
     assert.equal(0, pulse("stream", "create", "imported").status)
     assert.equal("1\n", pulse("stream", "publish", "imported", "a", "x", "--fence", "import:7").out)
     ran = pulse("stream", "publish", "imported", "a", "x", "--fence", "import:6")
-    assert.matches("epoch 6 of 'import' is over, 7 was seen", ran.err)
+    assert.matches("epoch 6 of 'import' has ended; the latest known epoch is 7", ran.err)
     assert.equal(0, pulse("pub", "jobs", "x", "--delay", "1h", "--id", "late", "--fence", "import:7").status)
     ran = pulse("pub", "jobs", "x", "--delay", "1h", "--id", "late", "--fence", "import:6")
-    assert.matches("epoch 6 of 'import' is over, 7 was seen", ran.err)
+    assert.matches("epoch 6 of 'import' has ended; the latest known epoch is 7", ran.err)
     for _, line in ipairs { { "jobs", "push", "load", "x" }, { "cron", "add", "nightly", "0 3 * * *", "load" } } do
       line[#line + 1] = "--fence=import:7"
       assert.equal(0, pulse(table.unpack(line)).status)
       line[#line] = "--fence=import:6"
-      assert.matches("epoch 6 of 'import' is over, 7 was seen", pulse(table.unpack(line)).err)
+      assert.matches("epoch 6 of 'import' has ended; the latest known epoch is 7", pulse(table.unpack(line)).err)
     end
     local fenced <const> = {
       { "put", "carts", "job", "3" }, { "get", "carts", "job" }, { "pub", "jobs", "x" }, { "incr", "carts", "job" },

@@ -108,7 +108,7 @@ function M.rotate_key(cluster, names)
   end
   helper.wait_until("the feature keyring", WAIT_S, function()
     return cluster:pulse(names[1], "features").out:find("keyring +yes")
-      or cluster:log(names[1]):find("feature keyring is active")
+      or cluster:log(names[1]):find("activated the features")
   end)
   local key = M.mycorrizal("keygen"):match("%S+")
   local ring = change("install", key)

@@ -122,7 +122,7 @@ const char *core_fence_why(
 {
     if (fence && status == MYCO_EFENCED)
         snprintf(message, size,
-            "fenced: epoch %llu of '%s' is stale; the current epoch is at least %llu",
+            "fenced: epoch %llu of '%s' has ended; the latest known epoch is %llu",
             (unsigned long long)fence->epoch, fence->name, (unsigned long long)version);
     else
         snprintf(message, size, "%s", status ? myco_strerror(status) : "");

@@ -124,7 +124,7 @@ static void test_contract(void)
     refused(kind,
         "return {kind = 'persistence', doc = 'd', plan = function() return {cron = '61 * * * *', "
         "snapshot_segments = 1, retain_ms = 1} end, examples = {{given = {}, expect = {}}}}",
-        "the field minute is \"61\"");
+        "invalid minute field \"61\"");
     refused(kind,
         "return {kind = 'persistence', doc = 'd', plan = function() return {snapshot_segments = 1, "
         "retain_ms = 1} end, examples = {{given = {}, expect = {}}}}",

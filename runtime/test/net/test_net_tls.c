@@ -181,7 +181,7 @@ static void test_revoked(void)
     unsigned failed = b.failed;
     kit_until(&loop, b.failed > failed + 1, "and it does not come back");
     is_int(a.up, 1, "not once");
-    ok(kit_logged(&a, "is revoked or no longer valid"), "it is said why");
+    ok(kit_logged(&a, "the peer's certificate is revoked"), "it is said why");
     kit_close(&a);
     kit_close(&b);
     kit_done(&loop);

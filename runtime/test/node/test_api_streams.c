@@ -97,7 +97,7 @@ static void test_fence(struct myco_stream *stream)
     options.fence.epoch = 6;
     is_int(myco_stream_publish(stream, "a", myco_str("x"), &options, &at, &err), MYCO_EFENCED,
         "an older one is refused");
-    ok(strstr(err.message, "epoch 6 of 'boss' is stale; the current epoch is at least 7"),
+    ok(strstr(err.message, "epoch 6 of 'boss' has ended; the latest known epoch is 7"),
         "with both epochs");
 }
 

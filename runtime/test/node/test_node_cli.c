@@ -144,7 +144,7 @@ static void test_ready(void)
     kill(proc.pid, SIGINT);
     is_int(proc_end(&proc), 0, "so it does on SIGINT");
     start(&proc, "early", kit_path("early", data), "", "3", NULL);
-    while (!proc_says(&proc, "early", "policy")) usleep(2000);
+    while (access(kit_path("early/pulse.sock", data), F_OK) != 0) usleep(2000);
     kill(proc.pid, SIGTERM);
     is_int(proc_end(&proc), 0, "and before it was ready");
     ok(!proc_line(&proc, 0), "nothing was said to be ready");

@@ -121,13 +121,13 @@ static void test_publisher(void)
     pump(world);
     agreed = 8;
     is_int(fenced(world, 0, "x", "boss", 7, &err), MYCO_EFENCED, "what is over is refused");
-    is_str(err.message, "fenced: epoch 7 of 'boss' is stale; the current epoch is at least 8",
+    is_str(err.message, "fenced: epoch 7 of 'boss' has ended; the latest known epoch is 8",
         "with both epochs");
     agreed = 0;
     fenced(world, 1, "y", "boss", 12, NULL);
     pump(world);
     is_int(fenced(world, 0, "x", "boss", 11, &err), MYCO_EFENCED, "so is what is older than seen");
-    is_str(err.message, "fenced: epoch 11 of 'boss' is stale; the current epoch is at least 12",
+    is_str(err.message, "fenced: epoch 11 of 'boss' has ended; the latest known epoch is 12",
         "and that said");
     is_int(fenced(world, 0, "x", "", 1, &err), MYCO_EINVAL, "a fence has a name");
     is_int(fenced(world, 0, "x", "boss", 0, &err), MYCO_EINVAL, "and an epoch");

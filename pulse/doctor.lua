@@ -135,6 +135,12 @@ local function latency_line(nodes)
   return ("slowest fsync %s, slowest round trip %s, lease %d ms\n"):format(show(fsync), show(trip), lease_ms)
 end
 
+local function healthy_line(nodes)
+  local count = 0
+  for _, node in ipairs(nodes) do count = count + (node.said and 1 or 0) end
+  return ("%d node%s, no problems found\n"):format(count, count == 1 and "" or "s")
+end
+
 --- Runs it for a command of pulse; exit status 1 when something was found.
 ---@param context table
 ---@return table?
@@ -150,7 +156,7 @@ function M.run(context)
     lines[#lines + 1] = ("%-8s %s\n         %s\n"):format(
       one.level, text.wrap(finding, INDENT, width), text.wrap(one.advice, INDENT, width))
   end
-  if #lines == 0 then lines[1] = ("%d nodes, no problems found\n"):format(#facts.nodes) end
+  if #lines == 0 then lines[1] = healthy_line(facts.nodes) end
   lines[#lines + 1] = latency_line(facts.nodes)
   return { value = findings, text = table.concat(lines), status = #findings > 0 and 1 or 0 }
 end

@@ -3,30 +3,44 @@
 ---@type pulse.rules
 local M <const> = { node = {}, cluster = {} }
 
--- Returns the names and addresses of the voters that are not alive, and the number of all voters.
+-- Returns the names and addresses of the voters that are not alive, the number of all voters, and whether
+-- a live node has the name of one of them.
 local function missing_voters(facts)
-  local names, voters = {}, 0
+  local names, voters, any_replaced = {}, 0, false
   for _, server in ipairs(facts.voters.servers) do
     if server.role == "voter" then
       voters = voters + 1
       if not facts.alive[server.id] then
         local name = server.name == "?" and server.id or server.name
+        any_replaced = any_replaced or facts.living[name] or false
         names[#names + 1] = server.addr and ("%s (%s)"):format(name, server.addr) or name
       end
     end
   end
-  return names, voters
+  return names, voters, any_replaced
+end
+
+-- The rule node_not_ready explains why a node has no consensus group yet.
+local function has_not_joined(facts)
+  for _, node in ipairs(facts.voters.servers[1] and {} or facts.nodes) do
+    if node.said and node.said.status.not_ready then return true end
+  end
+  return false
 end
 
 function M.cluster.no_leader(report, facts)
-  if not facts.voters or facts.voters.leader then return end
-  local names, voters = missing_voters(facts)
+  if not facts.voters or facts.voters.leader or has_not_joined(facts) then return end
+  local names, voters, any_replaced = missing_voters(facts)
   local finding <const> = "the consensus group has no leader, so the cluster cannot serve requests"
   if not names[1] then
     return report("problem", finding, "check that the voters can reach each other: pulse voters")
   end
-  report("problem", ("%s; %d of %d voters are unreachable"):format(finding, #names, voters),
-    "start " .. table.concat(names, ", "))
+  local advice = "start " .. table.concat(names, ", ")
+  if any_replaced then
+    advice = advice .. " with the former data directories, because a node with a new directory is not the same voter. "
+      .. "If those are lost, stop all nodes and run mycorrizal recover on a voter that has its data"
+  end
+  report("problem", ("%s; %d of %d voters are unreachable"):format(finding, #names, voters), advice)
 end
 
 function M.cluster.quorum_at_risk(report, facts)

@@ -25,6 +25,15 @@ function M.node.node_unresponsive(report, node)
     "check whether the node is overloaded or paused, or runs without Lua")
 end
 
+-- Without a leader every node waits for the same reason, which the rule no_leader reports.
+function M.node.node_not_ready(report, node, facts)
+  local status = node.said and node.said.status
+  if not status or not status.not_ready then return end
+  if facts.voters and not facts.voters.leader and facts.voters.servers[1] then return end
+  report(status.leader and "warning" or "problem", "it is not ready: " .. status.not_ready,
+    "if this lasts, read its log, and check its --join, --expect, --cluster and --store options")
+end
+
 function M.node.node_dead(report, node, facts)
   local state, last_copies = node.member.state, holding_of(facts, node.member).last_copies
   if state == "dead" and last_copies > 0 then

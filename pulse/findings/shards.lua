@@ -19,6 +19,10 @@ local OBSTACLES <const> = {
     "are not served: their primary, $primary, was removed",
     "pulse hypha accept-loss $septum --all-lost",
   },
+  primary_replaced = {
+    "are not served: their primary was an earlier node named $primary, and the current one has a new data directory",
+    "restart $primary with its former data directory; if that is lost: pulse hypha accept-loss $septum --all-lost",
+  },
   primary_unreachable = {
     "are not served on $node: it has no connection to their primary, $primary",
     "check the network, the firewall and the certificates between $node and $primary",
@@ -62,11 +66,13 @@ local function obstacles_in_state(facts)
   return list
 end
 
-local function was_removed(facts, name)
+-- Returns why a primary is unreachable. A new node can have the name of a lost one, so this goes by ID.
+local function refine_unreachable(facts, obstacle)
+  if facts.alive[obstacle.primary_id] then return "primary_unreachable" end
   for _, holding in ipairs(facts.holdings or {}) do
-    if holding.name == name and holding.removed and holding.primaries > 0 then return true end
+    if holding.id == obstacle.primary_id and holding.removed then return "primary_removed" end
   end
-  return false
+  return facts.living[obstacle.primary] and "primary_replaced" or "primary_down"
 end
 
 -- Most obstacles are seen by every node and in many septa. They are grouped by cause, and each septum counts once.
@@ -74,8 +80,7 @@ local function group_obstacles(facts)
   local groups, has_health = {}, false
   local function add(obstacle, node_name)
     local reason, primary = obstacle.reason, obstacle.primary or ""
-    if reason == "primary_unreachable" and not facts.living[primary] then reason = "primary_down" end
-    if reason == "primary_down" and was_removed(facts, primary) then reason = "primary_removed" end
+    if reason == "primary_unreachable" then reason = refine_unreachable(facts, obstacle) end
     local finding = OBSTACLES[reason][1]
     local key = table.concat({
       reason, finding:find "$primary" and primary or "", finding:find "$node" and node_name or "",

@@ -37,6 +37,12 @@ static void pack_option(msgpack_packer *pack, const struct myco_run_options *opt
     if (text.size > 0) hide_secrets(&text);
     const char *source = source_of(options, place);
     bool silent = option->shown && strcmp(source, "default") == 0;
+    if (silent && option->type == MYCO_OPTION_DURATION) {
+        /* An unset duration adapts at run time, and `shown` is its base value. */
+        text.size = 0;
+        myco_buf_printf(&text, "%s", option->shown);
+        silent = false;
+    }
     msgpack_pack_map(pack, 5);
     myco_pack_key_str(pack, "option", option->name);
     myco_pack_str(pack, "value");

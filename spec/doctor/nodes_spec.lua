@@ -118,6 +118,15 @@ if not helper.build:find "[at]san" then
 end
 
 describe("pulse doctor, on faults of nodes,", function()
+  it("does not report health on a node that has not found its cluster", function()
+    local cluster <const> = require("spec.support.cluster").new({ "a", "b" }, { expect = 2 })
+    finally(function() cluster:close() end)
+    cluster:spawn "a"
+    local findings = helper.wait_until("doctor to connect", 30, function() return matrix.findings(cluster, "a") end)
+    assert.same({ "node_not_ready", "problem" }, { findings[1].code, findings[1].level })
+    assert.matches("has not joined a cluster", findings[1].finding)
+  end)
+
   for _, fault in ipairs(FAULTS) do
     it("diagnoses " .. fault.name, function() matrix.run(fault) end)
   end

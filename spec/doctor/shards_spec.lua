@@ -1,5 +1,6 @@
 -- Rows of doctor's fault matrix: dead nodes, lost quorum, and shards that cannot be read or written.
 
+local helper = require "spec.support.helper"
 local matrix = require "spec.support.fault_matrix"
 
 local pulse = matrix.pulse
@@ -46,6 +47,20 @@ local FAULTS = {
     name = "a dead node with the only copy of some shards", prepare = septum("--replicas", "0"), inject = kill "c",
     code = "shards_unavailable", finding = "^carts: %d+ of %d+ hyphae are not served", metric = UNAVAILABLE,
     repair = start_as_advised "c", verify = has_all_keys,
+  },
+  {
+    name = "lost shards whose node was replaced under the same name", prepare = septum("--replicas", "0"),
+    inject = function(cluster)
+      cluster:stop("c", "sigkill")
+      helper.remove(cluster.nodes.c.data)
+      cluster:start { "c" }
+    end,
+    code = "shards_unavailable", finding = "an earlier node named c", metric = UNAVAILABLE,
+    repair = function(cluster, finding)
+      assert.matches("pulse hypha accept%-loss carts %-%-all%-lost$", finding.advice)
+      pulse(cluster, "a", "hypha", "accept-loss", "carts", "--all-lost")
+    end,
+    verify = function(cluster) matrix.fill(cluster, "a", "carts", 100) end,
   },
   {
     name = "too few in-sync replicas for writes", prepare = septum("--replicas", "2", "--min-in-sync", "3"),

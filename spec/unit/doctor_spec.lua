@@ -72,9 +72,16 @@ local CASES <const> = {
 
 local CLUSTER_CASES <const> = {
   ["carts: 1 of 1 hyphae are not served on b: it has no connection to their primary, a"] = function(facts)
-    local obstacle = { septum = "carts", reason = "primary_unreachable", primary = "a", shards = 1 }
+    local obstacle = {
+      septum = "carts", reason = "primary_unreachable", primary = "a", primary_id = "id-a", shards = 1,
+    }
     facts.nodes[2].health = { unavailable = { obstacle }, failures = { { septum = "carts" } } }
   end,
+  ["the consensus group has no leader, so the cluster cannot serve requests; 2 of 3 voters are unreachable"] =
+    function(facts)
+      facts.voters.leader, facts.nodes[2].member.id, facts.nodes[3].member.id = nil, "new-b", "new-c"
+      assert.matches("mycorrizal recover", diagnosis.findings(facts)[1].advice)
+    end,
   ["doctor could not check the hyphae: timed out"] = function(facts) facts.unread = { hyphae = "timed out" } end,
   ["the workflow orders does not run: no such table"] = function(facts)
     facts.workflows = { { name = "orders", state = "failed", message = "no such table", node = "" } }

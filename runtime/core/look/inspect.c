@@ -389,7 +389,9 @@ static void policies(struct myco_core *core, msgpack_packer *pack)
 static void status(struct myco_core *core, msgpack_packer *pack)
 {
     uint64_t leader = myco_commands_leader(core->commands);
-    msgpack_pack_map(pack, 21);
+    char not_ready[400];
+    core_ready_reason(core, not_ready, sizeof not_ready);
+    msgpack_pack_map(pack, 22);
     myco_pack_key_str(pack, "name", core->name);
     myco_pack_key_str(pack, "cluster", core->cluster);
     myco_pack_str(pack, "id");
@@ -399,6 +401,11 @@ static void status(struct myco_core *core, msgpack_packer *pack)
     myco_pack_key_u64(pack, "generation", core->identity.generation);
     myco_pack_key_u64(pack, "incarnation", core->state->incarnation);
     myco_pack_key_bool(pack, "ready", core->ready);
+    myco_pack_str(pack, "not_ready");
+    if (*not_ready)
+        myco_pack_str(pack, not_ready);
+    else
+        msgpack_pack_nil(pack);
     myco_pack_key_bool(pack, "failed", core->failed);
     myco_pack_str(pack, "leader");
     if (leader)

@@ -62,7 +62,9 @@ static void pack_obstacles(
     find_obstacles(core, septum, found);
     for (int i = 0; i < OBSTACLES; i++) {
         if (!found[i].shards) continue;
-        msgpack_pack_map(pack, 4);
+        msgpack_pack_map(pack, 5);
+        myco_pack_str(pack, "primary_id");
+        myco_pack_id(pack, found[i].primary);
         myco_pack_key_str(pack, "septum", septum->name);
         myco_pack_key_str(pack, "reason", obstacle_names[i]);
         myco_pack_key_u64(pack, "shards", found[i].shards);

@@ -118,6 +118,8 @@ void core_farewell_receive(struct myco_core *core, uint64_t from, struct myco_sl
 /* ── ready.c ── */
 
 void core_ready_check(struct myco_core *core);
+/* Writes why the node is not ready, or "" if it is. */
+void core_ready_reason(struct myco_core *core, char *why, size_t size);
 void core_ready_wake(struct myco_core *core); /* who waits for it hears how it stands */
 void core_ready_close(struct myco_core *core);
 /* Every hypha has all its copies, but those that nobody can serve. */

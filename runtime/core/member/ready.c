@@ -88,6 +88,16 @@ static void look(struct myco_core *core, char *why, size_t size)
     }
 }
 
+void core_ready_reason(struct myco_core *core, char *why, size_t size)
+{
+    if (core->failed)
+        snprintf(why, size, "%s", core->member->failure.message);
+    else if (core->ready)
+        *why = 0;
+    else
+        look(core, why, size);
+}
+
 void core_ready_check(struct myco_core *core)
 {
     char why[400];

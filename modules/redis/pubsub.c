@@ -284,9 +284,9 @@ static void describe(
         myco_resp_integer(
             &connection->out, (int64_t)connection->server->lines[REDIS_PATTERN].count);
     else
-        myco_resp_error(
-            &connection->out, "ERR unknown subcommand or wrong number of arguments: PUBSUB "
-                              "supports CHANNELS, NUMPAT, NUMSUB, SHARDCHANNELS and SHARDNUMSUB");
+        myco_resp_error(&connection->out,
+            "ERR unknown subcommand or wrong number of arguments: PUBSUB "
+            "supports CHANNELS, NUMPAT, NUMSUB, SHARDCHANNELS and SHARDNUMSUB");
 }
 
 bool redis_pubsub_take(struct redis_connection *connection, enum redis_command command,

@@ -184,7 +184,7 @@ void myco_options_help(const struct myco_option *options, struct myco_buf *text)
         struct myco_buf words = {0};
         myco_buf_printf(&words, "%s", options->doc);
         if (options->choices != NULL) myco_buf_printf(&words, ": %s", options->choices);
-        if (shown != NULL) myco_buf_printf(&words, " (%s)", shown);
+        if (shown != NULL) myco_buf_printf(&words, " (default: %s)", shown);
         myco_buf_u8(&words, '\0');
         if (!words.failed) myco_wrap(text, (const char *)words.data, HELP_COLUMN);
         myco_buf_printf(text, "\n");

@@ -90,7 +90,7 @@ static int load(struct backup *backup, struct myco_err *err)
 static bool is_skipped(int status, const struct myco_err *err)
 {
     if (status != MYCO_ENOTFOUND && status != MYCO_ECORRUPT) return false;
-    fprintf(stderr, "skipped a manifest that is missing or corrupt: %s\n", err->message);
+    fprintf(stderr, "skipped a manifest that is missing or damaged: %s\n", err->message);
     return true;
 }
 
@@ -202,7 +202,7 @@ static void check_sections(struct backup *backup, const struct myco_manifest *ma
             if (inside && myco_crc32c(0, bytes->data + section->at, section->size) == section->crc)
                 continue;
             backup->damaged++;
-            fprintf(stderr, "corrupt: %s, hypha %u of septum %llu: %s\n",
+            fprintf(stderr, "damaged: %s, hypha %u of septum %llu: %s\n",
                 manifest->objects[object].key, hypha->hypha, (unsigned long long)hypha->septum,
                 inside ? "the checksum does not match" : "the object is too short");
         }
@@ -283,7 +283,7 @@ static void print_verdict(const struct backup *backup, const struct myco_manifes
     printf(backup->json
                ? "{\"time\":\"%s\",\"objects\":%llu,\"sections\":%llu,\"segments\":%llu,"
                  "\"bytes\":%llu,\"damaged\":%llu"
-               : "%s: %llu objects, %llu sections, %llu segments, %llu bytes read: %llu corrupt\n",
+               : "%s: %llu objects, %llu sections, %llu segments, %llu bytes read: %llu damaged\n",
         text, (unsigned long long)backup->objects, (unsigned long long)backup->sections,
         (unsigned long long)backup->segments, (unsigned long long)backup->bytes,
         (unsigned long long)backup->damaged);
@@ -300,7 +300,7 @@ static int verify(struct backup *backup, struct myco_err *err)
         check_objects(backup, &manifest);
         backup_segments(&backup->store, &manifest, check_segment, backup);
         print_verdict(backup, &manifest);
-        if (backup->damaged) rc = myco_err(err, MYCO_ECORRUPT, "the backup is corrupt");
+        if (backup->damaged) rc = myco_err(err, MYCO_ECORRUPT, "the backup is damaged");
     }
     myco_manifest_free(&manifest);
     return rc;
@@ -337,7 +337,7 @@ static int copy_object(struct backup *backup, struct backup_store *target,
     int rc = backup_get(&backup->store, manifest->objects[object].key, &bytes, err);
     if (rc == 0) check_sections(backup, manifest, object, &bytes);
     if (rc == 0 && backup->damaged)
-        rc = myco_err(err, MYCO_ECORRUPT, "the backup is corrupt: nothing was restored");
+        rc = myco_err(err, MYCO_ECORRUPT, "the backup is damaged: nothing was restored");
     snprintf(key, sizeof key, "d/restored/%llu-%u", (unsigned long long)incarnation, object + 1);
     if (rc == 0)
         rc = backup_put(target, key, myco_buf_as_slice(&bytes), MYCO_OBJECT_IF_ABSENT, err);

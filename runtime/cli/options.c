@@ -139,8 +139,9 @@ const struct myco_option myco_run_options[] = {
         .doc = "run this Lua script in the node, and reload it when the file changes; can be "
                "repeated"},
     {"timeout", MYCO_OPTION_DURATION, NODE(timeout_ms), .min = 1,
-        .doc = "timeout for calls that do not specify one",
-        .shown = "5s, longer on slow disks and networks"},
+        .doc = "timeout for calls that do not specify one; unless set, it grows on slow disks and "
+               "networks",
+        .shown = "5s"},
     {"lease", MYCO_OPTION_DURATION, NODE(lease_ms), .initial = "300ms", .min = 50, .max = 60000,
         .doc = "minimum lease duration of a new cluster; change it later with `pulse lease set`"},
     {"no_nap", MYCO_OPTION_BOOL, NODE(no_nap),

@@ -189,10 +189,10 @@ static void test_help(void)
     myco_options_help(options, &text);
     myco_buf_u8(&text, 0);
     ok(strstr((char *)text.data,
-           "  --name TEXT             name of the thing (the host's)\n"
-           "  --kind WORD             what it promises: cache,durable (cache)\n") != NULL,
+           "  --name TEXT             name of the thing (default: the host's)\n"
+           "  --kind WORD             what it promises: cache,durable (default: cache)\n") != NULL,
         "help");
-    ok(strstr((char *)text.data, "\n  --hypha-count NUMBER    shards (64)\n") != NULL,
+    ok(strstr((char *)text.data, "\n  --hypha-count NUMBER    shards (default: 64)\n") != NULL,
         "with dashes");
     myco_buf_free(&text);
 

@@ -38,7 +38,7 @@ local FAULTS = {
       helper.wait_until("c to give up", 60, function() return process.status end)
       for _, name in ipairs { "a", "b" } do cluster.nodes[name].process:kill("sigcont") end
       assert.equal(1, process.status)
-      assert.matches("could not hand over %d+ hyphae", cluster:log("c"))
+      assert.matches("could not hand over %d+ shards", cluster:log("c"))
     end,
     code = "data_stranded", finding = "last copy of %d+ hyphae", metric = STRANDED,
     repair = function(cluster, finding)

@@ -310,7 +310,7 @@ describe("pulse events on a terminal", function()
         helper.build, node.socket))
     await_screen("leader.changed")
     assert.equal(0, helper.pulse(node, { "septum", "create", "carts" }).status)
-    await_screen("the septum carts was created")
+    await_screen("septum carts was created")
     tmux("send-keys", "C-c")
     helper.wait_until("the end", 10, function()
       return tmux("list-panes", "-F", "#{pane_current_command}"):match("pulse") == nil

@@ -70,8 +70,8 @@ static void test_birth(void)
 static void test_septum(void)
 {
     kit_septum(nodes[1], "carts", "kind=durable hyphae=8 replicas=1");
-    told("septum.created", "carts", "durable, 8 hyphae, replicas 1", "a septum, by another node");
-    told("hyphae.moved", "carts", "as primary", "its primaries, in sum");
+    told("septum.created", "carts", "durable, 8 shards, replicas 1", "a septum, by another node");
+    told("hyphae.moved", "carts", "assigned to primary", "its primaries, in sum");
     ok(count_of("hyphae.moved", "carts") <= 2 * KIT_NODES, "and not one by one");
     is_int(count_of("septum.created", "carts"), 1, "once");
 }
@@ -142,7 +142,7 @@ static void test_election(void)
 static void test_leaving(void)
 {
     myco_close(nodes[2]);
-    told("member.left", "carl", "on purpose", "a member leaves");
+    told("member.left", "carl", "left the cluster gracefully", "a member leaves");
     told("voter.removed", "carl", "removed from the consensus group", "and its vote goes");
     is_int(count_of("member.dead", "carl"), 0, "it is not called dead");
 }

@@ -114,7 +114,7 @@ static void test_fence(struct myco *node)
     is_int(myco_later(node, &later, NULL, &err), 0, "a job is pushed with an epoch");
     later.shown.epoch = 6;
     is_int(myco_later(node, &later, NULL, &err), MYCO_EFENCED, "an older one pushes none");
-    ok(strstr(err.message, "epoch 6 of 'planner' is over") != NULL, "and is told why");
+    ok(strstr(err.message, "epoch 6 of 'planner' has ended") != NULL, "and is told why");
     later.verb = MYCO_LATER_TAKE;
     is_int(myco_later(node, &later, NULL, &err), MYCO_EINVAL, "who takes one shows none");
 }

@@ -382,6 +382,7 @@ static int restore_into(struct backup *backup, struct backup_store *target,
     struct copying copying = {target, err};
     struct myco_manifest newest = {0};
     uint64_t incarnation = 0;
+    myco_chain_salvage(chain); /* The restore point was read, and replaces whatever is newest. */
     int rc = backup_take_over(target, chain, manifest->incarnation, &incarnation, &newest, err);
     if (rc == 0) myco_chain_keep(chain, SEGMENTS);
     if (rc == 0 && target != &backup->store)

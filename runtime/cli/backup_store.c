@@ -103,16 +103,15 @@ static int claim_above(struct backup_store *store, struct myco_chain *chain, uin
 }
 
 /* 0: nobody's. */
-static int owner_of(struct backup_store *store, uint64_t *cluster, struct myco_err *err)
+static int owner_of(
+    struct backup_store *store, struct myco_chain *chain, uint64_t *cluster, struct myco_err *err)
 {
-    struct myco_chain *chain = myco_chain_new(store->backing.object);
     struct myco_manifest claim = {0};
     struct answer answer = {.err = err, .manifest = &claim};
     myco_chain_owner(chain, on_chain, &answer);
     wait_for(store, &answer);
     *cluster = claim.cluster;
     myco_manifest_free(&claim);
-    myco_chain_free(chain);
     return answer.status ? myco_err_wrap(err, "cannot read which cluster owns the store") : 0;
 }
 
@@ -218,7 +217,7 @@ int backup_take_over(struct backup_store *store, struct myco_chain *chain, uint6
 {
     uint64_t cluster;
     memset(newest, 0, sizeof *newest);
-    int rc = owner_of(store, &cluster, err);
+    int rc = owner_of(store, chain, &cluster, err);
     if (rc == 0) rc = claim_above(store, chain, cluster, of, incarnation, err);
     if (rc) return rc;
     struct answer taken = {.err = err, .manifest = newest};

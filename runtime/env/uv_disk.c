@@ -14,7 +14,10 @@
 #include "env/uv_disk.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <pthread.h>
+#include <stdio.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -34,6 +37,7 @@ struct uv_disk {
     struct myco_crew crew;
     size_t file_count;
     char *root;
+    char *pinned; /* The absolute path that must still name the root, or NULL. */
     bool closing;
     void (*closed)(void *data);
     void *closed_data;
@@ -94,6 +98,7 @@ static void on_crew_closed(void *data_of_crew)
     myco__folder_close(&disk->folder);
     pthread_mutex_destroy(&disk->meter_lock);
     myco_free(disk->root);
+    myco_free(disk->pinned);
     myco_free(disk);
     if (closed != NULL) closed(data);
 }
@@ -421,9 +426,18 @@ struct job {
     void *data;
 };
 
+static bool is_displaced(const struct uv_disk *disk)
+{
+    struct stat named, opened;
+    if (!disk->pinned) return false;
+    return stat(disk->pinned, &named) < 0 || fstat(disk->folder.fd, &opened) < 0 ||
+           named.st_dev != opened.st_dev || named.st_ino != opened.st_ino;
+}
+
 static void on_work(struct myco_crew_job *work)
 {
     struct job *job = MYCO_CONTAINER(work, struct job, work);
+    if (job->status == 0 && is_displaced(job->disk)) job->status = MYCO_EUNAVAILABLE;
     if (job->status == 0) job->run(job);
     note_finished(job->disk, NULL);
 }
@@ -595,6 +609,16 @@ int myco_uv_disk_open(
     myco_crew_open(&disk->crew, loop);
     *opened = &disk->disk;
     return 0;
+}
+
+void myco_uv_disk_pin(struct myco_disk *base)
+{
+    struct uv_disk *disk = of(base);
+    char directory[PATH_MAX] = "";
+    bool is_relative = disk->root[0] != '/' && getcwd(directory, sizeof directory);
+    size_t size = strlen(directory) + strlen(disk->root) + 2;
+    disk->pinned = myco_alloc(size);
+    snprintf(disk->pinned, size, "%s%s%s", directory, is_relative ? "/" : "", disk->root);
 }
 
 int myco_uv_disk_lock(struct myco_disk *base, struct myco_err *err)

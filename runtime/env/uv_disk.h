@@ -20,6 +20,10 @@ int myco_uv_disk_open(
  * EBUSY. */
 int myco_uv_disk_lock(struct myco_disk *disk, struct myco_err *err);
 
+/* Makes asynchronous calls fail with EUNAVAILABLE while the root's path names another directory or
+ * none. Call it before any of them. */
+void myco_uv_disk_pin(struct myco_disk *disk);
+
 /* Calls that are under way end, and call back, first; then `closed` (may be NULL) runs on the loop
  * and the disk is freed. Its files were closed before. No new call may be made. */
 void myco_uv_disk_close(struct myco_disk *disk, void (*closed)(void *data), void *data);

@@ -107,6 +107,7 @@ int node_store_open(struct node_store *store, uv_loop_t *loop, struct myco_env *
     int rc;
     if (folder != NULL) {
         rc = myco_uv_disk_open(loop, folder, &store->disk, err);
+        if (rc == 0) myco_uv_disk_pin(store->disk);
         if (rc == 0) store->object = myco_object_file(env, store->disk);
     } else {
         store->module = module_of(url, err);

@@ -199,8 +199,20 @@ static void claim_next(struct chain_task *task)
     myco__chain_put(task, key, &task->own, claim_put);
 }
 
+/* A claim only names the owner. If it is corrupt, or encrypted with a retired key, it must not lock
+ * out a reader that can read the backup itself. It then counts as anybody's. */
+static void excuse_unreadable_claim(struct chain_task *task)
+{
+    const struct myco_chain *chain = task->chain;
+    if (task->status != MYCO_ECORRUPT && task->status != MYCO_EDENIED) return;
+    if (!chain->has_read_latest && !chain->salvages) return;
+    myco_manifest_free(&task->found);
+    task->status = 0;
+}
+
 static void claim_last_read(struct chain_task *task)
 {
+    excuse_unreadable_claim(task);
     if (task->status != 0) {
         myco__chain_finish(task, task->status, task->message, NULL);
     } else if (task->found.cluster != task->own.cluster && task->found.cluster != 0) {
@@ -226,6 +238,7 @@ static void claim_listed(struct chain_task *task)
 
 static void owner_read(struct chain_task *task)
 {
+    excuse_unreadable_claim(task);
     myco__chain_finish(task, task->status, task->message, task->status == 0 ? &task->found : NULL);
 }
 

@@ -35,6 +35,8 @@ void myco_chain_probe(struct myco_chain *chain, myco_object_cb cb, void *data);
 /* The newest manifest (not seal) of the newest chain. ECORRUPT when it can't be read. Writes
  * nothing. */
 void myco_chain_latest(struct myco_chain *chain, myco_chain_cb cb, void *data);
+/* EEXISTS if the store holds data objects or stream segments. Writes nothing. */
+void myco_chain_check_empty(struct myco_chain *chain, myco_object_cb cb, void *data);
 /* Takes over with `epoch`: seals every chain of an older epoch that is not sealed, and gives the
  * newest manifest to start from. EFENCED: a chain (or seal) of a newer epoch exists, or another
  * writer claimed this one. EBUSY. After another error (ETIMEDOUT, …) it may be called again with
@@ -58,7 +60,8 @@ void myco_chain_keep(struct myco_chain *chain, const char *prefix);
 void myco_chain_owner(struct myco_chain *chain, myco_chain_cb cb, void *data);
 /* Claims the next incarnation: `cluster/<n>` by put-if-absent, n above any there. *n arrives as
  * manifest->incarnation of a manifest that is otherwise empty. What was claimed for cluster 0 is
- * anybody's; EWRONGCLUSTER: the store is another's. */
+ * anybody's, and so is an unreadable claim once this chain has read the newest manifest or salvages.
+ * EWRONGCLUSTER: the store is another's. */
 void myco_chain_claim(struct myco_chain *chain, uint64_t cluster, myco_chain_cb cb, void *data);
 
 /* ── Incremental manifests ── */
@@ -74,7 +77,7 @@ bool myco_chain_has_deltas(const struct myco_chain *chain); /* Since the last ch
 /* ── Repair ── */
 
 /* Lets takeovers skip unreadable manifests and start from the newest readable one, or from nothing.
- * This is only for a writer whose cluster still has the data. */
+ * This is only for a writer whose cluster still has the data, or for a restore. */
 void myco_chain_salvage(struct myco_chain *chain);
 /* This writer's newest committed manifest, lent until the next commit. NULL before the first. */
 const struct myco_manifest *myco_chain_committed(const struct myco_chain *chain);

@@ -22,6 +22,7 @@ struct myco_chain {
     char last_key[64]; /* of the newest committed manifest; "": none */
     bool writing, taking_over, pruning;
     bool incremental, wants_checkpoint, salvages;
+    bool has_read_latest;
     struct myco_catalog catalog; /* The newest committed manifest, and the current drops. */
     struct myco_map dropped;     /* Hash of a key in catalog.drops → the key. */
     size_t drops_max;
@@ -66,6 +67,7 @@ struct chain_task {
     /* a listing, and where a walk through it (newest first) stands */
     struct chain_entry *entries;
     size_t entry_count, at;
+    size_t key_count;    /* Including keys that are not manifests. */
     uint64_t number_max; /* of cluster/<n> */
     unsigned tries;
     /* of one kind of call each */

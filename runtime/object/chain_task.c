@@ -196,6 +196,7 @@ static void on_list(
     if (!answered(task, status, message)) return;
     myco_free(task->entries);
     task->entry_count = 0;
+    task->key_count = count;
     task->number_max = 0;
     task->entries = myco_try_alloc((count + 1) * sizeof(*task->entries));
     if (task->entries == NULL) task->status = MYCO_ENOMEM;

@@ -52,6 +52,7 @@ static void latest_read(struct chain_task *task)
     } else if (task->found.seal) {
         latest_next(task);
     } else {
+        task->chain->has_read_latest = true;
         myco__chain_finish(task, 0, "", &task->found);
     }
 }
@@ -80,6 +81,27 @@ static void latest_listed(struct chain_task *task)
 void myco_chain_latest(struct myco_chain *chain, myco_chain_cb cb, void *data)
 {
     myco__chain_list(myco__chain_task(chain, cb, NULL, data), "m/", latest_listed);
+}
+
+static void segments_listed(struct chain_task *task)
+{
+    if (task->status == 0 && task->key_count > 0)
+        myco__chain_finish(task, MYCO_EEXISTS, "the object store holds backup data", NULL);
+    else
+        myco__chain_finish(task, task->status, task->message, NULL);
+}
+
+static void data_listed(struct chain_task *task)
+{
+    if (task->status == 0 && task->key_count == 0)
+        myco__chain_list(task, "t/", segments_listed);
+    else
+        segments_listed(task);
+}
+
+void myco_chain_check_empty(struct myco_chain *chain, myco_object_cb cb, void *data)
+{
+    myco__chain_list(myco__chain_task(chain, NULL, cb, data), "d/", data_listed);
 }
 
 /* ── Taking over ────────────────────────────────────────────────────────────────────────────── */

@@ -44,6 +44,8 @@ bool myco_object_key_valid(const char *key)
 
 static const char *sentence(int status)
 {
+    if (status == MYCO_EUNAVAILABLE)
+        return "the store's directory was deleted, replaced or unmounted";
     return status == 0 ? "" : myco_strerror(status);
 }
 

@@ -68,6 +68,15 @@ local FAULTS = {
     repair = claim_as_advised, verify = backup_works,
   },
   {
+    name = "a store directory that was replaced under a running node", nodes = { "a" }, start = start "a",
+    prepare = create_orders,
+    inject = function(cluster) assert(os.execute(("cd %s && mv store real && mkdir store"):format(cluster.folder))) end,
+    code = "store_unreachable", finding = "deleted, replaced or unmounted",
+    metric = { name = "mycorrizal_store_unreachable" },
+    repair = function(cluster) assert(os.rename(cluster.folder .. "/real", cluster.folder .. "/store")) end,
+    verify = backup_works,
+  },
+  {
     name = "a store that was emptied while the cluster was down", nodes = { "a" }, start = start "a",
     prepare = create_orders,
     inject = function(cluster)

@@ -12,7 +12,9 @@
  *   4. Every in-sync copy is known to have lost records: the shard is marked as incomplete, and
  *      waits for an operator (core/hypha/loss.c).
  *   5. A joining member has a longer log: that member enters the set and becomes the primary.
- *   6. It serves.
+ *   6. The backup has records that it lacks: the node fails (core/persist/store_rollback.c), or waits
+ *      if an in-sync member has not answered.
+ *   7. It serves.
  *
  * The longest log holds every committed record that any of the compared logs holds, because a primary
  * writes the first record of its epoch only after this comparison.
@@ -26,6 +28,7 @@
 #include <string.h>
 
 #include "core/hypha/active.h"
+#include "core/persist/store_check.h"
 #include "store/journal_audit.h"
 
 #define ROUND_MS         50
@@ -330,7 +333,9 @@ static enum decision decide(const struct core_comparison *comparison, uint64_t *
     if (!tally.intact) return INCOMPLETE;
     if (!add_joining(comparison, set, &tally.longest)) return WAIT;
     *successor = tally.longest.node;
-    return *successor == core->identity.id ? SERVE : HAND_OVER;
+    if (*successor != core->identity.id) return HAND_OVER;
+    if (comparison->proposed_ms) return SERVE; /* The caller waits for the set to change. */
+    return core_store_allows_serving(comparison->copy, tally.awaited > 0) ? SERVE : WAIT;
 }
 
 /* ── A round over all pending copies ─────────────────────────────────────────────────────────── */

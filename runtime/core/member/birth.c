@@ -1,16 +1,24 @@
 /* The birth of a cluster: its first leader names it, a new one, or what the object store remembers
  * (PROTOCOL.md, rule 22). A store that does not keep two writers apart ends the node, before it has
  * anything; a cluster that is there already goes on without such a store, and tells. */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/text.h"
 #include "core/internal.h"
 #include "core/member/member.h"
 #include "core/persist/persist.h"
 #include "object/chain.h"
 
+#define FOLLOWER_MS                                                                                \
+    5000 /* A follower waits this long for its leader before it inspects the store. */
+
 struct core_birth {
     struct myco_core *core;
     struct myco_chain *chain;
     uint64_t incarnation;
-    uint64_t term; /* in which this node leads: a later leader claims a higher incarnation */
+    uint64_t term;      /* in which this node leads: a later leader claims a higher incarnation */
+    bool inspects_only; /* This node does not lead, and only wants to know why nothing happens. */
 };
 
 static void end_birth(struct core_birth *birth, bool again)
@@ -76,6 +84,30 @@ static bool look_at_store(struct myco_core *core)
 
 /* ── the birth ── */
 
+static void report_problem(struct myco_core *core, const char *cause, const char *remedy)
+{
+    char *known = core->member->birth_problem, problem[sizeof core->member->birth_problem];
+    snprintf(problem, sizeof problem, "cannot form a cluster from the object store: %.160s. %s",
+        cause, remedy);
+    if (strcmp(problem, known) != 0) MYCO_WARN(core->env->log, "mycel", problem, NULL);
+    myco_text_copy(known, sizeof problem, problem);
+}
+
+static void report_failure(struct myco_core *core, int status, const char *message)
+{
+    if (status == MYCO_EWRONGCLUSTER)
+        report_problem(core, "it belongs to a cluster with another name",
+            "Delete this node's data directory, and start it with that cluster's --cluster or with "
+            "another --store");
+    else if (status == MYCO_ECORRUPT)
+        report_problem(core, message,
+            "Put the intact manifest back, or choose an earlier restore point with `mycorrizal "
+            "backup "
+            "list` and `mycorrizal restore --at TIME --force`");
+    else
+        report_problem(core, message, "Check --store and --store-key. The node keeps trying");
+}
+
 static void took_over(int status, const char *message, struct myco_manifest *manifest, void *data)
 {
     struct core_birth *birth = data;
@@ -84,14 +116,13 @@ static void took_over(int status, const char *message, struct myco_manifest *man
     if (status == MYCO_ENOTSUP) {
         core_fail(core, status, message);
     } else if (status) {
-        MYCO_WARN(core->env->log, "mycel",
-            "cannot read the object store; the cluster will not bootstrap until it is readable",
-            "error=\"%s\"", message);
+        report_failure(core, status, message);
     } else if (myco_rlog_is_established(core->log) && !core->state->cluster) {
         if (manifest)
             MYCO_INFO(core->env->log, "mycel", "restoring from the object store",
                 "manifest=%llx/%llx incarnation=%llu", (unsigned long long)manifest->epoch,
                 (unsigned long long)manifest->sequence, (unsigned long long)birth->incarnation);
+        core->member->birth_problem[0] = 0;
         propose_birth(core, birth->incarnation, manifest);
     }
     end_birth(birth, status != 0);
@@ -130,12 +161,74 @@ static void claimed(int status, const char *message, struct myco_manifest *manif
         end_birth(birth, true);
 }
 
+/* ── Inspection ── It only reads, so attempts on an unusable store do not use up incarnations. */
+
+static void on_owner(int status, const char *message, struct myco_manifest *owner, void *data)
+{
+    struct core_birth *birth = data;
+    if (owner && owner->cluster && owner->cluster != birth->core->identity.cluster)
+        status = MYCO_EWRONGCLUSTER;
+    if (status == MYCO_ECORRUPT) {
+        report_problem(birth->core, message, "The store holds no backup, so delete that object");
+        end_birth(birth, true);
+    } else if (status) {
+        took_over(status, message, NULL, birth);
+    } else if (birth->inspects_only || !still_leads(birth)) {
+        birth->core->member->birth_problem[0] = 0;
+        end_birth(birth, true);
+    } else {
+        myco_chain_claim(birth->chain, birth->core->identity.cluster, claimed, birth);
+    }
+}
+
+/* A cluster writes its first manifest before any data. So data without a manifest is the rest of a
+ * backup, which an empty cluster would hide and then delete. */
+static void on_data(int status, const char *message, void *data)
+{
+    struct core_birth *birth = data;
+    if (status == MYCO_EEXISTS) {
+        report_problem(birth->core, "it holds backup data, but its manifests (m/) are missing",
+            "Put the manifests back. To start an empty cluster instead, use another --store, or "
+            "delete d/ and t/ from this one");
+        end_birth(birth, true);
+    } else if (status) {
+        took_over(status, message, NULL, birth);
+    } else {
+        myco_chain_owner(birth->chain, on_owner, birth);
+    }
+}
+
+static void on_latest(int status, const char *message, struct myco_manifest *manifest, void *data)
+{
+    struct core_birth *birth = data;
+    if (status)
+        took_over(status, message, NULL, birth);
+    else if (manifest)
+        myco_chain_owner(birth->chain, on_owner, birth);
+    else
+        myco_chain_check_empty(birth->chain, on_data, birth);
+}
+
+static void inspect_store(struct myco_core *core, bool inspects_only)
+{
+    struct core_birth *birth = core->member->birth = myco_alloc(sizeof *birth);
+    birth->core = core;
+    birth->term = myco_rlog_term(core->log);
+    birth->inspects_only = inspects_only;
+    birth->chain = myco_chain_new(core->options.store);
+    myco_chain_latest(birth->chain, on_latest, birth);
+}
+
 void core_birth(struct myco_core *core)
 {
-    if (core->failed || core->state->cluster || look_at_store(core) ||
-        !myco_rlog_is_established(core->log))
-        return;
+    if (core->failed || core->state->cluster || look_at_store(core)) return;
     uint64_t now = myco_now_ms(core->env);
+    if (!myco_rlog_is_established(core->log)) {
+        if (core->options.store && !core->member->birth && myco_commands_leader(core->commands) &&
+            now >= core->started_ms + FOLLOWER_MS && now >= core->member->born_at_ms + FOLLOWER_MS)
+            inspect_store(core, true);
+        return;
+    }
     if (core->member->born_asked && now - core->member->born_at_ms < 3000) return;
     if (core->member->birth) return;
     if (!core->member->born_asked && core->member->born_at_ms &&
@@ -144,14 +237,8 @@ void core_birth(struct myco_core *core)
     if (!core_store_vacant(core)) return;
     core->member->born_asked = true;
     core->member->born_at_ms = now;
-    if (!core->options.store) {
+    if (core->options.store)
+        inspect_store(core, false);
+    else
         propose_birth(core, 1, NULL);
-        return;
-    }
-    struct core_birth *birth = myco_alloc(sizeof *birth);
-    birth->core = core;
-    birth->term = myco_rlog_term(core->log);
-    core->member->birth = birth;
-    birth->chain = myco_chain_new(core->options.store);
-    myco_chain_claim(birth->chain, core->identity.cluster, claimed, birth);
 }

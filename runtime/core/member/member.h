@@ -51,7 +51,8 @@ struct core_member {
     struct core_birth *birth; /* of a cluster, under way */
     uint64_t born_at_ms;
     bool born_asked, store_looked_at;
-    bool founder; /* This process took part in the bootstrap of its cluster. */
+    char birth_problem[400]; /* Why no cluster can be formed from the object store, or "". */
+    bool founder;            /* This process took part in the bootstrap of its cluster. */
     struct myco_addr candidates[MYCO_JOINS_MAX];
     unsigned candidate_count;
     struct myco_timer joining;

@@ -70,7 +70,9 @@ static void look(struct myco_core *core, char *why, size_t size)
     *why = 0;
     if (core_voters_missing(core, why, size)) return;
     if (!core->joined || !core->state->cluster) {
-        if (!core_store_problem(core, why, size))
+        if (!core->state->cluster && core->member->birth_problem[0])
+            snprintf(why, size, "%s", core->member->birth_problem);
+        else if (!core_store_problem(core, why, size))
             snprintf(why, size, "this node has not joined a cluster yet");
     } else if (core->member->founder && members < core->options.expect) {
         /* Only the bootstrap waits for them. Members that have left since are still counted. */

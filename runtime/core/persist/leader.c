@@ -339,6 +339,7 @@ void persist_leader_tick(struct core_persist *persist)
     if (!core_store_usable(core)) return;
     if (!persist->took_over) {
         if (persist->take_over_at_ms && now - persist->take_over_at_ms < AGAIN_MS) return;
+        if (!core_store_allows_writer(core, epoch)) return;
         persist->taking_over = true;
         myco_chain_take_over(persist->chain, persist->epoch, taken_over, persist);
         return;

@@ -1,7 +1,7 @@
 /* Uploading: what primaries here committed goes into objects of the store, on the schedule of the
  * persistence policy. */
 #include "core/persist/persist.h"
-#include "core/hypha/copies.h"
+#include "core/hypha/compare.h"
 #include "core/persist/upkeep.h"
 #include "object/chain.h"
 
@@ -164,6 +164,9 @@ static void upload(struct core_persist *persist)
 {
     struct myco_core *core = persist->core;
     struct persist_gather *gather = &persist->gather;
+    /* A data directory that was rolled back repeats a generation, but must not repeat a key. */
+    uint64_t first_number =
+        core->identity.generation > 1 ? core->copies->compare->start_id >> 24 : 0;
     persist->vouch = gather->vouch;
     gather->vouch = (struct persist_vouch){0};
     persist->vouch.serial = ++persist->counter;
@@ -173,7 +176,7 @@ static void upload(struct core_persist *persist)
     persist->vouched = false;
     snprintf(persist->vouch.key, sizeof persist->vouch.key, "d/%016llx/%llu-%llu",
         (unsigned long long)core->identity.id, (unsigned long long)core->identity.generation,
-        (unsigned long long)persist->counter);
+        (unsigned long long)(first_number + persist->counter));
     persist->store->ops->put(persist->store, persist->vouch.key, myco_buf_as_slice(&gather->bytes),
         0, uploaded, persist);
 }
@@ -307,6 +310,7 @@ static void take_list(struct core_persist *persist, uint64_t from, struct myco_r
     const struct myco_election_record *election =
         myco_state_election(persist->core->state, "mycel");
     if (!election || election->holder != from || election->epoch != epoch) return;
+    if (!core_store_compared(persist->core)) return; /* It asks again. */
     /* What an older leader said and this one does not, did not get into a manifest. */
     MYCO_MAP_EACH (struct persist_uploaded, stale, &persist->uploaded) {
         stale->to = stale->sections = 0;

@@ -62,6 +62,7 @@ bool core_store_usable(struct myco_core *core)
     const struct myco_election_record *writer = store_writer(core);
     if (!core_persist_store(core) || !writer || store->taken_over_by) return false;
     if (!store_enabled(core)) return true;
+    if (!core_store_compared(core)) return false;
     if (store_is_writer(core)) return store_confirmed(store);
     if (!can_witness(core, writer->holder)) return true;
     return store_confirmed(store) && store->verdict_epoch == writer->epoch;
@@ -331,6 +332,7 @@ void core_store_tick(struct myco_core *core)
     struct store_run *run = &store->run;
     uint64_t now_ms = myco_now_ms(core->env);
     if (!core->transport || store->stopped || core->failed || !store_enabled(core)) return;
+    store_rollback_tick(store);
     if (store->founded && store->founded == core->state->cluster) {
         store->founded = 0;
         store_confirm(store);
@@ -383,5 +385,6 @@ void core_store_stop(struct myco_core *core)
 
 void core_store_free(struct myco_core *core)
 {
+    store_rollback_free(core->store_check);
     myco_free(core->store_check);
 }

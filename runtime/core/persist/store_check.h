@@ -10,6 +10,7 @@
  *     store_peers.c      The STORE messages, and the witness's side of the proof.
  *     store_heartbeat.c  The manifest writer rewrites the marker while it has nothing else to write.
  *     store_vacancy.c    A new cluster takes a store over only if that heartbeat has stopped.
+ *     store_rollback.c   A restarted node makes sure that its data is not older than the backup.
  *     store_claim.c      `pulse backup claim` and `pulse backup release`.
  *     store_status.c     What doctor, the metrics and error messages show. */
 #ifndef MYCO_CORE_PERSIST_STORE_CHECK_H
@@ -18,6 +19,7 @@
 #include "core/internal.h"
 #include "object/manifest.h"
 
+struct core_hypha;
 struct msgpack_packer;
 
 void core_store_open(struct myco_core *core);
@@ -42,6 +44,13 @@ bool core_store_discards(const struct myco_core *core, const struct myco_manifes
 bool core_store_restoring(const struct myco_core *core);
 /* Like core_persist_flush(). The last node of a cluster also records that the cluster stopped. */
 void core_store_flush(struct myco_core *core, void (*done)(void *data), void *data);
+
+/* Whether a restarted primary with the longest log may serve, and whether the holder of `mycel` in this
+ * epoch may take the manifests over. Called repeatedly; they fail the node if the backup is newer. */
+bool core_store_allows_serving(struct core_hypha *copy, bool replica_is_offline);
+bool core_store_allows_writer(struct myco_core *core, uint64_t epoch);
+/* Whether offsets in the manifest are known to refer to the records that this node serves. */
+bool core_store_compared(const struct myco_core *core);
 
 /* Whether a new cluster may take the store over. Called repeatedly; fails the node if not. */
 bool core_store_vacant(struct myco_core *core);

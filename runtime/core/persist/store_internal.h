@@ -78,6 +78,22 @@ struct store_failure {
     char message[160];
 };
 
+struct store_shard {
+    uint64_t epoch, offset; /* Where its backup ends. */
+    uint64_t
+        unchecked_epoch; /* The epoch in which it began to serve before that was known, or 0. */
+};
+
+/* The newest manifest, as this node read it after its restart. */
+struct store_rollback {
+    bool reading, is_read, is_checked;
+    uint64_t retry_ms;
+    struct store_failure reads;
+    uint64_t cluster, incarnation, epoch;
+    uint64_t septum;        /* The highest id. */
+    struct myco_map shards; /* persist_hypha_key() → struct store_shard */
+};
+
 struct store_rejection {
     char name[MYCO_NAME_SIZE_MAX + 1];
     enum store_verdict verdict;
@@ -107,6 +123,7 @@ struct core_store {
     struct store_admission admission;
     struct store_heartbeat heartbeat;
     struct store_vacancy vacancy;
+    struct store_rollback rollback;
     struct store_rejection rejected[STORE_REJECTED_MAX];
     uint32_t rejected_count, witnessing;
 };
@@ -138,6 +155,10 @@ void store_admission_decide(struct core_store *store); /* A proof has ended befo
 /* store_heartbeat.c */
 void store_heartbeat_open(struct core_store *store);
 void store_heartbeat_tick(struct core_store *store);
+
+/* store_rollback.c */
+void store_rollback_tick(struct core_store *store);
+void store_rollback_free(struct core_store *store);
 
 /* store_status.c */
 const char *store_verdict_text(enum store_verdict verdict);

@@ -52,6 +52,9 @@ static const char *lasting_error(const struct core_store *store)
         return store->writes.message;
     if (store->reads.since_ms && now_ms >= store->reads.since_ms + PERSIST_AWAY_MS)
         return store->reads.message;
+    const struct store_failure *manifest = &store->rollback.reads;
+    if (manifest->since_ms && now_ms >= manifest->since_ms + PERSIST_AWAY_MS)
+        return manifest->message;
     if (persist->failing_since_ms && now_ms >= persist->failing_since_ms + PERSIST_AWAY_MS)
         return persist->failure;
     bool silent = (run->active && !run->awaits_verdict && now_ms >= run->step_ms + SILENT_MS) ||

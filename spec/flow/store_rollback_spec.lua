@@ -1,0 +1,233 @@
+-- A cluster never continues from a state that is older than its backup. Catches: a data directory that was rolled back,
+-- a store that has lost its manifests, and a backup that one unreadable object makes impossible to restore.
+
+local cluster_module = require "spec.support.cluster"
+local helper = require "spec.support.helper"
+local matrix = require "spec.support.fault_matrix"
+local s3_module = require "spec.support.s3"
+
+local pulse = matrix.pulse
+
+local OLDER <const> = "data directory is older than the cluster's backup"
+
+describe("a cluster with a backup", function()
+  local cluster
+
+  local function shell(command) assert(os.execute(("cd %s && %s"):format(cluster.folder, command))) end
+  local function store() return ("file:%s/store"):format(cluster.folder) end
+
+  local function start(names, url)
+    cluster = cluster_module.new(names, { expect = #names })
+    cluster.options.args = { "--store", url or store() }
+    cluster:start(names)
+    pulse(cluster, "a", "septum", "create", "orders", "--level", "object", "--hyphae", "8",
+      "--replicas", #names > 1 and "2" or "0")
+    matrix.fill(cluster, "a", "orders", 10)
+  end
+
+  local function count(septum)
+    return helper.wait_until("shards", 30, function()
+      return tonumber(cluster:pulse("a", "count", septum or "orders").out)
+    end)
+  end
+
+  local function each(action)
+    for _, name in ipairs(cluster.names) do action(name, cluster.nodes[name]) end
+  end
+
+  local function kill_all()
+    each(function(name, node) if not node.process.status then cluster:stop(name, "sigkill") end end)
+  end
+
+  local function snapshot() each(function(name, node) shell(("cp -a %s %s.old"):format(node.data, name)) end) end
+  local function wipe() each(function(_, node) helper.remove(node.data) end) end
+
+  local function roll_back()
+    wipe()
+    each(function(name, node) shell(("mv %s.old %s"):format(name, node.data)) end)
+  end
+
+  local function refuses_to_run()
+    cluster:spawn("a")
+    assert.not_equal(0, cluster:wait_end("a"))
+    assert.matches(OLDER, cluster:log("a"), 1, true)
+  end
+
+  -- In place of an empty start, which would wait for the killed cluster's heartbeat.
+  local function restore()
+    wipe()
+    local ran = helper.run { "restore", "--at", "0s", "--force", table.unpack(cluster.options.args) }
+    assert.equal(0, ran.status, ran.err)
+    cluster:start(cluster.names)
+  end
+
+  local function not_ready(pattern, name)
+    return helper.wait_until("the reason", 30, function()
+      local reason = cluster:pulse(name or "a", "status", "--json").out:match '"not_ready":"([^"]*)"'
+      return reason and reason:find(pattern) and reason
+    end)
+  end
+
+  local function corrupt_last(pattern)
+    shell(("printf XXXX | dd of=$(ls %s | tail -1) bs=1 seek=30 conv=notrunc status=none"):format(pattern))
+  end
+
+  after_each(function() cluster:close() end)
+
+  it("refuses a data directory from earlier in the last run, however often it is started", function()
+    start { "a" }
+    snapshot()
+    matrix.fill(cluster, "a", "orders", 20)
+    kill_all()
+    roll_back()
+    for _ = 1, 3 do refuses_to_run() end
+    wipe()
+    cluster:spawn("a")
+    assert.equal(20, count())
+  end)
+
+  it("refuses data directories from before the last start, and leaves the backup intact", function()
+    start { "a", "b", "c" }
+    kill_all()
+    snapshot()
+    cluster:start(cluster.names)
+    matrix.fill(cluster, "a", "orders", 20)
+    kill_all()
+    roll_back()
+    each(function(name) cluster:spawn(name) end)
+    helper.wait_until("a node to fail", 30, function()
+      return (cluster:log("a") .. cluster:log("b") .. cluster:log("c")):find(OLDER, 1, true)
+    end)
+    kill_all()
+    restore()
+    assert.equal(20, count())
+  end)
+
+  it("refuses a data directory that lacks only a later septum", function()
+    start { "a" }
+    snapshot()
+    pulse(cluster, "a", "septum", "create", "later", "--level", "object", "--replicas", "0", "--hyphae", "1")
+    matrix.fill(cluster, "a", "later", 5)
+    kill_all()
+    roll_back()
+    refuses_to_run()
+    restore()
+    assert.equal(5, count("later"))
+  end)
+
+  it("serves while the store is unreachable, and finds the rollback when it returns", function()
+    if s3_module.why_not() then return pending(s3_module.why_not()) end
+    local s3 = s3_module.start()
+    finally(function() s3:stop() end)
+    start({ "a" }, s3:url("rollback") .. "&attempts=1")
+    cluster:stop("a")
+    snapshot()
+    cluster:start { "a" }
+    matrix.fill(cluster, "a", "orders", 20)
+    cluster:stop("a")
+    roll_back()
+    s3.fault = function() return "lost" end
+    cluster:start { "a" }
+    assert.equal(10, count())
+    s3.fault = function() end
+    assert.not_equal(0, cluster:wait_end("a"))
+    assert.matches(OLDER, cluster:log("a"), 1, true)
+    restore()
+    assert.equal(20, count())
+  end)
+
+  it("can keep an older data directory on request, without overwriting older restore points", function()
+    start { "a" }
+    cluster:stop("a")
+    snapshot()
+    cluster:start { "a" }
+    matrix.fill(cluster, "a", "orders", 20)
+    cluster:stop("a")
+    shell("find store/d -type f | xargs cksum >before")
+    roll_back()
+    assert.equal(0, helper.run({ "restore", "--at", "0s", "--force", "--store", store() }).status)
+    cluster:start { "a" }
+    pulse(cluster, "a", "backup", "claim")
+    assert.equal(10, count())
+    assert.matches(" 0 corrupt", pulse(cluster, "a", "backup", "verify"))
+    shell("cut -d' ' -f3 before | xargs cksum | cmp before")
+  end)
+
+  it("is not replaced by an empty one while its manifests are missing", function()
+    start { "a" }
+    cluster:stop("a")
+    wipe()
+    shell("mv store/m manifests")
+    cluster:spawn("a")
+    not_ready "manifests %(m/%) are missing"
+    assert.not_equal(0, cluster:pulse("a", "septum", "create", "early", "--timeout", "1s").status)
+    shell("mv manifests store/m")
+    assert.equal(10, count())
+  end)
+
+  it("starts empty from a store that has neither manifests nor data", function()
+    start { "a" }
+    cluster:stop("a")
+    wipe()
+    shell("rm -r store/m store/d")
+    cluster:start { "a" }
+  end)
+
+  it("reports on every node that --cluster does not match the store", function()
+    start { "a", "b", "c" }
+    kill_all()
+    wipe()
+    assert.equal(0, helper.run({ "restore", "--at", "0s", "--force", "--store", store() }).status)
+    cluster.options.cluster = "other"
+    each(function(name) cluster:spawn(name) end)
+    each(function(name) assert.matches("--cluster", not_ready("another name", name), 1, true) end)
+  end)
+
+  it("reports a corrupt newest manifest, and is restored from an earlier one", function()
+    start { "a" }
+    pulse(cluster, "a", "backup", "now")
+    cluster:stop("a")
+    wipe()
+    corrupt_last("store/m/*/*")
+    cluster:spawn("a")
+    not_ready "mycorrizal restore %-%-at"
+    assert.equal(0, helper.run({ "restore", "--at", "0s", "--force", "--store", store() }).status)
+    assert.equal(10, count())
+  end)
+
+  it("is restored although the store's claim is corrupt", function()
+    start { "a" }
+    cluster:stop("a")
+    wipe()
+    corrupt_last("store/cluster/[0-9]*")
+    cluster:start { "a" }
+    assert.equal(10, count())
+    cluster:stop("a")
+    corrupt_last("store/cluster/[0-9]*")
+    restore()
+    assert.equal(10, count())
+  end)
+
+  it("is restored after a key was retired without re-encrypting the store", function()
+    cluster = cluster_module.new({ "a" }, { expect = 1 })
+    local old, new = helper.run({ "keygen" }).out, helper.run({ "keygen" }).out
+    local function start_with(keys)
+      cluster.options.args = { "--store", store(), "--store-key", helper.write(cluster.folder .. "/keys", keys) }
+      shell("chmod 600 keys")
+      cluster:start { "a" }
+    end
+    start_with(old)
+    pulse(cluster, "a", "septum", "create", "orders", "--level", "object", "--replicas", "0", "--hyphae", "2")
+    matrix.fill(cluster, "a", "orders", 10)
+    cluster:stop("a")
+    start_with(new .. old)
+    pulse(cluster, "a", "backup", "now")
+    cluster:stop("a")
+    start_with(new)
+    pulse(cluster, "a", "backup", "now", "--full")
+    cluster:stop("a")
+    wipe()
+    start_with(new)
+    assert.equal(10, count())
+  end)
+end)

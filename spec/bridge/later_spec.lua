@@ -99,7 +99,7 @@ describe("things kept for later", function()
   it("says what is wrong", function()
     local cases = {
       { "a b", { delay = "1s" }, "subject" },
-      { "a", { delay = "1s", id = "a b" }, "the id 'a b'" },
+      { "a", { delay = "1s", id = "a b" }, "the ID 'a b'" },
       { "a", { delay = "9999d" }, "ten years" },
     }
     for _, case in ipairs(cases) do

@@ -25,11 +25,12 @@ describe("the first start of a node", function()
   after_each(function() cluster:close() end)
 
   it("logs one line about policies and features, and records an event for each feature", function()
-    local events = cluster:ask("a", "events", "--kind", "feature.activated")
+    local listed = cluster:pulse("a", "events", "--kind", "feature.activated").out
+    local _, events = listed:gsub("feature%.activated", "")
     local lines = logged()
     assert.equal(1, #lines, table.concat(lines, "\n"))
-    assert.is_true(#events > 1)
-    assert.equal(#events, tonumber(lines[1]:match "activated the features .* count=(%d+)"))
+    assert.is_true(events > 1)
+    assert.equal(events, tonumber(lines[1]:match "activated the features .* count=(%d+)"))
   end)
 
   it("still logs a policy that is applied later", function()

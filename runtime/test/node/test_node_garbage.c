@@ -159,7 +159,7 @@ static void test_admin(const char *where, const char *what)
     for (int i = 0; i < 3; i++)
         ok(hangs_up(where, words[talk[i]].bytes, words[talk[i]].size, NULL, 0), "%s: %s", what,
             words[talk[i]].what);
-    const char *line = proc_says(&node, "warn pulse:", "refused");
+    const char *line = proc_says(&node, "warn pulse:", "protocol error");
     ok(line != NULL, "and it has said so");
     note("%s", line ? line : proc_log(&node));
 }

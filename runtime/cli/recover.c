@@ -147,9 +147,8 @@ static int judge_others(const struct recover *recover, struct myco_err *err)
     other = recover->yes || recover->dry_run ? NULL : first_that(recover, RECOVER_SILENT);
     if (other)
         return myco_err(err, MYCO_EBUSY,
-            "node '%s' does not respond at %s: it may be behind a network partition and still "
-            "serving. Make sure that it is stopped, or pass --yes to confirm that all silent nodes "
-            "are lost",
+            "node '%s' does not respond at %s, and may still be serving behind a network "
+            "partition: stop it, or pass --yes if all silent nodes are lost",
             other->member->name, myco_addr_text(&other->member->addr, addr));
     return 0;
 }

@@ -42,7 +42,7 @@ describe("a workbook", function()
     put "openpyxl.xlsx"
     assert.equal('{"id":1,"at":"08:30:00"}\n{"id":2,"at":"23:59:59"}\n', (run ', sheet = "Other"'))
     local _, err = run ', sheet = "Others"'
-    assert.truthy(err:find("it has no sheet 'Others'; there are: Hidden, Sales, Other", 1, true), err)
+    assert.truthy(err:find("has no sheet 'Others'; available sheets: Hidden, Sales, Other", 1, true), err)
   end)
 
   -- As others see it: openpyxl's types and values.

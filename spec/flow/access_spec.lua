@@ -99,7 +99,7 @@ return {
 
     local entries = assert(cluster:ask("b", "audit", "--refused", "--user", "alice"))
     assert.same({ "alice", "eval", "refused" }, { entries[1].who, entries[1].what, entries[1].outcome })
-    assert.matches("by way of a", entries[1].from, 1, true)
+    assert.matches("via a", entries[1].from, 1, true)
     local written = local_pulse("a", "audit", "--limit", "100")
     assert.matches("user set +name=alice role=reader +done: %- → reader", written)
     assert.not_matches("wrong", written, 1, true)

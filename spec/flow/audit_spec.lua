@@ -39,7 +39,7 @@ describe("the audit log", function()
     for what, kept in pairs {
       ["start of the audit log is missing"] = { table.unpack(lines, 2) },
       ["end of the audit log is missing"] = { table.unpack(lines, 1, #lines - 1) },
-      ["its end is missing"] = {},
+      ["the end of the audit log is missing"] = {},
     } do
       helper.write(path, table.concat(kept))
       assert.matches(what, verify().err, 1, true)

@@ -48,7 +48,7 @@ return {
     local path = helper.write(folder .. "/picky.lua", FIRST:format "if world.septum ~= 's' then error 'who?' end")
     local ran = simulate("--policy", path)
     assert.equal(1, ran.status)
-    assert.matches("VIOLATION at %d+ ms: placement: version 1 failed on n%d, .* who%?", ran.err)
+    assert.matches("VIOLATION at %d+ ms: placement policy: version 1 failed on n%d, .* who%?", ran.err)
   end)
 
   it("refuses what it can't apply, before anything runs", function()

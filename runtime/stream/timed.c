@@ -219,7 +219,7 @@ void myco_timed_step(const struct myco_timed_ask *ask, const struct myco_timed *
         if (out->op == MYCO_TIMED_PUT && unchanged(is, &out->then)) out->op = MYCO_TIMED_KEEP;
     } else if (!is) {
         refuse(out, MYCO_ENOTFOUND,
-            "the delayed message, schedule or job has finished or was cancelled");
+            "no such delayed message, schedule or job: it may have finished or been cancelled");
     } else {
         out->then = *is;
         switch (ask->verb) {

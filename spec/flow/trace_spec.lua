@@ -62,7 +62,7 @@ describe("pulse trace", function()
     end
     local out = helper.pulse(cluster.nodes.a, { "trace", "carts", key }).out
     assert.matches("^hypha %d+ of carts, level disk: a .*[abc], which waits for [abc], [abc]\n", out)
-    assert.matches("\n[%d.]+ ms in all; .*\nAT +TOOK", out)
+    assert.matches("\n[%d.]+ ms in total; .*\nAT +TOOK", out)
   end)
 
   -- A signal takes a moment to reach them on a busy machine.

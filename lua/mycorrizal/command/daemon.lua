@@ -77,7 +77,7 @@ end
 
 -- A line for each part of the cluster that it writes to, in columns.
 local function forwards_text(forwards)
-  local rows, widths, lines = { { "into", "records", "size", "oldest", "records/s", "room", "" } }, {}, {}
+  local rows, widths, lines = { { "destination", "records", "size", "oldest", "records/s", "free", "" } }, {}, {}
   for i, way in ipairs(forwards) do
     local age_ms = way.oldest_ms and math.max(0, loop.wall_ms() - way.oldest_ms)
     rows[i + 1] = {

@@ -159,7 +159,7 @@ return {
         "TIME", "Store the message durably, publish it after this delay, and print its ID. See `pulse delayed`.",
         duration = true,
       },
-      id = { "ID", "Message ID for deduplication. A subscriber receives each ID only once." },
+      id = { "ID", "Message ID for deduplication. With --delay, it replaces a delayed message with this ID." },
     },
     run = publish,
   },

@@ -57,7 +57,8 @@ local function look_at_fence(context, given)
   local name, epoch = fences.of { fence = given }
   local newer = fences.newer(context.node, name, epoch)
   if not newer then return true end
-  return nil, ("fenced: epoch %d of '%s' is stale; this node has seen epoch %d"):format(epoch, name, newer), "EFENCED"
+  return nil, ("fenced: epoch %d of '%s' is stale; the current epoch is at least %d"):format(epoch, name, newer),
+    "EFENCED"
 end
 
 local function get(context, args, flags)

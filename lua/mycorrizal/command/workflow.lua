@@ -174,7 +174,7 @@ end
 return {
   {
     name = "workflow list", summary = "Lists the workflows, where they run, and their progress.",
-    doc = "The command queries all nodes. LAG is the amount of input that has not been read yet.",
+    doc = "The command queries all nodes. LAG is the number of records that have not been read yet.",
     args = {}, client = list, run = list_here,
     flags = {
       json = JSON,

@@ -20,7 +20,7 @@ describe("hyphae that moved", function()
   it("for one cause are one line, whoever tells of them", function()
     local died = { kind = "member.dead", time_ms = 1, node = "n1", text = "n2 is dead" }
     assert.same({
-      "n1 n2 is dead", "n1, n3 30 hyphae of carts, pages moved from n2 to n1, n3: n2 died",
+      "n1 n2 is dead", "n1, n3 30 shards of carts, pages moved from n2 to n1, n3: n2 died",
       "n1 one: placement",
     }, lines {
       died, moved(2, "n1", "carts", "n2", "n1", 8, "n2 died"), moved(3, "n1", "carts", "n2", "n3", 8, "n2 died"),
@@ -30,7 +30,7 @@ describe("hyphae that moved", function()
   end)
 
   it("much later are another line, and the first primaries are no move", function()
-    assert.same({ " one: placement", " one: placement", " 5 hyphae of carts now have n1, n2 as their primary" }, lines {
+    assert.same({ " one: placement", " one: placement", " 5 shards of carts assigned to primary n1, n2" }, lines {
       moved(1, nil, "carts", "n2", "n1", 8, "placement"), moved(60000, nil, "carts", "n2", "n1", 8, "placement"),
       moved(60001, nil, "carts", nil, "n1", 2, "placement"), moved(60002, nil, "carts", nil, "n2", 3, "placement"),
     })

@@ -3,6 +3,7 @@
  * costs speed, so that only evaluations are watched. Coroutines inherit the hook of who makes them:
  * one that still runs when no evaluation does is free of it. */
 #include <lauxlib.h>
+#include <string.h>
 
 #include "bridge/state.h"
 #include "env/cpu_clock.h"
@@ -11,9 +12,17 @@
 /* In a place that can't be suspended: a sort, a gsub, a metamethod called from C. */
 #define STUCK_NS (250 * 1000000ull)
 
+/* Whether the hook interrupted the scheduler. Suspending a task there would leave the ready queue
+ * half updated, and no task would run again. */
+static bool is_in_scheduler(lua_State *L, lua_Debug *event)
+{
+    lua_getinfo(L, "S", event);
+    return event->source[0] == '@' && (strstr(event->source, "mycorrizal/task.lua") ||
+                                          strstr(event->source, "mycorrizal/io/loop.lua"));
+}
+
 static void on_count(lua_State *L, lua_Debug *event)
 {
-    (void)event;
     struct myco__state *state = myco__state_of(L);
     uint64_t now = uv_hrtime();
     if (!state->guard.task) {
@@ -26,7 +35,10 @@ static void on_count(lua_State *L, lua_Debug *event)
         luaL_error(L, "the code exceeded its time limit");
     }
     if (L == state->guard.task && lua_isyieldable(L)) {
-        lua_yield(L, 0);
+        if (is_in_scheduler(L, event))
+            lua_sethook(L, on_count, LUA_MASKCOUNT, 1); /* suspend it as soon as it has left */
+        else
+            lua_yield(L, 0);
         return;
     }
     if (now > state->guard.slice_end_ns + STUCK_NS && myco_cpu_ns() > state->guard.stuck_at_ns) {

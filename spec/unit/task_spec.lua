@@ -184,6 +184,19 @@ describe("a guarded task", function()
     assert.not_equal("done", guarded.status)
   end)
 
+  it("is never suspended inside the scheduler", function()
+    local suspensions = 0
+    local guarded = task.start_guarded(60, function()
+      while suspensions < 20 do task.current() end
+    end)
+    while guarded.status == "running" do
+      task.sleep("1ms")
+      local frame = debug.getinfo(guarded.co, 0, "S")
+      suspensions = suspensions + 1
+      if frame and frame.what ~= "C" then assert.not_matches("mycorrizal/task.lua", frame.source, 1, true) end
+    end
+  end)
+
   it("is ended soon when it is cancelled while it computes", function()
     local guarded = task.start_guarded(60, function() while true do end end)
     guarded.joined = true

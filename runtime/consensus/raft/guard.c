@@ -10,6 +10,7 @@
  *                       after compaction.) It is cut before each RAFT_CHANGE; see raft/step.c.
  *     append's result   a rejection of what this follower had acknowledged is stale: refused; its
  *                       hint may not fall behind that either, or `next` falls to `match` and below.
+ *                       If such rejections persist, the follower has lost entries: a new term begins.
  *     vote              only for the sender itself.
  *     vote's result     only to a candidate: libraft reads a candidate's fields in any state.
  *     install           not while one is being installed (libraft leaks it).
@@ -17,6 +18,8 @@
 #include "consensus/raft/internal.h"
 
 #include "base/mem.h"
+
+#define REGRESSED_MS 1000 /* Added to two election timeouts. */
 
 struct from {
     uint64_t id;
@@ -188,6 +191,34 @@ static bool on_append(struct myco_rlog *log, const struct from *from, struct myc
     return true;
 }
 
+/* Delayed rejections stop, and acknowledgements follow them. Those of a follower whose disk was rolled
+ * back continue for ever. One follower is watched at a time. */
+static bool has_regressed(struct myco_rlog *log, uint64_t id, uint64_t term)
+{
+    uint64_t now_ms = myco__rlog_now_ms(log), period_ms = REGRESSED_MS + 2 * log->election_ms;
+    if (!log->regressed.id || log->regressed.term != term ||
+        now_ms - log->regressed.last_ms > period_ms / 2) {
+        log->regressed.id = id;
+        log->regressed.term = term;
+        log->regressed.first_ms = now_ms;
+    }
+    if (log->regressed.id != id) return false;
+    log->regressed.last_ms = now_ms;
+    return now_ms - log->regressed.first_ms >= period_ms;
+}
+
+/* libraft never lowers a follower's match index within a term. */
+static bool end_term(struct myco_rlog *log, const struct from *from, struct raft_message *result)
+{
+    MYCO_WARN(log->env->log, "consensus",
+        "a server has lost entries that it acknowledged; the leader steps down so that they are "
+        "sent "
+        "again",
+        "server=%016llx", (unsigned long long)from->id);
+    result->append_entries_result.term++;
+    return step_message(log, from, result) == 0;
+}
+
 static bool on_append_result(
     struct myco_rlog *log, const struct from *from, const struct myco__rlog_view *view)
 {
@@ -199,8 +230,12 @@ static bool on_append_result(
     raft_index match = 0;
     bool known =
         leads_this_term(log, view->term) && raft_match_index(&log->raft, from->id, &match) == 0;
+    if (known && view->rejected == 0 && log->regressed.id == from->id && view->index >= match)
+        log->regressed.id = 0;
     if (known && view->rejected > 0) {
-        if (view->rejected <= match) return refuse(log);
+        if (view->rejected <= match)
+            return has_regressed(log, from->id, view->term) ? end_term(log, from, &message)
+                                                            : refuse(log);
         uint64_t rejected = myco__rlog_snapshot_rejected(log, from->id, view->rejected);
         if (rejected > match) message.append_entries_result.rejected = rejected;
         if (message.append_entries_result.last_log_index < match)

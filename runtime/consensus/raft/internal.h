@@ -375,6 +375,9 @@ struct myco_rlog {
         struct myco_timer timer;
         uint64_t leader, term, at_ms;
     } died;
+    struct {
+        uint64_t id, term, first_ms, last_ms; /* id 0: none */
+    } regressed; /* A follower that keeps rejecting entries which it has acknowledged. */
 
     struct {
         struct myco_timer timer;

@@ -1,4 +1,5 @@
-/* Keys and contents of markers: "MYCL", u8 stopped, u32 CRC32C of the preceding bytes. */
+/* Keys and contents of markers: "MYCL", u8 stopped, u32 CRC32C of the preceding bytes. Optionally
+ * followed by u64 epoch, u64 sequence, and another u32 CRC32C of all preceding bytes. */
 #include "object/marker.h"
 
 #include <inttypes.h>
@@ -51,6 +52,25 @@ void myco_marker_encode(bool stopped, struct myco_buf *out)
     myco_buf_u32(out, MAGIC);
     myco_buf_u8(out, stopped);
     myco_buf_u32(out, myco_crc32c(0, out->data, out->size));
+}
+
+void myco_marker_add_position(struct myco_chain_position position, struct myco_buf *out)
+{
+    myco_buf_u64(out, position.epoch);
+    myco_buf_u64(out, position.sequence);
+    myco_buf_u32(out, myco_crc32c(0, out->data, out->size));
+}
+
+struct myco_chain_position myco_marker_position(const struct myco_buf *bytes)
+{
+    struct myco_reader in = myco_reader(bytes->data, bytes->size);
+    struct myco_chain_position position;
+    myco_read_bytes(&in, 9);
+    position.epoch = myco_read_u64(&in);
+    position.sequence = myco_read_u64(&in);
+    uint32_t crc = myco_read_u32(&in);
+    if (in.bad || crc != myco_crc32c(0, bytes->data, 25)) return (struct myco_chain_position){0};
+    return position;
 }
 
 int myco_marker_decode(int status, const struct myco_buf *bytes, bool *stopped)

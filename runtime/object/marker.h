@@ -5,7 +5,7 @@
 #ifndef MYCO_OBJECT_MARKER_H
 #define MYCO_OBJECT_MARKER_H
 
-#include "object/object.h"
+#include "object/catalog.h"
 
 #define MYCO_MARKER_PREFIX "cluster/"
 
@@ -27,6 +27,10 @@ struct myco_markers myco_markers_summarize(
 
 /* `stopped` means that the cluster's last node has shut down gracefully. */
 void myco_marker_encode(bool stopped, struct myco_buf *out);
+/* Appends the position of a committed manifest to an encoded marker, so that a reader can tell when
+ * the newest manifests are missing. The second function returns zero for a marker without one. */
+void myco_marker_add_position(struct myco_chain_position position, struct myco_buf *out);
+struct myco_chain_position myco_marker_position(const struct myco_buf *bytes);
 /* Takes the outcome of a GET. Returns its status, or EDENIED if the object is encrypted with a key
  * that the reader lacks, or ECORRUPT. `stopped` may be NULL. */
 int myco_marker_decode(int status, const struct myco_buf *bytes, bool *stopped);

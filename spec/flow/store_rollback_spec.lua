@@ -149,7 +149,7 @@ describe("a cluster with a backup", function()
     cluster:start { "a" }
     pulse(cluster, "a", "backup", "claim")
     assert.equal(10, count())
-    assert.matches(" 0 corrupt", pulse(cluster, "a", "backup", "verify"))
+    assert.matches(" 0 damaged", pulse(cluster, "a", "backup", "verify"))
     shell("cut -d' ' -f3 before | xargs cksum | cmp before")
   end)
 
@@ -162,6 +162,34 @@ describe("a cluster with a backup", function()
     not_ready "manifests %(m/%) are missing"
     assert.not_equal(0, cluster:pulse("a", "septum", "create", "early", "--timeout", "1s").status)
     shell("mv manifests store/m")
+    assert.equal(10, count())
+  end)
+
+  it("is not restored to an older state while its newest manifests are missing, unless an operator asks", function()
+    start { "a" }
+    shell("cp -a store/m older")
+    matrix.fill(cluster, "a", "orders", 20)
+    cluster:stop("a")
+    wipe()
+    shell("rm -r store/m && mv older store/m")
+    cluster:spawn("a")
+    not_ready "newest manifests %(m/%) are missing"
+    assert.equal(0, helper.run({ "restore", "--at", "0s", "--force", "--store", store() }).status)
+    assert.equal(10, count())
+  end)
+
+  it("rejects one voter's directory from before its last start, instead of leaving that node stuck", function()
+    start { "a", "b", "c" }
+    cluster:stop("c", "sigkill")
+    shell(("cp -a %s c.old"):format(cluster.nodes.c.data))
+    cluster:start { "c" }
+    pulse(cluster, "c", "septum", "create", "later", "--hyphae", "1")
+    cluster:stop("c", "sigkill")
+    helper.remove(cluster.nodes.c.data)
+    shell("mv c.old " .. cluster.nodes.c.data)
+    cluster:spawn("c")
+    assert.not_equal(0, cluster:wait_end("c"))
+    assert.matches("EDENIED", cluster:log("c"))
     assert.equal(10, count())
   end)
 

@@ -201,12 +201,19 @@ static void on_data(int status, const char *message, void *data)
 static void on_latest(int status, const char *message, struct myco_manifest *manifest, void *data)
 {
     struct core_birth *birth = data;
-    if (status)
+    if (status) {
         took_over(status, message, NULL, birth);
-    else if (manifest)
-        myco_chain_owner(birth->chain, on_owner, birth);
-    else
+    } else if (!manifest) {
         myco_chain_check_empty(birth->chain, on_data, birth);
+    } else if (core_store_had_newer(birth->core, manifest)) {
+        report_problem(birth->core, "its newest manifests (m/) are missing",
+            "Put them back. To accept the loss of the later writes, run `mycorrizal restore --at "
+            "0s "
+            "--force`");
+        end_birth(birth, true);
+    } else {
+        myco_chain_owner(birth->chain, on_owner, birth);
+    }
 }
 
 static void inspect_store(struct myco_core *core, bool inspects_only)

@@ -54,6 +54,8 @@ bool core_store_compared(const struct myco_core *core);
 
 /* Whether a new cluster may take the store over. Called repeatedly; fails the node if not. */
 bool core_store_vacant(struct myco_core *core);
+/* Whether the previous cluster's marker, as read by core_store_vacant(), names a later manifest. */
+bool core_store_had_newer(const struct myco_core *core, const struct myco_manifest *manifest);
 /* This node proposes the new cluster with this id, on its own store. */
 void core_store_founds(struct myco_core *core, uint64_t cluster);
 

@@ -60,6 +60,11 @@ static void write_marker(struct core_store *store)
     heartbeat->incarnation = core->state->incarnation;
     myco_marker_key(key, core->state->incarnation, core->state->cluster);
     myco_marker_encode(heartbeat->stopping, &bytes);
+    const struct myco_manifest *newest =
+        core->persist->took_over ? myco_chain_committed(core->persist->chain) : NULL;
+    if (newest)
+        myco_marker_add_position(
+            (struct myco_chain_position){newest->epoch, newest->sequence}, &bytes);
     myco_object_put_buf(core_persist_store(core), key, &bytes, 0,
         heartbeat->stopping ? on_last_marker : on_marker, store);
 }

@@ -67,7 +67,8 @@ struct store_heartbeat {
 struct store_vacancy {
     bool busy, waiting;
     struct myco_marker marker;
-    uint64_t signature;          /* Of the marker and the newest manifest. */
+    struct myco_chain_position position; /* That the marker names. */
+    uint64_t signature;                  /* Of the marker and the newest manifest. */
     uint64_t first_ms, quiet_ms; /* The first observation, and the last one with a change. */
     uint64_t began_ms, last_began_ms, next_ms, valid_until_ms;
 };

@@ -60,6 +60,7 @@ static void on_marker(int status, const char *message, struct myco_buf *bytes, v
     struct store_vacancy *vacancy = &store->vacancy;
     bool stopped = false;
     status = myco_marker_decode(status, bytes, &stopped);
+    if (status == 0) vacancy->position = myco_marker_position(bytes);
     bool answered = status == MYCO_EDENIED || status == MYCO_ECORRUPT;
     if (!step_done(store, answered ? 0 : status, message)) return;
     if (status == MYCO_EDENIED) {
@@ -118,6 +119,7 @@ static void on_markers(
     struct core_store *store = data;
     if (!step_done(store, status, message)) return;
     struct myco_object *objects = core_persist_store(store->core);
+    store->vacancy.position = (struct myco_chain_position){0};
     store->vacancy.marker = myco_markers_summarize(infos, count, 0).foreign;
     if (store->vacancy.marker.incarnation)
         objects->ops->list(objects, "m/", on_manifests, store);
@@ -137,6 +139,12 @@ bool core_store_vacant(struct myco_core *core)
     vacancy->began_ms = now_ms;
     objects->ops->list(objects, MYCO_MARKER_PREFIX, on_markers, store);
     return false;
+}
+
+bool core_store_had_newer(const struct myco_core *core, const struct myco_manifest *manifest)
+{
+    struct myco_chain_position position = {manifest->epoch, manifest->sequence};
+    return myco_chain_position_before(position, core->store_check->vacancy.position);
 }
 
 void core_store_founds(struct myco_core *core, uint64_t cluster)

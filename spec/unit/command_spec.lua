@@ -32,13 +32,14 @@ describe("a command line", function()
 
   it("is refused with a reason", function()
     local cases = {
-      { "no command frobnicate$", "frobnicate" }, { "no command scna: did you mean scan%?", "scna", "s" },
-      { "no command lst: did you mean list%?", "cron", "lst" },
-      { "no command psh: did you mean push%?", "jobs", "psh", "x" },
-      { "which of its commands", "policy" }, { "KEY is missing", "get", "s" },
-      { "takes no 'x'", "take", "s", "k", "x" }, { "no option %-%-ttl$", "get", "s", "k", "--ttl", "3" },
-      { "no option %-%-tll: did you mean %-%-ttl%?", "put", "s", "k", "v", "--tll", "3" },
-      { "its value is missing", "put", "s", "k", "v", "--ttl" },
+      { "unknown command frobnicate$", "frobnicate" }, { "unknown command scna: did you mean scan%?", "scna", "s" },
+      { "unknown command lst: did you mean list%?", "cron", "lst" },
+      { "unknown command psh: did you mean push%?", "jobs", "psh", "x" },
+      { "a subcommand is required", "policy" }, { "KEY is missing", "get", "s" },
+      { "unexpected argument 'x'", "take", "s", "k", "x" },
+      { "unknown option %-%-ttl$", "get", "s", "k", "--ttl", "3" },
+      { "unknown option %-%-tll: did you mean %-%-ttl%?", "put", "s", "k", "v", "--tll", "3" },
+      { "%-%-ttl requires a value", "put", "s", "k", "v", "--ttl" },
       { "is not a duration", "put", "s", "k", "v", "--ttl", "soon" },
       { "not an integer", "scan", "s", "--limit", "ten" }, { "takes no value", "get", "s", "k", "--json=yes" },
     }

@@ -64,7 +64,7 @@ describe("who changes what another one changed meanwhile", function()
       assert.equal(200, status)
       local lost, problem = api:ask(method, change, body "3", "-H", condition)
       assert.same({ 412, "ECONFLICT" }, { lost, problem.code })
-      assert.matches(name == "values" and "version does not match" or "read it again and retry", problem.detail)
+      assert.matches(name == "values" and "version does not match" or "read %l+ again and retry", problem.detail)
       if changed.etag then
         condition = "If-Match: " .. changed.etag
         assert.equal(200, (api:ask(method, change, body "4", "-H", condition)), "it says the new one")

@@ -52,7 +52,7 @@ end
 function M.not_there(name) return ("workflow %s has not been published"):format(name) end
 
 local function has_changed(now)
-  return ("workflow %s has changed and is now at version %d: look at it again")
+  return ("workflow %s has changed and is now at version %d; read it again and retry")
     :format(now.name, now.version)
 end
 

@@ -3,7 +3,8 @@
  *
  * Seal the hypha (it takes no writes), wait until nothing is pending, offer it to the next primary,
  * by a proposal to consensus. Between the offer and its end it does not serve at all: the other
- * may. A refused offer, or an heir that is gone, lets it go on as before.
+ * may. A refused offer, or an heir that is gone, lets it go on as before. At level=object, a write
+ * is pending until it is in the object store.
  *
  * On a full or hung disk pending writes stay so. The hypha is offered as it is, and this node leaves
  * its set, so that the next primary need not wait for it: it has all that was acknowledged, as
@@ -12,6 +13,7 @@
 #include "core/internal.h"
 #include "core/member/latency.h"
 #include "core/member/member.h"
+#include "core/persist/persist.h"
 #include "core/serve/reads.h"
 
 #define AGAIN_MS 5 /* between looks at what is sealed */
@@ -123,6 +125,7 @@ bool core_hyphae_hand_over(struct myco_core *core, bool all)
         if (!myco_hypha_sealed(copy->hypha)) myco_hypha_seal(copy->hypha);
         bool stuck = (core->disk_full || core_disk_hangs(core)) && core_hypha_journals(copy);
         if (core->copies->offering || !(stuck || myco_hypha_sealed_clean(copy->hypha))) continue;
+        if (!stuck && core_object_awaited(copy)) continue;
         const struct myco_set *set = myco_hypha_set(copy->hypha);
         myco_command_set(&body, stuck ? MYCO_SET_REPLACE : MYCO_SET_PRIMARY, copy->septum,
             copy->index, set->epoch, set->version, next, 0);

@@ -8,7 +8,8 @@
  * for the measured latency of the store, ends EUNKNOWN and says why (it is
  * on the disks, and comes into the store when that is back); new writes are refused with
  * EUNAVAILABLE before anything happened, as soon as the store has been away for PERSIST_AWAY_MS.
- * The copy is not primary in the same epoch any more: EUNKNOWN. */
+ * The copy is not primary in the same epoch any more: EUNKNOWN. A planned handover waits for
+ * these writes first (hypha/hand_over.c). */
 #include <stdio.h>
 
 #include "core/hypha/copies.h"
@@ -83,6 +84,17 @@ bool core_object_hold(struct core_hypha *copy, uint64_t number, uint64_t offset)
     MYCO_METRIC_SET(core->env->metrics, STORE_HELD, persist->held_count);
     persist_soon(persist);
     return true;
+}
+
+bool core_object_awaited(const struct core_hypha *copy)
+{
+    struct core_persist *persist = copy->core->persist;
+    char why[160];
+    if (!persist) return false;
+    MYCO_LIST_EACH (item, &persist->held)
+        if (MYCO_CONTAINER(item, struct persist_held, link)->stream == copy->stream)
+            return !persist_uploads_blocked(persist, why, sizeof why);
+    return false;
 }
 
 static void release(

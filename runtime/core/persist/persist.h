@@ -61,6 +61,8 @@ int core_object_ready(
 /* A write was committed: true when its acknowledgement waits for the object store; it is completed
  * later. */
 bool core_object_hold(struct core_hypha *copy, uint64_t token, uint64_t offset);
+/* Whether acknowledgements of this copy wait for a store that works. A new primary would fail them. */
+bool core_object_awaited(const struct core_hypha *copy);
 
 enum { PERSIST_VOUCH = 1, PERSIST_REFUSED, PERSIST_UPLOADED, PERSIST_ASK, PERSIST_UNNAMED };
 enum { PERSIST_BACKUP = 16, PERSIST_OUTCOME, PERSIST_FLUSH, PERSIST_OFFSETS, PERSIST_VERIFY };

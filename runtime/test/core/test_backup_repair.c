@@ -228,6 +228,54 @@ static void test_slow_store(void)
     backup_kit_stop();
 }
 
+/* ── Graceful restarts ── */
+
+static void on_left(void *data)
+{
+    ((struct backup_reply *)data)->done = true;
+}
+
+/* Node `via` writes every 10 ms while `host` leaves. Returns the number of failed writes. */
+static unsigned write_during_leave(unsigned host, unsigned via)
+{
+    static struct backup_reply replies[400];
+    struct backup_reply left = {0};
+    unsigned failures = 0, count = sizeof replies / sizeof *replies;
+    bool is_running = true;
+    memset(replies, 0, sizeof replies);
+    for (unsigned i = 0; i < count; i++) {
+        myco_core_put(kit.nodes[via].core, septum, myco_bytes(&i, sizeof i), myco_str("v"), NULL,
+            backup_kit_on_reply, &replies[i]);
+        if (i == 20) myco_core_leave(kit.nodes[host].core, 10000, on_left, &left);
+        myco_sim_run(kit.sim, 10);
+        if (left.done && is_running) myco_sim_crash(kit.sim, host, MYCO_SIM_KILL);
+        is_running = !left.done;
+    }
+    if (is_running) bail_out("node %u has not left within 4 s", host);
+    for (unsigned i = 0; i < count; i++)
+        if (backup_kit_wait(&replies[i]) && !failures++) printf("# %s\n", replies[i].message);
+    return failures;
+}
+
+static void test_rolling_restart(unsigned request_ms)
+{
+    struct myco_sim_disk_options store = {
+        .write_min_ns = request_ms * MYCO_SIM_MS, .write_max_ns = (request_ms + 1) * MYCO_SIM_MS};
+    unsigned failures = 0;
+    begin("kind=durable level=object hyphae=32");
+    for (unsigned i = 0; i < kit.count; i++)
+        myco_sim_disk_options(myco_sim_shared_disk(kit.sim, i), &store);
+    for (unsigned i = 0; i < 2 * kit.count; i++) {
+        failures += write_during_leave(i % kit.count, (i + 1) % kit.count);
+        myco_sim_start(kit.sim, i % kit.count);
+        backup_kit_await(backup_kit_is_ready, NULL, "the restart");
+        for (unsigned round = 0; round < 3; round++) failures += fill("second");
+    }
+    is_int(failures, 0, "with %u ms per request, a rolling restart fails no write at level=object",
+        request_ms);
+    backup_kit_stop();
+}
+
 int main(void)
 {
     test_background("data objects are deleted", "d/", REMOVE, 1);
@@ -244,5 +292,7 @@ int main(void)
     test_compaction();
     test_upgrade();
     test_slow_store();
+    test_rolling_restart(5);
+    test_rolling_restart(60);
     return plan_done();
 }

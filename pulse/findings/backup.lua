@@ -40,7 +40,7 @@ function M.cluster.store_unreachable(report, facts)
   if not reason then return end
   report("problem", ("backups fail on %s: %s"):format(table.concat(names, ", "), reason),
     "restore access to the object store (network, credentials, free space), and uploads resume automatically. If the "
-    .. "store's directory was deleted, restart the nodes and run pulse backup claim")
+    .. "store's directory was deleted or replaced, restart the nodes and run pulse backup claim")
 end
 
 function M.cluster.store_taken_over(report, facts)

@@ -128,6 +128,13 @@ static int choose(struct backup *backup, struct myco_manifest *manifest, struct 
             rc = 0;
             continue;
         }
+        if (rc == MYCO_EDENIED && backup->list[i].modified_ms > at_ms && i > 0) {
+            rc = 0; /* It was written after that time, so its key is not needed. */
+            continue;
+        }
+        if (rc == MYCO_ECORRUPT)
+            return myco_err_wrap(err, "the newest manifest is damaged; choose an earlier restore "
+                                      "point from `mycorrizal backup list` with --at");
         if (rc) return rc;
         if (!manifest->seal && manifest->written_ms <= at_ms) return 0;
         if (!manifest->seal) oldest_ms = manifest->written_ms;
@@ -166,6 +173,8 @@ static void print_one(const struct backup *backup, const struct myco_manifest *m
 static int list(struct backup *backup, struct myco_err *err)
 {
     int rc = load(backup, err);
+    struct myco_err denial = {0};
+    size_t denied = 0;
     size_t first = backup->all || backup->count <= LIST_MAX ? 0 : backup->count - LIST_MAX;
     if (rc == 0 && !backup->json)
         printf("%-24s  %11s  %16s  %8s  %6s  %7s  %12s\n", "TIME", "INCARNATION", "EPOCH",
@@ -175,9 +184,12 @@ static int list(struct backup *backup, struct myco_err *err)
         rc = backup_read_manifest(&backup->store, backup->list[i].key, &manifest, err);
         if (rc == 0 && !manifest.seal) print_one(backup, &manifest);
         if (is_skipped(rc, err)) rc = 0;
+        if (rc == MYCO_EDENIED) denied++, denial = *err, rc = 0;
         myco_manifest_free(&manifest);
     }
-    return rc;
+    if (rc || !denied) return rc;
+    return myco_err(
+        err, MYCO_EDENIED, "%zu manifests cannot be read: %.200s", denied, denial.message);
 }
 
 /* ── verify ── */
@@ -275,6 +287,24 @@ static void check_objects(struct backup *backup, const struct myco_manifest *man
     myco_free(used);
 }
 
+/* Returns an error only if the store itself fails. */
+static int count_repairable(struct backup *backup, int status, const struct myco_err *err)
+{
+    if (!myco_chain_is_unreadable(status)) return status;
+    count_damage(backup, status, err->message);
+    fprintf(stderr, "to repair this, run `pulse backup now --full`, or if the cluster is lost, "
+                    "`mycorrizal restore --at 0s --force`\n");
+    return 0;
+}
+
+/* What a new cluster reads before the backup itself. */
+static int check_bootstrap(struct backup *backup, struct myco_err *err)
+{
+    uint64_t cluster, epoch = backup->list[backup->count - 1].epoch;
+    int rc = count_repairable(backup, backup_read_owner(&backup->store, &cluster, err), err);
+    return rc ? rc : count_repairable(backup, backup_check_marker(&backup->store, epoch, err), err);
+}
+
 static void print_verdict(const struct backup *backup, const struct myco_manifest *manifest)
 {
     char text[32], key[64];
@@ -296,6 +326,7 @@ static int verify(struct backup *backup, struct myco_err *err)
     int rc = load(backup, err);
     if (rc == 0) rc = choose(backup, &manifest, err);
     if (rc == 0 && backup->septum) rc = select_septum(backup->septum, &manifest, err);
+    if (rc == 0 && !backup->at && !backup->septum) rc = check_bootstrap(backup, err);
     if (rc == 0) {
         check_objects(backup, &manifest);
         backup_segments(&backup->store, &manifest, check_segment, backup);
@@ -382,10 +413,13 @@ static int restore_into(struct backup *backup, struct backup_store *target,
     struct copying copying = {target, err};
     struct myco_manifest newest = {0};
     uint64_t incarnation = 0;
-    myco_chain_salvage(chain); /* The restore point was read, and replaces whatever is newest. */
-    int rc = backup_take_over(target, chain, manifest->incarnation, &incarnation, &newest, err);
+    bool in_place = target == &backup->store;
+    /* The claims of later incarnations may be lost, so their manifests count too. */
+    uint64_t last = in_place ? backup->list[backup->count - 1].epoch >> 48 : 0;
+    if (last < manifest->incarnation) last = manifest->incarnation;
+    int rc = backup_take_over(target, chain, last, in_place, &incarnation, &newest, err);
     if (rc == 0) myco_chain_keep(chain, SEGMENTS);
-    if (rc == 0 && target != &backup->store)
+    if (rc == 0 && !in_place)
         rc = backup_segments(&backup->store, manifest, copy_segment, &copying);
     for (uint32_t i = 0; rc == 0 && i < manifest->object_count; i++)
         rc = copy_object(backup, target, manifest, i, incarnation, err);

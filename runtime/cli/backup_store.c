@@ -103,15 +103,16 @@ static int claim_above(struct backup_store *store, struct myco_chain *chain, uin
 }
 
 /* 0: nobody's. */
-static int owner_of(
-    struct backup_store *store, struct myco_chain *chain, uint64_t *cluster, struct myco_err *err)
+int backup_read_owner(struct backup_store *store, uint64_t *cluster, struct myco_err *err)
 {
+    struct myco_chain *chain = myco_chain_new(store->backing.object);
     struct myco_manifest claim = {0};
     struct answer answer = {.err = err, .manifest = &claim};
     myco_chain_owner(chain, on_chain, &answer);
     wait_for(store, &answer);
     *cluster = claim.cluster;
     myco_manifest_free(&claim);
+    myco_chain_free(chain);
     return answer.status ? myco_err_wrap(err, "cannot read which cluster owns the store") : 0;
 }
 
@@ -192,14 +193,23 @@ int backup_manifests(
     return answer.status;
 }
 
-int backup_last_heartbeat(struct backup_store *store, uint64_t *ms, struct myco_err *err)
+static int newest_marker(
+    struct backup_store *store, struct myco_marker *marker, struct myco_err *err)
 {
     struct answer answer = {.err = err};
     struct myco_object *object = store->backing.object;
     object->ops->list(object, MYCO_MARKER_PREFIX, on_markers, &answer);
     wait_for(store, &answer);
-    *ms = answer.markers.foreign.modified_ms;
+    *marker = answer.markers.foreign;
     return answer.status;
+}
+
+int backup_last_heartbeat(struct backup_store *store, uint64_t *ms, struct myco_err *err)
+{
+    struct myco_marker marker;
+    int rc = newest_marker(store, &marker, err);
+    *ms = marker.modified_ms;
+    return rc;
 }
 
 int backup_read_manifest(struct backup_store *store, const char *key,
@@ -212,20 +222,73 @@ int backup_read_manifest(struct backup_store *store, const char *key,
     return answer.status;
 }
 
-int backup_take_over(struct backup_store *store, struct myco_chain *chain, uint64_t of,
-    uint64_t *incarnation, struct myco_manifest *newest, struct myco_err *err)
+/* It lists again, because a running cluster may have written more since the caller's listing. */
+static int check_position(
+    struct backup_store *store, struct myco_chain_position position, struct myco_err *err)
 {
-    uint64_t cluster;
-    memset(newest, 0, sizeof *newest);
-    int rc = owner_of(store, chain, &cluster, err);
-    if (rc == 0) rc = claim_above(store, chain, cluster, of, incarnation, err);
-    if (rc) return rc;
+    struct backup_manifest *list = NULL;
+    struct myco_chain_position last = {0};
+    size_t count = 0;
+    char key[64];
+    int rc = backup_manifests(store, &list, &count, err);
+    if (count) last = (struct myco_chain_position){list[count - 1].epoch, list[count - 1].sequence};
+    myco_free(list);
+    if (rc || !myco_chain_position_before(last, position)) return rc;
+    myco_manifest_key(key, position.epoch, position.sequence);
+    return myco_err(
+        err, MYCO_ECORRUPT, "the newest manifests, up to at least %s, are missing", key);
+}
+
+int backup_check_marker(struct backup_store *store, uint64_t newest_epoch, struct myco_err *err)
+{
+    struct myco_marker marker;
+    struct myco_buf bytes = {0};
+    char key[64];
+    int rc = newest_marker(store, &marker, err);
+    if (rc || !marker.incarnation || newest_epoch >> 48 > marker.incarnation) return rc;
+    myco_marker_key(key, marker.incarnation, marker.cluster);
+    int read = backup_get(store, key, &bytes, err);
+    rc = myco_marker_decode(read, &bytes, NULL);
+    if (rc == 0)
+        rc = check_position(store, myco_marker_position(&bytes), err);
+    else if (rc == MYCO_ECORRUPT)
+        rc = 0; /* That only delays a new cluster by a few seconds. */
+    else if (read == 0)
+        myco_err(err, rc, "%s is encrypted: pass --store-key", key);
+    myco_buf_free(&bytes);
+    return rc;
+}
+
+static int take_over(struct backup_store *store, struct myco_chain *chain, uint64_t incarnation,
+    struct myco_manifest *newest, struct myco_err *err)
+{
     struct answer taken = {.err = err, .manifest = newest};
-    myco_chain_take_over(chain, *incarnation << 48 | 1, on_chain, &taken);
+    myco_chain_take_over(chain, incarnation << 48 | 1, on_chain, &taken);
     wait_for(store, &taken);
     return taken.status
                ? myco_err_wrap(err, "cannot take over the manifests from the previous cluster")
                : 0;
+}
+
+/* Salvaging starts only after a failure, because it also accepts a manifest that a running cluster
+ * has just deleted as the end of a chain. */
+int backup_take_over(struct backup_store *store, struct myco_chain *chain, uint64_t of,
+    bool in_place, uint64_t *incarnation, struct myco_manifest *newest, struct myco_err *err)
+{
+    uint64_t cluster;
+    memset(newest, 0, sizeof *newest);
+    int rc = backup_read_owner(store, &cluster, err);
+    if (in_place && myco_chain_is_unreadable(rc)) {
+        fprintf(stderr, "%s; the next cluster may have any name\n", err->message);
+        myco_chain_salvage(chain);
+        rc = 0;
+    }
+    if (rc == 0) rc = claim_above(store, chain, cluster, of, incarnation, err);
+    if (rc) return rc;
+    rc = take_over(store, chain, *incarnation, newest, err);
+    if (!in_place || !myco_chain_is_unreadable(rc)) return rc;
+    myco_chain_salvage(chain);
+    return take_over(store, chain, *incarnation, newest, err);
 }
 
 int backup_write(struct backup_store *store, struct myco_chain *chain,

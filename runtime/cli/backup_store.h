@@ -41,11 +41,17 @@ int backup_manifests(
 int backup_last_heartbeat(struct backup_store *store, uint64_t *ms, struct myco_err *err);
 int backup_read_manifest(struct backup_store *store, const char *key,
     struct myco_manifest *manifest, struct myco_err *err);
+/* The cluster in the newest claim. ECORRUPT or EDENIED if that claim is unreadable. */
+int backup_read_owner(struct backup_store *store, uint64_t *cluster, struct myco_err *err);
+/* ECORRUPT or EDENIED if the marker would keep a new cluster from starting. A marker is irrelevant
+ * once `newest_epoch`, the epoch of the newest manifest, is of a later incarnation. */
+int backup_check_marker(struct backup_store *store, uint64_t newest_epoch, struct myco_err *err);
 /* Claims an incarnation above `of` and takes the chain of manifests over with its first epoch. The store
  * keeps its cluster name. An empty store gets none, so a cluster with any name can start from it.
- * The caller frees the newest manifest, whose epoch is 0 if there was none. */
+ * The caller frees the newest manifest, whose epoch is 0 if there was none. `in_place` means that the
+ * backup was read from this store, so unreadable claims and manifests are damage, and are skipped. */
 int backup_take_over(struct backup_store *store, struct myco_chain *chain, uint64_t of,
-    uint64_t *incarnation, struct myco_manifest *newest, struct myco_err *err);
+    bool in_place, uint64_t *incarnation, struct myco_manifest *newest, struct myco_err *err);
 int backup_write(struct backup_store *store, struct myco_chain *chain,
     struct myco_manifest *manifest, struct myco_err *err);
 

@@ -76,6 +76,12 @@ bool myco_chain_has_deltas(const struct myco_chain *chain); /* Since the last ch
 
 /* ── Repair ── */
 
+/* Whether a read failed because of the object's contents or its encryption key. */
+static inline bool myco_chain_is_unreadable(int status)
+{
+    return status == MYCO_ECORRUPT || status == MYCO_EDENIED;
+}
+
 /* Lets takeovers skip unreadable manifests and start from the newest readable one, or from nothing.
  * This is only for a writer whose cluster still has the data, or for a restore. */
 void myco_chain_salvage(struct myco_chain *chain);
@@ -87,6 +93,12 @@ void myco_chain_each_needed(const struct myco_chain *chain,
 /* Puts the claims of this writer's epoch and of the incarnation back, if they are absent. */
 void myco_chain_reclaim(struct myco_chain *chain, uint64_t cluster, uint64_t incarnation,
     myco_object_cb cb, void *data);
+
+/* Reads the newest `cluster/<n>`, which names the owner of the store. If it is
+ * corrupt or has an unknown key, it is replaced by a claim of `cluster`, which is then passed to
+ * `cb`. An intact claim yields NULL. Only for the writer of the manifests. */
+void myco_chain_repair_claim(
+    struct myco_chain *chain, uint64_t cluster, myco_chain_cb cb, void *data);
 
 /* ── History ── Retentions are stored in the manifests. Set them after the takeover. */
 

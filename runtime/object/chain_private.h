@@ -109,6 +109,9 @@ void myco__chain_put(
 /* Only the store's answer. */
 void myco__chain_put_absent(
     struct chain_task *task, const char *key, struct myco_slice bytes, chain_step next);
+/* Replaces the object. The old one does not have to be readable. */
+void myco__chain_overwrite(
+    struct chain_task *task, const char *key, struct myco_slice bytes, chain_step next);
 
 /* chain_probe.c: goes on where the store keeps writers apart, else ends the task. */
 void myco__chain_probe(struct chain_task *task, chain_step next);

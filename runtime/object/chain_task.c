@@ -257,6 +257,15 @@ void myco__chain_put_absent(
     store->ops->put(store, key, bytes, flags, on_done, task);
 }
 
+void myco__chain_overwrite(
+    struct chain_task *task, const char *key, struct myco_slice bytes, chain_step next)
+{
+    struct myco_object *store = task->chain->store;
+    task->next = next;
+    task->in_store = true;
+    store->ops->put(store, key, bytes, 0, on_done, task);
+}
+
 static void put_bytes(struct chain_task *task)
 {
     myco__chain_put_absent(task, task->key, myco_buf_as_slice(&task->bytes), after_answer);

@@ -153,6 +153,7 @@ static void start_job(struct core_persist *persist, uint64_t node, struct myco_r
         .is_full = is_full,
         .began_ms = now_of(persist),
         .progress_ms = now_of(persist)};
+    core_store_refresh(persist->core);
     if (is_full && !persist->took_over && persist->failing_since_ms)
         myco_chain_salvage(persist->chain);
 }

@@ -46,6 +46,7 @@ struct persist_verify {
     uint64_t begun, ended;  /* Counts of passes. */
     uint64_t epoch;         /* The pass covers the manifest of this epoch. 0: only segments. */
     bool has_segments, has_reclaimed;
+    uint64_t claim_due_ms; /* When a background pass next reads the claim of the incarnation. */
     enum persist_depth depth, next_depth; /* The next pass starts early if it is a deeper one. */
     uint64_t due_ms, ended_ms, read_at_ms;
     unsigned pages, manifest_pages, reads, warnings;

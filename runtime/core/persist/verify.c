@@ -19,6 +19,7 @@
 #define REQUEST_MS        10000
 #define PASS_MIN_MS       30000
 #define REQUESTED_PAGE_MS 100 /* The pause before a requested pass, per page of the last one. */
+#define CLAIM_MS          (60 * 60 * 1000)
 #define READ_MS_PER_MIB   30000
 #define PIECE_SIZE        (8u * 1024 * 1024)
 #define SAMPLE_READS      32 /* What a check on request reads, up to PIECE_SIZE bytes. */
@@ -232,6 +233,13 @@ static const char *take_piece(struct persist_reading *reading, const struct myco
     return NULL;
 }
 
+/* An unknown key is never limited to one object, so a sample is not enough. */
+static void read_everything(struct persist_verify *verify)
+{
+    MYCO_MAP_EACH (struct persist_needed, object, &verify->needed)
+        if (object->read_pass != verify->begun) object->read_ms = 0;
+}
+
 static void on_piece(int status, const char *message, struct myco_buf *bytes, void *data)
 {
     struct core_persist *persist = data;
@@ -248,6 +256,7 @@ static void on_piece(int status, const char *message, struct myco_buf *bytes, vo
         return;
     else
         damage = take_piece(&verify->reading, bytes);
+    if (status == MYCO_EDENIED) read_everything(verify);
     verify->read_bytes += bytes->size;
     if (!damage && verify->reading.at < object->size) {
         read_piece(persist);
@@ -300,7 +309,7 @@ static void read_next(struct core_persist *persist)
     read_piece(persist);
 }
 
-/* ── Listing ── Manifests, then garbage collection, then data objects, then segments. */
+/* ── Listing ── Manifests, garbage collection, the claim, data objects, then segments. */
 
 static void on_segments(
     int status, const char *message, const struct myco_object_info *infos, size_t count, void *data)
@@ -338,12 +347,37 @@ static void on_data(
 }
 
 /* ECANCELED from the chain means that this node stopped leading, or that it is closing. */
+static bool chain_failed(
+    struct core_persist *persist, int status, const char *what, const char *message)
+{
+    if (status == MYCO_ECANCELED) verify_of(persist)->ended = verify_of(persist)->begun;
+    return failed(persist, status, what, message);
+}
+
+static void on_claim(int status, const char *message, struct myco_manifest *replaced, void *data)
+{
+    struct core_persist *persist = data;
+    struct myco_env *env = persist->core->env;
+    if (chain_failed(persist, status, "check the cluster's claim on the store", message)) return;
+    verify_of(persist)->claim_due_ms = myco_now_ms(env) + CLAIM_MS;
+    if (replaced) {
+        MYCO_METRIC_ADD(env->metrics, BACKUP_DAMAGE_FOUND, 1);
+        MYCO_WARN(env->log, "mycel", "replaced an unreadable claim in the object store",
+            "object=cluster/%llu", (unsigned long long)replaced->incarnation);
+    }
+    persist->store->ops->list(persist->store, "d/", on_data, persist);
+}
+
 static void list_data(int status, const char *message, void *data)
 {
     struct core_persist *persist = data;
-    if (status == MYCO_ECANCELED)
-        verify_of(persist)->ended = verify_of(persist)->begun;
-    else if (!failed(persist, status, "maintain the manifests", message))
+    const struct persist_verify *verify = verify_of(persist);
+    if (chain_failed(persist, status, "maintain the manifests", message)) return;
+    bool is_due = verify->depth != PERSIST_BACKGROUND ||
+                  myco_now_ms(persist->core->env) >= verify->claim_due_ms;
+    if (is_due && still_leads(persist))
+        myco_chain_repair_claim(persist->chain, persist->core->identity.cluster, on_claim, persist);
+    else
         persist->store->ops->list(persist->store, "d/", on_data, persist);
 }
 

@@ -1,0 +1,132 @@
+-- Damage that keeps a new cluster from starting. Catches: a backup into a directory that was replaced, a claim that is
+-- never verified or repaired, and a corrupt manifest that also blocks the restore of an earlier point.
+
+local helper = require "spec.support.helper"
+local json = require "mycorrizal.json"
+
+describe("a damaged store", function()
+  local folder, store, node, keys
+
+  local function shell(script)
+    local ran = helper.run_program { "sh", "-ec", ("umask 077; cd '%s'; %s"):format(folder, script) }
+    assert.equal(0, ran.status, ran.err)
+  end
+
+  local function pulse(...)
+    local ran = helper.pulse(node, { ... })
+    assert.equal(0, ran.status, ran.err)
+    return ran.out
+  end
+
+  local function offline(...)
+    local words = { ... }
+    return helper.run(table.move({ "--store", store, "--store-key", keys }, 1, 4, #words + 1, words))
+  end
+
+  local function stop()
+    if node then helper.stop_node(node) end
+    node = nil
+  end
+
+  local function start(key_file)
+    stop()
+    keys = key_file and folder .. "/" .. key_file or keys
+    node = helper.start_node(folder, "--store", store, "--store-key", keys)
+  end
+
+  local function restored_value()
+    stop()
+    helper.remove(folder .. "/api-1.myco")
+    start()
+    return pulse("get", "orders", "k"):match("%w+")
+  end
+
+  local function corrupt(path, offset)
+    shell(("printf XXXX | dd of=%s bs=1 seek=%d conv=notrunc"):format(path, offset))
+  end
+
+  before_each(function()
+    folder = helper.new_folder()
+    store = "file:" .. folder .. "/store"
+    for _, name in ipairs { "old", "new" } do helper.write(folder .. "/" .. name, helper.run({ "keygen" }).out) end
+    shell("chmod 600 old new; cat new old >both")
+    start("old")
+    pulse("septum", "create", "orders", "--replicas", "0", "--hyphae", "2")
+    pulse("put", "orders", "k", "first")
+    pulse("backup", "now")
+  end)
+
+  after_each(function()
+    stop()
+    helper.remove(folder)
+  end)
+
+  it("fails backups while its directory is replaced, and doctor's advice repairs it", function()
+    shell("mv store store.old; mkdir store")
+    local failed = helper.pulse(node, { "backup", "now" })
+    assert.not_equal(0, failed.status)
+    assert.matches("directory was deleted, replaced or unmounted", failed.err)
+    helper.wait_until("doctor", 30, function()
+      return helper.pulse(node, { "doctor" }).out:find("backups fail.*deleted or replaced.*pulse backup claim")
+    end)
+    start()
+    pulse("backup", "claim")
+    assert.equal("first", restored_value())
+  end)
+
+  it("is repaired by a full backup after the old key was dropped too early", function()
+    start("both")
+    pulse("backup", "now")
+    start("new")
+    pulse("backup", "now", "--full")
+    assert.equal(0, offline("backup", "verify").status)
+    assert.equal("first", restored_value())
+  end)
+
+  it("has a corrupt claim replaced by a backup", function()
+    corrupt("store/cluster/1", 40)
+    pulse("backup", "now")
+    assert.equal(0, offline("backup", "verify").status)
+    assert.equal("first", restored_value())
+  end)
+
+  -- In an encrypted object, offset 8 is the id of the key, and offset 40 is data.
+  for _, case in ipairs { { "1", 40 }, { "1", 8 }, { "live-*", 8 } } do
+    it(("fails verify until a restore if cluster/%s is corrupt at %d"):format(case[1], case[2]), function()
+      stop()
+      corrupt(("$(ls store/cluster/%s)"):format(case[1]), case[2])
+      local verified = offline("backup", "verify")
+      assert.equal(1, verified.status)
+      assert.matches("damaged: .*cluster/.*restore %-%-at 0s %-%-force", verified.err)
+      assert.equal(0, offline("restore", "--at", "0s", "--force").status)
+      assert.equal(0, offline("backup", "verify").status)
+      assert.equal("first", restored_value())
+    end)
+  end
+
+  it("fails verify while its newest manifests are missing", function()
+    shell("cp -a store/m older")
+    pulse("put", "orders", "k", "second")
+    stop()
+    shell("rm -r store/m; mv older store/m")
+    local verified = offline("backup", "verify")
+    assert.equal(1, verified.status)
+    assert.matches("newest manifests.* are missing", verified.err)
+  end)
+
+  for _, offset in ipairs { 8, 40 } do
+    it(("is restored to an earlier point if the newest manifest is corrupt at %d"):format(offset), function()
+      local time = json.decode(pulse("backup", "verify", "--json")).time
+      pulse("put", "orders", "k", "second")
+      start()
+      pulse("backup", "now")
+      stop()
+      corrupt("$(find store/m -type f | sort | tail -1)", offset)
+      assert.equal(1, offline("backup", "verify").status)
+      assert.matches(time, offline("backup", "list").out, 1, true)
+      local restored = offline("restore", "--at", time, "--force")
+      assert.equal(0, restored.status, restored.err)
+      assert.equal("first", restored_value())
+    end)
+  end
+end)

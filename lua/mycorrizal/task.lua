@@ -38,7 +38,7 @@ local WAIT <const> = {}
 local CANCELED <const> = setmetatable({}, { __tostring = function() return "the task was cancelled" end })
 
 local current
-local ready, ready_count = {}, 0
+local ready = {}
 
 --- Handles the error of a task that has no parent. By default, it logs the error.
 ---@param message string Error message with a traceback.
@@ -51,18 +51,18 @@ end
 local resume, end_hard
 
 local function run_ready()
-  local batch, count = ready, ready_count
-  ready, ready_count = {}, 0
-  for i = 1, count do
+  local batch = ready
+  ready = {}
+  for i = 1, #batch do
     local item = batch[i]
     resume(item.task, table.unpack(item, 1, item.n))
   end
 end
 
+-- A guard can abort the caller at any instruction. In this order, a non-empty queue always has a run pending.
 local function schedule(task, ...)
-  ready_count = ready_count + 1
-  ready[ready_count] = { task = task, n = select("#", ...), ... }
-  if ready_count == 1 then loop.defer(run_ready) end
+  if not ready[1] then loop.defer(run_ready) end
+  ready[#ready + 1] = { task = task, n = select("#", ...), ... }
 end
 
 -- A task in a guard is suspended when its slice of time is over, and ended after its deadline, or

@@ -197,6 +197,18 @@ describe("a guarded task", function()
     end
   end)
 
+  it("leaves the scheduler working, at whichever instruction it is aborted", function()
+    local instructions, finished = 0, false
+    repeat
+      instructions = instructions + 1
+      local starter = coroutine.create(task.start)
+      debug.sethook(starter, function() error "aborted" end, "", instructions)
+      finished = coroutine.resume(starter, function() end)
+      task.sleep("1ms") -- never returns if the ready queue is stuck
+    until finished
+    assert.is_true(instructions > 20)
+  end)
+
   it("is ended soon when it is cancelled while it computes", function()
     local guarded = task.start_guarded(60, function() while true do end end)
     guarded.joined = true

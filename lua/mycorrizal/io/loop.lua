@@ -20,8 +20,8 @@ end
 function M.defer(fn)
   idle = idle or assert(uv.new_idle())
   if idle:is_closing() then return end -- the state is being closed
-  deferred[#deferred + 1] = fn
   if not idle:is_active() then assert(idle:start(run_deferred)) end
+  deferred[#deferred + 1] = fn
 end
 
 --- Calls `fn` once after `ms`; the function that is returned stops it, and may be called at any time.

@@ -6,7 +6,9 @@
  *   - Every acknowledged key can be read after the round.
  *   - No primary serves with less than was committed (check.c).
  *   - A stream never assigns an offset twice, although its newest message is deleted in each round.
- *   - The cluster becomes fully replicated again without an operator. */
+ *   - The cluster becomes fully replicated again without an operator.
+ *
+ * The last round rolls a follower back to an earlier run, while the leader stays in office. */
 #include <stdio.h>
 #include <string.h>
 
@@ -14,7 +16,7 @@
 #include "env/sim/damage.h"
 #include "sim/kept.h"
 
-#define ROUNDS     8
+#define ROUNDS     9
 #define TIMEOUT_MS 10000
 
 enum damage {
@@ -234,6 +236,33 @@ static void damage_one_disk(struct restarts *run)
     myco_buf_free(&segment);
 }
 
+/* The leader remembers entries that this follower acknowledged, and that its older directory lacks. */
+static void roll_back_follower(struct restarts *run)
+{
+    struct sim_world *world = run->world;
+    if (is_violated(run)) return;
+    unsigned victim = (unsigned)draw(run, 0, world->options.nodes - 1);
+    if (myco_rlog_is_leader(world->nodes[victim].core->log))
+        victim = (victim + 1) % world->options.nodes;
+    struct myco_disk *disk = myco_sim_disk(world->sim, victim);
+    struct myco_sim_backup *backup = myco_sim_disk_backup(disk);
+    sim_kept_write(run->kept);
+    for (uint64_t starts = draw(run, 1, 2); starts > 0 && !is_violated(run); starts--) {
+        kill_for(run, victim, 1);
+        await(run, is_healthy, "a node does not recover from an ordinary restart");
+    }
+    if (!is_violated(run)) {
+        kill_for(run, victim, draw(run, 1, 3000));
+        myco_sim_note(world->sim, victim, "restarts alone, with a directory from an earlier run");
+        myco_sim_disk_roll_back(disk, backup, "");
+        world->nodes[victim].damaged = true;
+    }
+    await(run, is_healthy, "a follower whose directory was rolled back does not rejoin");
+    world->nodes[victim].damaged = false;
+    sim_kept_stop(run->kept);
+    myco_sim_backup_free(backup);
+}
+
 static void run_rounds(struct restarts *run, const char *stream_spec)
 {
     await(run, is_healthy, "the septum cannot be created");
@@ -243,7 +272,10 @@ static void run_rounds(struct restarts *run, const char *stream_spec)
     await(run, is_healthy, "the stream is not replicated");
     append_and_delete(run, 0);
     for (unsigned round = 1; round <= ROUNDS && !is_violated(run); round++) {
-        damage_one_disk(run);
+        if (round < ROUNDS)
+            damage_one_disk(run);
+        else
+            roll_back_follower(run);
         sim_kept_look(run->kept);
         await(run, is_read, "acknowledged keys cannot be read after a restart");
         append_and_delete(run, round);

@@ -179,6 +179,18 @@ static void respond_while_writing(
         step_part(log, from, view, count, 0);
 }
 
+static void note_stall(struct myco_rlog *log, const struct myco__rlog_view *view)
+{
+    uint64_t last = raft_last_index(&log->raft);
+    if (view->index <= log->snapshot.index || have(log, view->index, view->index_term)) {
+        log->stall.term = 0;
+    } else if (log->stall.term != view->term || log->stall.last_index != last) {
+        log->stall.term = view->term;
+        log->stall.last_index = last;
+        log->stall.since_ms = myco__rlog_now_ms(log);
+    }
+}
+
 static bool on_append(struct myco_rlog *log, const struct from *from, struct myco__rlog_view *view)
 {
     if (leads_this_term(log, view->term)) return refuse(log);
@@ -186,6 +198,7 @@ static bool on_append(struct myco_rlog *log, const struct from *from, struct myc
     anchor_at_snapshot(log, view);
     /* after a cut the terms must still not fall */
     if (view->entry_count > 0 && view->entries[0].term < view->index_term) return refuse(log);
+    note_stall(log, view);
     step_parts(log, from, view);
     respond_while_writing(log, from, view);
     return true;

@@ -376,6 +376,9 @@ struct myco_rlog {
         uint64_t leader, term, at_ms;
     } died;
     struct {
+        uint64_t term, last_index, since_ms; /* term 0: none */
+    } stall; /* As a follower: the leader's entries do not continue this log. */
+    struct {
         uint64_t id, term, first_ms, last_ms; /* id 0: none */
     } regressed; /* A follower that keeps rejecting entries which it has acknowledged. */
 

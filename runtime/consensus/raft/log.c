@@ -230,6 +230,13 @@ uint64_t myco_rlog_applied_index(const struct myco_rlog *log)
     return log->applied;
 }
 
+uint64_t myco_rlog_stalled_ms(const struct myco_rlog *log)
+{
+    if (!log->stall.term || log->stall.term != myco_rlog_term(log)) return 0;
+    if (log->stall.last_index != myco_rlog_last_index(log) || log->install.active) return 0;
+    return log->heard_ms > log->stall.since_ms ? log->heard_ms - log->stall.since_ms : 0;
+}
+
 bool myco_rlog_match(const struct myco_rlog *log, uint64_t id, uint64_t *match)
 {
     raft_index index = 0;

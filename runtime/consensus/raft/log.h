@@ -97,6 +97,8 @@ bool myco_rlog_term_durable(const struct myco_rlog *log); /* A restart would not
 uint64_t myco_rlog_commit_index(const struct myco_rlog *log);
 uint64_t myco_rlog_applied_index(const struct myco_rlog *log);
 uint64_t myco_rlog_last_index(const struct myco_rlog *log); /* appended here, committed or not */
+/* Follower: for how long the leader has sent only entries that do not continue this log. */
+uint64_t myco_rlog_stalled_ms(const struct myco_rlog *log);
 /* Leader: up to where `id` has the log; false: not known. */
 bool myco_rlog_match(const struct myco_rlog *log, uint64_t id, uint64_t *match);
 /* ── Tailing: a node that is not in the group follows what is committed from a neighbour, so that

@@ -13,7 +13,8 @@
 #include "core/member/member.h"
 #include "core/persist/store_check.h"
 
-#define TELL_MS 5000 /* between two lines of the log that say what is waited for */
+#define STALL_MS 3000 /* A leader of this version resends missing entries sooner. */
+#define TELL_MS  5000 /* between two lines of the log that say what is waited for */
 
 static bool is_up(struct myco_core *core, uint64_t node)
 {
@@ -63,12 +64,22 @@ static bool was_placed(struct myco_core *core)
     return self && self->placed == core->identity.generation;
 }
 
+static bool log_is_stalled(struct myco_core *core, char *why, size_t size)
+{
+    if (myco_rlog_stalled_ms(core->log) < STALL_MS) return false;
+    snprintf(why, size,
+        "this node's consensus log ends at entry %llu, and the leader does not send the rest. If "
+        "its data directory is an older copy, run `pulse transfer nodosum OTHER` on another node",
+        (unsigned long long)myco_rlog_last_index(core->log));
+    return true;
+}
+
 /* What it waits for, in `why`; "": nothing. */
 static void look(struct myco_core *core, char *why, size_t size)
 {
     uint32_t members = core->state->members.count, missing;
     *why = 0;
-    if (core_voters_missing(core, why, size)) return;
+    if (core_voters_missing(core, why, size) || log_is_stalled(core, why, size)) return;
     if (!core->joined || !core->state->cluster) {
         if (!core->state->cluster && core->member->birth_problem[0])
             snprintf(why, size, "%s", core->member->birth_problem);
@@ -105,7 +116,8 @@ void core_ready_check(struct myco_core *core)
     char why[400];
     if (core->ready || core->failed) return;
     look(core, why, sizeof why);
-    bool known = core->joined || core_voters_missing(core, why, sizeof why);
+    bool known = core->joined || core_voters_missing(core, why, sizeof why) ||
+                 log_is_stalled(core, why, sizeof why);
     uint64_t now = myco_now_ms(core->env);
     if (!*why) {
         core->ready = true;

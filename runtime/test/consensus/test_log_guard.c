@@ -257,8 +257,44 @@ static void replaced_while_written(void)
     world_free(&world);
 }
 
+/* The follower's disk returns to a state before entries that it has acknowledged. */
+static void rolled_back_follower(void)
+{
+    struct world world;
+    struct myco_err err;
+    struct myco_buf saved[8] = {0};
+    world_init(&world, 3, 29);
+    world_bootstrap(&world, 3);
+    ok(world_commit(&world, 3), "three voters");
+    size_t leader = (size_t)(world_leader(&world) - world.servers), at = (leader + 1) % 3;
+    struct server *follower = &world.servers[at];
+    size_t count = follower->disk.count;
+    ok(count <= 8, "the follower has few files");
+    for (size_t i = 0; i < count; i++) {
+        const struct myco_buf *bytes = &follower->disk.blobs[i]->bytes;
+        myco_buf_bytes(&saved[i], bytes->data, bytes->size);
+    }
+    ok(world_commit(&world, 20), "it acknowledges more entries");
+    is_int(myco_rlog_stalled_ms(follower->log), 0, "and is not stalled");
+    world_crash(&world, at);
+    for (size_t i = 0; i < count; i++) {
+        myco_buf_free(&follower->disk.blobs[i]->bytes);
+        follower->disk.blobs[i]->bytes = saved[i];
+    }
+    world.cut[at][leader] = true; /* An older leader ignores its rejections. */
+    ok(world_start(&world, at, &err) == 0, "it starts from the older files");
+    world_run(&world, 5000);
+    ok(myco_rlog_stalled_ms(follower->log) > 4000, "it knows that it is stalled");
+    world_heal(&world);
+    ok(world_await_applied(&world, 5000), "it catches up once the leader receives its rejections");
+    is_int(myco_rlog_stalled_ms(follower->log), 0, "and is no longer stalled");
+    ok(!world.violation[0], "no committed entry has changed: %s", world.violation);
+    world_free(&world);
+}
+
 int main(void)
 {
+    rolled_back_follower();
     votes_once();
     replaced_while_written();
     garbage();

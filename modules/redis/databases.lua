@@ -14,7 +14,8 @@ local M <const> = {}
 ---@param makes boolean else only one that is there
 function M.open(self, database, makes)
   local name <const> = self.septa[database + 1]
-  local is_there <const> = self.node:inspect("septa/" .. name)
+  local is_there <const>, reason <const>, code <const> = self.node:inspect("septa/" .. name)
+  if code == "EUNAVAILABLE" and not makes then return self.server:opened(database, nil, reason) end
   if not is_there and not makes then return self.server:opened(database, nil, "", true) end
   local septum, message = self.node.mycel:septum(name, not is_there and self.options.septum .. " hyphae=1" or nil)
   for _, option in ipairs(is_there and is_there.options or {}) do

@@ -160,7 +160,6 @@ describe("a cluster with a backup", function()
     shell("mv store/m manifests")
     cluster:spawn("a")
     not_ready "manifests %(m/%) are missing"
-    assert.not_equal(0, cluster:pulse("a", "septum", "create", "early", "--timeout", "1s").status)
     shell("mv manifests store/m")
     assert.equal(10, count())
   end)
@@ -191,6 +190,31 @@ describe("a cluster with a backup", function()
     assert.not_equal(0, cluster:wait_end("c"))
     assert.matches("EDENIED", cluster:log("c"))
     assert.equal(10, count())
+    cluster:start { "c" }
+    assert.equal(10, tonumber(pulse(cluster, "c", "count", "orders")))
+  end)
+
+  it("fails requests with the reason while it cannot be restored, and changes nothing", function()
+    start { "a" }
+    cluster:stop("a")
+    wipe()
+    shell("mv store/m manifests")
+    cluster:spawn("a", { args = { "--store", store(), "--timeout", "1s" } })
+    not_ready "manifests %(m/%) are missing"
+    for _, words in ipairs {
+      { "get", "orders", "k1" }, { "septum", "create", "early" }, { "septum", "orders" },
+      { "septum", "delete", "orders", "--yes" }, { "stream", "create", "log" }, { "why", "orders", "k1" },
+      { "hypha", "accept-loss", "orders", "--all-lost" }, { "policy", "apply", "placement/weighted" },
+      { "-e", "assert(nodosum:sync())" },
+    } do
+      local ran <const> = cluster:pulse("a", table.unpack(words))
+      assert.not_equal(0, ran.status, words[1])
+      assert.matches("manifests (m/) are missing", ran.err, 1, true)
+    end
+    shell("mv manifests store/m")
+    cluster:wait_ready("a")
+    assert.equal(10, count())
+    assert.not_matches("early", pulse(cluster, "a", "septa"))
   end)
 
   it("starts empty from a store that has neither manifests nor data", function()

@@ -35,7 +35,8 @@ end
 -- ── why ──
 
 local function why(context, args)
-  local place = context.node:inspect(("key/%s/%s"):format(args.septum, args.key))
+  local place, reason, status = context.node:inspect(("key/%s/%s"):format(args.septum, args.key))
+  if not place and status ~= "ENOTFOUND" then return nil, reason, status end
   if not place then return { missing = ("septum %s does not exist"):format(args.septum) } end
   local septum, message, code = context.node.mycel:septum(args.septum)
   if not septum then return nil, message, code end

@@ -131,21 +131,6 @@ static void look_again(const struct myco_result *result, void *data)
     end_search(search, &found);
 }
 
-/* Until the cluster has formed, the object store may still supply the septum, or one with its id. */
-static void await_cluster(struct search *search)
-{
-    struct myco_core *core = search->core;
-    struct myco_err err;
-    char why[400];
-    if (myco_now_ms(core->env) < search->until_ms) {
-        myco_timer_start(&search->timer, FEATURE_MS, 0);
-        return;
-    }
-    core_ready_reason(core, why, sizeof why);
-    myco_err(&err, MYCO_EUNAVAILABLE, "the cluster has not formed yet: %.210s", why);
-    end_search(search, &(struct myco_result){.status = err.code, .message = err.message});
-}
-
 static void ask(void *data)
 {
     struct search *search = data;
@@ -153,10 +138,6 @@ static void ask(void *data)
     struct myco_buf body = {0};
     uint64_t now = myco_now_ms(core->env);
     uint8_t kind = MYCO_COMMAND_BARRIER;
-    if (core->options.store && !core->state->cluster) {
-        await_cluster(search);
-        return;
-    }
     if (search->found) {
         kind = MYCO_COMMAND_SEPTUM_DELETE;
         myco_command_septum_delete(&body, search->found);

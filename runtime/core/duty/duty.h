@@ -14,6 +14,8 @@ struct core_duty {
     uint32_t held_count;
     struct myco_map locks; /* ticket → struct myco_core_lock */
     uint64_t next_ticket;
+    struct myco_list held_commands; /* unformed.c */
+    unsigned held_command_count;
 };
 
 /* ── observe.c ── */

@@ -3,6 +3,7 @@
 
 #include "core/duty/access.h"
 #include "core/duty/duty.h"
+#include "core/duty/unformed.h"
 #include "core/internal.h"
 
 static void open(struct myco_core *core)
@@ -11,6 +12,7 @@ static void open(struct myco_core *core)
     myco_list_init(&core->duty->campaigns);
     myco_list_init(&core->duty->observers);
     myco_list_init(&core->duty->given_up);
+    myco_list_init(&core->duty->held_commands);
 }
 
 static void tick(struct myco_core *core)
@@ -65,5 +67,6 @@ const struct core_room core_duty_room = {.open = open,
     .election = core_duties_election,
     .features = features_changed,
     .guards = guards_changed,
+    .stop = core_unformed_close,
     .close = close,
     .free = free_all};

@@ -1,5 +1,6 @@
 /* Commands to the cluster as operations: one callback, with a status and a sentence for people. */
 #include "base/text.h"
+#include "core/duty/unformed.h"
 #include "core/internal.h"
 
 struct submitted {
@@ -21,11 +22,15 @@ static void applied(const struct myco_command_result *result, void *data)
 void myco_core_submit(struct myco_core *core, uint8_t kind, struct myco_buf *body,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    if (!timeout_ms) timeout_ms = core->options.timeout_ms;
+    if (kind != MYCO_COMMAND_JOIN && kind != MYCO_COMMAND_LEAVE && core_unformed(core, NULL)) {
+        core_unformed_submit(core, kind, body, timeout_ms, cb, data);
+        return;
+    }
     struct submitted *submitted = myco_alloc(sizeof *submitted);
     submitted->cb = cb;
     submitted->data = data;
-    int rc = myco_commands_submit(core->commands, kind, body,
-        timeout_ms ? timeout_ms : core->options.timeout_ms, applied, submitted);
+    int rc = myco_commands_submit(core->commands, kind, body, timeout_ms, applied, submitted);
     if (rc == 0) return;
     struct myco_command_result full = {
         .status = rc, .message = "too many cluster commands are in progress; retry later"};

@@ -15,6 +15,7 @@
 
 #include "base/err.h"
 #include "base/text.h"
+#include "core/duty/unformed.h"
 #include "core/hypha/copies.h"
 #include "core/look/inspect.h"
 #include "core/persist/persist.h"
@@ -530,7 +531,12 @@ void myco_core_accept_loss(struct myco_core *core, const char *name, const uint3
     void *data)
 {
     char message[160];
+    struct myco_err err;
     const struct myco_septum_record *septum = myco_state_septum_named(core->state, name);
+    if (core_unformed(core, &err)) {
+        refuse(err.code, err.message, cb, data);
+        return;
+    }
     if (!septum) {
         snprintf(message, sizeof message, "there is no septum '%.64s'", name);
         refuse(MYCO_ENOTFOUND, message, cb, data);

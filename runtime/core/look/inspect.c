@@ -3,6 +3,7 @@
 
 #include "core/duty/access.h"
 #include "core/duty/duty.h"
+#include "core/duty/unformed.h"
 #include "core/hypha/compare.h"
 #include "core/hypha/copies.h"
 #include "core/look/inspect.h"
@@ -459,6 +460,7 @@ int myco_core_inspect(struct myco_core *core, const char *topic, struct myco_buf
     } named[] = {{"septa/", one_septum}, {"hyphae/", hyphae_of}};
     msgpack_packer pack;
     myco_pack_init(&pack, out);
+    if (strchr(topic, '/') && core_unformed(core, NULL)) return MYCO_EUNAVAILABLE;
     if (strncmp(topic, "key/", 4) == 0) return one_key(core, topic + 4, &pack);
     for (size_t i = 0; i < sizeof named / sizeof *named; i++) {
         size_t size = strlen(named[i].prefix);

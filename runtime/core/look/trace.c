@@ -5,6 +5,7 @@
 #include "core/look/trace.h"
 
 #include "consensus/state/policy_docs.h"
+#include "core/duty/unformed.h"
 #include "core/hypha/copies.h"
 #include "core/look/look.h"
 #include "core/look/witness_internal.h"
@@ -259,7 +260,8 @@ void myco_core_trace(struct myco_core *core, const char *name, struct myco_slice
     const struct myco_septum_record *septum = myco_state_septum_named(core->state, name);
     if (!septum) {
         struct myco_err err = {0};
-        int rc = myco_err(&err, MYCO_ENOTFOUND, "there is no septum %s", name);
+        int rc = core_unformed(core, &err);
+        if (!rc) rc = myco_err(&err, MYCO_ENOTFOUND, "there is no septum %s", name);
         cb(&(struct myco_result){.status = rc, .message = err.message}, data);
         return;
     }

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/text.h"
+#include "core/duty/unformed.h"
 #include "node/call.h"
 #include "node/log.h"
 
@@ -91,6 +92,9 @@ static void begin_inspect(struct myco *node, struct node_ask *ask)
                                               : myco_core_inspect(node->core, topic, &out);
     struct myco_result result = {
         .status = rc, .message = rc ? myco_strerror(rc) : "", .value = myco_buf_as_slice(&out)};
+    struct myco_err err;
+    if (rc == MYCO_EUNAVAILABLE && strchr(topic, '/') && core_unformed(node->core, &err))
+        result.message = err.message;
     if (rc == MYCO_ENOTFOUND)
         result.message =
             "unknown topic: use members, leaders, septa, hyphae, policies, status or metrics";

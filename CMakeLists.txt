@@ -1,23 +1,23 @@
 cmake_minimum_required(VERSION 3.25)
 project(mycorrizal VERSION 0.1.0 LANGUAGES C DESCRIPTION
-        "Clustering, cache, events and elections inside one C library")
+        "Embeddable clustering library: key-value store, messaging and leader election")
 
 # As a part of another project this is the library alone, unless more is asked for. docs/install.md has the table.
 if(PROJECT_IS_TOP_LEVEL)
   include(CTest)
 endif()
-option(MYCO_TESTS "Build the tests, and the programs that they run" ${PROJECT_IS_TOP_LEVEL})
+option(MYCO_TESTS "Build the tests and the programs that they run" ${PROJECT_IS_TOP_LEVEL})
 if(PROJECT_IS_TOP_LEVEL AND NOT BUILD_TESTING)
   set(MYCO_TESTS OFF)
 endif()
-option(MYCO_PROGRAMS "Build mycorrizal and pulse" ${PROJECT_IS_TOP_LEVEL})
-option(MYCO_MODULES "Build the modules in C: object stores by s3://" ${PROJECT_IS_TOP_LEVEL})
+option(MYCO_PROGRAMS "Build the mycorrizal and pulse programs" ${PROJECT_IS_TOP_LEVEL})
+option(MYCO_MODULES "Build the native modules, such as the S3 object store driver" ${PROJECT_IS_TOP_LEVEL})
 if(MYCO_TESTS)
   set(MYCO_PROGRAMS ON)
   set(MYCO_MODULES ON)
   enable_testing()
 endif()
-option(MYCO_WERROR "Let a warning of the compiler end the build" OFF)
+option(MYCO_WERROR "Treat compiler warnings as errors" OFF)
 
 set(CMAKE_C_STANDARD 11)
 set(CMAKE_C_STANDARD_REQUIRED ON)

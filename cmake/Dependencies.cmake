@@ -25,7 +25,7 @@ if(MYCO_MODULES)
     find_library(MYCO_LUA51_ARCHIVE liblua5.1.a HINTS ${MYCO_LUA51_LIBRARY_DIRS})
   endif()
   if(NOT MYCO_LUA51_ARCHIVE)
-    message(STATUS "No archive of Lua 5.1 (liblua5.1-0-dev): nodes will refuse the scripts of Redis' clients")
+    message(STATUS "Lua 5.1 static library not found (liblua5.1-0-dev): nodes will reject Redis scripts")
   endif()
 endif()
 if(MYCO_PROGRAMS)
@@ -35,7 +35,7 @@ endif()
 # Older versions commit entries of earlier terms by counting replicas (the Raft paper's figure 8).
 pkg_check_modules(MYCO_RAFT IMPORTED_TARGET raft>=0.22)
 if(NOT MYCO_RAFT_FOUND OR MYCO_RAFT_VERSION VERSION_GREATER_EQUAL 0.23)
-  message(FATAL_ERROR "libraft 0.22 is needed: older versions can lose committed entries, newer ones own memory otherwise. "
+  message(FATAL_ERROR "libraft 0.22 is required: older versions can lose committed entries, and newer ones differ in memory ownership. "
                       "On Debian 12 it is in bookworm-backports: run scripts/setup.")
 endif()
 
@@ -44,10 +44,10 @@ if(NOT CMAKE_CROSSCOMPILING OR CMAKE_CROSSCOMPILING_EMULATOR)
   try_run(MYCO_RAFT_COPIES MYCO_RAFT_BUILDS ${PROJECT_BINARY_DIR}/raft_memory ${CMAKE_CURRENT_LIST_DIR}/raft_memory.c
     LINK_LIBRARIES PkgConfig::MYCO_RAFT COMPILE_OUTPUT_VARIABLE said)
   if(NOT MYCO_RAFT_BUILDS)
-    message(FATAL_ERROR "No program can be built with libraft:\n${said}")
+    message(FATAL_ERROR "Cannot build a test program with libraft:\n${said}")
   elseif(NOT MYCO_RAFT_COPIES EQUAL 0)
-    message(FATAL_ERROR "This libraft says that it is ${MYCO_RAFT_VERSION}, but was built from later sources, which own memory "
-                        "otherwise. Take the release 0.22.1; on Debian: scripts/setup. Then configure in a new build folder.")
+    message(FATAL_ERROR "This libraft reports version ${MYCO_RAFT_VERSION}, but was built from later sources, which differ in memory "
+                        "ownership. Install release 0.22.1 (on Debian, run scripts/setup), then configure in a new build directory.")
   endif()
 endif()
 

@@ -35,11 +35,11 @@ target_compile_options(myco_warnings INTERFACE -Wall -Wextra $<$<BOOL:${MYCO_WER
   # gcc's -Wformat=2 knows a function that passes its va_list on; clang's does not
   $<$<C_COMPILER_ID:Clang>:-Wno-format-nonliteral>)
 
-option(MYCO_FAULTS "Compile named fault points in" OFF)
+option(MYCO_FAULTS "Compile in the named fault injection points" OFF)
 if(MYCO_FAULTS)
   add_compile_definitions(MYCO_FAULTS=1)
 endif()
-set(MYCO_SANITIZE "" CACHE STRING "address (with undefined), thread, or empty")
+set(MYCO_SANITIZE "" CACHE STRING "Sanitizer: address (includes undefined), thread, or empty for none")
 if(MYCO_SANITIZE STREQUAL "address")
   add_compile_options(-fsanitize=address,undefined -fno-omit-frame-pointer -fno-sanitize-recover=all)
   add_link_options(-fsanitize=address,undefined)

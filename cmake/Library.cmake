@@ -73,7 +73,7 @@ if(NOT MYCO_SANITIZE)
     COMMAND ${CMAKE_OBJCOPY} --localize-hidden --wildcard --keep-global-symbol=myco_*
       --keep-global-symbol=luaopen_mycorrizal ${static_objects}.all ${static_objects}
     COMMAND ${CMAKE_COMMAND} -E rm ${static_objects}.all
-    DEPENDS myco_parts COMMENT "Joining all layers to one object" VERBATIM)
+    DEPENDS myco_parts COMMENT "Linking all layers into one object file" VERBATIM)
   set_source_files_properties(${static_objects} PROPERTIES EXTERNAL_OBJECT TRUE GENERATED TRUE)
 endif()
 myco_library(myco_static STATIC ${static_objects})

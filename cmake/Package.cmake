@@ -1,7 +1,7 @@
 # `cmake --build --preset release --target packages`: packages for Debian, one for each component of cmake/Install.cmake, and a
 # tarball that runs where it is unpacked; in build/release/packages. What only packages hold is in cmake/package/.
 set(MYCO_MAINTAINER "Mycorrizal authors <authors@mycorrizal.invalid>" CACHE STRING
-  "Who answers for the packages that are built here: NAME <ADDRESS>")
+  "Maintainer of the Debian packages: NAME <ADDRESS>")
 
 set(service ${PROJECT_SOURCE_DIR}/cmake/package/mycorrizal.service)
 set(config ${PROJECT_SOURCE_DIR}/cmake/package/mycorrizal.lua)
@@ -56,22 +56,22 @@ function(myco_package component name)
 endfunction()
 
 myco_package(mycorrizal_library libmycorrizal${PROJECT_VERSION_MAJOR}
-  SYNOPSIS "clustering, cache, events and elections inside one C library"
+  SYNOPSIS "embeddable clustering library with key-value store and messaging"
   TEXT "The library, its Lua layer, and modules for object stores, PostgreSQL, MySQL, SQLite and Kafka."
   CONTROL shlibs triggers)
 set(CPACK_DEBIAN_MYCORRIZAL_LIBRARY_PACKAGE_SECTION libs)
 
 myco_package(mycorrizal_dev libmycorrizal-dev
-  SYNOPSIS "what programs are built with that have a Mycorrizal node inside"
-  TEXT "Headers, the static library, and what pkg-config and CMake read."
+  SYNOPSIS "development files for embedding a Mycorrizal node"
+  TEXT "Headers, the static library, and the pkg-config and CMake package files."
   DEPENDS mycorrizal_library
   # pkg-config asks for what a static link needs, always.
   NEEDS libuv1-dev liblua5.4-dev lua-luv-dev libmsgpack-dev libxxhash-dev libzstd-dev zlib1g-dev libck-dev libssl-dev)
 set(CPACK_DEBIAN_MYCORRIZAL_DEV_PACKAGE_SECTION libdevel)
 
 myco_package(mycorrizal mycorrizal
-  SYNOPSIS "node of a Mycorrizal cluster, as a service"
-  TEXT "The program mycorrizal with its service, and pulse, a shell on a cluster."
+  SYNOPSIS "service and command-line client for a Mycorrizal cluster"
+  TEXT "The mycorrizal program, its systemd service, and the pulse client and REPL."
   DEPENDS mycorrizal_library
   NEEDS adduser
   CONTROL postinst prerm postrm conffiles)

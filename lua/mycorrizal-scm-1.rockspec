@@ -1,4 +1,5 @@
--- The C library as a module of Lua 5.4, from a clone: scripts/setup --build; luarocks --lua-version 5.4 make lua/mycorrizal-scm-1.rockspec
+-- Builds the C library as a Lua 5.4 module. In a clone, run:
+--     scripts/setup --build; luarocks --lua-version 5.4 make lua/mycorrizal-scm-1.rockspec
 rockspec_format = "3.0"
 package = "mycorrizal"
 version = "scm-1"

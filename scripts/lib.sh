@@ -75,7 +75,7 @@ install_node() {
   local folder=$top/build/node
   if [ ! -x "$folder/bin/node" ]; then
     if ! have micromamba; then
-      say "$(basename "$self"): there is neither Node.js 20 or newer, with npm, nor micromamba to install it with" >&2
+      say "$(basename "$self"): Node.js 20 or newer with npm is required; install it or micromamba" >&2
       return 1
     fi
     micromamba create -y -p "$folder" --override-channels -c conda-forge nodejs=22 >&2 || return 1

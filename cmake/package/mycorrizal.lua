@@ -1,67 +1,68 @@
--- The node that systemd runs here: systemctl status mycorrizal. This is Lua: env "NAME" reads a variable of the
--- environment.
+-- Configuration of the node that systemd runs (see `systemctl status mycorrizal`).
+-- This file is Lua. Use env "NAME" to read an environment variable.
 --
---     mycorrizal check --config /etc/mycorrizal/mycorrizal.lua     says what is wrong with it
+--     mycorrizal check --config /etc/mycorrizal/mycorrizal.lua     reports errors in this file
 --     systemctl reload mycorrizal                                  applies log, labels, tls_mode and certificates
 --     systemctl restart mycorrizal                                 applies all other options
 --
--- A line that begins with "--" shows an option and its default; `mycorrizal run --help` has the same list.
+-- A line that begins with "--" shows an option with its default or an example. See also `mycorrizal run --help`.
 
 return {
-  -- ── Who it is, and where ──
+  -- ── Identity and addresses ──
 
-  data = "/var/lib/mycorrizal", -- what this node keeps, and pulse.sock, by which `pulse` reaches it
-  listen = "127.0.0.1:7946", -- for peers, TCP and UDP. With others: an address that they reach, and certificates (tls)
-  -- name = "…",             -- unique in the cluster; default: the host's name
-  -- cluster = "default",    -- nodes of other clusters are refused
-  -- advertise = "…",        -- HOST:PORT that peers dial, when it is not what is listened on
-  -- admin = "…",            -- HOST:PORT for pulse, over TCP; default: only the socket in the data folder
-  -- labels = { zone = "a" }, -- for policies; default: none
+  data = "/var/lib/mycorrizal", -- data directory; also holds pulse.sock, to which `pulse` connects
+  listen = "127.0.0.1:7946", -- peer address, TCP and UDP. In a cluster, use a reachable address and set `tls`
+  -- name = "…",             -- node name, unique in the cluster (default: the hostname)
+  -- cluster = "default",    -- cluster name; nodes of other clusters are rejected
+  -- advertise = "…",        -- HOST:PORT that peers connect to, if it differs from `listen`
+  -- admin = "…",            -- HOST:PORT for pulse over TCP (default: only the socket in the data directory)
+  -- labels = { zone = "a" }, -- labels for use by policies (default: none)
 
-  -- ── Its cluster ── without `join` it is a cluster of its own
+  -- ── Cluster ── without `join`, the node forms a single-node cluster
 
   -- join = { "10.0.0.1:7946", "10.0.0.2:7946", "10.0.0.3:7946" }, -- or { dns = "shop.internal" }, { srv = "…" }, …
-  -- expect = 3,             -- form the cluster once so many new nodes have met; the same on all of them
-  -- no_rejoin = false,      -- true: with damaged data do not start, rather than set it aside and join anew
+  -- expect = 3,             -- bootstrap the cluster when this many new nodes have met; must match on all nodes
+  -- no_rejoin = false,      -- true: fail to start if the data is corrupt, instead of moving it aside and rejoining
 
-  -- ── Who gets in ── `mycorrizal init` makes a CA and keys, `mycorrizal token` lets one more node in
+  -- ── Security ── `mycorrizal init` creates a CA and keys; `mycorrizal token` admits one more node
 
-  -- tls = "…",              -- folder with ca.pem, node.pem, node.key; default: /var/lib/mycorrizal/NAME.tls, if there
+  -- tls = "…",              -- directory with ca.pem, node.pem and node.key
+  --                         -- (default: /var/lib/mycorrizal/NAME.tls, if it exists)
   -- tls_mode = "require",   -- "accept", then "prefer", while TLS is being enabled in a running cluster
-  -- token = env "TOKEN",    -- to get a certificate from a node of `join`, when there is none
-  -- key = "…",              -- file of keys that seal gossip; default: gossip.key beside the certificates
-  -- insecure_network = false, -- true: listen without TLS where other machines can come, and let in whoever does
+  -- token = env "TOKEN",    -- token with which a node that has no certificate requests one through `join`
+  -- key = "…",              -- file of gossip encryption keys (default: gossip.key in the TLS directory)
+  -- insecure_network = false, -- true: allow a reachable address without TLS; peers are not authenticated
 
-  -- ── What it stores ──
+  -- ── Storage ──
 
-  -- store = "…",            -- from which a whole cluster comes back: "file:/mnt/x" or "s3://BUCKET/PREFIX"
-  -- store_key = "…",        -- file of keys that seal what goes there, or "env:NAME"; default: it is not sealed
-  -- value_size_max = "8MiB", -- of one value
-  -- disk_reserve = "64MiB", -- with less left on the disk, streams take no new messages
+  -- store = "…",            -- object store for backup and restore: "file:/mnt/x" or "s3://BUCKET/PREFIX"
+  -- store_key = "…",        -- encryption keys for the object store: a file or "env:NAME" (default: no encryption)
+  -- value_size_max = "8MiB", -- maximum size of one value
+  -- disk_reserve = "64MiB", -- with less free disk space, streams reject new messages
   -- memory = "2GiB",        -- near this limit, caches evict and other writes fail
-  -- no_nap = false,         -- true: the cluster stays awake while nothing happens
-  -- script_time = "5s",     -- of the processor, for a script of Redis' clients
-  -- script_memory = "128MiB", -- that those scripts have together
-  -- septa = {               -- created when they are not there
+  -- no_nap = false,         -- true: disable idle mode
+  -- script_time = "5s",     -- CPU time limit for one Redis script
+  -- script_memory = "128MiB", -- memory limit for all Redis scripts together
+  -- septa = {               -- key-value buckets to create if they do not exist
   --   carts = { kind = "durable", replicas = 1 },
   --   pages = { kind = "cache", size = "256MiB" },
   -- },
 
-  -- ── What it does ──
+  -- ── Policies, modules and workflows ──
 
-  -- policies = { persistence = "every-second" }, -- applied when another one is in force
+  -- policies = { persistence = "every-second" }, -- applied if a different policy is active
   -- modules = { "metrics" }, -- or with options: { { "metrics", listen = "127.0.0.1:7948" } }
-  -- workflows = { "/etc/mycorrizal/orders.lua" }, -- what they move: docs/moving-data.md
-  -- control = "https://…",  -- makes it a daemon of the control plane there; `token` is that of `pulse daemon invite`
-  -- control_ca = "…",       -- file of certificates to trust in its place; default: those of the system
-  -- timeout = "5s",         -- default deadline of every call
-  -- lease = "300ms",        -- of all that a node leads; only counts when the cluster is formed
-  -- no_lua = false,         -- true: neither Lua nor pulse, and nothing of this section and of septa
-  -- lua_path = "…",         -- folder of the Lua layer; default: where it is installed
+  -- workflows = { "/etc/mycorrizal/orders.lua" }, -- data pipelines; see docs/moving-data.md
+  -- control = "https://…",  -- run as a daemon of this control plane; get `token` from `pulse daemon invite`
+  -- control_ca = "…",       -- CA certificates that verify the control plane (default: the system's)
+  -- timeout = "5s",         -- default timeout of every call
+  -- lease = "300ms",        -- minimum lease duration; applies only when the cluster is bootstrapped
+  -- no_lua = false,         -- true: run without Lua, which disables pulse, `septa` and the features of this section
+  -- lua_path = "…",         -- directory of the library's Lua modules (default: the installed location)
 
-  -- ── What it says ──
+  -- ── Logging ──
 
-  -- log = "info",           -- trace, debug, info, warn, error, off: journalctl -u mycorrizal
+  -- log = "info",           -- trace, debug, info, warn, error or off; read the log with journalctl -u mycorrizal
   -- log_format = "text",    -- or "json"
-  -- events_max = 4096,      -- events kept in memory for `pulse events`
+  -- events_max = 4096,      -- number of events retained in memory for `pulse events`
 }

@@ -1,12 +1,12 @@
-/* Work that one instance does for all: each second it closes the books, whoever lives. The instance
- * that leads shows its epoch with each write; one that was stopped, and replaced meanwhile, is
- * refused when it wakes up.
+/* A task that runs on one instance at a time: every second, the leader closes the books for a day.
+ * The leader passes its epoch as a fencing token with each write. If it is paused and replaced, its
+ * writes are rejected when it resumes.
  *
  *     cc scheduler.c $(pkg-config --cflags --libs mycorrizal) -o scheduler
  *     ./scheduler 1 & ./scheduler 2 & ./scheduler 3 &
  *
- * Kill the one that prints, and another goes on with the next day. So it does after `kill -STOP`,
- * and `kill -CONT` changes nothing that is written.
+ * Kill the instance that prints, and another continues with the next day. The same happens after
+ * `kill -STOP`, and after `kill -CONT` the former leader cannot change the stored data.
  */
 #include <mycorrizal.h>
 #include <signal.h>
@@ -23,13 +23,13 @@ static void on_signal(int number)
     ending = 1;
 }
 
-/* On the node's thread; main reads it on its own. */
+/* Runs on the node's thread. The main thread reads the epoch that it stores. */
 static void on_duty(const struct myco_duty *duty, void *epoch)
 {
     atomic_store((_Atomic uint64_t *)epoch, duty->held ? duty->epoch : 0);
 }
 
-/* The next day, if nobody of a later epoch has been here. */
+/* Advances to the next day, unless a leader with a later epoch has taken over. */
 static int close_day(struct myco_septum *books, uint64_t epoch, int64_t *day, struct myco_err *err)
 {
     struct myco_change next = {.kind = MYCO_CHANGE_INCR, .key = myco_str("days"), .delta = 1};
@@ -52,7 +52,7 @@ int main(int argc, char **argv)
     struct myco_septum *books;
     struct myco_election *election;
     struct myco_err err;
-    _Atomic uint64_t leading = 0; /* the epoch, 0: another instance does it */
+    _Atomic uint64_t leading = 0; /* the epoch, or 0 if this instance is not the leader */
 
     signal(SIGTERM, on_signal);
     signal(SIGINT, on_signal);
@@ -81,6 +81,6 @@ int main(int argc, char **argv)
             fprintf(stderr, "%s: %s\n", name, err.message);
         sleep(1);
     }
-    myco_close(node); /* the next one goes on at once */
+    myco_close(node); /* the next leader takes over immediately */
     return 0;
 }

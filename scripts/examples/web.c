@@ -1,12 +1,12 @@
-/* A web service that runs as several instances, and needs nothing beside them: sessions that all
- * know, a limit that holds for all together, and a chat. One thread: libwebsockets and the node
- * share a libuv loop.
+/* A web service that runs as several instances and needs no other servers. It has shared sessions,
+ * a cluster-wide rate limit and a chat. It uses one thread: libwebsockets and the node share a
+ * libuv loop.
  *
  *     cc web.c $(pkg-config --cflags --libs mycorrizal libwebsockets libuv) -o web
  *     ./web 1 & ./web 2 & ./web 3 &
  *
- * Then http://localhost:8001, :8002 and :8003 count the same visits, also after a `kill -9` of one,
- * and what is said at http://localhost:8001/chat is read at http://localhost:8002/chat.
+ * http://localhost:8001, :8002 and :8003 then share a visit count, even after `kill -9` of one
+ * instance. A message sent at http://localhost:8001/chat appears at http://localhost:8002/chat.
  */
 #include <libwebsockets.h>
 #include <mycorrizal_uv.h>
@@ -15,21 +15,21 @@
 #include <stdlib.h>
 #include <sys/random.h>
 
-#define REQUESTS_MAX 30 /* of one address, in ten seconds, on all instances together */
+#define REQUESTS_MAX 30 /* per client address per ten seconds, across all instances */
 #define SESSION_MS   (30 * 60 * 1000)
-#define LINE_SIZE    1000 /* bytes of what is said in the chat */
-#define LINES_MAX    64   /* are kept for who reads slowly */
+#define LINE_SIZE    1000 /* maximum size of a chat line, in bytes */
+#define LINES_MAX    64   /* chat lines retained for slow readers */
 
 static struct myco *node;
-static struct myco_septum *sessions, *limits; /* NULL until the cluster is there */
+static struct myco_septum *sessions, *limits; /* NULL until the cluster is ready */
 
-/* ── Pages: a request is counted for its address, then for its session, then answered ── */
+/* ── Pages: count a request for its address, then for its session, then respond ── */
 
 struct request {
-    struct lws *wsi; /* NULL: the client has gone */
+    struct lws *wsi; /* NULL: the client has disconnected */
     char session[33], text[160];
-    const char *page; /* instead of text */
-    unsigned status;  /* 0: not answered yet */
+    const char *page; /* if set, sent instead of text */
+    unsigned status;  /* 0: no response yet */
 };
 
 static const char chat_page[] =
@@ -53,7 +53,7 @@ static void answer(struct request *request, unsigned status, const char *text)
     lws_callback_on_writable(request->wsi);
 }
 
-/* Adds 1 to a counter that lives for ttl_ms; the primary of its key does it, whoever asks. */
+/* Increments a counter that expires after ttl_ms. The increment runs on the key's primary. */
 static void count(struct myco_septum *septum, const char *key, uint64_t ttl_ms, myco_result_cb cb,
     struct request *request)
 {
@@ -82,7 +82,7 @@ static void on_request(const struct myco_result *result, void *data)
         count(sessions, request->session, SESSION_MS, on_visit, request);
 }
 
-/* The session that the cookie names, or a new one. */
+/* Uses the session that the cookie names, or creates a new one. */
 static void find_session(struct lws *wsi, char session[33])
 {
     unsigned char random[16];
@@ -142,7 +142,7 @@ static int on_http(
     case LWS_CALLBACK_HTTP: return take(wsi, in, current);
     case LWS_CALLBACK_HTTP_WRITEABLE:
         if (!request || !request->status) return 0;
-        *current = NULL; /* the end of the answer may close the connection */
+        *current = NULL; /* finishing the response may close the connection */
         status = give(wsi, request);
         free(request);
         return status;
@@ -150,24 +150,24 @@ static int on_http(
         if (!request) return 0;
         *current = NULL;
         request->wsi = NULL;
-        if (request->status) free(request); /* else its callback does */
+        if (request->status) free(request); /* otherwise its callback frees it */
         return 0;
     default: return lws_callback_http_dummy(wsi, reason, user, in, size);
     }
 }
 
-/* ── The chat: what is said on one instance is an event, which all hear ── */
+/* ── Chat: each line is published as an event, which all instances receive ── */
 
 static struct line {
     size_t size;
     unsigned char text[LWS_PRE + LINE_SIZE];
 } lines[LINES_MAX];
-static uint64_t said; /* lines so far; the last ones are kept */
+static uint64_t said; /* number of lines so far; the most recent are retained */
 
 static int on_chat(
     struct lws *wsi, enum lws_callback_reasons reason, void *user, void *in, size_t size)
 {
-    uint64_t *next = user; /* line for this reader */
+    uint64_t *next = user; /* next line to send to this reader */
     struct line *line;
     switch (reason) {
     case LWS_CALLBACK_ESTABLISHED: *next = said; return 0;
@@ -198,7 +198,7 @@ static void on_line(const struct myco_msg *msg, void *data)
     lws_callback_on_writable_all_protocol(data, &protocols[1]);
 }
 
-/* ── The instance ── */
+/* ── Startup and shutdown ── */
 
 static void on_septum(struct myco_septum *septum, int status, const char *message, void *data)
 {
@@ -215,7 +215,7 @@ static void on_signal(uv_signal_t *signal, int number)
 {
     (void)number;
     uv_signal_stop(signal);
-    myco_close_uv(node, on_left, signal->loop); /* hands over what this instance holds */
+    myco_close_uv(node, on_left, signal->loop); /* hands over this instance's shards */
 }
 
 int main(int argc, char **argv)

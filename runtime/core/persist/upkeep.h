@@ -49,6 +49,7 @@ struct persist_verify {
     uint64_t claim_due_ms; /* When a background pass next reads the claim of the incarnation. */
     enum persist_depth depth, next_depth; /* The next pass starts early if it is a deeper one. */
     uint64_t due_ms, ended_ms, read_at_ms;
+    uint64_t due_commits; /* The next pass is also due at this count of committed manifests. */
     unsigned pages, manifest_pages, reads, warnings;
     uint64_t read_bytes;
     uint64_t asked_ms,

@@ -238,7 +238,7 @@ int main(void)
 {
     retention_keeps_pace();
     expired_ids_return_memory();
-    old_segments_are_deleted(200, 50);
+    old_segments_are_deleted(800, 50); /* Deletion follows about 200 s behind. */
     snapshot_keeps_pace();
     uploads_reach_every_shard();
     return plan_done();

@@ -137,17 +137,27 @@ describe("a cluster with a backup", function()
   end)
 
   it("can keep an older data directory on request, without overwriting older restore points", function()
+    local function archive(letter)
+      local script = 'for _ = 1, 8 do assert(cytoplasm:stream("log"):publish("log.x", ("%s"):rep(30000))) end'
+      pulse(cluster, "a", "-e", script:format(letter))
+      helper.wait_until("a segment", 30, function()
+        return os.execute(("grep -rqs %s %s/store/t"):format(letter:rep(20), cluster.folder))
+      end)
+    end
     start { "a" }
+    pulse(cluster, "a", "stream", "create", "log", "--memory", "64KiB", "--replicas", "0")
     cluster:stop("a")
     snapshot()
     cluster:start { "a" }
     matrix.fill(cluster, "a", "orders", 20)
+    archive "A"
     cluster:stop("a")
-    shell("find store/d -type f | xargs cksum >before")
+    shell("find store/d store/t -type f | xargs cksum >before")
     roll_back()
     assert.equal(0, helper.run({ "restore", "--at", "0s", "--force", "--store", store() }).status)
     cluster:start { "a" }
     pulse(cluster, "a", "backup", "claim")
+    archive "B"
     assert.equal(10, count())
     assert.matches(" 0 damaged", pulse(cluster, "a", "backup", "verify"))
     shell("cut -d' ' -f3 before | xargs cksum | cmp before")

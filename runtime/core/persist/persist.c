@@ -160,13 +160,15 @@ static void uploaded(int status, const char *message, void *data)
     send_vouch(persist);
 }
 
+uint64_t core_persist_key_base(const struct myco_core *core)
+{
+    return core->identity.generation > 1 ? core->copies->compare->start_id >> 24 : 0;
+}
+
 static void upload(struct core_persist *persist)
 {
     struct myco_core *core = persist->core;
     struct persist_gather *gather = &persist->gather;
-    /* A data directory that was rolled back repeats a generation, but must not repeat a key. */
-    uint64_t first_number =
-        core->identity.generation > 1 ? core->copies->compare->start_id >> 24 : 0;
     persist->vouch = gather->vouch;
     gather->vouch = (struct persist_vouch){0};
     persist->vouch.serial = ++persist->counter;
@@ -176,7 +178,7 @@ static void upload(struct core_persist *persist)
     persist->vouched = false;
     snprintf(persist->vouch.key, sizeof persist->vouch.key, "d/%016llx/%llu-%llu",
         (unsigned long long)core->identity.id, (unsigned long long)core->identity.generation,
-        (unsigned long long)(first_number + persist->counter));
+        (unsigned long long)(core_persist_key_base(core) + persist->counter));
     persist->store->ops->put(persist->store, persist->vouch.key, myco_buf_as_slice(&gather->bytes),
         0, uploaded, persist);
 }

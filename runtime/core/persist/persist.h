@@ -43,6 +43,10 @@ void core_persist_bury(struct myco_core *core,
     struct myco_chain *chain); /* frees it later, outside of its callbacks */
 void core_persist_flush(struct myco_core *core, void (*done)(void *data), void *data);
 
+/* This process numbers its objects from here. A data directory that was rolled back repeats
+ * generations and epochs, but must not overwrite objects. */
+uint64_t core_persist_key_base(const struct myco_core *core);
+
 /* How much longer a write at level=object may take, given the measured latency of the store. */
 uint64_t core_persist_allowance_ms(const struct myco_core *core);
 

@@ -34,12 +34,18 @@ static void prefix_of(const struct core_part *part, char *out, size_t size)
     snprintf(out, size, "t/%" PRIx64 "/%u/", part->copy->septum, part->copy->index);
 }
 
+static uint64_t next_number(const struct myco_core *core)
+{
+    return core_persist_key_base(core) + core->streams->segments_named + 1;
+}
+
 void core_tier_name(struct core_part *part, char name[MYCO_SEGMENT_NAME_SIZE])
 {
     char prefix[48];
     prefix_of(part, prefix, sizeof prefix);
     snprintf(name, MYCO_SEGMENT_NAME_SIZE, "%s%016" PRIx64 "-%" PRIu64, prefix, part->epoch,
-        ++part->copy->core->streams->segments_named);
+        next_number(part->copy->core));
+    part->copy->core->streams->segments_named++;
 }
 
 void core_tier_untidy(struct core_part *part)
@@ -84,9 +90,8 @@ static void begin_waiting(struct core_part *part)
 {
     struct core_tidy_start *start = &part->tidy_start;
     part->tidy_offset = myco_hypha_committed(part->copy->hypha);
-    *start = (struct core_tidy_start){.round = part->tidy_round,
-        .epoch = part->epoch,
-        .number = part->copy->core->streams->segments_named + 1};
+    *start = (struct core_tidy_start){
+        .round = part->tidy_round, .epoch = part->epoch, .number = next_number(part->copy->core)};
     bool has_own = false;
     for (uint32_t i = 0; i < part->segment_count; i++) {
         uint64_t epoch, number;

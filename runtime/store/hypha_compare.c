@@ -68,3 +68,8 @@ bool myco__hypha_conflicts(
     myco_hypha_suspend(hypha, true);
     return true;
 }
+
+uint64_t myco_hypha_epoch_at(const struct myco_hypha *hypha, uint64_t offset)
+{
+    return myco__log_epoch_at(&hypha->log, offset);
+}

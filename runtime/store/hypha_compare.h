@@ -29,4 +29,7 @@ void myco_hypha_protect_members(struct myco_hypha *hypha);
 /* The member for which it did so, or 0. Resuming resets it. */
 uint64_t myco_hypha_conflict(const struct myco_hypha *hypha);
 
+/* Returns the epoch of the log's record at `offset`, or 0 if there is none or it is too old. */
+uint64_t myco_hypha_epoch_at(const struct myco_hypha *hypha, uint64_t offset);
+
 #endif

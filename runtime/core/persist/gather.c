@@ -7,6 +7,7 @@
 #include "core/hypha/active.h"
 #include "core/persist/upkeep.h"
 #include "env/turn.h"
+#include "store/hypha_compare.h"
 
 #define OBJECT_SIZE_MAX (8u * 1024 * 1024) /* a section that is larger stands alone */
 #define PATIENCE_MAX_MS 500
@@ -24,6 +25,13 @@ static bool wants_snapshot(
     if (known->sections < segments) return false;
     uint64_t table = myco_table_bytes(myco_hypha_table(copy->hypha));
     return known->appended >= table || known->sections >= SEGMENTS_FACTOR * segments;
+}
+
+/* Below level disk, a shard can lose records that the store already has. Its new records then do
+ * not continue the stored ones, even if their offsets do. */
+static bool has_diverged(const struct core_hypha *copy, const struct persist_uploaded *known)
+{
+    return known && known->epoch && myco_hypha_epoch_at(copy->hypha, known->to) != known->epoch;
 }
 
 static struct persist_uploaded *known_of(
@@ -59,7 +67,7 @@ static void end_section(struct core_persist *persist, struct core_hypha *copy)
     known->run_sections =
         appends && section->size < PERSIST_SMALL_SIZE / 4 ? known->run_sections + 1 : 0;
     known->run_bytes += section->size;
-    vouch->rewrites |= section->to == known->to;
+    vouch->rewrites |= section->to <= known->to;
     if (!vouch->count || gather->patience_ms < vouch->patience_ms)
         vouch->patience_ms = (uint16_t)gather->patience_ms;
     vouch->sections = myco_realloc(vouch->sections, (vouch->count + 1) * sizeof *vouch->sections);
@@ -139,12 +147,14 @@ static void begin_section(struct core_persist *persist, struct core_hypha *copy,
     struct persist_gather *gather = &persist->gather;
     struct persist_uploaded *known = known_of(persist, copy, false);
     uint64_t from = known ? known->to : 0, to = myco_hypha_committed(copy->hypha);
-    if (to < from || (to == from && !(known && known->rewrite))) return;
+    bool diverged = has_diverged(copy, known);
+    bool replaces = diverged && persist_may_shorten(persist, copy->septum);
+    if (!replaces && (to < from || (to == from && !(known && known->rewrite)))) return;
     core_activate(copy);
     gather->summed = gather->bytes.size;
     gather->section = (struct myco_section){
         .at = gather->bytes.size, .epoch = myco_hypha_epoch(copy->hypha), .to = to};
-    if (to > from && wants_snapshot(copy, known, segments))
+    if (diverged || (to > from && wants_snapshot(copy, known, segments)))
         begin_snapshot(persist, copy);
     else if (!begin_rewrite(persist, copy, known) && to > from && !add_records(persist, copy, from))
         begin_snapshot(persist, copy);

@@ -24,6 +24,17 @@ static uint64_t held_to(const struct myco_manifest_hypha *hypha)
     return hypha && hypha->section_count ? hypha->sections[hypha->section_count - 1].to : 0;
 }
 
+uint64_t persist_stored_epoch(const struct myco_manifest_hypha *hypha)
+{
+    return hypha && hypha->section_count ? hypha->sections[hypha->section_count - 1].epoch : 0;
+}
+
+bool persist_may_shorten(const struct core_persist *persist, uint64_t septum)
+{
+    const struct myco_septum_record *record = myco_state_septum(persist->core->state, septum);
+    return record && record->options.level != MYCO_LEVEL_DISK;
+}
+
 /* ── telling ── */
 
 void persist_leader_tell(struct core_persist *persist, uint64_t to)
@@ -70,6 +81,9 @@ static bool acceptable(
     struct myco_manifest_hypha *hypha = find(&persist->manifest, section->septum, section->hypha);
     uint64_t wanted_from;
     bool is_wanted = hypha && persist_rewrite_wanted(persist, hypha, &wanted_from) != PERSIST_KEEP;
+    if (section->section.snapshot && section->section.epoch > persist_stored_epoch(hypha) &&
+        held_to(hypha) && persist_may_shorten(persist, section->septum))
+        return true;
     if (section->section.to < held_to(hypha) + !is_wanted) return false;
     if (section->section.snapshot || section->section.from == held_to(hypha)) return true;
     return sections_up_to(hypha, section->section.from) > 0;

@@ -315,7 +315,7 @@ static void take_list(struct core_persist *persist, uint64_t from, struct myco_r
     if (!core_store_compared(persist->core)) return; /* It asks again. */
     /* What an older leader said and this one does not, did not get into a manifest. */
     MYCO_MAP_EACH (struct persist_uploaded, stale, &persist->uploaded) {
-        stale->to = stale->sections = 0;
+        stale->to = stale->epoch = stale->sections = 0;
         stale->rewrite = PERSIST_REWRITE_NO;
     }
     for (uint32_t n = myco_read_u32(in); n > 0 && !in->bad; n--) {

@@ -111,6 +111,7 @@ struct persist_vouch {
 /* What the manifest holds of a hypha. */
 struct persist_uploaded {
     uint64_t to;
+    uint64_t epoch; /* The epoch of the record at `to`, or 0 if the leader does not send it. */
     uint32_t sections;
     uint64_t appended; /* bytes that this node uploaded since the last whole one, as it knows */
     /* The last sections, which this node uploaded and can merge into one. */

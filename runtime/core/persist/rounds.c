@@ -133,6 +133,25 @@ void persist_rounds_tick(struct core_persist *persist)
 
 /* ── What the leader adds to UPLOADED ── Older releases ignore it. */
 
+static void write_epochs(const struct myco_manifest *manifest, struct myco_buf *out)
+{
+    myco_buf_u32(out, manifest->hypha_count);
+    for (uint32_t i = 0; i < manifest->hypha_count; i++) {
+        const struct myco_manifest_hypha *shard = &manifest->hyphae[i];
+        myco_buf_u64(out, persist_hypha_key(shard->septum, shard->hypha));
+        myco_buf_u64(out, persist_stored_epoch(shard));
+    }
+}
+
+static void read_epochs(struct core_persist *persist, struct myco_reader *in)
+{
+    for (uint32_t n = myco_read_u32(in); n > 0 && !in->bad; n--) {
+        struct persist_uploaded *known = myco_map_get(&persist->uploaded, myco_read_u64(in));
+        uint64_t epoch = myco_read_u64(in);
+        if (known) known->epoch = epoch;
+    }
+}
+
 void persist_rounds_write(const struct core_persist *persist, struct myco_buf *out)
 {
     myco_buf_u64(out, myco_now_ms(persist->core->env));
@@ -140,6 +159,7 @@ void persist_rounds_write(const struct core_persist *persist, struct myco_buf *o
     myco_buf_u32(out, persist->upkeep->uploaders.count);
     MYCO_MAP_EACH (struct uploader, uploader, &persist->upkeep->uploaders)
         myco_buf_u64(out, uploader->key_hash);
+    write_epochs(&persist->manifest, out);
     persist_rewrite_write(persist, out);
 }
 
@@ -152,6 +172,7 @@ void persist_rounds_read(struct core_persist *persist, struct myco_reader *in)
     persist->leader_latency_ms = myco_read_u32(in);
     for (uint32_t n = myco_read_u32(in); n > 0 && !in->bad; n--)
         persist->vouch.is_named |= myco_read_u64(in) == own_hash;
+    read_epochs(persist, in);
     persist_rewrite_read(persist, in);
 }
 

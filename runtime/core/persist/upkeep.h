@@ -167,4 +167,12 @@ uint64_t persist_losses(const struct core_persist *persist); /* Under this leade
 void persist_report_metrics(struct core_persist *persist);
 void core_persist_inspect(struct myco_core *core, msgpack_packer *pack); /* The topic "backup". */
 
+/* ── leader.c ── */
+
+/* The epoch of the last record that the manifest has of a shard, or 0. `hypha` may be NULL. */
+uint64_t persist_stored_epoch(const struct myco_manifest_hypha *hypha);
+/* Whether a snapshot from a newer epoch may replace a longer backup. This is so below level disk,
+ * where a shard that has lost records can continue at a lower offset. */
+bool persist_may_shorten(const struct core_persist *persist, uint64_t septum);
+
 #endif

@@ -2,6 +2,7 @@
  * a backup on demand that lacks writes or hides a failure, a key rotation that leaves an object
  * behind, compaction that loses records, and time limits that a slow store exceeds. */
 #include "backup_kit.h"
+#include "env/sim/damage.h"
 
 #define KEYS 40
 
@@ -276,6 +277,38 @@ static void test_rolling_restart(unsigned request_ms)
     backup_kit_stop();
 }
 
+/* ── Lost records ── */
+
+/* Restarts the node with an older journal, as if the power had failed before a lazy fsync. */
+static void lose_records(const struct myco_sim_backup *earlier)
+{
+    myco_sim_crash(kit.sim, 0, MYCO_SIM_POWER);
+    myco_sim_disk_roll_back(myco_sim_disk(kit.sim, 0), earlier, "journal/");
+    myco_sim_start(kit.sim, 0);
+    backup_kit_await(backup_kit_is_ready, NULL, "the restart");
+}
+
+/* After two losses back to the same record, the new log uses the offsets of the stored one. */
+static void test_lost_log(unsigned fills_before, unsigned fills_after, const char *what)
+{
+    unsigned failures = 0;
+    backup_kit_start(1);
+    septum = backup_kit_septum("carts", "kind=durable level=replicated hyphae=1 replicas=0");
+    failures += fill("first");
+    myco_sim_run(kit.sim, 6000);
+    struct myco_sim_backup *earlier = myco_sim_disk_backup(myco_sim_disk(kit.sim, 0));
+    lose_records(earlier);
+    for (unsigned i = 0; i < fills_before; i++) failures += fill("lost");
+    failures += backup(0).status != 0;
+    lose_records(earlier);
+    for (unsigned i = 0; i < fills_after; i++) failures += fill("second");
+    if (failures) bail_out("%u calls failed", failures);
+    myco_sim_run(kit.sim, 12000);
+    ok(restores("second"), "the backup follows a shard that lost its log: %s", what);
+    myco_sim_backup_free(earlier);
+    backup_kit_stop();
+}
+
 int main(void)
 {
     test_background("data objects are deleted", "d/", REMOVE, 1);
@@ -287,6 +320,8 @@ int main(void)
     test_damage_while_down("data objects are deleted", "d/", REMOVE);
     test_damage_while_down("all manifests are deleted", "m/", REMOVE);
     test_damage_while_down("all manifests rot", "m/", FLIP);
+    test_lost_log(3, 1, "the new log is shorter");
+    test_lost_log(1, 3, "the new log is longer");
     test_now();
     test_rotation();
     test_compaction();

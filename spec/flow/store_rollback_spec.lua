@@ -215,7 +215,7 @@ describe("a cluster with a backup", function()
       { "get", "orders", "k1" }, { "septum", "create", "early" }, { "septum", "orders" },
       { "septum", "delete", "orders", "--yes" }, { "stream", "create", "log" }, { "why", "orders", "k1" },
       { "hypha", "accept-loss", "orders", "--all-lost" }, { "policy", "apply", "placement/weighted" },
-      { "-e", "assert(nodosum:sync())" },
+      { "-e", "assert(nodosum:sync())" }, { "backup", "now" }, { "lock", "x", "--", "true" },
     } do
       local ran <const> = cluster:pulse("a", table.unpack(words))
       assert.not_equal(0, ran.status, words[1])

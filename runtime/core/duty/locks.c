@@ -12,6 +12,7 @@
 
 #include "base/text.h"
 #include "core/duty/duty.h"
+#include "core/duty/unformed.h"
 #include "core/internal.h"
 
 enum stage { ASKED, WAITS, HELD, ENDED };
@@ -31,7 +32,7 @@ struct myco_core_lock {
     void *data;
     struct myco_deferred later;
     int status;
-    char message[128];
+    char message[sizeof((struct myco_err *)NULL)->message];
 };
 
 static void send_lock(struct myco_core_lock *lock);
@@ -218,7 +219,10 @@ void core_locks_tick(struct myco_core *core)
     uint64_t now = myco_now_ns(core->env);
     MYCO_MAP_EACH (struct myco_core_lock, lock, &core->duty->locks) {
         bool pending = lock->stage == ASKED || lock->stage == WAITS;
-        if (pending && now >= lock->deadline_ns && lock->unknown)
+        struct myco_err err;
+        if (pending && now >= lock->deadline_ns && core_unformed(core, &err))
+            end(lock, err.code, err.message);
+        else if (pending && now >= lock->deadline_ns && lock->unknown)
             end(lock, MYCO_EVERSION, "locks are not available yet: a member runs an older version");
         else if (pending && now >= lock->deadline_ns)
             end(lock, MYCO_ETIMEDOUT,

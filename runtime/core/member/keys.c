@@ -21,6 +21,7 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "core/duty/unformed.h"
 #include "core/internal.h"
 #include "core/look/chronicle.h"
 #include "core/look/look.h"
@@ -345,6 +346,7 @@ int core_keys_change(
     if (!ring.count)
         return myco_err(err, MYCO_EUNAVAILABLE,
             "this cluster does not encrypt its gossip: start its nodes with --key");
+    if (core_unformed(core, err)) return MYCO_EUNAVAILABLE;
     if (!myco_state_feature(core->state, MYCO_FEATURE_KEYRING))
         return myco_err(err, MYCO_EVERSION,
             "a member runs an older version that does not support key rotation");

@@ -17,6 +17,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "core/duty/unformed.h"
 #include "core/hypha/copies.h"
 #include "core/member/nap.h"
 #include "core/persist/upkeep.h"
@@ -372,7 +373,10 @@ void myco_core_backup(
 {
     struct core_persist *persist = core->persist;
     struct myco_result result = {0};
-    result.status = refusal(core, flags, &result.message);
+    struct myco_err err;
+    result.status = core_unformed(core, &err);
+    result.message = err.message;
+    if (!result.status) result.status = refusal(core, flags, &result.message);
     if (result.status) {
         cb(&result, data);
         return;

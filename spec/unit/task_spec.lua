@@ -198,12 +198,12 @@ describe("a guarded task", function()
   end)
 
   it("leaves the scheduler working, at whichever instruction it is aborted", function()
-    local instructions, finished = 0, false
+    local instructions = 0
     repeat
       instructions = instructions + 1
       local starter = coroutine.create(task.start)
       debug.sethook(starter, function() error "aborted" end, "", instructions)
-      finished = coroutine.resume(starter, function() end)
+      local finished = coroutine.resume(starter, function() end)
       task.sleep("1ms") -- never returns if the ready queue is stuck
     until finished
     assert.is_true(instructions > 20)

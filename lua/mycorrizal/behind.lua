@@ -48,12 +48,12 @@ return function(methods)
   ---@class myco.septum
   local Septum <const> = methods
 
-  --- Calls handler(batch) with the committed changes of this septum. Of all nodes that register the same name, one
-  --- runs the handler. A batch is an ordered list of { kind = "put" | "del" | "expire" | "edit", key =, value =,
-  --- version = }, with only the newest change of each key. Delivery is at-least-once: if the handler raises an error,
-  --- the batch is retried, and if its node fails, another node resumes after the last completed batch. A new writer
-  --- starts within a second, and receives the changes from then on. If `batch.resync` is true, the writer fell behind
-  --- the retained log and missed changes, so it receives all current entries instead.
+  --- Calls handler(batch) with the committed changes of this septum. If several nodes register the same name, only one
+  --- of them runs the handler. A batch is an ordered list of { kind = "put" | "del" | "expire" | "edit", key =, value
+  --- =, version = }, with only the newest change of each key. Delivery is at-least-once. If the handler raises an
+  --- error, the batch is retried. If the handler's node fails, another node resumes after the last completed batch. A
+  --- new writer starts within a second, and receives the changes from then on. If `batch.resync` is true, the writer
+  --- has missed changes that are no longer retained. It then receives all current entries instead.
   ---@param name string
   ---@param handler fun(batch: table)
   ---@param options { prefix: string?, size: integer?, every: number|string? }? `size` is the approximate maximum

@@ -107,7 +107,7 @@ function Channel:nodes()
   return names
 end
 
---- Leaves it.
+--- Leaves the channel.
 function Channel:close()
   belongings.remove(self)
   for i = #self, 1, -1 do

@@ -63,8 +63,8 @@ end
 --- wait. Its return value is the reply to a request. If it raises an error, the error is logged and the next message
 --- is handled. In a subject, `*` matches one token and `>` matches all remaining tokens. When the queued messages
 --- exceed `waiting` (default: 16 MiB), `slow` selects the action: "block" (publishers wait), "drop_oldest",
---- "drop_newest" or "disconnect". Without `slow`, the slow_subscriber policy decides. `on_gap` is called where
---- messages were dropped.
+--- "drop_newest" or "disconnect". Without `slow`, the slow_subscriber policy decides. If messages were dropped,
+--- `on_gap` is called before the next message is handled.
 ---@param subject string
 ---@param handler fun(msg: myco.message): any
 ---@param options myco.subscription.options?
@@ -84,13 +84,13 @@ end
 
 -- ── Publishing ──
 
---- Publishes a message to all current subscribers, with at-most-once delivery. If the queue of a blocking subscriber
---- is full, a task waits, and fails with ETIMEDOUT after the node's default timeout; outside a task, the call fails
---- with EFULL. With `fence` (a duty, a lock, { name =, epoch = } or "NAME:EPOCH"), the call fails with EFENCED if
---- this node knows a newer epoch, and other nodes that know one drop the message. A message with an `id` and no fence
---- is safe to publish again, because each node delivers it only once. `headers` maps names to strings, such as {
---- trace = "7f3a" }. If a stream captures the subject, the call waits until the stream has stored the message, and
---- returns the offset.
+--- Publishes a message to all current subscribers, with at-most-once delivery. If a subscriber with slow = "block" has
+--- a full queue, the call waits for space. After the node's default timeout, it fails with ETIMEDOUT. Outside a task,
+--- the call cannot wait, and fails with EFULL instead. `fence` is a fencing token: a duty, a lock, { name =, epoch = }
+--- or "NAME:EPOCH". If this node knows a newer epoch, the call fails with EFENCED. If a receiving node knows a newer
+--- epoch, that node drops the message. A message with an `id` and no fence is safe to publish again, because each node
+--- delivers it only once. `headers` maps names to strings, such as { trace = "7f3a" }. If a stream captures the
+--- subject, the call waits until the stream has stored the message, and returns the offset.
 ---@param subject string
 ---@param item any
 ---@param options myco.publish.options?
@@ -144,8 +144,8 @@ function Cytoplasm:gather(subject, item, options)
   return answers
 end
 
---- Sends a request and returns the first reply. The errors are those of gather(). To get the reply's headers, use
---- gather() with a count of 1.
+--- Sends a request and returns the first reply. It fails with the same errors as gather(). To get the reply's headers,
+--- use gather() with a count of 1.
 ---@param subject string
 ---@param item any
 ---@param options { timeout: number|string?, headers: table<string, string>? }?

@@ -57,20 +57,22 @@ local DEFAULTS <const> = {
 ---@class myco.http.answer
 ---@field status integer? HTTP status. (default: 200, or 204 without a body)
 ---@field headers table<string, string>? The response headers.
----@field body string|fun(send: fun(bytes: string): true?)|nil Response body. A function streams the body at the
---- client's pace, and send() returns nil after the client has disconnected.
----@field later (fun(reply: fun(give: fun(): myco.http.answer)): fun())? Defers the response, instead of all other
---- fields. Call reply(give) later to respond with the result of give(). The request is not retained meanwhile. The
---- function returns a callback that is called if the response is no longer awaited.
----@field socket fun(socket: myco.http.socket)? Accepts a WebSocket upgrade, instead of all other fields. The function
---- communicates over the socket, which is closed when the function returns.
+---@field body string|fun(send: fun(bytes: string): true?)|nil Response body. To stream the body at the client's pace,
+--- pass a function that calls send() for each part. After the client has disconnected, send() returns nil.
+---@field later (fun(reply: fun(give: fun(): myco.http.answer)): fun())? A function that defers the response. If you set
+--- it, set no other field. To respond later, call reply(give), which sends the result of give(). The server does not
+--- retain the request in the meantime. Your function must return a callback, which the server calls if it stops waiting
+--- for the response.
+---@field socket fun(socket: myco.http.socket)? A function that accepts a WebSocket upgrade. If you set it, set no other
+--- field. The function communicates over the socket, which is closed when the function returns.
 ---@field listener (fun(socket: myco.http.socket): myco.http.listener)? Like `socket`, but uses callbacks instead of
 --- a task per connection, so it scales to thousands of connections.
 
 --- The limits of one route.
 ---@class myco.http.route_options
 ---@field body string|integer? Maximum size of a request body. Larger requests get 413. (default: 10MiB)
----@field patience string|number? Timeout for the handler to start its response, after which 503 is sent. (default: 30s)
+---@field patience string|number? Time limit for the handler to start its response. If the limit expires, the client
+--- gets 503. (default: 30s)
 
 --- An HTTP server, as `http.serve()` returns it.
 ---@class myco.http.server
@@ -346,7 +348,7 @@ function Server:route(method, path, options, handler)
   return true
 end
 
---- Returns the server's current statistics, including those of other users of the same address.
+--- Returns the server's current statistics, which cover all server objects that share its address.
 ---@return { connections: integer, requests: integer, refused: integer, held: integer, answered: table } `answered` is
 --- the number of responses by status
 function Server:counts()

@@ -26,8 +26,8 @@ Hypha.__tostring = function(self) return ("hypha %s"):format(self.node.name) end
 local Exposed <const> = {}
 Exposed.__index = Exposed
 
---- Returns the node's status: {name, cluster, id, generation, ready, leader, term, commit_index, uptime_ms, version,
---- …}.
+--- Returns the node's status: {name, cluster, id, generation, ready, not_ready, leader, term, commit_index, uptime_ms,
+--- version, …}. `not_ready` is a string that states why the node is not ready. It is nil when the node is ready.
 ---@return table?
 ---@return string? message
 ---@return string? code
@@ -51,8 +51,8 @@ function Hypha:hyphae()
   return self.node:inspect("hyphae")
 end
 
---- Returns which nodes this node is connected to directly, and which it reaches through a hub: {mesh, role, hub,
---- connections, over_hubs, peers = {{name, path = "direct"|"hubs"|"none", via, …}}, …}.
+--- Returns how this node reaches each other node, either directly or through a hub: {mesh, role, hub, connections,
+--- over_hubs, peers = {{name, path = "direct"|"hubs"|"none", via, …}}, …}.
 ---@return table?
 ---@return string? message
 ---@return string? code
@@ -90,8 +90,8 @@ function Hypha:advertise(name, options)
   return services.advertise(self.node, name, options)
 end
 
---- Returns one available instance of a service, a different one on each call. Returns nil without a message if there
---- is no instance.
+--- Returns one available instance of a service. Successive calls rotate through the instances. Returns nil without a
+--- message if there is no instance.
 ---@param name string
 ---@param options { tag: string?, timeout: number|string? }?
 ---@return myco.offer?
@@ -234,7 +234,7 @@ function Hypha:expose(name, fn)
   return belongings.add(setmetatable({ held = held }, Exposed))
 end
 
---- Takes it back.
+--- Unregisters the function.
 function Exposed:close()
   belongings.remove(self)
   if self.held then core.release(self.held) end

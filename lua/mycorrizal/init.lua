@@ -41,8 +41,9 @@ local function turn_until_ended(started)
   end
 end
 
---- Runs fn(…) as a task on this program's event loop until it finishes, and then closes any nodes that it left open.
---- Inside a task, it simply calls fn, so the same program runs under both `lua5.4` and `mycorrizal lua`.
+--- Runs fn(…) as a task on this program's event loop. When fn finishes, any nodes that it left open are closed. If you
+--- call myco.run() inside a task, it simply calls fn, so the same program runs under both `lua5.4` and `mycorrizal
+--- lua`.
 ---@param fn fun(...): any
 ---@return any ... the results of fn; an error in fn is raised again
 function M.run(fn, ...)

@@ -69,8 +69,8 @@ local function report(job, verb, fields)
   return told(later.ask(job.node, fields))
 end
 
---- Reports the job's progress. Stop working if the call fails with EFENCED or ENOTFOUND: the job was cancelled, or
---- this attempt expired because its node was unreachable for too long.
+--- Reports the job's progress. If the call fails with EFENCED or ENOTFOUND, stop working on the job. These errors mean
+--- that the job was cancelled, or that this attempt expired because its node was unreachable for too long.
 ---@param percent integer
 ---@param note string?
 ---@return true?
@@ -189,9 +189,9 @@ Worker.__close = Worker.stop
 
 --- Starts a worker that calls handler(job) for each job of a queue, in up to `concurrency` tasks. If the handler
 --- returns normally, the job is complete. If it raises an error, or returns nil and a message, the job is retried
---- later. The workers of a queue on all nodes share its jobs. By default, a handler has no time limit: another worker
---- runs the job again only if this node is unreachable or stalled for the job's timeout. With `limit`, such as "10m",
---- the handler is cancelled after that time and the attempt fails.
+--- later. The workers of a queue on all nodes share its jobs. By default, a handler has no time limit. Another worker
+--- takes over the job only if this node is unreachable or stalled for longer than the job's timeout. With `limit`, such
+--- as "10m", the handler is cancelled after that time and the attempt fails.
 ---@param queue string
 ---@param options { concurrency: integer?, limit: any }|(fun(job: myco.job): any, string?)|nil Optional settings.
 ---@param handler (fun(job: myco.job): any, string?)?
@@ -227,8 +227,8 @@ end
 ---@field backoff number|string? Delay before the first retry, doubled for each further retry. (default: 1 s)
 ---@field fence any Fencing token: a duty, a lock, { name =, epoch = } or "NAME:EPOCH".
 
---- Adds a job to a queue, and returns its ID once it is stored durably. Returns false if a job with this ID already
---- exists.
+--- Adds a job to a queue, and returns its ID once it is stored durably. If a job with this ID already exists, no job is
+--- added, and the second result is false.
 ---@param queue string
 ---@param data any
 ---@param options myco.job.options?
@@ -251,7 +251,8 @@ function Jobs:push(queue, data, options)
   return id, count > 0
 end
 
---- Cancels a job, even if it is running. The worker finds out the next time that it reports on the job.
+--- Cancels a job, even if it is running. The worker learns of the cancellation when it next reports the job's progress
+--- or result.
 ---@param queue string
 ---@param id string
 ---@return true?

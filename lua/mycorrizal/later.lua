@@ -73,13 +73,13 @@ local function change(verb)
   end
 end
 
---- Pauses the schedule until it is resumed. Times that pass while it is paused do not count as missed.
+--- Pauses the schedule until it is resumed. Scheduled times that fall within the pause do not count as missed.
 Schedule.pause = change("pause")
 --- Resumes a paused schedule.
 Schedule.resume = change("resume")
 --- Fires the schedule now, in addition to its regular times.
 Schedule.fire = change("now")
---- Ends it, for all.
+--- Deletes the schedule from the whole cluster.
 Schedule.remove = change("cancel")
 
 --- Gives Cytoplasm the methods below.
@@ -89,8 +89,8 @@ function M.install(methods)
   local Cytoplasm <const> = methods
 
   --- Publishes a delayed message, as publish() does with `delay` or `at`. Returns once the cluster has stored the
-  --- message durably. A pending message with the same ID is replaced. A fencing token is checked now (EFENCED), not
-  --- when the message is due.
+  --- message durably. A pending message with the same ID is replaced. A fencing token is checked during this call, and
+  --- a stale token fails with EFENCED. The token is not checked again when the message is due.
   ---@param subject string
   ---@param bytes string
   ---@param options myco.publish.options
@@ -125,8 +125,9 @@ function M.install(methods)
     return M.list(self.node, { verb = "list" })
   end
 
-  --- Returns the subject of the delayed message or schedule with this ID, or nil without a message if there is none.
-  --- Fails with EFULL if too many IDs start with `id` to find the exact match.
+  --- Returns the subject of the delayed message or schedule with this ID. If there is none, returns nil without an
+  --- error message. The lookup examines up to 1,000 IDs that start with `id`. If it reaches that limit without an exact
+  --- match, it fails with EFULL.
   ---@param id string
   ---@param schedule boolean?
   ---@return string? subject
@@ -142,11 +143,13 @@ function M.install(methods)
   end
 
   --- Creates a schedule that publishes on `subject` according to a cron expression: minute, hour, day, month, weekday
-  --- and an optional time zone (default: UTC), as in "0 3 * * * Europe/Berlin". The call is idempotent by name, so
-  --- every instance can make it at startup. With only a name, it returns the existing schedule. When daylight saving
-  --- time changes, a skipped time fires right after the gap, and a repeated time fires once. `missed` selects what
-  --- happens to times that could not fire for more than a minute: "once" fires once for all of them, "skip" fires
-  --- none, and "all" fires each. The message ID is "c/NAME@INSTANT", with INSTANT in milliseconds since 1970.
+  --- and an optional time zone (default: UTC), as in "0 3 * * * Europe/Berlin". Repeating the same call changes
+  --- nothing, so every instance of your program can make it at startup. If you pass only a name, the call returns the
+  --- existing schedule. If a daylight saving change skips a scheduled time, the schedule fires immediately after the
+  --- change. If the change repeats a scheduled time, the schedule fires only once. The option `missed` selects what
+  --- happens when the schedule is more than a minute late. With "once", it fires once for all missed times. With
+  --- "skip", it does not fire for them. With "all", it fires for each missed time. The message ID is "c/NAME@INSTANT",
+  --- with INSTANT in milliseconds since 1970.
   ---@param name string
   ---@param line string?
   ---@param subject string?

@@ -45,8 +45,9 @@ return function(methods)
   ---@class myco.septum
   local Septum <const> = methods
 
-  --- Reads several keys. Returns { [key] = value }, omitting missing keys, and a table of versions. If some reads
-  --- fail, returns nil, the message and code of the first failure, and { [key] = { message, code } }.
+  --- Reads several keys. Returns two tables: { [key] = value } and { [key] = version }. Keys that do not exist are
+  --- omitted. If some reads fail, returns nil, the message and code of the first failure, and { [key] = { message, code
+  --- } }.
   ---@param keys string[]
   ---@param options { timeout: number|string? }?
   ---@return table<string, any>? values

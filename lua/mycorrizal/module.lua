@@ -13,14 +13,14 @@ local _, FILE <const> = ... -- this file, as require found it
 
 local M <const> = {}
 
----@class myco.module what modules/NAME/init.lua returns
+---@class myco.module The definition of a module, as modules/NAME/init.lua returns it.
 ---@field name string Name of the module, which must match its directory.
 ---@field doc string A short description.
 ---@field options table<string, { type: "string"|"number"|"integer"|"boolean", default: any, doc: string }>?
 --- The options, by name.
 ---@field start fun(node: myco.node, options: table, state: any): table?, string?, string? Returns a handle with
---- stop(). `state` is the value that stop() of the script's previous version returned.
----@field file string? of a script
+--- stop(). When a script is reloaded, `state` is the value that the previous version's stop() returned.
+---@field file string? Path of the script, if the module is a script.
 
 -- ── Finding ──
 

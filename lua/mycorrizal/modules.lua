@@ -14,16 +14,16 @@ local M <const> = {}
 
 local STOP_LIMIT <const> = "1s"
 
----@class myco.running_module in node.modules, by name
+---@class myco.running_module A module that the node has started. `node.modules` holds these objects by name.
 ---@field name string Name of the module.
 ---@field doc string Its description.
 ---@field options table Its options, including the defaults.
----@field given table those of them that were given
+---@field given table The options that were set explicitly.
 ---@field status "starting"|"running"|"failed"|"stopped" The current state.
----@field error string? why it failed
----@field handle table? what its start returned
----@field file string? of a script, which is loaded anew when it changes
----@field loads integer how often it was
+---@field error string? The error message, if the module failed.
+---@field handle table? The value that the module's start() function returned.
+---@field file string? Path of the script, if the module is a script. The node reloads the script when it changes.
+---@field loads integer Number of times that the module has been loaded.
 
 -- ── What is wanted ──
 

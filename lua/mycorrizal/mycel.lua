@@ -113,14 +113,13 @@ local LOSS_AWAY <const>, LOSS_LOOK <const> = 1, 2 -- MYCO_LOSS_AWAY, MYCO_LOSS_L
 local LOSS_WITHOUT_STORE <const> = 4 -- MYCO_LOSS_WITHOUT_STORE
 
 --- Accepts data loss, so that hyphae (shards) whose in-sync replicas are all permanently lost become available again.
---- The most up-to-date surviving replica becomes the primary; if there is none, the hypha starts empty. A hypha is
---- loaded from the object store if its backup is newer than every replica, unless `without_store` is true.
---- The other options are `septum`, `hyphae` (a list of numbers; default: all lost hyphae of the septum), `look` (dry
---- run), `away` (also include hyphae whose replicas are only unreachable, and might return with their data), `reason`
---- (recorded in the log and the events) and `timeout`.
---- Returns {septum, hypha, epoch, in_sync = {{node, state}}, copies = {{node, epoch, offset, keys}}, goes_on, empty,
---- from_store, store_error, persisted, certain, accepted} for each hypha. Fails with EBUSY if an in-sync replica is
---- running or might return.
+--- The most up-to-date surviving replica becomes the primary; if there is none, the hypha starts empty. If a hypha's
+--- backup is newer than every replica, the hypha is loaded from the object store. To ignore the backup, set
+--- `without_store`. The other options are `septum`, `hyphae` (a list of numbers; default: all lost hyphae of the
+--- septum), `look` (dry run), `away` (also include hyphae whose replicas are only unreachable, and might return with
+--- their data), `reason` (recorded in the log and the events) and `timeout`. Returns {septum, hypha, epoch, in_sync =
+--- {{node, state}}, copies = {{node, epoch, offset, keys}}, goes_on, empty, from_store, store_error, persisted,
+--- certain, accepted} for each hypha. Fails with EBUSY if an in-sync replica is running or might return.
 ---@param options { septum: string, hyphae: integer[]?, look: boolean?, away: boolean?, without_store: boolean?,
 ---  reason: string?, timeout: any }
 ---@return table[]?
@@ -150,8 +149,8 @@ function Mycel.backup_now(self, options)
     text.optional_ms(options, "timeout"))
 end
 
---- Runs this node's check of the object store now, which starts any repair. With `everything`, all nodes read every
---- object of the newest backup. The findings are in node:inspect("backup").
+--- Makes this node check the object store now. If the check finds a problem, it starts the repair. With `everything`,
+--- all nodes read every object of the newest backup. The findings are in node:inspect("backup").
 ---@param options { everything: boolean?, timeout: any }?
 ---@return true?
 ---@return string? message
@@ -215,8 +214,8 @@ function Septum:put_bytes(key, bytes, options)
 end
 
 --- Returns the value and its version, or nil without a message if the key does not exist. After a read with a fencing
---- token, the septum rejects older epochs. With read=local or read=near, `version_min` ensures that the result is at
---- least as new as that version of the key's hypha. Use it to see a write that was made through another node.
+--- token, the septum rejects older epochs. In a septum with read=local or read=near, a read can miss a recent write
+--- that was made through another node. To be sure to see that write, pass its version as `version_min`.
 ---@param key string
 ---@param options { timeout: number|string?, fence: any, version_min: integer? }?
 ---@return any value
@@ -325,9 +324,10 @@ end
 ---@field keys_only boolean? Omits the values.
 ---@field timeout number|string? Timeout for each page.
 
---- Returns one page of a prefix scan. The results are a flat list of key, value bytes and version for each entry; the
---- cursor of the next page ("" after the last page); the remaining TTLs in milliseconds; and the types of the keys
---- that hold a hash, list, set or sorted set.
+--- Returns one page of a prefix scan. The first result is a flat list that holds the key, the value's bytes and the
+--- version of each entry. The second is the cursor of the next page, or "" after the last page. The third maps keys to
+--- their remaining TTLs in milliseconds. The fourth maps each key that holds a hash, list, set or sorted set to its
+--- type.
 ---@param prefix string?
 ---@param cursor string?
 ---@param options myco.scan.options?

@@ -13,7 +13,7 @@ local traces <const> = require "mycorrizal.traces"
 
 local M <const> = {}
 
---- A running node, as `myco.open()` returns it. Its fields lead to the subsystems.
+--- A running node, as `myco.open()` returns it. Its fields give access to the subsystems.
 ---@class myco.node
 ---@field name string Name of the node.
 ---@field id string ID of the node, as 16 hexadecimal digits.
@@ -80,9 +80,9 @@ function Node:inspect(topic)
   return core.inspect(self.handle, topic)
 end
 
---- Shuts the node down gracefully: hands over its work, flushes its data and frees its resources. A `local node
---- <close>` does this automatically. Fails with EUNAVAILABLE if other nodes could not take over the node's data. In
---- that case, keep the data directory and open the node again.
+--- Shuts the node down gracefully: hands over its work, flushes its data and frees its resources. If the node is
+--- declared as `local node <close>`, Lua closes it automatically. Fails with EUNAVAILABLE if other nodes could not take
+--- over the node's data. In that case, keep the data directory and open the node again.
 ---@return true?
 ---@return string? message
 ---@return string? code

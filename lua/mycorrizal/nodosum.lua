@@ -79,11 +79,11 @@ local function label_text(labels)
   return table.concat(words, ",")
 end
 
---- Makes this node a candidate in the election `name`. on_gained(duty) runs as a task when the node becomes the
---- leader, and is cancelled when the node loses the leadership; on_lost(duty) then runs. on_change(duty) runs on
---- every change of leader. Use the duty as a fencing token. The election policy receives the options `priority`
---- (higher is preferred; default: 0) and `labels` (which override the node's labels). After losing the leadership,
---- the node becomes a candidate again after `cooldown` (default: immediately).
+--- Makes this node a candidate in the election `name`. When the node becomes the leader, on_gained(duty) runs as a
+--- task. When the node loses the leadership, that task is cancelled, and on_lost(duty) runs. on_change(duty) runs on
+--- every change of leader. You can pass the `duty` argument to other operations as a fencing token. The election policy
+--- receives the options `priority` (higher is preferred; default: 0) and `labels` (which override the node's labels).
+--- After losing the leadership, the node becomes a candidate again after `cooldown` (default: immediately).
 ---@param name string
 ---@param handlers table<"on_gained"|"on_lost"|"on_change", fun(duty: myco.duty)>?
 ---@param options { priority: integer?, labels: table<string, any>?, cooldown: number|string? }?
@@ -140,7 +140,7 @@ function Nodosum:observe(name, handler)
   return belongings.add(setmetatable({ name = name, held = held }, Observer))
 end
 
---- Ends it.
+--- Stops the observer.
 function Observer:close()
   belongings.remove(self)
   if self.held then core.release(self.held) end
@@ -176,8 +176,8 @@ function Nodosum:lock(name, options)
   return lock.lock(self.node, name, 1, options)
 end
 
---- Acquires one of a semaphore's `permits`, in the same way as lock(). All users of a name must pass the same number
---- of permits.
+--- Acquires one permit of a semaphore that has `permits` permits. It otherwise works like lock(). All callers that use
+--- the same name must pass the same number of permits.
 ---@param name string
 ---@param permits integer
 ---@param options { wait: number|string?, on_lost: fun(lock: myco.lock)? }?
@@ -189,7 +189,7 @@ function Nodosum:semaphore(name, permits, options)
 end
 
 --- Returns a barrier for `parties` participants. For example, nodosum:barrier("start", 3):enter { wait = "1m" }
---- returns once three participants have entered. :leave() waits for all of them again.
+--- returns once three participants have entered. The barrier's leave() method waits until all participants have left.
 ---@param name string
 ---@param parties integer
 ---@return myco.barrier
@@ -243,7 +243,8 @@ function Nodosum:remove(member, options)
   return task.await(core.remove, self.node.handle, member, force, text.optional_ms(options, "timeout"))
 end
 
---- Starts to move the data and the vote of a running member to other nodes. `undo` makes it a normal member again.
+--- Starts to move the data and the vote of a running member to other nodes. With the option `undo`, a drained member
+--- becomes a normal member again.
 ---@param member string Name or ID of the member.
 ---@param options { undo: boolean?, timeout: number|string? }?
 ---@return string? id
@@ -321,8 +322,8 @@ end
 -- ── Policies ──
 
 --- Returns the last 16 versions of each kind of policy, newest last, as a list of {kind, name, version, author,
---- time_ms, source, reason, restores, failed, current}. `restores` is the earlier version that this one reinstates,
---- and `failed` is the version that the cluster rolled back automatically.
+--- time_ms, source, reason, restores, failed, current}. If a rollback created the entry, `restores` is the earlier
+--- version that was restored. If the rollback was automatic, `failed` is the version that failed.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -347,7 +348,8 @@ function Nodosum:apply_policy(kind, name, source, options)
 end
 
 --- Rolls back to the previously active policy, or to the version `to` (0: the built-in policy). With `if_version`,
---- the rollback happens only if that version is active. `failed` does the same, and records that the version failed.
+--- the rollback happens only if that version is active. The option `failed` sets the same condition, and also records
+--- that the version failed.
 ---@param kind string
 ---@param options { author: string?, reason: string?, to: integer?, failed: integer?, if_version: integer?,
 --- timeout: number|string? }?

@@ -26,7 +26,8 @@ local M <const> = {}
 ---@field lease number|string? Minimum lease duration of a new cluster.
 ---@field value_size_max integer|string? Maximum size of a value. (default: "8MiB")
 ---@field disk_reserve integer|string? Free disk space below which streams reject new messages. (default: "64MiB")
----@field memory integer|string? Memory limit of the process. Near it, caches evict entries and other writes fail.
+---@field memory integer|string? Memory limit of the process. Near the limit, caches evict entries and other writes
+--- fail.
 ---@field script_time number|string? CPU time limit for one Redis script. (default: "5s")
 ---@field script_memory integer|string? Memory limit for all Redis scripts together. (default: "128MiB")
 ---@field events_max integer? Number of events to retain in memory for hypha:events(). (default: 4096)
@@ -34,7 +35,8 @@ local M <const> = {}
 ---@field log_level string? Minimum log level: trace, debug, info, warn or error. (default: warn)
 ---@field config string? Lua source of a configuration, whose declarations are applied once the node is ready.
 ---@field no_nap boolean? Disable idle mode, so that an idle cluster keeps renewing its leases.
----@field no_rejoin boolean? Fail to start if the data is corrupt, instead of moving it aside and rejoining.
+---@field no_rejoin boolean? If the data directory is corrupt, fail to start. By default, the node renames the directory
+--- and joins again.
 ---@field no_lua boolean? Run the node without its own Lua state. Pulse cannot connect to such a node.
 ---@field thread boolean? Run the node on its own thread, so that long computations do not make it lose its lease.
 

@@ -46,8 +46,8 @@ function engine:batch(size_max) end
 function engine:rows(rows) end
 
 --- Compiles a list of built-in transforms and Lua functions, as in a workflow. A function receives the record, which
---- is valid only during the call. Returning `false` drops the record, and raising an error marks it as failed.
---- Functions run in a separate Lua state without I/O, with copies of their upvalues.
+--- is valid only during the call. If the function returns `false`, the record is dropped. If it raises an error, the
+--- record is marked as failed. Functions run in a separate Lua state without I/O, with copies of their upvalues.
 ---@param list (table|fun(record: myco.record): boolean?)[]
 ---@return myco.record.steps?, string? message, string? code
 function engine:steps(list) end
@@ -94,8 +94,8 @@ function sniff:feed(bytes, is_end) end
 function sniff:found() end
 
 --- The record that a Lua step receives. Read and write fields by name, assign nil to remove a field, and iterate with
---- pairs(). Numbers retain their exact digits, even when copied between fields. Lists and maps are tables. Transforms
---- are available as methods, unless a field has the same name.
+--- pairs(). Numbers retain their exact digits, even when copied between fields. Lists and maps are tables. You can call
+--- transforms as methods of the record. A field with the same name hides the method.
 ---@class myco.record
 ---@field [string] any The value of the field with that name.
 ---@field cast fun(record: myco.record, field: string, type: string, ...: string) Converts fields to other types.
@@ -150,7 +150,8 @@ function batch:turn() end
 --- Clears the records like turn(), and also frees their memory.
 function batch:shrink() end
 
---- Clears the records, and moves their memory to a spare batch, from which another batch can borrow it.
+--- Clears the records, and moves their memory to the batch `spare`. Another batch can then take that memory with
+--- borrow().
 ---@param spare myco.record.batch A batch that is used only for this purpose.
 function batch:lend(spare) end
 
@@ -163,8 +164,8 @@ function batch:borrow(spare) end
 ---@param lines? integer Number of lines before that offset.
 function batch:seek(begin, lines) end
 
---- Sets the encoding of subsequent input (default: UTF-8). Positions still count the original bytes. With "ascii",
---- the encoding is detected at the first non-ASCII character.
+--- Sets the encoding of subsequent input (default: UTF-8). Positions remain byte offsets in the original input. With
+--- "ascii", the encoding is detected at the first non-ASCII character.
 ---@param name? string Encoding, such as "utf-16le" or "windows-1252".
 ---@return string before
 function batch:encoding(name) end
@@ -187,7 +188,7 @@ function batch:fill(bytes) end
 ---@return true?, string? message, string? code
 function batch:read(fd, offset, size, callback) end
 
---- Reads like read(), but synchronously, if the bytes are in the page cache. Returns nil if the read would block.
+--- Synchronous form of read(), for bytes that are in the page cache. If the read would block, returns nil.
 ---@param fd integer
 ---@param offset integer
 ---@param size integer
@@ -228,7 +229,8 @@ function batch:size() end
 ---@return fun(): table?, integer?
 function batch:rows() end
 
---- Returns up to `most` remaining records as JSON, indexed by row, starting at row `first`. Use it for previews.
+--- Returns up to `most` records as JSON strings, starting at row `first`. The result is indexed by row, and omits
+--- dropped and failed records. Use it for previews.
 ---@param first integer
 ---@param most integer
 ---@return table<integer, string>
@@ -239,7 +241,7 @@ function batch:sample(first, most) end
 ---@return string[]
 function batch:names() end
 
---- Returns the remaining records as JSON Lines.
+--- Returns the records as JSON Lines, omitting dropped and failed records.
 ---@return string
 function batch:json() end
 
@@ -256,7 +258,8 @@ function batch:write(writer, options) end
 ---@return true?, string? message, string? code
 function batch:write_fd(fd, writer, callback) end
 
---- Encodes the records, and writes them to a file synchronously. The write usually only copies to the page cache.
+--- Encodes the records, and writes them to a file synchronously. The call is usually fast, because it only copies the
+--- data to the page cache.
 ---@param fd integer
 ---@param writer? myco.record.writer|string
 ---@return integer? size, string? message, string? code
@@ -276,7 +279,7 @@ local bulk <const> = {}
 ---@return boolean
 function bulk:is_ready() end
 
---- Calls the callback once the writer is ready. If a write fails, the next call retries it.
+--- Calls the callback once the writer is ready. If a write fails, the next call of wait() retries that write.
 ---@param callback fun(ok?: true, message?: string, code?: string)
 ---@return true
 function bulk:wait(callback) end
@@ -300,26 +303,29 @@ function bulk:close() end
 ---@return myco.record.failure[]
 function batch:failures() end
 
---- Returns the origin of a record, for a destination that rejects the record while other destinations may accept it.
+--- Returns a record's original input and its position. Use it when one destination rejects a record that other
+--- destinations may still accept.
 ---@param row integer
 ---@return { row: integer, line: string, offset: integer?, number: integer? }
 function batch:origin(row) end
 
---- Returns the keys of the remaining records, indexed by row. Equal values produce equal strings, regardless of their
---- formatting. A record that lacks one of the fields has no key.
+--- Builds a key string from the given fields of each record, and returns the keys indexed by row. Dropped and failed
+--- records are omitted. Equal values produce equal keys, regardless of their formatting. A record that lacks one of the
+--- fields has no key.
 ---@param fields string[]
 ---@param wanted? table<string, any> Return only the keys that are in this table.
 ---@return table<integer, string>
 function batch:keyed(fields, wanted) end
 
---- Returns a field's values in the remaining records as strings, indexed by row. A missing value is false.
+--- Returns one field of each record as a string, indexed by row. Dropped and failed records are omitted. If a record
+--- lacks the field, its entry is false.
 ---@param field string
 ---@param as_json? boolean Return JSON values, in which strings are quoted.
 ---@return table<integer, string|false>
 function batch:column(field, as_json) end
 
---- Merges the fields of records from another batch of the same engine into this batch's records, overwriting fields
---- with the same name.
+--- Copies fields from the records of `other` into this batch's records, and overwrites fields that have the same name.
+--- Both batches must belong to the same engine.
 ---@param other myco.record.batch
 ---@param rows table<integer, integer> Maps each row of this batch to a row of `other`.
 ---@param anew? boolean Replace all fields instead of merging.

@@ -92,7 +92,7 @@ function Service:health(well)
   core.service_health(self.held, well)
 end
 
---- Withdraws it.
+--- Stops advertising the service.
 function Service:close()
   belongings.remove(self)
   if self.held then core.release(self.held) end

@@ -88,9 +88,10 @@ function Stream:publish_many(messages, options)
 end
 
 --- Appends messages with producer sequence numbers, so that each is stored exactly once, even if it is sent again
---- much later. Each partition records the producer's highest number (its "mark"), and skips messages at or below it.
---- `after` is the number up to which all messages were sent earlier. The call fails with ECONFLICT if some of those
---- are missing, for example after a restore from a backup.
+--- much later. Each partition records the highest number that it has received from the producer, called the mark. It
+--- skips any message whose number is not above the mark. `after` is the number up to which all messages were sent
+--- earlier. The call fails with ECONFLICT if the stream lacks some of those earlier messages, for example after a
+--- restore from a backup.
 ---@param producer string
 ---@param after integer
 ---@param messages { number: integer, subject: string, data: any, key: string?, headers: table? }[] Up to 1,023
@@ -181,8 +182,8 @@ function Stream:trim(offset, partition)
 end
 
 --- Records that a named reader has processed a partition up to this offset (0: nothing yet). The position is as
---- durable as the messages, and look() shows it as the `floor` of a group. Use it with read(), so that a stream with
---- keep = "unread" takes the reader into account.
+--- durable as the messages. look() lists the reader as a group, with its position in the field `floor`. Use this method
+--- with read(), so that a stream with keep = "unread" retains the messages that the reader has not processed yet.
 ---@param reader string
 ---@param offset integer
 ---@param partition integer? Partition number. (default: 0)
@@ -243,15 +244,16 @@ end
 -- ── Consuming ──
 
 --- Joins a consumer group, or a private group if `name` is nil, and calls handler(msg) in a task for each message.
---- Returning acknowledges the message, and raising an error schedules a retry. Each message is delivered at least
---- once, to one member of each group. Without a handler, use consumer:fetch().
---- A new group starts at `from` ("start", "end" or an offset), `since` or `at`. `filter` selects subjects. After
---- `retries` retries, a message moves to the stream `dead_letters`. `ack` is the time limit for a handler (default:
---- "30s"; see msg:working). `backoff` is the first retry delay (default: "1s"), which doubles up to `backoff_max`
---- (default: "1m"). `order` is "key" to process the messages of each key sequentially, or "all". `parallel` is the
---- number of concurrent handlers (default: 1). `in_flight` (default: 256) and `pending` (default: 1,024) limit
---- unacknowledged messages. `idle` deletes the group after it has been unused for that long. The options of the
---- member that joined last apply to the whole group, except `parallel` and `in_flight`.
+--- If the handler returns, the message is acknowledged. If it raises an error, the message is retried later. Each
+--- message is delivered at least once, to one member of each group. Without a handler, use consumer:fetch(). A new
+--- group starts at `from` ("start", "end" or an offset), `since` or `at`. `filter` selects subjects. The option
+--- `retries` limits how often a message is retried. After the last retry, the message moves to the stream that
+--- `dead_letters` names. `ack` is the time limit for a handler (default: "30s"; see msg:working). `backoff` is the
+--- first retry delay (default: "1s"), which doubles up to `backoff_max` (default: "1m"). With order = "key", messages
+--- that have the same key are processed one at a time. With order = "all", all messages of a partition are processed
+--- one at a time. `parallel` is the number of concurrent handlers (default: 1). `in_flight` (default: 256) and
+--- `pending` (default: 1,024) limit unacknowledged messages. If the group is unused for the duration `idle`, it is
+--- deleted. The options of the member that joined last apply to the whole group, except `parallel` and `in_flight`.
 ---@param name string?
 ---@param options table?
 ---@param handler fun(msg: myco.kept)?

@@ -114,7 +114,8 @@ local function running_task()
 end
 
 --- Calls start(…, callback), waits for the callback, and returns the callback's arguments. If `start` returns nil or
---- false, no callback is expected, and the results of `start` (nil, message, code) are returned immediately.
+--- false, the function does not wait for the callback. It immediately returns the results of `start` (nil, message,
+--- code).
 ---@param start fun(...): any, string?, string?
 ---@param ... any
 ---@return any ...
@@ -256,8 +257,8 @@ local function new(parent, guard, fn, ...)
   return task
 end
 
---- Starts a child of the running task. An error in the child also terminates the parent, unless a task joins the
---- child.
+--- Starts a child of the running task. If the child raises an error and no task joins it, the error also terminates the
+--- parent.
 ---@param fn fun(...): ...
 ---@return myco.task
 function M.spawn(fn, ...)
@@ -273,8 +274,8 @@ function M.start(fn, ...)
   return belongings.add(new(nil, nil, fn, ...))
 end
 
---- Processes an owner's pending work in tasks without a parent, by calling work(owner) while has_work(owner) is true.
---- Call it whenever new work arrives. `owner.working` is the number of running tasks.
+--- Calls work(owner) repeatedly for as long as has_work(owner) returns true. The calls run in tasks that have no
+--- parent. Call task.serve() whenever new work arrives. `owner.working` is the number of running tasks.
 ---@generic T: { working: integer }
 ---@param owner T
 ---@param has_work fun(owner: T): boolean
@@ -291,8 +292,9 @@ function M.serve(owner, has_work, work, parallel)
   end
 end
 
---- Starts a task without a parent, for code that must not block the event loop, such as REPL input. The task is
---- suspended after every 10 ms of execution, and raises an error after `limit`. It runs more slowly than other tasks.
+--- Starts a task that has no parent and cannot block the event loop. Use it for long-running code, such as REPL input.
+--- The task is suspended after every 10 ms of execution. If it exceeds the time limit `limit`, it raises an error. It
+--- runs more slowly than other tasks.
 ---@param limit number|string
 ---@param fn fun(...): ...
 ---@return myco.task

@@ -163,11 +163,11 @@ return function(methods)
     return version_of(results), out
   end
 
-  --- Runs body(tx) as an optimistic transaction, which uses tx:get(key), tx:put(key, item) and tx:del(key). The
-  --- writes are committed atomically if nothing that the body read has changed. Otherwise the body runs again, up to
-  --- 100 times, and then the call fails with ECONFLICT. `key` selects the hypha (shard), which must contain all keys.
-  --- Returns the body's results, or the version if the body returns nothing. Nothing is written if the body returns
-  --- false or raises an error.
+  --- Runs body(tx) as an optimistic transaction. The body calls tx:get(key), tx:put(key, item) and tx:del(key). The
+  --- writes are committed atomically if nothing that the body read has changed. Otherwise, the body runs again. After
+  --- 100 attempts, the call fails with ECONFLICT. All keys that the body uses must be in the same hypha (shard) as
+  --- `key`. Returns the body's results, or the version if the body returns nothing. Nothing is written if the body
+  --- returns false or raises an error.
   ---@param key string
   ---@param body fun(tx: myco.transaction): any
   ---@param options { timeout: number|string?, fence: any }?

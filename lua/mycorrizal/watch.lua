@@ -19,7 +19,8 @@ local TOKEN <const>, ANY_EPOCH <const> = "<I1i8I4i8i8", -1
 ---@field value any New value, for a put.
 ---@field version integer? Version of the change.
 ---@field time_ms integer? Unix time of the change in milliseconds.
----@field rest integer? Number of events that follow in the same batch. A token counts them as already seen.
+---@field rest integer? Number of events that follow in the same batch. watch:token() treats these events as already
+--- seen.
 ---@field message string? Reason for a "resync" or "end" event.
 ---@field code string? The error code, if the event reports a failure.
 
@@ -88,8 +89,8 @@ local function is_waiting(watch)
   return false
 end
 
---- Returns the watch's position, which a later watch accepts as `from`. The event that is being handled counts as
---- seen, and so do the `event.rest` events that follow it.
+--- Returns a token for the watch's position. To resume there, pass the token to a later watch as `from`. The event that
+--- is being handled counts as seen, and so do the `event.rest` events that follow it.
 ---@return string? token
 ---@return string? message
 ---@return string? code
@@ -138,9 +139,10 @@ return function(methods)
 
   --- Calls handler(event) for each committed change to a key with the prefix, one event at a time. The handler runs
   --- in a task, so it can wait. The watch sees every change from the time the call returns. If the handler is slow,
-  --- each primary buffers about 256 KiB of changes per hypha. After that, a "resync" event (ECOMPACTED) reports that
-  --- changes were missed. `from` resumes at the token of an earlier watch. `after` starts after a version, in a
-  --- septum with one hypha. With `bytes = true`, values are delivered as raw bytes.
+  --- each primary buffers about 256 KiB of changes per hypha. If that buffer overflows, a "resync" event (ECOMPACTED)
+  --- reports that changes were missed. To resume an earlier watch, pass its token as `from`. If the septum has only one
+  --- hypha, you can instead pass a version as `after`, to receive the changes after that version. With `bytes = true`,
+  --- values are delivered as raw bytes.
   ---@param prefix string?
   ---@param handler fun(event: myco.watch.event)
   ---@param options { from: string?, after: integer?, bytes: boolean? }?

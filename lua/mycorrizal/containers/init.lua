@@ -58,18 +58,19 @@ return function(methods)
   ---@class myco.septum
   local Septum <const> = methods
 
-  --- Returns a handle for the hash at a key. The hash is created with its first field, and deleted with its last
-  --- field. Operations fail with EINVAL if the key has another type, or if the septum was created without types=yes.
+  --- Returns a handle for the hash at a key. The hash is created when its first field is set, and deleted when its last
+  --- field is removed. Operations fail with EINVAL if the key has another type, or if the septum was created without
+  --- types=yes.
   ---@param key string
   ---@return myco.hash
   function Septum:hash(key) return new(self, "hash", key) end
 
-  --- The list of a key.
+  --- Returns a handle for the list at a key.
   ---@param key string
   ---@return myco.list
   function Septum:list(key) return new(self, "list", key) end
 
-  --- The set of a key.
+  --- Returns a handle for the set at a key.
   ---@param key string
   ---@return myco.set
   function Septum:set(key) return new(self, "set", key) end
@@ -79,7 +80,7 @@ return function(methods)
   ---@return myco.sorted
   function Septum:sorted(key) return new(self, "sorted", key) end
 
-  --- Returns a handle for the Redis stream at a key, as Redis clients create it with XADD.
+  --- Returns a handle for the Redis stream at a key. Redis clients create such streams with XADD.
   ---@param key string
   ---@return myco.entries
   function Septum:entries(key) return new(self, "stream", key) end

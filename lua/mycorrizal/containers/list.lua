@@ -79,7 +79,8 @@ function List:pop(options) return take_one(self, -1, options) end
 ---@return string? code
 function List:pop_first(options) return take_one(self, 0, options) end
 
---- Removes `count` values, starting at a position. If the position is negative, the removed range ends there.
+--- Removes `count` values, starting at a position. If the position is negative, the removed range ends at that position
+--- instead.
 ---@param place integer
 ---@param count integer? Number of values to remove. (default: 1)
 ---@param options myco.change.options?

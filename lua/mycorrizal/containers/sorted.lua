@@ -54,8 +54,8 @@ function Sorted:score(member, options)
   return scores[1], elements.place + 1
 end
 
---- Returns the members at positions `first` to `last` (default: all) in ascending order of score, and a list of their
---- scores.
+--- Returns two lists: the members at positions `first` to `last` (default: all), and their scores. The members are in
+--- ascending order of score.
 ---@param first integer?
 ---@param last integer?
 ---@param options table?

@@ -76,8 +76,8 @@ function Policy:check()
   return discovery.run_examples(self.name, policy)
 end
 
---- Evaluates the policy as a cluster would. Returns its result, or nil and the reason why the cluster would roll the
---- policy back.
+--- Evaluates the policy as a cluster would. Returns the policy's result. If the cluster would roll the policy back,
+--- returns nil and the reason.
 ---@param world table
 ---@return any
 ---@return string? message
@@ -154,8 +154,8 @@ local WORLDS <const> = {
 }
 
 --- Builds a test input (a "world") for a policy of this kind. In `given`, `nodes` is a number or a list of {name,
---- labels, …}, and `zones` gives the zones across which the nodes are spread. Any other field overrides the default
---- of that field. Node names are used as node IDs.
+--- labels, …}, and `zones` gives the zones across which the nodes are spread. Any other field of `given` replaces the
+--- default value of that field in the world. Node names are used as node IDs.
 ---@param kind string
 ---@param given table?
 ---@return table
@@ -189,8 +189,8 @@ end
 
 -- ── What a placement does ──
 
---- Compares two placements. Returns the number of hyphae whose nodes change, of replicas that must be transferred,
---- and of hyphae whose primary changes.
+--- Compares two placements. Returns three counts: `hyphae` (shards whose nodes change), `copies` (replicas that must be
+--- transferred) and `primaries` (shards whose primary changes).
 ---@param before string[][]
 ---@param after string[][]
 ---@return { hyphae: integer, copies: integer, primaries: integer }
@@ -199,7 +199,8 @@ function M.moves(before, after)
   return { hyphae = change.moved, copies = change.bytes, primaries = change.primaries }
 end
 
---- Returns the ratio of the busiest member's replica count to the mean. 1.0 is an even distribution.
+--- Returns the highest number of replicas on any member, divided by the mean number per member. 1.0 is an even
+--- distribution.
 ---@param world table
 ---@param map string[][]
 ---@return number
@@ -214,7 +215,8 @@ function M.spread(world, map)
   return sum > 0 and most * #world.members / sum or 1.0
 end
 
---- Returns the number of hyphae that have two replicas on members with the same value for a label.
+--- Counts the hyphae (shards) that have two replicas on members with the same value of `label`, such as two replicas in
+--- one zone.
 ---@param world table
 ---@param map string[][]
 ---@param label string

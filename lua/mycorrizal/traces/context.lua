@@ -13,8 +13,8 @@ M.RANDOM = 2 -- the last 7 bytes of the trace's id are
 
 --- A W3C trace context.
 ---@class myco.traces.context
----@field trace_id string 32 hex digits
----@field span_id string 16
+---@field trace_id string ID of the trace, as 32 hexadecimal digits.
+---@field span_id string ID of the span, as 16 hexadecimal digits.
 ---@field flags integer The trace flags.
 ---@field state string? The value of the tracestate header.
 

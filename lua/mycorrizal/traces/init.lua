@@ -12,7 +12,7 @@ local M <const> = {}
 
 --- OpenTelemetry tracing, available as `node.traces`.
 ---@class myco.traces
----@field on myco.traces.export|false whether spans are made
+---@field on myco.traces.export|false The active exporter, or false while tracing is off.
 ---@field private node myco.node
 local Traces <const> = {}
 Traces.__index = Traces
@@ -24,8 +24,8 @@ local NO_SPAN <const> = setmetatable({
   headers = function(_, given) return given or {} end,
 }, { __close = function() end, __tostring = function() return "no span: tracing is disabled" end })
 
---- From now on spans are made in this state of Lua, and sent to a collector: what the module otel does in a node. The
---- options are the module's; what is left out comes from the variables OTEL_*.
+--- Starts to record spans in this Lua state, and to send them to a collector. It takes the same options as the `otel`
+--- module, which does this for a node. Omitted options are read from the `OTEL_*` environment variables.
 ---@param options table?
 ---@return true?
 ---@return string? message
@@ -38,15 +38,16 @@ function Traces:export(options)
   return true
 end
 
---- No more spans are made; those that wait are sent, for less than a second. Closing the node does so.
+--- Stops recording spans, and spends up to one second sending the queued spans. Closing the node also stops tracing.
 function Traces:stop()
   local export <const> = self.on
   self.on = false
   if export then export:close() end
 end
 
---- Begins a span: local span <close> = node.traces:span("charge"). Until it ends it is the parent of what this task
---- does, and the tasks that it spawns. parent: the headers of a message or a request, in place of the task's span.
+--- Starts a span: local span <close> = node.traces:span("charge"). Until the span ends, it is the parent of new spans
+--- in this task and in the tasks that this task spawns. To continue the trace of a message or request instead of the
+--- task's trace, pass its headers as the option `parent`.
 ---@param name string
 ---@param options myco.span.options?
 ---@return myco.span
@@ -55,14 +56,14 @@ function Traces:span(name, options)
   return (require("mycorrizal.traces.span").of_program(self.on, name, options))
 end
 
---- The span that this task is in, such as that of the message which it handles.
+--- Returns the current span of the running task, such as the span of the message that the task is handling.
 ---@return myco.span
 function Traces:current()
   local running <const> = task.current()
   return self.on and running and running.span or NO_SPAN --[[@as myco.span]]
 end
 
---- What became of the spans that ended; nil while traces are off.
+--- Returns the numbers of finished spans that were sent, are waiting or were dropped. Returns nil while tracing is off.
 ---@return myco.traces.counts?
 function Traces:counts()
   return self.on and self.on:counts() or nil

@@ -19,7 +19,7 @@ local check <const> = known("span", { "parent" }, { "kind", "attributes" })
 ---@class myco.span.options
 ---@field kind "internal"|"server"|"client"|"producer"|"consumer"|nil The OpenTelemetry span kind.
 ---@field attributes table<string, string|number|boolean>? The initial attributes.
----@field parent table<string, string>? headers with a traceparent
+---@field parent table<string, string>? Headers whose `traceparent` entry identifies the parent span.
 
 --- One operation in a trace, as `traces:span()` returns it. It also has the fields of `traces.context`.
 ---@class myco.span: myco.traces.context
@@ -27,9 +27,9 @@ local check <const> = known("span", { "parent" }, { "kind", "attributes" })
 ---@field kind string The OpenTelemetry span kind.
 ---@field parent_id string? ID of the parent span.
 ---@field is_parent_remote boolean? True if the parent came from the headers of a message or request.
----@field began_ns integer since 1970
----@field took_ns integer? once it ended
----@field attributes table<string, any>? nil: it is not sampled
+---@field began_ns integer Start time, in nanoseconds since 1970.
+---@field took_ns integer? Duration in nanoseconds. It is set when the span ends.
+---@field attributes table<string, any>? The attributes, or nil if the span is not sampled.
 ---@field events { name: string, at_ns: integer, attributes: table? }[]? The recorded events.
 ---@field dropped_events integer? Number of events that exceeded the limit.
 ---@field failure string? The error message, if the span failed.
@@ -119,14 +119,14 @@ end
 
 local function age_ns(self) return math.floor((loop.now_ms() - self.began_ms) * 1e6) end
 
---- Gives it an attribute.
+--- Sets an attribute of the span.
 ---@param name string
 ---@param value string|number|boolean|nil
 function Span:set(name, value)
   if self.attributes then self.attributes[name] = value end
 end
 
---- Notes that something happened now.
+--- Adds an event with the current time to the span.
 ---@param name string
 ---@param attributes table<string, string|number|boolean>?
 function Span:event(name, attributes)
@@ -141,16 +141,18 @@ function Span:event(name, attributes)
   self.events[#self.events + 1] = { name = name, at_ns = self.began_ns + age_ns(self), attributes = copy }
 end
 
---- Says that it failed. An error that leaves the block of a `local span <close>` does so by itself.
+--- Marks the span as failed. If the span is declared as `local span <close>`, an error that leaves its block marks it
+--- as failed automatically.
 ---@param message string?
----@param code string? its attribute error.type
+---@param code string? Error code, which is stored in the attribute `error.type`.
 function Span:fail(message, code)
   if not self.attributes then return end
   self.failure = tostring(message or ""):match "^[^\n]*"
   self.attributes["error.type"] = code or "_OTHER"
 end
 
---- Headers by which what is asked of others becomes a part of it: a copy of those given, with traceparent.
+--- Returns a copy of the given headers, with a `traceparent` header added. Send these headers with a request to make
+--- the receiver's spans children of this span.
 ---@param given table<string, string>?
 ---@return table<string, string>
 function Span:headers(given)
@@ -168,7 +170,7 @@ local function leave(self)
   self.task, self.before = nil, nil
 end
 
---- Ends it; the end of the block of a `local span <close>` does so.
+--- Ends the span. A span that is declared as `local span <close>` ends automatically at the end of its block.
 function Span:finish()
   leave(self)
   if not self.attributes then return end

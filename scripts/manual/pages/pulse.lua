@@ -21,7 +21,8 @@ local function add_command(page, definition)
   page:heading(3, name)
   page:listing("pulse " .. command_help.usage(definition))
   page:add(page:entry(name, definition.summary))
-  page:comment(source.lines(definition.doc or ""))
+  -- Help texts indent examples by two spaces, and comments by four.
+  page:comment(source.lines((("\n" .. (definition.doc or "")):gsub("\n  ", "\n    "):sub(2))))
   if definition.alias then page:add(("Alias: `pulse %s`."):format(definition.alias)) end
   if definition.missing then page:add(("Exit status 1: %s."):format(pages.inline(definition.missing))) end
   local arguments <const> = command_help.arguments(definition)

@@ -15,7 +15,7 @@ local text <const> = require "mycorrizal.text"
 local TEXT <const> = "text/plain; charset=utf-8"
 
 local function check(options)
-  if options.connections < 1 then return nil, "option connections must be at least 1", "EINVAL" end
+  if options.connections < 1 then return nil, "option 'connections' must be at least 1", "EINVAL" end
   for _, name in ipairs { "patience", "refresh" } do
     local ms, message, code = text.parse_duration(options[name])
     if not ms then return nil, ("option %s: %s"):format(name, message), code end

@@ -37,11 +37,11 @@ local function read_limits(options)
     if not size then return nil, ("option %s: %s"):format(name, message), "EINVAL" end
     limits[name] = size
   end
-  if limits.payload > PAYLOAD_MAX then return nil, "option payload must be at most 8MiB", "EINVAL" end
+  if limits.payload > PAYLOAD_MAX then return nil, "option 'payload' must be at most 8MiB", "EINVAL" end
   if limits.unread < 2 * limits.payload then
-    return nil, "option unread must be at least twice the option payload", "EINVAL"
+    return nil, "option 'unread' must be at least twice as large as option 'payload'", "EINVAL"
   end
-  if options.connections < 1 then return nil, "option connections must be at least 1", "EINVAL" end
+  if options.connections < 1 then return nil, "option 'connections' must be at least 1", "EINVAL" end
   return limits
 end
 
@@ -171,7 +171,7 @@ return {
     },
     everybody = {
       type = "boolean", default = false,
-      doc = "Gives clients on other machines full access while the cluster has no users.",
+      doc = "Gives clients on other machines full access, as long as no users have been created.",
     },
     connections = { type = "integer", default = 10000, doc = "Maximum number of open connections." },
     subscriptions = { type = "integer", default = 65536, doc = "Maximum number of subscriptions per client." },
@@ -195,7 +195,7 @@ return {
     local limits <const>, message, code = read_limits(options)
     if not limits then return nil, message, code end
     local host <const>, port <const> = options.listen:match "^%[?(.-)%]?:(%d+)$"
-    if not host then return nil, ("option listen must be HOST:PORT, but is '%s'"):format(options.listen), "EINVAL" end
+    if not host then return nil, ("option 'listen' must be HOST:PORT, but is '%s'"):format(options.listen), "EINVAL" end
     local module <const>, missing, missing_code = native.load "nats"
     if not module then return nil, missing, missing_code end
     assert(node:ready "1h")

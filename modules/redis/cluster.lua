@@ -29,8 +29,8 @@ function M.septa(node, count)
   end
   for _, septum in ipairs(node:inspect "septum_names" or {}) do
     if septum.name:sub(1, #PREFIX) == PREFIX and not is_ours[septum.name] then
-      return nil, ("option shards: the existing septum %s belongs to a shard count other than %d, "
-        .. "and the count cannot be changed"):format(septum.name, count)
+      return nil, ("option 'shards' cannot be changed: the existing septum %s was created with a value other than "
+        .. "%d"):format(septum.name, count)
     end
   end
   return names

@@ -41,7 +41,7 @@ local function read_databases(list)
     if not prefix then names[#names + 1] = name end
   end
   if not names[1] or #names > DATABASES_MAX then
-    return nil, ("option databases lists %d septa, but must list 1 to %d"):format(#names, DATABASES_MAX), "EINVAL"
+    return nil, ("option 'databases' lists %d septa, but must list 1 to %d"):format(#names, DATABASES_MAX), "EINVAL"
   end
   return names
 end
@@ -55,7 +55,7 @@ local function read_limits(options)
   end
   local unread <const>, message = core.size(options.unread)
   if not unread then return nil, "option unread: " .. message, "EINVAL" end
-  if options.connections < 1 then return nil, "option connections must be at least 1", "EINVAL" end
+  if options.connections < 1 then return nil, "option 'connections' must be at least 1", "EINVAL" end
   limits.unread = unread
   return limits
 end
@@ -137,11 +137,11 @@ end
 -- The septa of the cluster's door; false: there is none.
 local function read_shards(node, options)
   if options.cluster_listen == "" then return false end
-  if options.shards < 1 or options.shards > DATABASES_MAX then return nil, "option shards must be from 1 to 64" end
+  if options.shards < 1 or options.shards > DATABASES_MAX then return nil, "option 'shards' must be from 1 to 64" end
   local address <const> = options.advertise ~= "" and options.advertise or options.cluster_listen
   if not address:find ":%d+$" or address:find "^0%.0%.0%.0:" or address:find "^%[::%]:" then
     return nil,
-      ("option advertise: Redis Cluster clients cannot connect to '%s': set a reachable HOST:PORT"):format(address)
+      ("option 'advertise': Redis Cluster clients cannot connect to '%s': set a reachable HOST:PORT"):format(address)
   end
   return cluster.septa(node, options.shards)
 end
@@ -181,7 +181,7 @@ return {
     },
     everybody = {
       type = "boolean", default = false,
-      doc = "Gives clients on other machines full access while the cluster has no users.",
+      doc = "Gives clients on other machines full access, as long as no users have been created.",
     },
     events = {
       type = "string", default = "",
@@ -190,7 +190,7 @@ return {
     connections = { type = "integer", default = 10000, doc = "Maximum number of open connections." },
     gather = {
       type = "boolean", default = true,
-      doc = "Delays a command by up to 50 µs to batch it with others when many clients are busy.",
+      doc = "When many clients are busy, delays each command by up to 50 µs so that commands can be batched.",
     },
     timeout = {
       type = "string", default = "5s", doc = "Maximum time that a command waits for a primary before it fails.",

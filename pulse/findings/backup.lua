@@ -80,7 +80,8 @@ end
 
 function M.node.store_keys_differ(report, node)
   if store_of(node).state ~= "keys_differ" then return end
-  report("warning", "its store keys differ from those of the leader of mycel, so one cannot read the other's uploads",
+  report("warning", "its store keys differ from those of the leader of mycel, so one of the two nodes cannot read the "
+    .. "other's uploads",
     "finish the key rotation: restart every node with the same --store-key file")
 end
 
@@ -98,8 +99,8 @@ function M.node.store_load_failing(report, node)
       reported[load.septum] = true
       report("problem", ("%s: hypha %d cannot be loaded from the object store: %s")
         :format(load.septum, load.hypha, load.error),
-        ("repair the store or put the object back, and loading resumes. To give up the data instead, run pulse hypha "
-          .. "accept-loss %s --all-lost --without-store"):format(load.septum))
+        ("repair the store or put the object back; loading then resumes automatically. To give up the data instead, "
+          .. "run pulse hypha accept-loss %s --all-lost --without-store"):format(load.septum))
     end
   end
 end
@@ -110,7 +111,7 @@ function M.node.backup_stalled(report, node, facts)
   if store.state ~= "ok" and store.state ~= "unconfirmed" or store.reason == "" then return end
   if nodes_in_state(facts, "unreachable")[1] or nodes_in_state(facts, "taken_over")[1] then return end
   report("problem", "its data is not backed up: " .. store.reason,
-    "check that the leader of mycel (pulse leaders) is running and has the cluster's --store and --store-key")
+    "check that the leader of mycel (see `pulse leaders`) is running and has the cluster's --store and --store-key")
 end
 
 function M.node.backup_behind(report, node)

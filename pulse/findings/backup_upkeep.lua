@@ -37,8 +37,8 @@ function M.cluster.backup_damaged(report, facts)
     counts[hypha.septum] = (counts[hypha.septum] or 0) + 1
   end
   for septum, count in pairs(counts) do
-    report("problem", ("%s: the newest backup of %d hyphae is damaged, and they are not uploaded again yet")
-      :format(septum, count), "start the nodes that hold them (pulse hyphae), then run pulse backup now --full")
+    report("problem", ("%s: the newest backup of %d hyphae is damaged, and has not been replaced yet")
+      :format(septum, count), "start the nodes that hold them (see `pulse hyphae`), then run pulse backup now --full")
   end
 end
 
@@ -56,7 +56,7 @@ function M.cluster.backup_history_crowded(report, facts)
   if (backup.crowded_window_ms or 0) == 0 then return end
   report("warning", ("the backup history has %d objects, so restore points older than %s are thinned ahead of schedule")
     :format(backup.history_objects, text.show_duration(backup.crowded_window_ms)),
-    "in the persistence policy, raise every_ms, or add thin steps that start earlier")
+    "in the persistence policy, raise 'every_ms', or add steps to 'thin' that start earlier")
 end
 
 function M.cluster.store_deletes_refused(report, facts)

@@ -24,7 +24,8 @@ end
 function M.node.event_loop_lag(report, node)
   if not node.said or not node.said.status.slow then return end
   report("problem", ("its event loop lags by %d ms (p99), so other nodes lead instead"):format(
-    node.said.status.lag_p99_ms), "give the node more CPU, or shorten the host's callbacks; pulse top shows the lag")
+    node.said.status.lag_p99_ms), "give the node more CPU, or shorten the host program's callbacks; `pulse top` shows "
+      .. "the lag")
 end
 
 function M.node.disk_space(report, node)

@@ -31,7 +31,7 @@ function M.node.node_not_ready(report, node, facts)
   if not status or not status.not_ready then return end
   if facts.voters and not facts.voters.leader and facts.voters.servers[1] then return end
   report(status.leader and "warning" or "problem", "it is not ready: " .. status.not_ready,
-    "if this lasts, read its log, and check its --join, --expect, --cluster and --store options")
+    "if this persists, read its log, and check its --join, --expect, --cluster and --store options")
 end
 
 function M.node.node_dead(report, node, facts)
@@ -77,7 +77,7 @@ function M.node.node_draining(report, node, facts)
       "start or add a node, or cancel the drain: " .. undo)
   elseif copies > 0 or member.role == "voter" then
     report("warning", ("it is being drained, and still holds %d copies"):format(copies),
-      ("wait for it with pulse drain %s, or cancel the drain: %s"):format(member.name, undo))
+      ("run `pulse drain %s` to wait until the drain finishes, or cancel the drain: %s"):format(member.name, undo))
   else
     report("warning", "it is drained, and stores no data",
       ("stop it and run pulse remove %s, or use it again: %s"):format(member.name, undo))
@@ -96,7 +96,7 @@ function M.cluster.mixed_versions(report, facts)
   table.sort(list)
   if #list < 2 then return end
   report("warning", "the nodes run different versions: " .. table.concat(list, ", "),
-    "finish the rolling upgrade; pulse features lists the features that wait for it")
+    "finish the rolling upgrade; `pulse features` lists the features that are not active yet")
 end
 
 return M

@@ -114,7 +114,8 @@ end
 function M.node.gossip_key_file(report, node)
   local security = security_of(node)
   if security.tls or (security.key_file_error or "") == "" then return end
-  report("warning", "its key file lacks the current gossip key, so it could not rejoin with a new disk: "
+  report("warning", "its key file lacks the current gossip key, so it could not rejoin after losing its data "
+    .. "directory: "
     .. security.key_file_error, "replace the key file with the file `keys` from its data directory, and send SIGHUP")
 end
 

@@ -9,7 +9,7 @@ local NAMES_MAX <const> = 4
 local OBSTACLES <const> = {
   no_primary = {
     "are not served: they have no primary",
-    "start the nodes that hold them (pulse hyphae); if those nodes are lost: pulse hypha accept-loss $septum",
+    "start the nodes that hold them (see `pulse hyphae`); if those nodes are lost: pulse hypha accept-loss $septum",
   },
   primary_down = {
     "are not served: their primary, $primary, is down",
@@ -29,11 +29,11 @@ local OBSTACLES <const> = {
   },
   loading = {
     "are not served until they are loaded from the object store",
-    "wait; if this lasts, check the store: pulse events --all --kind store",
+    "wait; if this persists, check the store: pulse events --all --kind store",
   },
   not_serving = {
     "are not served: their primary, $primary, has no lease or waits for its replicas",
-    "check that $primary reaches the leader and the replicas: pulse voters, pulse hyphae",
+    "check that $primary can reach the leader and the replicas: see `pulse voters` and `pulse hyphae`",
   },
   too_few_in_sync = {
     "reject writes: they have fewer in-sync replicas than min_in_sync",

@@ -36,7 +36,8 @@ function M.node.lease_lost(report, node)
   local timing = timing_of(node)
   local lost = timing and timing.leases_lost or node.said and node.said.metrics.mycorrizal_lease_lost_total or 0
   if lost == 0 then return end
-  local advice = "find the times with pulse events --all --kind lease,node, and check the machine's load and network"
+  local advice = "run `pulse events --all --kind lease,node` to see when it happened, then check the machine's load "
+    .. "and network at those times"
   if timing and timing.lease_ms < LEASE_MAX_MS then
     advice = ("%s; to tolerate longer pauses: pulse lease set %dms"):format(
       advice, math.min(2 * timing.lease_ms, LEASE_MAX_MS))

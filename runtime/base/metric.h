@@ -11,9 +11,9 @@
     X(CERTIFICATE_EXPIRES, "mycorrizal_certificate_expires_seconds", GAUGE,                        \
         "when this node's peer certificate expires, as Unix time; 0 without TLS")                  \
     X(CA_EXPIRES, "mycorrizal_ca_expires_seconds", GAUGE,                                          \
-        "when the CA that signed this node's certificate expires, as Unix time; 0: no TLS")        \
+        "expiry of the CA that signed this node's certificate, as Unix time; 0 without TLS")       \
     X(ADMIN_TOKEN_EXPIRES, "mycorrizal_admin_token_expires_seconds", GAUGE,                        \
-        "when admin.token in the TLS directory expires, as Unix time; 0: there is none")           \
+        "expiry of admin.token in the TLS directory, as Unix time; 0 without that file")           \
     X(TLS_FILES_REJECTED, "mycorrizal_tls_files_rejected", GAUGE,                                  \
         "1 if the files in the TLS directory were rejected and the previous ones are in use")      \
     X(TLS_OPTIONAL, "mycorrizal_tls_optional", GAUGE,                                              \
@@ -94,12 +94,12 @@
     X(FSYNC, "mycorrizal_fsync_us", GAUGE, "median duration of the last five fsync calls")         \
     X(DISK_WAIT, "mycorrizal_disk_wait_ms", GAUGE, "age of the oldest unfinished disk write")      \
     X(DISK_HUNG, "mycorrizal_disk_hung", GAUGE,                                                    \
-        "1 while this node leaves leadership to others because its disk hangs")                    \
+        "1 while this node avoids leadership because its disk is not responding")                  \
     X(LOOP_LAG_P99, "mycorrizal_loop_lag_p99_ms", GAUGE, "event-loop lag, p99 over the last 10 s") \
     X(LOOP_LAG_MAX, "mycorrizal_loop_lag_max_ms", GAUGE,                                           \
         "maximum event-loop lag in the last 10 s")                                                 \
     X(SLOW, "mycorrizal_slow", GAUGE,                                                              \
-        "1 while this node leaves leadership to others because its event loop lags")               \
+        "1 while this node avoids leadership because its event loop lags")                         \
     X(KEYS, "mycorrizal_keys", GAUGE, "keys for which this node is the primary")                   \
     X(DATA_BYTES, "mycorrizal_data_bytes", GAUGE,                                                  \
         "bytes of keys and values in all primaries and replicas on this node")                     \
@@ -117,13 +117,13 @@
         "gets sent to another node directly from the calling thread, bypassing the event loop")    \
     X(NEAR_BYTES, "mycorrizal_near_bytes", GAUGE, "bytes in this node's near cache")               \
     X(COMPRESSION_IN, "mycorrizal_compression_in_bytes_total", COUNTER,                            \
-        "uncompressed bytes of values written to compressed septa, as primary")                    \
+        "uncompressed bytes of values that this node wrote to compressed septa as primary")        \
     X(COMPRESSION_OUT, "mycorrizal_compression_out_bytes_total", COUNTER,                          \
-        "bytes stored after compression of values, as primary")                                    \
+        "compressed bytes of values that this node stored as primary")                             \
     X(EVICTIONS, "mycorrizal_evictions_total", COUNTER, "entries evicted from full caches")        \
-    X(PUTS, "mycorrizal_puts_total", COUNTER, "puts and deletes served as primary")                \
+    X(PUTS, "mycorrizal_puts_total", COUNTER, "puts and deletes that this node served as primary") \
     X(STREAM_APPENDS, "mycorrizal_stream_appends_total", COUNTER,                                  \
-        "messages appended to stream partitions, as primary")                                      \
+        "messages that this node appended to stream partitions as primary")                        \
     X(STREAM_DROPS, "mycorrizal_stream_drops_total", COUNTER,                                      \
         "messages removed from streams by their age or size limits")                               \
     X(STREAM_ACKS, "mycorrizal_stream_acks_total", COUNTER, "messages acknowledged by consumers")  \
@@ -134,7 +134,7 @@
     X(STREAM_MISSED, "mycorrizal_stream_missed_total", COUNTER,                                    \
         "messages that a stream dropped before a consumer group acknowledged them")                \
     X(STREAM_LAG, "mycorrizal_stream_lag", GAUGE,                                                  \
-        "messages not yet acknowledged by consumer groups, in partitions that are primary here")   \
+        "messages in this node's primary partitions that consumer groups have not acknowledged")   \
     X(STREAM_SEGMENTS, "mycorrizal_stream_segments_total", COUNTER,                                \
         "segments of old stream messages uploaded to the object store")                            \
     X(STREAM_LOADS, "mycorrizal_stream_loads_total", COUNTER,                                      \
@@ -142,21 +142,21 @@
     X(MESSAGES_LOST, "mycorrizal_messages_lost_total", COUNTER,                                    \
         "messages from peers that were lost when a connection broke")                              \
     X(CHANGES, "mycorrizal_changes_total", COUNTER,                                                \
-        "increments, appends and similar updates served as primary")                               \
+        "increments, appends and similar updates that this node served as primary")                \
     X(COMMITS, "mycorrizal_commits_total", COUNTER, "transactions served as primary")              \
     X(MOVES, "mycorrizal_moves", GAUGE,                                                            \
         "shards that are being copied from this node to other nodes")                              \
     X(MOVED_BYTES, "mycorrizal_moved_bytes_total", COUNTER,                                        \
         "bytes copied to other nodes by rebalancing")                                              \
-    X(PROCESSED, "mycorrizal_processed_total", COUNTER, "entry processors run as primary")         \
-    X(LOADS, "mycorrizal_loads_total", COUNTER,                                                    \
-        "keys that the host program's loader was called for")                                      \
+    X(PROCESSED, "mycorrizal_processed_total", COUNTER,                                            \
+        "entry processor calls that this node ran as primary")                                     \
+    X(LOADS, "mycorrizal_loads_total", COUNTER, "keys requested from the host program's loader")   \
     X(JOURNAL_BYTES, "mycorrizal_journal_bytes_total", COUNTER, "bytes appended to the journal")   \
     X(JOURNAL_SYNCS, "mycorrizal_journal_syncs_total", COUNTER, "group commits of the journal")    \
     X(SHARDS_COMPARING, "mycorrizal_shards_comparing", GAUGE,                                      \
-        "shards whose primary, this node, waits to compare replicas after a restart")              \
+        "primary shards on this node that wait to be compared with replicas after a restart")      \
     X(SHARDS_INCOMPLETE, "mycorrizal_shards_incomplete", GAUGE,                                    \
-        "shards whose primary, this node, found that acknowledged writes are missing")             \
+        "primary shards on this node that lack acknowledged writes")                               \
     X(PUBLISHED, "mycorrizal_published_total", COUNTER, "messages published here")                 \
     X(DELIVERED, "mycorrizal_delivered_total", COUNTER, "messages delivered to subscribers here")  \
     X(MESSAGES_FENCED, "mycorrizal_messages_fenced_total", COUNTER,                                \
@@ -213,9 +213,9 @@
     X(BACKUP_DAMAGED, "mycorrizal_backup_damaged_objects", GAUGE,                                  \
         "damaged data objects that are not replaced yet")                                          \
     X(BACKUP_HISTORY_LOST, "mycorrizal_backup_history_lost_objects", GAUGE,                        \
-        "objects of restore points found lost since the last full backup")                         \
+        "backup objects that were found to be lost since the last full backup")                    \
     X(BACKUP_SEGMENTS_LOST, "mycorrizal_backup_lost_segments", GAUGE,                              \
-        "missing or corrupted segments of streams that are primary here")                          \
+        "missing or corrupted segments of this node's primary stream partitions")                  \
     X(BACKUP_UNDELETED, "mycorrizal_backup_undeleted_objects", GAUGE,                              \
         "expired objects that could not be deleted")                                               \
     X(BACKUP_HISTORY_OBJECTS, "mycorrizal_backup_history_objects", GAUGE,                          \

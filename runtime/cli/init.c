@@ -41,7 +41,8 @@ static const struct myco_option init_table[] = {
     {0}};
 static const struct myco_option token_table[] = {
     {"dir", MYCO_OPTION_TEXT, FIELD(dir), .hint = "DIR", .doc = "directory that contains ca.key",
-        .shown = "the only *.tls directory here that contains ca.key"},
+        .shown = "the *.tls directory in the current directory that contains ca.key, if there is "
+                 "exactly one"},
     {"name", MYCO_OPTION_TEXT, FIELD(name), .hint = "NODE",
         .doc = "restrict the token to the node with this name, which may be an existing member",
         .shown = "any one new node"},

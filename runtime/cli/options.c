@@ -111,9 +111,9 @@ const struct myco_option myco_run_options[] = {
         .shown = "NAME.tls if it exists, otherwise no TLS"},
     {"tls_mode", MYCO_OPTION_CHOICE_TEXT, NODE(tls_mode), .initial = "require",
         .choices = "require,prefer,accept", .hint = "MODE",
-        .doc =
-            "whether peers must use TLS. To enable TLS in a running cluster, set all nodes to "
-            "accept, then prefer, then require; the first two also admit peers without TLS. Modes"},
+        .doc = "whether peers must use TLS. To enable TLS in a running cluster, set all nodes to "
+               "'accept', then 'prefer', then 'require'; the first two also admit peers without "
+               "TLS. Modes"},
     {"token", MYCO_OPTION_TEXT, RUN(token), .secret = true, .check = check_plain, .hint = "TOKEN",
         .doc = "token from `mycorrizal token`, with which a node that has no certificate requests "
                "one through --join; with --control, the token from `pulse daemon invite`"},
@@ -139,14 +139,14 @@ const struct myco_option myco_run_options[] = {
         .doc = "run this Lua script in the node, and reload it when the file changes; can be "
                "repeated"},
     {"timeout", MYCO_OPTION_DURATION, NODE(timeout_ms), .min = 1,
-        .doc = "timeout for calls that do not specify one; unless set, it grows on slow disks and "
-               "networks",
+        .doc = "timeout for calls that do not specify one; the default increases automatically on "
+               "slow disks and networks",
         .shown = "5s"},
     {"lease", MYCO_OPTION_DURATION, NODE(lease_ms), .initial = "300ms", .min = 50, .max = 60000,
         .doc = "minimum lease duration of a new cluster; change it later with `pulse lease set`"},
     {"no_nap", MYCO_OPTION_BOOL, NODE(no_nap),
-        .doc = "disable idle mode: the first operation after an idle period does not wait for a "
-               "lease, but an idle node uses several times as much CPU"},
+        .doc = "disable idle mode, so that the first operation after an idle period does not wait "
+               "for a lease; an idle node then uses several times as much CPU"},
     {"value_size_max", MYCO_OPTION_SIZE, NODE(value_size_max), .initial = "8MiB", .min = 1024,
         .max = MYCO_VALUE_SIZE_MAX, .doc = "maximum size of one value"},
     {"disk_reserve", MYCO_OPTION_SIZE, NODE(disk_reserve), .initial = "64MiB", .min = 1,
@@ -186,7 +186,7 @@ int myco_run_options_from_config(
 {
     const struct myco_option *option = myco_options_find(myco_run_options, name);
     if (option != NULL && strcmp(option->name, "config") == 0) {
-        return myco_err(err, MYCO_EINVAL, "option config is only valid on the command line");
+        return myco_err(err, MYCO_EINVAL, "option 'config' is only valid on the command line");
     }
     bool module = option != NULL && strcmp(option->name, "module") == 0;
     if (module || (option != NULL && strcmp(option->name, "script") == 0)) {

@@ -236,7 +236,8 @@ static void print_outcome(const struct recover *recover)
     }
     printf("recovered: start this node, then start all other nodes with empty data directories\n");
     if (!myco_state_feature(recover->state, MYCO_FEATURE_REMOVAL))
-        printf("the cluster's version cannot ban the lost nodes: delete their data directories\n");
+        printf("the cluster runs an older version that cannot ban the lost nodes: delete their "
+               "data directories\n");
     print_lost_hyphae(recover, true);
 }
 

@@ -24,20 +24,24 @@ struct renew_options {
 
 static const struct myco_option renew_table[] = {
     {"dir", MYCO_OPTION_TEXT, FIELD(dir), .hint = "DIR", .doc = "TLS directory of the node",
-        .shown = "NAME.tls with --name, else the only *.tls here"},
+        .shown = "NAME.tls if --name is given; otherwise the only *.tls directory in the current "
+                 "directory"},
     {"ca", MYCO_OPTION_TEXT, FIELD(ca), .hint = "DIR",
         .doc = "directory that contains ca.key and ca.pem", .shown = "the value of --dir"},
     {"name", MYCO_OPTION_TEXT, FIELD(name), .hint = "NODE",
         .doc = "node name; needed if the directory has no certificate yet",
         .shown = "the name in node.pem"},
     {"join", MYCO_OPTION_LIST, FIELD(join), .hint = "HOST:PORT,…",
-        .doc = "running node that has ca.key and signs the certificate, instead of --ca"},
+        .doc = "address of a running node that has ca.key and will sign the certificate; an "
+               "alternative to --ca"},
     {"token", MYCO_OPTION_TEXT, FIELD(token), .secret = true, .hint = "TOKEN",
         .doc = "token from `mycorrizal token --name NODE`, for --join"},
     {"only", MYCO_OPTION_CHOICE_TEXT, FIELD(only), .choices = "certificate,admin-token",
-        .hint = "WHAT", .doc = "renew only this item", .shown = "both, if there is an admin.token"},
+        .hint = "WHAT", .doc = "renew only this item",
+        .shown = "the certificate, and admin.token if it exists"},
     {"ttl", MYCO_OPTION_DURATION, FIELD(ttl_ms), .min = 1000, .max = MYCO_CA_DAYS * DAY_S * 1000,
-        .doc = "lifetime; not with --join", .shown = "825d for a certificate, 365d for a token"},
+        .doc = "validity period; cannot be combined with --join",
+        .shown = "825d for a certificate, 365d for a token"},
     {0}};
 
 int myco_choose_tls_directory(char **dir, const char *file, struct myco_err *err)
@@ -53,7 +57,8 @@ int myco_choose_tls_directory(char **dir, const char *file, struct myco_err *err
     globfree(&found);
     if (*dir) return 0;
     return myco_err(err, MYCO_EINVAL,
-        "there is not exactly one %s here: pass the TLS directory as --dir", pattern);
+        "the current directory does not contain exactly one %s: pass the TLS directory as --dir",
+        pattern);
 }
 
 static uint64_t lifetime_s(const struct renew_options *options, uint64_t default_days)

@@ -127,9 +127,9 @@ void myco_net_close(struct myco_net *net, void (*cb)(void *data), void *data);
     X(GARBAGE, "connection rejected: the peer uses an unknown protocol")                           \
     X(VERSION, "connection rejected: no protocol version in common")                               \
     X(CLUSTER, "the peer belongs to another cluster")                                              \
-    X(IDENTITY, "connection rejected: the address belongs to another node")                        \
+    X(IDENTITY, "connection rejected: the node at this address is not the expected one")           \
     X(SELF, "connection rejected: this node connected to itself")                                  \
-    X(STALE, "connection rejected: the peer is an earlier run of a restarted node")                \
+    X(STALE, "connection rejected: the peer is an old process of a node that has since restarted") \
     X(TWIN, "connection rejected: two nodes have the same ID")                                     \
     X(TLS, "TLS handshake failed")                                                                 \
     X(NAME, "the peer's certificate is for another name")                                          \

@@ -227,7 +227,7 @@ int node_address_choose(struct myco *node, const struct myco_addr *listen, struc
         return myco_err_wrap(err, "listen %s", node->listen);
     addr->port = listen->port;
     MYCO_INFO(&node->log, "hypha",
-        "chose the address that peers connect to; --advertise overrides it", "addr=%s",
-        myco_addr_text(addr, text));
+        "automatically chose the address that peers connect to; to override it, pass --advertise",
+        "addr=%s", myco_addr_text(addr, text));
     return 0;
 }

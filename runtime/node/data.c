@@ -70,8 +70,8 @@ static void look_beside(struct myco *node)
         if (size <= 5 || strcmp(entry->d_name + size - 5, ".myco") != 0) continue;
         if (!has_node(entry->d_name)) continue;
         MYCO_WARN(&node->log, "hypha",
-            "starting a new node named after this host, but data of another node exists: if the "
-            "host was renamed, start with the old name (--name)",
+            "starting a new node named after this host, although another node's data directory "
+            "exists here: if the host was renamed, start with the old name (--name)",
             "data=%s name=%.*s", node->data, (int)size - 5, entry->d_name);
         break;
     }

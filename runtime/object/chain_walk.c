@@ -228,7 +228,7 @@ static void before_seal_read(struct chain_task *task)
     if (!readable(task, task->seal_sequence - 1)) return;
     if (task->found.seal) {
         myco__chain_fail(task, MYCO_ECORRUPT,
-            "%s is an end-of-epoch marker that follows another one, instead of a manifest",
+            "%s is an end-of-epoch marker, but it follows another marker instead of a manifest",
             task->key);
         return;
     }

@@ -361,9 +361,9 @@ static const struct myco_option single[] = {
     {"escape", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct options, escape),
         .doc = "character that escapes a quote inside a quoted field, instead of a second quote"},
     {"trim", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct options, trim),
-        .doc = "each separator is followed by a space"},
+        .doc = "whether each separator is followed by a space"},
     {"quotes_all", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct options, quotes_all),
-        .doc = "all fields are quoted, so an empty quoted field is also null"},
+        .doc = "whether all fields are quoted; if so, an empty quoted field is read as null"},
     {0}};
 static const char *const several[] = {"columns", "read", NULL};
 

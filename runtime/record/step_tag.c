@@ -92,7 +92,7 @@ static int make(struct rec_step **step, struct rec_keys *keys, const struct rec_
     int result = rec_options_read((struct rec_options){options, count}, table, tag, NULL, err);
     if (!result && count == 0)
         result = myco_err(err, MYCO_EINVAL,
-            "set at least one of the options input, line and offset to a field name");
+            "set at least one of the options `input`, `line` and `offset` to a field name");
     for (size_t i = 0; i < TAG_COUNT && !result; i++)
         if (tag->names[i])
             result = rec_place_init(&tag->places[i], keys, myco_str(tag->names[i]), err);

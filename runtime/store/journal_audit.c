@@ -131,7 +131,7 @@ static int open_progress(struct myco_journal *journal, bool vanished, struct myc
     if (audit->progress > journal->written || vanished) {
         MYCO_ERROR(journal->env->log, "journal",
             "the journal has lost records: it was truncated, deleted or replaced by an older one. "
-            "This node's shards are repaired from their other replicas before they serve",
+            "This node's shards will be repaired from other replicas before they serve requests",
             "last_record=%" PRIu64 " expected=%" PRIu64, journal->written, audit->progress);
         status = myco_journal_mark_incomplete(journal);
         if (status != 0)

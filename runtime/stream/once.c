@@ -126,7 +126,8 @@ int myco_bus_publish_once(struct myco_bus *bus, const struct myco_msg *msg,
     void (*done)(int status, void *data), void *data, struct myco_err *err)
 {
     if (!msg->id)
-        return myco_err(err, MYCO_EINVAL, "a message that requests confirmation must have an ID");
+        return myco_err(
+            err, MYCO_EINVAL, "a message must have an ID if its delivery is to be confirmed");
     int rc = myco_bus_publish_message(bus, msg, NULL, err);
     if (rc) return rc;
     struct confirm *confirm = myco_alloc(sizeof *confirm);

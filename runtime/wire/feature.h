@@ -56,7 +56,8 @@
         "retention of stream messages until read, trimming, and batch appends")                    \
     X(PRODUCERS, 53, 1, "producers",                                                               \
         "deduplication of stream messages by producer sequence number")                            \
-    X(TALLIES, 49, 1, "tallies", "subscribers are notified of messages lost with a connection")    \
+    X(TALLIES, 49, 1, "tallies",                                                                   \
+        "subscribers are notified when a broken connection loses messages")                        \
     X(QUESTIONS, 59, 1, "questions",                                                               \
         "immediate redelivery when the reply to a consumer's fetch is lost")                       \
     X(STORE_IDENTITY, 41, 1, "store_identity",                                                     \
@@ -69,7 +70,7 @@
     X(CREDIT, 31, 1, "credit", "flow control for subscriptions")                                   \
     X(ACCESS, 51, 1, "access", "replicated users, roles and used tokens")                          \
     X(GUARDS, 52, 1, "guards", "users, roles and keys are restored from the object store")         \
-    X(PATIENCE, 61, 1, "patience", "pings announce the interval until the next ping")              \
+    X(PATIENCE, 61, 1, "patience", "each ping states when the next ping is due")                   \
     X(MOVES, 62, 1, "moves", "lossless switching between direct connections and hub nodes")        \
     X(POLICY_HISTORY, 55, 1, "policy_history",                                                     \
         "policy history with reasons, and rollback to any version")                                \
@@ -82,7 +83,8 @@
     X(COMPARE_REPLICAS, 39, 1, "compare_replicas", "replicas are compared after a restart")        \
     X(LARGE_WRITES, 37, 1, "large_writes",                                                         \
         "writes that span several records, string edits and key copies")                           \
-    X(BACKUP_HISTORY, 44, 1, "backup_history", "incremental manifests and backups on demand")      \
+    X(BACKUP_HISTORY, 44, 1, "backup_history",                                                     \
+        "incremental backup manifests, and `pulse backup now`")                                    \
     X(POLICY_IF, 56, 1, "policy_if", "compare-and-set for policies")
 
 enum myco_feature {

@@ -171,7 +171,7 @@ return {
   },
   {
     name = "role set", summary = "Creates a role, or replaces its permissions.",
-    doc = "Example: pulse role set billing -- mycel:read:carts 'cytoplasm:*:orders.>'",
+    doc = "Example:\n  pulse role set billing -- mycel:read:carts 'cytoplasm:*:orders.>'",
     args = {
       { "name", names = "roles" },
       { "right", "Permissions, each in the form SYSTEM:METHOD:NAME.", rest = true },

@@ -104,7 +104,8 @@ local function look(word)
     if status ~= 0 and store.own then
       local checked, why, failure = context.node.mycel:backup_check { everything = true, timeout = "1s" }
       context.emit({ note = (checked or failure == "ETIMEDOUT")
-        and "the cluster checks its newest backup now and uploads again what it still has: see pulse doctor"
+        and "the cluster is checking its newest backup, and will upload the damaged data again if the nodes still have "
+          .. "it: see pulse doctor"
         or "the repair could not be started: " .. why })
     end
     local result = show(context, out, flags)
@@ -234,7 +235,7 @@ return {
   {
     name = "backup claim", summary = "Makes this node's object store the cluster's store.",
     doc = "Takes the store back after another cluster has taken it over, or finishes a move to another store. Any "
-      .. "other cluster that writes to the store is fenced, and all data is uploaded again.",
+      .. "other cluster can then no longer write to the store, and all data is uploaded again.",
     args = {}, flags = { json = { false, "Print JSON." } }, limit = 0, run = claim,
   },
   {
@@ -257,10 +258,13 @@ return {
       to = { "URL", "Copy the backup to this empty store. A cluster with any name can start from it." },
       ["to-key"] = { "FILE", "Keys that encrypt the copy. (default: the keys of the source)" },
       ["to-plain"] = { false, "Write the copy without encryption." },
-      ["skip-missing"] = { false, "Restore a septum empty if its objects have expired or are lost." },
+      ["skip-missing"] = { false, "Restore a septum as empty if its objects have expired or are lost." },
       septum = { "NAME", "Restore only this septum, into the running cluster." },
       as = { "NAME", "With --septum: the name of the restored septum. (default: its own name)" },
-      force = { false, "Fence a cluster that writes to the store. With --septum: replace the existing septum." },
+      force = {
+        false,
+        "Block further writes by a cluster that is using the store. With --septum: replace the existing septum.",
+      },
     },
   },
 }

@@ -68,7 +68,7 @@ local function take(septum, args, flags)
 end
 
 local TTL <const> = {
-  "TIME", "Expire the key after this duration: a number of seconds, or such as 10m or 30d.", duration = true,
+  "TIME", "Expire the key after this duration: a number of seconds, or a value such as 10m or 30d.", duration = true,
 }
 
 ---@type myco.command[]

@@ -155,9 +155,9 @@ return {
   },
   {
     name = "remove", summary = "Removes a member from the cluster permanently.",
-    doc = "Stop the node first, so that it hands over its data. The removal is rejected while the node is running or "
-      .. "holds the last copy of durable data. A removed node cannot rejoin with its old data directory; the cluster "
-      .. "remembers the last 1,024 removed IDs.",
+    doc = "First run `pulse drain MEMBER` to move the node's data and vote to other nodes, then stop the node. The "
+      .. "removal is rejected while the node is running or holds the last copy of durable data. A removed node cannot "
+      .. "rejoin with its old data directory; the cluster remembers the last 1,024 removed IDs.",
     args = { { "member" } }, run = remove,
     flags = {
       json = JSON,

@@ -223,7 +223,8 @@ return {
   },
   {
     name = "daemon invite", summary = "Prints a token that enrols a machine as a daemon of this cluster.",
-    doc = "On that machine, run: mycorrizal run --control https://NODE --token TOKEN", secret = "token", args = {},
+    doc = "On that machine, run:\n  mycorrizal run --control https://NODE --token TOKEN",
+    secret = "token", args = {},
     flags = {
       json = JSON, labels = { "KEY=VALUE,…", "Labels for the daemon. Workflows use labels to select where they run." },
       uses = { "N", "Number of machines that can use the token. (default: 1)", integer = true },

@@ -35,7 +35,7 @@ end
 return {
   {
     name = "discovery", summary = "Shows where this node looks for peers, and what it found.",
-    doc = "The output lists each discovery source of the join option, the addresses that the node contacts, and any "
+    doc = "The output lists each discovery source in the option 'join', the addresses that the node contacts, and any "
       .. "other clusters with the same name that it has seen.",
     args = {}, flags = { json = { false, "Print JSON." } }, run = discovery,
   },

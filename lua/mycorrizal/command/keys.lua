@@ -234,7 +234,8 @@ return {
     flags = {
       json = JSON, fence = FENCE,
       ttl = {
-        "TIME", "Expire the key after this duration: a number of seconds, or such as 10m or 30d. 0 means no expiry.",
+        "TIME", "Expire the key after this duration: a number of seconds, or a value such as 10m or 30d. 0 means no "
+          .. "expiry.",
         duration = true,
       },
       ["keep-ttl"] = { false, "Keep the TTL of the existing key." },
@@ -263,7 +264,8 @@ The function runs on the key's primary, and its result is printed. Example:
       { "septum" },
       { "key" },
       { "name", "Name of the function in the processor policy." },
-      { "argument", "Argument for the function: JSON, or otherwise a string.", optional = true },
+      { "argument", "Argument for the function. It is parsed as JSON if possible, and otherwise passed as a "
+        .. "string.", optional = true },
     },
     flags = { json = JSON, fence = FENCE }, run = process,
   },

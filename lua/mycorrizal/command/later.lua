@@ -191,7 +191,10 @@ return {
       delay = { "TIME", "Do not run the job until this duration has passed.", duration = true },
       unique = { "ID", "ID of the job. The job is not added if one with this ID exists." },
       retries = { "N", "Number of retries after the first attempt. (default: 5)", integer = true },
-      timeout = { "TIME", "Fail an attempt that reports nothing for this duration. (default: 60s)", duration = true },
+      timeout = {
+        "TIME",
+        "Fail an attempt if its worker reports nothing for this duration. (default: 60s)", duration = true,
+      },
     },
     missing = "a job with this ID already exists", run = push,
   },

@@ -23,7 +23,7 @@ local function set(context, args)
   local lease_ms
   lease_ms, message, code = context.node.nodosum:set_lease(args.duration)
   if not lease_ms then return nil, message, code end
-  local reason = lease_ms > wanted_ms and ", because round-trip times need more than the minimum" or ""
+  local reason = lease_ms > wanted_ms and ", because the network round-trip times require more than the minimum" or ""
   return {
     value = { lease_ms = lease_ms, lease_minimum_ms = wanted_ms },
     text = ("the lease is %d ms%s\n"):format(lease_ms, reason),

@@ -62,13 +62,14 @@ local function accept_loss(context, args, flags)
   if #seen == 0 then return report(seen, "no hypha of " .. args.septum .. " is lost") end
   if flags["dry-run"] then
     local unread = seen[1].store_error ~= "" and "; the backup cannot be read: " .. seen[1].store_error or ""
-    return report(seen, "nothing was changed; writes that are missing from NEW_PRIMARY would be lost" .. unread)
+    return report(seen, "nothing was changed; writes that are missing from the node in the NEW_PRIMARY column would be "
+      .. "lost" .. unread)
   end
   options.look = false
   local done
   done, message, code = context.node.mycel:accept_loss(options)
   if not done then return nil, message, code end
-  return report(done, "writes that are missing from NEW_PRIMARY are lost")
+  return report(done, "writes that are missing from the node in the NEW_PRIMARY column are lost")
 end
 
 ---@type myco.command[]
@@ -93,7 +94,10 @@ return {
         false, "Select all shards of the septum that have lost their in-sync replicas, up to 512 at a time.",
       },
       ["dry-run"] = { false, "Show the remaining copies and which one would be used, without changing anything." },
-      yes = { false, "Proceed even if the replicas are only unreachable. Writes that only they have are lost." },
+      yes = {
+        false,
+        "Proceed even if the replicas are only unreachable. Writes that exist only on those replicas are lost.",
+      },
       ["without-store"] = {
         false, "Ignore the backup. This also abandons the data of shards that cannot be loaded from it.",
       },

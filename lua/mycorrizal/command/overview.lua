@@ -3,8 +3,9 @@
 ---@type myco.command[]
 return {
   {
-    name = "top", summary = "Shows a live overview of the cluster, refreshed every second.",
+    name = "top", summary = "Shows an overview of the cluster's nodes, leaders, septa and shards.",
     doc = [[
+On a terminal, the overview is live, and is refreshed every second.
 Press 1 to 4 to select a view, < and > to select the sort column, r to reverse
 the order, / to filter, Enter to open the selected node or septum, Esc to go
 back, p to pause, and q to quit. Without a terminal, or with --once, the

@@ -242,7 +242,7 @@ local function apply(context, args, flags)
   if not allowed then return nil, why, denied end
   if policy.kind == "discovery" then
     return nil, "a discovery policy cannot be applied to the cluster, because nodes need it before they join; set it "
-      .. "in each node's join option as policy:FILE.lua", "ENOTSUP"
+      .. "in each node's option 'join', as policy:FILE.lua", "ENOTSUP"
   end
   local version
   version, message, code = context.node.nodosum:apply_policy(policy.kind, policy.name, policy.source, {
@@ -297,7 +297,7 @@ end
 local AUTHOR <const> = { "NAME", "Author to record in the policy history. (default: your account name)" }
 local REASON <const> = { "TEXT", "Reason to record in the policy history." }
 local OPTIONS <const> = { "options", "Policy options, each in the form NAME=VALUE.", optional = true, rest = true }
-local SETTING <const> = "Example with an option: "
+local SETTING <const> = "Example with an option:\n  "
 
 ---@type myco.command[]
 return {
@@ -307,7 +307,7 @@ return {
   },
   {
     name = "policy show", summary = "Prints the source code of the active policy or of an earlier version.",
-    doc = "Use KIND/NAME to print a built-in policy, as in: pulse policy show placement/weighted >mine.lua",
+    doc = "Use KIND/NAME to print a built-in policy, as in:\n  pulse policy show placement/weighted >mine.lua",
     args = { { "kind" }, { "version", "Version to print. (default: the active version)", optional = true } },
     flags = { json = JSON },
     missing = "the policy does not exist", run = show,
@@ -334,7 +334,7 @@ return {
   {
     name = "policy check", summary = "Validates a policy file and runs its examples, without applying it.",
     doc = "The command does not need a running node.\n"
-      .. SETTING .. "pulse policy check persistence/scheduled cron='0 4 * * *'.",
+      .. SETTING .. "pulse policy check persistence/scheduled cron='0 4 * * *'",
     args = {
       { "file", "Policy file, or KIND/NAME of a built-in policy, such as placement/weighted.", file = true },
       OPTIONS,
@@ -357,7 +357,7 @@ return {
   },
   {
     name = "policy apply", summary = "Validates a policy and applies it to the whole cluster.",
-    doc = SETTING .. "pulse policy apply persistence/scheduled cron='0 4 * * *'.",
+    doc = SETTING .. "pulse policy apply persistence/scheduled cron='0 4 * * *'",
     args = {
       { "file", "Policy file, or KIND/NAME of a built-in policy, such as placement/weighted.", file = true },
       OPTIONS,

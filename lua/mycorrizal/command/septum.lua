@@ -118,10 +118,11 @@ local FLAGS <const> = {
   },
   ["value-size"] = { "BYTES", "Maximum size of one value. (default: the limit of the nodes)" },
   spread = {
-    "LABEL", "Node label, such as region, zone, rack or host, across whose values replicas are spread where possible.",
+    "LABEL", "Node label, such as region, zone, rack or host. Where possible, replicas are placed on nodes with "
+      .. "different values of this label.",
   },
   eviction = {
-    "lfu|lru|none", "Eviction policy of a full cache. With none, a full cache rejects writes. (default: lfu)",
+    "lfu|lru|none", "Eviction policy of a full cache. With 'none', a full cache rejects writes. (default: lfu)",
   },
   read = {
     "primary|local|near",
@@ -193,8 +194,8 @@ return {
   {
     name = "septum alter",
     summary = "Changes the options of a septum (key-value bucket).",
-    doc = "Example: pulse septum alter carts ttl=1d size=2GiB\n`pulse septum NAME` shows all options, and which of "
-      .. "them can be changed.",
+    doc = "To see all options, and which of them can be changed, run `pulse septum NAME`. Example:\n"
+      .. "  pulse septum alter carts ttl=1d size=2GiB",
     args = {
       { "name", names = "septa" },
       { "options", "Options to change, each in the form NAME=VALUE.", rest = true },

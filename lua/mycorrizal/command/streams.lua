@@ -174,7 +174,8 @@ local FLAGS <const> = {
   },
   size = { "BYTES", "Maximum total size of the retained messages. (default: 1GiB)" },
   memory = {
-    "BYTES", "Size of the messages to hold on the nodes. Older messages move to the object store. (default: hold all)",
+    "BYTES", "Total size of the recent messages to retain on the nodes. Older messages move to the object store. "
+      .. "(default: no limit)",
   },
   messages = { "N", "Maximum number of retained messages. (default: no limit)", integer = true },
   replicas = { "N", "Number of replicas in addition to the primary. (default: 1)", integer = true },
@@ -263,7 +264,7 @@ return {
     missing = "the stream does not exist", run = delete,
   },
   {
-    name = "stream trim", summary = "Deletes the messages before an offset, and prints the first offset.",
+    name = "stream trim", summary = "Deletes the messages before an offset, and prints the new first offset.",
     args = { { "stream" }, { "offset", "Offset of the first message to retain." } },
     flags = { json = JSON, partition = { "N", "Partition to trim. (default: 0)", integer = true } }, run = trim,
   },

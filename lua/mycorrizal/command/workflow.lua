@@ -209,7 +209,7 @@ return {
     },
   },
   {
-    name = "workflow stop", summary = "Stops a workflow on this node, until it or the node is started again.",
+    name = "workflow stop", summary = "Stops a workflow on this node until you start it or the node restarts.",
     doc = "Records in flight are delivered, and the position is saved. Another node that is configured with the "
       .. "workflow takes over.",
     args = NAME, flags = { json = JSON }, missing = MISSING, run = there.not_of_daemons("workflow pause", ask "stop"),

@@ -22,8 +22,8 @@ local NAME_MAX <const> = 63
 --- What an outbox takes at most, as an option of destinations.
 M.BUFFER = {
   type = "size", default = "64MiB", min = 1 << 20,
-  doc = "on a daemon, the maximum size of the buffer of records to forward to the cluster; the workflow pauses "
-    .. "while it is full",
+  doc = "on a daemon, the maximum size of the records buffered for the cluster; the workflow pauses while the buffer "
+    .. "is full",
 }
 
 --- Whether the destination is the daemon's own.

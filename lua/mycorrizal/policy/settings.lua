@@ -67,7 +67,7 @@ function M.set(name, source, given)
   local about, message, code = policies.describe(name, source)
   if not about then return nil, message, code end
   if about.kind == "discovery" then
-    return nil, "the options of a discovery policy cannot be set here: set them in each node's option join", "ENOTSUP"
+    return nil, "the options of a discovery policy cannot be set here: set them in each node's option 'join'", "ENOTSUP"
   end
   local kept
   kept, message, code = policies.check(about.kind, name, source)

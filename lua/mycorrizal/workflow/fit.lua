@@ -33,15 +33,15 @@ M.OPTIONS = {
   },
   failures = {
     type = "string", choices = { "wait", "keep" },
-    doc = "action for a record that the table rejects: wait pauses the workflow until the table is fixed; keep stores "
-      .. "it as a failed record, along with later records that have the same key (default: wait if there is a key, "
-      .. "otherwise keep; change records always wait)",
+    doc = "action for a record that the table rejects: 'wait' pauses the workflow until the table is fixed; 'keep' "
+      .. "stores the record as failed, along with later records that have the same key (default: 'wait' if there is a "
+      .. "key, otherwise 'keep'; change records always wait)",
   },
   create = { type = "boolean", default = false, doc = "create the table if it does not exist" },
   columns = {
     type = "string", choices = { "stop", "add", "ignore" },
-    doc = "action for a field that has no column or is too wide for its column (default: add if `create` is set, "
-      .. "otherwise stop)",
+    doc = "action for a field that has no column or is too wide for its column (default: 'add' if `create` is set, "
+      .. "otherwise 'stop')",
   },
 }
 

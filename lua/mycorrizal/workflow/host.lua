@@ -56,7 +56,9 @@ function M.resolve(declared)
     end
   end
   if declared.published ~= nil and declared.published ~= "none" then
-    if not connections.REACHES[declared.published] then return refuse("published must be none, connections or any") end
+    if not connections.REACHES[declared.published] then
+      return refuse("'published' must be 'none', 'connections' or 'any'")
+    end
     wanted.published = declared.published
   end
   if math.type(wanted.runners) ~= "integer" or wanted.runners < 1 or wanted.runners > RUNNERS_MAX then

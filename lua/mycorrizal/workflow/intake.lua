@@ -284,7 +284,7 @@ local function find_start(self)
   local position = self.context.positions[self.part]
   if not position then return self.context.start == "now" and self.now or part.first end
   if position.offset <= part.last + 1 then return math.max(position.offset, part.first) end
-  return nil, ("the destinations have received %d messages from the buffer, but it has only %d, so it must be an older "
+  return nil, ("the destinations have received %d messages, but the buffer has only %d, so the buffer must be an older "
     .. "copy. Restart with --from start"):format(position.offset - 1, part.last), "EINVAL"
 end
 

@@ -57,7 +57,7 @@ local FIELDS <const> = {
   examples = { type = "list", doc = "test cases, each with input records and the expected output" },
   failures = {
     type = "string", choices = { "keep", "stop" }, default = "keep",
-    doc = "action when a record fails: keep stores it as a failed record and continues; stop ends the workflow",
+    doc = "action when a record fails: 'keep' stores it as a failed record and continues; 'stop' ends the workflow",
   },
   on = { type = "table", doc = 'labels of the daemons that run the published workflow, such as { site = "berlin" }' },
   steps = { type = "list", doc = "list of steps, as an alternative to listing them directly in the workflow's table" },

@@ -20,8 +20,8 @@ M.OPTIONS = {
   password_file = { address = true, type = "string", doc = "file that contains the password" },
   tls = {
     address = true, type = "string", choices = { "prefer", "require", "off" },
-    doc = "TLS mode: prefer uses TLS if the server supports it; require always uses TLS and verifies the certificate "
-      .. "(default: require if `ca` is set, otherwise prefer)",
+    doc = "TLS mode: 'prefer' uses TLS if the server supports it; 'require' always uses TLS and verifies the "
+      .. "certificate (default: 'require' if `ca` is set, otherwise 'prefer')",
   },
   ca = {
     address = true, type = "string", doc = "file of CA certificates to trust (default: the system's CA certificates)",

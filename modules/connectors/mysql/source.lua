@@ -18,8 +18,8 @@ local MARGIN_MIN <const> = 0.2 -- so old may be what the server says of transact
 local OPTIONS <const> = {
   margin = {
     type = "duration", default = "5s",
-    doc = "longest time that a transaction may take between obtaining its `by` value and its first write; the source "
-      .. "also waits for open transactions if the user has the PROCESS privilege",
+    doc = "how long to wait for late rows: the longest time between a transaction computing its `by` value and making "
+      .. "its first write; the source also waits for open transactions if the user has the PROCESS privilege",
   },
 }
 for _, more in ipairs { server.OPTIONS, rows.OPTIONS } do

@@ -17,8 +17,8 @@ M.OPTIONS = {
   },
   wal_full = {
     type = "string", default = "alarm", choices = { "alarm", "drop" },
-    doc = "action when wal_max is exceeded: alarm logs a warning; drop removes the slot to protect the server's disk, "
-      .. "which loses changes and stops the workflow",
+    doc = "action when wal_max is exceeded: 'alarm' logs a warning; 'drop' removes the slot to protect the server's "
+      .. "disk, which loses changes and stops the workflow",
   },
 }
 

@@ -17,8 +17,8 @@ local ROWS_FIRST <const>, ROWS_MOST <const> = 16, 50000
 local OPTIONS <const> = {
   margin = {
     type = "duration", default = "5s",
-    doc = "longest time that a transaction may take between obtaining its `by` value and its first write; the source "
-      .. "also waits for open transactions",
+    doc = "how long to wait for late rows: the longest time between a transaction computing its `by` value and making "
+      .. "its first write; the source also waits for open transactions",
   },
 }
 for _, more in ipairs { server.OPTIONS, rows.OPTIONS } do
@@ -183,7 +183,8 @@ end
 -- Rows whose column says a time since then; a number says none.
 local function since(options, context, time_ms)
   if not options.by then
-    return nil, "starting from a time requires the `by` option; without it, all rows are read", "EINVAL"
+    return nil, "starting from a time requires the `by` option: set it to a timestamp column, or omit the start time "
+      .. "to read all rows", "EINVAL"
   end
   local handle, message, code = open(options, context)
   if not handle then return nil, message, code end

@@ -31,8 +31,8 @@ destination.options = {
   memory = MEMORY,
   answers = {
     type = "boolean", default = false,
-    doc = "keep one program running and expect one reply line per record; a quoted string as the reply "
-      .. "rejects the record",
+    doc = "keep the program running, and expect one reply line per record; to reject a record, the program replies "
+      .. "with a quoted string",
   },
   timeout = {
     type = "duration", default = "10s",

@@ -15,7 +15,10 @@ local EPOCH <const> = "" -- the field of the owner; the others are parts
 
 M.batch = "256KiB"
 M.options = {
-  stream = { type = "string", doc = "Redis stream to append each record to; set exactly one of stream, list and key" },
+  stream = {
+    type = "string",
+    doc = "Redis stream to append each record to; set exactly one of `stream`, `list` and `key`",
+  },
   list = { type = "string", doc = "Redis list to append each record to" },
   key = { type = "string", doc = "field that contains the Redis key under which each record is stored" },
   prefix = { type = "string", default = "", doc = "prefix to add to each key" },
@@ -42,7 +45,7 @@ for name, option in pairs(servers.options) do M.options[name] = option end
 
 function M.open(options, context)
   local count = (options.stream and 1 or 0) + (options.list and 1 or 0) + (options.key and 1 or 0)
-  if count ~= 1 then return nil, "set exactly one of the options stream, list and key", "EINVAL" end
+  if count ~= 1 then return nil, "set exactly one of the options `stream`, `list` and `key`", "EINVAL" end
   local server <const>, message, code = servers.new(options, context)
   if not server then return nil, message, code end
   return {

@@ -233,10 +233,10 @@ local WAYS <const> = {
 function M.open(options, context)
   local way
   for name in pairs(WAYS) do
-    if options[name] and way then return nil, "set exactly one of the options stream, list and keys", "EINVAL" end
+    if options[name] and way then return nil, "set exactly one of the options `stream`, `list` and `keys`", "EINVAL" end
     way = options[name] and name or way
   end
-  if not way then return nil, "set exactly one of the options stream, list and keys", "EINVAL" end
+  if not way then return nil, "set exactly one of the options `stream`, `list` and `keys`", "EINVAL" end
   local server <const>, message, code = servers.new(options, context)
   if not server then return nil, message, code end
   local self = {

@@ -53,8 +53,8 @@ function M.read(options, base)
   local place, query = read_url(options.url)
   if not place then return nil, query, "EINVAL" end
   if options.bucket and place.bucket and options.bucket ~= place.bucket then
-    return nil, ("the options url and bucket name different buckets (%s and %s)"):format(place.bucket, options.bucket),
-      "EINVAL"
+    return nil, ("the options `url` and `bucket` refer to different buckets (%s and %s)")
+      :format(place.bucket, options.bucket), "EINVAL"
   end
   local bucket = place.bucket or options.bucket
   if not bucket then return nil, 'the bucket is missing: set url = "s3://BUCKET/PREFIX", or set bucket', "EINVAL" end

@@ -19,7 +19,7 @@ source.options = {
   every = { type = "duration", default = "1m", doc = "interval between checks for new objects" },
   late = {
     type = "duration", default = "24h",
-    doc = "time window in which a slow upload is still detected after newer objects were read; each object in the "
+    doc = "how long to keep looking for slow uploads that finish after newer objects were read; each object in this "
       .. "window adds 16 bytes to the stored position",
   },
   record_max = {

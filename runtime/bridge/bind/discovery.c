@@ -48,7 +48,8 @@ static struct myco_object *check_store(lua_State *L)
 
 static int no_store(lua_State *L)
 {
-    return myco__push_failure(L, MYCO_ENOTSUP, "this node has no object store (option store)");
+    return myco__push_failure(
+        L, MYCO_ENOTSUP, "this node has no object store: set the option 'store'");
 }
 
 /* The key at `index` with the prefix before it, on the stack. */

@@ -184,15 +184,15 @@ static void check_thinning(lua_State *L, int answer)
     if (lua_getfield(L, answer, "thin") == LUA_TNIL) return;
     size_t count = list_size(L, "thin");
     if (count > THINNING_STEPS_MAX)
-        luaL_error(L, "thin has %d steps, more than %d", (int)count, THINNING_STEPS_MAX);
+        luaL_error(L, "'thin' has %d steps, but the maximum is %d", (int)count, THINNING_STEPS_MAX);
     for (size_t i = 1; i <= count; i++) {
         if (lua_geti(L, -1, (lua_Integer)i) != LUA_TTABLE)
-            luaL_error(L, "step %d of thin is not {after_ms, every_ms}", (int)i);
+            luaL_error(L, "step %d of 'thin' is not {after_ms, every_ms}", (int)i);
         check_range(L, lua_gettop(L), "after_ms", 0, 3650 * DAY_MS);
         check_range(L, lua_gettop(L), "every_ms", 1000, 3650 * DAY_MS);
         lua_getfield(L, -1, "after_ms");
         if (lua_tointeger(L, -1) <= after_ms)
-            luaL_error(L, "the steps of thin are not in ascending order of after_ms");
+            luaL_error(L, "the steps of 'thin' are not in ascending order of after_ms");
         after_ms = lua_tointeger(L, -1);
         lua_pop(L, 2);
     }
@@ -274,10 +274,10 @@ static void check_balance(lua_State *L, int world, int answer)
     if (lua_getfield(L, answer, "order") == LUA_TNIL) return;
     size_t count = list_size(L, "order");
     lua_getfield(L, world, "septa");
-    if (count > lua_rawlen(L, -1)) luaL_error(L, "order names more septa than there are");
+    if (count > lua_rawlen(L, -1)) luaL_error(L, "'order' lists more septa than exist");
     for (size_t i = 1; i <= count; i++)
         if (lua_geti(L, -2, (lua_Integer)i) != LUA_TSTRING)
-            luaL_error(L, "order contains a %s, not the name of a septum", luaL_typename(L, -1));
+            luaL_error(L, "'order' contains a %s, not the name of a septum", luaL_typename(L, -1));
         else
             lua_pop(L, 1);
 }
@@ -431,7 +431,7 @@ static void check_rollout(lua_State *L, int world, int answer)
     const char *next = text_field(L, "next", false);
     const char *reason = text_field(L, "reason", true);
     if (strcmp(next, "wait") != 0 && strcmp(next, "on") != 0 && strcmp(next, "back") != 0)
-        luaL_error(L, "next must be wait, on or back");
+        luaL_error(L, "'next' must be 'wait', 'on' or 'back'");
     if (strcmp(next, "back") == 0 && !*reason) luaL_error(L, "next = \"back\" requires a reason");
 }
 

@@ -384,7 +384,7 @@ int myco_bootstrap_new(const struct myco_bootstrap_options *options,
     bootstrap->since_ms = myco_now_ms(options->env);
     int rc = load(bootstrap, err);
     if (rc == 0 && options->expect > EXPECT_MAX)
-        rc = myco_err(err, MYCO_EINVAL, "option expect is %u, but the maximum is %d",
+        rc = myco_err(err, MYCO_EINVAL, "option 'expect' is %u, but the maximum is %d",
             options->expect, EXPECT_MAX);
     if (rc) {
         myco_free(bootstrap);

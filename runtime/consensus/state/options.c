@@ -147,21 +147,22 @@ int myco_septum_options_check(const struct myco_septum_options *options, struct 
     if (options->stream && options->compressed)
         return myco_err(err, MYCO_EINVAL, "streams do not support compression");
     if (options->stream && options->types)
-        return myco_err(err, MYCO_EINVAL, "streams do not support the option types");
+        return myco_err(err, MYCO_EINVAL, "streams do not support the option 'types'");
     if (options->stream && options->idle_ms)
-        return myco_err(err, MYCO_EINVAL, "streams do not support the option idle: use ttl");
+        return myco_err(err, MYCO_EINVAL, "streams do not support the option 'idle': use 'ttl'");
     if (options->key_token && !options->stream)
-        return myco_err(err, MYCO_EINVAL, "the option key applies only to streams");
+        return myco_err(err, MYCO_EINVAL, "the option 'key' applies only to streams");
     if (options->unread && !options->stream)
-        return myco_err(err, MYCO_EINVAL, "the option keep applies only to streams");
+        return myco_err(err, MYCO_EINVAL, "the option 'keep' applies only to streams");
     if (options->unread && options->ttl_ms)
         return myco_err(err, MYCO_EINVAL,
             "keep=unread cannot be combined with ttl: unread messages never expire");
     if (options->memory_max && !options->stream)
         return myco_err(err, MYCO_EINVAL,
-            "the option memory applies only to streams: use size to limit a septum");
+            "the option 'memory' applies only to streams: use 'size' to limit a septum");
     if (options->memory_max && options->memory_max / options->hyphae < MYCO_STREAM_MEMORY_MIN)
-        return myco_err(err, MYCO_EINVAL, "memory must be at least 64KiB for each partition");
+        return myco_err(
+            err, MYCO_EINVAL, "the option 'memory' must be at least 64KiB for each partition");
     return 0;
 }
 

@@ -80,16 +80,16 @@ static const char *unknown(
     if (options->stream && !myco_state_feature(state, MYCO_FEATURE_STREAMS))
         return "a member does not support streams yet: see pulse features";
     if (options->memory_max && !myco_state_feature(state, MYCO_FEATURE_TIERS))
-        return "a member does not support the option memory yet: see pulse features";
+        return "a member does not support the option 'memory' yet: see pulse features";
     if (options->key_token && !myco_state_feature(state, MYCO_FEATURE_KEYED))
-        return "a member does not support the option key yet: see pulse features";
+        return "a member does not support the option 'key' yet: see pulse features";
     if (options->unread && !myco_state_feature(state, MYCO_FEATURE_READERS))
-        return "a member does not support the option keep yet: see pulse features";
+        return "a member does not support the option 'keep' yet: see pulse features";
     if ((options->compressed || options->compress_min) &&
         !myco_state_feature(state, MYCO_FEATURE_COMPRESSION))
         return "a member does not support compression yet: see pulse features";
     if (options->types && !myco_state_feature(state, MYCO_FEATURE_TYPES))
-        return "a member does not support types yet: see pulse features";
+        return "a member does not support the option 'types' yet: see pulse features";
     return NULL;
 }
 

@@ -97,8 +97,8 @@ struct myco_septum_options {
         "stream drops its oldest messages (auto) or rejects new ones (none)")                      \
     X(30, stream, CHOICE, "no", 0, 0, "no,yes", NULL,                                              \
         "keys and stream messages are stored differently",                                         \
-        "Makes the septum a stream: entries are messages, shards are partitions, and ttl, size "   \
-        "and entries limit retention")                                                             \
+        "Makes the septum a stream: entries are messages, shards are partitions, and the options " \
+        "'ttl', 'size' and 'entries' limit retention")                                             \
     X(31, dedupe, DURATION, "0", 0, 0, NULL, NULL, NULL,                                           \
         "Streams only: how long message IDs are remembered for deduplication; 0 means 2 minutes")  \
     X(47, memory, SIZE, "0", 0, 0, NULL, NULL, NULL,                                               \
@@ -106,21 +106,21 @@ struct myco_septum_options {
         "the object store and are read from there; 0 retains all messages on the nodes")           \
     X(48, key, U64, "0", 0, 32, NULL, NULL,                                                        \
         "messages with the same key would be split between two partitions",                        \
-        "Streams only: position of the subject token, counted from 1, that is the key of "         \
-        "messages without one; 0 uses the whole subject")                                          \
+        "Streams only: which token of the subject, counted from 1, is the partition key of a "     \
+        "message that has no key; 0 uses the whole subject")                                       \
     X(50, keep, CHOICE, "newest", 0, 0, "newest,unread", NULL, NULL,                               \
         "Streams only: retain the newest messages within ttl, size and entries (newest), or "      \
         "retain each message until all readers have it and reject new messages when full "         \
         "(unread)")                                                                                \
     X(25, read, CHOICE, "primary", 0, 0, "primary,local,near", NULL, NULL,                         \
-        "Source of reads: the primary, which is linearizable (primary); a replica on the calling " \
-        "node (local); or also that node's near cache (near). Local and near reads can be stale "  \
-        "by milliseconds, or by up to 5 s during a network failure")                               \
+        "Where reads are served. 'primary' reads are linearizable; 'local' also uses a replica "   \
+        "on the calling node; 'near' also uses that node's near cache. Local and near reads can "  \
+        "be stale by milliseconds, or by up to 5 s during a network failure")                      \
     X(26, near, SIZE, "0", 0, 0, NULL, NULL, NULL,                                                 \
         "Maximum size of each node's near cache in bytes, with read=near; 0 means 16 MiB")         \
     X(20, spread, CHOICE, "none", 0, 0, MYCO_SPREADS, NULL, NULL,                                  \
-        "Node label, such as zone, across whose values the replicas of a shard are spread when "   \
-        "possible")                                                                                \
+        "Node label, such as zone. Where possible, a shard's replicas are placed on nodes with "   \
+        "different values of this label")                                                          \
     X(43, compression, CHOICE, "none", 0, 0, "none,zstd", NULL,                                    \
         "existing values are stored with the current setting",                                     \
         "Compression of values in memory, on disk, in the object store and in transit")            \

@@ -172,7 +172,7 @@ static int read_spec(const struct myco_core *core, struct myco_septum_options *o
             "level=object requires an object store: start the nodes with --store");
     if (options->memory_max)
         return myco_err(err, MYCO_EINVAL,
-            "the option memory requires an object store: start the nodes with --store");
+            "the stream option 'memory' requires an object store: start the nodes with --store");
     return 0;
 }
 
@@ -302,7 +302,8 @@ static void alter_try(struct alter *alter)
     }
     if (options.memory_max && !core->options.store) {
         result.status = MYCO_EINVAL;
-        result.message = "the option memory requires an object store: start the nodes with --store";
+        result.message =
+            "the stream option 'memory' requires an object store: start the nodes with --store";
         alter_ends(alter, &result);
         return;
     }

@@ -95,7 +95,8 @@ void core_compare_distrust_journal(struct myco_core *core)
     int rc = core->journal ? myco_journal_mark_incomplete(core->journal) : 0;
     if (rc)
         MYCO_ERROR(core->env->log, "mycel",
-            "cannot record on disk that the journal is incomplete: a restart forgets it",
+            "cannot record on disk that the journal is incomplete: after a restart, this node will "
+            "not know that writes are missing",
             "error=\"%s\"", myco_strerror(rc));
 }
 
@@ -186,8 +187,8 @@ static void look_for_loss(struct core_hypha *copy, const struct core_copy_report
     if (myco_journal_incomplete(core->journal) || !myco_hypha_lacks(copy->hypha, other->commit))
         return;
     MYCO_ERROR(core->env->log, "mycel",
-        "this node lacks writes that it acknowledged: its data directory is older than the "
-        "cluster. Its shards are repaired from their other replicas before they serve",
+        "this node lacks writes that it acknowledged, because its data directory is out of date. "
+        "Its shards will be repaired from other replicas before they serve requests",
         "septum=%s hypha=%u offset=%llu committed=%llu", septum_of(copy)->name, copy->index,
         (unsigned long long)myco_hypha_offset(copy->hypha),
         (unsigned long long)other->commit.offset);

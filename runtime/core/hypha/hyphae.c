@@ -474,7 +474,8 @@ static void drop_old_state_if_large(struct myco_core *core, struct core_hypha *c
     uint64_t bytes = myco_table_bytes(myco_hypha_table(copy->hypha));
     if (!septum || !bytes || core_memory_fits(core, bytes)) return;
     if (!myco_set_joining(&septum->hyphae[index].set, core->identity.id)) return;
-    MYCO_INFO(core->env->log, "mycel", "dropping an outdated replica to make room for a new one",
+    MYCO_INFO(core->env->log, "mycel",
+        "deleting an outdated replica so that a new one can replace it",
         "septum=%s hypha=%u bytes=%llu", septum->name, index, (unsigned long long)bytes);
     discard(core, copy);
     core_hypha_sync(core, septum, index);

@@ -69,7 +69,7 @@ int core_later_check(const struct myco_later *later, struct myco_err *err)
             err, MYCO_EINVAL, "a schedule requires a cron expression, such as \"0 3 * * *\"");
     if (later->missed < MYCO_MISSED_ONCE || later->missed > MYCO_MISSED_ALL)
         return myco_err(
-            err, MYCO_EINVAL, "invalid value %d for the option missed", (int)later->missed);
+            err, MYCO_EINVAL, "invalid value %d for the option 'missed'", (int)later->missed);
     if (later->shown.name && later->verb > MYCO_LATER_PUSH)
         return myco_err(err, MYCO_EINVAL,
             "a fencing token is allowed only when adding a delayed message, schedule or job");

@@ -35,7 +35,7 @@ static void probed(int status, void *data)
     }
     if (status && !probe->failed)
         MYCO_WARN(probe->core->env->log, "hypha",
-            "cannot write the file probe in the data directory: check the disk", "error=%s",
+            "cannot write the file 'probe' in the data directory: check the disk", "error=%s",
             myco_strerror(status));
     probe->failed = status != 0;
     probe->writing = false;
@@ -59,7 +59,9 @@ void core_disk_health_open(struct myco_core *core)
     struct myco_err err = {0};
     if (!disk->ops->latency) return;
     if (disk->ops->open(disk, "probe", MYCO_DISK_CREATE, &file, &err)) {
-        MYCO_WARN(core->env->log, "hypha", "the disk will not be measured while it is idle",
+        MYCO_WARN(core->env->log, "hypha",
+            "cannot open the file 'probe', so disk latency will not be measured while the node is "
+            "idle",
             "reason=\"%s\"", err.message);
         return;
     }
@@ -114,8 +116,8 @@ static void announce(struct myco_core *core)
         chronicle_note(hung ? MYCO_EVENT_DISK_HUNG : MYCO_EVENT_DISK_RECOVERED, core->name);
     if (hung)
         chronicle_tell(core->look->chronicle, &note,
-            "this node's disk has not completed a write for %d s: other nodes take over what it "
-            "leads; check the disk",
+            "this node's disk has not completed a write for %d s: other nodes take over its "
+            "leaderships; check the disk",
             HUNG_MS / 1000);
     else
         chronicle_tell(core->look->chronicle, &note, "this node's disk completes writes again");

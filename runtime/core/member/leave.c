@@ -229,7 +229,7 @@ static const char *failure_reason(struct myco_core *core)
 {
     if (!anybody_stays(core)) return "no other node is reachable";
     if (!myco_commands_leader(core->commands)) return "the cluster has no quorum";
-    return "the other nodes did not take them in time";
+    return "the other nodes did not take over the shards in time";
 }
 
 /* A node that never joined has changed nothing, and one that failed has reported that already. */
@@ -241,7 +241,7 @@ static void record_result(struct myco_core *core)
     if (!remaining.durable) return;
     if (cluster_stops(core)) {
         MYCO_INFO(core->env->log, "hypha",
-            "the whole cluster is stopping: this node retains its data", "hyphae=%u",
+            "the whole cluster is stopping, so this node retains its data", "hyphae=%u",
             remaining.copies);
         return;
     }

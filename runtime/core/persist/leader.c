@@ -266,7 +266,8 @@ static void taken_over(int status, const char *message, struct myco_manifest *ma
                 "backups have stopped: the object store belongs to a newer cluster", "error=\"%s\"",
                 message);
         else
-            persist_failed(persist, "cannot take over the backup manifests; retrying", message);
+            persist_failed(
+                persist, "cannot take over writing the backup manifests; retrying", message);
         return;
     }
     myco_manifest_free(&persist->manifest);

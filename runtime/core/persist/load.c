@@ -261,7 +261,8 @@ static void take_parts(struct persist_load *load, const struct myco_manifest *ma
         manifest ? persist_manifest_shard(manifest, load->source.septum, load->hypha) : NULL;
     if (!load->source.epoch &&
         !(shard && persist_manifest_is_ours(load->persist->core, manifest))) {
-        fail(load, "manifest", "the newest manifest lacks the shard, or is another cluster's");
+        fail(load, "manifest",
+            "the newest backup manifest does not list the shard, or belongs to another cluster");
         return;
     }
     load->has_parts = true;

@@ -19,17 +19,16 @@ static void fail(struct myco_core *core)
 {
     core_fail(core, MYCO_EDENIED,
         "this node's data directory is older than the cluster's backup: move the directory away "
-        "and "
-        "start the node empty. If the other nodes were rolled back too, do that on all of them, "
-        "and "
-        "they restore the backup");
+        "and start the node empty. If the other nodes were rolled back too, do the same on all of "
+        "them to restore from the backup");
 }
 
 static void fail_for_shard(const struct core_hypha *copy)
 {
     struct myco_core *core = copy->core;
     if (core->failed) return;
-    MYCO_ERROR(core->env->log, "mycel", "the backup has writes that no replica of a shard has",
+    MYCO_ERROR(core->env->log, "mycel",
+        "the backup of a shard contains writes that are missing from all of its replicas",
         "septum=%s hypha=%u", myco_state_septum(core->state, copy->septum)->name, copy->index);
     fail(core);
 }

@@ -107,7 +107,8 @@ bool core_store_problem(struct myco_core *core, char *why, size_t size)
         break;
     default:
         if (!store->vacancy.waiting || core->state->cluster) return false;
-        myco_text_copy(why, size, "checking that the object store's previous cluster is gone");
+        myco_text_copy(
+            why, size, "checking that the cluster that last used the object store has stopped");
     }
     return true;
 }

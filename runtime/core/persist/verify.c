@@ -126,7 +126,7 @@ static void damaged(struct core_persist *persist, struct persist_needed *object,
     if (upkeep->verify.warnings++ >= 8) return;
     MYCO_WARN(core->env->log, "mycel",
         object->septum ? "old messages of a stream are lost: the object store had the only copy"
-                       : "the backup is damaged; the affected data is uploaded again",
+                       : "the backup is damaged; uploading the affected data again",
         "object=%s reason=\"%s\"", object->key, damage);
 }
 

@@ -145,7 +145,7 @@ enum redis_flag {
 #define REDIS_TALK(X)                                                                              \
     X(acl, -2, 0, 0, 0, 0, server, "Reports the current user and access control information")      \
     X(asking, 1, REDIS_FAST, 0, 0, 0, cluster,                                                     \
-        "Has no effect, because slots are never partly migrated")                                  \
+        "Accepted for compatibility; slots are never partly migrated")                             \
     X(auth, -2, REDIS_FAST | REDIS_EARLY, 0, 0, 0, connection, "Authenticates the connection")     \
     X(client, -2, 0, 0, 0, 0, connection, "Names, lists or closes client connections")             \
     X(cluster, -2, 0, 0, 0, 0, cluster, "Reports which nodes serve which hash slots")              \
@@ -167,9 +167,9 @@ enum redis_flag {
     X(punsubscribe, -1, 0, 0, 0, 0, pubsub, "Unsubscribes from patterns")                          \
     X(quit, -1, REDIS_FAST | REDIS_EARLY, 0, 0, 0, connection, "Closes the connection")            \
     X(readonly, 1, REDIS_FAST, 0, 0, 0, cluster,                                                   \
-        "Has no effect, because primaries serve all reads")                                        \
+        "Accepted for compatibility; reads always go to the primary")                              \
     X(readwrite, 1, REDIS_FAST, 0, 0, 0, cluster,                                                  \
-        "Has no effect, because primaries serve all reads")                                        \
+        "Accepted for compatibility; reads always go to the primary")                              \
     X(reset, 1, REDIS_FAST | REDIS_EARLY, 0, 0, 0, connection,                                     \
         "Resets the state of the connection")                                                      \
     X(select, 2, REDIS_FAST, 0, 0, 0, connection, "Selects the database")                          \

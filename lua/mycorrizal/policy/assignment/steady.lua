@@ -9,9 +9,12 @@ end
 
 return {
   kind = "assignment",
-  doc = "A workflow stays on its daemon unless that is offline for a day; new ones go to the least loaded daemon.",
+  doc = "A workflow moves only if its daemon is offline for a day. New workflows go to the least loaded daemon.",
   options = {
-    away_ms = { type = "integer", default = 86400000, doc = "time offline before reassignment; 0: never" },
+    away_ms = {
+      type = "integer", default = 86400000,
+      doc = "time offline after which a daemon loses its workflows; 0 means never",
+    },
   },
 
   assign = function(world, options)

@@ -2,7 +2,7 @@
 
 return {
   kind = "authz",
-  doc = "Users have only the read permissions of their roles, except for users with one exempt role.",
+  doc = "Makes all users read-only, except admins and users who have the exempt role.",
   options = { except = { type = "string", default = "operator", doc = "role that is exempt from the freeze" } },
 
   allow = function(world, options)

@@ -4,7 +4,10 @@ return {
   kind = "discovery",
   doc = "NAME or NAME:PORT: finds all A and AAAA records of the name; the default port is this node's own port.",
   options = {
-    port = { type = "integer", default = 0, doc = "port of the nodes; 0: the port in the name, or this node's" },
+    port = {
+      type = "integer", default = 0,
+      doc = "port of the other nodes, if the name has none; 0 uses this node's own port",
+    },
     server = { type = "string", default = "", doc = "ADDRESS:PORT of a DNS server to use instead of the system's" },
   },
 

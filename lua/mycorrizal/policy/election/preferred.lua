@@ -8,7 +8,7 @@ end
 
 return {
   kind = "election",
-  doc = "Chooses by highest priority, then by the label, then the current leader, then the fewest leaderships.",
+  doc = "The highest priority wins. Ties go to labelled nodes, then the leader, then the node that leads least.",
   options = { label = { type = "string", default = "preferred", doc = "label that marks the preferred leaders" } },
 
   elect = function(world, options)

@@ -13,7 +13,7 @@ end
 
 return {
   kind = "election",
-  doc = "The leader stays; a vacancy goes to the highest priority, then always to the same node for the same name.",
+  doc = "The leader stays. A vacancy goes to the highest priority; a hash of the election's name breaks ties.",
 
   elect = function(world)
     local best

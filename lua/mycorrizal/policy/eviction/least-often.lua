@@ -4,8 +4,14 @@ return {
   kind = "eviction",
   doc = "Evicts the least frequently used of 12 sampled entries (LFU); use counts decay by one step per minute.",
   options = {
-    samples = { type = "integer", default = 12, doc = "entries to sample per eviction; more is more accurate" },
-    decay_s = { type = "integer", default = 60, doc = "idle seconds per decay step of a use count; 0: no decay" },
+    samples = {
+      type = "integer", default = 12,
+      doc = "entries to sample per eviction; larger samples are more accurate",
+    },
+    decay_s = {
+      type = "integer", default = 60,
+      doc = "seconds without access after which an entry's use count decreases; 0 disables this",
+    },
   },
 
   evict = function(_, options)

@@ -5,7 +5,10 @@ return {
   kind = "eviction",
   doc = "Evicts the least recently used of 12 sampled entries (LRU).",
   options = {
-    samples = { type = "integer", default = 12, doc = "entries to sample per eviction; more is more accurate" },
+    samples = {
+      type = "integer", default = 12,
+      doc = "entries to sample per eviction; larger samples are more accurate",
+    },
   },
 
   evict = function(_, options)

@@ -5,8 +5,8 @@ return {
   doc = "Uploads on a cron schedule (nightly by default), and earlier if many bytes or writes have accumulated.",
   options = {
     cron = { type = "string", default = "0 3 * * *", doc = "cron expression; UTC unless it ends in a time zone" },
-    bytes = { type = "integer", default = 67108864, doc = "new bytes on a node that trigger an early upload" },
-    writes = { type = "integer", default = 1000000, doc = "new writes on a node that trigger an early upload" },
+    bytes = { type = "integer", default = 67108864, doc = "upload early when a node has this many new bytes" },
+    writes = { type = "integer", default = 1000000, doc = "upload early when a node has this many new writes" },
     snapshot_segments = { type = "integer", default = 16, doc = "number of log segments that triggers a snapshot" },
     retain_ms = { type = "integer", default = 604800000, doc = "how far back a septum can be restored" },
   },

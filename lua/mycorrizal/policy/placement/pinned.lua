@@ -32,7 +32,7 @@ end
 
 return {
   kind = "placement",
-  doc = "Places septa on the nodes whose label lists them, and all other septa on nodes without that label.",
+  doc = "Places a septum on the nodes whose `septa` label lists it. Unlisted septa go to nodes without that label.",
   options = { label = { type = "string", default = "septa", doc = "label that lists a node's septa" } },
 
   place = function(world, options)

@@ -3,7 +3,7 @@
 
 return {
   kind = "queue",
-  doc = "A node whose `weight` label is 2 receives twice as many messages as others; weight 0 makes it a standby.",
+  doc = "Nodes receive messages in proportion to their `weight` label; nodes with weight 0 are only a fallback.",
   options = { label = { type = "string", default = "weight", doc = "label that holds a node's weight" } },
 
   weights = function(world, options)

@@ -6,7 +6,10 @@ return {
   doc = "Prefers members in the publisher's zone, until they are many times as busy as the others.",
   options = {
     label = { type = "string", default = "zone", doc = "label that identifies a node's zone" },
-    times = { type = "integer", default = 100, doc = "load factor at which other zones receive messages too" },
+    times = {
+      type = "integer", default = 100,
+      doc = "how many times busier the local zone must be before other zones receive messages",
+    },
   },
 
   weights = function(world, options)

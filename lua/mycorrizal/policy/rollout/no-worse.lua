@@ -3,10 +3,16 @@
 
 return {
   kind = "rollout",
-  doc = "A new version must run for an hour on one daemon, with a failure rate no higher than the previous one.",
+  doc = "A new version must run for an hour on one daemon, with no higher failure rate than the previous version.",
   options = {
-    hold_ms = { type = "integer", default = 3600000, doc = "observation time on one daemon, and then on all" },
-    records = { type = "integer", default = 1000, doc = "minimum number of records to observe, with no time limit" },
+    hold_ms = {
+      type = "integer", default = 3600000,
+      doc = "time to observe a new version, first on one daemon and then on all daemons",
+    },
+    records = {
+      type = "integer", default = 1000,
+      doc = "minimum number of records to observe, however long that takes",
+    },
   },
 
   judge = function(world, options)

@@ -9,7 +9,10 @@ return {
   kind = "rollout",
   doc = "A new version must run for a minute on one daemon, and fail no more records than the previous one.",
   options = {
-    hold_ms = { type = "integer", default = 60000, doc = "observation time on one daemon, and then on all" },
+    hold_ms = {
+      type = "integer", default = 60000,
+      doc = "time to observe a new version, first on one daemon and then on all daemons",
+    },
     records = { type = "integer", default = 100, doc = "minimum number of records for comparing failure rates" },
     more = { type = "number", default = 0.01, doc = "allowed increase in the fraction of failed records" },
     stopped = { type = "number", default = 0.2, doc = "allowed increase in the fraction of failed daemons" },

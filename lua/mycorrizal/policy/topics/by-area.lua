@@ -3,7 +3,7 @@
 
 return {
   kind = "topics",
-  doc = "Stores subjects that start with an area's name in the stream of that name; the second token is the key.",
+  doc = "Stores each message in the stream named after its subject's first token, with the second token as the key.",
   options = {
     areas = { type = "string", default = "orders invoices", doc = "first tokens of the subjects, separated by spaces" },
     retain = { type = "string", default = "7d", doc = "retention time of messages" },

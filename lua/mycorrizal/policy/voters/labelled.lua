@@ -27,7 +27,10 @@ return {
   doc = "An odd number of voters, chosen only from nodes labelled voter=true while at least three are available.",
   options = {
     label = { type = "string", default = "voter", doc = 'label that is "true" on the preferred voters' },
-    dead_voter_ms = { type = "integer", default = 5000, doc = "delay before a dead voter is replaced, at least 1,000" },
+    dead_voter_ms = {
+      type = "integer", default = 5000,
+      doc = "milliseconds before a dead voter is replaced; at least 1,000",
+    },
   },
 
   choose = function(world, options)

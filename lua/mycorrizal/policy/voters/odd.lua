@@ -67,7 +67,10 @@ return {
   kind = "voters",
   doc = "An odd number of voters up to the maximum, spread over zones; voters change only to improve the spread.",
   options = { spread = { type = "string", default = "zone", doc = "label over which voters are spread" },
-    dead_voter_ms = { type = "integer", default = 5000, doc = "delay before a dead voter is replaced, at least 1,000" },
+    dead_voter_ms = {
+      type = "integer", default = 5000,
+      doc = "milliseconds before a dead voter is replaced; at least 1,000",
+    },
   },
 
   choose = function(world, options)

@@ -11,7 +11,7 @@ local function member(id, slow) return { id = id, name = "node-" .. id, labels =
 
 return {
   kind = "voters",
-  doc = "Three voters; a cluster of two nodes has one unless both already vote. Existing voters stay.",
+  doc = "Three voters, preferring the current ones. A two-node cluster has one voter, unless both nodes already vote.",
 
   choose = function(world)
     local role, list = {}, {}

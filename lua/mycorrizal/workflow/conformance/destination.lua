@@ -87,7 +87,7 @@ function Runner:insist(to)
     if done then return end
     expect(done ~= false, "write() reported a newer owner although there was none")
     expect(type(message) == "string" and type(code) == "string",
-      "write() failed without returning a message and a code")
+      "write() failed, but did not return an error message and an error code")
     local patience = self.place.patience or PATIENCE
     expect(loop.now_ms() - began < patience * 1000, "the destination kept failing: %s (%s)", message, code)
     task.sleep(0.05)

@@ -151,7 +151,7 @@ local function ends_at_stops(place)
   for _, mark in ipairs(again.marks) do
     if mark.count == stop.count then return end
   end
-  error("no batch ended at a destination's stored position (context.stops)", 0)
+  error("read() must end a batch at a destination's stored position (context.stops), but did not", 0)
 end
 
 local function can_be_cancelled(place)

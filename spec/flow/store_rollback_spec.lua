@@ -221,7 +221,7 @@ describe("a cluster with a backup", function()
       assert.not_equal(0, ran.status, words[1])
       assert.matches("manifests (m/) are missing", ran.err, 1, true)
     end
-    shell("mv manifests store/m")
+    shell("mv manifests store/m") -- This late change of the store is not the work of a running cluster.
     cluster:wait_ready("a")
     assert.equal(10, count())
     assert.not_matches("early", pulse(cluster, "a", "septa"))

@@ -98,7 +98,11 @@ static void on_manifests(
     uint64_t now_ms = myco_now_ms(store->core->env);
     uint64_t signature =
         myco_hash_mix(myco_hash_mix(epoch, sequence), vacancy->marker.modified_ms) | 1;
-    if (!vacancy->signature) vacancy->first_ms = now_ms;
+    /* After a finding of vacancy, one change may be an operator's repair: the watch begins again. */
+    if (!vacancy->signature || (vacancy->valid_until_ms && signature != vacancy->signature)) {
+        vacancy->first_ms = now_ms;
+        vacancy->valid_until_ms = 0;
+    }
     if (signature != vacancy->signature) {
         if (vacancy->last_began_ms >= vacancy->first_ms + LATE_MS) {
             found_alive(store);

@@ -216,16 +216,29 @@ static uint64_t write_all(unsigned host)
     return myco_sim_now_ms(trio.sim) - from_ms;
 }
 
+static unsigned primaries_on(unsigned host)
+{
+    const struct myco_septum_record *record = myco_state_septum(node(host)->state, septum);
+    unsigned count = 0;
+    for (uint32_t i = 0; i < HYPHAE; i++)
+        count += record->hyphae[i].set.primary == node(host)->identity.id;
+    return count;
+}
+
+/* A killed node closes its connections, and holds no lease during a nap. So its failover waits for
+ * no timeout, and takes less time than the writes vary by. The limit covers both together. */
 static void test_leader_goes(void)
 {
     begin(5);
     into_nap();
     unsigned gone = leader();
-    uint64_t awake_ms = write_all(gone + 1);
+    write_all(gone + 1);
     into_nap();
+    ok(gone == leader() && primaries_on(gone) > 0, "the leader is also the primary of a shard");
     myco_sim_crash(trio.sim, gone, MYCO_SIM_KILL);
-    uint64_t ms = write_all(gone + 1) - awake_ms;
-    ok(ms < 200, "a leader that is killed in a nap is missed for %llu ms", (unsigned long long)ms);
+    uint64_t ms = write_all(gone + 1);
+    ok(ms < 200, "after it is killed in a nap, failover and 24 writes take %llu ms",
+        (unsigned long long)ms);
     ok(!myco_sim_run_until(trio.sim, all_nap, NULL, 10000) && !node(gone + 1)->drowsy,
         "two of three do not nap");
 

@@ -5,7 +5,6 @@ local matrix <const> = require "spec.support.fault_matrix"
 
 local pulse <const> = matrix.pulse
 local ONE_NODE <const> = { "a" }
-local MIB <const> = 1 << 20
 
 -- A persistence policy that runs one more statement for the septum `orders`.
 local POLICY <const> = [[
@@ -42,12 +41,22 @@ local function start_with_store(cluster)
   cluster:start(ONE_NODE, { args = { "--store", "file:" .. cluster.folder .. "/store" } })
 end
 
+-- Buffers can cause a rejection before the data alone fills the node, so this writes until the node stays full.
 local function fill_memory(cluster)
-  local path <const>, value <const> = cluster.folder .. "/large.jsonl", ("x"):rep(MIB // 4)
-  local file <const> = assert(io.open(path, "w"))
-  for i = 1, 256 do assert(file:write('{"key":"k', i, '","value":"', value, '"}\n')) end
-  assert(file:close())
-  assert.not_equal(0, cluster:pulse("a", "load", "carts", path).status)
+  local FILL <const> = [[
+    local carts = assert(node.mycel:septum "carts")
+    local value = ("x"):rep(64 << 10)
+    for i = carts:count() + 1, 1024 do
+      local done, _, code = carts:put("k" .. i, value)
+      if not done then return code end
+    end
+  ]]
+  helper.wait_until("the data to fill the node", 60, function()
+    assert.matches("ENOMEM", pulse(cluster, "a", "-e", FILL))
+    for _, finding in ipairs(assert(matrix.findings(cluster, "a"))) do
+      if finding.code == "memory_limit" then return true end
+    end
+  end)
 end
 
 ---@type spec.fault[]

@@ -1,4 +1,4 @@
-# Rules for Prometheus (rule_files): when somebody should look, and at what. They are named in docs/modules.md.
+# Alert rules for Prometheus (rule_files). docs/monitoring.md explains them.
 groups:
   - name: mycorrizal
     rules:

@@ -38,7 +38,7 @@ end
 local function ready(node)
   local status, message = node:inspect("status")
   local reason = not status and message or status.failed and "the node has failed: see its log"
-    or not status.ready and "the node has not joined a cluster yet" or not status.leader and "the cluster has no leader"
+    or status.not_ready or not status.leader and "the cluster has no leader"
   if reason then return page(503, reason .. "\n") end
   local timing, failure = node:inspect("timing")
   if not timing then return page(503, failure .. "\n") end

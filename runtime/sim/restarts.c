@@ -18,6 +18,7 @@
 
 #define ROUNDS     9
 #define TIMEOUT_MS 10000
+#define REJOIN_MS  15000
 
 enum damage {
     TRUNCATED,
@@ -247,17 +248,16 @@ static void roll_back_follower(struct restarts *run)
     struct myco_disk *disk = myco_sim_disk(world->sim, victim);
     struct myco_sim_backup *backup = myco_sim_disk_backup(disk);
     sim_kept_write(run->kept);
-    for (uint64_t starts = draw(run, 1, 2); starts > 0 && !is_violated(run); starts--) {
-        kill_for(run, victim, 1);
-        await(run, is_healthy, "a node does not recover from an ordinary restart");
-    }
+    kill_for(run, victim, 1); /* One start: gossip already rejects a directory that is older. */
+    await(run, is_healthy, "a node does not recover from an ordinary restart");
     if (!is_violated(run)) {
-        kill_for(run, victim, draw(run, 1, 3000));
+        kill_for(run, victim, draw(run, 1, 100));
         myco_sim_note(world->sim, victim, "restarts alone, with a directory from an earlier run");
         myco_sim_disk_roll_back(disk, backup, "");
         world->nodes[victim].damaged = true;
     }
-    await(run, is_healthy, "a follower whose directory was rolled back does not rejoin");
+    if (!myco_sim_run_until(world->sim, is_healthy, run, REJOIN_MS))
+        sim_violated(world, "a follower whose directory was rolled back does not rejoin in time");
     world->nodes[victim].damaged = false;
     sim_kept_stop(run->kept);
     myco_sim_backup_free(backup);

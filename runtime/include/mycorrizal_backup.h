@@ -11,59 +11,63 @@ extern "C" {
 
 /* ── Backup and recovery ─────────────────────────────────────────────────────────────────────── */
 
-/* Flag for myco_accept_loss_async(): also give up on members that are only unreachable, and might
- * return with the data. It is not needed for shards at level object that are in the backup. */
+/* Flag for myco_accept_loss_async(): accept the loss even if members are only unreachable and might
+ * return with the data. The flag is not needed for a shard that has durability level `object` and
+ * is in the backup. */
 #define MYCO_LOSS_AWAY 1u
 
 /* Flag for myco_accept_loss_async(): only report what would happen (a dry run). */
 #define MYCO_LOSS_LOOK 2u
 
-/* Flag for myco_accept_loss_async(): ignore the backup in the object store. It also applies to
- * shards that are still waiting to be loaded, which then start empty. */
+/* Flag for myco_accept_loss_async(): ignore the backup in the object store. With this flag, shards
+ * that are still waiting to be loaded from the backup start empty. */
 #define MYCO_LOSS_WITHOUT_STORE 4u
 
 /* Accepts the loss of data, so that shards whose in-sync replicas are all gone become available
- * again. Each shard continues from the most recent surviving replica, from the object store if its
- * backup is newer, or empty. Later writes are lost. New epochs and versions are higher than the
- * lost ones.
+ * again. Each shard continues from its most recent surviving replica, or from its backup if the
+ * backup is newer. If it has neither, the shard starts empty. Writes that are newer than the chosen
+ * copy are lost. New epochs and versions are higher than the lost ones.
  *
- * `hyphae` lists `count` shard numbers of `septum`, at most 512. NULL selects all lost shards, 512
- * at a time. `reason` has at most 127 bytes or is NULL, and appears in the log and in the events of
- * all nodes.
+ * `hyphae` is an array of `count` shard numbers of `septum`, at most 512. If `hyphae` is NULL, the
+ * call selects all lost shards, up to 512 per call. `reason` is a string of at most 127 bytes, or
+ * NULL. It appears in the log and in the events of all nodes.
  *
  * `result->value` is a MessagePack array with one report per shard: `{septum, hypha, epoch,
  * in_sync: [{node, state}], copies: [{node, epoch, offset, keys}], goes_on, empty, persisted,
  * certain, accepted}`. `copies` lists the surviving replicas, best first, and `goes_on` names the
- * node that continues. `persisted` is the offset up to which the object store has the shard.
- * `certain` means that all in-sync members were removed, have left or were replaced. The report has
- * `from_store` if the backup is used, and `store_error` if the store cannot be read.
+ * node whose replica is used. `persisted` is the log offset up to which the shard is backed up in
+ * the object store. `certain` means that all in-sync members were removed, have left or were
+ * replaced. The report has `from_store` if the backup is used, and `store_error` if the store
+ * cannot be read.
  *
- * Fails with MYCO_EBUSY, and still returns the reports, if an in-sync member is alive, or if it
- * might return and MYCO_LOSS_AWAY is not set. Fails with MYCO_ENOTFOUND if the septum does not
- * exist, MYCO_ECONFLICT if a member returned during the call, and MYCO_EUNAVAILABLE if no node can
- * continue or the store cannot be read. Fails with MYCO_EVERSION while a member runs a version that
- * lacks the feature. A `timeout_ms` of 0 uses the node's default. May be called from any thread.
- * The callback runs once on the event-loop thread, unless the call itself returns an error. */
+ * Fails with MYCO_EBUSY if an in-sync member is alive. Unless MYCO_LOSS_AWAY is set, it also fails
+ * with MYCO_EBUSY if such a member might return. In both cases, the result still contains the
+ * reports. Fails with MYCO_ENOTFOUND if the septum does not exist, MYCO_ECONFLICT if a member
+ * returned during the call, and MYCO_EUNAVAILABLE if no node can take over the shard or the store
+ * cannot be read. Fails with MYCO_EVERSION if any cluster member runs a version that is too old for
+ * this feature. A `timeout_ms` of 0 uses the node's default. May be called from any thread. The
+ * callback runs once on the event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_accept_loss_async(struct myco *node, const char *septum, const uint32_t *hyphae,
     unsigned count, unsigned flags, const char *reason, unsigned timeout_ms, myco_result_cb cb,
     void *data);
 
-/* Makes this node's object store the cluster's store. Any other cluster that writes to it is
- * fenced, and all data is uploaded again. Use it to reclaim a store, or to finish a move to another
- * store. The call succeeds when the claim is logged, before the uploads.
+/* Makes this node's object store the cluster's store. The claim stops any other cluster from
+ * writing to the store. All nodes then upload their data again. Use it to reclaim a store, or to
+ * finish a move to another store. The call succeeds as soon as the claim is in the consensus log,
+ * and does not wait for the uploads.
  *
  * Fails with MYCO_EINVAL if the node has no store, MYCO_EWRONGCLUSTER if the store belongs to a
  * cluster with another name, and MYCO_EBUSY while shards are being loaded from it. Fails with
- * MYCO_EVERSION while a member runs a version that lacks the feature. A `timeout_ms` of 0 uses the
- * node's default. May be called from any thread. The callback runs once on the event-loop thread,
- * unless the call itself returns an error. */
+ * MYCO_EVERSION if any cluster member runs a version that is too old for this feature. A
+ * `timeout_ms` of 0 uses the node's default. May be called from any thread. The callback runs once
+ * on the event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_store_claim_async(
     struct myco *node, unsigned timeout_ms, myco_result_cb cb, void *data);
 
 /* Lets nodes join with any object store, or with none, until the next myco_store_claim_async().
- * Fails with MYCO_EVERSION while a member runs a version that lacks the feature. A `timeout_ms` of
- * 0 uses the node's default. May be called from any thread. The callback runs once on the
- * event-loop thread, unless the call itself returns an error. */
+ * Fails with MYCO_EVERSION if any cluster member runs a version that is too old for this feature. A
+ * `timeout_ms` of 0 uses the node's default. May be called from any thread. The callback runs once
+ * on the event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_store_release_async(
     struct myco *node, unsigned timeout_ms, myco_result_cb cb, void *data);
 
@@ -89,23 +93,23 @@ MYCO_API int myco_restore_septum_async(struct myco *node, const char *manifest, 
 /* Mode of myco_backup_async(): only run this node's background check of the backup now. */
 #define MYCO_BACKUP_CHECK 2u
 
-/* Mode of myco_backup_async(): like MYCO_BACKUP_CHECK, but all nodes read every object of the newest
- * backup. */
+/* Mode of myco_backup_async(): like MYCO_BACKUP_CHECK, but all nodes read every object of the
+ * newest backup. */
 #define MYCO_BACKUP_VERIFY 3u
 
-/* Starts a backup now, outside the schedule. It succeeds once the object store has every write to a
- * durable septum that was acknowledged before the call, and a check has found the objects.
- * `result->value` is the MessagePack map `{time_ms, hyphae, objects, bytes, reencrypted,
- * unreadable}`.
+/* Starts a backup now, outside the schedule. The backup covers every write to a durable septum that
+ * was acknowledged before the call. The call succeeds once these writes are uploaded, and a check
+ * has confirmed that the objects exist. `result->value` is the MessagePack map `{time_ms, hyphae,
+ * objects, bytes, reencrypted, unreadable}`.
  *
- * `flags` is 0, MYCO_BACKUP_FULL, MYCO_BACKUP_CHECK or MYCO_BACKUP_VERIFY. The last two return no
- * value: the topic `backup` of myco_inspect() has their findings. A `timeout_ms` of 0 waits for as
- * long as there is progress.
+ * `flags` is 0, MYCO_BACKUP_FULL, MYCO_BACKUP_CHECK or MYCO_BACKUP_VERIFY. MYCO_BACKUP_CHECK and
+ * MYCO_BACKUP_VERIFY return no value. To see their findings, call myco_inspect() with the topic
+ * `backup`. A `timeout_ms` of 0 waits for as long as there is progress.
  *
  * Fails with MYCO_ENOTSUP if the node has no object store, MYCO_EIO if the store fails, and
- * MYCO_EUNAVAILABLE if a shard has no primary. Fails with MYCO_EVERSION while a member runs a
- * version that lacks the feature. May be called from any thread. The callback runs once on the
- * event-loop thread, unless the call itself returns an error. */
+ * MYCO_EUNAVAILABLE if a shard has no primary. Fails with MYCO_EVERSION if any cluster member runs
+ * a version that is too old for this feature. May be called from any thread. The callback runs once
+ * on the event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_backup_async(
     struct myco *node, unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data);
 

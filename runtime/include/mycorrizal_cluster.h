@@ -21,10 +21,11 @@ extern "C" {
  * - "remove" removes the key with that ID.
  *
  * Returns when the change has been submitted to the consensus log. Fails with MYCO_EINVAL,
- * MYCO_EEXISTS or MYCO_ENOTFOUND for a wrong key, MYCO_EFULL if there are already 8 keys,
- * MYCO_EBUSY on an attempt to remove the key that encrypts, and MYCO_EUNAVAILABLE if the cluster
- * has no keys. Fails with MYCO_EVERSION while a member runs a version that lacks the feature. May
- * be called from any thread. */
+ * MYCO_EEXISTS or MYCO_ENOTFOUND if `key` is not valid for the operation. Fails with MYCO_EFULL if
+ * there are already 8 keys, and with MYCO_EUNAVAILABLE if the cluster has no keys. Fails with
+ * MYCO_EBUSY if you try to remove the key that is used for encryption. Fails with MYCO_EVERSION if
+ * any cluster member runs a version that is too old for this feature. May be called from any
+ * thread. */
 MYCO_API int myco_keys_change(
     struct myco *node, const char *verb, const char *key, struct myco_err *err);
 
@@ -54,17 +55,18 @@ typedef void (*myco_event_cb)(const struct myco_event *event, void *data);
  * the node closes. */
 struct myco_follower;
 
-/* Calls `cb` for each event in order, starting at sequence number `from`. 0 starts with the oldest
- * retained event, and UINT64_MAX with the next new one. A gap in the sequence numbers means that
- * events were dropped while the follower was behind. The node need not have joined a cluster.
+/* Calls `cb` for each event in order, starting at sequence number `from`. To start with the oldest
+ * retained event, pass 0. To receive only new events, pass UINT64_MAX. A gap in the sequence
+ * numbers means that events were dropped while the follower was behind. The node need not have
+ * joined a cluster.
  *
  * Fails with MYCO_EFULL if the node already has 256 followers. May be called from any thread. */
 MYCO_API int myco_follow(struct myco *node, uint64_t from, myco_event_cb cb, void *data,
     struct myco_follower **follower, struct myco_err *err);
 
-/* Stops a follower and frees it. No callback of the handle starts after this call. `done` may be
- * NULL, and runs on the calling thread before the function returns. A NULL handle is ignored. May
- * be called from any thread. */
+/* Stops a follower and frees it. After this call, none of the handle's callbacks will start. If
+ * `done` is not NULL, it is called on the calling thread before this function returns. A NULL
+ * handle is ignored. May be called from any thread. */
 MYCO_API void myco_unfollow(struct myco_follower *follower, void (*done)(void *data), void *data);
 
 /* ── Policies ────────────────────────────────────────────────────────────────────────────────── */
@@ -73,17 +75,17 @@ MYCO_API void myco_unfollow(struct myco_follower *follower, void (*done)(void *d
  * Lua source code. `name` and `author` are recorded in the history. `result->version` is the
  * version of the policy.
  *
- * The node first compiles the policy and runs its examples. If that fails, the call fails with
- * MYCO_EPOLICY and the reason. A `timeout_ms` of 0 uses the node's default. May be called from any
- * thread. The callback runs once on the event-loop thread, unless the call itself returns an error.
- */
+ * The node first compiles the policy and runs its examples. If either step fails, the call fails
+ * with MYCO_EPOLICY, and the error message gives the reason. A `timeout_ms` of 0 uses the node's
+ * default. May be called from any thread. The callback runs once on the event-loop thread, unless
+ * the call itself returns an error. */
 MYCO_API int myco_policy_apply_async(struct myco *node, const char *kind, const char *name,
     struct myco_slice source, const char *author, unsigned timeout_ms, myco_result_cb cb,
     void *data);
 
-/* Rolls the policy of the given `kind` back to the one that was active before. Each call goes one
- * step further back, and finally reaches the built-in policy. `result->version` is a new version
- * that repeats the older one.
+/* Rolls the policy of the given `kind` back to the one that was active before. Each further call
+ * goes back one more version, until the built-in policy is active. The restored policy gets a new
+ * version number, which is returned in `result->version`.
  *
  * Fails with MYCO_ENOTFOUND if the built-in policy is already active. A `timeout_ms` of 0 uses the
  * node's default. May be called from any thread. The callback runs once on the event-loop thread,
@@ -104,11 +106,11 @@ struct myco_policy_options {
     const char *reason;
     /* The version to roll back to, or MYCO_POLICY_BUILT_IN. 0 selects the previous version. */
     uint64_t version;
-    /* Roll back only if this version is active, and fail with MYCO_ECONFLICT otherwise. 0 means no
-     * condition. */
+    /* The version that has failed. If a different version is active, the rollback fails with
+     * MYCO_ECONFLICT. 0 means no condition. */
     uint64_t failed;
-    /* Replace only this version, which may be MYCO_POLICY_BUILT_IN, and fail with MYCO_ECONFLICT
-     * otherwise. 0 means no condition. */
+    /* The version that you expect to be active, or MYCO_POLICY_BUILT_IN. If a different version is
+     * active, the call fails with MYCO_ECONFLICT. 0 means no condition. */
     uint64_t if_version;
 };
 
@@ -117,17 +119,17 @@ struct myco_policy_options {
 
 /* Like myco_policy_apply_async(), with options. `options` may be NULL. The cluster retains the last
  * 16 versions of each kind, with author, time and reason: see the topic `policies` of
- * myco_inspect(). Fails with MYCO_EVERSION while a member runs a version that lacks the feature.
- * May be called from any thread. The callback runs once on the event-loop thread, unless the call
- * itself returns an error. */
+ * myco_inspect(). Fails with MYCO_EVERSION if any cluster member runs a version that is too old for
+ * this feature. May be called from any thread. The callback runs once on the event-loop thread,
+ * unless the call itself returns an error. */
 MYCO_API int myco_policy_apply_with_async(struct myco *node, const char *kind, const char *name,
     struct myco_slice source, const struct myco_policy_options *options, unsigned timeout_ms,
     myco_result_cb cb, void *data);
 
 /* Like myco_policy_rollback_async(), with options. `options` may be NULL. Fails with MYCO_ENOTFOUND
- * if the requested version is no longer retained. Fails with MYCO_EVERSION while a member runs a
- * version that lacks the feature. May be called from any thread. The callback runs once on the
- * event-loop thread, unless the call itself returns an error. */
+ * if the requested version is no longer retained. Fails with MYCO_EVERSION if any cluster member
+ * runs a version that is too old for this feature. May be called from any thread. The callback runs
+ * once on the event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_policy_rollback_with_async(struct myco *node, const char *kind,
     const struct myco_policy_options *options, unsigned timeout_ms, myco_result_cb cb, void *data);
 
@@ -135,12 +137,12 @@ MYCO_API int myco_policy_rollback_with_async(struct myco *node, const char *kind
 
 /* Waits until this node has applied everything that the cluster agreed on before the call.
  * Afterwards, reads of members, elections, septa, policies and locks are linearizable. The call
- * writes a barrier to the consensus log, which costs one round trip and a disk write, and does not
- * rely on clocks.
+ * writes a barrier entry to the consensus log, which costs one round trip and a disk write. It does
+ * not rely on clocks.
  *
  * A `timeout_ms` of 0 uses the node's default. Fails with MYCO_ETIMEDOUT or MYCO_EUNKNOWN if no
- * quorum confirms the barrier in time, or with MYCO_EFULL or MYCO_ECLOSED. This function blocks,
- * and fails with MYCO_EBUSY on the event-loop thread. */
+ * quorum confirms the barrier in time. It can also fail with MYCO_EFULL or MYCO_ECLOSED. This
+ * function blocks. If you call it on the event-loop thread, it fails with MYCO_EBUSY. */
 MYCO_API int myco_sync(struct myco *node, unsigned timeout_ms, struct myco_err *err);
 
 /* Asynchronous form of myco_sync(). May be called from any thread. The callback runs once on the
@@ -152,15 +154,16 @@ MYCO_API int myco_sync_async(struct myco *node, unsigned timeout_ms, myco_result
 #define MYCO_REMOVE_FORCE 1u
 
 /* Removes a member permanently. `member` is its name, or its ID as 16 hexadecimal digits. Its vote,
- * shards and leaderships move to other nodes. It is rejected if it returns with its old data
- * directory. The cluster remembers the last 1,024 removed IDs.
+ * shards and leaderships move to other nodes. If the removed node starts again with its old data
+ * directory, the cluster rejects it. The cluster remembers the last 1,024 removed IDs.
  *
  * Fails with MYCO_ENOTFOUND if there is no such member. Without MYCO_REMOVE_FORCE, fails with
- * MYCO_EBUSY if the member is running or has the last replica of durable data. While any member
- * runs a version without permanent removal, only a dead member can be removed, and it may join
- * again. The call must then be made on the consensus leader, and fails with MYCO_ENOTLEADER
- * elsewhere. A `timeout_ms` of 0 uses the node's default. May be called from any thread. The
- * callback runs once on the event-loop thread, unless the call itself returns an error. */
+ * MYCO_EBUSY if the member is running or has the last replica of durable data. If any member runs
+ * an older version that lacks permanent removal, you can remove only a dead member, and that member
+ * may join again. In such a cluster, make the call on the consensus leader. On other nodes, it
+ * fails with MYCO_ENOTLEADER. A `timeout_ms` of 0 uses the node's default. May be called from any
+ * thread. The callback runs once on the event-loop thread, unless the call itself returns an
+ * error. */
 MYCO_API int myco_remove_async(struct myco *node, const char *member, unsigned flags,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
@@ -168,26 +171,26 @@ MYCO_API int myco_remove_async(struct myco *node, const char *member, unsigned f
 #define MYCO_DRAIN_UNDO 1u
 
 /* Starts to drain a member. `member` is its name or ID. Its replicas and its vote move to other
- * nodes while it continues to run. It receives no new ones, even after a restart. The call
- * completes when the cluster has agreed, with the member's ID in `result->version`. The topics
- * `holdings` and `members` of myco_inspect() show the progress.
+ * nodes while it continues to run. The member receives no new replicas or vote, even after a
+ * restart. The call completes when the cluster has agreed to the drain. `result->version` is the
+ * member's ID. The topics `holdings` and `members` of myco_inspect() show the progress.
  *
  * Fails with MYCO_ENOTFOUND if there is no such member, MYCO_EUNAVAILABLE if it is not running, and
- * MYCO_EBUSY if too few nodes would remain. Fails with MYCO_EVERSION while a member runs a version
- * that lacks the feature. A `timeout_ms` of 0 uses the node's default. May be called from any
- * thread. The callback runs once on the event-loop thread, unless the call itself returns an error.
- */
+ * MYCO_EBUSY if too few nodes would remain. Fails with MYCO_EVERSION if any cluster member runs a
+ * version that is too old for this feature. A `timeout_ms` of 0 uses the node's default. May be
+ * called from any thread. The callback runs once on the event-loop thread, unless the call itself
+ * returns an error. */
 MYCO_API int myco_drain_async(struct myco *node, const char *member, unsigned flags,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
-/* Sets the minimum duration of node leases for the whole cluster, from 50 to 60,000 ms. The cluster
- * uses a longer lease while its round-trip times require one. On success, `result->version` is the
- * duration in effect, in milliseconds.
+/* Sets the minimum duration of node leases for the whole cluster, from 50 to 60,000 ms. If
+ * round-trip times are too long for this duration, the cluster uses a longer lease. On success,
+ * `result->version` is the duration in effect, in milliseconds.
  *
- * Fails with MYCO_EINVAL if `lease_ms` is out of range. Fails with MYCO_EVERSION while a member
- * runs a version that lacks the feature. A `timeout_ms` of 0 uses the node's default. May be called
- * from any thread. The callback runs once on the event-loop thread, unless the call itself returns
- * an error. */
+ * Fails with MYCO_EINVAL if `lease_ms` is out of range. Fails with MYCO_EVERSION if any cluster
+ * member runs a version that is too old for this feature. A `timeout_ms` of 0 uses the node's
+ * default. May be called from any thread. The callback runs once on the event-loop thread, unless
+ * the call itself returns an error. */
 MYCO_API int myco_set_lease_async(
     struct myco *node, unsigned lease_ms, unsigned timeout_ms, myco_result_cb cb, void *data);
 
@@ -199,23 +202,23 @@ MYCO_API int myco_set_lease_async(
 /* Traces the path of one operation through the cluster, with timings. It changes no data and
  * delivers no message. `result->value` is a MessagePack document.
  *
- * If `septum` is a name, the call traces a write of `key`. The document is `{septum, hypha, level,
- * primary, in_sync, steps: [{step, node, at_ns}]}`. The steps are "asked", "sent", "taken" (by the
- * primary), "logged", "reached" (a replica), "held" (as the durability level requires), "committed"
- * and "answered". With MYCO_TRACE_READ, "found" replaces the steps of the write from "logged" on.
- * `at_ns` counts from the start of the call. Times on other nodes are estimated from the midpoint
- * of the round trip.
+ * If `septum` is not NULL, the call traces a write of `key`. The document is `{septum, hypha,
+ * level, primary, in_sync, steps: [{step, node, at_ns}]}`. The steps are "asked", "sent", "taken"
+ * (by the primary), "logged", "reached" (a replica), "held" (as the durability level requires),
+ * "committed" and "answered". With MYCO_TRACE_READ, the step "found" replaces "logged" and the
+ * write steps that follow it. `at_ns` is the time since the start of the call, in nanoseconds.
+ * Times on other nodes are estimated from the midpoint of the round trip.
  *
  * If `septum` is NULL, the call traces a message on the subject `key`. The document is `{subject,
  * stream, key, nodes: [{node, answered, took_ns, subscriptions: [{subject, queue, subscribers,
  * waiting, dropped, blocked}]}]}`. `stream` names the stream that stores the subject, or is "".
- * `key` selects the stream's partition, and `took_ns` is the round-trip time. Only one member of a
- * queue group would receive the message.
+ * `key` selects the stream's partition, and `took_ns` is the round-trip time. If the document lists
+ * several members of a queue group, only one of them would receive a real message.
  *
- * Fails with MYCO_ENOTFOUND if the septum does not exist. Fails with MYCO_EVERSION while a member
- * runs a version that lacks the feature. A `timeout_ms` of 0 uses the node's default. May be called
- * from any thread. The callback runs once on the event-loop thread, unless the call itself returns
- * an error. */
+ * Fails with MYCO_ENOTFOUND if the septum does not exist. Fails with MYCO_EVERSION if any cluster
+ * member runs a version that is too old for this feature. A `timeout_ms` of 0 uses the node's
+ * default. May be called from any thread. The callback runs once on the event-loop thread, unless
+ * the call itself returns an error. */
 MYCO_API int myco_trace_async(struct myco *node, const char *septum, struct myco_slice key,
     unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data);
 
@@ -226,9 +229,9 @@ MYCO_API int myco_trace_async(struct myco *node, const char *septum, struct myco
 struct myco_reply;
 
 /* A host function, which is a C function that Lua code and pulse can call. `arguments` is a
- * MessagePack array. The function sets its return value with myco_reply_set(), and the default is
- * nil. It returns 0 or a negative error code. It runs on the event-loop thread and must not block.
- */
+ * MessagePack array. The function sets its return value with myco_reply_set(). If it sets none, the
+ * caller receives nil. The C function itself returns 0 or a negative error code. It runs on the
+ * event-loop thread and must not block. */
 typedef int (*myco_function_cb)(struct myco_slice arguments, struct myco_reply *reply, void *data);
 
 /* Registers a host function under `name`, and replaces any function with the same name. Fails with
@@ -237,7 +240,7 @@ typedef int (*myco_function_cb)(struct myco_slice arguments, struct myco_reply *
 MYCO_API int myco_expose(struct myco *node, const char *name, myco_function_cb cb, void *data);
 
 /* Sets the return value of a host function to one MessagePack value, which is copied. Call it only
- * inside that function. Fails with MYCO_ENOMEM. */
+ * inside that function. Fails with MYCO_ENOMEM if memory is exhausted. */
 MYCO_API int myco_reply_set(struct myco_reply *reply, struct myco_slice msgpack);
 
 /* Calls the host function `name` with a MessagePack array of arguments. The caller must release
@@ -248,8 +251,8 @@ MYCO_API int myco_reply_set(struct myco_reply *reply, struct myco_slice msgpack)
 MYCO_API int myco_call(struct myco *node, const char *name, struct myco_slice arguments,
     struct myco_value *value, struct myco_err *err);
 
-/* Calls `cb` with the name of each host function, newest first, before it returns. Call it only on
- * the event-loop thread. */
+/* Calls `cb` with the name of each host function, newest first. All these calls happen before
+ * myco_functions() returns. Call it only on the event-loop thread. */
 MYCO_API void myco_functions(
     struct myco *node, void (*cb)(const char *name, void *data), void *data);
 

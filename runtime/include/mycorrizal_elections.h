@@ -31,8 +31,9 @@ struct myco_duty {
 typedef void (*myco_duty_cb)(const struct myco_duty *duty, void *data);
 
 /* Makes this node a candidate in the election `name`, until myco_resign() is called or the node
- * closes. The function does not wait for the outcome. `cb` runs at least when the node gains the
- * leadership and when it loses it. A loss is reported no later than the end of the node's lease.
+ * closes. The function does not wait for the outcome. `cb` always runs when the node gains or loses
+ * the leadership, and may also run at other times. A loss is reported no later than the end of the
+ * node's lease.
  *
  * Fails with MYCO_EINVAL unless `name` has 1 to 63 printable characters without spaces. May be
  * called from any thread. */
@@ -43,14 +44,14 @@ MYCO_API int myco_campaign(struct myco *node, const char *name, myco_duty_cb cb,
 struct myco_campaign_options {
     /* Size of this struct, set by the initialiser. */
     size_t size;
-    /* Priority of this candidate. The policy decides how much it prefers a higher one. (default: 0)
-     */
+    /* Priority of this candidate. The `election` policy decides how strongly a higher priority is
+     * preferred. (default: 0) */
     int priority;
     /* Labels for the policy, such as "zone=a,warm". They override the node's labels. At most 255
      * bytes. */
     const char *labels;
-    /* After losing the leadership, wait this many milliseconds before being a candidate again. With
-     * 0, the node remains a candidate. */
+    /* Time in milliseconds that the node waits after losing the leadership before it becomes a
+     * candidate again. If it is 0, the node remains a candidate. */
     unsigned cooldown_ms;
 };
 
@@ -58,9 +59,10 @@ struct myco_campaign_options {
 #define MYCO_CAMPAIGN_OPTIONS_INIT MYCO_SIZED(struct myco_campaign_options)
 
 /* Like myco_campaign(), with options. `options` may be NULL. The `election` policy receives the
- * priority and the labels. The default policy, `spread`, fills a vacant leadership by priority but
- * does not move a leadership. The policy `preferred` moves it to the candidate with the highest
- * priority. The options take effect once every member runs a version that supports them.
+ * priority and the labels. The default policy, `spread`, considers priorities only when the
+ * election has no leader. The policy `preferred` also moves an existing leadership to the candidate
+ * with the highest priority. The options take effect once every member runs a version that supports
+ * them.
  *
  * Fails with MYCO_EINVAL if the name, the labels or `options->size` are invalid. May be called from
  * any thread. */
@@ -68,18 +70,20 @@ MYCO_API int myco_campaign_with(struct myco *node, const char *name,
     const struct myco_campaign_options *options, myco_duty_cb cb, void *data,
     struct myco_election **election, struct myco_err *err);
 
-/* Gives up the leadership, if this node holds it, withdraws the candidacy and frees the handle. No
- * callback of the handle starts after this call. `done` may be NULL, and runs on the calling thread
- * before the function returns. A NULL handle is ignored. May be called from any thread. */
+/* Gives up the leadership, if this node holds it, withdraws the candidacy and frees the handle.
+ * After this call, none of the handle's callbacks will start. If `done` is not NULL, it is called
+ * on the calling thread before this function returns. A NULL handle is ignored. May be called from
+ * any thread. */
 MYCO_API void myco_resign(struct myco_election *election, void (*done)(void *data), void *data);
 
-/* Transfers the leadership of the consensus (Raft) group from this node to the voter named `to`.
- * NULL selects the voter with the longest log. Returns when the transfer has started. The event
- * `leader.changed` reports its completion, after about one round trip.
+/* Transfers the leadership of the consensus (Raft) group from this node to the voter named `to`. If
+ * `to` is NULL, the voter with the longest log is chosen. Returns when the transfer has started.
+ * The event `leader.changed` reports its completion, after about one round trip.
  *
- * Fails with MYCO_ENOTLEADER if this node is not the leader, and the message then names the leader.
- * Fails with MYCO_ENOTFOUND if there is no such member or no other voter, MYCO_EINVAL if the member
- * is not a voter, and MYCO_EBUSY if a transfer is in progress. May be called from any thread. */
+ * If this node is not the leader, the call fails with MYCO_ENOTLEADER, and the error message names
+ * the leader. Fails with MYCO_ENOTFOUND if there is no such member or no other voter, MYCO_EINVAL
+ * if the member is not a voter, and MYCO_EBUSY if a transfer is in progress. May be called from any
+ * thread. */
 MYCO_API int myco_lead_transfer(struct myco *node, const char *to, struct myco_err *err);
 
 /* A change of leadership, as reported to an observer. */
@@ -90,8 +94,8 @@ struct myco_leadership {
     const char *leader;
     /* The epoch of the leadership. */
     uint64_t epoch;
-    /* "elected", "hands over" (a transfer is in progress), "given up" (the leader resigned or is
-     * gone), or "vacant". */
+    /* The reason for the change: "elected", "hands over" (a transfer is in progress), "given up"
+     * (the leader resigned or is gone), or "vacant". */
     const char *reason;
 };
 
@@ -109,9 +113,9 @@ struct myco_observer;
 MYCO_API int myco_observe(struct myco *node, const char *name, myco_leadership_cb cb, void *data,
     struct myco_observer **observer, struct myco_err *err);
 
-/* Stops an observer and frees it. Do not call it from the observer's own callback. No callback of
- * the handle starts after this call. `done` may be NULL, and runs on the calling thread before the
- * function returns. A NULL handle is ignored. May be called from any thread. */
+/* Stops an observer and frees it. Do not call it from the observer's own callback. After this call,
+ * none of the handle's callbacks will start. If `done` is not NULL, it is called on the calling
+ * thread before this function returns. A NULL handle is ignored. May be called from any thread. */
 MYCO_API void myco_unobserve(struct myco_observer *observer, void (*done)(void *data), void *data);
 
 /* Transfers the leadership `name` to the candidate on the node `to`. The call completes when the

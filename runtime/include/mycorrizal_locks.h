@@ -14,12 +14,13 @@ extern "C" {
 /* An opaque handle for a lock that is held or requested. Free it with myco_unlock(). */
 struct myco_lock;
 
-/* Options for myco_lock(). This struct cannot gain members: see myco_lock_with(). */
+/* Options for myco_lock(). Later versions cannot add members to this struct. myco_lock_with() takes
+ * an extensible struct. */
 struct myco_lock_options {
-    /* Number of concurrent holders, at most 1,024. More than 1 makes the lock a semaphore.
+    /* Number of concurrent holders, at most 1,024. A value above 1 makes the lock a semaphore.
      * (default: 1) */
     unsigned permits;
-    /* Fail with MYCO_EBUSY instead of waiting if no permit is free. */
+    /* If true, the request does not wait: it fails with MYCO_EBUSY when no permit is free. */
     bool at_once;
     /* Maximum time to wait for a permit in milliseconds. 0 uses the node's default timeout. */
     unsigned wait_ms;
@@ -33,12 +34,14 @@ struct myco_lock_state {
     bool held;
     /* The fencing token. It increases with every acquisition, and never repeats. */
     uint64_t epoch;
-    /* The token to pass to other operations, which reject it once the lock is released or lost. Its
-     * name is "lock/NAME", or "lock/NAME/SLOT" for further permits. */
+    /* The fencing token to pass to other operations. After the lock is released or lost, those
+     * operations reject the token. The token's name is "lock/NAME". For the additional permits of a
+     * semaphore, it is "lock/NAME/SLOT". */
     struct myco_fence fence;
-    /* 0 if the lock is held, and MYCO_ECLOSED if it was held and is lost. If it was not acquired:
-     * MYCO_EBUSY, MYCO_ETIMEDOUT, MYCO_EINVAL, MYCO_EFULL, MYCO_EVERSION, or MYCO_ECONFLICT if it
-     * is in use with another number of permits. */
+    /* The status is 0 while the lock is held. If the lock was acquired and then lost, the status is
+     * MYCO_ECLOSED. If the lock could not be acquired, the status is MYCO_EBUSY, MYCO_ETIMEDOUT,
+     * MYCO_EINVAL, MYCO_EFULL, MYCO_EVERSION or MYCO_ECONFLICT. MYCO_ECONFLICT means that others
+     * are using the lock with a different number of permits. */
     int status;
     /* The error message, if `status` is not 0. */
     const char *message;
@@ -49,24 +52,24 @@ struct myco_lock_state {
  * and `state` is valid until it returns. */
 typedef void (*myco_lock_cb)(const struct myco_lock_state *state, void *data);
 
-/* Asynchronous form of myco_lock(). `cb` reports the outcome, and later the loss of the lock. If
- * the call returns 0, the caller must free `*lock` with myco_unlock(), even if the lock is never
- * acquired. May be called from any thread. */
+/* Asynchronous form of myco_lock(). `cb` reports whether the lock was acquired. If the lock is lost
+ * later, `cb` runs again. If the call returns 0, the caller must free `*lock` with myco_unlock(),
+ * even if the lock is never acquired. May be called from any thread. */
 MYCO_API int myco_lock_async(struct myco *node, const char *name,
     const struct myco_lock_options *options, myco_lock_cb cb, void *data, struct myco_lock **lock,
     struct myco_err *err);
 
 /* Acquires a lock. Waiters acquire it in the order of their requests. The lock is not re-entrant: a
  * holder that requests it again waits for itself. On success, the caller must release `*lock` with
- * myco_unlock(). `cb` may be NULL, and runs if the lock is lost.
+ * myco_unlock(). If `cb` is not NULL, it is called when the lock is lost.
  *
  * A lock depends on its node's lease. If the node fails, the lock becomes free when the lease has
- * certainly expired. A holder that pauses for longer may still believe that it has the lock, so
- * pass the fencing token from myco_lock_held() with each write.
+ * certainly expired. A holder that is paused for longer than the lease may still believe that it
+ * has the lock. Therefore, pass the fencing token from myco_lock_held() with each write.
  *
- * A cluster supports 65,536 lock names, each with 4,096 holders and waiters. `struct
- * myco_lock_state` lists the errors. This function blocks, and fails with MYCO_EBUSY on the
- * event-loop thread. */
+ * A cluster supports up to 65,536 lock names. Each lock can have up to 4,096 holders and waiters.
+ * For the possible errors, see `struct myco_lock_state`. This function blocks. If you call it on
+ * the event-loop thread, it fails with MYCO_EBUSY. */
 MYCO_API int myco_lock(struct myco *node, const char *name, const struct myco_lock_options *options,
     myco_lock_cb cb, void *data, struct myco_lock **lock, struct myco_err *err);
 
@@ -76,7 +79,7 @@ struct myco_locking_options {
     size_t size;
     /* Number of concurrent holders, at most 1,024. (default: 1) */
     unsigned permits;
-    /* Fail with MYCO_EBUSY instead of waiting if no permit is free. */
+    /* If true, the request does not wait: it fails with MYCO_EBUSY when no permit is free. */
     bool at_once;
     /* Maximum time to wait for a permit in milliseconds. 0 uses the node's default timeout. */
     unsigned wait_ms;
@@ -85,14 +88,15 @@ struct myco_locking_options {
 /* Initialiser for `struct myco_locking_options`. It sets the size and selects all defaults. */
 #define MYCO_LOCKING_OPTIONS_INIT MYCO_SIZED(struct myco_locking_options)
 
-/* Like myco_lock_async(), with an options struct that later versions can extend. NULL `options`
- * request a mutex. May be called from any thread. */
+/* Like myco_lock_async(), with an options struct that later versions can extend. If `options` is
+ * NULL, the lock is a mutex. May be called from any thread. */
 MYCO_API int myco_lock_with_async(struct myco *node, const char *name,
     const struct myco_locking_options *options, myco_lock_cb cb, void *data,
     struct myco_lock **lock, struct myco_err *err);
 
-/* Like myco_lock(), with an options struct that later versions can extend. NULL `options` request a
- * mutex. This function blocks, and fails with MYCO_EBUSY on the event-loop thread. */
+/* Like myco_lock(), with an options struct that later versions can extend. If `options` is NULL,
+ * the lock is a mutex. This function blocks. If you call it on the event-loop thread, it fails with
+ * MYCO_EBUSY. */
 MYCO_API int myco_lock_with(struct myco *node, const char *name,
     const struct myco_locking_options *options, myco_lock_cb cb, void *data,
     struct myco_lock **lock, struct myco_err *err);
@@ -101,15 +105,15 @@ MYCO_API int myco_lock_with(struct myco *node, const char *name,
  * is valid until myco_unlock(). May be called from any thread. */
 MYCO_API bool myco_lock_held(struct myco_lock *lock, struct myco_fence *fence);
 
-/* Releases a lock, or stops waiting for it, and frees the handle. No callback of the handle starts
- * after this call. `done` may be NULL, and runs on the calling thread before the function returns.
- * A NULL handle is ignored. May be called from any thread. */
+/* Releases a lock, or stops waiting for it, and frees the handle. After this call, none of the
+ * handle's callbacks will start. If `done` is not NULL, it is called on the calling thread before
+ * this function returns. A NULL handle is ignored. May be called from any thread. */
 MYCO_API void myco_unlock(struct myco_lock *lock, void (*done)(void *data), void *data);
 
 /* ── Barriers ────────────────────────────────────────────────────────────────────────────────── */
 
-/* Asynchronous form of myco_barrier(). `result->version` is an epoch that is the same for all
- * parties that passed together. May be called from any thread. The callback runs once on the
+/* Asynchronous form of myco_barrier(). All callers that pass the barrier together receive the same
+ * epoch in `result->version`. May be called from any thread. The callback runs once on the
  * event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_barrier_async(struct myco *node, const char *name, unsigned parties,
     unsigned wait_ms, myco_result_cb cb, void *data);
@@ -118,9 +122,9 @@ MYCO_API int myco_barrier_async(struct myco *node, const char *name, unsigned pa
  * barrier can be used again.
  *
  * Fails with MYCO_ETIMEDOUT after `wait_ms`, and with MYCO_ECONFLICT if other callers wait for a
- * different number of parties. MYCO_EUNKNOWN means that the node installed a snapshot while
- * waiting, and the barrier may have been passed. This function blocks, and fails with MYCO_EBUSY on
- * the event-loop thread. */
+ * different number of parties. If the node catches up from a consensus snapshot while it waits, it
+ * cannot tell whether the barrier was passed, and the call fails with MYCO_EUNKNOWN. This function
+ * blocks. If you call it on the event-loop thread, it fails with MYCO_EBUSY. */
 MYCO_API int myco_barrier(
     struct myco *node, const char *name, unsigned parties, unsigned wait_ms, struct myco_err *err);
 

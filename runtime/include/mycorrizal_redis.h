@@ -23,13 +23,14 @@ extern "C" {
 /* Flag for myco_redis(): reject PUBLISH, also inside scripts. */
 #define MYCO_REDIS_MUTE 8u
 
-/* Flag for myco_redis(): commit and answer during the call if neither a disk nor another node is
- * needed. Set it only outside the node's callbacks, and only if no more calls follow in this
- * event-loop iteration. */
+/* Flag for myco_redis(): if the commands need neither a disk nor another node, commit them and
+ * reply before the call returns. Do not set this flag inside one of the node's callbacks, or if you
+ * will make more calls in the same event-loop iteration. */
 #define MYCO_REDIS_PROMPT 16u
 
-/* Flag for myco_redis(): do not reject a reply above 12 MiB. `result->value` is then `@ID\r\n`,
- * with a decimal ID for MYCO_REDIS_FETCH. */
+/* Flag for myco_redis(): allow replies that are larger than 12 MiB. For such a reply,
+ * `result->value` is `@ID\r\n`, where ID is a decimal number. Use this ID with MYCO_REDIS_FETCH to
+ * read the reply in pieces. */
 #define MYCO_REDIS_PIECES 32u
 
 /* Flag for myco_redis(), together with MYCO_REDIS_READS: fetch the next piece of a large reply.
@@ -38,29 +39,30 @@ extern "C" {
  * order. */
 #define MYCO_REDIS_FETCH 64u
 
-/* Flag for myco_redis(): the number (0 to 254) by which the client knows this database, for the DB
- * option of COPY. */
+/* Flag for myco_redis(): the database number (0 to 254) that the client uses for this septum. The
+ * DB option of the COPY command needs this number. */
 #define MYCO_REDIS_DATABASE(number) (((number) + 1u) << 8)
 
 /* Runs RESP-encoded Redis commands in order on the primary of a septum with hyphae=1.
- * `result->value` contains the RESP replies. `result->count` is the number of bytes of `commands`
- * that were answered. The remaining commands did not run, so submit them again. A `timeout_ms` of 0
- * uses the node's default.
+ * `result->value` contains the RESP replies. `result->count` is the number of bytes at the start of
+ * `commands` that were processed. The remaining commands did not run, so submit them again. A
+ * `timeout_ms` of 0 uses the node's default.
  *
- * An error of a single command appears in its reply, and the status is 0. The status is
- * MYCO_EUNAVAILABLE if there was no primary in time, and nothing ran. After MYCO_EUNKNOWN, some or
- * all commands may have run. It is MYCO_EINVAL if the septum has several shards or `commands` is
- * malformed, and MYCO_ENOTFOUND if the septum does not exist.
+ * If a single command fails, its reply contains the error, and the status is still 0. If no primary
+ * was available before the timeout, no command ran, and the status is MYCO_EUNAVAILABLE. After
+ * MYCO_EUNKNOWN, some or all commands may have run. If the septum has several shards or `commands`
+ * is malformed, the status is MYCO_EINVAL. If the septum does not exist, the status is
+ * MYCO_ENOTFOUND.
  *
  * Call it only on the event-loop thread. Elsewhere, it fails with MYCO_EBUSY. `cb` may run before
  * this function returns. */
 MYCO_API int myco_redis(struct myco_septum *septum, struct myco_slice commands, unsigned flags,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
-/* Reads keys like GET, immediately, if this node is the primary. Returns the number of leading keys
- * that it could answer. Use myco_redis() for the rest. `values[i].data` is NULL if the key does not
- * exist. The values are valid until the next call on this node, or until the current callback
- * returns. Call it only on the event-loop thread. */
+/* If this node is the primary, reads keys like the GET command, without waiting. Returns how many
+ * keys it read, counted from the start of `keys`. Use myco_redis() for the remaining keys.
+ * `values[i].data` is NULL if the key does not exist. The values are valid until the next call on
+ * this node, or until the current callback returns. Call it only on the event-loop thread. */
 MYCO_API size_t myco_redis_peek(struct myco_septum *septum, const struct myco_slice *keys,
     size_t count, struct myco_slice *values);
 
@@ -70,8 +72,8 @@ struct myco_redis_place {
     unsigned replicas; /* Number of replicas that receive each write before it is acknowledged. */
 };
 
-/* Returns the location of a septum with hyphae=1. Call it on the event-loop thread. On other
- * threads, and for a deleted septum, all members are 0. */
+/* Returns the location of a septum with hyphae=1. Call it on the event-loop thread. If you call it
+ * on another thread, or if the septum was deleted, all members of the result are 0. */
 MYCO_API struct myco_redis_place myco_redis_place(struct myco_septum *septum);
 
 #ifdef __cplusplus

@@ -18,13 +18,13 @@ MYCO_API const char *myco_stream_keeper(struct myco *node, struct myco_slice sub
 
 /* Appends a message to the stream that stores its subject, and then delivers it to subscribers. It
  * copies the members `subject`, `data`, `reply`, `id` and `headers` of `msg`. The headers must be
- * in the encoded form of a received message. Unless `if_next` is 0, the message is appended only if
- * it gets that offset.
+ * in the encoded form of a received message. If `if_next` is not 0, the message is appended only if
+ * the next offset equals `if_next`.
  *
- * `cb` runs once, possibly before this function returns. `result->version` is the message's offset,
- * or the last offset with MYCO_ECONFLICT. `result->value` is not empty if the stream already had a
- * message with this ID. Fails with MYCO_ENOTFOUND if no stream stores the subject. Call it only on
- * the event-loop thread. */
+ * `cb` runs once, possibly before this function returns. `result->version` is the message's offset.
+ * If the status is MYCO_ECONFLICT, it is the stream's last offset instead. If the stream already
+ * had a message with this ID, `result->value` is not empty. Fails with MYCO_ENOTFOUND if no stream
+ * stores the subject. Call it only on the event-loop thread. */
 MYCO_API int myco_publish_kept(struct myco *node, const struct myco_msg *msg, uint64_t if_next,
     myco_result_cb cb, void *data, struct myco_err *err);
 

@@ -29,9 +29,10 @@ struct myco_septum;
  * required features are active.
  *
  * Fails with MYCO_ENOTFOUND if `spec` is NULL and the septum does not exist. Fails with
- * MYCO_EEXISTS if the septum has another kind, another number of shards, or a weaker durability
- * level. Other differences from `spec` are not applied: the node logs a warning and emits the event
- * `septum.differs`. This function blocks, and fails with MYCO_EBUSY on the event-loop thread. */
+ * MYCO_EEXISTS if the septum already exists with a different kind, a different number of shards, or
+ * a weaker durability level than `spec` requests. If any other option differs from `spec`, the
+ * septum stays unchanged, and the node logs a warning and emits the event `septum.differs`. This
+ * function blocks. If you call it on the event-loop thread, it fails with MYCO_EBUSY. */
 MYCO_API int myco_septum(struct myco *node, const char *name, const char *spec,
     struct myco_septum **septum, struct myco_err *err);
 
@@ -49,26 +50,27 @@ MYCO_API int myco_septum_async(struct myco *node, const char *name, const char *
 /* Maximum length of a fencing token's name in bytes. */
 #define MYCO_FENCE_NAME_SIZE_MAX 79
 
-/* A fencing token. It prevents a leader or lock holder that has been replaced, but does not know it
- * yet, from changing data. Take the epoch from `struct myco_duty` or `struct myco_lock_state`, or
- * use your own number that increases with every new holder.
+/* A fencing token. A leader or lock holder may be replaced without noticing it. The token prevents
+ * such a former holder from changing data. Take the epoch from `struct myco_duty` or `struct
+ * myco_lock_state`, or use your own number that increases with every new holder.
  *
- * Each shard records the highest epoch that a read or write has presented for each name, as durably
- * as its data. It rejects lower epochs with MYCO_EFENCED. If the name belongs to an election or a
- * lock, the epoch is also checked against the cluster's consensus state. Messages accept tokens
- * too: see myco_publish_with() and myco_stream_publish(). Uploads to the object store are fenced
- * automatically.
+ * For each token name, a shard records the highest epoch that it has seen in a read or write. This
+ * record is as durable as the shard's data. The shard rejects lower epochs with MYCO_EFENCED. If
+ * the name belongs to an election or a lock, the epoch is also checked against the cluster's
+ * consensus state. Messages accept tokens too: see myco_publish_with() and myco_stream_publish().
+ * Uploads to the object store are fenced automatically.
  *
- * A shard records at most 1,024 names, and then fails with MYCO_ETOOBIG. A septum of kind cache can
- * lose its state with its primary, so it rejects tokens with MYCO_ENOTSUP. Operations with a token
- * fail with MYCO_EVERSION while a member runs a version without fencing. */
+ * A shard records at most 1,024 token names. An operation that would add another name fails with
+ * MYCO_ETOOBIG. A septum of kind cache rejects all tokens with MYCO_ENOTSUP, because it can lose
+ * the recorded epochs when its primary fails. Operations with a token fail with MYCO_EVERSION while
+ * a member runs a version without fencing. */
 struct myco_fence {
     const char *name; /* Name of the election, lock or other resource. NULL means no token. */
     uint64_t epoch;   /* The caller's epoch. It must not be 0. */
 };
 
-/* Options for myco_put() and myco_del(). Zero the members that you do not use. This struct cannot
- * gain members: myco_change() offers more options. */
+/* Options for myco_put() and myco_del(). Zero the members that you do not use. Later versions
+ * cannot add members to this struct. For more options, use myco_change(). */
 struct myco_put_options {
     /* Write only if the key has this version (compare-and-set). 0 means no condition. */
     uint64_t if_version;
@@ -82,7 +84,8 @@ struct myco_put_options {
     struct myco_fence fence;
 };
 
-/* Options for myco_get_with(). This struct cannot gain members: myco_read() offers more options. */
+/* Options for myco_get_with(). Later versions cannot add members to this struct. For more options,
+ * use myco_read(). */
 struct myco_get_options {
     /* Timeout in milliseconds. 0 uses the node's default. */
     unsigned timeout_ms;
@@ -90,14 +93,15 @@ struct myco_get_options {
     struct myco_fence fence;
 };
 
-/* Changes the options of a septum. `spec` has the same format as for myco_septum(), and options
- * that it omits are unchanged. The update is atomic, so concurrent changes are not lost. New limits
- * apply on each node as soon as it has applied the change.
+/* Changes the options of a septum. `spec` has the same format as for myco_septum(). Options that
+ * are not in `spec` stay unchanged. The update is atomic, so concurrent changes are not lost. Each
+ * node enforces the new limits as soon as it receives the change.
  *
  * Fails with MYCO_EINVAL if an option is unknown, cannot be changed or contradicts another. `pulse
  * septum NAME` shows which options can be changed. Fails with MYCO_ENOTFOUND if the septum does not
- * exist. Fails with MYCO_EVERSION while a member runs a version that lacks the feature. This
- * function blocks, and fails with MYCO_EBUSY on the event-loop thread. */
+ * exist. Fails with MYCO_EVERSION if any cluster member runs a version that is too old for this
+ * feature. This function blocks. If you call it on the event-loop thread, it fails with
+ * MYCO_EBUSY. */
 MYCO_API int myco_septum_alter(
     struct myco *node, const char *name, const char *spec, struct myco_err *err);
 
@@ -116,12 +120,13 @@ MYCO_API int myco_septum_alter_if_async(struct myco *node, const char *name, uin
 
 /* Deletes a septum and all its data on every node. An offline node deletes its replicas when it
  * returns. A new septum with the same name starts empty, and calls with an old handle fail with
- * MYCO_ECLOSED. The object store retains the data for as long as the `persistence` policy retains
- * replaced objects, so an earlier backup can restore it.
+ * MYCO_ECLOSED. You can still restore the septum from an earlier backup, for as long as the
+ * `persistence` policy retains that backup.
  *
  * Fails with MYCO_ENOTFOUND if the septum does not exist, and with MYCO_EINVAL if it is a stream or
- * an internal septum. Fails with MYCO_EVERSION while a member runs a version that lacks the
- * feature. This function blocks, and fails with MYCO_EBUSY on the event-loop thread. */
+ * an internal septum. Fails with MYCO_EVERSION if any cluster member runs a version that is too old
+ * for this feature. This function blocks. If you call it on the event-loop thread, it fails with
+ * MYCO_EBUSY. */
 MYCO_API int myco_septum_delete(struct myco *node, const char *name, struct myco_err *err);
 
 /* Asynchronous form of myco_septum_delete(). A `timeout_ms` of 0 uses the node's default. May be
@@ -173,15 +178,15 @@ MYCO_API int myco_count_async(
 /* Stores `value` under `key`. `options` may be NULL. If `version` is not NULL, it receives the new
  * version of the key.
  *
- * The write is acknowledged according to the septum's durability level. In a durable septum, it is
- * by default on the disk of every in-sync replica. At level `object`, it is also in the object
- * store. If that store is unreachable, the call fails with MYCO_EUNKNOWN, or with MYCO_EUNAVAILABLE
- * once the outage is known.
+ * The write is acknowledged according to the septum's durability level. By default, a durable
+ * septum acknowledges a write once it is on the disk of every in-sync replica. At level `object`,
+ * the write must also be in the object store. If that store is unreachable, calls fail with
+ * MYCO_EUNKNOWN at first, and with MYCO_EUNAVAILABLE after the node has detected the outage.
  *
  * Fails with MYCO_ECONFLICT if a condition does not hold, MYCO_EFENCED if the fencing token is
  * stale, and MYCO_ETOOBIG if the key or value is too large. After MYCO_ETIMEDOUT or
  * MYCO_EUNAVAILABLE, nothing was written. After MYCO_EUNKNOWN, the write may have taken effect.
- * This function blocks, and fails with MYCO_EBUSY on the event-loop thread. */
+ * This function blocks. If you call it on the event-loop thread, it fails with MYCO_EBUSY. */
 MYCO_API int myco_put(struct myco_septum *septum, struct myco_slice key, struct myco_slice value,
     const struct myco_put_options *options, uint64_t *version, struct myco_err *err);
 
@@ -190,33 +195,34 @@ MYCO_API int myco_put(struct myco_septum *septum, struct myco_slice key, struct 
  * allows other nodes to answer.
  *
  * The caller must release `*value` with myco_value_release(). Fails with MYCO_ENOTFOUND if the key
- * does not exist. This function blocks, and fails with MYCO_EBUSY on the event-loop thread. */
+ * does not exist. This function blocks. If you call it on the event-loop thread, it fails with
+ * MYCO_EBUSY. */
 MYCO_API int myco_get(struct myco_septum *septum, struct myco_slice key, struct myco_value *value,
     struct myco_err *err);
 
 /* Like myco_get(), but reads only locally and never blocks. The caller must release `*value` with
  * myco_value_release().
  *
- * Fails with MYCO_EUNAVAILABLE if this node cannot answer on its own, which is always the case
- * before the first myco_get() on the septum. Use myco_get() or myco_get_async() then. May be called
- * from any thread or callback. */
+ * If this node cannot answer on its own, the call fails with MYCO_EUNAVAILABLE. In that case, use
+ * myco_get() or myco_get_async(). Until the first myco_get() on the septum, the call always fails
+ * in this way. May be called from any thread or callback. */
 MYCO_API int myco_get_now(
     struct myco_septum *septum, struct myco_slice key, struct myco_value *value);
 
 /* Like myco_get(), with a timeout and a fencing token. `options` may be NULL. The caller must
- * release `*value` with myco_value_release(). This function blocks, and fails with MYCO_EBUSY on
- * the event-loop thread. */
+ * release `*value` with myco_value_release(). This function blocks. If you call it on the
+ * event-loop thread, it fails with MYCO_EBUSY. */
 MYCO_API int myco_get_with(struct myco_septum *septum, struct myco_slice key,
     const struct myco_get_options *options, struct myco_value *value, struct myco_err *err);
 
 /* Deletes `key`. `options` may be NULL. Fails with MYCO_ENOTFOUND if the key does not exist.
- * Durability and the other errors are the same as for myco_put(). This function blocks, and fails
- * with MYCO_EBUSY on the event-loop thread. */
+ * Durability and the other errors are the same as for myco_put(). This function blocks. If you call
+ * it on the event-loop thread, it fails with MYCO_EBUSY. */
 MYCO_API int myco_del(struct myco_septum *septum, struct myco_slice key,
     const struct myco_put_options *options, struct myco_err *err);
 
-/* Stores the number of keys of the septum in `*count`. This function blocks, and fails with
- * MYCO_EBUSY on the event-loop thread. */
+/* Stores the number of keys of the septum in `*count`. This function blocks. If you call it on the
+ * event-loop thread, it fails with MYCO_EBUSY. */
 MYCO_API int myco_count(struct myco_septum *septum, uint64_t *count, struct myco_err *err);
 
 /* ── Scanning keys ───────────────────────────────────────────────────────────────────────────── */
@@ -225,7 +231,7 @@ MYCO_API int myco_count(struct myco_septum *septum, uint64_t *count, struct myco
 struct myco_scan_item {
     /* The key. */
     struct myco_slice key;
-    /* The value. It is empty for a collection, and in a scan with `keys_only`. */
+    /* The value. It is empty if the key holds a collection, or if the scan uses `keys_only`. */
     struct myco_slice value;
     /* The version of the key. */
     uint64_t version;

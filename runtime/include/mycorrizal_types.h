@@ -1,10 +1,11 @@
 /* Collections: hashes, lists, sets and sorted sets as the values of keys, in septa with types=yes.
  * mycorrizal.h includes this header, and its rules for threads, errors and ownership apply.
  *
- * The cost of an edit depends on the size of the change, not of the collection, because only the
- * change is logged and replicated. A collection is created with its first element, and deleted with
- * its last. Delete, expire and put treat a collection as one key, and a put replaces it. A get
- * fails with MYCO_EINVAL, and the message names the type. */
+ * The cost of an edit does not depend on the size of the collection, because only the change is
+ * logged and replicated. A collection is created when its first element is added, and deleted when
+ * its last element is removed. The delete, expire and put operations apply to the whole collection,
+ * so a put replaces it. A get on a collection fails with MYCO_EINVAL, and the error message names
+ * the collection's type. */
 #include <mycorrizal.h> /* Includes this header after the declarations that it needs. */
 
 #ifndef MYCORRIZAL_TYPES_H
@@ -49,14 +50,16 @@ enum myco_edit_kind {
     MYCO_EDIT_PUT = 1,
     /* Removes the element with this key from a hash, set or sorted set. */
     MYCO_EDIT_DROP,
-    /* Inserts a value into a list, so that it has the index `place`. 0 prepends, and -1 appends. */
+    /* Inserts a value into a list, so that it has the index `place`. An index of 0 prepends the
+     * value, and -1 appends it. */
     MYCO_EDIT_INSERT,
     /* Replaces the value at the index `place` of a list. */
     MYCO_EDIT_SET,
-    /* Removes `count` elements from a list or sorted set. The range starts at `place`, or ends
-     * there if `place` is negative. */
+    /* Removes `count` elements from a list or sorted set. The removed range starts at the index
+     * `place`. If `place` is negative, the range ends at that index instead. */
     MYCO_EDIT_REMOVE,
-    /* Removes all elements. As the first edit, it also replaces a value of another type. */
+    /* Removes all elements. If this is the first edit of the call, it also replaces an existing
+     * value of another type. */
     MYCO_EDIT_CLEAR,
 };
 
@@ -66,8 +69,9 @@ struct myco_edit {
     enum myco_edit_kind kind;
     /* The element to add, replace or remove. */
     struct myco_element element;
-    /* An index: 0 is the first element, and -1 is the last. An index beyond either end is clamped,
-     * but MYCO_EDIT_SET then sets nothing. */
+    /* An index: 0 is the first element, and -1 is the last. An index that is out of range is
+     * treated as the nearest end of the collection. The exception is MYCO_EDIT_SET, which changes
+     * nothing if the index is out of range. */
     int64_t place;
     /* The number of elements that MYCO_EDIT_REMOVE removes. */
     uint64_t count;
@@ -88,8 +92,8 @@ struct myco_elements {
 MYCO_API void myco_elements_release(struct myco_elements *elements);
 
 /* Decodes the ID of a Redis stream entry: `id[0]` is a time in milliseconds, and `id[1]` is a
- * sequence number. Returns false if the element is not an entry. No further entries follow such an
- * element. */
+ * sequence number. Returns false if the element is not a stream entry. All entries come before the
+ * other elements, so you can stop iterating at that point. */
 MYCO_API bool myco_element_id(const struct myco_element *element, uint64_t id[2]);
 
 /* Iterates over the fields of a Redis stream entry. Set `*rest` to the entry's value before the
@@ -114,8 +118,8 @@ struct myco_edited {
  * `edited` may be NULL.
  *
  * Fails with MYCO_EINVAL if the key has another type, or if the septum does not have types=yes.
- * Other errors are the same as for myco_change(). This function blocks, and fails with MYCO_EBUSY
- * on the event-loop thread.
+ * Other errors are the same as for myco_change(). This function blocks. If you call it on the
+ * event-loop thread, it fails with MYCO_EBUSY.
  *
  *     struct myco_edit tea = {.kind = MYCO_EDIT_PUT, .element = {myco_str("tea"), myco_str("2")}};
  *     myco_edit(carts, myco_str("u:7"), MYCO_TYPE_HASH, &tea, 1, NULL, NULL, &err);
@@ -134,8 +138,8 @@ struct myco_query {
     int64_t from;
     /* Maximum number of elements. 0 means no limit. */
     uint64_t max;
-    /* True selects only the elements of a sorted set with scores from `low` to `high`. `from` then
-     * counts within those elements. */
+    /* If true, the query selects only the elements of a sorted set whose scores are from `low` to
+     * `high`. `from` is then an index into those elements. */
     bool scored;
     /* The lowest score. */
     double low;
@@ -143,12 +147,13 @@ struct myco_query {
     double high;
 };
 
-/* Reads elements of a collection. One call returns at most about 1 MiB. To continue, query again
- * from the index `place + count` of the result. The caller must release `*elements` with
+/* Reads elements of a collection. One call returns at most about 1 MiB. To continue, repeat the
+ * query with `from` set to the result's `place + count`. The caller must release `*elements` with
  * myco_elements_release().
  *
- * Fails with MYCO_ENOTFOUND if the key does not exist, and with MYCO_EINVAL if it has an ordinary
- * value. This function blocks, and fails with MYCO_EBUSY on the event-loop thread. */
+ * Fails with MYCO_ENOTFOUND if the key does not exist, and with MYCO_EINVAL if the key does not
+ * hold a collection. This function blocks. If you call it on the event-loop thread, it fails with
+ * MYCO_EBUSY. */
 MYCO_API int myco_elements(struct myco_septum *septum, struct myco_slice key,
     const struct myco_query *query, const struct myco_change_options *options,
     struct myco_elements *elements, struct myco_err *err);

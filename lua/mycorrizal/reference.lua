@@ -33,12 +33,13 @@ end
 
 -- A type may hold spaces within brackets: { ttl: number? }?, table<string, any>, fun(a: b): c
 local function cut_type(rest)
-  local depth, at = 0, 1
+  local depth, at, quoted = 0, 1, false
   while at <= #rest do
     local char = rest:sub(at, at)
     if char:find("[({<%[]") then depth = depth + 1 end
     if char:find("[)}>%]]") then depth = depth - 1 end
-    local goes_on = rest:sub(1, at - 1):match("[:,|]$")
+    if char == '"' then quoted = not quoted end
+    local goes_on = quoted or rest:sub(1, at - 1):match("[:,|]$")
     if char == " " and depth == 0 and not goes_on then break end
     at = at + 1
   end
@@ -73,7 +74,9 @@ local function read_comment(block, line)
   if tag then
     block.continued = tags[tag] and tags[tag](block, rest)
   elseif block.continued then
-    block.continued.doc = block.continued.doc .. " " .. words
+    local item = block.continued -- its type can continue, too
+    local before = item.doc == "" and item.type or item.type .. " " .. item.doc
+    item.type, item.doc = cut_type(before .. " " .. words:match "^%s*(.*)")
   else
     block.lines[#block.lines + 1] = words
   end

@@ -58,7 +58,11 @@ local FAULTS = {
     code = "shards_unavailable", finding = "an earlier node named c", metric = UNAVAILABLE,
     repair = function(cluster, finding)
       assert.matches("pulse hypha accept%-loss carts %-%-all%-lost$", finding.advice)
-      pulse(cluster, "a", "hypha", "accept-loss", "carts", "--all-lost")
+      helper.wait_until("the lost node's lease to expire", 30, function()
+        local ran = cluster:pulse("a", "hypha", "accept-loss", "carts", "--all-lost")
+        assert(ran.status == 0 or ran.err:find "EBUSY", ran.err)
+        return ran.status == 0
+      end)
     end,
     verify = function(cluster) matrix.fill(cluster, "a", "carts", 100) end,
   },

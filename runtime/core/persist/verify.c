@@ -175,7 +175,7 @@ static bool failed(struct core_persist *persist, int status, const char *what, c
 {
     struct persist_verify *verify = verify_of(persist);
     if (status == 0 || status == MYCO_ECANCELED) return status != 0;
-    snprintf(verify->pass_error, sizeof verify->pass_error, "%s: %.160s", what, message);
+    snprintf(verify->pass_error, sizeof verify->pass_error, "%.40s: %.150s", what, message);
     if (!verify->error[0])
         MYCO_WARN(persist->core->env->log, "mycel", "the backup cannot be checked", "error=\"%s\"",
             verify->pass_error);

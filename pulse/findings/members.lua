@@ -15,6 +15,11 @@ end
 
 local function is_running(member) return member.state == "alive" or member.state == "suspect" end
 
+local function is_stranding(facts, member)
+  local holding = holding_of(facts, member)
+  return not is_running(member) and holding.last_copies > 0 and not holding.removed
+end
+
 local function give_up_advice(name)
   return ("pulse remove %s --force, then pulse hypha accept-loss SEPTUM --all-lost"):format(name)
 end
@@ -35,11 +40,9 @@ function M.node.node_not_ready(report, node, facts)
 end
 
 function M.node.node_dead(report, node, facts)
-  local state, last_copies = node.member.state, holding_of(facts, node.member).last_copies
-  if state == "dead" and last_copies > 0 then
-    report("problem", ("it is dead, and holds the last copy of %d hyphae"):format(last_copies),
-      "start it again with its data directory; if that is lost: " .. give_up_advice(node.member.id))
-  elseif state == "dead" and facts.living[node.member.name] then
+  local state = node.member.state
+  if state == "dead" and is_stranding(facts, node.member) then return end
+  if state == "dead" and facts.living[node.member.name] then
     report("warning", "a former node with this name is still a member", "pulse remove " .. node.member.id)
   elseif state == "dead" then
     report("problem", "it is dead", "start it again; if it will not return: pulse remove " .. node.member.name)
@@ -48,12 +51,14 @@ function M.node.node_dead(report, node, facts)
   end
 end
 
--- This is a cluster rule because node rules skip the members that have left.
+-- This is a cluster rule because node rules skip the members that have left. A node whose shutdown failed is either
+-- dead or has left, depending on whether its last message arrived.
 function M.cluster.data_stranded(report, facts)
   for _, node in ipairs(facts.nodes) do
-    local member, holding = node.member, holding_of(facts, node.member)
-    if member.state == "left" and holding.last_copies > 0 and not holding.removed then
-      report("problem", ("it stopped without handing over the last copy of %d hyphae"):format(holding.last_copies),
+    local member = node.member
+    if is_stranding(facts, member) then
+      local finding = member.state == "dead" and "it is dead, and holds" or "it stopped without handing over"
+      report("problem", ("%s the last copy of %d hyphae"):format(finding, holding_of(facts, member).last_copies),
         "start it again with its data directory; if that is lost: " .. give_up_advice(member.id),
         { node = member.name })
     end

@@ -147,7 +147,7 @@ describe("the source syslog", function()
     helper.write(folder .. "/in.lua", definition:format(source.port))
     local ran = helper.spawn { helper.build .. "/bin/mycorrizal", "workflow", "run", folder .. "/in.lua" }
     helper.wait_until("a reason", 10, function()
-      return ran.err:find(("syslog: listen on 127.0.0.1:%d: the address is in use"):format(source.port), 1, true)
+      return ran.err:find(("syslog: cannot listen on 127.0.0.1:%d: the address is in use"):format(source.port), 1, true)
     end)
     ran:kill "sigkill"
     ran:wait_end()

@@ -27,6 +27,9 @@
 #define LIVE_MS  30000 /* a store that was written to so lately has a cluster */
 #define LIST_MAX 50
 #define SEGMENTS "t/" /* old messages of streams */
+/* The first object of a copy, deleted after its manifest is written. No cluster forms from a store
+ * that has objects under d/ but no manifest. */
+#define COPYING "d/restored/incomplete"
 
 struct backup {
     char *url, *key, *to, *to_key, *at, *septum;
@@ -287,6 +290,22 @@ static void check_objects(struct backup *backup, const struct myco_manifest *man
     myco_free(used);
 }
 
+/* After a claim, a shard is listed without sections until it is uploaded. */
+static void check_complete(struct backup *backup, const struct myco_manifest *manifest)
+{
+    struct myco_state *state =
+        myco_state_from_definitions(myco_buf_as_slice(&manifest->definitions));
+    for (uint32_t i = 0; i < manifest->hypha_count; i++) {
+        const struct myco_manifest_hypha *shard = &manifest->hyphae[i];
+        if (shard->section_count) continue;
+        const struct myco_septum_record *septum = myco_state_septum(state, shard->septum);
+        backup->damaged++;
+        fprintf(stderr, "missing: shard %u of septum %s was not uploaded after a claim\n",
+            shard->hypha, septum ? septum->name : "(deleted)");
+    }
+    myco_state_free(state);
+}
+
 /* Returns an error only if the store itself fails. */
 static int count_repairable(struct backup *backup, int status, const struct myco_err *err)
 {
@@ -328,6 +347,7 @@ static int verify(struct backup *backup, struct myco_err *err)
     if (rc == 0 && backup->septum) rc = select_septum(backup->septum, &manifest, err);
     if (rc == 0 && !backup->at && !backup->septum) rc = check_bootstrap(backup, err);
     if (rc == 0) {
+        check_complete(backup, &manifest);
         check_objects(backup, &manifest);
         backup_segments(&backup->store, &manifest, check_segment, backup);
         print_verdict(backup, &manifest);
@@ -417,7 +437,8 @@ static int restore_into(struct backup *backup, struct backup_store *target,
     /* The claims of later incarnations may be lost, so their manifests count too. */
     uint64_t last = in_place ? backup->list[backup->count - 1].epoch >> 48 : 0;
     if (last < manifest->incarnation) last = manifest->incarnation;
-    int rc = backup_take_over(target, chain, last, in_place, &incarnation, &newest, err);
+    int rc = in_place ? 0 : backup_put(target, COPYING, myco_str("incomplete copy\n"), 0, err);
+    if (rc == 0) rc = backup_take_over(target, chain, last, in_place, &incarnation, &newest, err);
     if (rc == 0) myco_chain_keep(chain, SEGMENTS);
     if (rc == 0 && !in_place)
         rc = backup_segments(&backup->store, manifest, copy_segment, &copying);
@@ -428,6 +449,8 @@ static int restore_into(struct backup *backup, struct backup_store *target,
         manifest->incarnation = incarnation;
         rc = backup_write(target, chain, manifest, err);
     }
+    if (rc == 0 && !in_place && backup_delete(target, COPYING, err))
+        fprintf(stderr, "the copy is complete, but an unused object remains: %s\n", err->message);
     myco_manifest_free(&newest);
     myco_chain_free(chain);
     return rc;

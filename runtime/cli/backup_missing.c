@@ -74,12 +74,19 @@ int backup_check_missing(
         const struct myco_septum_record *septum =
             myco_state_septum(state, manifest->hyphae[i].septum);
         const char *name = septum ? septum->name : "(deleted)";
-        if (!lacks_object(&manifest->hyphae[i], missing) &&
+        bool is_uploaded = manifest->hyphae[i].section_count > 0;
+        if (is_uploaded && !lacks_object(&manifest->hyphae[i], missing) &&
             !(skip && septum && septum->options.stream && lacks_segment(store, manifest, i))) {
             i++;
         } else if (skip) {
             fprintf(stderr, "septum %s is restored empty: its objects are missing\n", name);
             i -= remove_septum(manifest, i);
+        } else if (!is_uploaded) {
+            rc = myco_err(err, MYCO_ENOTFOUND,
+                "nothing was restored: the restore point is incomplete, because septum %.64s was "
+                "not uploaded after a claim. Choose another time, or pass --skip-missing to "
+                "restore that septum empty",
+                name);
         } else {
             rc = myco_err(err, MYCO_ENOTFOUND,
                 "nothing was restored: objects of septum %.64s have expired or are lost. Choose "

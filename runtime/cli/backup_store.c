@@ -182,6 +182,14 @@ int backup_put(struct backup_store *store, const char *key, struct myco_slice by
     return answer.status ? myco_err_wrap(err, "%s", key) : 0;
 }
 
+int backup_delete(struct backup_store *store, const char *key, struct myco_err *err)
+{
+    struct answer answer = {.err = err};
+    store->backing.object->ops->del(store->backing.object, key, on_done, &answer);
+    wait_for(store, &answer);
+    return answer.status ? myco_err_wrap(err, "%s", key) : 0;
+}
+
 int backup_manifests(
     struct backup_store *store, struct backup_manifest **list, size_t *count, struct myco_err *err)
 {

@@ -83,6 +83,60 @@ describe("a cluster's object store", function()
     assert.equal(101, count())
   end)
 
+  it("is not claimed while a shard has no running replica", function()
+    start { "a", "b", "c" }
+    cluster:stop("c", "sigkill")
+    helper.wait_until("a lost shard", 30, function()
+      return cluster:pulse("a", "hypha", "accept-loss", "orders", "--all-lost", "--dry-run").out:find("from the backup")
+    end)
+    assert.matches("of septum orders has no running in%-sync replica", cluster:pulse("a", "backup", "claim").err)
+    accept_loss()
+    assert.equal(100, count())
+  end)
+
+  it("does not pass as complete while a shard is not uploaded after a claim", function()
+    start { "a", "b", "c" }
+    pulse(cluster, "a", "backup", "release")
+    cluster:stop("c", "sigkill")
+    cluster:start({ "c" }, { args = { "--store", store("other") } })
+    helper.wait_until("the claim", 90, function()
+      return cluster:pulse("a", "-e", [[assert(task.await(require("mycorrizal.core").store_claim, node.handle, nil))]])
+        .status == 0
+    end)
+    helper.wait_until("an incomplete restore point", 30, function()
+      local ran = helper.run { "backup", "verify", "--store", store() }
+      return ran.status ~= 0 and ran.err:find("of septum orders was not uploaded after a claim")
+    end)
+    lose_c()
+    helper.wait_until("a refusal", 30, function()
+      return cluster:pulse("a", "hypha", "accept-loss", "orders", "--all-lost").err:find("not uploaded after a claim")
+    end)
+    for _, name in ipairs { "a", "b" } do cluster:stop(name) end
+    local copy = helper.run { "restore", "--store", store(), "--at", "0s", "--to", store("copy") }
+    assert.matches("the restore point is incomplete", copy.err)
+    helper.remove(cluster.nodes.a.data)
+    cluster:spawn("a", { expect = 1 })
+    helper.wait_until("a failing load", 60, function()
+      return cluster:log("a"):find("the restore point is incomplete")
+    end)
+  end)
+
+  it("names the stream segments that a move left behind", function()
+    start { "a" }
+    pulse(cluster, "a", "-e", [[
+      local stream = assert(cytoplasm:stream("events", { memory = "64KiB", replicas = 0 }))
+      for _ = 1, 200 do assert(stream:publish("events", ("x"):rep(1000))) end
+      while stream:look()[1].segments < 2 do task.sleep("50ms") end]])
+    pulse(cluster, "a", "backup", "release")
+    cluster:stop("a")
+    cluster:start({ "a" }, { args = { "--store", store("new") } })
+    local claim = cluster:pulse("a", "backup", "claim")
+    assert.not_equal(0, claim.status)
+    assert.matches("Copy any missing objects under t/.*missing: .*t/", claim.err)
+    assert(os.execute(("cp -r %s/store/t %s/new/"):format(cluster.folder, cluster.folder)))
+    assert.matches(" 0 damaged", pulse(cluster, "a", "backup", "verify"))
+  end)
+
   it("supplies lost shards, and doctor reports a shard that cannot be loaded", function()
     start { "a", "b", "c" }
     local uploads = ("%s/store/d/%s"):format(cluster.folder, cluster.nodes.c.id)

@@ -92,6 +92,24 @@ describe("pulse restore", function()
     assert.equal("after", pulse("get", "orders", "k"))
   end)
 
+  it("leaves an interrupted copy from which no cluster forms until the copy is repeated", function()
+    local copy = "file:" .. folder .. "/copy"
+    -- A file in place of the directory m/ stops the copy after it has claimed the store, before any data.
+    assert(os.execute(("mkdir -p %s/copy/m && touch %s/copy/m/0002000000000001"):format(folder, folder)))
+    rejection("--to", copy)
+    assert(os.remove(folder .. "/copy/m/0002000000000001"))
+    local cluster = require("spec.support.cluster").new({ "s" },
+      { expect = 1, args = { "--store", copy, "--store-key", key } })
+    finally(function() cluster:close() end)
+    cluster:spawn("s")
+    helper.wait_until("the refusal", 30, function() return cluster:log("s"):find("that was interrupted") end)
+    cluster:stop("s")
+    pulse("restore", "--at", time, "--to", copy)
+    assert.is_nil(io.open(folder .. "/copy/d/restored/incomplete"))
+    cluster:start { "s" }
+    assert.equal("secret-before", cluster:pulse("s", "get", "orders", "k").out)
+  end)
+
   it("makes an encrypted copy, from which a cluster with another name starts", function()
     pulse("restore", "--at", time, "--to", "file:" .. folder .. "/plain", "--to-plain")
     pulse("restore", "--at", time, "--to", "file:" .. folder .. "/copy")

@@ -10,6 +10,7 @@ local PROGRAM <const> = "/proc/self/exe" -- of the version that runs, also after
 local AT_ONCE_MAX <const> = 4
 local DAMAGED <const> = 1
 local RESTORE_REPLACE <const> = 1 -- MYCO_RESTORE_REPLACE
+local LISTED_MAX <const> = 10
 local POLL <const> = "100ms"
 local RESUME_LIMIT <const> = "45s"
 
@@ -176,6 +177,24 @@ local function restore(context, _, flags)
   return { value = { restored = out:match("^restored the state of (%S+):") }, text = out }
 end
 
+-- Old messages of streams exist only in the store, so no upload after a claim brings them into a new one.
+local function verify_claimed(context)
+  local store, why = choose(context, {})
+  if not store then
+    context.emit({ note = ("the backup was not verified: %s. Run mycorrizal backup verify"):format(why) })
+    return true
+  end
+  local status, out, complaints = run_beside(command_line({ "backup", "verify" }, store, {}, {}))
+  if status == 0 then return true end
+  if not status or out == "" then
+    return nil, ("the store is claimed, but its backup cannot be verified: %s. Run pulse backup verify")
+      :format(status and table.concat(complaints, "; ") or out), status and "EIO" or complaints
+  end
+  return nil, ("the store is claimed, but its backup is incomplete. Copy any missing objects under t/ from the "
+    .. "previous store, and keep that store until pulse backup verify succeeds:\n%s")
+    :format(table.concat(complaints, "\n", 1, math.min(#complaints, LISTED_MAX))), "ECORRUPT"
+end
+
 local function claim(context)
   local node = context.node
   local ok, message, code = task.await(core.store_claim, node.handle, nil)
@@ -189,6 +208,8 @@ local function claim(context)
     return nil, ("the store is claimed, but its backup is incomplete: %s. See pulse doctor, then run pulse backup now")
       :format(why), failure
   end
+  ok, message, code = verify_claimed(context)
+  if not ok then return nil, message, code end
   return { value = { claimed = true }, text = "this node's object store is now the cluster's store\n" }
 end
 

@@ -242,6 +242,10 @@ static void take_backup(struct core_loss *loss, const struct myco_manifest *mani
         struct lost *lost = &loss->lost[i];
         const struct myco_manifest_hypha *shard =
             persist_manifest_shard(manifest, loss->septum, lost->loss.index);
+        if (persist_manifest_awaits(manifest, loss->septum, lost->loss.index))
+            snprintf(loss->store_error, sizeof loss->store_error,
+                "shard %u was not uploaded after a claim; only earlier restore points can have it",
+                lost->loss.index);
         if (!shard) continue;
         lost->persisted = shard->sections[shard->section_count - 1].to;
         lost->persisted_epoch = shard->sections[shard->section_count - 1].epoch;

@@ -188,8 +188,8 @@ static void on_data(int status, const char *message, void *data)
     struct core_birth *birth = data;
     if (status == MYCO_EEXISTS) {
         report_problem(birth->core, "it holds backup data, but its manifests (m/) are missing",
-            "Put the manifests back. To start an empty cluster instead, use another --store, or "
-            "delete d/ and t/ from this one");
+            "Put the manifests back, or repeat the `restore --to` that was interrupted. To start "
+            "an empty cluster instead, use another --store, or delete d/ and t/ from this one");
         end_birth(birth, true);
     } else if (status) {
         took_over(status, message, NULL, birth);

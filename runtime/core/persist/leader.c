@@ -250,6 +250,22 @@ void persist_leader_stop(struct core_persist *persist)
     if (chain) myco_chain_free(chain);
 }
 
+/* The backup starts again after a claim. Each shard is listed without sections until it is uploaded,
+ * so that readers can tell an incomplete restore point from one with empty shards. Even an empty
+ * shard is uploaded, because every epoch starts with a record. */
+static void await_all_shards(struct myco_manifest *manifest, const struct myco_state *state)
+{
+    for (uint32_t s = 0; s < state->septum_count; s++) {
+        const struct myco_septum_record *septum = state->septa[s];
+        if (septum->options.kind != MYCO_SEPTUM_DURABLE) continue;
+        manifest->hyphae = myco_realloc(manifest->hyphae,
+            (manifest->hypha_count + septum->options.hyphae) * sizeof *manifest->hyphae);
+        for (uint32_t h = 0; h < septum->options.hyphae; h++)
+            manifest->hyphae[manifest->hypha_count++] =
+                (struct myco_manifest_hypha){.septum = septum->id, .hypha = h};
+    }
+}
+
 static void taken_over(int status, const char *message, struct myco_manifest *manifest, void *data)
 {
     struct core_persist *persist = data;
@@ -273,9 +289,12 @@ static void taken_over(int status, const char *message, struct myco_manifest *ma
     myco_manifest_free(&persist->manifest);
     if (manifest && core_store_discards(core, manifest)) {
         myco_chain_keep(persist->chain, "t/"); /* Our streams may still name these segments. */
+        await_all_shards(&persist->manifest, core->state);
     } else if (manifest) {
         persist->manifest = *manifest;
         memset(manifest, 0, sizeof *manifest);
+    } else if (core->state->store.claimed) {
+        await_all_shards(&persist->manifest, core->state);
     }
     for (uint32_t i = 0; i < persist->manifest.dropped_count; i++)
         myco_free(persist->manifest.dropped[i]);

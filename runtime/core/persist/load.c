@@ -265,6 +265,12 @@ static void take_parts(struct persist_load *load, const struct myco_manifest *ma
             "the newest backup manifest does not list the shard, or belongs to another cluster");
         return;
     }
+    if (manifest && persist_manifest_awaits(manifest, load->source.septum, load->hypha)) {
+        fail(load, "manifest",
+            "the restore point is incomplete: the shard was not uploaded after a claim. Restore an "
+            "earlier one with `mycorrizal restore --at TIME`");
+        return;
+    }
     load->has_parts = true;
     load->part_count = shard ? shard->section_count : 0;
     load->parts = myco_alloc((load->part_count + 1) * sizeof *load->parts);

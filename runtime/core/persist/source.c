@@ -35,3 +35,12 @@ const struct myco_manifest_hypha *persist_manifest_shard(
     }
     return NULL;
 }
+
+bool persist_manifest_awaits(const struct myco_manifest *manifest, uint64_t septum, uint32_t hypha)
+{
+    for (uint32_t i = 0; i < manifest->hypha_count; i++) {
+        const struct myco_manifest_hypha *shard = &manifest->hyphae[i];
+        if (shard->septum == septum && shard->hypha == hypha) return !shard->section_count;
+    }
+    return false;
+}

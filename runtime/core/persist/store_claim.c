@@ -69,6 +69,32 @@ static void on_claimed(int status, const char *message, struct myco_manifest *ma
     }
 }
 
+static bool has_running_replica(struct myco_core *core, const struct myco_hypha_record *shard)
+{
+    if (myco_shard_incomplete(shard)) return false;
+    for (uint8_t i = 0; i < shard->set.in_sync_count; i++) {
+        uint64_t node = shard->set.in_sync[i].node;
+        const struct myco_member *seen = myco_swim_get(core->swim, node);
+        if (node == core->identity.id || (seen && seen->state <= MYCO_MEMBER_SUSPECT)) return true;
+    }
+    return shard->set.in_sync_count == 0; /* It is not placed yet, so it has no data. */
+}
+
+static int check_shards(struct myco_core *core, struct myco_err *err)
+{
+    for (uint32_t s = 0; s < core->state->septum_count; s++) {
+        const struct myco_septum_record *septum = core->state->septa[s];
+        if (septum->options.kind != MYCO_SEPTUM_DURABLE) continue;
+        for (uint32_t h = 0; h < septum->options.hyphae; h++)
+            if (!has_running_replica(core, &septum->hyphae[h]))
+                return myco_err(err, MYCO_EUNAVAILABLE,
+                    "shard %u of septum %.64s has no running in-sync replica to upload it: start "
+                    "its nodes, or run pulse hypha accept-loss",
+                    h, septum->name);
+    }
+    return 0;
+}
+
 static int check_claim(struct myco_core *core, struct myco_err *err)
 {
     /* A claim starts an empty manifest, which would drop the backup of a shard that is loading. */
@@ -84,7 +110,7 @@ static int check_claim(struct myco_core *core, struct myco_err *err)
     if (loading)
         return myco_err(err, MYCO_EBUSY,
             "septum %s is still being loaded from it: wait, or see pulse doctor", loading);
-    return 0;
+    return check_shards(core, err);
 }
 
 void core_store_claim(struct myco_core *core, unsigned timeout_ms, myco_result_cb cb, void *data)

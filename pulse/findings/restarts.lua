@@ -39,8 +39,8 @@ M.node.replicas_not_compared = rule_for("waiting",
 
 M.node.journal_incomplete = rule_for("incomplete",
   "acknowledged writes are missing from the journal on $nodes, and no other replica is in sync",
-  "stop $nodes and restore the complete data directory; or continue with the longest remaining copy: "
-  .. "pulse hypha accept-loss $septum --all-lost")
+  "stop $nodes and restore the complete data directory; or continue with the longest remaining copy, "
+  .. "or with the backup if that is newer: pulse hypha accept-loss $septum --all-lost")
 
 M.node.replicas_diverged = rule_for("diverged",
   "the replica on $nodes has acknowledged writes that this primary lacks, because a data directory was rolled back",

@@ -238,6 +238,7 @@ static void print_outcome(const struct recover *recover)
     if (!myco_state_feature(recover->state, MYCO_FEATURE_REMOVAL))
         printf("the cluster runs an older version that cannot ban the lost nodes: delete their "
                "data directories\n");
+    printf("then run pulse doctor: shards that are older than their backup wait for accept-loss\n");
     print_lost_hyphae(recover, true);
 }
 

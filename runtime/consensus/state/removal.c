@@ -42,9 +42,14 @@ int myco__apply_remove(struct myco__apply *apply)
     return 0;
 }
 
+/* The lost nodes may have created septa that only the backup still has. A new septum must not get
+ * one of their ids. The search for segments of deleted streams visits each skipped id. */
+#define SEPTUM_IDS_SKIPPED 1024
+
 void myco_state_recover(struct myco_state *state, const uint64_t *lost, size_t count)
 {
     state->incarnation++;
+    state->next_septum += SEPTUM_IDS_SKIPPED;
     for (size_t i = 0; i < count; i++) {
         struct myco_member_record *member = myco_map_get(&state->members, lost[i]);
         if (!myco_state_removed(state, lost[i])) remember(state, lost[i]);

@@ -13,7 +13,8 @@
  *      waits for an operator (core/hypha/loss.c).
  *   5. A joining member has a longer log: that member enters the set and becomes the primary.
  *   6. The backup has records that it lacks: the node fails (core/persist/store_rollback.c), or waits
- *      if an in-sync member has not answered.
+ *      if an in-sync member has not answered. After `mycorrizal recover`, the shard is marked as
+ *      incomplete instead.
  *   7. It serves.
  *
  * The longest log holds every committed record that any of the compared logs holds, because a primary
@@ -335,6 +336,7 @@ static enum decision decide(const struct core_comparison *comparison, uint64_t *
     if (!add_joining(comparison, set, &tally.longest)) return WAIT;
     *successor = tally.longest.node;
     if (*successor != core->identity.id) return HAND_OVER;
+    if (core_store_is_newer(comparison->copy)) return INCOMPLETE;
     if (comparison->proposed_ms) return SERVE; /* The caller waits for the set to change. */
     return core_store_allows_serving(comparison->copy, tally.awaited > 0) ? SERVE : WAIT;
 }
@@ -370,6 +372,11 @@ static void propose(struct round *round, struct core_comparison *comparison, enu
     if (comparison->proposed_ms && round->now_ms < comparison->proposed_ms + PROPOSE_AGAIN_MS)
         return;
     if (round->change_count == CHANGES_MAX) return;
+    if (decision == INCOMPLETE && !comparison->proposed_ms && core_store_is_newer(copy))
+        MYCO_ERROR(copy->core->env->log, "mycel",
+            "the backup of a shard is newer than its surviving replicas: run `pulse hypha "
+            "accept-loss` to load the shard from the backup",
+            "septum=%s hypha=%u", septum_of(copy)->name, copy->index);
     round->change_count++;
     comparison->proposed_ms = round->now_ms + 1;
     if (decision == HAND_OVER)

@@ -15,6 +15,7 @@
 #include "core/hypha/copies.h"
 #include "core/persist/persist.h"
 #include "core/serve/serve.h"
+#include "store/hypha_compare.h"
 
 #define HELD_MAX 65536
 #define HELD_MS  4000 /* below the default deadline of a call, so that the reason arrives */
@@ -62,6 +63,23 @@ int core_object_ready(
 
 /* ── waiting ── */
 
+/* Whether the backup has the record at `offset` of the log that this node led in `epoch`. A higher
+ * offset proves nothing if the backup ends in another history. `copy` is NULL if that epoch is over.
+ * A leader of an older release does not report the backup's epoch. */
+static bool is_backed_up(const struct persist_uploaded *known, const struct core_hypha *copy,
+    uint64_t epoch, uint64_t offset)
+{
+    if (!known || known->to < offset) return offset == 0;
+    if (!known->epoch || known->epoch == epoch) return true;
+    return copy && myco_hypha_epoch_at(copy->hypha, known->to) == known->epoch;
+}
+
+static const struct persist_uploaded *backup_of(
+    struct core_persist *persist, uint64_t septum, uint32_t hypha)
+{
+    return myco_map_get(&persist->uploaded, persist_hypha_key(septum, hypha));
+}
+
 bool core_object_hold(struct core_hypha *copy, uint64_t number, uint64_t offset)
 {
     struct myco_core *core = copy->core;
@@ -70,12 +88,14 @@ bool core_object_hold(struct core_hypha *copy, uint64_t number, uint64_t offset)
     const struct core_token *token = myco_map_get(&core->serve->tokens, number);
     if (!persist) return septum && septum->options.object; /* closing: nobody is told */
     if (!septum || !septum->options.object || !token || !token->answered) return false;
-    if (core_persist_offset(core, copy->septum, copy->index) >= offset) return false;
+    uint64_t epoch = myco_hypha_set(copy->hypha)->epoch;
+    if (is_backed_up(backup_of(persist, copy->septum, copy->index), copy, epoch, offset))
+        return false;
     struct persist_held *held = myco_alloc(sizeof *held);
     *held = (struct persist_held){.stream = copy->stream,
         .septum = copy->septum,
         .hypha = copy->index,
-        .epoch = myco_hypha_set(copy->hypha)->epoch,
+        .epoch = epoch,
         .offset = offset,
         .number = number,
         .since_ms = myco_now_ms(core->env)};
@@ -126,9 +146,12 @@ void persist_held_check(struct core_persist *persist)
     char reason[160], why[240];
     MYCO_LIST_EACH (item, &persist->held) {
         struct persist_held *held = MYCO_CONTAINER(item, struct persist_held, link);
-        if (core_persist_offset(core, held->septum, held->hypha) >= held->offset) {
+        const struct core_hypha *copy =
+            still_primary(core, held) ? myco_map_get(&core->copies->all, held->stream) : NULL;
+        if (is_backed_up(
+                backup_of(persist, held->septum, held->hypha), copy, held->epoch, held->offset)) {
             release(persist, held, 0, NULL);
-        } else if (!still_primary(core, held)) {
+        } else if (!copy) {
             release(persist, held, MYCO_EUNKNOWN,
                 "the primary changed before the write reached the object store");
         } else if (now - held->since_ms >= HELD_MS + core_persist_allowance_ms(core)) {

@@ -49,6 +49,8 @@ void core_store_flush(struct myco_core *core, void (*done)(void *data), void *da
  * epoch may take the manifests over. Called repeatedly; they fail the node if the backup is newer. */
 bool core_store_allows_serving(struct core_hypha *copy, bool replica_is_offline);
 bool core_store_allows_writer(struct myco_core *core, uint64_t epoch);
+/* Whether the cluster was recovered from a state in which this copy ends before its backup. */
+bool core_store_is_newer(const struct core_hypha *copy);
 /* Whether offsets in the manifest are known to refer to the records that this node serves. */
 bool core_store_compared(const struct myco_core *core);
 

@@ -4,12 +4,16 @@
  *
  * A restarted primary waits for that read, unless a verified replica makes it unnecessary. If the
  * store is unreachable, the shard serves and is checked later. Until then the node uploads nothing,
- * acknowledges no write at level=object, and writes no manifest. */
+ * acknowledges no write at level=object, and writes no manifest.
+ *
+ * `mycorrizal recover` starts a new incarnation from a node that may have been down for a while. Its
+ * shards that end before their backup wait for an operator instead, who can load them from there. */
 #include "core/hypha/compare.h"
 #include "core/member/nap.h"
 #include "core/persist/persist.h"
 #include "core/persist/source.h"
 #include "core/persist/store_internal.h"
+#include "core/persist/upkeep.h"
 #include "store/journal_audit.h"
 
 #define WAIT_MS                                                                                    \
@@ -61,6 +65,21 @@ static void remember(struct store_rollback *rollback, const struct myco_manifest
     }
 }
 
+static void report_unknown_septa(struct myco_core *core, const struct myco_manifest *manifest)
+{
+    uint32_t count = 0;
+    if (manifest->cluster != core->state->cluster ||
+        manifest->incarnation >= core->state->incarnation || core_store_discards(core, manifest))
+        return;
+    for (uint32_t i = 0; i < manifest->hypha_count; i++)
+        count += myco_state_septum_gone(core->state, manifest->hyphae[i].septum);
+    if (count)
+        MYCO_WARN(core->env->log, "mycel",
+            "the backup from before the recovery contains septa that this cluster does not have: "
+            "if you need them, run `pulse restore --septum` with a time before the recovery",
+            "shards=%u", count);
+}
+
 /* A manifest that is damaged or has another key offers nothing to compare. Its writer reports it. */
 static void on_manifest(int status, const char *message, struct myco_manifest *manifest, void *data)
 {
@@ -75,7 +94,10 @@ static void on_manifest(int status, const char *message, struct myco_manifest *m
         return;
     }
     store_succeeded(store, &rollback->reads);
-    if (manifest) remember(rollback, manifest);
+    if (manifest) {
+        remember(rollback, manifest);
+        report_unknown_septa(store->core, manifest);
+    }
     rollback->is_read = true;
     core_store_tick(store->core);
 }
@@ -90,6 +112,41 @@ static bool is_own_backup(const struct myco_core *core)
     const struct store_rollback *rollback = &core->store_check->rollback;
     return rollback->cluster == core->state->cluster &&
            rollback->incarnation == core->state->incarnation;
+}
+
+/* The shard's backup if it dates from before a recovery, and the copy should contain it. A claim, a
+ * restore and an accepted loss each start a history that replaces the stored one. */
+static const struct store_shard *backup_before_recovery(const struct core_hypha *copy)
+{
+    const struct myco_state *state = copy->core->state;
+    const struct store_rollback *rollback = &copy->core->store_check->rollback;
+    const struct store_shard *shard =
+        myco_map_get(&rollback->shards, persist_hypha_key(copy->septum, copy->index));
+    if (!shard || !shard->epoch || copy->frozen || copy->loading_epoch) return NULL;
+    if (rollback->cluster != state->cluster || rollback->incarnation > state->incarnation ||
+        shard->epoch >= MYCO_EPOCH(state->incarnation, 0))
+        return NULL;
+    bool claimed = rollback->epoch < MYCO_EPOCH(state->store.claimed, 0);
+    bool restored = myco_hypha_offset(copy->hypha) > (shard->offset | UINT32_MAX); /* See load.c. */
+    return claimed || restored || shard->offset < myco_hypha_set(copy->hypha)->floor ? NULL : shard;
+}
+
+bool core_store_is_newer(const struct core_hypha *copy)
+{
+    const struct store_shard *shard = backup_before_recovery(copy);
+    uint64_t epoch = myco_hypha_epoch(copy->hypha);
+    if (!shard) return false;
+    if (epoch != shard->epoch) return epoch < shard->epoch;
+    return myco_hypha_offset(copy->hypha) < shard->offset;
+}
+
+/* Also true if the copy has served since the recovery, so that its log ends in a later epoch. */
+static bool lacks_backup_before_recovery(const struct core_hypha *copy)
+{
+    const struct store_shard *shard = backup_before_recovery(copy);
+    if (!shard || persist_may_shorten(copy->core->persist, copy->septum)) return false;
+    uint64_t epoch = myco_hypha_epoch_at(copy->hypha, shard->offset);
+    return epoch ? epoch != shard->epoch : myco_hypha_offset(copy->hypha) < shard->offset;
 }
 
 static bool is_behind_backup(const struct core_hypha *copy)
@@ -115,7 +172,7 @@ bool core_store_allows_serving(struct core_hypha *copy, bool replica_is_offline)
         if (!shard->unchecked_epoch) shard->unchecked_epoch = myco_hypha_set(copy->hypha)->epoch;
         return true;
     }
-    if (!is_behind_backup(copy)) return true;
+    if (!is_behind_backup(copy) && !lacks_backup_before_recovery(copy)) return true;
     /* The offline replica may have the records. Without a lease, a successor may have written them. */
     if (!replica_is_offline && core_nap_leased(core)) fail_for_shard(copy);
     return false;
@@ -126,9 +183,11 @@ static void check_serving(struct core_store *store)
 {
     struct myco_core *core = store->core;
     MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
-        if (!myco_hypha_serving(copy->hypha) || !is_behind_backup(copy)) continue;
+        if (!myco_hypha_serving(copy->hypha)) continue;
+        if (!is_behind_backup(copy) && !lacks_backup_before_recovery(copy)) continue;
         if (!core_nap_leased(core)) return;
-        core_compare_distrust_journal(core); /* New records can hide the gap from the next start. */
+        /* Within one incarnation, new records can hide the gap from the next start. */
+        if (is_behind_backup(copy)) core_compare_distrust_journal(core);
         fail_for_shard(copy);
         return;
     }

@@ -1,0 +1,117 @@
+-- Recovery from quorum loss on a survivor that had been down, and is therefore older than the backup. Catches: shards
+-- that serve outdated data, and writes at level=object that are acknowledged although the backup lacks them.
+
+local cluster_module <const> = require "spec.support.cluster"
+local helper <const> = require "spec.support.helper"
+local matrix <const> = require "spec.support.fault_matrix"
+local s3_module <const> = require "spec.support.s3"
+
+local pulse <const> = matrix.pulse
+
+describe("a recovered node that is older than the backup", function()
+  local cluster, store
+
+  local function create(name, septum, level, replicas)
+    pulse(cluster, name, "septum", "create", septum, "--level", level, "--hyphae", "3", "--replicas", replicas)
+  end
+
+  local function count(septum)
+    return helper.wait_until("the shards of " .. septum, 30, function()
+      return tonumber(cluster:pulse("c", "count", septum).out)
+    end)
+  end
+
+  local function run(...)
+    local ran <const> = helper.run { ... }
+    assert.equal(0, ran.status, ran.err)
+  end
+
+  local function restore()
+    cluster:stop("c", "sigkill")
+    helper.remove(cluster.nodes.c.data)
+    run("restore", "--at", "0s", "--force", "--store", store)
+    cluster:start({ "c" }, { expect = 1 })
+  end
+
+  -- While c is down, `orders` and `carts` grow from 5 to 20 keys, and `later` is created. Then a and b are lost.
+  local function recover(url)
+    cluster = cluster_module.new({ "a", "b", "c" }, { expect = 3 })
+    store = url or ("file:%s/store"):format(cluster.folder)
+    cluster.options.args = { "--store", store }
+    cluster:start(cluster.names)
+    create("c", "orders", "object", "2")
+    create("c", "carts", "replicated", "2")
+    create("c", "idle", "object", "2")
+    helper.wait_until("three replicas", 30, function()
+      for _, hypha in ipairs(assert(cluster:ask("c", "hyphae"))) do
+        if #hypha.in_sync < 3 then return false end
+      end
+      return true
+    end)
+    for _, septum in ipairs { "carts", "orders", "idle" } do matrix.fill(cluster, "c", septum, 5) end
+    cluster:stop("c", "sigkill")
+    for _, septum in ipairs { "carts", "orders" } do
+      helper.wait_until("the failover", 30, function() return pcall(matrix.fill, cluster, "a", septum, 20) end)
+    end
+    create("a", "later", "object", "1")
+    matrix.fill(cluster, "a", "later", 20)
+    pulse(cluster, "a", "backup", "now")
+    for _, name in ipairs { "a", "b" } do cluster:stop(name, "sigkill") end
+    run("recover", "--data", cluster.nodes.c.data, "--lost", "a,b")
+  end
+
+  after_each(function()
+    if cluster then cluster:close() end
+    cluster = nil
+  end)
+
+  it("waits for accept-loss, also after a restart, and then continues from the backup", function()
+    recover()
+    for start = 1, 2 do
+      if start > 1 then cluster:stop("c", "sigkill") end
+      cluster:start({ "c" }, { expect = false })
+      helper.wait_until("doctor's findings", 30, function()
+        local _, output = matrix.findings(cluster, "c")
+        return output:find("accept-loss orders", 1, true) and output:find("accept-loss carts", 1, true)
+      end)
+    end
+    assert.matches("the backup of a shard is newer", cluster:log("c"), 1, true)
+    for _, septum in ipairs { "orders", "carts", "idle" } do
+      pulse(cluster, "c", "hypha", "accept-loss", septum, "--all-lost")
+    end
+    assert.same({ 20, 20, 5 }, { count "orders", count "carts", count "idle" })
+    helper.remove(cluster.nodes.a.data)
+    cluster:start({ "a" }, { expect = false })
+    helper.wait_until("a write", 30, function() return cluster:pulse("c", "put", "orders", "new", "v").status == 0 end)
+    cluster:stop("a", "sigkill")
+    restore()
+    assert.equal(21, count "orders")
+  end)
+
+  it("does not mistake the backup of a septum that it never knew for that of a new one", function()
+    recover()
+    cluster:start({ "c" }, { expect = false })
+    create("c", "fresh", "object", "0")
+    matrix.fill(cluster, "c", "fresh", 2)
+    restore()
+    assert.same({ 2, 20 }, { count "fresh", count "orders" })
+    assert.matches("septa that this cluster does not have", cluster:log("c"), 1, true)
+  end)
+
+  it("stops if it served before it could read the backup", function()
+    if s3_module.why_not() then return pending(s3_module.why_not()) end
+    local s3 <const> = s3_module.start()
+    finally(function() s3:stop() end)
+    recover(s3:url("recover") .. "&attempts=1")
+    s3.fault = function() return "lost" end
+    cluster:start({ "c" }, { expect = false })
+    assert.equal(5, count "orders")
+    s3.fault = function() end
+    assert.not_equal(0, cluster:wait_end("c"))
+    cluster:spawn("c", { expect = false })
+    assert.not_equal(0, cluster:wait_end("c"))
+    assert.matches("older than the cluster's backup", cluster:log("c"), 1, true)
+    restore()
+    assert.equal(20, count "orders")
+  end)
+end)

@@ -81,15 +81,34 @@ function M.node.backup_check_failing(report, node, facts)
     "allow the node to list and read the object store (s3:ListBucket, s3:GetObject)")
 end
 
+-- Returns the newest lost segment of the first one's partition, and how many lost segments a trim after it removes.
+---@param segments table[]
+---@return table
+---@return integer
+local function newest_of_partition(segments)
+  local newest, count = segments[1], 0
+  for _, segment in ipairs(segments) do
+    if segment.stream == newest.stream and segment.partition == newest.partition then
+      count = count + 1
+      if segment.last > newest.last then newest = segment end
+    end
+  end
+  return newest, count
+end
+
 function M.node.stream_segments_lost(report, node)
   local backup = backup_of(node)
-  local segment = (backup.lost_segments or {})[1]
-  if not segment then return end
+  if not (backup.lost_segments or {})[1] then return end
+  local segment, covered = newest_of_partition(backup.lost_segments)
+  -- A node lists only some of its lost segments, and they can belong to several partitions.
+  local again = covered < backup.lost_segment_count
+    and "More segments are lost, so repeat this until doctor reports none. " or ""
   local more = backup.lost_segment_count > 1 and (" (and %d more)"):format(backup.lost_segment_count - 1) or ""
   report("problem", ("stream %s has lost messages %d to %d of partition %d: their only copy, %s, %s%s")
     :format(segment.stream, segment.first, segment.last, segment.partition, segment.object, segment.damage, more),
-    ("put the object back from an older version or a copy of the bucket. To give up these and all earlier messages, "
-      .. "run pulse stream trim %s %d --partition %d"):format(segment.stream, segment.last + 1, segment.partition))
+    ("put the object back from an older version or a copy of the bucket. %sTo give up these and all earlier messages, "
+      .. "run pulse stream trim %s %d --partition %d")
+      :format(again, segment.stream, segment.last + 1, segment.partition))
 end
 
 return M

@@ -119,6 +119,28 @@ describe("pulse doctor, on damage to the backup,", function()
   end
 end)
 
+describe("pulse doctor, on several lost segments,", function()
+  local function advice(count)
+    local segments, found = {}, nil
+    for i, last in ipairs { 19, 29, 9 } do
+      segments[i] = { stream = "events", partition = 0, first = last - 9, last = last, object = "t/x", damage = "gone" }
+    end
+    if count > 3 then segments[4] = { stream = "events", partition = 1, first = 90, last = 99 } end
+    local rule = require("pulse.findings.backup_upkeep").node.stream_segments_lost
+    local backup = { lost_segments = segments, lost_segment_count = count }
+    rule(function(_, _, text) found = text end, { said = { backup = backup } })
+    return found
+  end
+
+  it("advises one trim for all of a partition", function()
+    assert.matches("bucket%. To give up .* trim events 30 %-%-partition 0$", advice(3))
+  end)
+
+  it("advises repeating the trim if it does not cover them all", function()
+    assert.matches("repeat this until doctor reports none.* trim events 30 %-%-partition 0$", advice(4))
+  end)
+end)
+
 -- A real cluster needs days to collect this many objects. test_chain_history.c checks the thinning itself.
 it("pulse doctor reports a history that is thinned ahead of schedule", function()
   local backup, found = { leader = true, history_objects = 300000, crowded_window_ms = 7200000 }, nil

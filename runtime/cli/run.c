@@ -3,8 +3,9 @@
  *     read options -> listen to signals -> myco_open -> wait until ready, say so on stdout
  *                  -> reload at each SIGHUP, until SIGTERM or SIGINT -> myco_close
  *
- * Exit status: 0 after a signal, 1 when the node could not start or could not hand over its data,
- * 2 for a wrong option or configuration, 130 when a second signal came while the node was leaving. */
+ * Exit status: 0 after a signal, 1 when the node could not start, could not hand over its data or
+ * had a hung disk at its shutdown, 2 for a wrong option or configuration, 130 when a second signal
+ * came while the node was leaving. */
 #include "cli/run.h"
 
 #include <errno.h>
@@ -30,6 +31,7 @@
 #include "cli/options.h"
 #include "cli/reload.h"
 #include "cli/told.h"
+#include "node/close_watch.h"
 #include "node/join.h"
 #include "node/node.h"
 #include "node/store.h"
@@ -263,6 +265,12 @@ static int live(struct myco *node, struct program *program)
     return MYCO_EXIT_OK;
 }
 
+/* Exit handlers are skipped, because the node's threads are still running. */
+static void exit_on_hung_disk(void)
+{
+    _exit(MYCO_EXIT_FAILED);
+}
+
 static int run(struct program *program, struct myco_log *log)
 {
     struct myco_run_options *options = &program->options;
@@ -284,7 +292,7 @@ static int run(struct program *program, struct myco_log *log)
     myco_notify("STOPPING=1\n"
                 "STATUS=Leaving the cluster");
     myco_keep(node);
-    myco_close(node);
+    node_close_watched(node, exit_on_hung_disk);
     if (myco_close_status(node, &err)) status = myco_complain(&err);
     myco_let_go(node);
     return status;

@@ -26,6 +26,7 @@
 #include "base/mem.h"
 #include "env/crew.h"
 #include "env/folder.h"
+#include "env/stall_meter.h"
 
 #define RESERVE_SIZE (UINT64_C(1) << 20)
 
@@ -38,6 +39,7 @@ struct uv_disk {
     size_t file_count;
     char *root;
     char *pinned; /* The absolute path that must still name the root, or NULL. */
+    struct myco_stall_meter *stalls;
     bool closing;
     void (*closed)(void *data);
     void *closed_data;
@@ -97,6 +99,7 @@ static void on_crew_closed(void *data_of_crew)
     void *data = disk->closed_data;
     myco__folder_close(&disk->folder);
     pthread_mutex_destroy(&disk->meter_lock);
+    myco_stall_meter_release(disk->stalls);
     myco_free(disk->root);
     myco_free(disk->pinned);
     myco_free(disk);
@@ -109,13 +112,20 @@ static void job_ended(struct uv_disk *disk)
         myco_crew_close(&disk->crew, on_crew_closed, disk);
 }
 
+struct myco_stall_meter *myco_uv_disk_stall_meter(struct myco_disk *disk)
+{
+    return of(disk)->stalls;
+}
+
 /* ── Latency ────────────────────────────────────────────────────────────────────────────────── */
 
 static int timed_sync(struct uv_file *file)
 {
     struct uv_disk *disk = of(file->file.disk);
     uint64_t began_ns = uv_hrtime();
+    myco_stall_meter_begin(disk->stalls, 0);
     int status = myco__folder_sync(file->fd);
+    myco_stall_meter_end(disk->stalls, 0);
     uint64_t took_ns = uv_hrtime() - began_ns;
     pthread_mutex_lock(&disk->meter_lock);
     myco_disk_latency_add(&disk->latency, took_ns);
@@ -191,6 +201,8 @@ static void reserve(struct uv_file *file, uint64_t end)
 static void do_writes(struct uv_file *file, struct myco_list *writes)
 {
     bool sync = false;
+    if (myco_list_empty(writes)) return;
+    myco_stall_meter_begin(of(file->file.disk)->stalls, file->allowance_ns);
     MYCO_LIST_EACH (item, writes) {
         struct write *write = MYCO_CONTAINER(item, struct write, link);
         write->status =
@@ -199,6 +211,7 @@ static void do_writes(struct uv_file *file, struct myco_list *writes)
         if (write->status == 0) reserve(file, write->offset + write->bytes.size);
     }
     int status = sync ? timed_sync(file) : 0;
+    myco_stall_meter_end(of(file->file.disk)->stalls, file->allowance_ns);
     if (status == 0) return;
     file->broken = true;
     MYCO_LIST_EACH (item, writes) {
@@ -308,7 +321,9 @@ static int file_open(struct myco_disk *base, const char *path, int flags, struct
     struct myco_err *err)
 {
     struct uv_disk *disk = of(base);
+    myco_stall_meter_begin(disk->stalls, 0);
     int fd, result = myco__folder_open_file(&disk->folder, path, flags, &fd);
+    myco_stall_meter_end(disk->stalls, 0);
     if (result < 0) {
         return myco_err(
             err, result, "cannot open %s/%s: %s", disk->root, path, myco_strerror(result));
@@ -385,7 +400,10 @@ static int file_write_sync(struct myco_file *base, uint64_t offset, struct myco_
 
 static int remove_now(struct myco_disk *base, const char *path)
 {
-    return myco__folder_remove(&of(base)->folder, path);
+    myco_stall_meter_begin(of(base)->stalls, 0);
+    int result = myco__folder_remove(&of(base)->folder, path);
+    myco_stall_meter_end(of(base)->stalls, 0);
+    return result;
 }
 
 static int list_now(struct myco_disk *base, const char *prefix, myco_disk_list_cb cb, void *data)
@@ -399,7 +417,10 @@ static int list_now(struct myco_disk *base, const char *prefix, myco_disk_list_c
 
 static int put_now(struct myco_disk *base, const char *path, struct myco_slice bytes, int flags)
 {
-    return myco__folder_put(&of(base)->folder, path, bytes, flags);
+    myco_stall_meter_begin(of(base)->stalls, bytes.size * SLOWEST_BYTE_NS);
+    int result = myco__folder_put(&of(base)->folder, path, bytes, flags);
+    myco_stall_meter_end(of(base)->stalls, bytes.size * SLOWEST_BYTE_NS);
+    return result;
 }
 
 static uint64_t disk_room(struct myco_disk *base)
@@ -437,8 +458,11 @@ static bool is_displaced(const struct uv_disk *disk)
 static void on_work(struct myco_crew_job *work)
 {
     struct job *job = MYCO_CONTAINER(work, struct job, work);
+    uint64_t allowed_ns = job->bytes.size * SLOWEST_BYTE_NS;
+    myco_stall_meter_begin(job->disk->stalls, allowed_ns);
     if (job->status == 0 && is_displaced(job->disk)) job->status = MYCO_EUNAVAILABLE;
     if (job->status == 0) job->run(job);
+    myco_stall_meter_end(job->disk->stalls, allowed_ns);
     note_finished(job->disk, NULL);
 }
 
@@ -603,6 +627,7 @@ int myco_uv_disk_open(
         return result;
     }
     disk->disk.ops = &ops;
+    disk->stalls = myco_stall_meter_new();
     disk->root = myco_strdup(root);
     pthread_mutex_init(&disk->meter_lock, NULL);
     myco_list_init(&disk->writing);

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "base/sigpipe.h"
 #include "base/text.h"
+#include "node/close_watch.h"
 #include "node/guests.h"
 #include "node/join.h"
 #include "node/logins.h"
@@ -262,15 +263,23 @@ static void run_close(struct myco *node, struct node_post *post, bool closed)
     if (!closed) node_parts_stop(node);
 }
 
-void myco_close(struct myco *node)
+void node_close_watched(struct myco *node, void (*on_hung)(void))
 {
     if (!node || !node->own_thread || node_is_forked(node)) return;
     pthread_t thread = node->thread;
+    struct node_close_watch watch;
+    node_close_watch_start(&watch, node, on_hung);
     struct node_post *post = myco_alloc(sizeof *post);
     post->run = run_close;
     if (node_post(node, post)) myco_free(post);
     pthread_join(thread, NULL);
+    node_close_watch_stop(&watch);
     let_go(node);
+}
+
+void myco_close(struct myco *node)
+{
+    node_close_watched(node, NULL);
 }
 
 int myco_close_status(struct myco *node, struct myco_err *err)

@@ -117,6 +117,20 @@ local FAULTS = {
   },
 }
 
+describe("a node that gets SIGTERM", function()
+  it("logs the cause and exits with status 1 if its disk hangs", function()
+    local cluster = require("spec.support.cluster").new({ "a", "b", "c" }, { expect = 3 })
+    finally(function() cluster:close() end)
+    start_with_faulty_disk_on_c(cluster)
+    create_septum(cluster)
+    helper.write(delay_file(cluster), tostring(HANG_MS))
+    local process = cluster.nodes.c.process
+    process:kill "sigterm"
+    assert.equal(1, (task.deadline(60, function() return process:wait_end() end)))
+    assert.matches("cannot finish the shutdown: the disk has completed nothing for 10 s", cluster:log "c")
+  end)
+end)
+
 describe("pulse doctor, on faults of timing", function()
   for _, fault in ipairs(FAULTS) do
     it("diagnoses " .. fault.name, function() matrix.run(fault) end)

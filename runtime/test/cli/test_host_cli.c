@@ -16,6 +16,7 @@
 #include "cli/run.h"
 #include "cli/told.h"
 #include "node/address.h"
+#include "node/close_watch.h"
 #include "node/node.h"
 #include "node/store.h"
 #include "tap.h"
@@ -55,8 +56,9 @@ int myco_wait_ready(struct myco *node, unsigned timeout_ms, struct myco_err *err
                : myco_err(err, MYCO_ETIMEDOUT, "not yet");
 }
 
-void myco_close(struct myco *node)
+void node_close_watched(struct myco *node, void (*on_hung)(void))
 {
+    (void)on_hung;
     (void)node;
     fprintf(stderr, "close\n");
     while (fake.hang_in_close) pause();

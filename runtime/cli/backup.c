@@ -101,7 +101,7 @@ static bool is_skipped(int status, const struct myco_err *err)
  * was written after at_ms, or the count. The caller reports manifests that cannot be read. */
 static size_t find_later(struct backup *backup, uint64_t at_ms)
 {
-    size_t low = 0, high = backup->count, later = backup->count;
+    size_t low = 0, high = backup->count, later = high;
     while (backup->at && low < high) {
         struct myco_manifest manifest = {0};
         struct myco_err err = {0};

@@ -387,7 +387,8 @@ void myco_chain_sweep(struct myco_chain *chain, const struct myco_object_info *i
         delete_next(task);
         return;
     }
-    chain->history.undeleted = chain->history.delete_error[0] = 0;
+    chain->history.undeleted = 0;
+    chain->history.delete_error[0] = 0;
     myco__chain_fail_later(task, is_newest ? 0 : MYCO_EFENCED,
         is_newest ? "" : "the store has manifests of a newer epoch");
 }

@@ -66,11 +66,9 @@ static void on_failed(int status, const char *message, void *data)
     bool expected = status == MYCO_EIO || status == MYCO_ENOSPC;
     node->failed = true;
     if (node->other_store && status == MYCO_EWRONGCLUSTER) return;
-    if (node->damaged && strcmp(message, myco_rolled_back_text) == 0)
-        myco_sim_at(node->world->sim, 0, supervise, node);
-    else if (node->damaged)
+    if (node->damaged && strcmp(message, myco_rolled_back_text) != 0)
         myco_sim_at(node->world->sim, 0, replace, node);
-    else if (node->world->options.disk_faults && expected)
+    else if (node->damaged || (node->world->options.disk_faults && expected))
         myco_sim_at(node->world->sim, 0, supervise, node);
     else
         sim_violated(

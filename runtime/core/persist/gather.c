@@ -154,9 +154,11 @@ static void begin_section(struct core_persist *persist, struct core_hypha *copy,
     gather->summed = gather->bytes.size;
     gather->section = (struct myco_section){
         .at = gather->bytes.size, .epoch = myco_hypha_epoch(copy->hypha), .to = to};
-    if (diverged || (to > from && wants_snapshot(copy, known, segments)))
+    if (diverged || (to > from && wants_snapshot(copy, known, segments))) {
         begin_snapshot(persist, copy);
-    else if (!begin_rewrite(persist, copy, known) && to > from && !add_records(persist, copy, from))
+        return;
+    }
+    if (!begin_rewrite(persist, copy, known) && to > from && !add_records(persist, copy, from))
         begin_snapshot(persist, copy);
 }
 

@@ -178,7 +178,7 @@ static void upload(struct core_persist *persist)
     persist->vouched = false;
     snprintf(persist->vouch.key, sizeof persist->vouch.key, "d/%016llx/%llu-%llu",
         (unsigned long long)core->identity.id, (unsigned long long)core->identity.generation,
-        (unsigned long long)(core_persist_key_base(core) + persist->counter));
+        (unsigned long long)core_persist_key_base(core) + persist->counter);
     persist->store->ops->put(persist->store, persist->vouch.key, myco_buf_as_slice(&gather->bytes),
         0, uploaded, persist);
 }

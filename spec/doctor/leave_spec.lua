@@ -14,6 +14,7 @@ local function septum(replicas)
   return function(cluster)
     pulse(cluster, "a", "septum", "create", "carts", "--hyphae", "32", "--replicas", tostring(replicas))
     matrix.fill(cluster, "a", "carts", 100)
+    matrix.wait_primary(cluster, "c", "carts")
   end
 end
 
@@ -37,7 +38,7 @@ local FAULTS = {
       process:kill("sigterm")
       helper.wait_until("c to give up", 60, function() return process.status end)
       for _, name in ipairs { "a", "b" } do cluster.nodes[name].process:kill("sigcont") end
-      assert.equal(1, process.status)
+      assert.equal(1, process.status, cluster:log("c"))
       assert.matches("could not hand over %d+ shards", cluster:log("c"))
     end,
     code = "data_stranded", finding = "last copy of %d+ hyphae", metric = STRANDED,

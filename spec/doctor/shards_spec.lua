@@ -10,6 +10,7 @@ local function septum(...)
   return function(cluster)
     pulse(cluster, "a", "septum", "create", "carts", table.unpack(options))
     matrix.fill(cluster, "a", "carts", 100)
+    matrix.wait_primary(cluster, cluster.names[#cluster.names], "carts")
   end
 end
 

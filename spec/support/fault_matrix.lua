@@ -125,6 +125,19 @@ function M.fill(cluster, name, septum, count)
   if ran.status ~= 0 then error(ran.err, 2) end
 end
 
+--- Waits until a node is the primary of a shard of the septum. A node that was briefly suspected when the septum was
+--- created gets its share later.
+---@param cluster spec.cluster
+---@param name string
+---@param septum string
+function M.wait_primary(cluster, name, septum)
+  wait_for(("%s to hold a shard of %s"):format(name, septum), RECOVER_S, function()
+    for _, shard in ipairs(assert(cluster:ask(name, "hyphae"))) do
+      if shard.septum == septum and shard.primary == name then return true end
+    end
+  end)
+end
+
 local function wait_healthy(cluster, observer, code, what)
   wait_for(what, RECOVER_S, function()
     local findings, output = M.findings(cluster, observer)

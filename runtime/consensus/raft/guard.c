@@ -205,7 +205,7 @@ static bool on_append(struct myco_rlog *log, const struct from *from, struct myc
 }
 
 /* Delayed rejections stop, and acknowledgements follow them. Those of a follower whose disk was rolled
- * back continue for ever. One follower is watched at a time. */
+ * back continue indefinitely. One follower is watched at a time. */
 static bool has_regressed(struct myco_rlog *log, uint64_t id, uint64_t term)
 {
     uint64_t now_ms = myco__rlog_now_ms(log), period_ms = REGRESSED_MS + 2 * log->election_ms;

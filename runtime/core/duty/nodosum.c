@@ -1,5 +1,5 @@
 /* What an operator asks of the whole cluster: to know what is agreed on, to drain a member, and to
- * remove one for ever. */
+ * remove one permanently. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

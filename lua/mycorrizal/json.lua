@@ -148,7 +148,7 @@ local function read_array(source, at, depth)
   if source:sub(at, at) == "]" then return out, at + 1 end
   while true do
     local item, stop = read(source, at, depth + 1)
-    if item == nil then fail(source, skip(source, at), "unsupported null in an array", "EINVAL") end
+    if item == nil then fail(source, skip(source, at), "null is not supported inside a JSON array", "EINVAL") end
     out[#out + 1], at = item, stop
     at = skip(source, at)
     local char = source:sub(at, at)

@@ -108,7 +108,7 @@ end
 local function running_task()
   local task = current
   if not task or coroutine.running() ~= task.co then
-    error("a call that waits must be made in a task (see mycorrizal.task)", 3)
+    error("this call blocks, so it must be made inside a task (see mycorrizal.task)", 3)
   end
   return task
 end

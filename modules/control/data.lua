@@ -12,7 +12,8 @@ local BYTES <const>, EVENTS <const> = "application/octet-stream", "text/event-st
 local READING <const> = { body = "4KiB", patience = "70s" } -- it may wait for a change
 local WRITING <const> = { body = "8MiB", patience = "70s" }
 
-local WAIT <const> = "Waits up to this duration, such as 30s, for the ETag to differ from If-None-Match (long polling)."
+local WAIT <const> = "Waits up to this duration, such as 30s, for the data to change from the version given in "
+  .. "If-None-Match (long polling)."
 local KNOWN <const> = "The ETag of an earlier response. The status is 304 if the data has not changed."
 local ONLY <const> = "The ETag of an earlier response. The request fails with 412 if the value has changed."
 local LAST <const> = "The ID of the last event received. The stream resumes after that event."

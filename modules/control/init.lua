@@ -99,11 +99,12 @@ return {
     },
     webhook_every = {
       type = "string", default = "15s",
-      doc = "Interval between health checks for the webhook. Two consecutive checks must agree.",
+      doc = "Interval between health checks for the webhook. A change is reported after two consecutive checks confirm "
+        .. "it.",
     },
     rate = {
       type = "integer", default = 100,
-      doc = "Rate limit per user, in requests per second, with bursts of 4 times as many. 0 disables it.",
+      doc = "Rate limit per user, in requests per second. Short bursts can be 4 times as large. 0 disables the limit.",
     },
   },
 

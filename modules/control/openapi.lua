@@ -185,7 +185,8 @@ function M.document(calls, routes, version)
       securitySchemes = {
         token = { type = "http", scheme = "bearer", description = "A user's credential, from `pulse user set`." },
         ticket = {
-          type = "http", scheme = "bearer", description = "A daemon's ticket, which changes with each connection.",
+          type = "http", scheme = "bearer", description = "A daemon's credential, which is replaced each time the "
+            .. "daemon connects.",
         },
         session = {
           type = "apiKey", ["in"] = "cookie", name = "mycorrizal",

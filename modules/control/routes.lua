@@ -51,10 +51,11 @@ local function for_users(node, who_asks, calls)
     {
       "GET", "/events", "Streams cluster events as they occur.",
       function(who, request) return events.answer(node, who, request) end,
-      who = "user", gives = STREAM, query = { after = "The ID of the last event received, as in Last-Event-ID." },
+      who = "user", gives = STREAM, query = { after = "The ID of the last event received. It is an alternative to the "
+        .. "header Last-Event-ID." },
     },
     {
-      "GET", "/watch", "Streams the responses of other GET routes, initially and whenever they change.",
+      "GET", "/watch", "Watches other GET routes: sends their current responses, and sends each again when it changes.",
       function(who, request)
         return watch.answer(node, who, calls, request, function() return who_asks:who(request) ~= nil end)
       end,
@@ -107,7 +108,8 @@ local function for_daemons(node)
       function(request) return link:receive(request) end, who = "daemon", limits = { body = "4MiB" },
     },
     {
-      "POST", "/daemons/:name/failed", "Hands over the failed records of a workflow that moves to another daemon.",
+      "POST", "/daemons/:name/failed", "Transfers a workflow's failed records when the workflow moves to another "
+        .. "daemon.",
       function(request) return link:take_failed(request) end, who = "daemon", limits = { body = "1MiB" },
     },
   }

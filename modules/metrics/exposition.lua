@@ -181,7 +181,7 @@ local function write_workflows(out, workflows)
   for _, row in ipairs {
     {
       "buffer_bytes", "gauge", "used",
-      "Bytes that the workflow's sources buffer until all destinations have written them.",
+      "Bytes of received records that the workflow has buffered and not yet delivered.",
     },
     {
       "buffer_limit_bytes", "gauge", "limit",
@@ -216,7 +216,7 @@ local function write_steps(out, workflows)
       by_step(function(step) return step[row[1]] end))
   end
   write_family(out, "mycorrizal_workflow_step_seconds_total", "counter",
-    "Time spent in a step, including a source's wait for records and a destination's wait for writes.",
+    "Time spent in a workflow step, including time that it waited for input or output.",
     by_step(function(step) return step.took_ms / 1000 end))
 end
 

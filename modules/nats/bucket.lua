@@ -266,7 +266,7 @@ local function read_headers(self, bytes)
   local revision <const> = expected and expected:find "^%d+$" and math.tointeger(tonumber(expected))
   if mark and not MARKS[mark] then raise("bad_request", "KV-Operation must be DEL or PURGE") end
   if headers["Nats-Rollup"] ~= (mark == "PURGE" and "sub" or nil) then
-    raise("bad_request", "Nats-Rollup must be 'sub' with KV-Operation PURGE, and absent otherwise")
+    raise("bad_request", "the header Nats-Rollup is allowed only with KV-Operation PURGE, and its value must be 'sub'")
   end
   if expected and not revision then raise("bad_request", "Nats-Expected-Last-Subject-Sequence must be a number") end
   if (headers["Nats-Expected-Stream"] or self.name) ~= self.name then raise "other_stream" end

@@ -199,7 +199,7 @@ local function add_group(source, consumer, notes)
   if not refused then return group:close() end
   must(notes:del(source.key .. consumer.config.name))
   error(refused.cause == "ETOOBIG" and refusal.new("consumers",
-    "a stream can have at most 256 consumers that are durable or use acknowledgements") or refused)
+    "a stream can have at most 256 consumers, counting those that are durable or use acknowledgements") or refused)
 end
 
 -- nil: another was quicker.

@@ -161,7 +161,7 @@ return {
     },
     advertise = {
       type = "string", default = "",
-      doc = "HOST:PORT that other nodes advertise to their clients as this server's address.",
+      doc = "Address (HOST:PORT) of this NATS server that the other nodes advertise to their clients.",
     },
     certificate = { type = "string", default = "", doc = "TLS certificate file (PEM). Without it, TLS is disabled." },
     key = { type = "string", default = "", doc = "TLS private key file (PEM)." },
@@ -171,7 +171,7 @@ return {
     },
     everybody = {
       type = "boolean", default = false,
-      doc = "Gives clients on other machines full access, as long as no users have been created.",
+      doc = "Allows clients on other machines to connect with full access while no users exist.",
     },
     connections = { type = "integer", default = 10000, doc = "Maximum number of open connections." },
     subscriptions = { type = "integer", default = 65536, doc = "Maximum number of subscriptions per client." },

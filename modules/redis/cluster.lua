@@ -29,7 +29,7 @@ function M.septa(node, count)
   end
   for _, septum in ipairs(node:inspect "septum_names" or {}) do
     if septum.name:sub(1, #PREFIX) == PREFIX and not is_ours[septum.name] then
-      return nil, ("option 'shards' cannot be changed: the existing septum %s was created with a value other than "
+      return nil, ("cannot change the option 'shards': the existing septum %s was not created with shards = "
         .. "%d"):format(septum.name, count)
     end
   end

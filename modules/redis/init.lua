@@ -168,10 +168,11 @@ return {
     },
     databases = {
       type = "string", default = "redis*",
-      doc = "Comma-separated names of the septa for databases 0, 1 and so on. NAME* means NAME0 to NAME15.",
+      doc = "Comma-separated names of the septa for databases 0, 1 and so on. NAME* is short for NAME0 to NAME15.",
     },
     septum = {
-      type = "string", default = "kind=durable types=yes", doc = "Options for a septum that is created for a database.",
+      type = "string", default = "kind=durable types=yes", doc = "Options with which the septum of a new database is "
+        .. "created.",
     },
     certificate = { type = "string", default = "", doc = "TLS certificate file (PEM). Without it, TLS is disabled." },
     key = { type = "string", default = "", doc = "TLS private key file (PEM)." },
@@ -181,7 +182,7 @@ return {
     },
     everybody = {
       type = "boolean", default = false,
-      doc = "Gives clients on other machines full access, as long as no users have been created.",
+      doc = "Allows clients on other machines to connect with full access while no users exist.",
     },
     events = {
       type = "string", default = "",
@@ -201,7 +202,7 @@ return {
     },
     patience = {
       type = "string", default = "60s",
-      doc = "Timeout after which a client that is over the `unread` limit and reads nothing is disconnected.",
+      doc = "How long a client can stay over the `unread` limit without reading before it is disconnected.",
     },
   },
 

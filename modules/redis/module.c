@@ -218,7 +218,8 @@ static int push_address(lua_State *L)
 static unsigned check_database(lua_State *L, const struct redis_server *server)
 {
     unsigned database = (unsigned)luaL_checkinteger(L, 2);
-    luaL_argcheck(L, database < server->options.database_count, 2, "the database does not exist");
+    luaL_argcheck(
+        L, database < server->options.database_count, 2, "the Redis database does not exist");
     return database;
 }
 

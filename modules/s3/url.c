@@ -20,7 +20,7 @@ static const struct myco_option s3_options[] = {
     {"ca", MYCO_OPTION_TEXT, S3(ca), .hint = "FILE",
         .doc = "CA certificates to trust instead of the system's."},
     {"timeout", MYCO_OPTION_DURATION, S3(timeout_ms), .initial = "30s", .min = 100, .max = 3600000,
-        .doc = "Maximum time without data transfer in one attempt."},
+        .doc = "How long a request can go without transferring data before the attempt times out."},
     {"attempts", MYCO_OPTION_U64, S3(attempts), .initial = "6", .min = 1, .max = 100,
         .doc = "Maximum attempts per request when the store is busy or unreachable."},
     {"signature", MYCO_OPTION_CHOICE, S3(signature), .choices = "v4,v2", .initial = "v4",

@@ -39,8 +39,8 @@ function M.cluster.store_unreachable(report, facts)
   local names, reason = nodes_in_state(facts, "unreachable")
   if not reason then return end
   report("problem", ("backups fail on %s: %s"):format(table.concat(names, ", "), reason),
-    "restore access to the object store (network, credentials, free space), and uploads resume automatically. If the "
-    .. "store's directory was deleted or replaced, restart the nodes and run pulse backup claim")
+    "restore access to the object store (check the network, credentials and free space); uploads then resume "
+    .. "automatically. If the store's directory was deleted or replaced, restart the nodes and run pulse backup claim")
 end
 
 function M.cluster.store_taken_over(report, facts)
@@ -51,7 +51,7 @@ end
 
 function M.cluster.store_released(report, facts)
   if not any_store(facts, "released") or #nodes_in_state(facts, "none") > 0 then return end
-  report("warning", "the object store was released, so nodes can join with any store",
+  report("warning", "the object store was released (pulse backup release), so nodes can join with any store",
     "when all nodes run with the intended --store, run pulse backup claim")
 end
 
@@ -80,8 +80,8 @@ end
 
 function M.node.store_keys_differ(report, node)
   if store_of(node).state ~= "keys_differ" then return end
-  report("warning", "its store keys differ from those of the leader of mycel, so one of the two nodes cannot read the "
-    .. "other's uploads",
+  report("warning", "its store keys differ from those of the node that coordinates backups (the leader of mycel), so "
+    .. "they cannot read each other's uploads",
     "finish the key rotation: restart every node with the same --store-key file")
 end
 
@@ -111,7 +111,8 @@ function M.node.backup_stalled(report, node, facts)
   if store.state ~= "ok" and store.state ~= "unconfirmed" or store.reason == "" then return end
   if nodes_in_state(facts, "unreachable")[1] or nodes_in_state(facts, "taken_over")[1] then return end
   report("problem", "its data is not backed up: " .. store.reason,
-    "check that the leader of mycel (see `pulse leaders`) is running and has the cluster's --store and --store-key")
+    "check that the node that coordinates backups (the leader of mycel in `pulse leaders`) is running and has the "
+      .. "cluster's --store and --store-key")
 end
 
 function M.node.backup_behind(report, node)

@@ -54,9 +54,10 @@ end
 function M.cluster.backup_history_crowded(report, facts)
   local backup = leader_of(facts)
   if (backup.crowded_window_ms or 0) == 0 then return end
-  report("warning", ("the backup history has %d objects, so restore points older than %s are thinned ahead of schedule")
+  report("warning", ("the backup history has %d objects, which is too many, so restore points older than %s are "
+    .. "thinned ahead of schedule")
     :format(backup.history_objects, text.show_duration(backup.crowded_window_ms)),
-    "in the persistence policy, raise 'every_ms', or add steps to 'thin' that start earlier")
+    "in the persistence policy, upload less often (raise 'every_ms'), or make the steps of 'thin' start earlier")
 end
 
 function M.cluster.store_deletes_refused(report, facts)
@@ -64,13 +65,15 @@ function M.cluster.store_deletes_refused(report, facts)
   if (backup.delete_error or "") == "" or is_store_down(facts) then return end
   report("warning", ("the object store keeps growing, because %d expired objects cannot be deleted: %s")
     :format(backup.undeleted, backup.delete_error),
-    "allow the nodes to delete objects (s3:DeleteObject, or write access to the directory), and deletion resumes")
+    "allow the nodes to delete objects (s3:DeleteObject, or write access to the directory); deletion then resumes "
+      .. "automatically")
 end
 
 function M.cluster.store_slow(report, facts)
   local request_ms = leader_of(facts).request_ms or 0
   if request_ms < SLOW_MS or is_store_down(facts) then return end
-  report("warning", ("a request to the object store takes %s, and a write at level=object needs at least two")
+  report("warning", ("a request to the object store takes %s, and each write at level=object needs at least two "
+    .. "requests")
     :format(text.show_duration(request_ms)), "check the store's load and the network path to it, or use a closer store")
 end
 

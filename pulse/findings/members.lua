@@ -78,14 +78,14 @@ function M.node.node_draining(report, node, facts)
   local holding, undo = holding_of(facts, member), ("pulse drain %s --undo"):format(member.name)
   local copies = holding.copies + holding.joining
   if not has_receiver(facts) then
-    report("warning", "its drain cannot finish, because no other running node accepts data",
+    report("warning", "its drain cannot finish, because no other running node can take its data",
       "start or add a node, or cancel the drain: " .. undo)
   elseif copies > 0 or member.role == "voter" then
     report("warning", ("it is being drained, and still holds %d copies"):format(copies),
       ("run `pulse drain %s` to wait until the drain finishes, or cancel the drain: %s"):format(member.name, undo))
   else
     report("warning", "it is drained, and stores no data",
-      ("stop it and run pulse remove %s, or use it again: %s"):format(member.name, undo))
+      ("stop it and run pulse remove %s, or return it to service: %s"):format(member.name, undo))
   end
 end
 

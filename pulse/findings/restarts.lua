@@ -39,12 +39,12 @@ M.node.replicas_not_compared = rule_for("waiting",
 
 M.node.journal_incomplete = rule_for("incomplete",
   "acknowledged writes are missing from the journal on $nodes, and no other replica is in sync",
-  "stop $nodes and restore the complete data directory; or continue with the longest remaining copy, "
-  .. "or with the backup if that is newer: pulse hypha accept-loss $septum --all-lost")
+  "stop $nodes and restore the complete data directory. Or accept the loss, and continue from the newest remaining "
+  .. "copy or backup: pulse hypha accept-loss $septum --all-lost")
 
 M.node.replicas_diverged = rule_for("diverged",
   "the replica on $nodes has acknowledged writes that this primary lacks, because a data directory was rolled back",
-  "copy the data directory of $nodes if you need those writes, then discard them: "
-  .. "pulse hypha accept-loss $septum --all-lost")
+  "if you need those writes, first copy the data directory of $nodes. Then discard the writes: pulse hypha accept-loss "
+  .. "$septum --all-lost")
 
 return M

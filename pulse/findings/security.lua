@@ -6,9 +6,9 @@ local M <const> = { node = {}, cluster = {} }
 local WARNING_DAYS <const> = 30
 local LIST_DAYS <const> = 3
 local RECENT_MS <const> = 5000 -- a peer that is rejected retries about once per second
-local RENEW <const> = "run `mycorrizal renew` on its machine (without ca.key there, add --join and --token), "
-  .. "or install a certificate from your own CA; no restart is needed"
-local NEW_LIST <const> = "create a new list (openssl ca -gencrl), and put it into the node's --tls directory"
+local RENEW <const> = "run `mycorrizal renew` on the node's machine (add --join and --token if ca.key is not there), "
+  .. "or install a certificate from your own CA. No restart is needed"
+local NEW_LIST <const> = "create a new revocation list (openssl ca -gencrl), and put it into the node's --tls directory"
 
 -- A node of an older version has no such document.
 local function security_of(node) return node.said and node.said.security or {} end
@@ -31,10 +31,10 @@ end
 M.node.certificate_expiry = expiry_rule(
   "mycorrizal_certificate_expires_seconds", "its certificate", "new connections fail", RENEW)
 M.node.ca_expiry = expiry_rule("mycorrizal_ca_expires_seconds", "its CA certificate", "new connections fail",
-  "rotate the CA: run `mycorrizal ca prepare` where ca.key is, and follow its instructions")
+  "rotate the CA: run `mycorrizal ca prepare` on the machine that has ca.key, and follow its instructions")
 M.node.admin_token_expiry = expiry_rule("mycorrizal_admin_token_expires_seconds", "its admin.token",
   "logins with it fail",
-  "run `mycorrizal renew --only admin-token` where ca.key is, and replace all copies of the token")
+  "run `mycorrizal renew --only admin-token` on the machine that has ca.key, and replace all copies of the token")
 
 function M.node.revocation_list_expiry(report, node, facts)
   local days = days_until("mycorrizal_crl_expires_seconds", node, facts)
@@ -56,7 +56,8 @@ end
 function M.cluster.users_not_restored(report, facts)
   for _, node in ipairs(facts.nodes) do
     if node.said and node.said.access_unsaid then
-      return report("problem", "the cluster was restored from a backup without users, so only node owners have access",
+      return report("problem", "the cluster was restored from a backup without users, so access is possible only "
+        .. "through each node's Unix socket",
         "create the users again (pulse user set), or confirm that there were none (pulse user open)")
     end
   end
@@ -159,7 +160,7 @@ function M.cluster.ca_rotation(report, facts)
   local issuers = differences(facts, function(tls) return #tls.trusted > 1 and tls.issuer or nil end)
   if issuers then
     report("warning", ("the nodes' certificates are signed by different CAs (%s)"):format(issuers),
-      "run `mycorrizal renew` for the nodes of the old CA before `mycorrizal ca finish`")
+      "run `mycorrizal renew` for the nodes that still use the old CA, before you run `mycorrizal ca finish`")
   end
 end
 

@@ -21,7 +21,7 @@ function M.node.disk_hung(report, node)
       "repair or reattach the volume of its data directory; if that is not possible, kill the node and replace it")
   elseif timing.disk_hung then
     report("warning", "its disk hung a few seconds ago, so other nodes lead instead",
-      "check the volume of its data directory, and the kernel log; the node leads again after 10s without a hang")
+      "check the volume of its data directory, and the kernel log. The node can lead again after 10s without a hang")
   end
 end
 
@@ -58,8 +58,9 @@ function M.cluster.network_slow(report, facts)
     end
   end
   if not slowest then return end
-  report("warning", ("long round trips have raised the lease from %d ms to %d ms, which slows down failover; "
-    .. "the longest is now %d ms, between %s and %s"):format(slowest.timing.lease_minimum_ms, slowest.timing.lease_ms,
+  report("warning", ("long round trips have raised the lease from %d ms to %d ms, which slows down failover. The "
+    .. "longest round trip is now %d ms, between %s and "
+    .. "%s"):format(slowest.timing.lease_minimum_ms, slowest.timing.lease_ms,
     slowest.peer.round_trip_us // 1000, slowest.name, slowest.peer.name),
     ("check the network; if this latency is expected: pulse lease set %dms"):format(slowest.timing.lease_ms))
 end

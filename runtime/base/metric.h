@@ -9,11 +9,11 @@
 #define MYCO_METRICS(X)                                                                            \
     X(PEERS_CONNECTED, "mycorrizal_peers_connected", GAUGE, "open connections to peers")           \
     X(CERTIFICATE_EXPIRES, "mycorrizal_certificate_expires_seconds", GAUGE,                        \
-        "when this node's peer certificate expires, as Unix time; 0 without TLS")                  \
+        "Unix time at which this node's peer certificate expires, or 0 without TLS")               \
     X(CA_EXPIRES, "mycorrizal_ca_expires_seconds", GAUGE,                                          \
-        "expiry of the CA that signed this node's certificate, as Unix time; 0 without TLS")       \
+        "Unix time at which the CA of this node's certificate expires, or 0 without TLS")          \
     X(ADMIN_TOKEN_EXPIRES, "mycorrizal_admin_token_expires_seconds", GAUGE,                        \
-        "expiry of admin.token in the TLS directory, as Unix time; 0 without that file")           \
+        "Unix time at which admin.token expires, or 0 if the TLS directory has no such file")      \
     X(TLS_FILES_REJECTED, "mycorrizal_tls_files_rejected", GAUGE,                                  \
         "1 if the files in the TLS directory were rejected and the previous ones are in use")      \
     X(TLS_OPTIONAL, "mycorrizal_tls_optional", GAUGE,                                              \
@@ -29,9 +29,10 @@
     X(RESTART_PENDING, "mycorrizal_restart_pending", GAUGE,                                        \
         "1 if the last reload found changes that need a restart")                                  \
     X(CRL_EXPIRES, "mycorrizal_crl_expires_seconds", GAUGE,                                        \
-        "when the certificate revocation list is due for renewal, as Unix time; 0 without one")    \
+        "Unix time at which the certificate revocation list must be renewed, or 0 if there is no " \
+        "list")                                                                                    \
     X(TLS_KEYS, "mycorrizal_tls_keys_renewed_total", COUNTER,                                      \
-        "TLS key updates on open peer connections")                                                \
+        "times that the TLS session key of an open peer connection was renewed")                   \
     X(FRAMES_IN, "mycorrizal_frames_received_total", COUNTER, "frames received from peers")        \
     X(FRAMES_OUT, "mycorrizal_frames_sent_total", COUNTER, "frames sent to peers")                 \
     X(BYTES_IN, "mycorrizal_received_bytes_total", COUNTER, "bytes received from peers")           \
@@ -62,7 +63,7 @@
     X(GOSSIP_BY_TCP, "mycorrizal_gossip_probes_by_tcp_total", COUNTER,                             \
         "failure-detection probes that succeeded over TCP but not over UDP")                       \
     X(FOREIGN_REFUSED, "mycorrizal_foreign_members_refused_total", COUNTER,                        \
-        "member updates ignored because they came from another cluster with the same name")        \
+        "gossip updates ignored because they came from another cluster with the same name")        \
     X(DISCOVERY_RUNS, "mycorrizal_discovery_runs_total", COUNTER, "queries to discovery sources")  \
     X(DISCOVERY_ERRORS, "mycorrizal_discovery_errors_total", COUNTER,                              \
         "failed queries to discovery sources")                                                     \
@@ -72,7 +73,7 @@
     X(MEMBERS_DRAINING, "mycorrizal_members_draining", GAUGE,                                      \
         "members that are being drained or have been drained")                                     \
     X(DRAIN_COPIES, "mycorrizal_drain_copies", GAUGE,                                              \
-        "shard replicas that draining members still hold")                                         \
+        "shard replicas that are still stored on nodes being drained")                             \
     X(HYPHAE_STRANDED, "mycorrizal_hyphae_stranded", GAUGE,                                        \
         "durable shards whose in-sync replicas are all on nodes that are down")                    \
     X(RAFT_TERM, "mycorrizal_consensus_term", GAUGE, "current Raft term")                          \
@@ -81,7 +82,7 @@
     X(RAFT_PROPOSED, "mycorrizal_consensus_proposed_total", COUNTER,                               \
         "commands that this node appended to the Raft log as leader")                              \
     X(RAFT_BATCHES, "mycorrizal_consensus_batches_total", COUNTER,                                 \
-        "batches in which this node appended commands to the Raft log")                            \
+        "batches of commands that this node appended to the Raft log")                             \
     X(SERVERS_REMOVED, "mycorrizal_consensus_servers_removed_total", COUNTER,                      \
         "dead servers that this node removed from the consensus group as leader")                  \
     X(NAPS, "mycorrizal_naps_total", COUNTER, "times that this node entered idle mode")            \
@@ -103,9 +104,10 @@
     X(KEYS, "mycorrizal_keys", GAUGE, "keys for which this node is the primary")                   \
     X(DATA_BYTES, "mycorrizal_data_bytes", GAUGE,                                                  \
         "bytes of keys and values in all primaries and replicas on this node")                     \
-    X(MEMORY_USED, "mycorrizal_memory_used_bytes", GAUGE, "memory that counts against the limit")  \
+    X(MEMORY_USED, "mycorrizal_memory_used_bytes", GAUGE,                                          \
+        "bytes of memory that count against the node's memory limit")                              \
     X(MEMORY_LIMIT, "mycorrizal_memory_limit_bytes", GAUGE,                                        \
-        "the memory limit; 0 if there is none")                                                    \
+        "the node's memory limit in bytes, or 0 if there is none")                                 \
     X(MEMORY_FULL, "mycorrizal_memory_full", GAUGE,                                                \
         "1 while writes that add data are rejected because memory is nearly full")                 \
     X(MEMORY_REJECTED, "mycorrizal_memory_rejected_total", COUNTER,                                \
@@ -114,12 +116,12 @@
         "operations that timed out, or failed for lack of a primary, memory or space")             \
     X(GETS, "mycorrizal_gets_total", COUNTER, "gets served as primary")                            \
     X(GETS_ASKED, "mycorrizal_gets_asked_total", COUNTER,                                          \
-        "gets sent to another node directly from the calling thread, bypassing the event loop")    \
+        "remote reads sent directly from the calling thread, bypassing the event loop")            \
     X(NEAR_BYTES, "mycorrizal_near_bytes", GAUGE, "bytes in this node's near cache")               \
     X(COMPRESSION_IN, "mycorrizal_compression_in_bytes_total", COUNTER,                            \
-        "uncompressed bytes of values that this node wrote to compressed septa as primary")        \
+        "bytes of values written to compressed septa on this primary, before compression")         \
     X(COMPRESSION_OUT, "mycorrizal_compression_out_bytes_total", COUNTER,                          \
-        "compressed bytes of values that this node stored as primary")                             \
+        "bytes of values written to compressed septa on this primary, after compression")          \
     X(EVICTIONS, "mycorrizal_evictions_total", COUNTER, "entries evicted from full caches")        \
     X(PUTS, "mycorrizal_puts_total", COUNTER, "puts and deletes that this node served as primary") \
     X(STREAM_APPENDS, "mycorrizal_stream_appends_total", COUNTER,                                  \
@@ -134,7 +136,8 @@
     X(STREAM_MISSED, "mycorrizal_stream_missed_total", COUNTER,                                    \
         "messages that a stream dropped before a consumer group acknowledged them")                \
     X(STREAM_LAG, "mycorrizal_stream_lag", GAUGE,                                                  \
-        "messages in this node's primary partitions that consumer groups have not acknowledged")   \
+        "messages awaiting a consumer group's acknowledgement, in the partitions that this node "  \
+        "leads")                                                                                   \
     X(STREAM_SEGMENTS, "mycorrizal_stream_segments_total", COUNTER,                                \
         "segments of old stream messages uploaded to the object store")                            \
     X(STREAM_LOADS, "mycorrizal_stream_loads_total", COUNTER,                                      \
@@ -154,7 +157,7 @@
     X(JOURNAL_BYTES, "mycorrizal_journal_bytes_total", COUNTER, "bytes appended to the journal")   \
     X(JOURNAL_SYNCS, "mycorrizal_journal_syncs_total", COUNTER, "group commits of the journal")    \
     X(SHARDS_COMPARING, "mycorrizal_shards_comparing", GAUGE,                                      \
-        "primary shards on this node that wait to be compared with replicas after a restart")      \
+        "primary shards on this node that must be compared with their replicas after a restart")   \
     X(SHARDS_INCOMPLETE, "mycorrizal_shards_incomplete", GAUGE,                                    \
         "primary shards on this node that lack acknowledged writes")                               \
     X(PUBLISHED, "mycorrizal_published_total", COUNTER, "messages published here")                 \
@@ -185,15 +188,16 @@
     X(STORE_UNREACHABLE, "mycorrizal_store_unreachable", GAUGE,                                    \
         "1 while this node's requests to the object store fail")                                   \
     X(STORE_MISMATCH, "mycorrizal_store_mismatch", GAUGE,                                          \
-        "1 while this node cannot prove that it has the cluster's store and key")                  \
+        "1 while this node's object store or store key is not confirmed to be the cluster's")      \
     X(STORE_TAKEN_OVER, "mycorrizal_store_taken_over", GAUGE,                                      \
         "1 while the object store belongs to another cluster")                                     \
     X(STORE_REJECTED, "mycorrizal_store_rejected_nodes", GAUGE,                                    \
-        "nodes that this node recently rejected for a wrong store or key")                         \
+        "nodes that this node recently refused to admit because their object store or store key "  \
+        "was wrong")                                                                               \
     X(STORE_LOADS_FAILING, "mycorrizal_store_loads_failing", GAUGE,                                \
-        "shards that this node fails to load from the object store")                               \
+        "shards that this node currently cannot load from the object store")                       \
     X(STORE_HELD, "mycorrizal_store_held", GAUGE,                                                  \
-        "writes on this node whose acknowledgement waits for the object store")                    \
+        "writes on this node that are waiting for their upload to the object store")               \
     X(STORE_BEHIND_BYTES, "mycorrizal_store_behind_bytes", GAUGE,                                  \
         "bytes committed by this node's primaries that are not backed up yet")                     \
     X(STORE_BEHIND_MS, "mycorrizal_store_behind_ms", GAUGE,                                        \
@@ -201,7 +205,7 @@
     X(STORE_ORPHANS, "mycorrizal_store_orphans_total", COUNTER,                                    \
         "orphaned objects deleted because no manifest referred to them")                           \
     X(STORE_REQUEST_MS, "mycorrizal_store_request_ms", GAUGE,                                      \
-        "latency of object store requests, measured on the leader of mycel")                       \
+        "latency of object store requests, measured on the node that coordinates backups")         \
     X(BACKUP_CHECK_FAILING, "mycorrizal_backup_check_failing", GAUGE,                              \
         "1 if this node's last check of the backup could not finish")                              \
     X(S3_REQUESTS, "mycorrizal_store_s3_requests_total", COUNTER,                                  \
@@ -211,7 +215,7 @@
     X(BACKUP_DAMAGE_FOUND, "mycorrizal_backup_damage_found_total", COUNTER,                        \
         "objects of the newest backup found missing or corrupted")                                 \
     X(BACKUP_DAMAGED, "mycorrizal_backup_damaged_objects", GAUGE,                                  \
-        "damaged data objects that are not replaced yet")                                          \
+        "damaged backup objects that have not been uploaded again yet")                            \
     X(BACKUP_HISTORY_LOST, "mycorrizal_backup_history_lost_objects", GAUGE,                        \
         "backup objects that were found to be lost since the last full backup")                    \
     X(BACKUP_SEGMENTS_LOST, "mycorrizal_backup_lost_segments", GAUGE,                              \
@@ -219,7 +223,7 @@
     X(BACKUP_UNDELETED, "mycorrizal_backup_undeleted_objects", GAUGE,                              \
         "expired objects that could not be deleted")                                               \
     X(BACKUP_HISTORY_OBJECTS, "mycorrizal_backup_history_objects", GAUGE,                          \
-        "objects that only older restore points need")                                             \
+        "backup objects that are retained only for older restore points")                          \
     X(BACKUP_RESTORE_POINTS, "mycorrizal_backup_restore_points", GAUGE,                            \
         "restore points in the object store")                                                      \
     X(MANIFESTS, "mycorrizal_store_manifests_total", COUNTER, "manifests written")                 \
@@ -228,9 +232,9 @@
     X(EVENTS_CONSENSUS, "mycorrizal_events_consensus_total", COUNTER, "consensus group events")    \
     X(EVENTS_LEASE, "mycorrizal_events_lease_total", COUNTER, "lease and event-loop events")       \
     X(EVENTS_HYPHA, "mycorrizal_events_hypha_total", COUNTER,                                      \
-        "events about shards and their primaries")                                                 \
+        "recorded events about shards and their primaries")                                        \
     X(EVENTS_CLUSTER, "mycorrizal_events_cluster_total", COUNTER,                                  \
-        "events about septa, policies, features and keys")                                         \
+        "recorded events about septa, policies, features and keys")                                \
     X(EVENTS_WORKFLOW, "mycorrizal_events_workflow_total", COUNTER, "workflow events")             \
     X(LUA_ERRORS, "mycorrizal_lua_errors_total", COUNTER, "errors raised in Lua tasks")            \
     X(POLICY_REFUSED, "mycorrizal_policy_refused_total", COUNTER,                                  \
@@ -245,7 +249,7 @@
     X(RELAY_DROPPED, "mycorrizal_relay_dropped_total", COUNTER,                                    \
         "relayed messages dropped because they could not be forwarded")                            \
     X(ROUTE_RESETS, "mycorrizal_route_resets_total", COUNTER,                                      \
-        "sessions through hub nodes that broke and were restarted")
+        "relayed connections (through hub nodes) that broke and were re-established")
 
 enum myco_metric {
 #define X(symbol, name, kind, help) MYCO_METRIC_##symbol,

@@ -300,7 +300,9 @@ static void check_complete(struct backup *backup, const struct myco_manifest *ma
         if (shard->section_count) continue;
         const struct myco_septum_record *septum = myco_state_septum(state, shard->septum);
         backup->damaged++;
-        fprintf(stderr, "missing: shard %u of septum %s was not uploaded after a claim\n",
+        fprintf(stderr,
+            "missing: shard %u of septum %s was not uploaded after a claim of the store (pulse "
+            "backup claim)\n",
             shard->hypha, septum ? septum->name : "(deleted)");
     }
     myco_state_free(state);
@@ -450,7 +452,8 @@ static int restore_into(struct backup *backup, struct backup_store *target,
         rc = backup_write(target, chain, manifest, err);
     }
     if (rc == 0 && !in_place && backup_delete(target, COPYING, err))
-        fprintf(stderr, "the copy is complete, but an unused object remains: %s\n", err->message);
+        fprintf(stderr, "the backup was copied, but an unused object could not be deleted: %s\n",
+            err->message);
     myco_manifest_free(&newest);
     myco_chain_free(chain);
     return rc;
@@ -463,7 +466,8 @@ static int restore(struct backup *backup, struct myco_err *err)
     char text[32];
     const char *to_key = backup->to_key || backup->to_plain ? backup->to_key : backup->key;
     if ((backup->to_key || backup->to_plain) && !backup->to)
-        return myco_err(err, MYCO_EINVAL, "--to-key and --to-plain apply to a copy: add --to URL");
+        return myco_err(err, MYCO_EINVAL,
+            "--to-key and --to-plain apply only when the backup is copied: add --to URL");
     if (backup->to_key && backup->to_plain)
         return myco_err(err, MYCO_EINVAL, "specify either --to-key or --to-plain, not both");
     int rc = load(backup, err);
@@ -502,8 +506,9 @@ static int restore(struct backup *backup, struct myco_err *err)
     }
 
 static const struct myco_option list_table[] = {STORE,
-    {"all", MYCO_OPTION_BOOL, FIELD(all), .doc = "list all manifests, not only the newest 50"},
-    {"json", MYCO_OPTION_BOOL, FIELD(json), .doc = "print one line of JSON per manifest"}, {0}};
+    {"all", MYCO_OPTION_BOOL, FIELD(all), .doc = "list all restore points, not only the newest 50"},
+    {"json", MYCO_OPTION_BOOL, FIELD(json), .doc = "print one line of JSON per restore point"},
+    {0}};
 static const struct myco_option verify_table[] = {STORE,
     {"at", MYCO_OPTION_TEXT, FIELD(at), .hint = "TIME",
         .doc = "time of the backup to verify: a UTC time such as 2026-11-22T07:30:00Z, or an age "
@@ -518,11 +523,13 @@ static const struct myco_option restore_table[] = {STORE,
     {"to", MYCO_OPTION_TEXT, FIELD(to), .hint = "URL",
         .doc =
             "copy the backup to this empty store; a cluster with any name can start from the copy"},
-    {"to_key", MYCO_OPTION_TEXT, FIELD(to_key), .hint = "FILE", .doc = "keys that encrypt the copy",
+    {"to_key", MYCO_OPTION_TEXT, FIELD(to_key), .hint = "FILE",
+        .doc = "keys with which to encrypt the copy given by --to",
         .shown = "the keys of --store-key"},
     {"to_plain", MYCO_OPTION_BOOL, FIELD(to_plain), .doc = "write the copy without encryption"},
     {"skip_missing", MYCO_OPTION_BOOL, FIELD(skip_missing),
-        .doc = "restore a septum as empty if its objects have expired or are lost"},
+        .doc = "if a septum's backup data has expired or is lost, restore the septum empty instead "
+               "of failing"},
     {"force", MYCO_OPTION_BOOL, FIELD(force),
         .doc = "restore even if a cluster appears to be writing to the store, and block its "
                "further writes"},

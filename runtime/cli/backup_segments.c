@@ -51,7 +51,7 @@ static bool look_at(const struct myco_table_item *item, void *data)
         myco_segment_free(&segment);
     } else {
         int rc = myco_err(&err, MYCO_ECORRUPT,
-            "the record of the segment that starts at message %llu is corrupt",
+            "the metadata of the stream segment that starts at message %llu is corrupt",
             (unsigned long long)first);
         tell_failure(looking, rc, &err);
     }

@@ -95,7 +95,7 @@ static int claim_above(struct backup_store *store, struct myco_chain *chain, uin
         myco_chain_claim(chain, cluster, on_chain, &answer);
         wait_for(store, &answer);
         if (answer.status)
-            return myco_err_wrap(err, "cannot claim the store for a new cluster incarnation");
+            return myco_err_wrap(err, "cannot claim the store for the restored cluster");
         *incarnation = claim.incarnation;
         myco_manifest_free(&claim);
     }
@@ -113,7 +113,7 @@ int backup_read_owner(struct backup_store *store, uint64_t *cluster, struct myco
     *cluster = claim.cluster;
     myco_manifest_free(&claim);
     myco_chain_free(chain);
-    return answer.status ? myco_err_wrap(err, "cannot read which cluster owns the store") : 0;
+    return answer.status ? myco_err_wrap(err, "cannot determine which cluster owns the store") : 0;
 }
 
 /* ── life ── */
@@ -243,8 +243,8 @@ static int check_position(
     myco_free(list);
     if (rc || !myco_chain_position_before(last, position)) return rc;
     myco_manifest_key(key, position.epoch, position.sequence);
-    return myco_err(
-        err, MYCO_ECORRUPT, "the newest manifests, up to at least %s, are missing", key);
+    return myco_err(err, MYCO_ECORRUPT,
+        "the newest manifests of the backup, up to at least %s, are missing", key);
 }
 
 int backup_check_marker(struct backup_store *store, uint64_t newest_epoch, struct myco_err *err)
@@ -273,9 +273,9 @@ static int take_over(struct backup_store *store, struct myco_chain *chain, uint6
     struct answer taken = {.err = err, .manifest = newest};
     myco_chain_take_over(chain, incarnation << 48 | 1, on_chain, &taken);
     wait_for(store, &taken);
-    return taken.status
-               ? myco_err_wrap(err, "cannot take over the manifests from the previous cluster")
-               : 0;
+    return taken.status ? myco_err_wrap(err,
+                              "cannot take over the backup manifests from the previous cluster")
+                        : 0;
 }
 
 /* Salvaging starts only after a failure, because it also accepts a manifest that a running cluster
@@ -287,7 +287,7 @@ int backup_take_over(struct backup_store *store, struct myco_chain *chain, uint6
     memset(newest, 0, sizeof *newest);
     int rc = backup_read_owner(store, &cluster, err);
     if (in_place && myco_chain_is_unreadable(rc)) {
-        fprintf(stderr, "%s; the next cluster may have any name\n", err->message);
+        fprintf(stderr, "%s; a cluster with any name can start from this store\n", err->message);
         myco_chain_salvage(chain);
         rc = 0;
     }

@@ -47,8 +47,8 @@ static int prepare(const char *dir, const struct myco_ca *ca, struct myco_err *e
             myco_secret_exists(dir, NEXT_KEY) ? "switch" : "finish");
     if (myco_secret_exists(dir, "crl.pem"))
         return myco_err(err, MYCO_EEXISTS,
-            "%s/crl.pem would reject certificates of a new CA: revoke its nodes with `pulse "
-            "revoke`, then remove crl.pem from every node",
+            "%s/crl.pem would reject certificates of a new CA. Revoke the nodes that it lists with "
+            "`pulse revoke`, then remove crl.pem from every node",
             dir);
     int rc = add_new_ca(dir, err);
     if (rc == 0)

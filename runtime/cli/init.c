@@ -44,11 +44,12 @@ static const struct myco_option token_table[] = {
         .shown = "the *.tls directory in the current directory that contains ca.key, if there is "
                  "exactly one"},
     {"name", MYCO_OPTION_TEXT, FIELD(name), .hint = "NODE",
-        .doc = "restrict the token to the node with this name, which may be an existing member",
+        .doc = "allow only the node with this name to use the token; the node can be an existing "
+               "member",
         .shown = "any one new node"},
     {"user", MYCO_OPTION_TEXT, FIELD(user), .hint = "USER",
-        .doc = "issue a token for this user of pulse instead of for a node; the user's roles "
-               "determine the permissions"},
+        .doc = "issue the token for this user instead of for a node; the user's roles determine "
+               "its permissions"},
     {"ttl", MYCO_OPTION_DURATION, FIELD(ttl_ms), .min = 1000, .doc = "lifetime of the token",
         .shown = TOKEN_TTL ", or 365d with --user"},
     {0}};

@@ -62,7 +62,7 @@ static int uninstall_command(int argc, char **argv, struct myco_err *err)
 
 const struct myco_command myco_daemon_uninstall_command = {.name = "daemon uninstall",
     .usage = "",
-    .summary = "remove the service, and list what remains",
+    .summary = "remove the daemon's service, and list leftover data",
     .doc = "Stops the service that `daemon install` created and removes its systemd unit. Lists "
            "what remains on this machine and elsewhere, such as data and replication slots, and "
            "how to remove it.",

@@ -99,8 +99,8 @@ const struct myco_option myco_run_options[] = {
     {"data", MYCO_OPTION_TEXT, NODE(data), .hint = "DIR",
         .doc = "directory in which this node stores its data", .shown = "NAME.myco"},
     {"no_rejoin", MYCO_OPTION_BOOL, NODE(no_rejoin),
-        .doc = "fail to start if the data directory is corrupt, instead of moving it aside and "
-               "rejoining through --join as a new node"},
+        .doc = "fail to start if the data directory is corrupt. Without this option, the node "
+               "moves the directory aside and rejoins through --join as a new node"},
     {"store", MYCO_OPTION_TEXT, NODE(store), .check = check_store, .hint = "URL",
         .doc = "object store for backups: file:DIR or s3://…", .shown = "none"},
     {"labels", MYCO_OPTION_LIST, NODE(labels), .check = check_label, .hint = "KEY=VALUE,…",
@@ -115,8 +115,8 @@ const struct myco_option myco_run_options[] = {
                "'accept', then 'prefer', then 'require'; the first two also admit peers without "
                "TLS. Modes"},
     {"token", MYCO_OPTION_TEXT, RUN(token), .secret = true, .check = check_plain, .hint = "TOKEN",
-        .doc = "token from `mycorrizal token`, with which a node that has no certificate requests "
-               "one through --join; with --control, the token from `pulse daemon invite`"},
+        .doc = "token for joining: from `mycorrizal token` for a node that needs a certificate "
+               "(with --join), or from `pulse daemon invite` for a daemon (with --control)"},
     {"control", MYCO_OPTION_LIST, RUN(control), .check = check_control, .hint = "URL,…",
         .doc = "run this node as a daemon of the control plane at this URL, which assigns "
                "workflows to it"},
@@ -139,19 +139,19 @@ const struct myco_option myco_run_options[] = {
         .doc = "run this Lua script in the node, and reload it when the file changes; can be "
                "repeated"},
     {"timeout", MYCO_OPTION_DURATION, NODE(timeout_ms), .min = 1,
-        .doc = "timeout for calls that do not specify one; the default increases automatically on "
-               "slow disks and networks",
+        .doc = "timeout for calls that do not specify their own; the default increases "
+               "automatically on slow disks and networks",
         .shown = "5s"},
     {"lease", MYCO_OPTION_DURATION, NODE(lease_ms), .initial = "300ms", .min = 50, .max = 60000,
         .doc = "minimum lease duration of a new cluster; change it later with `pulse lease set`"},
     {"no_nap", MYCO_OPTION_BOOL, NODE(no_nap),
-        .doc = "disable idle mode, so that the first operation after an idle period does not wait "
-               "for a lease; an idle node then uses several times as much CPU"},
+        .doc = "disable idle mode. The first operation after an idle period then does not wait for "
+               "a lease, but an idle node uses several times as much CPU"},
     {"value_size_max", MYCO_OPTION_SIZE, NODE(value_size_max), .initial = "8MiB", .min = 1024,
         .max = MYCO_VALUE_SIZE_MAX, .doc = "maximum size of one value"},
     {"disk_reserve", MYCO_OPTION_SIZE, NODE(disk_reserve), .initial = "64MiB", .min = 1,
-        .doc =
-            "free space to reserve on the disk of --data; below it, streams reject new messages"},
+        .doc = "free space to keep on the disk of the data directory; when less is free, streams "
+               "reject new messages"},
     {"memory", MYCO_OPTION_SIZE, NODE(memory_max), .min = 1 << 20,
         .doc = "memory limit of the process; near it, caches evict entries and other writes fail "
                "(default: 90 % of the cgroup limit or of the machine's memory)"},
@@ -163,7 +163,7 @@ const struct myco_option myco_run_options[] = {
         .doc = "directory of the library's Lua modules",
         .shown = "$MYCORRIZAL_LUA, or the installed location"},
     {"no_lua", MYCO_OPTION_BOOL, NODE(no_lua),
-        .doc = "run without Lua: pulse cannot connect, only built-in policies apply, and the "
+        .doc = "run without Lua. Pulse cannot connect, only built-in policies apply, and the "
                "configuration cannot declare septa or modules"},
     {"events_max", MYCO_OPTION_U64, NODE(events_max), .hint = "N", .min = 16,
         .max = MYCO_EVENTS_MAX, .doc = "number of events to retain in memory for `pulse events`",

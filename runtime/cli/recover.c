@@ -141,8 +141,8 @@ static int judge_others(const struct recover *recover, struct myco_err *err)
     const struct recover_other *other = first_that(recover, RECOVER_ANSWERS);
     if (other)
         return myco_err(err, MYCO_EBUSY,
-            "node '%s' is still responding at %s: stop it before you recover, or do not recover "
-            "this cluster",
+            "node '%s' is still responding at %s: stop it before you recover the cluster. If it "
+            "works, recovery may not be needed",
             other->member->name, myco_addr_text(&other->member->addr, addr));
     other = recover->yes || recover->dry_run ? NULL : first_that(recover, RECOVER_SILENT);
     if (other)
@@ -166,8 +166,8 @@ static int judge_voters(const struct recover *recover, struct myco_err *err)
         bool named = is_named(recover, server->id);
         if (server->role == MYCO_ROLE_VOTER && !named && !recover->dry_run)
             return myco_err(err, MYCO_EINVAL,
-                "the voter '%s' is not listed in --lost: list it if it is lost; otherwise start "
-                "it, and no recovery is needed",
+                "the voter '%s' is not listed in --lost. If it is lost, add it to that list; "
+                "otherwise start it, and no recovery is needed",
                 name_of(recover, server->id));
     }
     if (!votes)
@@ -238,7 +238,8 @@ static void print_outcome(const struct recover *recover)
     if (!myco_state_feature(recover->state, MYCO_FEATURE_REMOVAL))
         printf("the cluster runs an older version that cannot ban the lost nodes: delete their "
                "data directories\n");
-    printf("then run pulse doctor: shards that are older than their backup wait for accept-loss\n");
+    printf("then run pulse doctor: shards that are older than their backup stay unavailable until "
+           "you run accept-loss\n");
     print_lost_hyphae(recover, true);
 }
 
@@ -320,7 +321,7 @@ static const struct myco_option table[] = {
     {"lost", MYCO_OPTION_LIST, FIELD(lost_names), .hint = "NAME,…",
         .doc = "names of all other voters; they are banned from rejoining"},
     {"yes", MYCO_OPTION_BOOL, FIELD(yes),
-        .doc = "confirm that members that do not respond are lost, and are not still serving "
+        .doc = "confirm that the members that do not respond are lost, rather than still running "
                "behind a network partition"},
     {"dry_run", MYCO_OPTION_BOOL, FIELD(dry_run),
         .doc = "show the node's state and the planned changes without changing anything"},

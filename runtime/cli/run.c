@@ -357,7 +357,8 @@ const struct myco_command myco_run_command = {.name = "run",
 
 static const struct myco_option check_options[] = {
     {"config", MYCO_OPTION_TEXT, 0, sizeof(char *), .hint = "FILE.lua",
-        .doc = "configuration file to check; an alternative to the argument", .needed = true},
+        .doc = "configuration file to check (the same as passing it as an argument)",
+        .needed = true},
     {0}};
 
 static int check_file(const char *file, struct myco_err *err)

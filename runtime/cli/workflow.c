@@ -112,8 +112,8 @@ static const struct myco_option run_options[] = {
         .shown = "NAME.myco next to the workflow file"},
     CONFIG_OPTION,
     {"from", MYCO_OPTION_TEXT, AT(from), .hint = "start|now|TIME",
-        .doc = "reset the position: to the start of the sources, to now, or to an earlier time, "
-               "given as 2026-12-24T10:00:00Z or as an age such as 90m",
+        .doc = "where to start reading: 'start' (the beginning of the sources), 'now', a time such "
+               "as 2026-12-24T10:00:00Z, or an age such as 90m",
         .shown = "resume from the saved position"},
     {"yes", MYCO_OPTION_BOOL, AT(yes), .doc = "do not ask for confirmation"},
     {"patience", MYCO_OPTION_DURATION, AT(patience_ms), .initial = "30s",
@@ -223,8 +223,8 @@ const struct myco_command myco_workflow_new_command = {.name = "workflow new",
     {                                                                                              \
         "connect", MYCO_OPTION_TEXT, AT(connect),                                                  \
             .hint = "ADDRESS",                                                                     \
-            .doc =                                                                                 \
-                "address of the node to use without --control, in the format of `pulse --connect`" \
+            .doc = "address of the node to connect to if --control is not given, in the format "   \
+                   "of `pulse --connect`"                                                          \
     }
 
 static const struct myco_option apply_options[] = {CONTROL_OPTIONS,

@@ -293,13 +293,14 @@ static void receive_plain(
         refuse(swim, &from->addr, "malformed");
     } else if (opening->how == MYCO_OPENED &&
                (header.id != opening->id || header.generation != opening->generation)) {
-        refuse(swim, &from->addr, "encrypted by a node other than its stated sender");
+        refuse(
+            swim, &from->addr, "the datagram was encrypted by a node other than its stated sender");
     } else if (header.id == swim->self.pub.id) {
         receive_own(swim, from, &header, reader);
     } else {
         const struct myco__member *sender = myco__member_get(swim, header.id);
         if (sender && sender->pub.generation > header.generation) {
-            refuse(swim, &from->addr, "sent before the sender's last restart");
+            refuse(swim, &from->addr, "the datagram was sent before its sender's last restart");
             tell_elder(swim, from, sender, reader);
             return;
         }

@@ -95,8 +95,8 @@ static int find_ca(
     ERR_clear_error();
     if (ok) return 0;
     return myco_err(err, MYCO_EDENIED,
-        "the node at this address is not in the token's cluster, or cannot sign certificates: use "
-        "a node that has the CA's key");
+        "the node at this address does not belong to the cluster that issued the token, or cannot "
+        "sign certificates: use a node that has the CA's key");
 }
 
 static int take(

@@ -223,7 +223,8 @@ static int write_key_file(
     if (!S_ISREG(file.st_mode) || !(file.st_mode & S_IWUSR))
         return myco_err(err, MYCO_EDENIED, "%s is read-only", node->key);
     if (is_same_file(path, node->store_key))
-        return myco_err(err, MYCO_EDENIED, "%s also holds the keys of the object store", node->key);
+        return myco_err(err, MYCO_EDENIED,
+            "%s also holds the keys of the object store, so it is not rewritten", node->key);
     char *slash = strrchr(path, '/');
     const char *folder = slash == path ? "/" : path, *name = slash + 1;
     *slash = '\0';

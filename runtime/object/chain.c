@@ -90,8 +90,8 @@ static void write_fenced(struct chain_task *task)
             "backup epoch %" PRIu64 " was superseded by epoch %" PRIu64, task->own.epoch,
             task->found.sealed_by);
     } else {
-        snprintf(message, sizeof(message), "%s was written by another writer of the same epoch",
-            task->key);
+        snprintf(message, sizeof(message),
+            "manifest %s was written by another node in the same backup epoch", task->key);
     }
     myco__chain_finish(task, MYCO_EFENCED, message, NULL);
 }
@@ -124,7 +124,8 @@ static int check_writer(const struct myco_chain *chain, struct myco_err *err)
         return myco_err(err, MYCO_EFENCED, "backup epoch %" PRIu64 " was superseded by a newer one",
             chain->epoch);
     if (chain->epoch == 0)
-        return myco_err(err, MYCO_ENOTLEADER, "this node has not taken over the backup manifests");
+        return myco_err(
+            err, MYCO_ENOTLEADER, "this node is not the one that writes the backup manifests");
     return 0;
 }
 

@@ -390,7 +390,7 @@ void myco_chain_sweep(struct myco_chain *chain, const struct myco_object_info *i
     chain->history.undeleted = 0;
     chain->history.delete_error[0] = 0;
     myco__chain_fail_later(task, is_newest ? 0 : MYCO_EFENCED,
-        is_newest ? "" : "the store has manifests of a newer epoch");
+        is_newest ? "" : "another node has taken over and written newer backup manifests");
 }
 
 /* ── The state of the history ── */

@@ -86,7 +86,7 @@ void myco_chain_latest(struct myco_chain *chain, myco_chain_cb cb, void *data)
 static void segments_listed(struct chain_task *task)
 {
     if (task->status == 0 && task->key_count > 0)
-        myco__chain_finish(task, MYCO_EEXISTS, "the object store holds backup data", NULL);
+        myco__chain_finish(task, MYCO_EEXISTS, "the object store already holds backup data", NULL);
     else
         myco__chain_finish(task, task->status, task->message, NULL);
 }
@@ -228,7 +228,7 @@ static void before_seal_read(struct chain_task *task)
     if (!readable(task, task->seal_sequence - 1)) return;
     if (task->found.seal) {
         myco__chain_fail(task, MYCO_ECORRUPT,
-            "%s is an end-of-epoch marker, but it follows another marker instead of a manifest",
+            "the backup is corrupt: %s marks the end of an epoch, but no manifest precedes it",
             task->key);
         return;
     }

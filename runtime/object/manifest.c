@@ -258,11 +258,13 @@ static const char *section_fault(const struct myco_manifest *manifest,
         return "a shard's backup refers to an object that is not listed";
     uint64_t size = manifest->objects[section->object].size;
     if (section->at > size || section->size > size - section->at)
-        return "a section of a shard's backup extends beyond the end of its object";
-    if (section->to < section->from) return "a section of a shard's backup ends before it begins";
+        return "a shard's backup is corrupted: a section extends beyond the end of its object";
+    if (section->to < section->from)
+        return "a shard's backup is corrupted: a section ends before it begins";
     if (before == NULL)
-        return section->snapshot || section->from == 0 ? NULL
-                                                       : "the first section of a shard is missing";
+        return section->snapshot || section->from == 0
+                   ? NULL
+                   : "a shard's backup is incomplete: the first section is missing";
     return !section->snapshot && section->from == before->to
                ? NULL
                : "a shard's backup is incomplete: there is a gap between two sections of its log";

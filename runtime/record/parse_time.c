@@ -36,7 +36,7 @@ static const struct myco_option table[] = {
     {"pattern", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct settings, pattern),
         .doc = "time format, as for strftime()"},
     {"zone", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct settings, zone),
-        .doc = "time zone of times that have none, such as +01:00 or UTC"},
+        .doc = "time zone to assume for times that do not specify one, such as +01:00 or UTC"},
     {0}};
 
 static void free_form(struct rec_parse_form *form)

@@ -49,7 +49,7 @@ static void clean(struct rec_changer *changer, struct rec_batch *batch, struct r
 
 static const struct myco_option table[] = {
     {"empty", MYCO_OPTION_CHOICE, MYCO_OPTION_AT(struct clean, empty), .choices = "keep,null,drop",
-        .initial = "keep", .doc = "action for an empty string"},
+        .initial = "keep", .doc = "what to do when a field is an empty string"},
     {0}};
 
 static const struct rec_change change = {

@@ -146,7 +146,9 @@ static int load_log_record(
         uint64_t epoch = record->epoch;
         myco__hypha_record_free(record);
         if (known) return 0;
-        return myco_err(err, MYCO_ECORRUPT, "record %llu of epoch %llu does not follow %llu",
+        return myco_err(err, MYCO_ECORRUPT,
+            "the shard's log is out of order: record %llu of epoch %llu does not follow record "
+            "%llu",
             (unsigned long long)offset, (unsigned long long)epoch, (unsigned long long)log->last);
     }
     drop_staging(hypha);
@@ -159,7 +161,8 @@ static int load_cut(struct myco_hypha *hypha, uint64_t offset, struct myco_err *
 {
     if (offset < hypha->log.applied) {
         return myco_err(err, MYCO_ECORRUPT,
-            "the journal truncates a shard at offset %llu, before its committed offset",
+            "the journal is corrupted: it truncates a shard at offset %llu, which would remove "
+            "committed records",
             (unsigned long long)offset);
     }
     drop_staging(hypha);
@@ -172,13 +175,16 @@ static int load_reset(struct myco_hypha *hypha, struct myco_slice bytes, struct 
 {
     struct myco_reader reader = myco_reader(bytes.data, bytes.size);
     bool first = myco_read_u8(&reader) != 0;
-    if (reader.bad) return myco_err(err, MYCO_ECORRUPT, "a stored shard replica is empty");
+    if (reader.bad)
+        return myco_err(
+            err, MYCO_ECORRUPT, "a stored shard replica is corrupted: its journal record is empty");
     if (first) {
         drop_staging(hypha);
         hypha->staging = myco__staging_new(hypha);
     }
     if (hypha->staging == NULL) {
-        return myco_err(err, MYCO_ECORRUPT, "the beginning of a stored shard replica is missing");
+        return myco_err(
+            err, MYCO_ECORRUPT, "a stored shard replica is corrupted: its beginning is missing");
     }
     return feed_staging(hypha, myco_read_bytes(&reader, myco_read_left(&reader)), err);
 }

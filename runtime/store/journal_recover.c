@@ -167,7 +167,8 @@ static int segment_tail(struct walk *walk, struct myco_slice bytes, uint64_t seq
     if (!walk->is_last) return damaged(walk, walk->end, "invalid record in a completed segment");
     uint64_t mark = myco__watermark_search(bytes, walk->end, walk->nonce);
     if (mark >= sequence)
-        return damaged(walk, walk->end, "the record differs from the one that was committed");
+        return damaged(
+            walk, walk->end, "the journal record differs from the one that was committed");
     if (!walk->give) {
         MYCO_WARN(walk->journal->env->log, "journal",
             "truncated an incomplete write at the end of the journal",
@@ -199,7 +200,7 @@ static int segment_records(struct walk *walk, struct myco_slice bytes, uint64_t 
         walk->end = next;
     }
     if (walk->is_last || walk->mark_is_last) return 0;
-    return damaged(walk, walk->end, "a completed segment has no end marker");
+    return damaged(walk, walk->end, "a completed journal segment has no end marker");
 }
 
 static int segment_walk(struct walk *walk, uint64_t first, bool is_oldest, struct myco_buf *bytes)
@@ -407,7 +408,7 @@ static int recover_found(struct myco_journal *journal, struct found *found, stru
     walk.give = true;
     status = segments_walk(&walk, found);
     if (status == 0 && walk.end != end)
-        status = damaged(&walk, walk.end, "the segment changed between two reads");
+        status = damaged(&walk, walk.end, "the journal segment changed while it was being read");
     if (status == 0 && walk.unmarked.failed)
         status =
             myco_err(err, MYCO_ENOMEM, "cannot read %s: %s", walk.path, myco_strerror(MYCO_ENOMEM));

@@ -120,7 +120,7 @@ int myco__fence_publish(struct myco_bus *bus, const struct myco_msg *msg, struct
     uint64_t known = newer(bus, &key, fence);
     if (key.ahead)
         return myco_err(err, MYCO_EUNAVAILABLE,
-            "epoch %llu of '%s' has not been granted, as far as this node knows",
+            "the fencing token is not valid: this node knows of no epoch %llu of '%s'",
             (unsigned long long)fence->epoch, fence->name);
     if (known)
         return myco_err(err, MYCO_EFENCED,

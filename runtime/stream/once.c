@@ -127,7 +127,7 @@ int myco_bus_publish_once(struct myco_bus *bus, const struct myco_msg *msg,
 {
     if (!msg->id)
         return myco_err(
-            err, MYCO_EINVAL, "a message must have an ID if its delivery is to be confirmed");
+            err, MYCO_EINVAL, "delivery can be confirmed only for a message that has an ID");
     int rc = myco_bus_publish_message(bus, msg, NULL, err);
     if (rc) return rc;
     struct confirm *confirm = myco_alloc(sizeof *confirm);

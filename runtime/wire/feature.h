@@ -24,7 +24,7 @@
 #define MYCO_FEATURES(X)                                                                           \
     X(FEATURES, 0, 1, "features",                                                                  \
         "negotiation of features, which are stored in snapshots (format 2)")                       \
-    X(TAIL, 1, 1, "tail", "nodes outside the consensus group follow its log through a neighbour")  \
+    X(TAIL, 1, 1, "tail", "non-voting nodes receive the consensus log from a neighbouring node")   \
     X(RELAY, 2, 1, "relay", "relaying of messages through hub nodes")                              \
     X(FENCES, 3, 1, "fences", "fencing tokens for septa and subjects")                             \
     X(LOCKS, 4, 1, "locks", "distributed locks")                                                   \
@@ -46,7 +46,8 @@
     X(SEPTUM_OPTIONS, 20, 1, "septum_options",                                                     \
         "septum limits, and changing the options of a septum")                                     \
     X(GROUPS, 21, 1, "groups", "transactions: several writes to one shard in one record")          \
-    X(PROCESSORS, 22, 1, "processors", "named Lua functions that primaries run on entries")        \
+    X(PROCESSORS, 22, 1, "processors",                                                             \
+        "entry processors: named Lua functions that update a value on its primary")                \
     X(STREAMS, 34, 1, "streams", "durable streams and their consumers")                            \
     X(STREAM_FENCES, 35, 1, "stream_fences",                                                       \
         "fencing tokens for streams, delayed messages, schedules and jobs")                        \
@@ -61,7 +62,7 @@
     X(QUESTIONS, 59, 1, "questions",                                                               \
         "immediate redelivery when the reply to a consumer's fetch is lost")                       \
     X(STORE_IDENTITY, 41, 1, "store_identity",                                                     \
-        "nodes prove that they share one object store, and load shards from it")                   \
+        "nodes verify that they use the same object store, and can load shards from it")           \
     X(TIMED, 42, 1, "timed", "delayed messages, schedules, jobs and message IDs")                  \
     X(COMPRESSION, 43, 1, "compression", "compression of septum values")                           \
     X(ROLLING, 27, 1, "rolling", "rolling restarts: a stopping node finishes its requests first")  \
@@ -70,7 +71,7 @@
     X(CREDIT, 31, 1, "credit", "flow control for subscriptions")                                   \
     X(ACCESS, 51, 1, "access", "replicated users, roles and used tokens")                          \
     X(GUARDS, 52, 1, "guards", "users, roles and keys are restored from the object store")         \
-    X(PATIENCE, 61, 1, "patience", "each ping states when the next ping is due")                   \
+    X(PATIENCE, 61, 1, "patience", "each gossip ping announces when the next one is due")          \
     X(MOVES, 62, 1, "moves", "lossless switching between direct connections and hub nodes")        \
     X(POLICY_HISTORY, 55, 1, "policy_history",                                                     \
         "policy history with reasons, and rollback to any version")                                \

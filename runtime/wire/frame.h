@@ -87,13 +87,13 @@ void myco_frames_free(struct myco_frames *frames);
 /* X(symbol, number, what) — numbers are for ever. */
 #define MYCO_LINK_FRAMES(X)                                                                        \
     X(HELLO, 1, "identifies the sender; the first frame in either direction")                      \
-    X(READY, 2, "u64 session: the sender needs a link to this peer; can be part of HELLO")         \
-    X(ACCEPT, 3, "sent by the node with the lower ID to select this connection as the link")       \
+    X(READY, 2, "u64 session: the sender requests a link to this peer; can be part of HELLO")      \
+    X(ACCEPT, 3, "sent by the node with the lower ID to choose this connection for all traffic")   \
     X(PING, 4, "keepalive on an idle connection; both sides send it, and it has no reply")         \
     X(GOODBYE, 5, "u8 reason: the last frame")                                                     \
-    X(ENROL, 96, "instead of HELLO: a node that has a token requests a certificate")               \
+    X(ENROL, 96, "sent instead of HELLO by a node that has a token, to request a certificate")     \
     X(ENROLLED, 97, "the answer to ENROL")                                                         \
-    X(KEYS_REQUEST, 98, "instead of HELLO, over mTLS: requests the gossip keys")                   \
+    X(KEYS_REQUEST, 98, "sent instead of HELLO, over mTLS, to request the gossip keys")            \
     X(KEYS_REPLY, 99, "the reply to KEYS_REQUEST")
 
 enum myco_link_frame {
@@ -111,7 +111,7 @@ enum myco_link_frame {
     X(VERSION, 5, "no protocol version in common")                                                 \
     X(CLUSTER, 6, "sent by another cluster")                                                       \
     X(IDENTITY, 7, "the peer expected another node at this address")                               \
-    X(STALE, 8, "the peer has seen a more recent start of this node")                              \
+    X(STALE, 8, "the peer has seen this node restart since this process started")                  \
     X(TWIN, 9, "another node has the same ID")                                                     \
     X(NAME, 96, "the peer's certificate is for another name")                                      \
     X(REVOKED, 97, "the certificate was revoked")

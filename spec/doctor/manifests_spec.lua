@@ -146,7 +146,7 @@ it("pulse doctor reports a history that is thinned ahead of schedule", function(
   local backup, found = { leader = true, history_objects = 300000, crowded_window_ms = 7200000 }, nil
   local rule = require("pulse.findings.backup_upkeep").cluster.backup_history_crowded
   rule(function(_, finding) found = finding end, { nodes = { { said = { backup = backup } } } })
-  assert.matches("has 300000 objects, so restore points older than 2h", found)
+  assert.matches("has 300000 objects, which is too many, so restore points older than 2h", found)
 end)
 
 describe("pulse doctor, on an S3 store that works in part,", function()

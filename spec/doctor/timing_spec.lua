@@ -99,7 +99,7 @@ local FAULTS = {
       for _, name in ipairs(cluster.names) do cluster:wait_ready(name) end
     end,
     inject = function() network.round_trip_ms = 300 end,
-    code = "network_slow", finding = "the longest is now %d%d%d ms",
+    code = "network_slow", finding = "The longest round trip is now %d%d%d ms",
     metric = { name = "mycorrizal_round_trip_us", shows = function(us) return us >= 290000 end },
     repair = set_lease_as_advised, verify = serves_all_keys, cleanup = function() network:close() end,
   },

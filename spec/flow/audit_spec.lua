@@ -49,7 +49,7 @@ describe("the audit log", function()
 
     helper.remove(path)
     create "four"
-    assert.matches("the file was removed", cluster:log("a"), 1, true)
+    assert.matches("the log file was removed", cluster:log("a"), 1, true)
     assert.matches("start of the audit log is missing", verify().err, 1, true)
   end)
 

@@ -43,7 +43,7 @@ describe("a septum with compression", function()
       end
     end
     _, message = node.mycel:alter("texts", "compression=none")
-    assert.matches("existing values are stored with the current setting", message, 1, true)
+    assert.matches("existing values are stored with the current compression setting", message, 1, true)
     assert(node.mycel:alter("texts", "compression_min=8MiB"))
     assert.equal(LONG .. 7, (texts:get("k7")))
   end)

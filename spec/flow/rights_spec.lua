@@ -40,7 +40,7 @@ describe("who has few rights", function()
 
   teardown(function() cluster:close() end)
 
-  it("ends nobody's epoch by reading, and nobody does by one that has not been granted", function()
+  it("ends nobody's epoch by reading, and nobody does by one that this node knows of no epoch", function()
     user("looker", { "mycel:read:*" })
     pulse("put", "carts", "fenced", "1", "--fence", "nightly:9000000000000000000") -- before there is such an election
     local command = ([[export PATH=%s/bin:$PATH PULSE_CONNECT=%s
@@ -49,7 +49,7 @@ describe("who has few rights", function()
       helper.build, cluster.nodes.a.socket, address, cluster.folder)
     assert.equal("1written\n", pulse("campaign", "nightly", "--exec", command))
     local made = cluster:pulse("a", "put", "carts", "fenced", "3", "--fence", "nightly:9000000000000000000")
-    assert.matches("has not been granted", made.err, 1, true)
+    assert.matches("this node knows of no epoch", made.err, 1, true)
     assert.equal("2", pulse("get", "carts", "fenced"))
   end)
 

@@ -61,7 +61,7 @@ describe("a cluster with certificates", function()
     refused("c", first:sub(1, -2), "the token is invalid or has expired")
     assert.equal(0, program("init", "--name", "x", "--dir", cluster.folder .. "/x.tls").status)
     local foreign = program("token", "--dir", cluster.folder .. "/x.tls").out:match("%S+")
-    refused("c", foreign, "not in the token's cluster")
+    refused("c", foreign, "does not belong to the cluster that issued the token")
     cluster:spawn("d", { args = { "--key", cluster.folder .. "/a.tls/gossip.key" } }) -- and without TLS
     helper.wait_until("the stranger to be refused", 10, function()
       return cluster:log("a"):find("TLS handshake failed", 1, true)

@@ -83,7 +83,7 @@ describe("a rolling upgrade", function()
     cluster:spawn("d", { program = PREVIOUS })
     if os.getenv("SPEC_PREVIOUS") then -- it may be too old to be told anything: the cluster says it
       helper.wait_until("the refusal", 10, function()
-        return (cluster:log("a") .. cluster:log("b") .. cluster:log("c")):find("rejected a command", 1, true)
+        return (cluster:log("a") .. cluster:log("b") .. cluster:log("c")):find("rejected a .-command for")
       end)
     else
       assert.not_equal(0, cluster:wait_end("d"))

@@ -145,7 +145,7 @@ describe("changes of PostgreSQL", function()
     assert.equal(3, #run())
     context.positions.changes.system = "4711"
     context.start = nil
-    refused "this is not the database that the workflow read before"
+    refused "the server is not the database that the workflow read before"
     context.positions, context.start = {}, "now"
     assert.same({}, run())
     context.start = nil
@@ -263,10 +263,10 @@ describe("changes of PostgreSQL", function()
     helper.wait_until("loss that is near", 10, said "will discard them after another")
     side.close(handle)
     handle = open { copy = false, wal_max = 1 << 20, wal_full = "drop" }
-    helper.wait_until("dropped", 10, said "was dropped because the server retained")
+    helper.wait_until("dropped", 10, said "was dropped because it made the server retain")
     local _, message, code = side.read(handle)
     assert.same({ "ENOTSUP", true },
-      { code, message:find("no longer exists (dropped because the server retained", 1, true) ~= nil })
+      { code, message:find("no longer exists (dropped because it made the server retain", 1, true) ~= nil })
     assert.equal("0", server:ask "select count(*) from pg_replication_slots")
   end)
 end)

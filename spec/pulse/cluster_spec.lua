@@ -119,7 +119,7 @@ describe("of a cluster that changes, pulse", function()
         end
       end)
     until #events("member.refuted") > 0 or attempts == 5
-    assert.matches("^c is alive: it refuted the suspicion", events("member.refuted")[1].text)
+    assert.matches("^c is alive: it responded after being suspected", events("member.refuted")[1].text)
     assert.matches("^c is suspected by [abd,]+: it does not respond to probes", events("member.suspected")[1].text)
 
     local dead = #events("member.dead")

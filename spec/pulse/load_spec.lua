@@ -51,7 +51,7 @@ describe("pulse load", function()
       ["line 1: expected one record per line, but found a JSON array; convert it with: jq"] = '[{"key":"a"',
       ["line 2: JSON does not allow comments"] = '{"key":"a","value":1}\n// more\n',
       ["line 1: the file comes from an incomplete scan"] = '{"cursor":"00"}\n',
-      ["line 1: unsupported null in an array"] = '{"key":"a","value":[1,null,2]}\n',
+      ["line 1: null is not supported inside a JSON array"] = '{"key":"a","value":[1,null,2]}\n',
       ["line 1: number out of range"] = '{"key":"a","value":18446744073709551616}\n',
       ['line 2: expected a record of the form {"key"'] = '{"key":"a","value":"b"}\n{"key":7}\n',
     } do

@@ -92,7 +92,7 @@ describe("pulse on three nodes", function()
     local mycel = election("mycel")
     assert.equal(3, #mycel.standing)
     assert.is_true(mycel.since_ms > 0)
-    assert.matches("the election was vacant", mycel.reason)
+    assert.matches("the election had no leader", mycel.reason)
   end)
 
   it("tells events once, with their numbers in order, and only of the wanted kinds", function()

@@ -42,7 +42,7 @@ end)
 describe("help", function()
   it("keeps each command of mycorrizal apart from what it does, within 80 columns", function()
     local rows <const> = helper.run({ "--help" }).out:match("\n\n(.-)\n\n")
-    assert.matches("\n  daemon uninstall  remove the service", rows, 1, true)
+    assert.matches("\n  daemon uninstall  remove the daemon's service", rows, 1, true)
     for row in rows:gmatch("[^\n]+") do
       assert.matches("^  %l[%l ]*%l  +%l", row)
       assert.is_true(utf8.len(row) < 80, row)

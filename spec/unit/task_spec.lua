@@ -119,7 +119,7 @@ describe("a task", function()
     local co = coroutine.create(function() task.sleep(0) end)
     local ok, message = coroutine.resume(co)
     assert.is_false(ok)
-    assert.matches("must be made in a task", message)
+    assert.matches("must be made inside a task", message)
   end)
 
   it("tells the error of one without a parent", function()

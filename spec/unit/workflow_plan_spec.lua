@@ -83,7 +83,8 @@ describe("a workflow's definition", function()
     local definition <const> = [[return {
       { "file", path = "web.jsonl" }, { "file", path = "app.jsonl"%s }, { "stdout" } }]]
     local _, problems = read(definition:format "")
-    assert.same({ "orders.lua:2: 'file-2' could be a source or a destination: set after = {} for a source, or after = "
+    assert.same({ "orders.lua:2: cannot tell whether 'file-2' is a source or a destination: set after = {} for a "
+      .. "source, or after = "
       .. "\"file\" for a destination" }, problems)
     assert.same({ "file file-2", "file stdout" }, ways(assert(read(definition:format ', after = "file"'))))
     assert(read [[return { { "file", path = "in.jsonl" }, { "file", path = "out.jsonl" } }]])

@@ -130,7 +130,7 @@ function Audit:add(who, request, allowed, outcome)
   local text = json.encode(entry)
   local hash = core.digest(text)
   if not self.file:add(hash .. " " .. text) then
-    return self.lost("entries arrive faster than the disk accepts them")
+    return self.lost("audit entries arrive faster than the disk can write them")
   end
   self.chain:grew(entry.n, hash)
   self.node.cytoplasm:publish(M.SUBJECT, text)

@@ -85,7 +85,8 @@ end
 local function compare(self, known)
   if known.start < self.start and #lines.files(self.path, M.KEEP) <= M.KEEP then self.start = known.start end
   if has(self.path, known.hash) then return end
-  core.report(("the audit log was truncated while this node was stopped: it previously had %d entries"):format(known.n))
+  core.report(("the audit log was truncated while this node was stopped: it had %d entries before the "
+    .. "stop"):format(known.n))
   self.n, self.hash = math.max(self.n, known.n), known.hash
 end
 

@@ -245,7 +245,7 @@ local function serve(connection)
     connection.heard_ms = loop.now_ms()
     if is_chatty(connection, bytes) then
       core.refused("closed an admin connection: the client sent too much data before logging in", "chatty")
-      fail(connection, 0, "too much data was sent before logging in", "EDENIED")
+      fail(connection, 0, "the client sent too much data before logging in", "EDENIED")
       break
     end
     reader:feed(bytes)

@@ -161,9 +161,10 @@ return {
     },
     run = remove("user") },
   { name = "user open", summary = "Allows access without a login after restoring an old backup.",
-    doc = "Backups from older versions contain no users or roles, so after a restore only a node's owner has access, "
-      .. "through its local socket. After this command, anyone who can reach an admin port has full access, as in a "
-      .. "new cluster without certificates. To require a login instead, create a user with `pulse user set`.",
+    doc = "Backups from older versions contain no users or roles. After restoring one, only the account that runs a "
+      .. "node has access, through the node's Unix socket. After this command, anyone who can reach an admin port has "
+      .. "full access, as in a new cluster without certificates. To require a login instead, create a user with `pulse "
+      .. "user set`.",
     args = {}, flags = { json = JSON }, missing = "the cluster already has access control settings", run = user_open },
   {
     name = "role list", summary = "Lists the roles and their permissions.", args = {}, flags = { json = JSON },

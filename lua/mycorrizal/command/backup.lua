@@ -105,8 +105,8 @@ local function look(word)
     if status ~= 0 and store.own then
       local checked, why, failure = context.node.mycel:backup_check { everything = true, timeout = "1s" }
       context.emit({ note = (checked or failure == "ETIMEDOUT")
-        and "the cluster is checking its newest backup, and will upload the damaged data again if the nodes still have "
-          .. "it: see pulse doctor"
+        and "the cluster is checking its newest backup. If the nodes still have the damaged data, they upload it "
+          .. "again; see pulse doctor"
         or "the repair could not be started: " .. why })
     end
     local result = show(context, out, flags)
@@ -118,9 +118,9 @@ end
 -- `mycorrizal restore` knows a cluster by what it wrote lately; this one lives for certain, however quiet it is.
 local function is_safe(context, store, flags)
   if not store.own or flags.to or flags.force then return true end
-  return nil, ("cannot restore: the cluster of node %s is using this object store. Restore to another store with --to, "
-    .. "or pass --force to fence the cluster and then restart all nodes with empty "
-    .. "data directories"):format(context.node.name), "EBUSY"
+  return nil, ("cannot restore: the cluster of node %s is using this object store. Restore to another store with --to. "
+    .. "Or pass --force to block that cluster's writes, and then restart all nodes with empty data "
+    .. "directories"):format(context.node.name), "EBUSY"
 end
 
 local function wait_loaded(node, name)
@@ -151,7 +151,7 @@ local function restore_septum(context, store, flags)
   -- Until this upload, the newest restore point has the new septum without its data.
   local uploaded, why, failure = context.node.mycel:backup_now()
   if not uploaded then
-    return nil, ("septum %s is restored, but not backed up yet: %s. Run pulse backup now"):format(name, why), failure
+    return nil, ("septum %s is restored, but not backed up yet: %s. Run `pulse backup now`"):format(name, why), failure
   end
   return {
     value = { restored = backup.time, septum = name },
@@ -254,13 +254,13 @@ return {
     },
   },
   {
-    name = "backup claim", summary = "Makes this node's object store the cluster's store.",
-    doc = "Takes the store back after another cluster has taken it over, or finishes a move to another store. Any "
-      .. "other cluster can then no longer write to the store, and all data is uploaded again.",
+    name = "backup claim", summary = "Makes the object store of this node the backup store of the whole cluster.",
+    doc = "Use this command after another cluster has taken over the store, or to finish moving to a new store. "
+      .. "Afterwards no other cluster can write to the store, and this cluster uploads all its data again.",
     args = {}, flags = { json = { false, "Print JSON." } }, limit = 0, run = claim,
   },
   {
-    name = "backup release", summary = "Lets nodes join with another object store, or with none.",
+    name = "backup release", summary = "Allows nodes to join with a different object store, or without one.",
     doc = "Run it before you restart the nodes with another --store, and run pulse backup claim afterwards.",
     args = {}, flags = { json = { false, "Print JSON." } }, run = release,
   },
@@ -279,12 +279,14 @@ return {
       to = { "URL", "Copy the backup to this empty store. A cluster with any name can start from it." },
       ["to-key"] = { "FILE", "Keys that encrypt the copy. (default: the keys of the source)" },
       ["to-plain"] = { false, "Write the copy without encryption." },
-      ["skip-missing"] = { false, "Restore a septum as empty if its objects have expired or are lost." },
+      ["skip-missing"] = { false, "If a septum's backup data has expired or is lost, restore the septum empty instead "
+        .. "of failing." },
       septum = { "NAME", "Restore only this septum, into the running cluster." },
       as = { "NAME", "With --septum: the name of the restored septum. (default: its own name)" },
       force = {
         false,
-        "Block further writes by a cluster that is using the store. With --septum: replace the existing septum.",
+        "Restore even if a cluster is using the store, and block that cluster's writes. With --septum, replace the "
+          .. "existing septum.",
       },
     },
   },

@@ -12,7 +12,8 @@ local function backup_now(context, _, flags)
     lines[#lines + 1] = ("re-encrypted %d older objects with the current key\n"):format(done.reencrypted)
   end
   if done.unreadable > 0 then
-    lines[#lines + 1] = ("%d older objects are damaged or need a key that is not in --store-key\n"):format(
+    lines[#lines + 1] = ("%d older objects cannot be re-encrypted: they are damaged, or their key is not in "
+      .. "--store-key"):format(
       done.unreadable)
   end
   return { value = done, text = table.concat(lines) }
@@ -26,7 +27,8 @@ return {
       .. "The older keys can be removed afterwards.",
     args = {}, limit = 0, run = backup_now,
     flags = {
-      full = { false, "Upload all data again, and complete a key rotation." }, json = { false, "Print JSON." },
+      full = { false, "Upload all data again, and re-encrypt older objects to complete a key "
+        .. "rotation." }, json = { false, "Print JSON." },
     },
   },
 }

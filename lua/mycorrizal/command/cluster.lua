@@ -155,9 +155,9 @@ return {
   },
   {
     name = "remove", summary = "Removes a member from the cluster permanently.",
-    doc = "First run `pulse drain MEMBER` to move the node's data and vote to other nodes, then stop the node. The "
-      .. "removal is rejected while the node is running or holds the last copy of durable data. A removed node cannot "
-      .. "rejoin with its old data directory; the cluster remembers the last 1,024 removed IDs.",
+    doc = "First run `pulse drain MEMBER` to move the node's data and its Raft vote to other nodes, then stop the "
+      .. "node. The removal is rejected while the node is running or holds the last copy of durable data. A removed "
+      .. "node cannot rejoin with its old data directory; the cluster remembers the last 1,024 removed IDs.",
     args = { { "member" } }, run = remove,
     flags = {
       json = JSON,
@@ -168,14 +168,16 @@ return {
   {
     name = "metrics", summary = "Prints the node's metrics in the Prometheus text format.",
     args = {},
-    flags = { json = JSON, daemon = { "DAEMON", "Print the metrics of this daemon instead.", names = "daemons" } },
+    flags = { json = JSON, daemon = { "DAEMON", "Print the metrics of this daemon instead of those of the "
+      .. "node.", names = "daemons" } },
     run = metrics,
   },
   {
     name = "metrics history", summary = "Shows the cluster's throughput in the last hour, in 10 s intervals.",
-    doc = "RECORDS/S is the records that workflows moved, MESSAGES/S the messages delivered, and KEY_OPS/S the key "
-      .. "reads and writes, each per second. FAILED is the number of records that failed in the interval. Only nodes "
-      .. "with the control module record this history, from the time they start.",
+    doc = "RECORDS/S is the number of records that workflows moved per second. MESSAGES/S is the number of messages "
+      .. "delivered per second, and KEY_OPS/S the number of key reads and writes per second. FAILED is the number of "
+      .. "records that failed in the interval. Only nodes with the control module record this history, from the time "
+      .. "they start.",
     args = {}, flags = { json = JSON }, run = history,
   },
 }

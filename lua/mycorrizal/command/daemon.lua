@@ -217,7 +217,8 @@ return {
     args = {}, flags = { json = JSON }, run = with(list),
   },
   {
-    name = "daemon show", summary = "Shows a daemon's state, workflows and backlog of records to forward.",
+    name = "daemon show", summary = "Shows a daemon's state, its workflows, and how many records it has yet to "
+      .. "forward.",
     doc = "The output is the daemon's last report, which may be out of date if the daemon is offline.",
     args = { { "name", names = "daemons" } }, flags = { json = JSON }, missing = MISSING, run = with(show),
   },
@@ -226,7 +227,8 @@ return {
     doc = "On that machine, run:\n  mycorrizal run --control https://NODE --token TOKEN",
     secret = "token", args = {},
     flags = {
-      json = JSON, labels = { "KEY=VALUE,…", "Labels for the daemon. Workflows use labels to select where they run." },
+      json = JSON, labels = { "KEY=VALUE,…", "Labels to give the daemon. Workflows use labels to select the daemons "
+        .. "that run them." },
       uses = { "N", "Number of machines that can use the token. (default: 1)", integer = true },
       ttl = { "DURATION", "Time for which the token is valid. (default: 1d)", duration = true },
     },
@@ -263,6 +265,7 @@ return {
       .. "--force, the new daemon resumes from the last position that was reported.",
     args = { { "name", names = "workflows" }, { "daemon", "Name of the daemon that takes over the workflow." } },
     missing = MISSING, run = with(move),
-    flags = { json = JSON, force = { false, "Do not wait for the current daemon. Use this if that daemon is lost." } },
+    flags = { json = JSON, force = { false, "Move the workflow without waiting for its current daemon. Use this if "
+      .. "that daemon is lost." } },
   },
 }

@@ -197,7 +197,8 @@ return {
   {
     name = "workflow connections", summary = "Lists the named connections that nodes and daemons provide.",
     doc = "Addresses and passwords stay on the machines that define them, and are not shown.", args = {},
-    flags = { json = JSON, daemons = { false, "List only the connections of daemons." } }, client = connections,
+    flags = { json = JSON, daemons = { false, "List only the connections that daemons "
+      .. "provide." } }, client = connections,
     run = connections_here,
   },
   {

@@ -54,7 +54,8 @@ local function retry(context, args, flags)
     ok, message, code = send_back(context, stream, msg)
     if not ok then return nil, message, code end
   end
-  return { value = { retried = #found }, text = ("returned %d messages to their consumer groups\n"):format(#found) }
+  return { value = { retried = #found }, text = ("returned %d messages to their consumer groups for "
+    .. "redelivery\n"):format(#found) }
 end
 
 -- ── Made, trimmed, and published to ──
@@ -65,11 +66,11 @@ return {
     args = { { "stream", "Name of the stream that holds the dead letters." } }, flags = { json = JSON }, run = dead,
   },
   {
-    name = "dlq retry", summary = "Returns dead letters to the consumer group in which they failed.",
+    name = "dlq retry", summary = "Sends dead letters back to their original consumer group for redelivery.",
     args = { { "stream", "Name of the stream that holds the dead letters." } },
     flags = {
       json = JSON, offset = { "N", "Retry only the message at this offset.", integer = true },
-      partition = { "N", "Partition that --offset refers to. (default: 0)", integer = true },
+      partition = { "N", "Partition of the message given by --offset. (default: 0)", integer = true },
     },
     missing = "the message does not exist", run = retry,
   },

@@ -28,7 +28,8 @@ local function progress(node, id)
 end
 
 local function describe(status)
-  if status.drained then return ("%s is drained: it holds no data and no vote"):format(status.node) end
+  if status.drained then return ("%s is drained: it holds no data and no vote, and can be "
+    .. "stopped"):format(status.node) end
   if not status.draining then return ("%s accepts data again"):format(status.node) end
   return ("%s still holds %d copies (%d last copies)%s"):format(
     status.node, status.copies, status.last_copies, status.votes and " and a vote" or "")
@@ -66,14 +67,14 @@ end
 ---@type myco.command[]
 return {
   {
-    name = "drain", summary = "Moves the data and the vote of a running node to other nodes.",
+    name = "drain", summary = "Moves a running node's data and Raft vote to other nodes.",
     doc = "The command prints its progress and returns when the node can be stopped. The drain continues if the "
       .. "command is interrupted, and lasts across restarts of the node until you run it with --undo.",
     args = { { "member" } }, run = drain, limit = 0,
     flags = {
       json = require("mycorrizal.command.flags").json,
-      undo = { false, "Let the node hold data and vote again." },
-      ["no-wait"] = { false, "Start the drain, print what remains to be moved, and return." },
+      undo = { false, "Cancel the drain, so that the node can hold data and vote again." },
+      ["no-wait"] = { false, "Start the drain, print what remains to be moved, and exit without waiting." },
     },
   },
 }

@@ -159,15 +159,16 @@ return {
         "TIME", "Store the message durably, publish it after this delay, and print its ID. See `pulse delayed`.",
         duration = true,
       },
-      id = { "ID", "Message ID for deduplication. With --delay, it replaces a delayed message with this ID." },
+      id = { "ID", "Message ID for deduplication. With --delay, the new message replaces any pending message that has "
+        .. "this ID." },
     },
     run = publish,
   },
   {
     name = "sub", summary = "Subscribes to a subject and prints each message on a line.",
-    doc = "The command reports on stderr when all connected nodes know of the subscription. --where takes a Lua "
-      .. "expression over subject, data and headers, such as 'data.total > 100'. Data that is JSON text is decoded "
-      .. "for the expression.",
+    doc = "When all connected nodes know of the subscription, the command reports that on stderr. --where takes a Lua "
+      .. "expression that can use the variables subject, data and headers, such as 'data.total > 100'. If the message "
+      .. "is JSON text, data is the decoded value.",
     args = { { "subject", "Subject to subscribe to. It can contain the wildcards * and >." } },
     flags = {
       json = { false, 'Print one JSON object per message, with "subject", "data" and "headers".' },
@@ -194,8 +195,8 @@ return {
   },
   {
     name = "topics", summary = "Lists the subscribed subjects and the nodes that subscribe to them.",
-    doc = "WAITING and DROPPED count messages of this node's own subscriptions. They grow when its handlers are too "
-      .. "slow.",
+    doc = "WAITING and DROPPED count the messages of this node's own subscriptions. Both numbers grow when a handler "
+      .. "is too slow.",
     args = {},
     flags = { json = JSON, all = { false, "Include internal subjects, such as those that receive replies." } },
     run = topics,

@@ -229,7 +229,7 @@ local function at(name, run)
   end
 end
 
-local DAEMON <const> = { "DAEMON", "Use the failed records that this daemon stores." }
+local DAEMON <const> = { "DAEMON", "Act on the failed records stored on this daemon instead of those in the cluster." }
 MANY.daemon = DAEMON
 
 ---@type myco.command[]
@@ -242,7 +242,8 @@ return {
   {
     name = "failed reasons", summary = "Counts failed records by reason, most frequent first.",
     args = { { "workflow", optional = true } }, run = at("failed reasons", reasons),
-    flags = { json = JSON, daemon = DAEMON, daemons = { false, "Include the failed records that daemons store." } },
+    flags = { json = JSON, daemon = DAEMON, daemons = { false, "Also count the failed records that are stored on "
+      .. "daemons." } },
   },
   {
     name = "failed show", summary = "Shows a failed record in full, with the reason for the failure.",
@@ -255,7 +256,7 @@ return {
     doc = "The record is not sent until you run `pulse failed retry`.",
     args = {
       { "key", "Key of the failed record, as shown by `pulse failed list`." },
-      { "record", "New content, in the format that the source produces." },
+      { "record", "New content of the record. It must be in the same format as the source's input." },
     },
     flags = { json = JSON, daemon = DAEMON },
     missing = "the failed record does not exist", run = at("failed edit", edit),
@@ -266,7 +267,8 @@ return {
       .. "`pulse failed edit` to save the correction.",
     args = { { "key", "Key of the failed record, as shown by `pulse failed list`." } },
     flags = {
-      json = JSON, edit = { "RECORD", "Test this content instead, in the format that the source produces." },
+      json = JSON, edit = { "RECORD", "Use this text as the test input instead of the stored record. It must be in the "
+        .. "same format as the source's input." },
       daemon = DAEMON,
     },
     missing = "the failed record does not exist", limit = 75, client = there.run("failed try", nil, 75),

@@ -6,8 +6,10 @@ return {
     integer = true,
   },
   fence = {
-    "NAME:EPOCH", "Fencing token. The operation is rejected if a newer epoch of NAME has been seen.", fence = true,
+    "NAME:EPOCH", "Fencing token. The operation is rejected if the cluster has seen a newer epoch of the election or "
+      .. "lock NAME.", fence = true,
   },
-  first = { "DAEMON", "Daemon that runs the new version first (the canary). The rollout waits for it." },
+  first = { "DAEMON", "Daemon that runs the new version first (the canary). The other daemons are updated only after "
+    .. "the version works there." },
   at_once = { false, "Deploy to all daemons immediately, without testing on one daemon first." },
 }

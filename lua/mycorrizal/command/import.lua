@@ -37,9 +37,8 @@ local function result_of(outcome, follows)
     lines[#lines + 1] = ("not imported: %d (listed above)\n"):format(#outcome.not_taken)
   end
   if outcome.is_written_to then
-    lines[#lines + 1] = ("the source server is still receiving writes, and later "
-      .. "writes will not be imported: %s\n"):format(
-      follows and "stop its clients before you stop the import" or "use --follow to keep importing them")
+    lines[#lines + 1] = ("the source server is still receiving writes, which will not be imported: %s\n"):format(
+      follows and "stop the server's clients before you stop the import" or "use --follow to keep importing new writes")
   end
   local is_whole <const> = not outcome.not_taken[1] and not outcome.is_written_to
   return { value = outcome, text = table.concat(lines), status = is_whole and 0 or 1 }
@@ -70,7 +69,7 @@ end
 return {
   {
     name = "import", summary = "Imports the keys of a running Redis or Valkey server.",
-    doc = "Each database is imported into the septum (key-value bucket) from which the redis module serves it. "
+    doc = "Each database is imported into the septum (key-value bucket) that the redis module uses for that database. "
       .. "Progress and keys that cannot be imported are reported on stderr.\nTo migrate, wait until --follow has "
       .. "caught up, stop the clients that write to the server, press Ctrl-C, and restart the clients with the new "
       .. "address.",
@@ -80,7 +79,8 @@ return {
       json = { false, "Print JSON." },
       follow = { false, "Keep importing changes until you press Ctrl-C." },
       replace = {
-        false, "Import into septa that already contain keys. Keys that are not on the source server are deleted.",
+        false, "Allow importing into septa that already contain keys. Existing keys that are not on the source server "
+          .. "are deleted.",
       },
       into = { "SEPTUM", "Destination septum, if the URL specifies a single database.", names = "septa" },
       ["password-file"] = { "FILE", "Read the server's password from this file." },

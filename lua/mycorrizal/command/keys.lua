@@ -108,7 +108,8 @@ local function del(context, args, flags)
   deleted, message, code = septum:del_many(keys, { fence = flags.fence })
   if not deleted then return nil, message, code end
   if deleted < #keys then
-    return { missing = ("%s had only %d of the %d keys; those were deleted"):format(septum.name, deleted, #keys) }
+    return { missing = ("septum %s had only %d of the %d keys; the keys that existed were "
+      .. "deleted"):format(septum.name, deleted, #keys) }
   end
   return { value = { deleted = deleted }, text = "" }
 end
@@ -256,14 +257,14 @@ return {
   },
   {
     name = "process",
-    summary = "Runs a function of the processor policy on the value of a key.",
+    summary = "Applies a Lua function to the value of a key, on the key's primary.",
     doc = [[
 The function runs on the key's primary, and its result is printed. Example:
   pulse process carts u:7 add_item '{"name": "tea", "price": 3}']],
     args = {
       { "septum" },
       { "key" },
-      { "name", "Name of the function in the processor policy." },
+      { "name", "Name of the function, as defined in the processor policy." },
       { "argument", "Argument for the function. It is parsed as JSON if possible, and otherwise passed as a "
         .. "string.", optional = true },
     },

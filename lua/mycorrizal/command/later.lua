@@ -166,7 +166,7 @@ return {
     args = SCHEDULE, flags = { json = JSON }, missing = "the schedule does not exist", run = change_cron("resume"),
   },
   {
-    name = "cron fire", summary = "Fires a schedule now, in addition to its scheduled times.",
+    name = "cron fire", summary = "Publishes a schedule's message now, in addition to its scheduled times.",
     args = SCHEDULE, flags = { json = JSON }, missing = "the schedule does not exist", run = change_cron("fire"),
   },
   {
@@ -193,7 +193,7 @@ return {
       retries = { "N", "Number of retries after the first attempt. (default: 5)", integer = true },
       timeout = {
         "TIME",
-        "Fail an attempt if its worker reports nothing for this duration. (default: 60s)", duration = true,
+        "Fail an attempt if its worker sends no progress report for this duration. (default: 60s)", duration = true,
       },
     },
     missing = "a job with this ID already exists", run = push,

@@ -62,14 +62,14 @@ local function accept_loss(context, args, flags)
   if #seen == 0 then return report(seen, "no hypha of " .. args.septum .. " is lost") end
   if flags["dry-run"] then
     local unread = seen[1].store_error ~= "" and "; the backup cannot be read: " .. seen[1].store_error or ""
-    return report(seen, "nothing was changed; writes that are missing from the node in the NEW_PRIMARY column would be "
-      .. "lost" .. unread)
+    return report(seen, "nothing was changed; accepting the loss would discard any writes that the NEW_PRIMARY node "
+      .. "does not have" .. unread)
   end
   options.look = false
   local done
   done, message, code = context.node.mycel:accept_loss(options)
   if not done then return nil, message, code end
-  return report(done, "writes that are missing from the node in the NEW_PRIMARY column are lost")
+  return report(done, "any writes that the NEW_PRIMARY node does not have are now lost")
 end
 
 ---@type myco.command[]
@@ -99,9 +99,10 @@ return {
         "Proceed even if the replicas are only unreachable. Writes that exist only on those replicas are lost.",
       },
       ["without-store"] = {
-        false, "Ignore the backup. This also abandons the data of shards that cannot be loaded from it.",
+        false, "Do not load shards from the backup. Use this to give up the data of shards whose backup cannot be "
+          .. "read.",
       },
-      reason = { "TEXT", "Reason to record in the log and in the event." },
+      reason = { "TEXT", "Reason for accepting the loss. It is recorded in the log and in the cluster event." },
     },
   },
 }

@@ -154,7 +154,8 @@ local function wanted(context, args)
     return source, source and args.what or kind, code or kind
   end
   if args.from then return ask_for(context, args.what, args.to) end
-  return nil, ("policy diff %s: specify a version to compare, or a file instead of %s"):format(args.what, args.what),
+  return nil, ("policy diff %s: specify a version to compare with, or pass a policy file instead of "
+    .. "%s"):format(args.what, args.what),
     "EINVAL"
 end
 
@@ -241,8 +242,8 @@ local function apply(context, args, flags)
   local allowed, why, denied = may_change(context, policy.kind)
   if not allowed then return nil, why, denied end
   if policy.kind == "discovery" then
-    return nil, "a discovery policy cannot be applied to the cluster, because nodes need it before they join; set it "
-      .. "in each node's option 'join', as policy:FILE.lua", "ENOTSUP"
+    return nil, "cannot apply a discovery policy to the cluster, because nodes need it before they join. Set it in "
+      .. "each node's option 'join', as policy:FILE.lua", "ENOTSUP"
   end
   local version
   version, message, code = context.node.nodosum:apply_policy(policy.kind, policy.name, policy.source, {
@@ -326,7 +327,7 @@ return {
     args = {
       { "what", "Policy file, or kind of policy." },
       { "from", "Version to compare from.", optional = true },
-      { "to", "Version to compare to, if WHAT is a kind.", optional = true },
+      { "to", "Policy version to compare with. It applies only if WHAT is a policy kind.", optional = true },
     },
     flags = { json = JSON },
     missing = "the policies differ", client = compare,

@@ -70,7 +70,7 @@ end
 ---@type myco.command[]
 return {
   {
-    name = "workflow positions", summary = "Lists the positions that a workflow saved over time, newest first.",
+    name = "workflow positions", summary = "Lists the read positions that a workflow has saved, newest first.",
     doc = "Use `pulse workflow restart --from TIME` to rewind to one of these positions. All positions of the last few "
       .. "minutes are retained, but only a few older ones.",
     args = { { "name", names = "workflows" } }, missing = "the workflow does not exist",

@@ -148,7 +148,7 @@ local NOTE <const> = { "TEXT", "Note to record in the version history." }
 ---@type myco.command[]
 return {
   {
-    name = "workflow apply", summary = "Publishes workflows, to run on the nodes and daemons that allow it.",
+    name = "workflow apply", summary = "Publishes workflows to the cluster, whose nodes and daemons then run them.",
     doc = "A directory can also contain roles and policies, in the layout that `pulse workflow export` writes. If any "
       .. "file is invalid, nothing is changed.\nA new version runs on one daemon first, and on the others after it "
       .. "has proved healthy there. See `pulse workflow rollouts`.",

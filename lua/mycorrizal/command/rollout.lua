@@ -44,8 +44,9 @@ end
 return {
   {
     name = "workflow rollouts", summary = "Shows the progress of rolling out new workflow versions to daemons.",
-    doc = "STATE is trying (running on one daemon, the canary), spreading (running on all daemons and still "
-      .. "monitored), done, or back (rolled back). The rollout policy decides when the state changes.",
+    doc = "STATE is one of these: trying (the version runs on one daemon, the canary), spreading (it runs on all "
+      .. "daemons and is still monitored), done, or back (it was rolled back). The rollout policy decides when the "
+      .. "state changes.",
     args = {}, flags = { json = FLAGS.json }, run = list,
   },
   {

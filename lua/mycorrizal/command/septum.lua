@@ -116,7 +116,7 @@ local FLAGS <const> = {
   ["min-in-sync"] = {
     "N", "Minimum number of in-sync copies that a write requires, including the primary. (default: 1)", integer = true,
   },
-  ["value-size"] = { "BYTES", "Maximum size of one value. (default: the limit of the nodes)" },
+  ["value-size"] = { "BYTES", "Maximum size of one value. (default: the node option value_size_max)" },
   spread = {
     "LABEL", "Node label, such as region, zone, rack or host. Where possible, replicas are placed on nodes with "
       .. "different values of this label.",
@@ -126,7 +126,8 @@ local FLAGS <const> = {
   },
   read = {
     "primary|local|near",
-    "Source of reads: only the primary (primary), also a local replica (local), or also a near cache (near).",
+    "Where reads are served: 'primary' (only the primary), 'local' (also a replica on the calling node) or 'near' "
+      .. "(also that node's near cache).",
   },
   near = { "BYTES", "Maximum size of each node's near cache, with --read near. (default: 16MiB)" },
   compression = { "none|zstd", "Compression of values in memory, on disk and in the object store. (default: none)" },
@@ -182,7 +183,7 @@ return {
   },
   {
     name = "septum",
-    summary = "Shows a septum's options, and the nodes that are its primaries.",
+    summary = "Shows a septum's options, and which nodes are the primaries of its shards.",
     args = { { "name", names = "septa" } }, flags = { json = JSON }, missing = "the septum does not exist", run = show,
   },
   {

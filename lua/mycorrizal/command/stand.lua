@@ -40,7 +40,7 @@ local function ask(context, stage, request)
       wake(stage)
     end
   end)
-  stage.failure = { message or "the node ended the request", code or "ECANCELED" }
+  stage.failure = { message or "the node closed the request unexpectedly", code or "ECANCELED" }
   wake(stage)
 end
 

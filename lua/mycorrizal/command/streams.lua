@@ -170,11 +170,11 @@ end
 
 local FLAGS <const> = {
   retain = {
-    "TIME", "Retention time of messages, such as 7d. (default: until the size limit is reached)", duration = true,
+    "TIME", "How long to retain messages, such as 7d. (default: until the size limit is reached)", duration = true,
   },
   size = { "BYTES", "Maximum total size of the retained messages. (default: 1GiB)" },
   memory = {
-    "BYTES", "Total size of the recent messages to retain on the nodes. Older messages move to the object store. "
+    "BYTES", "Maximum size of the recent messages that stay on the nodes. Older messages move to the object store. "
       .. "(default: no limit)",
   },
   messages = { "N", "Maximum number of retained messages. (default: no limit)", integer = true },
@@ -295,7 +295,7 @@ return {
         false, 'Print one JSON object per message, with "partition", "offset", "time_ms", "subject", "data" and more.',
       },
       from = { "OFFSET", "Start at this offset.", integer = true },
-      since = { "TIME", "Start with the messages from this long ago, such as 10m.", duration = true },
+      since = { "TIME", "Start with the messages that were stored this long ago, such as 10m.", duration = true },
       count = { "N", "Stop after this many messages.", integer = true },
       to = { "SUBJECT", "Publish the messages to this subject instead of printing them." },
     },
@@ -311,7 +311,8 @@ return {
       count = { "N", "Maximum number of messages to fetch. (default: 1)", integer = true },
       wait = { "TIME", "Time to wait if no message is available. (default: do not wait)", duration = true },
       from = { "OFFSET", "Offset at which a new group starts. (default: the start of the stream)", integer = true },
-      since = { "TIME", "Start a new group with the messages from this long ago, such as 10m.", duration = true },
+      since = { "TIME", "If the group is new, start with the messages that were stored this long ago, such as "
+        .. "10m.", duration = true },
       keep = { false, "Do not acknowledge the messages, so that they are delivered to the group again." },
     },
     missing = "no message was available", limit = 3600, run = fetch,

@@ -139,7 +139,7 @@ function M.not_of_daemons(instead, run)
   return function(context, args, flags)
     local result, message, code = run(context, args, flags)
     if not daemons_of(context, args.name, result, code)[1] then return result, message, code end
-    return nil, ("workflow %s runs on daemons, not on this node; use `pulse %s` to stop it there"):format(
+    return nil, ("workflow %s runs on daemons, not on this node; to stop it on the daemons, use `pulse %s`"):format(
       args.name, instead), "EINVAL"
   end
 end

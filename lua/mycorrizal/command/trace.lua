@@ -116,7 +116,7 @@ return {
       .. "would receive a message and the round-trip time to them; no message is delivered. All times are measured on "
       .. "the connected node, so clock differences do not affect them.",
     args = {
-      { "name", "Name of a septum, or a subject if KEY is omitted.", names = "septa" },
+      { "name", "Septum that holds KEY. Without KEY, a message subject.", names = "septa" },
       { "key", optional = true },
     },
     flags = {

@@ -94,8 +94,9 @@ return {
     doc = [[
 The election policy may move the leadership again when the cluster changes.]],
     args = {
-      { "name", "Name of the election, or nodosum for the Raft consensus group.", names = "elections" },
-      { "node", "Node that becomes the leader. It must be a candidate, or a voter for nodosum." },
+      { "name", "Name of the election. Use nodosum to transfer the Raft leadership.", names = "elections" },
+      { "node", "Node that becomes the leader. It must be a candidate in the election, or a Raft voter if the election "
+        .. "is nodosum." },
     },
     flags = {
       json = { false, "Print JSON." },

@@ -88,13 +88,13 @@ get a token for the current position.]],
       json = { false, 'Print one JSON object per change, with "kind", "key", "value", "version" and "time_ms".' },
       from = {
         "TOKEN",
-        "Resume from this token. A resync line reports that the token is too old; each shard retains about 256 KiB of "
-          .. "changes.",
+        "Resume from a token that --tokens printed. If the token is too old, the command prints a resync line; each "
+          .. "shard retains about 256 KiB of changes.",
       },
       tokens = {
         false,
-        "Also print resume tokens, as lines of the form token TOKEN. --count then finishes the current batch of "
-          .. "changes.",
+        "Also print resume tokens, as lines of the form `token TOKEN`. The command can then print more than --count "
+          .. "changes, because it finishes the current batch.",
       },
       count = { "N", "Exit after this many changes.", integer = true },
       timeout = { "TIME", "Exit after this duration.", duration = true },

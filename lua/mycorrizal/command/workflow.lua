@@ -151,7 +151,7 @@ local function show(context, args)
   }
   local buffer = found.buffer
   if buffer then
-    lines[#lines + 1] = ("buffer     %sB used, %sB free; %d records were lost before they were buffered"):format(
+    lines[#lines + 1] = ("buffer     %sB used, %sB free; %d records were lost before they reached the buffer"):format(
       text.show_count(buffer.used, 1024), text.show_count(math.max(buffer.limit - buffer.used, 0), 1024), buffer.lost)
   end
   for _, thing in ipairs(found.leaves or {}) do lines[#lines + 1] = "cleanup    " .. thing end
@@ -183,8 +183,8 @@ return {
   },
   {
     name = "workflow show", summary = "Shows the state of a workflow and the statistics of each step.",
-    doc = "The time column is the time spent in a step: waiting for records in a source, and waiting for the write to "
-      .. "be confirmed in a destination.",
+    doc = "The time column shows the time spent in each step. For a source, it includes waiting for records. For a "
+      .. "destination, it includes waiting for writes to be confirmed.",
     args = NAME, flags = { json = JSON, daemon = there.DAEMON }, missing = MISSING,
     client = there.run "workflow show", run = there.or_daemon("workflow show", show),
   },
@@ -210,8 +210,8 @@ return {
   },
   {
     name = "workflow stop", summary = "Stops a workflow on this node until you start it or the node restarts.",
-    doc = "Records in flight are delivered, and the position is saved. Another node that is configured with the "
-      .. "workflow takes over.",
+    doc = "Records in flight are delivered, and the position is saved. If another node is configured with the same "
+      .. "workflow, that node takes over.",
     args = NAME, flags = { json = JSON }, missing = MISSING, run = there.not_of_daemons("workflow pause", ask "stop"),
   },
   {

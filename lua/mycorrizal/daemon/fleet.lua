@@ -141,7 +141,8 @@ function Fleet:who(name, ticket)
   if not daemon and code then return nil, tostring(message), code end
   local state = credentials.judge(daemon, core.digest(ticket), now_ms())
   if state == "good" then return daemon end
-  return nil, state and credentials.ENDED or "this is not the daemon's current credential", "EDENIED"
+  return nil, state and credentials.ENDED or "authentication failed: this is not the daemon's current "
+    .. "credential", "EDENIED"
 end
 
 -- ── Who runs what ──

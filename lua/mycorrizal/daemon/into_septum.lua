@@ -56,7 +56,8 @@ local function keep(self, key, record)
   end)
   if is_ours and done then return true end
   self.held[key] = nil
-  return nil, code and tostring(message) or "another control node has taken over writing this daemon's records",
+  return nil, code and tostring(message) or "another control node has taken over the writing of this daemon's "
+    .. "forwarded records",
     code or "EBUSY"
 end
 
@@ -122,7 +123,8 @@ end
 ---@return string? code
 function Septa:take(name, producer, after, messages)
   local key = ("forwarded %s %s"):format(producer:match "^[^@]*", name)
-  if self.busy[key] then return nil, "the previous batch is still being written", "EBUSY" end
+  if self.busy[key] then return nil, "cannot accept the records yet: the daemon's previous batch is still being "
+    .. "written", "EBUSY" end
   self.busy[key] = true
   local _ <close> = setmetatable({}, { __close = function() self.busy[key] = nil end })
   return take(self, key, name, producer, after, messages)

@@ -22,14 +22,14 @@ local NAME_MAX <const> = 63
 --- What an outbox takes at most, as an option of destinations.
 M.BUFFER = {
   type = "size", default = "64MiB", min = 1 << 20,
-  doc = "on a daemon, the maximum size of the records buffered for the cluster; the workflow pauses while the buffer "
-    .. "is full",
+  doc = "maximum size of the records that a daemon buffers until the cluster has them; the workflow pauses while the "
+    .. "buffer is full",
 }
 
 --- Whether the destination is the daemon's own.
 M.HERE = {
   type = "boolean", default = false,
-  doc = "on a daemon, use the daemon's local stream or septum instead of the one in the control plane's cluster",
+  doc = "if the workflow runs on a daemon, use that daemon's own stream or septum instead of the cluster's",
 }
 
 ---@class myco.daemon.outbox

@@ -87,8 +87,8 @@ function M.take(fleet, given, daemon)
   local secret, message, code = secret_of(fleet)
   if not secret then return nil, message, code end
   if not is_from_here(secret, given) then
-    core.warned("control", ("the daemon %s runs a workflow that the control plane has no record of: publish the "
-      .. "workflow again"):format(daemon))
+    core.warned("control", ("the daemon %s runs a workflow that is unknown to the control plane: publish the workflow "
+      .. "again"):format(daemon))
     return nil, "the workflow definition was not published by this control plane", "EDENIED"
   end
   local publication = { on = given.on, into = given.into }

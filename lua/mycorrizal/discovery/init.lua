@@ -104,7 +104,7 @@ local function call(self, source, name, limit_ms)
   if task.current().cancelled then error("cancelled", 0) end
   if not ok then return nil, tostring(answer):match("^[^\n]*"), "ELUA" end
   if answer == nil and name == "discover" then
-    return nil, message or "the discovery policy returned no result", code
+    return nil, message or "the discovery policy returned no result; it must return a list of addresses", code
   end
   return answer or true, nil, nil, world.own
 end

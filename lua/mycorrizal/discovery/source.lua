@@ -145,7 +145,7 @@ function M.recorded_kit(answers)
     end
     local found = answers[table.concat(words, " ")]
     if found == nil then
-      return nil, table.concat(words, " ") .. ": the example defines no response for this call", "ENOTFOUND"
+      return nil, table.concat(words, " ") .. ": the policy's example defines no response for this call", "ENOTFOUND"
     end
     return found
   end
@@ -186,7 +186,7 @@ function M.run_examples(name, policy)
     if type(expect) ~= "function" then expect = function(answer) return same(answer, example.expect) end end
     local good, holds = pcall(expect, found)
     if not good then return refuse(tostring(holds)) end
-    if holds == false then return refuse("the result does not match 'expect'") end
+    if holds == false then return refuse("the result does not match the example's field 'expect'") end
   end
   return true
 end

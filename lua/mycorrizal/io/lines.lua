@@ -53,7 +53,7 @@ local function find_again(self)
   if (uv.fs_stat(self.path) or {}).ino == self.inode then return true end
   uv.fs_close(self.handle)
   self.handle, self.written = nil, 0
-  self.on_failed "the file was removed; a new file is being started"
+  self.on_failed "the log file was removed; starting a new file"
   return open(self)
 end
 

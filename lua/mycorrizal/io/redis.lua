@@ -89,7 +89,7 @@ local function read_replies(self, count)
   return nil, raised.message, raised.code
 end
 
-local NO_MORE <const> = { read = function() return nil, "a reply from the server is missing", "EPROTO" end }
+local NO_MORE <const> = { read = function() return nil, "the server sent fewer replies than expected", "EPROTO" end }
 
 --- So many replies of bytes that are all there.
 ---@param bytes string

@@ -160,7 +160,7 @@ local WORLDS <const> = {
 ---@param given table?
 ---@return table
 function M.world(kind, given)
-  if not WORLDS[kind] then error(("no test world is defined for policies of kind '%s'"):format(kind), 2) end
+  if not WORLDS[kind] then error(("the policy kit has no sample input for policies of kind '%s'"):format(kind), 2) end
   local world = WORLDS[kind](given or {})
   for key, value in pairs(given or {}) do
     if key ~= "nodes" and key ~= "zones" then world[key] = value end

@@ -22,7 +22,7 @@ Traces.__tostring = function() return "traces" end
 local NO_SPAN <const> = setmetatable({
   set = function() end, event = function() end, fail = function() end, finish = function() end,
   headers = function(_, given) return given or {} end,
-}, { __close = function() end, __tostring = function() return "no span: tracing is disabled" end })
+}, { __close = function() end, __tostring = function() return "cannot create a span: tracing is disabled" end })
 
 --- Starts to record spans in this Lua state, and to send them to a collector. It takes the same options as the `otel`
 --- module, which does this for a node. Omitted options are read from the `OTEL_*` environment variables.

@@ -40,7 +40,7 @@ local function recall(run, edges, time_ms)
 end
 
 local function refuse(step, time_ms, first_ms)
-  local why = first_ms and "its position history begins at " .. text.show_time(first_ms)
+  local why = first_ms and "the workflow's saved positions go back only to " .. text.show_time(first_ms)
     or "the workflow has not run yet, and this source cannot seek by time"
   return nil, ("%s: cannot find the position at %s: %s. Use --from start or --from now"):format(
     step.name, text.show_time(time_ms), why), "EINVAL"

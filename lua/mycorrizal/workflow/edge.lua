@@ -152,7 +152,7 @@ local function write(self, batch, at, keep)
     core.fault "workflow.written"
     if done == false then
       return nil, type(failures) == "string" and failures
-        or "another writer changed the destination's position during this write", "EFENCED"
+        or "another writer changed the position stored in the destination during this write", "EFENCED"
     end
     local message
     if failures and failures[1] then done, message, code = refused:take(failures) end

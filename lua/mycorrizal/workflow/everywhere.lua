@@ -184,7 +184,7 @@ function Everywhere:list(stays)
   end
   if not self.runs then
     local message, code = table.unpack(self.failure
-      or { "cannot determine which nodes run the workflows", "EUNAVAILABLE" })
+      or { "cannot list the workflows of all nodes", "EUNAVAILABLE" })
     return nil, message, code
   end
   local changed <const> = ("%d %d"):format(self.changes, watcheds.of(self.fleet).heard)

@@ -23,8 +23,8 @@ M.OPTIONS = {
   },
   key = {
     type = "list",
-    doc = "columns with a unique index to upsert on: a record with an existing key updates that row (default: records "
-      .. "are inserted, and change records use the table's primary key)",
+    doc = "key columns for upserts, which must have a unique index. A record with an existing key updates that row "
+      .. "(default: records are inserted, and change records use the table's primary key)",
   },
   changes = {
     type = "boolean", default = true,
@@ -33,15 +33,15 @@ M.OPTIONS = {
   },
   failures = {
     type = "string", choices = { "wait", "keep" },
-    doc = "action for a record that the table rejects: 'wait' pauses the workflow until the table is fixed; 'keep' "
-      .. "stores the record as failed, along with later records that have the same key (default: 'wait' if there is a "
-      .. "key, otherwise 'keep'; change records always wait)",
+    doc = "what to do with a record that the table rejects. 'wait' pauses the workflow until the table is fixed. "
+      .. "'keep' stores the record as failed, along with later records that have the same key (default: 'wait' if "
+      .. "there is a key, otherwise 'keep'; change records always wait)",
   },
   create = { type = "boolean", default = false, doc = "create the table if it does not exist" },
   columns = {
     type = "string", choices = { "stop", "add", "ignore" },
-    doc = "action for a field that has no column or is too wide for its column (default: 'add' if `create` is set, "
-      .. "otherwise 'stop')",
+    doc = "what to do when a field has no column, or its value is too wide for the column (default: 'add' if `create` "
+      .. "is set, otherwise 'stop')",
   },
 }
 
@@ -227,7 +227,7 @@ function Fit:take(batch, ...)
     end
     self.target = nil
   end
-  return nil, ("the records still do not fit table %s after repeated changes to its columns")
+  return nil, ("the records still do not fit table %s, although its columns were altered repeatedly")
     :format(self.options.table), "EIO"
 end
 

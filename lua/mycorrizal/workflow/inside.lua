@@ -6,7 +6,7 @@ local M <const> = {}
 --- Whether a source is the daemon's own.
 M.HERE = {
   type = "boolean", default = false,
-  doc = "on a daemon, use the daemon's local stream or septum instead of the one in the control plane's cluster",
+  doc = "if the workflow runs on a daemon, use that daemon's own stream or septum instead of the cluster's",
 }
 
 --- Each side by which a workflow reads: its sources, and what its steps look up.

@@ -27,8 +27,8 @@ local NAME_MAX <const> = 63
 
 local BUFFER <const> = {
   type = "size", default = "1GiB", min = 1 << 20,
-  doc = "maximum size of the buffer that holds records until all destinations have them; senders are rejected "
-    .. "while it is full",
+  doc = "maximum size of the buffer that holds received records until they are delivered. While it is full, senders "
+    .. "are rejected",
 }
 
 ---@class myco.workflow.intake
@@ -235,7 +235,8 @@ Shown.__index = Shown
 function Shown:publish_many(messages)
   self.lines = self.lines or messages[1][2]
   if self.callback then self.callback() end
-  return nil, "this is a trial run: the records are displayed but not stored", "EFULL"
+  return nil, "this is a trial run: the records are displayed but not stored, so the sender should send them again "
+    .. "later", "EFULL"
 end
 
 function Shown:read()
@@ -284,8 +285,8 @@ local function find_start(self)
   local position = self.context.positions[self.part]
   if not position then return self.context.start == "now" and self.now or part.first end
   if position.offset <= part.last + 1 then return math.max(position.offset, part.first) end
-  return nil, ("the destinations have received %d messages, but the buffer has only %d, so the buffer must be an older "
-    .. "copy. Restart with --from start"):format(position.offset - 1, part.last), "EINVAL"
+  return nil, ("the source's buffer is an outdated copy: the destinations have received %d messages, but the buffer "
+    .. "has only %d. Restart with --from start"):format(position.offset - 1, part.last), "EINVAL"
 end
 
 local function listen(self, options)
@@ -349,7 +350,7 @@ function M.side(side)
   out.options = { buffer = BUFFER }
   for name, option in pairs(side.options or {}) do out.options[name] = option end
   out.listen, out.listens = nil, true
-  out.forgets = "senders deliver each record once, and delivered records are not retained"
+  out.forgets = "received records are deleted after delivery, and senders do not send them again"
   out.ahead = function(...) return ahead(side, ...) end
   out.open = function(...) return open(side, ...) end
   out.read, out.settled, out.close = read, settled, close

@@ -6,8 +6,8 @@ local M <const> = {}
 
 M.OPTION = {
   type = "string", choices = { "table", "json" }, default = "table",
-  doc = "how each record is represented: 'table' is a Lua table, in which null is nil and numbers that Lua would round "
-    .. "are strings; 'json' is the unchanged line of JSON",
+  doc = "form in which records are passed. 'table' passes a Lua table, in which null becomes nil and numbers that Lua "
+    .. "would round become strings. 'json' passes the line of JSON unchanged",
 }
 
 --- Each record: its fields, its number in the batch, and what is stored or sent of it.

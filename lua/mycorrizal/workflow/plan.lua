@@ -57,7 +57,8 @@ local FIELDS <const> = {
   examples = { type = "list", doc = "test cases, each with input records and the expected output" },
   failures = {
     type = "string", choices = { "keep", "stop" }, default = "keep",
-    doc = "action when a record fails: 'keep' stores it as a failed record and continues; 'stop' ends the workflow",
+    doc = "what to do when a record fails: 'keep' stores it as a failed record and continues, and 'stop' stops the "
+      .. "workflow",
   },
   on = { type = "table", doc = 'labels of the daemons that run the published workflow, such as { site = "berlin" }' },
   steps = { type = "list", doc = "list of steps, as an alternative to listing them directly in the workflow's table" },
@@ -194,8 +195,8 @@ end
 local function ask_which(reading, step, last)
   if last.role ~= "source" or last.kind ~= step.kind or not step.connector.source then return end
   if reading.steps[#reading.steps].kind == step.kind then return end
-  local sentence = "'%s' could be a source or a destination: set after = {} for a source, or after = \"%s\" for a "
-    .. "destination"
+  local sentence = "cannot tell whether '%s' is a source or a destination: set after = {} for a source, or after = "
+    .. "\"%s\" for a destination"
   wrong(reading, sentence:format(step.name, last.name), step.index)
 end
 

@@ -40,7 +40,8 @@ end
 ---@param holds { fields: string[], key: string }
 ---@return string
 function M.reason(holds)
-  return ("held back: an earlier record with %s %s failed"):format(table.concat(holds.fields, ", "), holds.key)
+  return ("held back to preserve the order, because an earlier record with %s %s "
+    .. "failed"):format(table.concat(holds.fields, ", "), holds.key)
 end
 
 -- ── Who waits ──
@@ -194,7 +195,7 @@ function Batch:take(list, fields)
   local done, message, code = keep(self, table.move(followers, 1, #followers, #list + 1, { table.unpack(list) }))
   if not done or #followers == 0 then return done, message, code end
   self.again = true
-  return nil, "some records in this batch are held back behind an earlier failed record", "EBUSY"
+  return nil, "some records in this batch are held back, because an earlier record with the same key failed", "EBUSY"
 end
 
 -- What is kept is not written, too.

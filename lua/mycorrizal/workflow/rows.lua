@@ -14,8 +14,8 @@ M.OPTIONS = {
   query = { type = "string", doc = "read-only SELECT statement to use instead of `table`" },
   by = {
     type = "string",
-    doc = "column whose value increases whenever a row is inserted or updated; the source polls for rows with higher "
-      .. "values (default: each run reads all rows once)",
+    doc = "column that increases whenever a row is inserted or updated, such as a timestamp. The source polls for rows "
+      .. "with higher values (default: each run reads all rows once)",
   },
   key = {
     type = "list", doc = "non-null columns that uniquely identify a row (default: the table's primary key)",

@@ -173,7 +173,7 @@ local function look_beside(self, path, since, seen)
   end
   for _, found in ipairs(recall(self, strangers)) do
     if found.changed > since and names.is_generation(names.base(found.path), names.base(path)) then
-      self.log("info", ("%s was rotated before it was read; reading the rotated file now"):format(found.path))
+      self.log("info", ("%s was rotated before the workflow read it; reading the rotated file now"):format(found.path))
       identify(self, found)
     else
       found:close()

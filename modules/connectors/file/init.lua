@@ -32,7 +32,8 @@ destination.options = {
   separator = { type = "string", default = ",", doc = "column separator for CSV output" },
   size = {
     type = "size", default = 0,
-    doc = "size at which the file is rotated: it is renamed with a timestamp and a new file starts; 0 disables this",
+    doc = "size at which the file is rotated (renamed with a timestamp, and replaced by a new file); 0 disables "
+      .. "rotation by size",
   },
   every = { type = "duration", default = 0, doc = "interval at which the file is rotated; 0 disables this" },
   whole = {

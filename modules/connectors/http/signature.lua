@@ -88,7 +88,8 @@ function M.new(library, said, secrets)
   end
   for i, secret in ipairs(secrets) do
     keys[i] = KEYS[signature.key or "text"](secret)
-    if not keys[i] then return nil, ("secret is not valid %s, which signature.key requires"):format(signature.key) end
+    if not keys[i] then return nil, ("the option secret must be encoded as %s, because signature.key is set to that "
+      .. "encoding"):format(signature.key) end
   end
   local tolerance = text.parse_duration(signature.tolerance or "5m")
   if not tolerance then return nil, 'signature.tolerance must be a duration, such as "5m"' end

@@ -170,7 +170,7 @@ function M.write(self, batch, at)
   local verdict <const> = kept.judge(self.parts[at.part], at)
   if verdict == "done" then return true end
   if verdict == "elsewhere" then
-    return false, "the position stored in Kafka is not the expected one: another writer changed it, or the "
+    return false, "the workflow's position in Kafka has changed unexpectedly: another writer changed it, or the "
       .. "brokers lost data"
   end
   local failures <const> = draft(self, batch)

@@ -32,8 +32,8 @@ M.options = {
   offset = { type = "string", doc = "field in which to store the message offset" },
   as = {
     type = "string", choices = { "json", "text" }, default = "json",
-    doc = "message format: 'json' turns a JSON message into fields and puts any other message in the field `value`; "
-      .. "'text' puts every message in `value`",
+    doc = "message format. With 'json', a JSON message becomes the record's fields, and any other message goes into "
+      .. "the field `value`. With 'text', every message goes into `value`",
   },
   group = { type = "string", doc = "consumer group to commit offsets to, so that monitoring tools can show the lag" },
 }

@@ -47,7 +47,7 @@ return {
     every = { type = "duration", default = "10s", min = 1, doc = "sampling interval" },
     path = { type = "string", default = "/", doc = "path on the file system whose disk usage is reported" },
   },
-  forgets = "past host metrics are not stored",
+  forgets = "this source does not store past host metrics",
   open = open,
   read = read,
   close = function() end,

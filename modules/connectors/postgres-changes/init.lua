@@ -27,12 +27,13 @@ local OPTIONS <const> = {
   copy = { type = "boolean", default = true, doc = "copy the existing rows before reading changes" },
   columns = {
     type = "string", default = "stop", choices = { "stop", "add", "ignore" },
-    doc = "action to take when a table gains a column or a column changes its type",
+    doc = "what to do when a table gains a column or a column changes its type",
   },
   slot = { type = "string", doc = "name of the replication slot (default: derived from the workflow's name)" },
   publication = {
     type = "string",
-    doc = "existing publication to read instead of `tables` (default: a publication named after the slot is created)",
+    doc = "existing PostgreSQL publication to read, as an alternative to `tables` (default: create a publication with "
+      .. "the slot's name)",
   },
 }
 for _, more in ipairs { servers.OPTIONS, watching.OPTIONS } do
@@ -255,8 +256,8 @@ local function put_off(handle)
   handle.missing = missing
   if missing.said or now_ms - missing.since_ms < SAID_MS then return end
   missing.said = true
-  handle.context.log("info", ("the initial copy of %s is waiting for older transactions to end; some are long-running "
-    .. "or are waiting for a standby"):format(handle.copies[1].table.name))
+  handle.context.log("info", ("the initial copy of %s is waiting for older transactions to end; they may be "
+    .. "long-running, or waiting for a standby server"):format(handle.copies[1].table.name))
 end
 
 -- Has a piece under way where one is to be copied, and says how long to wait for what comes, in ms.

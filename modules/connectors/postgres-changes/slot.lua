@@ -76,7 +76,7 @@ end
 -- Why what follows a position is not there; nil: it is.
 local function find_gap(place, position, slot, system)
   if position.system ~= system.id then
-    return ("this is not the database that the workflow read before (system identifier %s, expected %s)"):format(
+    return ("the server is not the database that the workflow read before (system identifier %s, expected %s)"):format(
       system.id, position.system)
   end
   local from = M.show(position.offset)

@@ -17,8 +17,8 @@ M.OPTIONS = {
   },
   wal_full = {
     type = "string", default = "alarm", choices = { "alarm", "drop" },
-    doc = "action when wal_max is exceeded: 'alarm' logs a warning; 'drop' removes the slot to protect the server's "
-      .. "disk, which loses changes and stops the workflow",
+    doc = "what to do when wal_max is exceeded. 'alarm' logs a warning. 'drop' removes the replication slot to protect "
+      .. "the server's disk, which loses changes and stops the workflow",
   },
 }
 
@@ -26,7 +26,7 @@ M.OPTIONS = {
 local function drop(handle, session, held)
   local place = handle.place
   if handle.stream then handle.stream:close() end
-  place.dropped = ("dropped because the server retained %s of WAL for it"):format(held)
+  place.dropped = ("dropped because it made the server retain %s of WAL"):format(held)
   local done, message = slots.drop(session, place.slot)
   if done then done, message = handle.context.remember(place) end
   handle.context.log("error", done and ("the replication slot %s was %s"):format(place.slot, place.dropped) or message)

@@ -171,7 +171,7 @@ static int know(lua_State *L)
     struct changes *changes = check(L);
     struct rec_batch *batch = connector_batch(L, 2);
     luaL_checktype(L, 3, LUA_TTABLE);
-    luaL_argcheck(L, batch->keys == changes->keys, 2, "the batch belongs to another engine");
+    luaL_argcheck(L, batch->keys == changes->keys, 2, "the batch belongs to another record engine");
     struct change_table *table =
         change_table_new(L, 3, changes->keys, changes->fields, (struct myco_slice){0});
     table->described = myco_buf_as_slice(&changes->scratch);
@@ -261,7 +261,7 @@ static int hold(lua_State *L)
     piece_free(piece);
     piece->table = change_table_new(L, 3, changes->keys, changes->fields, (struct myco_slice){0});
     piece->rows = pg_take_result(L, 2);
-    luaL_argcheck(L, piece->rows, 2, "the session has no result rows");
+    luaL_argcheck(L, piece->rows, 2, "the PostgreSQL session has no result rows to read");
     piece->is_for_all = lua_toboolean(L, 6);
     snprintf(piece->mark, sizeof piece->mark, "%s", mark);
     lua_settop(L, 4);

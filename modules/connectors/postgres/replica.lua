@@ -6,8 +6,8 @@ local M <const> = {}
 
 M.OPTION = {
   type = "boolean", default = false,
-  doc = "apply the destination tables' triggers and foreign keys to change records; they always apply if the user "
-    .. "lacks permission to set session_replication_role",
+  doc = "run the destination tables' triggers and foreign key checks when applying change records. They always run if "
+    .. "the user may not set session_replication_role",
 }
 
 local ALLOW <const> = "the destination tables' triggers and foreign keys apply to change records, because this user "

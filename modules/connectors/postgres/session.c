@@ -232,7 +232,7 @@ static int take(lua_State *L)
 static int describe_columns(lua_State *L)
 {
     struct session *session = check_session(L);
-    luaL_argcheck(L, session->result, 1, "the session has no result rows");
+    luaL_argcheck(L, session->result, 1, "the PostgreSQL session has no result rows to read");
     int count = PQnfields(session->result);
     lua_createtable(L, count, 0);
     for (int i = 0; i < count; i++) {

@@ -19,8 +19,8 @@ source.options = {
   },
   position = {
     type = "string",
-    doc = "field that holds the program's progress; on restart, its last value is passed in the environment "
-      .. "variable POSITION",
+    doc = "record field that holds the program's progress. When the program restarts, it receives the field's last "
+      .. "value in the environment variable POSITION",
   },
 }
 for name, option in pairs(form.options) do source.options[name] = option end

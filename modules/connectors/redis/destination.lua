@@ -180,8 +180,8 @@ function M.write(self, batch, at)
   if verdict ~= "go" then client:ask { { "UNWATCH" } } end
   if verdict == "done" then return true end
   if verdict == "elsewhere" then
-    return false, "the position stored in Redis is not the expected one: another writer changed it, or the "
-      .. "server lost data"
+    return false, "the workflow's position in Redis has changed unexpectedly: another writer changed it, or the server "
+      .. "lost data"
   end
   if not verdict then return nil, message, code end
   core.fault "redis.watched"

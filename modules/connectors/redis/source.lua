@@ -18,7 +18,8 @@ local BLOCK <const> = 5 -- seconds that the server waits for something new
 M.options = {
   stream = {
     type = "string",
-    doc = "Redis stream to read; an entry's fields become the record, or a single field `json` is parsed as the record",
+    doc = "Redis stream to read. Each entry's fields become a record; if the only field is `json`, its value is parsed "
+      .. "as the record",
   },
   list = { type = "string", doc = "Redis list to read; elements are removed from the list as they are read" },
   keys = {

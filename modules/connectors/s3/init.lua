@@ -19,8 +19,8 @@ source.options = {
   every = { type = "duration", default = "1m", doc = "interval between checks for new objects" },
   late = {
     type = "duration", default = "24h",
-    doc = "how long to keep looking for slow uploads that finish after newer objects were read; each object in this "
-      .. "window adds 16 bytes to the stored position",
+    doc = "how long to keep checking for objects whose upload finished late, after newer objects were read. Each "
+      .. "object in this period adds 16 bytes to the stored position",
   },
   record_max = {
     type = "size", default = 16 << 20, doc = "maximum line length; a longer line becomes a failed record",
@@ -31,8 +31,9 @@ for name, option in pairs(form.options) do source.options[name] = option end
 destination.options = {
   path = {
     type = "string", default = names.DEFAULT,
-    doc = "template for object keys, relative to the URL's prefix; it must contain {part} and can contain {workflow} "
-      .. "and, in UTC, {date} {year} {month} {day} {hour} {minute} {time}; a .gz or .zst extension enables compression",
+    doc = "template for object keys, relative to the URL's prefix. It must contain {part}. It can contain {workflow} "
+      .. "and the UTC values {date} {year} {month} {day} {hour} {minute} {time}. A .gz or .zst extension enables "
+      .. "compression",
   },
   format = {
     type = "string", choices = { "jsonl", "csv" },

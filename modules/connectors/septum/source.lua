@@ -57,7 +57,8 @@ function M.before(a, b) return a.number < b.number end
 
 local function on_event(self, event)
   if event.kind == "resync" then
-    self.context.log("warn", "the workflow fell behind the septum's change history; reading all values again")
+    self.context.log("warn", "the workflow fell too far behind to follow the septum's changes; reading all values "
+      .. "again")
     self.is_behind = true
   elseif event.kind == "end" then
     self.trouble = { message = event.message, code = event.code }

@@ -73,8 +73,8 @@ static int ask_page(lua_State *L)
 static int fill(lua_State *L)
 {
     const struct sq_answer *answer = sq_answer(check(L));
-    luaL_argcheck(
-        L, answer && answer->is_page && !answer->code, 1, "no page of rows has been read");
+    luaL_argcheck(L, answer && answer->is_page && !answer->code, 1,
+        "cannot convert rows: no page of rows has been read yet");
     return sq_fill(L, answer);
 }
 
@@ -82,8 +82,8 @@ static int fill(lua_State *L)
 static int push_columns(lua_State *L)
 {
     const struct sq_answer *answer = sq_answer(check(L));
-    luaL_argcheck(
-        L, answer && answer->is_page && !answer->code, 1, "no page of rows has been read");
+    luaL_argcheck(L, answer && answer->is_page && !answer->code, 1,
+        "cannot convert rows: no page of rows has been read yet");
     struct myco_reader columns = myco_reader(answer->columns.data, answer->columns.size);
     lua_createtable(L, (int)answer->column_count, 0);
     for (uint32_t i = 0; i < answer->column_count; i++) {

@@ -20,8 +20,8 @@ local OPTIONS <const> = {
   },
   margin = {
     type = "duration", default = "5s",
-    doc = "how long to wait for rows that are written out of `by` order; rowids are assigned in order and "
-      .. "need no margin",
+    doc = "how long to wait for rows that are written late, after rows with a higher `by` value. Rowids always "
+      .. "increase, so they need no margin",
   },
 }
 for name, option in pairs(rows.OPTIONS) do OPTIONS[name] = option end
@@ -128,8 +128,8 @@ local function look_for_index(handle)
     handle.found.from, table.concat(handle.found.order, ", ")))
   for _, row in ipairs(plan or {}) do
     if tostring(row[4]):find("TEMP B-TREE", 1, true) and handle.options.table then
-      handle.context.log("warn", ("table %s has no index on the columns that it is read by, so each page sorts all "
-        .. "rows. Run: create index NAME on %s (%s)"):format(handle.options.table, handle.options.table,
+      handle.context.log("warn", ("table %s has no index on its `by` columns, so reading each page sorts the whole "
+        .. "table. Run: create index NAME on %s (%s)"):format(handle.options.table, handle.options.table,
         table.concat(handle.found.order, ", "):gsub("r%.", "")))
     end
   end

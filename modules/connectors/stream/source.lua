@@ -191,7 +191,7 @@ function M.settled(self, part, position)
 end
 
 function M.leaves(self)
-  local sentence = "its read position in the stream %s. To remove it, run: pulse stream forget %s '%s'"
+  local sentence = "the workflow's read position in the stream %s. To remove it, run: pulse stream forget %s '%s'"
   return sentence:format(self.options.stream, self.options.stream, self.reader)
 end
 

@@ -156,12 +156,12 @@ return {
     by = { type = "list", doc = "fields to group by" },
     every = {
       type = "duration", default = 0,
-      doc = "length of each time window; 0 uses a single window for the whole of a finite input",
+      doc = "length of each time window; with 0, the whole input is one window, so the input must be finite",
     },
     time = { type = "string", doc = "field that contains the record's timestamp (default: the time of arrival)" },
     late = {
       type = "duration", default = "5s",
-      doc = "allowed lateness: how far a record's time may lag behind that of newer records",
+      doc = "how long to wait for late records: a record's time can be this far behind the newest time seen",
     },
     groups = {
       type = "integer", min = 1, max = 50000, default = 10000,

@@ -8,7 +8,7 @@ return {
     },
     otherwise = {
       type = "string", choices = { "fail", "null", "keep" }, default = "fail",
-      doc = "action for a value that cannot be converted: fail the record, set the value to null, or keep it",
+      doc = "what to do with a value that cannot be converted: fail the record, set the value to null, or keep it",
     },
   },
   examples = {

@@ -5,7 +5,7 @@ return {
     fields = { type = "list", doc = "fields to clean (default: all fields)" },
     empty = {
       type = "string", choices = { "keep", "null", "drop" }, default = "keep",
-      doc = "action for an empty string: keep it, set it to null, or drop the field",
+      doc = "what to do with an empty string: keep it, set it to null, or drop the field",
     },
   },
   examples = {

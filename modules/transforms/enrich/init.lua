@@ -80,7 +80,7 @@ return {
     },
     otherwise = {
       type = "string", choices = { "keep", "fail", "drop" }, default = "keep",
-      doc = "action for a record without a match: keep it unchanged, fail it, or drop it",
+      doc = "what to do with a record that has no match: keep it unchanged, fail it, or drop it",
     },
     fresh = { type = "duration", default = "1m", doc = "how long a lookup result is cached" },
     memory = { type = "size", default = "64MiB", min = 1 << 16, doc = "memory limit for cached lookup results" },

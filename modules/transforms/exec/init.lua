@@ -61,8 +61,9 @@ end
 
 return {
   name = "exec",
-  doc = "Passes records through a program written in any language. The program reads JSON lines and replies to each "
-    .. "with one line: a record, null to drop it, or a string with the reason to fail it.",
+  doc = "Passes records through a program written in any language. The program reads one JSON line per record, and "
+    .. "replies with one line. The reply is the new record, null to drop the record, or a string that says why the "
+    .. "record failed.",
   reaches = true,
   options = {
     command = {

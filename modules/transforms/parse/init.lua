@@ -22,7 +22,7 @@ return {
     zone = { type = "string", doc = 'for as = "time", the time zone of times that have none, such as +01:00 or UTC' },
     otherwise = {
       type = "string", choices = { "fail", "null", "keep" }, default = "fail",
-      doc = "action for a string that cannot be parsed: fail the record, set the value to null, or keep it",
+      doc = "what to do with a string that cannot be parsed: fail the record, set the value to null, or keep it",
     },
   },
   examples = {

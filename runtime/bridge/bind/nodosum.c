@@ -319,7 +319,7 @@ static int nodosum_accept_loss(lua_State *L)
     unsigned flags = (unsigned)luaL_checkinteger(L, 4), timeout_ms = myco__optional_ms(L, 6);
     bool all = lua_isnoneornil(L, 3);
     lua_Integer count = all ? 0 : luaL_len(L, 3);
-    luaL_argcheck(L, count <= MYCO_LOSSES_MAX, 3, "too many hyphae in one call");
+    luaL_argcheck(L, count <= MYCO_LOSSES_MAX, 3, "too many hyphae (shards) in one call");
     for (lua_Integer i = 0; i < count; i++) {
         lua_geti(L, 3, i + 1);
         lua_Integer index = luaL_checkinteger(L, -1);

@@ -24,7 +24,8 @@ struct record_batch *myco__push_batch(lua_State *L, int engine)
 struct record_batch *myco__check_record_batch(lua_State *L, int index)
 {
     struct record_batch *owned = *(struct record_batch **)luaL_checkudata(L, index, MYCO_LUA_BATCH);
-    luaL_argcheck(L, !owned->is_busy, index, "a read into the batch is in progress");
+    luaL_argcheck(
+        L, !owned->is_busy, index, "the batch cannot be used while it is being filled by a read");
     return owned;
 }
 
@@ -56,7 +57,8 @@ static int batch_fill(lua_State *L)
 {
     struct rec_batch *batch = check(L);
     struct myco_slice bytes = myco__check_slice(L, 2);
-    luaL_argcheck(L, !batch->row_count, 1, "the batch still has records: call turn() first");
+    luaL_argcheck(
+        L, !batch->row_count, 1, "the batch still has records: call turn() before adding input");
     uint8_t *room =
         bytes.size <= batch->size_max ? rec_batch_room(batch, (uint32_t)bytes.size) : NULL;
     if (!room)
@@ -84,8 +86,8 @@ static int batch_shrink(lua_State *L)
 static struct rec_batch *check_spare(lua_State *L)
 {
     struct rec_batch *batch = check(L), *spare = &myco__check_record_batch(L, 2)->batch;
-    luaL_argcheck(
-        L, spare != batch && !spare->input && !spare->row_count, 2, "the spare batch is in use");
+    luaL_argcheck(L, spare != batch && !spare->input && !spare->row_count, 2,
+        "the spare batch must be a different, empty batch");
     return spare;
 }
 
@@ -99,7 +101,8 @@ static int batch_lend(lua_State *L)
 static int batch_borrow(lua_State *L)
 {
     struct rec_batch *spare = check_spare(L);
-    luaL_argcheck(L, !check(L)->row_count, 1, "the batch still has records: call turn() first");
+    luaL_argcheck(
+        L, !check(L)->row_count, 1, "the batch still has records: call turn() before adding input");
     rec_batch_borrow(check(L), spare);
     return 0;
 }

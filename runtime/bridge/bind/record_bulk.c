@@ -177,7 +177,7 @@ static int bulk_is_ready(lua_State *L)
 static int bulk_wait(lua_State *L)
 {
     struct bulk *bulk = check_bulk(L, 1);
-    luaL_argcheck(L, !is_ready(bulk), 1, "no write is in progress");
+    luaL_argcheck(L, !is_ready(bulk), 1, "no bulk write is in progress");
     if (bulk->call) myco__call_drop(bulk->call); /* a task that was cancelled meanwhile */
     bulk->call = myco__call_new(L, 2);
     if (!bulk->is_writing) begin(bulk);

@@ -75,7 +75,8 @@ int myco__batch_read(lua_State *L)
     int fd = (int)luaL_checkinteger(L, 2);
     lua_Integer offset = luaL_optinteger(L, 3, -1), size = luaL_checkinteger(L, 4);
     luaL_argcheck(L, size > 0 && size <= UINT32_MAX / 2, 4, "the size is out of range");
-    luaL_argcheck(L, !owned->batch.row_count, 1, "the batch still has records: call turn() first");
+    luaL_argcheck(L, !owned->batch.row_count, 1,
+        "the batch still has records: call turn() before adding input");
     uint8_t *room = rec_batch_room(&owned->batch, (uint32_t)size);
     if (!room)
         return myco__push_failure(L, MYCO_ENOMEM, "the input exceeds the size limit of a batch");
@@ -103,7 +104,8 @@ int myco__batch_read_now(lua_State *L)
     int fd = (int)luaL_checkinteger(L, 2);
     lua_Integer offset = luaL_checkinteger(L, 3), size = luaL_checkinteger(L, 4);
     luaL_argcheck(L, size > 0 && size <= UINT32_MAX / 2, 4, "the size is out of range");
-    luaL_argcheck(L, !batch->row_count, 1, "the batch still has records: call turn() first");
+    luaL_argcheck(
+        L, !batch->row_count, 1, "the batch still has records: call turn() before adding input");
     uint8_t *room = rec_batch_room(batch, (uint32_t)size);
     if (!room) return 0;
     struct iovec to = {room, (size_t)size};

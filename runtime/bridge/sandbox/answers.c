@@ -16,7 +16,7 @@ static lua_Integer world_integer(lua_State *L, int world, const char *field, lua
     int is_integer;
     lua_Integer value = lua_tointegerx(L, -1, &is_integer);
     if (!is_integer && (fallback < 0 || !lua_isnil(L, -1)))
-        luaL_error(L, "the input field '%s' is not an integer", field);
+        luaL_error(L, "the policy's input field '%s' is not an integer", field);
     lua_pop(L, 1);
     return is_integer ? value : fallback;
 }
@@ -26,7 +26,7 @@ static size_t push_ids(lua_State *L, int world, const char *field)
 {
     lua_newtable(L);
     if (lua_getfield(L, world, field) != LUA_TTABLE)
-        luaL_error(L, "the input has no list '%s'", field);
+        luaL_error(L, "the policy's input has no list '%s'", field);
     size_t count = lua_rawlen(L, -1);
     for (size_t i = 1; i <= count; i++) {
         lua_geti(L, -1, (lua_Integer)i);
@@ -80,7 +80,8 @@ static void check_placement(lua_State *L, int world, int answer)
     lua_pushvalue(L, answer);
     size_t count = list_size(L, "the result");
     if ((lua_Integer)count != hyphae)
-        luaL_error(L, "returned placements for %d hyphae instead of %d", (int)count, (int)hyphae);
+        luaL_error(L, "the policy returned placements for %d hyphae instead of %d", (int)count,
+            (int)hyphae);
     for (lua_Integer h = 1; h <= hyphae; h++) {
         const char *what = lua_pushfstring(L, "hypha %d", (int)h);
         lua_newtable(L);
@@ -101,10 +102,12 @@ static void check_election(lua_State *L, int world, int answer)
     size_t candidates = push_ids(L, world, "candidates");
     if (lua_isnil(L, answer) && candidates == 0) return;
     if (lua_type(L, answer) != LUA_TSTRING)
-        luaL_error(L, "the result is a %s, not the id of a candidate", luaL_typename(L, answer));
+        luaL_error(
+            L, "the policy returned a %s, not the id of a candidate", luaL_typename(L, answer));
     lua_pushvalue(L, answer);
     if (lua_rawget(L, -2) == LUA_TNIL)
-        luaL_error(L, "the result names '%s', which is not a candidate", lua_tostring(L, answer));
+        luaL_error(
+            L, "the policy returned '%s', which is not a candidate", lua_tostring(L, answer));
 }
 
 static void check_voter_list(lua_State *L, int answer, const char *field, int known, int seen,
@@ -227,7 +230,7 @@ static void check_numbers(
         lua_geti(L, -1, i);
         lua_Integer number = lua_tointegerx(L, -1, &is_integer);
         if (!is_integer || number < least || number > members)
-            luaL_error(L, "%s: item %d is not the number of a member", field, (int)i);
+            luaL_error(L, "%s: item %d is not a valid member number", field, (int)i);
         lua_pop(L, 1);
     }
 }
@@ -243,10 +246,13 @@ static void check_stars(lua_State *L, int answer, lua_Integer members)
         lua_geti(L, -3, hub);
         lua_geti(L, -3, i);
         if (lua_tointeger(L, -2) != hub)
-            luaL_error(L, "member %d is assigned as the hub of %d, but has another hub itself",
+            luaL_error(L,
+                "member %d cannot be the hub of member %d, because it connects through another hub "
+                "itself",
                 (int)hub, (int)i);
         if (lua_tointeger(L, -1) == hub)
-            luaL_error(L, "member %d is both the hub and the standby hub of %d", (int)hub, (int)i);
+            luaL_error(
+                L, "member %d is both the hub and the standby hub of member %d", (int)hub, (int)i);
         lua_pop(L, 3);
     }
 }
@@ -274,7 +280,8 @@ static void check_balance(lua_State *L, int world, int answer)
     if (lua_getfield(L, answer, "order") == LUA_TNIL) return;
     size_t count = list_size(L, "order");
     lua_getfield(L, world, "septa");
-    if (count > lua_rawlen(L, -1)) luaL_error(L, "'order' lists more septa than exist");
+    if (count > lua_rawlen(L, -1))
+        luaL_error(L, "the policy's 'order' lists more septa than the cluster has");
     for (size_t i = 1; i <= count; i++)
         if (lua_geti(L, -2, (lua_Integer)i) != LUA_TSTRING)
             luaL_error(L, "'order' contains a %s, not the name of a septum", luaL_typename(L, -1));

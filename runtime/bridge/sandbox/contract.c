@@ -259,7 +259,8 @@ static void run_example(lua_State *L, int kind, int policy, int number, struct m
             number);
     lua_getfield(L, example, "expect");
     if (!expectation_holds(L, scratch, starts[0], starts[1]))
-        luaL_error(L, "example %d: the result does not match 'expect'", number);
+        luaL_error(
+            L, "example %d: the policy's result does not match the example's 'expect'", number);
     lua_settop(L, example);
 }
 

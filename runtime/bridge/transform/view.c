@@ -51,8 +51,8 @@ static inline struct record_view *view_of(lua_State *L)
 {
     struct record_view *view = myco__transform_of(L)->view;
     if (!view->batch)
-        luaL_error(
-            L, "a record is valid only during the function call: store its values, not the record");
+        luaL_error(L, "a record is valid only during the function call: to keep data for later, "
+                      "copy the record's values");
     return view;
 }
 

@@ -284,7 +284,8 @@ void myco_commands_receive(
         uint64_t now = myco_now_ns(commands->env);
         if (!commands->warned_ns || now - commands->warned_ns > WARN_MS * UINT64_C(1000000)) {
             commands->warned_ns = now;
-            MYCO_WARN(commands->env->log, "nodosum", "rejected a command for the consensus log",
+            MYCO_WARN(commands->env->log, "nodosum",
+                "the leader rejected a peer's command for the consensus log",
                 "node=%016llx kind=%u reason=\"%s\"", (unsigned long long)from, head.kind,
                 err.message);
         }

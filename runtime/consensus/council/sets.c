@@ -150,7 +150,7 @@ static enum verdict judge(const struct myco_council *council,
     uint64_t node = superfluous(council, hypha);
     if (!node) return KEEP;
     myco_command_set(body, MYCO_SET_SHRINK, septum->id, index, set->epoch, set->version, node, 0);
-    say(council, "removing a replica that is no longer needed", septum, index, node);
+    say(council, "removing a shard replica that is no longer needed", septum, index, node);
     return CHANGE;
 }
 

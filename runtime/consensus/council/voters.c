@@ -211,7 +211,8 @@ static bool is_stable(struct myco_council *council, const struct myco_council_gr
         keeps(council, &again, group->servers, group->count))
         return true;
     MYCO_WARN(council->options.env->log, "policy",
-        "the voters policy gives unstable results; the current voters are unchanged",
+        "the voters policy gives a different result on each evaluation; the current voters are "
+        "unchanged",
         "kind=voters");
     return false;
 }

@@ -185,7 +185,7 @@ static const char *take_record(
     myco__rlog_cache_cut(cache, record->index);
     const struct myco__rlog_entry *before = myco__rlog_cache_at(cache, record->index - 1);
     if (before != NULL && before->term > record->term)
-        return "the term is lower than that of the previous entry";
+        return "the log entry's term is lower than that of the previous entry";
     if (myco__rlog_cache_append(cache, record->term, record->type, slice) != 0)
         return "out of memory";
     return NULL;
@@ -211,7 +211,8 @@ static int load_records(struct loading *loading, const char *path, struct myco_s
         if (!whole_head) return corrupt(loading, path, at, "the record is truncated");
         if (myco__rlog_record_read(myco_bytes(data + at, MYCO__RLOG_RECORD_HEAD), &record) != 0)
             return corrupt(loading, path, at, "the record header has a wrong checksum");
-        if (record.synced > at) return corrupt(loading, path, at, "the record is out of sequence");
+        if (record.synced > at)
+            return corrupt(loading, path, at, "the log record is out of sequence");
         if (record.size > left - MYCO__RLOG_RECORD_HEAD) {
             if (last) break;
             return corrupt(loading, path, at, "the record is truncated");
@@ -234,8 +235,8 @@ static int check_watermark(
 {
     const struct myco__rlog_meta *meta = &loading->log->store.saved;
     if (meta->segment > sequence || (meta->segment == sequence && meta->synced > end))
-        return corrupt(
-            loading, path, end, "records that were synced to disk are missing after this offset");
+        return corrupt(loading, path, end,
+            "the log ends here, but later records had been synced to disk and are missing");
     return 0;
 }
 
@@ -293,7 +294,7 @@ static int load_segment(struct loading *loading, uint64_t sequence, bool last)
         }
         myco__rlog_cache_reset(&log->cache, head.base + 1);
     } else if (store->file_count > 0 && head.previous_size != previous) {
-        status = corrupt(loading, path, 0, "the previous segment has an unexpected size");
+        status = corrupt(loading, path, 0, "the previous log segment has an unexpected size");
         goto out;
     }
     myco__rlog_store_add_file(log, sequence, head.base);
@@ -380,7 +381,7 @@ static int check_term(struct loading *loading)
     if (last == NULL || last->term <= log->store.saved.term) return 0;
     char path[MYCO__RLOG_PATH_MAX];
     myco__rlog_meta_path(log, path);
-    return corrupt(loading, path, 0, "the stored term is older than the log");
+    return corrupt(loading, path, 0, "the stored Raft term is older than the last log entry");
 }
 
 int myco__rlog_load(struct myco_rlog *log, struct myco__rlog_snapshot *snapshot,

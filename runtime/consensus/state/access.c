@@ -92,8 +92,8 @@ int myco__apply_access(struct myco__apply *apply)
     drop_expired(access, now_s);
     const struct myco_access_record *present = myco_state_access(apply->state, given.name);
     if ((present ? present->version : 0) != before)
-        return myco__refuse(
-            apply, MYCO_ECONFLICT, "the record was changed concurrently: read it again and retry");
+        return myco__refuse(apply, MYCO_ECONFLICT,
+            "the user or role was changed concurrently: read it again and retry");
     if (!present && given.size && access->count >= MYCO_ACCESS_MAX)
         return myco__refuse(apply, MYCO_EFULL, "there are too many users, roles and used tokens");
     given.version = apply->result->value = ++access->changes;

@@ -389,8 +389,8 @@ int myco_state_apply(
     apply.sender = myco_map_get(&state->members, apply.head.node);
     if (apply.sender && apply.head.kind != MYCO_COMMAND_JOIN && apply.head.sequence) {
         if (apply.sender->generation != apply.head.generation)
-            return myco__refuse(
-                &apply, MYCO_EDENIED, "the command was sent before this node's last restart");
+            return myco__refuse(&apply, MYCO_EDENIED,
+                "the command is outdated: it was sent before its node's last restart");
         result->repeated = myco__member_seen(apply.sender, apply.head.sequence);
         if (result->repeated)
             return myco__refuse(&apply, MYCO_EEXISTS, "the command has already been applied");

@@ -15,7 +15,7 @@ static int claim(struct myco__apply *apply, uint64_t incarnation)
     struct myco_state *state = apply->state;
     if (incarnation <= state->incarnation)
         return myco__refuse(
-            apply, MYCO_ECONFLICT, "another claim of the object store was made first");
+            apply, MYCO_ECONFLICT, "another request claimed the object store first");
     state->incarnation = incarnation;
     state->store = (struct myco_store_record){.bound = incarnation, .claimed = incarnation};
     const struct myco_election_record *found = myco_state_election(state, "mycel");
@@ -84,8 +84,8 @@ int myco__apply_septum_restore(struct myco__apply *apply)
             "a septum name must be 1 to 63 printable characters without spaces or '/'");
     struct myco_septum_record *old = myco_state_septum_named(state, name);
     if ((old ? old->id : 0) != replaces)
-        return myco__refuse(
-            apply, MYCO_ECONFLICT, "a septum with this name was created or deleted meanwhile");
+        return myco__refuse(apply, MYCO_ECONFLICT,
+            "a septum with this name was created or deleted meanwhile; check its state and retry");
     if (!old && state->septum_count >= MYCO_SEPTA_MAX)
         return myco__refuse(apply, MYCO_ETOOBIG, "too many septa");
     if (old) myco__state_septum_remove(state, old);

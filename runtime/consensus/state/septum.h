@@ -66,11 +66,11 @@ struct myco_septum_options {
  * place; the others are for ever. fixed: why it can't change later, NULL: it can. */
 #define MYCO_SEPTUM_OPTIONS(X)                                                                     \
     X(0, kind, CHOICE, "cache", 0, 0, "cache,durable", NULL,                                       \
-        "existing data was written with the guarantees of this kind",                              \
+        "existing data was written with the durability guarantees of the current kind",            \
         "Kind of septum: a cache may lose entries; a durable septum retains every acknowledged "   \
         "write")                                                                                   \
     X(0, level, CHOICE, "auto", 0, 0, "auto,memory,replicated,disk,object", NULL,                  \
-        "the replicas' journals depend on it",                                                     \
+        "the replicas' journals were written for the current level",                               \
         "Durability level at which a write is acknowledged; auto is disk for a durable septum "    \
         "and memory for a cache")                                                                  \
     X(0, hyphae, U64, "64", 1, MYCO_HYPHAE_MAX, NULL, NULL,                                        \
@@ -92,9 +92,10 @@ struct myco_septum_options {
     X(4, value_size, SIZE, "0", 0, MYCO_VALUE_SIZE_MAX, NULL, NULL, NULL,                          \
         "Maximum size of a value; 0 uses the limit of the nodes")                                  \
     X(5, eviction, CHOICE, "auto", 0, 0, "auto,lfu,lru,none", NULL, NULL,                          \
-        "Eviction policy of a full cache: least frequently used (lfu, auto), least recently used " \
-        "(lru), or reject writes (none). A full durable septum always rejects writes. A full "     \
-        "stream drops its oldest messages (auto) or rejects new ones (none)")                      \
+        "Eviction policy of a full cache: evict the least frequently used entries (lfu or auto), " \
+        "evict the least recently used (lru), or reject writes (none). A full durable septum "     \
+        "always rejects writes. A full stream drops its oldest messages (auto) or rejects new "    \
+        "ones (none)")                                                                             \
     X(30, stream, CHOICE, "no", 0, 0, "no,yes", NULL,                                              \
         "keys and stream messages are stored differently",                                         \
         "Makes the septum a stream: entries are messages, shards are partitions, and the options " \
@@ -102,16 +103,17 @@ struct myco_septum_options {
     X(31, dedupe, DURATION, "0", 0, 0, NULL, NULL, NULL,                                           \
         "Streams only: how long message IDs are remembered for deduplication; 0 means 2 minutes")  \
     X(47, memory, SIZE, "0", 0, 0, NULL, NULL, NULL,                                               \
-        "Streams only: bytes retained in memory and on the nodes' disks. Older messages move to "  \
-        "the object store and are read from there; 0 retains all messages on the nodes")           \
+        "Streams only: bytes of recent messages to keep on the nodes, in memory and on disk. "     \
+        "Older messages move to the object store and are read from there; 0 keeps all messages "   \
+        "on the nodes")                                                                            \
     X(48, key, U64, "0", 0, 32, NULL, NULL,                                                        \
         "messages with the same key would be split between two partitions",                        \
-        "Streams only: which token of the subject, counted from 1, is the partition key of a "     \
-        "message that has no key; 0 uses the whole subject")                                       \
+        "Streams only: position of the subject token, counted from 1, to use as the partition "    \
+        "key of messages that have no key; 0 uses the whole subject")                              \
     X(50, keep, CHOICE, "newest", 0, 0, "newest,unread", NULL, NULL,                               \
-        "Streams only: retain the newest messages within ttl, size and entries (newest), or "      \
-        "retain each message until all readers have it and reject new messages when full "         \
-        "(unread)")                                                                                \
+        "Streams only: which messages to retain. 'newest' retains the newest messages within the " \
+        "limits ttl, size and entries. 'unread' retains each message until all readers have read " \
+        "it, and rejects new messages when the stream is full")                                    \
     X(25, read, CHOICE, "primary", 0, 0, "primary,local,near", NULL, NULL,                         \
         "Where reads are served. 'primary' reads are linearizable; 'local' also uses a replica "   \
         "on the calling node; 'near' also uses that node's near cache. Local and near reads can "  \
@@ -122,7 +124,7 @@ struct myco_septum_options {
         "Node label, such as zone. Where possible, a shard's replicas are placed on nodes with "   \
         "different values of this label")                                                          \
     X(43, compression, CHOICE, "none", 0, 0, "none,zstd", NULL,                                    \
-        "existing values are stored with the current setting",                                     \
+        "existing values are stored with the current compression setting",                         \
         "Compression of values in memory, on disk, in the object store and in transit")            \
     X(44, compression_min, SIZE, "0", 0, MYCO_VALUE_SIZE_MAX, NULL, NULL, NULL,                    \
         "Size in bytes below which values are not compressed; 0 means 1 KiB")                      \

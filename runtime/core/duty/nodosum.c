@@ -107,8 +107,8 @@ static void remove_unless_needed(const struct myco_result *result, void *data)
         return;
     }
     snprintf(message, sizeof message,
-        "remove: %.40s holds the last copy of %u shards (of %.40s, for example). Start it and "
-        "drain it first, or pass --force to give up that data",
+        "remove: %.40s holds the last copy of %u shards (including some of septum %.40s). Start it "
+        "and drain it first, or pass --force to discard that data",
         record->name, last, septum);
     refuse(MYCO_EBUSY, message, removal.cb, removal.data);
 }

@@ -44,8 +44,9 @@ static void guards_changed(struct myco_core *core)
 {
     if (core_access_unknown(core))
         MYCO_WARN(core->env->log, "nodosum",
-            "the cluster was restored from an older backup without users and roles: only the "
-            "nodes' owners have access until you run `pulse user set` or `pulse user open`",
+            "the cluster was restored from an older backup without users and roles: access is "
+            "possible only through the nodes' Unix sockets until you run `pulse user set` or "
+            "`pulse user open`",
             "%s", "");
 }
 

@@ -244,7 +244,8 @@ static void take_backup(struct core_loss *loss, const struct myco_manifest *mani
             persist_manifest_shard(manifest, loss->septum, lost->loss.index);
         if (persist_manifest_awaits(manifest, loss->septum, lost->loss.index))
             snprintf(loss->store_error, sizeof loss->store_error,
-                "shard %u was not uploaded after a claim; only earlier restore points can have it",
+                "shard %u was not uploaded after a claim of the store; try an earlier restore "
+                "point",
                 lost->loss.index);
         if (!shard) continue;
         lost->persisted = shard->sections[shard->section_count - 1].to;
@@ -264,7 +265,7 @@ static void on_backup(int status, const char *message, struct myco_manifest *man
         if (status)
             myco_text_copy(loss->store_error, sizeof loss->store_error, message);
         else if (!manifest || !persist_manifest_is_ours(read.core, manifest))
-            strcpy(loss->store_error, "it holds no current manifest of this cluster");
+            strcpy(loss->store_error, "the store holds no current manifest of this cluster");
         else
             take_backup(loss, manifest);
     }
@@ -433,8 +434,8 @@ static int objection(const struct core_loss *loss, const struct myco_septum_reco
         unsigned index = lost->loss.index;
         if (lost->alive) {
             snprintf(message, size,
-                "shard %u of %s is not lost: an in-sync replica is alive, or there is none to wait "
-                "for",
+                "shard %u of %s is not lost: an in-sync replica is alive, or the shard is not "
+                "waiting for one",
                 index, septum->name);
             return MYCO_EBUSY;
         }

@@ -111,8 +111,8 @@ void witness_member(
     struct chronicle_note note = chronicle_note(MYCO_EVENT_MEMBER_REFUTED, now->name);
     chronicle_number(&note, "generation", now->generation);
     chronicle_number(&note, "incarnation", now->incarnation);
-    chronicle_tell(
-        core->look->chronicle, &note, "%s is alive: it refuted the suspicion", now->name);
+    chronicle_tell(core->look->chronicle, &note,
+        "%s is alive: it responded after being suspected of failure", now->name);
 }
 
 /* ── elections ── */
@@ -237,8 +237,8 @@ void witness_election(struct myco_core *core, const struct myco_election_record 
         myco_text_copy(known->reason, sizeof known->reason,
             is_nodosum(election) ? "the consensus leader changed"
             : election->candidate_count > 1
-                ? "the election was vacant, and the policy chose among the candidates"
-                : "the election was vacant and had one candidate");
+                ? "the election had no leader, and the policy chose among the candidates"
+                : "the election had no leader and only one candidate");
     }
     known->node = election->holder;
     known->generation = election->holder_generation;

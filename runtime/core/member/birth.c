@@ -169,7 +169,8 @@ static void on_owner(int status, const char *message, struct myco_manifest *owne
     if (owner && owner->cluster && owner->cluster != birth->core->identity.cluster)
         status = MYCO_EWRONGCLUSTER;
     if (status == MYCO_ECORRUPT) {
-        report_problem(birth->core, message, "The store holds no backup, so delete that object");
+        report_problem(
+            birth->core, message, "The store holds no backup, so you can delete that object");
         end_birth(birth, true);
     } else if (status) {
         took_over(status, message, NULL, birth);
@@ -207,9 +208,8 @@ static void on_latest(int status, const char *message, struct myco_manifest *man
         myco_chain_check_empty(birth->chain, on_data, birth);
     } else if (core_store_had_newer(birth->core, manifest)) {
         report_problem(birth->core, "its newest manifests (m/) are missing",
-            "Put them back. To accept the loss of the later writes, run `mycorrizal restore --at "
-            "0s "
-            "--force`");
+            "Put the manifests back. To accept the loss of the later writes instead, run "
+            "`mycorrizal restore --at 0s --force`");
         end_birth(birth, true);
     } else {
         myco_chain_owner(birth->chain, on_owner, birth);

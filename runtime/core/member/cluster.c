@@ -127,7 +127,7 @@ static void choose(struct myco_core *core, uint64_t id)
 {
     core->member->home.id = id;
     core->member->home.agreed = false;
-    MYCO_INFO(core->env->log, "nodosum", "this node is a member of a cluster", "cluster_id=%016llx",
+    MYCO_INFO(core->env->log, "nodosum", "this node has joined a cluster", "cluster_id=%016llx",
         (unsigned long long)id);
     save(core);
     core->member->home.sift_due = true;
@@ -161,8 +161,9 @@ static void warn(struct myco_core *core, const struct myco_member *word, uint64_
     foreign->addr = word->addr;
     myco_text_copy(foreign->name, sizeof foreign->name, word->name);
     MYCO_ERROR(core->env->log, "nodosum",
-        "another cluster has the same name, and its members are rejected: rename one cluster "
-        "(--cluster), or restart the other's nodes with empty data directories to join this one",
+        "another cluster has the same name, and its members are rejected. Rename one of the "
+        "clusters (--cluster), or merge them by restarting the other cluster's nodes with empty "
+        "data directories",
         "name=%s own_id=%016llx other_id=%016llx node=%s addr=%s", core->cluster,
         (unsigned long long)home->id, (unsigned long long)cluster, word->name,
         myco_addr_text(&word->addr, addr));

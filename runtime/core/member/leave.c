@@ -246,11 +246,12 @@ static void record_result(struct myco_core *core)
         return;
     }
     myco_err(result, MYCO_EUNAVAILABLE,
-        "leave: could not hand over %u shards (of %.40s, for example): %s. Keep this node's data "
-        "directory and start the node again",
+        "leave: could not hand over %u shards (including some of septum %.40s): %s. Keep this "
+        "node's data directory and start the node again",
         remaining.durable, remaining.septum, failure_reason(core));
-    MYCO_ERROR(core->env->log, "hypha", "stopping with data that no other node took over",
-        "error=\"%s\"", result->message);
+    MYCO_ERROR(core->env->log, "hypha",
+        "this node is stopping with data that no other node took over", "error=\"%s\"",
+        result->message);
 }
 
 /* ── The stages ── */
@@ -373,8 +374,8 @@ static void depart(struct myco_core *core)
     } else if (!anybody_stays(core)) {
         if (leaves_visitors(core))
             MYCO_WARN(core->env->log, "hypha",
-                "stopped without leaving the cluster: only transient members remain, and they wait "
-                "for a voter to return",
+                "stopped without leaving the cluster: the remaining members are transient nodes, "
+                "which wait for a voter to return",
                 NULL);
         farewell(core);
     } else if (core_hyphae_awaited(core)) {

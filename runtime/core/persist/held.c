@@ -44,7 +44,7 @@ bool persist_uploads_blocked(struct core_persist *persist, char *why, size_t siz
     if (persist->vouched && now - persist->vouched_since_ms >=
                                 PERSIST_AWAY_MS + core_persist_allowance_ms(persist->core)) {
         snprintf(why, size,
-            "the leader of mycel has not recorded an upload in the manifest for %llu s",
+            "the node that coordinates backups has not confirmed an upload for %llu s",
             (unsigned long long)(now - persist->vouched_since_ms) / 1000);
         return true;
     }

@@ -263,7 +263,8 @@ static void checked(struct core_persist *persist)
     if (upkeep->verify.error[0]) {
         fail(persist, MYCO_EIO, "the backup cannot be checked: %s", upkeep->verify.error);
     } else if (upkeep->damaged != job->damaged && ++job->attempts == ATTEMPTS_MAX) {
-        fail(persist, MYCO_ECORRUPT, "the object store keeps losing objects: %s", upkeep->damage);
+        fail(persist, MYCO_ECORRUPT, "the backup keeps getting damaged in the object store: %s",
+            upkeep->damage);
     } else if (upkeep->damaged != job->damaged) {
         enter(persist, JOB_UPLOAD);
     } else if (job->is_full) {
@@ -285,7 +286,7 @@ static void job_tick(struct core_persist *persist)
         fail(persist, MYCO_EIO, "cannot write to the object store: %s", persist->failure);
     else if ((!persist->took_over || !core_store_usable(persist->core)) && has_stalled(persist))
         fail(persist, MYCO_EUNAVAILABLE,
-            "the leader of mycel cannot use the object store: run pulse doctor");
+            "the node that coordinates backups cannot use the object store: run pulse doctor");
     else if (!persist->took_over)
         return;
     else if (job->stage == JOB_UPLOAD)
@@ -344,7 +345,7 @@ static void request_tick(struct core_persist *persist, struct request *request)
             "the operation has not finished yet, and continues in the background");
     } else if (!request->pass && now_ms - request->heard_ms >= STALL_MS) {
         end_with(persist, request, MYCO_EUNAVAILABLE,
-            "the leader of mycel does not respond: run pulse doctor");
+            "the node that coordinates backups does not respond: run pulse doctor");
     } else if (!request->pass && leader && now_ms - request->sent_ms >= REPEAT_MS) {
         struct myco_buf out = message_of(PERSIST_BACKUP, request->id);
         myco_buf_u8(&out, request->is_full);

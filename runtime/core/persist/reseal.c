@@ -43,7 +43,7 @@ static void request_more(struct persist_reseal *reseal)
 {
     struct core_persist *persist = reseal->persist;
     if (!persist_leads(persist) && !reseal->err.code)
-        myco_err(&reseal->err, MYCO_ENOTLEADER, "the leader of mycel changed");
+        myco_err(&reseal->err, MYCO_ENOTLEADER, "another node took over coordinating backups");
     while (!reseal->err.code && reseal->waiting < AT_ONCE && reseal->at < reseal->keys.size) {
         struct request *request = myco_alloc(sizeof *request);
         struct myco_reader in =

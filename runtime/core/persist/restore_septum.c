@@ -53,7 +53,8 @@ static void on_manifest(int status, const char *message, struct myco_manifest *m
     } else if (manifest->incarnation > restore->core->state->incarnation) {
         /* Its records have epochs that this cluster's primaries could never exceed. */
         myco_err(&err, MYCO_EFENCED,
-            "the backup belongs to a cluster that took the store over. Run `pulse backup claim`");
+            "the backup belongs to another cluster, which took over the store. Run `pulse backup "
+            "claim`");
     } else {
         struct myco_state *saved =
             myco_state_from_definitions(myco_buf_as_slice(&manifest->definitions));

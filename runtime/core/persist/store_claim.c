@@ -109,7 +109,7 @@ static int check_claim(struct myco_core *core, struct myco_err *err)
         return myco_err(err, MYCO_EBUSY, "another claim is in progress");
     if (loading)
         return myco_err(err, MYCO_EBUSY,
-            "septum %s is still being loaded from it: wait, or see pulse doctor", loading);
+            "septum %s is still being loaded from the store: wait, or see pulse doctor", loading);
     return check_shards(core, err);
 }
 

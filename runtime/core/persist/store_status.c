@@ -103,12 +103,13 @@ bool core_store_problem(struct myco_core *core, char *why, size_t size)
         snprintf(why, size, "requests to the object store fail: %.120s", lasting_error(store));
         break;
     case UNCONFIRMED:
-        myco_text_copy(why, size, "the leader of mycel has not confirmed the node's object store");
+        myco_text_copy(why, size,
+            "the node that coordinates backups has not confirmed this node's object store");
         break;
     default:
         if (!store->vacancy.waiting || core->state->cluster) return false;
         myco_text_copy(
-            why, size, "checking that the cluster that last used the object store has stopped");
+            why, size, "waiting to confirm that the object store's previous cluster has stopped");
     }
     return true;
 }

@@ -74,7 +74,7 @@ static void on_marker(int status, const char *message, struct myco_buf *bytes, v
     } else {
         if (!vacancy->waiting)
             MYCO_INFO(store->core->env->log, "mycel",
-                "checking that the cluster that last used the object store has stopped",
+                "waiting to confirm that the object store's previous cluster has stopped",
                 "cluster_id=%016" PRIx64 " wait_ms=%d", vacancy->marker.cluster, QUIET_MS);
         vacancy->waiting = true;
         store_succeeded(store, &store->reads);

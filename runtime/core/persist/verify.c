@@ -177,8 +177,8 @@ static bool failed(struct core_persist *persist, int status, const char *what, c
     if (status == 0 || status == MYCO_ECANCELED) return status != 0;
     snprintf(verify->pass_error, sizeof verify->pass_error, "%.40s: %.150s", what, message);
     if (!verify->error[0])
-        MYCO_WARN(persist->core->env->log, "mycel", "the backup cannot be checked", "error=\"%s\"",
-            verify->pass_error);
+        MYCO_WARN(persist->core->env->log, "mycel", "cannot verify the backup in the object store",
+            "error=\"%s\"", verify->pass_error);
     end_pass(persist);
     return true;
 }
@@ -367,7 +367,8 @@ static void on_claim(int status, const char *message, struct myco_manifest *repl
     verify_of(persist)->claim_due_ms = myco_now_ms(env) + CLAIM_MS;
     if (replaced) {
         MYCO_METRIC_ADD(env->metrics, BACKUP_DAMAGE_FOUND, 1);
-        MYCO_WARN(env->log, "mycel", "replaced an unreadable claim in the object store",
+        MYCO_WARN(env->log, "mycel",
+            "replaced the object store's ownership record, which was unreadable",
             "object=cluster/%llu", (unsigned long long)replaced->incarnation);
     }
     persist->store->ops->list(persist->store, "d/", on_data, persist);

@@ -145,7 +145,7 @@ enum redis_flag {
 #define REDIS_TALK(X)                                                                              \
     X(acl, -2, 0, 0, 0, 0, server, "Reports the current user and access control information")      \
     X(asking, 1, REDIS_FAST, 0, 0, 0, cluster,                                                     \
-        "Accepted for compatibility; slots are never partly migrated")                             \
+        "Accepted for compatibility with Redis Cluster clients; it has no effect")                 \
     X(auth, -2, REDIS_FAST | REDIS_EARLY, 0, 0, 0, connection, "Authenticates the connection")     \
     X(client, -2, 0, 0, 0, 0, connection, "Names, lists or closes client connections")             \
     X(cluster, -2, 0, 0, 0, 0, cluster, "Reports which nodes serve which hash slots")              \

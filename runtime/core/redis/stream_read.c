@@ -79,12 +79,14 @@ static bool check_stream(struct stream *stream, const struct reading *reading, u
     }
     if (redis_is_word(call->arguments[argument], "$"))
         return !reading->in_group ||
-               redis_refuse(call, "ERR The $ ID is meaningless in the context of XREADGROUP: "
-                                  "> reads new entries, and an ID those that the consumer has");
+               redis_refuse(call,
+                   "ERR The $ ID is meaningless in the context of XREADGROUP: use > to read "
+                   "new entries, or an ID to read the consumer's pending entries");
     if (redis_is_word(call->arguments[argument], "+"))
         return !reading->in_group ||
-               redis_refuse(call, "ERR The + ID is meaningless in the context of XREADGROUP: "
-                                  "> reads new entries, and an ID those that the consumer has");
+               redis_refuse(call,
+                   "ERR The + ID is meaningless in the context of XREADGROUP: use > to read "
+                   "new entries, or an ID to read the consumer's pending entries");
     if (redis_is_word(call->arguments[argument], ">"))
         return reading->in_group ||
                redis_refuse(call, "ERR The > ID can be specified only when calling XREADGROUP "

@@ -69,7 +69,8 @@ int core_fence_check(const struct myco_core *core, const struct myco_fence *fenc
     }
     bool ahead;
     if (!core_fence_agreed(core, fence, &ahead) || !ahead) return 0;
-    snprintf(message, size, "epoch %llu of '%s' has not been granted, as far as this node knows",
+    snprintf(message, size,
+        "the fencing token is not valid: this node knows of no epoch %llu of '%s'",
         (unsigned long long)fence->epoch, fence->name);
     return MYCO_EUNAVAILABLE;
 }
@@ -135,7 +136,8 @@ void core_fence_refusal(const struct myco_core *core, const struct myco_fence *f
     struct core_fence shown = {.epoch = fence->epoch};
     myco_text_copy(shown.name, sizeof shown.name, fence->name);
     if (status == MYCO_ETOOBIG)
-        snprintf(message, size, "the shard already tracks the maximum of %d fence names",
+        snprintf(message, size,
+            "too many different fencing token names: a shard can track at most %d",
             MYCO_FENCES_MAX);
     else
         core_fence_why(&shown, status, core_fence_newer(core, fence), message, size);

@@ -22,7 +22,7 @@ static void tick(struct myco_core *core)
     uint64_t reads = core_reads_tick(core->reads, led);
     if (stood) {
         MYCO_WARN(core->env->log, "consensus",
-            "the machine was suspended or stalled: this node gives up its lease", "lease_ms=%u",
+            "the machine was suspended or stalled, so this node gives up its lease", "lease_ms=%u",
             core->state->lease_ms);
         myco_lease_drop(core->lease);
     }

@@ -299,7 +299,8 @@ static int judge_append(struct core_part *part, const struct append *ask,
     if (shown) return answer_after_message(part, token, fence, part->next - 1, MYCO_EFENCED, "");
     if (ask->if_next && ask->if_next != part->next)
         return answer_after_message(part, token, fence, part->next - 1, MYCO_ECONFLICT,
-            "the stream's last offset is not the expected one: another producer has appended");
+            "cannot append: the stream's last offset is not the expected one, because another "
+            "producer has appended");
     int full = is_full(part);
     return full ? full : append(part, token, ask, fence);
 }
@@ -312,7 +313,8 @@ static int judge_numbered(struct core_part *part, struct append *ask, struct cor
     struct myco_slice bytes = myco_bytes(key.bytes, key.size);
     if (mark < ask->after)
         return answer_after(part, token, &no_fence, bytes, mark, MYCO_ECONFLICT,
-            "the producer's earlier messages are missing from the stream");
+            "cannot append: the stream lacks messages with earlier sequence numbers from this "
+            "producer; send those first");
     if (mark >= ask->upto) return answer_after(part, token, &no_fence, bytes, mark, 0, "");
     while (ask->count && ask->messages->number <= mark) ask->messages++, ask->count--;
     if (is_too_large(part, ask)) return MYCO_ETOOBIG;

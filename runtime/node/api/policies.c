@@ -59,8 +59,8 @@ static void submit(struct myco *node, const struct policy_ask *policy)
     bool compares = policy->if_version != 0;
     if (compares && !myco_state_feature(core->state, MYCO_FEATURE_POLICY_IF)) {
         /* A member is of the version before: what this node knows has to do. */
-        struct myco_result late = {
-            .status = MYCO_ECONFLICT, .message = "another policy version is active"};
+        struct myco_result late = {.status = MYCO_ECONFLICT,
+            .message = "the active policy version is not the expected one"};
         if (!is_in_force(core->state, policy->kind, policy->if_version)) {
             policy->ask.cb(&late, policy->ask.data);
             return;

@@ -309,8 +309,8 @@ int node_post_message(
     struct node_batches *batches = &node->batches;
     if (node_is_forked(node)) return MYCO_EFORKED;
     if (line_full(node, msg))
-        return node_refuse(MYCO_EFULL,
-            "the buffer of a subscriber that must not miss messages is full; retry later");
+        return node_refuse(MYCO_EFULL, "a subscriber's buffer is full, and that subscriber does "
+                                       "not allow dropping messages; retry later");
     size_t size = entry_size(msg);
     pthread_mutex_lock(&batches->mutex);
     struct node_batch *batch = open_batch(node, size), *fresh = NULL;

@@ -142,7 +142,7 @@ static void test_contract(void)
     refused(kind,
         "return {kind = 'persistence', doc = 'd', plan = function() " PLAN
         " end, examples = {{given = {}, expect = {every_ms = 2}}}}",
-        "example 1: the result does not match 'expect'");
+        "example 1: the policy's result does not match the example's 'expect'");
     refused(kind,
         "return {kind = 'persistence', doc = 'd', plan = function() " PLAN
         " end, examples = {{given = {}, expect = function(a) assert(a.every_ms == 2, 'too often') "
@@ -151,7 +151,7 @@ static void test_contract(void)
     refused(kind,
         "return {kind = 'persistence', doc = 'd', plan = function() " PLAN
         " end, examples = {{given = {}, expect = function(a) return a.every_ms == 2 end}}}",
-        "does not match 'expect'");
+        "does not match the example's 'expect'");
     accepted_body(PLAN, "the same, put right");
 }
 

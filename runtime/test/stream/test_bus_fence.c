@@ -168,8 +168,8 @@ static void test_subjects(void)
     fenced_on(world, 0, "jobs.1", "duty", 7, NULL);
     is_int(fenced_on(world, 0, "jobs.2", "duty", 6, NULL), MYCO_EFENCED, "an agreed epoch does");
     is_int(fenced_on(world, 0, "jobs.1", "duty", 8, &err), MYCO_EUNAVAILABLE, "of those given out");
-    is_str(
-        err.message, "epoch 8 of 'duty' has not been granted, as far as this node knows", "told");
+    is_str(err.message, "the fencing token is not valid: this node knows of no epoch 8 of 'duty'",
+        "told");
     is_int(fenced_on(world, 0, "jobs.2", "duty", 7, NULL), 0, "and that one ends nothing");
     bus_world_free(world);
 }

@@ -2,7 +2,7 @@
 
 return {
   kind = "assignment",
-  doc = "A workflow stays on its daemon, even an offline one; only `pulse workflow move` reassigns it.",
+  doc = "A workflow stays on its daemon even when that daemon is offline. Only `pulse workflow move` reassigns it.",
 
   assign = function(world)
     if world.holder then return world.holder end

@@ -2,9 +2,11 @@
 
 return {
   kind = "assignment",
-  doc = "The connected daemon with the highest `preferred` label runs the workflow, and regains it after an outage.",
+  doc = "A workflow runs on the connected daemon with the highest `preferred` label, and returns to it after an "
+    .. "outage.",
   options = {
-    away_ms = { type = "integer", default = 600000, doc = "time offline after which a daemon loses the workflow" },
+    away_ms = { type = "integer", default = 600000, doc = "how long a daemon can be offline before its workflow moves "
+      .. "to another daemon" },
   },
 
   assign = function(world, options)

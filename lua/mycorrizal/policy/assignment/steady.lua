@@ -13,7 +13,7 @@ return {
   options = {
     away_ms = {
       type = "integer", default = 86400000,
-      doc = "time offline after which a daemon loses its workflows; 0 means never",
+      doc = "how long a daemon can be offline before its workflows move to other daemons; 0 means that they never move",
     },
   },
 

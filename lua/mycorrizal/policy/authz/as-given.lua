@@ -2,7 +2,7 @@
 
 return {
   kind = "authz",
-  doc = "Users have the permissions of their roles.",
+  doc = "Each user has exactly the permissions of the user's roles.",
 
   allow = function(world) return world.rights end,
 

@@ -3,7 +3,7 @@
 
 return {
   kind = "authz",
-  doc = "In addition to their roles, users own all septa, streams and subjects that start with their name and a dot.",
+  doc = "Besides the permissions of their roles, users have full access to septa, streams and subjects named USER.*.",
 
   allow = function(world)
     local rights = { "mycel:*:" .. world.user .. ".*", "cytoplasm:*:" .. world.user .. ".*" }

@@ -3,7 +3,7 @@
 
 return {
   kind = "balance",
-  doc = "Each node copies one hypha at a time, at 4 MiB per second; durable septa move before caches.",
+  doc = "Each node copies one shard at a time, at 4 MiB per second. Durable septa move before caches.",
   options = { mib_per_s = { type = "integer", default = 4, doc = "rebalancing rate per node, in MiB per second" } },
 
   moves = function(world, options)

@@ -2,9 +2,9 @@
 
 return {
   kind = "balance",
-  doc = "Each node copies four hyphae at a time, using 2 % of its time; under-replicated ones move first and faster.",
+  doc = "Each node copies four shards at a time, using 2 % of its time. Under-replicated shards move first and faster.",
   options = {
-    at_once = { type = "integer", default = 4, doc = "number of hyphae that a node copies concurrently" },
+    at_once = { type = "integer", default = 4, doc = "number of shards that a node copies concurrently" },
     mib_per_s = { type = "integer", default = 32, doc = "rebalancing rate per node, in MiB per second" },
     share = { type = "integer", default = 2, doc = "percentage of a node's time to spend on rebalancing" },
     first = { type = "string", default = "", doc = "name of a septum to move before all others" },

@@ -3,7 +3,7 @@
 
 return {
   kind = "balance",
-  doc = "Each node copies sixteen hyphae at a time, at 256 MiB per second; this slows down reads and writes.",
+  doc = "Each node copies sixteen shards at a time, at 256 MiB per second. This slows down reads and writes.",
 
   moves = function() return { at_once = 16, bytes_per_s = 256 << 20, share = 60 } end,
 

@@ -94,10 +94,12 @@ return {
   kind = "discovery",
   doc = "http://AGENT:8500/SERVICE, or https: registers this node with Consul, and finds the other healthy nodes.",
   options = {
-    address = { type = "string", default = "", doc = "HOST:PORT to register; empty: the node's advertised address" },
+    address = { type = "string", default = "", doc = "HOST:PORT to register with Consul; if empty, the node's "
+      .. "advertised address is used" },
     ca = { type = "string", default = "", doc = "file of CA certificates to trust instead of the system's" },
-    dc = { type = "string", default = "", doc = "Consul datacenter; empty: that of the agent" },
-    tag = { type = "string", default = "", doc = "service tag to register with and to filter by" },
+    dc = { type = "string", default = "", doc = "Consul datacenter; if empty, the Consul agent's datacenter is used" },
+    tag = { type = "string", default = "", doc = "Consul service tag; this node registers with the tag, and finds only "
+      .. "nodes that have it" },
     token_file = { type = "string", default = "", doc = "file that holds the ACL token" },
   },
 

@@ -32,7 +32,8 @@ return {
   kind = "discovery",
   doc = "GROUP:PORT: finds nodes by querying a multicast group, and replies to the queries of other nodes.",
   options = {
-    interface = { type = "string", default = "", doc = "address of the interface to use; empty: the system's choice" },
+    interface = { type = "string", default = "", doc = "address of the network interface to use; if empty, the system "
+      .. "chooses one" },
     ttl = { type = "integer", default = 1, doc = "maximum number of network hops for a query" },
     wait = { type = "integer", default = 500, doc = "time to wait for replies, in milliseconds" },
   },

@@ -38,9 +38,10 @@ end
 
 return {
   kind = "discovery",
-  doc = "Each node registers an object under discovery/ in its object store; abandoned objects are removed.",
+  doc = "Nodes find each other through objects under discovery/ in the object store. Outdated objects are removed.",
   options = {
-    stale = { type = "integer", default = 5, doc = "age at which an object is abandoned, in multiples of `every`" },
+    stale = { type = "integer", default = 5, doc = "age at which a node's discovery object is removed as outdated, as "
+      .. "a multiple of the interval `every`" },
   },
 
   discover = function(world, options)

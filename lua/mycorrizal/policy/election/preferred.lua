@@ -8,7 +8,7 @@ end
 
 return {
   kind = "election",
-  doc = "The highest priority wins. Ties go to labelled nodes, then the leader, then the node that leads least.",
+  doc = "The highest priority wins. Ties go to labelled nodes, then the current leader, then the fewest leaderships.",
   options = { label = { type = "string", default = "preferred", doc = "label that marks the preferred leaders" } },
 
   elect = function(world, options)

@@ -13,7 +13,8 @@ end
 
 return {
   kind = "election",
-  doc = "The leader stays while it is a candidate; otherwise the highest priority wins, then the fewest leaderships.",
+  doc = "The leader does not change while it is a candidate. A new leader is chosen by priority, then fewest "
+    .. "leaderships.",
 
   elect = function(world)
     local best

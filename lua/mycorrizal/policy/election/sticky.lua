@@ -13,7 +13,8 @@ end
 
 return {
   kind = "election",
-  doc = "The leader stays. A vacancy goes to the highest priority; a hash of the election's name breaks ties.",
+  doc = "The leader does not change while it is a candidate. A new leader is chosen by priority, and a hash breaks "
+    .. "ties.",
 
   elect = function(world)
     local best

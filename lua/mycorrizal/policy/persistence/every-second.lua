@@ -5,7 +5,7 @@ local MINUTE <const>, HOUR <const>, DAY <const> = 60000, 3600000, 86400000
 
 return {
   kind = "persistence",
-  doc = "Uploads changes every second, and retains restore points for seven days, with fewer as they age.",
+  doc = "Uploads changes every second. Retains restore points for seven days, and thins out the older ones.",
 
   plan = function()
     return {

@@ -5,10 +5,13 @@ return {
   doc = "Uploads on a cron schedule (nightly by default), and earlier if many bytes or writes have accumulated.",
   options = {
     cron = { type = "string", default = "0 3 * * *", doc = "cron expression; UTC unless it ends in a time zone" },
-    bytes = { type = "integer", default = 67108864, doc = "upload early when a node has this many new bytes" },
-    writes = { type = "integer", default = 1000000, doc = "upload early when a node has this many new writes" },
-    snapshot_segments = { type = "integer", default = 16, doc = "number of log segments that triggers a snapshot" },
-    retain_ms = { type = "integer", default = 604800000, doc = "how far back a septum can be restored" },
+    bytes = { type = "integer", default = 67108864, doc = "upload before the scheduled time when a node has this many "
+      .. "new bytes" },
+    writes = { type = "integer", default = 1000000, doc = "upload before the scheduled time when a node has this many "
+      .. "new writes" },
+    snapshot_segments = { type = "integer", default = 16, doc = "number of uploaded log segments after which a full "
+      .. "snapshot is uploaded" },
+    retain_ms = { type = "integer", default = 604800000, doc = "how long restore points are retained" },
   },
 
   plan = function(_, options)

@@ -4,11 +4,12 @@ local MINUTE <const>, HOUR <const>, DAY <const> = 60000, 3600000, 86400000
 
 return {
   kind = "persistence",
-  doc = "Uploads changes every five seconds, and retains restore points for seven days, with fewer as they age.",
+  doc = "Uploads changes every five seconds. Retains restore points for seven days, and thins out the older ones.",
   options = {
     every_ms = { type = "integer", default = 5000, doc = "time between uploads" },
-    snapshot_segments = { type = "integer", default = 16, doc = "number of log segments that triggers a snapshot" },
-    retain_ms = { type = "integer", default = 604800000, doc = "how far back a septum can be restored" },
+    snapshot_segments = { type = "integer", default = 16, doc = "number of uploaded log segments after which a full "
+      .. "snapshot is uploaded" },
+    retain_ms = { type = "integer", default = 604800000, doc = "how long restore points are retained" },
   },
 
   plan = function(_, options)

@@ -32,8 +32,9 @@ end
 
 return {
   kind = "placement",
-  doc = "Places a septum on the nodes whose `septa` label lists it. Unlisted septa go to nodes without that label.",
-  options = { label = { type = "string", default = "septa", doc = "label that lists a node's septa" } },
+  doc = "Places a septum on the nodes whose `septa` label lists it. Other septa go to nodes that have no such label.",
+  options = { label = { type = "string", default = "septa", doc = "node label that lists the septa to place on the "
+    .. "node" } },
 
   place = function(world, options)
     local members, map = fit(world, options.label), {}

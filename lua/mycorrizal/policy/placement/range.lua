@@ -14,7 +14,7 @@ end
 
 return {
   kind = "placement",
-  doc = "Gives each node a contiguous range of hyphae, with replicas on the nodes of the following ranges.",
+  doc = "Assigns each node a contiguous range of shards. Their replicas go to the next nodes in order.",
 
   place = function(world)
     local map = {}

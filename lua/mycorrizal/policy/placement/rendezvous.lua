@@ -176,7 +176,7 @@ end
 
 return {
   kind = "placement",
-  doc = "Rendezvous hashing with equal shares: a new node receives its share, and nothing else moves.",
+  doc = "Rendezvous hashing with equal shares. When a node joins, only the shards that it receives move.",
 
   place = function(world)
     local members = fit(world.members)

@@ -24,7 +24,7 @@ end
 return {
   kind = "placement",
   doc = "Rendezvous hashing in proportion to each node's `weight` label.",
-  options = { label = { type = "string", default = "weight", doc = "label that holds a node's weight" } },
+  options = { label = { type = "string", default = "weight", doc = "node label that holds the node's weight" } },
 
   place = function(world, options)
     local map = {}

@@ -21,7 +21,7 @@ end
 
 return {
   kind = "placement",
-  doc = "Rendezvous hashing that places the replicas of a hypha in different zones where possible.",
+  doc = "Rendezvous hashing that places the replicas of a shard in different zones where possible.",
   options = { spread = { type = "string", default = "zone", doc = "label that identifies a node's zone" } },
 
   place = function(world, options)

@@ -3,8 +3,9 @@
 
 return {
   kind = "queue",
-  doc = "Nodes receive messages in proportion to their `weight` label; nodes with weight 0 are only a fallback.",
-  options = { label = { type = "string", default = "weight", doc = "label that holds a node's weight" } },
+  doc = "Nodes receive messages in proportion to their `weight` label. Nodes with weight 0 are used only as a "
+    .. "fallback.",
+  options = { label = { type = "string", default = "weight", doc = "node label that holds the node's weight" } },
 
   weights = function(world, options)
     local weights = {}

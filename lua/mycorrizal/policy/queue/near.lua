@@ -3,7 +3,7 @@
 
 return {
   kind = "queue",
-  doc = "Prefers members in the publisher's zone, until they are many times as busy as the others.",
+  doc = "Prefers subscribers in the publisher's zone, unless they are much busier than those in other zones.",
   options = {
     label = { type = "string", default = "zone", doc = "label that identifies a node's zone" },
     times = {

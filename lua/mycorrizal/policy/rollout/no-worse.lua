@@ -3,7 +3,7 @@
 
 return {
   kind = "rollout",
-  doc = "A new version must run for an hour on one daemon, with no higher failure rate than the previous version.",
+  doc = "Runs a new version on one daemon for an hour, and rolls it back if its failure rate is higher than before.",
   options = {
     hold_ms = {
       type = "integer", default = 3600000,
@@ -11,7 +11,7 @@ return {
     },
     records = {
       type = "integer", default = 1000,
-      doc = "minimum number of records to observe, however long that takes",
+      doc = "minimum number of records that a new version must process before the rollout continues",
     },
   },
 

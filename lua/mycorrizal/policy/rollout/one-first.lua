@@ -7,13 +7,14 @@ local function share(part, whole) return part / math.max(whole, 1) end
 
 return {
   kind = "rollout",
-  doc = "A new version must run for a minute on one daemon, and fail no more records than the previous one.",
+  doc = "Runs a new version on one daemon for a minute, and rolls it back if more of its records fail than before.",
   options = {
     hold_ms = {
       type = "integer", default = 60000,
       doc = "time to observe a new version, first on one daemon and then on all daemons",
     },
-    records = { type = "integer", default = 100, doc = "minimum number of records for comparing failure rates" },
+    records = { type = "integer", default = 100, doc = "minimum number of records needed to compare the failure rates "
+      .. "of two versions" },
     more = { type = "number", default = 0.01, doc = "allowed increase in the fraction of failed records" },
     stopped = { type = "number", default = 0.2, doc = "allowed increase in the fraction of failed daemons" },
   },

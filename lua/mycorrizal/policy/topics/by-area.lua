@@ -3,11 +3,12 @@
 
 return {
   kind = "topics",
-  doc = "Stores each message in the stream named after its subject's first token, with the second token as the key.",
+  doc = "Stores each message in the stream named by the subject's first token. The second token is the partition key.",
   options = {
-    areas = { type = "string", default = "orders invoices", doc = "first tokens of the subjects, separated by spaces" },
+    areas = { type = "string", default = "orders invoices", doc = "subject prefixes (first tokens) to store, separated "
+      .. "by spaces" },
     retain = { type = "string", default = "7d", doc = "retention time of messages" },
-    size = { type = "string", default = "4GiB", doc = "maximum retained size per area" },
+    size = { type = "string", default = "4GiB", doc = "maximum size of each stream" },
     message = { type = "string", default = "1MiB", doc = "maximum size of one message" },
     partitions = { type = "integer", default = 4, doc = "number of partitions per stream" },
     replicas = { type = "integer", default = 2, doc = "number of replicas in addition to the primary" },

@@ -3,7 +3,7 @@
 
 return {
   kind = "topics",
-  doc = "Stores a subject in a stream only if a program or an operator has bound it to that stream.",
+  doc = "Stores messages in a stream only if a program or an operator has bound their subject to that stream.",
 
   topic = function() return { streams = {} } end,
 

@@ -3,10 +3,11 @@
 
 return {
   kind = "topics",
-  doc = "Stores all messages of the listed subject areas in one stream, in a single order.",
+  doc = "Stores all messages with the listed subject prefixes in one stream, in a single order.",
   options = {
     stream = { type = "string", default = "log", doc = "name of the stream" },
-    areas = { type = "string", default = "orders invoices", doc = "first tokens of the subjects, separated by spaces" },
+    areas = { type = "string", default = "orders invoices", doc = "subject prefixes (first tokens) to store, separated "
+      .. "by spaces" },
     retain = { type = "string", default = "90d", doc = "retention time of messages" },
     size = { type = "string", default = "8GiB", doc = "maximum retained size of the stream" },
     replicas = { type = "integer", default = 2, doc = "number of replicas in addition to the primary" },

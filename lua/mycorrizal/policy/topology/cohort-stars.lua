@@ -56,10 +56,12 @@ end
 
 return {
   kind = "topology",
-  doc = "Each cohort of nodes forms a star around a hub and a standby hub; the hubs connect to each other.",
+  doc = "Nodes connect to the hub and standby hub of their cohort (group of nodes), and the hubs connect to each "
+    .. "other.",
   options = {
-    label = { type = "string", default = "cohort", doc = "label whose value names the cohort" },
-    hub = { type = "string", default = "hub", doc = "label that is \"true\" on nodes preferred as hubs" },
+    label = { type = "string", default = "cohort", doc = "node label whose value is the name of the node's cohort" },
+    hub = { type = "string", default = "hub", doc = "node label that marks preferred hubs; its value must be "
+      .. "\"true\"" },
     standby = { type = "boolean", default = true, doc = "also connect each node to a standby hub" },
   },
 

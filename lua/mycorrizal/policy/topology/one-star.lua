@@ -15,7 +15,8 @@ return {
   kind = "topology",
   doc = "All nodes connect to one hub and one standby hub.",
   options = {
-    hub = { type = "string", default = "hub", doc = "label that is \"true\" on nodes preferred as the hub" },
+    hub = { type = "string", default = "hub", doc = "node label that marks the preferred hub; its value must be "
+      .. "\"true\"" },
   },
 
   links = function(world, options)

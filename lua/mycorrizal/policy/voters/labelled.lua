@@ -24,7 +24,7 @@ end
 
 return {
   kind = "voters",
-  doc = "An odd number of voters, chosen only from nodes labelled voter=true while at least three are available.",
+  doc = "Chooses an odd number of voters from the nodes labelled voter=true, if at least three of those are available.",
   options = {
     label = { type = "string", default = "voter", doc = 'label that is "true" on the preferred voters' },
     dead_voter_ms = {

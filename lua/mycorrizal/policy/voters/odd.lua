@@ -65,8 +65,9 @@ end
 
 return {
   kind = "voters",
-  doc = "An odd number of voters up to the maximum, spread over zones; voters change only to improve the spread.",
-  options = { spread = { type = "string", default = "zone", doc = "label over which voters are spread" },
+  doc = "Chooses an odd number of voters, spread over zones. A voter is replaced only if that improves the spread.",
+  options = { spread = { type = "string", default = "zone", doc = "node label, such as zone, across whose values the "
+    .. "voters are spread" },
     dead_voter_ms = {
       type = "integer", default = 5000,
       doc = "milliseconds before a dead voter is replaced; at least 1,000",

@@ -11,7 +11,8 @@ local function member(id, slow) return { id = id, name = "node-" .. id, labels =
 
 return {
   kind = "voters",
-  doc = "Three voters, preferring the current ones. A two-node cluster has one voter, unless both nodes already vote.",
+  doc = "Chooses three voters, and prefers the current ones. A two-node cluster has one voter, unless both already "
+    .. "vote.",
 
   choose = function(world)
     local role, list = {}, {}

@@ -85,7 +85,7 @@ function Runner:insist(to)
   while true do
     local done, message, code = self:write(to)
     if done then return end
-    expect(done ~= false, "write() reported a newer owner although there was none")
+    expect(done ~= false, "write() returned EFENCED although no newer instance of the workflow was writing")
     expect(type(message) == "string" and type(code) == "string",
       "write() failed, but did not return an error message and an error code")
     local patience = self.place.patience or PATIENCE
@@ -222,7 +222,7 @@ local function refuses_older_owner(place)
   local new = open(place, state, 2)
   new:insist(2 * STEP)
   local done = old:write(2 * STEP)
-  expect(not done, "a stale owner was able to write after a newer owner had taken over")
+  expect(not done, "an outdated instance of the workflow could still write after a newer instance had taken over")
   old:close()
   new:close()
   expect_records(place, 2 * STEP)

@@ -134,9 +134,9 @@ local function orders_positions(place)
   for i = 2, #marks do
     if marks[i].part == marks[i - 1].part then
       expect(before(marks[i - 1].to, marks[i].to),
-        "before() does not order a position before the next position of the same part")
+        "before(a, b) returned false although a is the earlier position of the same part")
       expect(not before(marks[i].to, marks[i - 1].to),
-        "before() orders a position before the position that precedes it")
+        "before(a, b) returned true although a is the later position of the same part")
     end
   end
 end
@@ -151,7 +151,7 @@ local function ends_at_stops(place)
   for _, mark in ipairs(again.marks) do
     if mark.count == stop.count then return end
   end
-  error("read() must end a batch at a destination's stored position (context.stops), but did not", 0)
+  error("read() did not end its batch at a destination's stored position (context.stops), as it must", 0)
 end
 
 local function can_be_cancelled(place)

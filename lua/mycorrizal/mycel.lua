@@ -263,7 +263,8 @@ function Septum:del(key, options)
 end
 
 --- Updates a value with compare-and-set, and retries on conflict. change(value) receives the current value or nil,
---- and returns the new value, or nil to leave it unchanged. The function can run several times.
+--- and returns the new value, or nil to leave it unchanged. The function can run several times. An existing key
+--- keeps its expiry time, unless the options have `ttl` or `keep_ttl = false`.
 ---@param key string
 ---@param change fun(value: any): any
 ---@param options table? The options of `put`.
@@ -273,13 +274,15 @@ end
 function Septum:update(key, change, options)
   changes.check(options)
   local read = options and { timeout = options.timeout, fence = options.fence }
+  local keep_ttl = options and options.keep_ttl
+  if keep_ttl == nil then keep_ttl = not options or options.ttl == nil end
   for attempt = 1, ATTEMPTS_MAX do
     local item, version, code = self:get(key, read)
     if item == nil and version then return nil, version, code end
     local fresh = change(item)
     if fresh == nil then return item, version end
     local put = { ttl = options and options.ttl, timeout = options and options.timeout }
-    put.fence = options and options.fence
+    put.fence, put.keep_ttl = options and options.fence, keep_ttl
     put.if_version, put.if_absent = version, version == nil
     local done, message, failed = self:put(key, fresh, put)
     if done then return fresh, done end

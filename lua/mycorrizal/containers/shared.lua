@@ -28,8 +28,18 @@ function M.ask(self, kind, bytes, options)
   return elements, values, version
 end
 
+local function check_element_name(self, name)
+  if type(name) == "string" then return end
+  local subject = self.kind == "hash" and "a field of the hash" or self.kind == "set" and "a member of the set"
+    or "a member of the sorted set"
+  error(("%s '%s' must be a string, not a %s: convert it with tostring()"):format(subject, self.key, type(name)), 0)
+end
+
 -- The edits as one: elements that a removal took with their values, and the version.
 function M.edit(self, edits, options)
+  for _, edit in ipairs(edits) do
+    if edit.key ~= nil then check_element_name(self, edit.key) end
+  end
   local bytes, message, code = core.edits(self.kind, edits)
   if not bytes then return nil, message, code end
   local elements, values, version = M.ask(self, "edit", bytes, options)
@@ -39,6 +49,7 @@ end
 
 -- { } when there is no such key.
 function M.look(self, query, options)
+  for _, name in ipairs(query.keys or {}) do check_element_name(self, name) end
   local elements, values, version = M.ask(self, "elements", core.query(query), options)
   if elements == false then return { total = 0, place = 0 }, {} end
   if elements and elements.type ~= self.kind then

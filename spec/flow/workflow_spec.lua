@@ -229,6 +229,7 @@ describe("mycorrizal workflow", function()
       { "file", path = "in.jsonl" }, { "filter", where = "n > 1" }, { "stdout" },
       examples = { { given = { { n = 1 }, { n = 2 } }, expect = { { n = %d } } } } }]]
     assert.equal(0, (call("test", write("a.lua", source:format(2)))))
+    assert.equal(2, (call("test", write("a.lua", 'return { { "file", path = "in.jsonl" }, { "stdout" } }'))))
     local status, out = call("test", write("a.lua", source:format(3)))
     assert.equal(1, status)
     assert.matches('expected {"n":3}\n  came     {"n":2}', out, 1, true)

@@ -105,6 +105,11 @@ end
 function M.run(file, options)
   local plan = plans.open(file, options.connections)
   if not plan then return WRONG end
+  if not (plan.examples and plan.examples[1]) then
+    io.stderr:write(("mycorrizal: cannot test %s: the workflow has no examples; add "
+      .. "`examples = { { given = { … }, expect = { … } } }`\n"):format(file))
+    return WRONG
+  end
   local results, failed = {}, 0
   for i, example in ipairs(plan.examples or {}) do
     local wrong = run_example(plan, example)

@@ -22,6 +22,15 @@ local function complain(message)
   io.stderr:write("pulse: ", paint.failure(message))
 end
 
+--- Reports a failure on stderr, as text or as one line of JSON.
+---@param message string
+---@param code string
+---@param as_json boolean?
+function M.report(message, code, as_json)
+  if not as_json then return complain(("%s (%s)"):format(message, code)) end
+  io.stderr:write(json.encode({ error = message, code = code }), "\n")
+end
+
 --- Says what is wrong with the line of a command ("": of pulse), and how to get help.
 ---@param name string
 ---@param message string
@@ -41,6 +50,8 @@ local function read_content(path)
   if not content then return nil, path .. ": cannot read the file" end
   return content
 end
+
+M.read_content = read_content
 
 --- Puts what files hold in the place of their paths. Those that are arguments are policies.
 local function read_files(definition, args, flags)
@@ -190,7 +201,7 @@ function M.run(client, parsed)
     result, message, code = ask(client, parsed)
   end
   if not result then
-    complain(("%s (%s)"):format(message, code))
+    M.report(message, code, parsed.flags.json)
     return code == "ENOTCONN" and M.NO_NODE or M.FAILED
   end
   if result.missing then

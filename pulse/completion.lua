@@ -27,6 +27,8 @@ M.OPTIONS = {
   { "--connect", "Address or socket path of a node." }, { "--token", "File that contains your credential." },
   { "--color", "When to use colour: always, never or auto." }, { "--no-pager",
     "Do not use a pager for long output." }, { "--help", "Show help." },
+  { "--json", "Print results and errors as JSON." }, { "--interactive", "Evaluate standard input line by line." },
+  { "-e", "Evaluate Lua on a node." },
 }
 local WITH_VALUE <const> = { connect = "files", token = "files", color = { "always", "never", "auto" } }
 
@@ -149,6 +151,9 @@ local function argument(definition, at, client)
   return values_of(found, found[1], client)
 end
 
+-- No command contains a dot or a slash, so such a word names a script.
+local function is_path(word) return word:find("[./]") ~= nil end
+
 local function all_candidates(words, client)
   local plain = read_words(words, WITH_VALUE)
   if plain[1] == "help" then return plain[3] and {} or plain[2] and second_words(plain[2]) or first_words() end
@@ -160,7 +165,8 @@ local function all_candidates(words, client)
   if waiting or name and flags[name] then return value_of_flag(definition, waiting or name, client), name end
   if current:match("^%-") then return definition and flags_of(definition) or M.OPTIONS end
   plain = read_words(words, flags)
-  if not plain[1] then return first_words() end
+  if not plain[1] then return is_path(current) and "files" or first_words() end
+  if is_path(plain[1]) then return "files" end
   local found = not plain[2] and second_words(plain[1]) or {}
   if not definition then return found end
   local values = argument(definition, #plain - first + 2, client)
@@ -198,12 +204,18 @@ function M.script(shell)
   return file:read("a")
 end
 
+-- A first word that begins no command may begin the name of a script.
+local function is_first_word_unknown(words, found)
+  local plain, waiting = read_words(words, WITH_VALUE)
+  return not (found[1] or plain[1] or waiting or words[#words]:match("^%-"))
+end
+
 --- Writes what may come next, a line each, with a tab before what it is; "/" alone: a path.
 ---@param words string[] as M.candidates
 ---@param client pulse.client?
 function M.write(words, client)
   local found = M.candidates(words, client)
-  if found == "files" then return io.stdout:write("/\n") end
+  if found == "files" or is_first_word_unknown(words, found) then return io.stdout:write("/\n") end
   for _, candidate in ipairs(found) do
     io.stdout:write(candidate[1], candidate[2] and "\t" .. candidate[2] or "", "\n")
   end

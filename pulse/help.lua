@@ -9,6 +9,7 @@ local M <const> = {}
 local USAGE <const> = [[
 usage: pulse                     start a Lua REPL on a node
        pulse -e LUA [--json]     evaluate Lua on a node and print the results
+       pulse FILE.lua [ARG…]     run a Lua script on a node; also: pulse < FILE
        pulse COMMAND …           run one of the commands below
        pulse help COMMAND        show the help of a command
 ]]
@@ -25,6 +26,8 @@ local OPTIONS <const> = {
     "When to use colour: always, never or auto. auto uses colour on a terminal "
       .. "unless $NO_COLOR is set. (default: auto)",
   },
+  { "--json", "Print results and errors as JSON." },
+  { "-i, --interactive", "Evaluate standard input line by line, as the REPL does, even if it is not a terminal." },
   { "--no-pager", "Print long output directly instead of through $PAGER." },
   {
     "--completion SHELL",

@@ -160,22 +160,34 @@ static int line_size(lua_State *L)
     return 2;
 }
 
-static int line_add_history(lua_State *L)
+/* set_history(list): replaces the entries that the arrow keys recall. */
+static int line_set_history(lua_State *L)
 {
-    const char *text = luaL_checkstring(L, 1);
+    luaL_checktype(L, 1, LUA_TTABLE);
     prepare();
-    add_history(text);
+    clear_history();
+    for (lua_Integer i = 1; lua_geti(L, 1, i) == LUA_TSTRING; i++) {
+        add_history(lua_tostring(L, -1));
+        lua_pop(L, 1);
+    }
     return 0;
 }
 
-/* read_history(file, most) */
+/* read_history(file): returns the entries of a history file, oldest first. */
 static int line_read_history(lua_State *L)
 {
     const char *file = luaL_checkstring(L, 1);
     prepare();
-    stifle_history((int)luaL_checkinteger(L, 2));
+    clear_history();
     read_history(file);
-    return 0;
+    lua_newtable(L);
+    for (int i = 0; i < history_length; i++) {
+        const HIST_ENTRY *entry = history_get(history_base + i);
+        if (!entry) break;
+        lua_pushstring(L, entry->line);
+        lua_rawseti(L, -2, i + 1);
+    }
+    return 1;
 }
 
 static int line_write_history(lua_State *L)
@@ -197,7 +209,7 @@ int pulse_open_line(lua_State *L)
 {
     static const luaL_Reg functions[] = {{"start", line_start}, {"stop", line_stop},
         {"read", line_read}, {"buffer", line_buffer}, {"insert", line_insert},
-        {"redisplay", line_redisplay}, {"size", line_size}, {"add_history", line_add_history},
+        {"redisplay", line_redisplay}, {"size", line_size}, {"set_history", line_set_history},
         {"read_history", line_read_history}, {"write_history", line_write_history}, {NULL, NULL}};
     lua_newtable(L);
     for (const luaL_Reg *function = functions; function->name; function++) {

@@ -8,7 +8,8 @@ local line <const> = require "mycorrizal.command.line"
 local page <const> = require "pulse.page"
 local paint <const> = require "pulse.paint"
 local repl <const> = require "pulse.repl"
-local targets <const> = require "pulse.targets"
+local scripts <const> = require "pulse.script"
+local tty <const> = require "mycorrizal.io.tty"
 
 local function usage_error(message)
   return nil, command.wrong("", message)
@@ -20,7 +21,8 @@ local GLOBAL <const> = {
 }
 
 local OPTIONS <const> = {
-  "--help", "--version", "--completion", "--connect", "--token", "--color", "--no-pager", "-e",
+  "--help", "--version", "--completion", "--connect", "--token", "--color", "--no-pager", "--json", "--interactive",
+  "-e",
 }
 
 -- These options may stand anywhere before `--`; the rest is left as it is.
@@ -45,12 +47,12 @@ local function take_global(words)
   return rest, given
 end
 
-local function with_node(address, run, ...)
+local function with_node(address, on_failure, run, ...)
   local found, message = client.find_address(address)
-  local connected
-  if found then connected, message = client.connect(found) end
+  local connected, code
+  if found then connected, message, code = client.connect(found) end
   if not connected then
-    io.stderr:write("pulse: ", message, "\n")
+    on_failure(message, code or "ENOTCONN")
     return command.NO_NODE
   end
   local status = run(connected, ...)
@@ -58,9 +60,56 @@ local function with_node(address, run, ...)
   return status
 end
 
-local function evaluate(connected, code, as_json)
-  return repl.evaluate(targets.new(connected), code, as_json) and command.DONE or command.FAILED
+local function complain(message)
+  io.stderr:write("pulse: ", message, "\n")
 end
+
+-- ── Lua ──
+
+local function is_script(word)
+  return word == "-" or not word:match("^%-") and (word:match("%.lua$") or word:find("/", 1, true))
+end
+
+-- Removes --json from the words before `--`, and `--` itself. The code after -e is never an option.
+local function take_json(words)
+  local rest, as_json, plain = {}, false, false
+  for i, word in ipairs(words) do
+    local is_option = not plain and words[i - 1] ~= "-e"
+    if is_option and word == "--json" then
+      as_json = true
+    elseif is_option and word == "--" then
+      plain = true
+    else
+      rest[#rest + 1] = word
+    end
+  end
+  return rest, as_json
+end
+
+local function run_lua(address, words, as_json)
+  local function on_failure(message, code)
+    if as_json then repl.fail({ message = message, code = code }, true) else complain(message) end
+  end
+  local first = words[1]
+  if first == "-i" or first == "--interactive" or not first and tty.is_terminal(0) then
+    if words[2] then return select(2, usage_error(first .. " takes no arguments")) end
+    return with_node(address, on_failure, repl.run, as_json)
+  end
+  if first == "-e" then
+    if #words ~= 2 then return select(2, usage_error("-e requires exactly one argument with Lua code")) end
+    return with_node(address, on_failure, scripts.run, { code = words[2] }, as_json)
+  end
+  local script, message = scripts.read(first or "-", { table.unpack(words, 2) })
+  if script then return with_node(address, on_failure, scripts.run, script, as_json) end
+  on_failure(message, "EINVAL")
+  return command.FAILED
+end
+
+local function is_lua(first)
+  return not first or first == "-e" or first == "-i" or first == "--interactive" or is_script(first)
+end
+
+-- ── Commands ──
 
 -- What may come next; without a node, or before its user said who they are, that is commands only.
 local function complete(words)
@@ -90,7 +139,8 @@ local function main(...)
   if not readable then return select(2, usage_error(message)) end
   local address = given.connect
   local first = words[1]
-  if not first then return with_node(address, repl.run) end
+  local lua_words, as_json = take_json(words)
+  if is_lua(lua_words[1]) then return run_lua(address, lua_words, as_json) end
   if first == "--help" or first == "-h" then
     page.write(help.overview())
     return command.DONE
@@ -100,20 +150,17 @@ local function main(...)
     return command.DONE
   end
   if first == "--completion" then return print_completion(words[2]) end
-  if first == "-e" then
-    local as_json = words[3] == "--json"
-    if not words[2] or words[as_json and 4 or 3] then
-      return select(2, usage_error("-e requires exactly one argument with Lua code"))
-    end
-    return with_node(address, evaluate, words[2], as_json)
-  end
+  if first == "--json" then return select(2, usage_error("--json must follow the command")) end
   if first:match("^%-") then
     return select(2, usage_error(line.unknown("option", first, OPTIONS)))
   end
   local parsed, status = command.parse(words)
   if not parsed then return status end
   if parsed.definition.alone then return command.run(nil, parsed) end
-  return with_node(address, command.run, parsed)
+  local function on_failure(reason, code)
+    if parsed.flags.json then command.report(reason, code, true) else complain(reason) end
+  end
+  return with_node(address, on_failure, command.run, parsed)
 end
 
 return main(...)

@@ -94,17 +94,19 @@ end
 ---@param message string
 ---@param code string? that was evaluated
 ---@param traceback string?
+---@param name string? of the chunk (default: pulse)
 ---@return string
-function M.failure(message, code, traceback)
+function M.failure(message, code, traceback, name)
   message, traceback = texts.printable(message), traceback and texts.printable(traceback)
   local colored, lines = M.is_colored(2), {}
   lines[1] = colored and message:gsub("^[^\n]*", RED .. "%0" .. PLAIN) or message
-  local number = tonumber((message .. "\n" .. (traceback or "")):match("%f[%w]pulse:(%d+):"))
+  local place = "%s" .. (name or "pulse"):gsub("%p", "%%%0") .. ":(%d+):"
+  local number = tonumber(("\n" .. message .. "\n" .. (traceback or "")):match(place))
   if code and number and code:find("\n", 1, true) then
     local at = 0
     for line in (code .. "\n"):gmatch("([^\n]*)\n") do
       at = at + 1
-      if at == number then lines[2] = ("%5d | %s"):format(number, line) end
+      if at == number then lines[2] = ("%5d | %s"):format(number, (line:gsub("\r$", ""))) end
     end
   end
   if traceback then lines[#lines + 1] = colored and paint(DIM, traceback) or traceback end

@@ -3,11 +3,13 @@
 local command <const> = require "pulse.command"
 local completion <const> = require "pulse.completion"
 local definitions <const> = require "mycorrizal.command"
+local history <const> = require "pulse.history"
 local json <const> = require "mycorrizal.json"
 local line <const> = require "pulse.line"
 local output <const> = require "pulse.print"
 local page <const> = require "pulse.page"
 local paint <const> = require "pulse.paint"
+local reconnect <const> = require "pulse.reconnect"
 local targets <const> = require "pulse.targets"
 local task <const> = require "mycorrizal.task"
 local tty <const> = require "mycorrizal.io.tty"
@@ -15,7 +17,6 @@ local tty <const> = require "mycorrizal.io.tty"
 local M <const> = {}
 
 local EVAL_LIMIT_S <const> = 300
-local HISTORY_MAX <const> = 1000
 local SHOWN_MAX <const> = 200
 
 -- ── Evaluation ──
@@ -31,9 +32,40 @@ function M.is_incomplete(code)
   return not chunk and message:match("near <eof>$") ~= nil
 end
 
-local function fail(message, code, source, traceback)
+--- Returns whether the text is a Lua expression or chunk.
+---@param code string
+---@return boolean
+function M.is_lua(code)
+  return (load("return " .. code, "=pulse", "t") or load(code, "=pulse", "t")) ~= nil
+end
+
+-- `help`, `help lock` and `help mycel.carts:put` stand for calls of help().
+local function expand_help(code)
+  if code:match("^%s*help%s*$") then return "help()" end
+  local topic = code:match("^%s*help +([%a_][%w_.: -]*)%s*$")
+  if not topic then return code end
+  topic = topic:gsub(" +$", "")
+  return topic:find("[.:]") and ("help(%s)"):format((topic:gsub(":", "."))) or ("help %q"):format(topic)
+end
+
+--- Returns whether the REPL would accept this input without a syntax error.
+---@param input string
+---@return boolean
+function M.is_valid(input)
+  return input:match("^%s*:%a") ~= nil or M.is_lua(expand_help(select(2, targets.split(input)) or input))
+end
+
+--- Reports a failed evaluation on stderr, and with `as_json` also on stdout.
+---@param failure { message: string, code: string, traceback: string? }
+---@param as_json boolean?
+---@param script pulse.script? The code that failed.
+---@return false
+function M.fail(failure, as_json, script)
+  local message, code = failure.message, failure.code
+  if as_json then io.stdout:write(json.encode({ error = message, code = code }), "\n") end
   io.stdout:flush()
-  io.stderr:write(paint.failure(code == "ELUA" and message or ("%s (%s)"):format(message, code), source, traceback))
+  io.stderr:write(paint.failure(code == "ELUA" and message or ("%s (%s)"):format(message, code),
+    script and script.code, failure.traceback, script and script.name))
   return false
 end
 
@@ -46,34 +78,54 @@ local function hint_at_command(code)
   return word and definitions.find(word) and ("to run the pulse command, type :%s"):format(word)
 end
 
-local function evaluate_here(client, code, as_json, conversing)
+local function write_results(to, reply, code)
+  page.write((reply.page and paint.help or paint.value)(output.shown(reply.text)) .. "\n")
+  local hint = reply.hint or reply.text == "nil" and hint_at_command(code)
+  if reply.shortened then
+    hint = to.conversing and "the result was shortened; the variable _ holds the whole value"
+      or "the result was shortened; pass --json to print the whole value"
+  end
+  if hint then io.stderr:write(hint, "\n") end
+end
+
+--- Runs one chunk of Lua on the connected node, and writes its output and results. Returns false if it raised an error
+--- or returned `nil, message`.
+---@param to pulse.targets
+---@param script pulse.script
+---@param as_json boolean?
+---@return boolean
+function M.run_chunk(to, script, as_json)
   local request = {
-    op = "eval", code = code, limit = EVAL_LIMIT_S, structured = as_json, conversation = conversing,
+    code = expand_help(script.code), name = script.name, arguments = script.arguments, limit = EVAL_LIMIT_S,
+    structured = as_json,
   }
-  local reply, message, failure, traceback = client:request(request, function(part)
+  local reply, message, code, traceback = to:send_eval(to.client, request, function(part)
     if not part.out then return end
-    local to = as_json and io.stderr or io.stdout
-    to:write(output.shown(part.out))
-    to:flush()
+    local file = as_json and io.stderr or io.stdout
+    file:write(output.shown(part.out))
+    file:flush()
   end)
-  if not reply then return fail(message, failure, code, traceback) end
+  if code == "ENOTCONN" then message = message .. "; the code may have run partly or completely" end
+  if not reply then return M.fail({ message = message, code = code, traceback = traceback }, as_json, script) end
+  if reply.failure and (as_json or not to.conversing) then
+    if reply.hint then io.stderr:write(reply.hint, "\n") end
+    return M.fail(reply.failure, as_json)
+  end
   if as_json then
     local value = reply.value
     if value == nil and reply.count > 0 and reply.text ~= "nil" then value = reply.text end -- it can't travel
     io.stdout:write(paint.value(json.encode(value)), "\n")
   elseif reply.count > 0 then
-    page.write((reply.page and paint.help or paint.value)(output.shown(reply.text)) .. "\n")
-    local hint = reply.hint or reply.text == "nil" and hint_at_command(code)
-    if hint then io.stderr:write(hint, "\n") end
+    write_results(to, reply, script.code)
   end
   io.stdout:flush()
-  return true
+  return not reply.failure
 end
 
 local function evaluate_there(to, who, code, as_json)
   local members, message, failure = to:find(who)
-  if not members then return fail(message, failure) end
-  local answers = to:evaluate(members, code, EVAL_LIMIT_S)
+  if not members then return M.fail({ message = message, code = failure }, as_json) end
+  local answers = to:evaluate(members, code, EVAL_LIMIT_S, as_json)
   io.stdout:write(as_json and json.encode(targets.values(answers)) .. "\n" or output.shown(targets.text(answers)))
   io.stdout:flush()
   for _, answer in ipairs(answers) do
@@ -114,12 +166,12 @@ function M.evaluate(to, code, as_json)
   if asked then return run_command(to.client, asked) end
   local who, rest = targets.split(code)
   if who then return evaluate_there(to, who, rest, as_json) end
-  return evaluate_here(to.client, code, as_json, to.conversing)
+  return M.run_chunk(to, { code = code }, as_json)
 end
 
 --- Who answers, in one line.
 ---@param client pulse.client
----@return string? name
+---@return table? hello
 ---@return string banner or a message
 function M.greet(client)
   local hello, message = client:request({ op = "hello" })
@@ -128,34 +180,35 @@ function M.greet(client)
   local leader = hello.leader ~= "" and hello.leader or "none yet"
   local nodes = hello.nodes == 1 and "1 node" or ("%d nodes"):format(hello.nodes)
   local banner = "pulse v%s · %s/%s · %s · Raft leader: %s\nType help() for help, or press Ctrl-D to exit."
-  return hello.name, banner:format(version, hello.cluster, hello.name, nodes, leader)
+  return hello, banner:format(version, hello.cluster, hello.name, nodes, leader)
 end
 
 -- ── Without a terminal: lines of a file or a pipe ──
 
-local function run_lines(to)
-  local code, ok = "", true
-  for text in io.stdin:lines() do
-    code = code == "" and text or code .. "\n" .. text
-    if code:match("^%s*$") then
-      code = ""
-    elseif not M.is_incomplete(code) then
-      ok = M.evaluate(to, code) and ok
-      code = ""
+--- Joins lines into complete inputs, until the lines end or one input is `exit`.
+---@param next_line fun(): string?
+---@return fun(): string?
+function M.inputs(next_line)
+  return function()
+    local code
+    for text in next_line do
+      code = code and code .. "\n" .. text or text:match("%S") and text
+      if code and not M.is_incomplete(code) then break end
     end
+    if code and not code:match("^%s*exit%s*$") then return code end
   end
-  if code ~= "" then ok = M.evaluate(to, code) and ok end
-  return ok and 0 or 2
+end
+
+local function run_lines(to, as_json)
+  local ok = true
+  for code in M.inputs(io.stdin:lines()) do
+    ok = M.evaluate(to, code, as_json) and ok
+    if to.client.ended then return command.NO_NODE end
+  end
+  return ok and command.DONE or command.FAILED
 end
 
 -- ── Typing ──
-
-local function history_file()
-  local given = os.getenv("PULSE_HISTORY")
-  if given then return given ~= "" and given or nil end
-  local home = os.getenv("HOME")
-  return home and home .. "/.pulse_history"
-end
 
 local function common_prefix(names)
   local prefix = names[1] or ""
@@ -238,7 +291,7 @@ local function read_line(state, prompt)
     local event, text = line.read()
     if event == "line" then return text end
     if event == "end" then return nil end
-    if event == "tab" then complete(state.client) end
+    if event == "tab" then complete(state.targets.client) end
   end
 end
 
@@ -255,19 +308,29 @@ local function read_chunk(state, name)
   return code
 end
 
-local function converse(state, name)
-  local client = state.client
-  local history = history_file()
-  if history then line.read_history(history, HISTORY_MAX) end
+-- Ctrl-C cancels the attempt. The next input starts another one.
+local function ensure_connected(state)
+  if not state.targets.client.ended then return true end
+  local attempt = task.spawn(reconnect.run, state.targets, state.node)
+  state.interrupt = function() attempt:cancel() end
+  local connected = attempt:join()
+  state.interrupt = nil
+  return connected
+end
+
+local function converse(state, as_json)
+  local inputs = history.open()
   while true do
-    local code = read_chunk(state, name)
+    local code = read_chunk(state, state.node.name)
     if not code or code:match("^%s*exit%s*$") then break end
     if code:match("%S") then
-      line.add_history(code)
-      if history then line.write_history(history) end
-      M.evaluate(state.targets, code)
+      inputs:add(code)
+      if ensure_connected(state) then
+        M.evaluate(state.targets, code, as_json)
+      else
+        io.stderr:write("the input was not run\n")
+      end
     end
-    if client.ended then return 3 end
   end
   io.stdout:write("\n")
   return 0
@@ -275,22 +338,24 @@ end
 
 --- Runs the conversation; its exit status.
 ---@param client pulse.client
+---@param as_json boolean?
 ---@return integer status
-function M.run(client)
+function M.run(client, as_json)
   local to = targets.new(client)
   to.conversing = true -- what it keeps in variables ends with it; what `pulse -e` makes stays
-  if not tty.is_terminal(0) then return run_lines(to) end
-  local name, banner = M.greet(client)
-  if not name then
+  if not tty.is_terminal(0) then return run_lines(to, as_json) end
+  local hello, banner = M.greet(client)
+  if not hello then
     io.stderr:write("pulse: ", banner, "\n")
     return 3
   end
   print(banner)
-  local state = { client = client, targets = to }
+  local state = { node = hello, targets = to }
   local stop = tty.watch_interrupt(function()
     if state.interrupt then state.interrupt() else to:cancel() end
   end)
-  local status = converse(state, name)
+  local status = converse(state, as_json)
+  to.client:close()
   stop()
   line.stop()
   return status

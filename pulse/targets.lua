@@ -9,6 +9,7 @@ local ASK_LIMIT <const> = "5s" -- of what each node has at hand
 ---@class pulse.targets connections to other nodes, kept from one evaluation to the next
 ---@field client pulse.client
 ---@field conversing boolean? what is evaluated belongs to a conversation, and ends with it
+---@field private variables table<string, { client: pulse.client, names: string[] }> of the last session on each node
 ---@field private others table<string, pulse.client>
 local Targets <const> = {}
 Targets.__index = Targets
@@ -17,7 +18,7 @@ Targets.__index = Targets
 ---@param client pulse.client
 ---@return pulse.targets
 function M.new(client)
-  return setmetatable({ client = client, others = {} }, Targets)
+  return setmetatable({ client = client, others = {}, variables = {} }, Targets)
 end
 
 --- Cuts "@WHO CODE" apart; nil: it goes to the node of the connection.
@@ -131,13 +132,58 @@ end
 
 -- ── Evaluating ──
 
-local function ask(self, member, code, limit)
+-- An older node reports a failed call only in the text of its results.
+local function failure_in(text)
+  local message, code = text:match('^nil\t"(.*)"\t"(E%u+)"$')
+  return message and { message = message, code = code }
+end
+
+--- Sends an eval request. If the connection is new, the request names the variables of the previous session, so that
+--- reading one of them raises an error instead of returning nil.
+---@param client pulse.client
+---@param request table
+---@param on_part fun(part: table)
+---@return table? reply
+---@return string? message
+---@return string? code
+---@return string? traceback
+function Targets:send_eval(client, request, on_part)
+  local key = "" -- the node of the connection
+  for id, other in pairs(self.others) do
+    if other == client then key = id end
+  end
+  local before = self.variables[key]
+  request.op, request.conversation = "eval", self.conversing
+  request.lost = before and before.client ~= client and before.names or nil
+  local reply, message, code, traceback = client:request(request, on_part)
+  if not reply then return nil, message, code, traceback end
+  reply.failure = reply.failure or reply.count == 3 and failure_in(reply.text) or nil
+  if reply.variables then
+    self.variables[key] = { client = client, names = reply.variables }
+  elseif self.conversing and reply.count == 0 and request.code:match("^%s*local%s") then
+    return nil, "this node runs an older version, which forgets a local after each input; use a global", "ENOTSUP"
+  end
+  return reply
+end
+
+--- Continues on a new connection to the same node.
+---@param client pulse.client
+function Targets:replace(client)
+  self.client:close()
+  self.client = client
+end
+
+local function ask(self, member, code, limit, structured)
   local client, message, failure = self:connect(member)
   if not client then return { failed = message, code = failure } end
   local out = {}
   local reply
-  reply, message, failure = client:request(
-    { op = "eval", code = code, limit = limit, structured = true }, function(part) out[#out + 1] = part.out end)
+  reply, message, failure = self:send_eval(client,
+    { code = code, limit = limit, structured = structured }, function(part) out[#out + 1] = part.out end)
+  if reply and reply.failure then
+    message, failure = reply.failure.message, reply.failure.code
+    return { out = table.concat(out), failed = message, code = failure, text = ("%s (%s)"):format(message, failure) }
+  end
   if not reply then return { out = table.concat(out), failed = message, code = failure } end
   return { out = table.concat(out), text = reply.count > 0 and reply.text or nil, value = reply.value }
 end
@@ -147,10 +193,11 @@ end
 ---@param members table[]
 ---@param code string
 ---@param limit number seconds
+---@param structured boolean? Also request the first result as a value.
 ---@return table[]
-function Targets:evaluate(members, code, limit)
+function Targets:evaluate(members, code, limit, structured)
   local tasks, answers = {}, {}
-  for i, member in ipairs(members) do tasks[i] = task.spawn(ask, self, member, code, limit) end
+  for i, member in ipairs(members) do tasks[i] = task.spawn(ask, self, member, code, limit, structured) end
   for i, running in ipairs(tasks) do
     answers[i] = running:join() or { failed = "cancelled", code = "ECANCELED" }
     answers[i].member = members[i]
@@ -173,7 +220,7 @@ end
 -- ── Side by side ──
 
 local function text_of(answer)
-  local text = (answer.out or "") .. (answer.failed or answer.text or "")
+  local text = (answer.out or "") .. (answer.text or answer.failed or "")
   return (text:gsub("\n$", ""))
 end
 

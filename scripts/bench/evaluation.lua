@@ -16,7 +16,7 @@ local CODE <const> = "local sum = 0 for i = 1, 1000 do sum = sum + i end return 
 local function evaluate(nodes, who)
   local members, message = nodes:find(who)
   if not members then error(message, 0) end
-  for _, answer in ipairs(nodes:evaluate(members, CODE, 10)) do
+  for _, answer in ipairs(nodes:evaluate(members, CODE, 10, true)) do
     if not answer.value or answer.value.sum ~= 500500 then error(answer.failed or answer.text or "no answer", 0) end
   end
 end

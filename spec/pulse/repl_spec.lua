@@ -1,4 +1,5 @@
 local helper = require "spec.support.helper"
+local json = require "mycorrizal.json"
 local task = require "mycorrizal.task"
 local terminals = require "spec.support.terminal"
 
@@ -37,6 +38,95 @@ describe("pulse -e", function()
       assert.matches(hint, helper.pulse(node, { "-e", code }).err)
     end
     assert.equal("pulse:1: no\n", helper.pulse(node, { "-e", "local t = string.format('x') error('no')" }).err)
+  end)
+
+  it("fails when the code returns nil and a message", function()
+    assert.equal(0, helper.pulse(node, { "-e", "assert(mycel:septum('seats', {})):put('12A', 'ann')" }).status)
+    local conflict = "mycel.seats:put('12A', 'bob', { if_absent = true })"
+    assert.same({ out = "", err = "version does not match (ECONFLICT)\n", status = 2 },
+      helper.pulse(node, { "-e", conflict }))
+    assert.same({ out = "api-1  version does not match (ECONFLICT)\n", err = "", status = 2 },
+      helper.pulse(node, { "-e", "@all " .. conflict }))
+    assert.equal(2, helper.pulse(node, { "-e", "io.open('/no/such/file')" }).status)
+    assert.equal(0, helper.pulse(node, { "-e", "mycel.seats:get('absent')" }).status)
+  end)
+
+  it("reports errors as JSON with --json", function()
+    for code, expected in pairs {
+      ["nil, 'taken', 'ECONFLICT'"] = '{"code":"ECONFLICT","error":"taken"}\n',
+      ["error('no')"] = '{"code":"ELUA","error":"pulse:1: no"}\n',
+      ["error { why = 1 }"] = '{"code":"ELUA","error":"{ why = 1 }"}\n',
+      ["@all nil, 'taken', 'ECONFLICT'"] = '{"api-1":{"code":"ECONFLICT","error":"taken"}}\n',
+    } do
+      local ran = helper.pulse(node, { "--json", "-e", code })
+      assert.same({ expected, 2 }, { ran.out, ran.status })
+    end
+    local absent = helper.pulse({ socket = folder .. "/none.sock" }, { "-e", "1", "--json" })
+    assert.same({ "string", 3 }, { type(json.decode(absent.out).error), absent.status })
+    local command = helper.pulse(node, { "get", "nowhere", "k", "--json" })
+    assert.same({ "", "ENOTFOUND", 2 }, { command.out, json.decode(command.err).code, command.status })
+  end)
+
+  it("shortens a large result, unless it is printed as JSON", function()
+    local code = "local r = {} for i = 1, 200000 do r[i] = i end return r"
+    local ran = helper.pulse(node, { "-e", code })
+    assert.matches("^{\n  1,\n.*\n  200,\n  … 199800 more\n}\n$", ran.out)
+    assert.same({ "the result was shortened; pass --json to print the whole value\n", 0 }, { ran.err, ran.status })
+    assert.equal(1000, #json.decode(helper.pulse(node, { "-e", code:gsub("200000", "1000"), "--json" }).out))
+  end)
+
+  it("runs a file or a pipe as one chunk, and stops at the first error", function()
+    local code = "#!/usr/bin/env pulse\nlocal prefix = 'tmp:'\nprint(prefix)\nerror('stop')\nprint('too far')\n"
+    local path = helper.write(folder .. "/clean.lua", code)
+    local shown = ":4: stop\n    4 | error('stop')\n"
+    assert.same({ out = "tmp:\n", err = path .. shown, status = 2 }, helper.pulse(node, { path }))
+    assert.same({ out = "tmp:\n", err = "stdin" .. shown, status = 2 }, helper.pulse(node, {}, code))
+  end)
+
+  it("runs nothing of a script with a syntax error", function()
+    local ran = helper.pulse(node, {}, "print('first')\nif then end\n")
+    assert.same({ "", 2 }, { ran.out, ran.status })
+    assert.matches("^stdin:2: ", ran.err)
+    assert.matches("cannot read the script: .*none.lua", helper.pulse(node, { folder .. "/none.lua" }).err)
+  end)
+
+  it("passes arguments to a script", function()
+    local path = helper.write(folder .. "/echo.lua", "return { arg[1], select(2, ...) }")
+    assert.equal('["a","--json"]\n', helper.pulse(node, { path, "a", "--json", "--", "--json" }).out)
+  end)
+
+  it("stops piped REPL input at the first error, unless -i is given", function()
+    local input = "local x = 5\nx + 1\nerror('no')\nx + 2\n"
+    assert.same({ out = "6\n", err = "pulse:1: no\n", status = 2 }, helper.pulse(node, {}, input))
+    assert.same({ out = "6\n7\n", err = "pulse:1: no\n", status = 2 }, helper.pulse(node, { "-i" }, input))
+  end)
+
+  it("keeps locals between inputs, and the last result in _", function()
+    for input, expected in pairs {
+      ["local n = 0 local function up() n = n + 1 end\nup() n = n + 10 up()\nn"] = "12\n",
+      ["local a <const>, b = 1, 2 -- return\nlocal c <const> = 3\na + b + c"] = "6\n",
+      ["local a = 'return' return 1\na"] = '1\n"return"\n',
+      ["x = 1\nlocal x = x + 1\nx\nlocal x\nx"] = "2\nnil\n",
+      ["do local inner = 1 end\ninner"] = "nil\n",
+      ["6 * 7\nprint(_)\nfor _ in ipairs { 1 } do end\n_ + 1"] = "42\n42\n43\n",
+      ["@all local far = 7\n@all far"] = "api-1  \napi-1  7\n",
+    } do
+      assert.same({ out = expected, err = "", status = 0 }, helper.pulse(node, { "-i" }, input))
+    end
+  end)
+
+  it("shortens long strings and nested tables in the REPL", function()
+    local ran = helper.pulse(node, { "-i" }, "('ä'):rep(50000)\n#_\n"
+      .. "local t = {} for depth = 1, 7 do local up = {} for i = 1, 50 do up[i] = t end t = up end return t")
+    assert.matches('ä" … 98000 more bytes\n100000\n', ran.out, 1, true)
+    assert.is_true(#ran.out < 30000)
+    assert.matches("the variable _ holds the whole value", ran.err, 1, true)
+  end)
+
+  it("answers help without parentheses", function()
+    assert.matches("^Globals: ", helper.pulse(node, {}, "help\n").out)
+    assert.equal(helper.pulse(node, { "-e", "help 'lock'" }).out, helper.pulse(node, {}, "help lock\n").out)
+    assert.matches("^nodosum:lock%(", helper.pulse(node, {}, "help nodosum:lock\n").out)
   end)
 
   it("evaluates the lines of a pipe, whole chunks at a time", function()
@@ -198,6 +288,39 @@ describe("the conversation", function()
     terminal:await("^C")
     terminal:type_line("6 * 7")
     terminal:await("\n42\n")
+  end)
+
+  it("reconnects after a restart, and does not read a lost variable as nil", function()
+    terminal:type_line("local prefix = 'tmp:' return 'de' .. 'fined'")
+    terminal:await("defined")
+    helper.stop_node(node)
+    terminal:type_line("'not' .. 'run'")
+    terminal:await("reconnecting")
+    terminal:press("C-c")
+    terminal:await("the input was not run")
+    terminal:type_line("mycel.carts:count(prefix)")
+    node = helper.start_node(folder)
+    terminal:await("reconnected to api-1")
+    terminal:await("the variable 'prefix' was lost")
+    terminal:type_line("prefix = 'a' return prefix .. 'gain'")
+    terminal:await("again\"")
+    assert.not_matches("notrun", terminal:screen())
+  end)
+
+  it("recalls secrets, but does not save them", function()
+    for _, input in ipairs { "password = 'hunter2'", " x = 'hunter2'", "y = 'redis://:hunter2@db'" } do
+      terminal:type_line(input)
+    end
+    terminal:type_line("'pub' .. 'lic'")
+    terminal:await("public")
+    local file <close> = assert(io.open(folder .. "/history"))
+    local saved = file:read("a")
+    assert.matches("pub", saved)
+    assert.not_matches("hunter2", saved)
+    terminal:press("Up")
+    terminal:press("Up")
+    terminal:type_line(" return #y")
+    terminal:await("\n19\n")
   end)
 
   it("remembers lines from one conversation to the next", function()

@@ -140,7 +140,7 @@ function Reader:converse(code)
   if not self.talks then
     ask(self, ([[
 rm -f %s.*; mkfifo %s.in
-{ pulse <%s.in >>%s.out 2>>%s.err; echo 'pulse has ended' >>%s.out; } & disown; exec 9>%s.in]]):gsub("%%s", base))
+{ pulse -i <%s.in >>%s.out 2>>%s.err; echo 'pulse has ended' >>%s.out; } & disown; exec 9>%s.in]]):gsub("%%s", base))
     self.talks, self.heard, self.complained = true, 0, 0
   end
   local mark = ("typed %d\n"):format(self.count + 1)
@@ -174,7 +174,8 @@ end
 
 function run.console(self, block)
   for _, typed in ipairs(pages.commands(block)) do
-    local _, out, err, failed = self:type(typed.command, typed.input)
+    local is_repl = typed.input and typed.command:match("^pulse") -- Its input is typed, not a script.
+    local _, out, err, failed = self:type(typed.command .. (is_repl and " -i" or ""), typed.input)
     local function is_shown(text) return pages.is_alike(text, typed.shown, block.marks.differs) end
     if typed.shown == "" then
       if failed then return failed.what .. "\n" .. quote(err .. out), typed.line end

@@ -3,6 +3,8 @@
 --     → {id, op = "login", credential}                     ← {id, done = true, name}
 --     → {id, op = "hello"}                                 ← {id, done = true, version, name, cluster, node, …}
 --     → {id, op = "eval", code, limit?}                    ← {id, out = text}…, {id, done = true, text, count}
+--       with name, arguments (of a script)                   The reply may also have `failure` and `shortened`.
+--       with conversation, lost (names of variables)         Locals and `_` are kept, and the reply has `variables`.
 --     → {id, op = "complete", text}                        ← {id, done = true, start, names}
 --     → {id, op = "inspect", topic}                        ← {id, done = true, document}
 --     → {id, op = "vitals"}                                ← {id, done = true, status, metrics, memory, cpu_ms, now_ms}
@@ -135,7 +137,7 @@ end
 local function tell_failure(connection, id, running)
   local hint = running.request.op == "eval" and session.hint(connection.session, running.request.code)
   answer(connection, id, {
-    error = (hint and hint .. "\n" or "") .. tostring(running.error), code = "ELUA",
+    error = (hint and hint .. "\n" or "") .. session.error_text(running.error), code = "ELUA",
     traceback = not hint and session.traceback(running.traceback) or nil,
   })
 end

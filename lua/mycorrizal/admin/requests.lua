@@ -46,6 +46,7 @@ function M.hello(context)
     name = node.name, cluster = status.cluster, version = status.version or require(
       "mycorrizal").version, nodes = alive,
     leader = leader_of(node, "nodosum"), node = node.id, generation = status.generation,
+    ready = node:is_ready(), script_arguments = true,
   }
 end
 
@@ -198,12 +199,16 @@ function M.import(context, request) return require("mycorrizal.admin.import").se
 function M.eval(context, request)
   if type(request.code) ~= "string" then return nil, "invalid eval request: the Lua code is missing", "EINVAL" end
   local _ <close> = context.session:print_to(function(text) context.tell({ out = text }) end)
-  local results, message, code = context.session:eval(request.code)
+  local results, message, code = context.session:eval(request)
   if not results then return nil, message, code end
-  local reply = { text = show.values(table.unpack(results, 1, results.n)), count = results.n }
+  local reply = { count = results.n, failure = sessions.failure(results) }
+  if request.structured and results.n > 0 and msgpack.pack(results[1]) then reply.value = results[1] end
+  -- The text is brief where the whole value is available elsewhere: in `_`, or in the reply.
+  local is_brief = reply.value ~= nil or request.conversation and not request.structured
+  reply.text, reply.shortened = show.results(results, is_brief)
   reply.page = results.n == 1 and context.session.is_page(results[1]) or nil
   if results[1] == nil and results[3] == "EINVAL" then reply.hint = sessions.hint(context.session, request.code) end
-  if request.structured and results.n > 0 and msgpack.pack(results[1]) then reply.value = results[1] end
+  if request.conversation then reply.variables = context.session:variables() end
   return reply
 end
 

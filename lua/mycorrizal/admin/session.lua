@@ -3,6 +3,7 @@
 
 local belongings <const> = require "mycorrizal.belongings"
 local core <const> = require "mycorrizal.core"
+local locals <const> = require "mycorrizal.admin.locals"
 local loop <const> = require "mycorrizal.io.loop"
 local show <const> = require "mycorrizal.show"
 local task <const> = require "mycorrizal.task"
@@ -14,6 +15,8 @@ local M <const> = {}
 ---@field private given table what was in `env` at the start
 ---@field private begun myco.belongings what ends with the session
 ---@field private lasting table<any, true> what keep() was given
+---@field private locals myco.locals Top-level locals of earlier inputs, and `_`.
+---@field private lost table<string, true> Variables of the client's previous session.
 ---@field private node myco.node
 ---@field private out fun(text: string)
 ---@field private keep fun(text: string) where it goes between two evaluations
@@ -22,6 +25,7 @@ local Session <const> = {}
 Session.__index = Session
 
 local KEPT_MAX <const> = 16384 -- bytes printed while nothing is evaluated: the last ones
+local VARIABLES_MAX <const> = 1000 -- names that are reported to the client
 
 local HELP <const> = [[
 Globals: node, mycel, cytoplasm, nodosum, hypha, myco, task, runtime
@@ -35,12 +39,15 @@ Messaging, coordination and this node:
   hypha:status()  hypha:metrics()  hypha:call("host.function", …)
 In the REPL:
   help(mycel.carts.put)  help "lock"   describe an object, function or word
+  _                                    the last result
   :members  :hyphae --help             run a pulse command; :help lists them
   @all CODE  @n1,n2 CODE  @leader:mycel CODE    run CODE on those nodes
   keep(cytoplasm:subscribe("a.b", print))       keep it open after pulse exits
 Anything else that you open here is closed when pulse exits. Tab completes
 names, including septa, subjects, elections and nodes inside quotes. Incomplete
-input continues on the next line. Press Ctrl-D or type exit to leave.]]
+input continues on the next line. Locals last until pulse exits. Input that
+starts with a space is not saved in the history file. Press Ctrl-D or type exit
+to leave.]]
 
 -- What help() returns: shown as it is, and a page at a time where it is long.
 local Page <const> = { __tostring = function(self) return self.text end }
@@ -97,7 +104,9 @@ end
 
 -- os, but for what would end the host.
 local function tame_os()
-  local function exit() error("os.exit would stop the node; press Ctrl-D to leave pulse", 2) end
+  local function exit()
+    error("os.exit would stop the node; press Ctrl-D to leave pulse, or use return or error() in a script", 2)
+  end
   return setmetatable({ exit = exit }, { __index = os })
 end
 
@@ -112,9 +121,17 @@ local function new_env(self, node)
   own._G = own
   return setmetatable(own, {
     __index = function(_, name)
+      if self.locals[name] then return self.locals[name]() end
+      if self.lost[name] then
+        error(("the variable '%s' was lost with the previous connection; assign it again"):format(name), 2)
+      end
       local global = _G[name]
       if global ~= nil then return global end
       return exposed(node)[name]
+    end,
+    __newindex = function(env, name, value)
+      self.lost[name] = nil
+      if self.locals[name] then locals.assign(self.locals, name, value) else rawset(env, name, value) end
     end,
   })
 end
@@ -126,7 +143,7 @@ function M.new(node)
   local self = setmetatable(
     { kept = "", node = node, begun = {}, lasting = setmetatable({}, { __mode = "k" }) }, Session)
   self.keep = function(text) self.kept = (self.kept .. text):sub(-KEPT_MAX) end
-  self.out = self.keep
+  self.out, self.locals, self.lost = self.keep, {}, {}
   self.env = new_env(self, node)
   self.given = {}
   for name, value in next, self.env do self.given[name] = value end
@@ -172,19 +189,74 @@ end
 
 -- ── Evaluation ──
 
+-- Returns a chunk and its arguments.
+local function compile(self, request)
+  local code, name = request.code, type(request.name) == "string" and "@" .. request.name or "=pulse"
+  local arguments = type(request.arguments) == "table" and request.arguments or nil
+  if arguments then rawset(self.env, "arg", table.move(arguments, 1, #arguments, 1, { [0] = request.name })) end
+  local expression = load("return " .. code, name, "t", self.env)
+  if expression then return expression, arguments end
+  local chunk, message = load(code, name, "t", self.env)
+  if not chunk then return nil, message end
+  local keeping = request.conversation and locals.compile(code, name, self.env)
+  if not keeping then return chunk, arguments end
+  return keeping, { function(candidates) locals.keep(self.locals, self.env, candidates) end }
+end
+
+local function mark_lost(self, names)
+  for _, name in ipairs(type(names) == "table" and names or {}) do
+    if type(name) == "string" then self.lost[name] = true end
+  end
+end
+
 --- Evaluates an expression or statements, in the running task, which is the session's from now on. What it raises is
 --- raised.
----@param code string
+---@param request { code: string, name: string?, arguments: string[]?, conversation: boolean?, lost: string[]? }
 ---@return table? results as table.pack
 ---@return string? message
 ---@return string? code
-function Session:eval(code)
-  local chunk, message = load("return " .. code, "=pulse", "t", self.env)
-  if not chunk then chunk, message = load(code, "=pulse", "t", self.env) end
-  if not chunk then return nil, message, "ELUA" end
+function Session:eval(request)
+  mark_lost(self, request.lost)
+  local chunk, arguments = compile(self, request)
+  if not chunk then return nil, arguments --[[@as string]], "ELUA" end
   task.current().owner = self.begun
   belongings.enter(self.begun)
-  return table.pack(chunk())
+  local results = table.pack(chunk(table.unpack(arguments --[[@as table?]] or {})))
+  local last = results[1]
+  if request.conversation and results.n > 0 and not self.is_page(last) then
+    locals.keep(self.locals, self.env, { _ = function() return last end })
+  end
+  return results
+end
+
+--- Returns the names of the session's variables, including those that were lost with an earlier connection.
+---@return string[]
+function Session:variables()
+  local names, seen = {}, {}
+  for _, variables in ipairs { self.locals, self.lost, self.env } do
+    for name in next, variables do
+      if #names == VARIABLES_MAX then return names end
+      if type(name) == "string" and self.given[name] == nil and not seen[name] then
+        names[#names + 1], seen[name] = name, true
+      end
+    end
+  end
+  return names
+end
+
+--- Returns the failure if the results are `nil, message, code`. The code is optional, as in Lua's own library.
+---@param results table as table.pack
+---@return { message: string, code: string }?
+function M.failure(results)
+  if results[1] ~= nil or type(results[2]) ~= "string" then return nil end
+  return { message = results[2], code = type(results[3]) == "string" and results[3] or "ELUA" }
+end
+
+--- Describes a raised value. A plain table is shown with its fields.
+---@param raised any
+---@return string
+function M.error_text(raised)
+  return type(raised) == "table" and not getmetatable(raised) and show.value(raised) or tostring(raised)
 end
 
 -- mycel.carts.get("u:7") lacks what it is called on. In a task: mycel.carts may have to be opened.
@@ -252,11 +324,12 @@ local function fitting(names, partial)
   return found
 end
 
-local function global_names(env, node)
+local function global_names(self)
   local names = {}
-  add_names(names, env)
+  add_names(names, self.env)
+  add_names(names, self.locals)
   add_names(names, _G)
-  add_names(names, exposed(node))
+  add_names(names, exposed(self.node))
   for word in KEYWORDS:gmatch("%a+") do names[word] = true end
   return names
 end
@@ -309,7 +382,7 @@ function Session:complete(text)
   if not start then return #text + 1, {} end
   local owner, separator, partial = path:match("^(.*)([.:])([%w_]*)$")
   local object = owner and follow(self.env, owner)
-  local names = owner and names_of(object) or global_names(self.env, self.node)
+  local names = owner and names_of(object) or global_names(self)
   partial = partial or path
   local found = {}
   for name in pairs(names) do

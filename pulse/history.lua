@@ -1,0 +1,76 @@
+-- The REPL's history. The arrow keys recall every input of the session, but an input that may contain a secret is
+-- never written to the history file.
+
+local line <const> = require "pulse.line"
+
+local M <const> = {}
+
+local ENTRIES_MAX <const> = 1000
+
+-- Lua patterns, matched against the input in lower case.
+local SECRETS <const> = {
+  "^ ", -- The user marks an input as private with a leading space, as in a shell.
+  "passw", "passphrase", "%f[%a]pwd%f[%A]", "secret", "token", "credential", "authorization", "bearer%s",
+  "api[_-]?key", "access[_-]?key", "private[ _-]?key",
+  "://[^/%s]*:[^/%s]*@", -- a URL with a password
+  "^%s*:keys%s+install", "[:.]login%f[%W]", "access:set%f[%W]",
+  ("[%w+/]"):rep(43) .. "=", -- a key from `mycorrizal keygen`
+}
+
+--- Returns whether an input may contain a secret.
+---@param input string
+---@return boolean
+function M.is_secret(input)
+  local lower = input:lower()
+  for _, pattern in ipairs(SECRETS) do
+    if lower:find(pattern) then return true end
+  end
+  return false
+end
+
+---@class pulse.history
+---@field private path string?
+---@field private entries string[] What the arrow keys recall.
+---@field private saved string[] What the file contains.
+local History <const> = {}
+History.__index = History
+
+local function append(list, input)
+  list[#list + 1] = input
+  if #list > ENTRIES_MAX then table.remove(list, 1) end
+end
+
+local function file_path()
+  local given = os.getenv("PULSE_HISTORY")
+  if given then return given ~= "" and given or nil end
+  local home = os.getenv("HOME")
+  return home and home .. "/.pulse_history"
+end
+
+--- Reads the history file into the line editor. Secrets that an older version saved are dropped.
+---@return pulse.history
+function M.open()
+  local self = setmetatable({ path = file_path(), entries = {}, saved = {} }, History)
+  for _, input in ipairs(self.path and line.read_history(self.path) or {}) do
+    if not M.is_secret(input) then
+      append(self.entries, input)
+      append(self.saved, input)
+    end
+  end
+  line.set_history(self.entries)
+  return self
+end
+
+--- Adds an input, and saves it unless it may contain a secret.
+---@param input string
+function History:add(input)
+  append(self.entries, input)
+  if self.path and not M.is_secret(input) then
+    append(self.saved, input)
+    line.set_history(self.saved) -- libedit can only write its whole list.
+    line.write_history(self.path)
+  end
+  line.set_history(self.entries)
+end
+
+return M

@@ -3,6 +3,7 @@
 
 local belongings <const> = require "mycorrizal.belongings"
 local core <const> = require "mycorrizal.core"
+local handlers <const> = require "mycorrizal.handler"
 local known <const> = require "mycorrizal.known"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
@@ -18,15 +19,15 @@ local Behind <const> = {}
 Behind.__index = Behind
 Behind.__tostring = function(self) return ("write-behind %s"):format(self.name) end
 
--- One that raised gets the same batch again.
+-- A handler that failed gets the same batch again.
 local function write(node, owed, handler, batch)
-  local ok, raised = pcall(function()
+  local ok, reason = handlers.call("write-behind", function()
     for _, event in ipairs(batch) do
       if event.value then event.value = value.decode(event.value) end
     end
-    handler(batch)
+    return handler(batch)
   end)
-  core.written(node, owed, not ok and tostring(raised) or nil)
+  core.written(node, owed, not ok and reason or nil)
 end
 
 local function begin(node, owed, handler, batch)
@@ -50,8 +51,8 @@ return function(methods)
 
   --- Calls handler(batch) with the committed changes of this septum. If several nodes register the same name, only one
   --- of them runs the handler. A batch is an ordered list of { kind = "put" | "del" | "expire" | "edit", key =, value
-  --- =, version = }, with only the newest change of each key. Delivery is at-least-once. If the handler raises an
-  --- error, the batch is retried. If the handler's node fails, another node resumes after the last completed batch. A
+  --- =, version = }, with only the newest change of each key. Delivery is at-least-once. If the handler fails, as a
+  --- job's handler can, the batch is retried. If its node fails, another node resumes after the last completed batch. A
   --- new writer starts within a second, and receives the changes from then on. If `batch.resync` is true, the writer
   --- has missed changes that are no longer retained. It then receives all current entries instead.
   ---@param name string

@@ -42,7 +42,7 @@ local function in_turn(self, fn, ...)
     self.busy, self.waiting = false, nil
     if waiting then waiting() end
   end })
-  fn(...)
+  return fn(...)
 end
 
 --- Joins the channel of an application: handler(data, from) is called with what the others send to all, or to this
@@ -61,7 +61,7 @@ function M.open(node, name, handler)
   local function hear(msg)
     local from = ("%016x"):format(msg.publisher)
     local to_all = msg.subject:sub(-16) == ALL
-    if not to_all or from ~= node.id then in_turn(self, handler, msg.data, name_of(node, from)) end
+    if not to_all or from ~= node.id then return in_turn(self, handler, msg.data, name_of(node, from)) end
   end
   local message, code
   for _, id in ipairs { node.id, ALL } do

@@ -2,6 +2,7 @@
 
 local belongings <const> = require "mycorrizal.belongings"
 local core <const> = require "mycorrizal.core"
+local handlers <const> = require "mycorrizal.handler"
 local known <const> = require "mycorrizal.known"
 local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
@@ -105,13 +106,6 @@ function Kept:put_back()
   self.settled = true
 end
 
--- The reason travels without its traceback, which goes into the log.
-local function explain(raised)
-  local reason = tostring(raised)
-  core.report(debug.traceback(reason, 2))
-  return reason
-end
-
 local function take(consumer)
   local msg = consumer.queue[consumer.first]
   consumer.queue[consumer.first] = nil
@@ -142,8 +136,10 @@ local function handle(consumer, msg)
   local stream <const> = consumer.stream
   local traced <const> = stream.node.traces.on
   local span <close> = traced and traced:consume(stream.name, consumer.name, msg)
-  consumer.handler(msg)
-  if span and msg.failure then span:fail(msg.failure, "nack") end
+  local ok <const>, reason <const>, code <const> = handlers.call(consumer, consumer.handler, msg)
+  if span and not ok then span:fail(reason, code) end
+  if span and ok and msg.failure then span:fail(msg.failure, "nack") end
+  if ok then msg:ack() else msg:nack(nil, reason) end
 end
 
 local function work(consumer)
@@ -151,8 +147,7 @@ local function work(consumer)
     local msg = take(consumer)
     consumer.began_ms = loop.now_ms()
     if consumer.began_ms - msg.came_ms > consumer.ack_ms / 4 then msg:working() end
-    local ok, raised = xpcall(handle, explain, consumer, msg)
-    if ok then msg:ack() else msg:nack(nil, raised) end
+    handle(consumer, msg)
   end
 end
 

@@ -43,6 +43,7 @@ Cytoplasm.__tostring = function() return "cytoplasm" end
 ---@field headers table<string, string>? Headers that the publisher set.
 ---@field id string? ID that the publisher set. Scheduled and delayed messages get an ID automatically.
 ---@field private cytoplasm myco.cytoplasm
+---@field private responded boolean?
 local Message <const> = {}
 Message.__index = Message
 
@@ -54,14 +55,37 @@ Message.__index = Message
 ---@return string? code
 function Message:respond(item, options)
   if not self.reply then return nil, "cannot respond: the message has no reply subject", "EINVAL" end
-  return self.cytoplasm:publish(self.reply, item, options)
+  local done, message, code = self.cytoplasm:publish(self.reply, item, options)
+  if done then self.responded = true end
+  return done, message, code
+end
+
+local REASON_SIZE_MAX <const> = 255
+
+--- Tells the requester that the handler failed, unless the handler has already replied.
+---@param reason string
+---@param code string?
+---@return true?
+---@return string? message
+---@return string? code
+---@private
+function Message:respond_failure(reason, code)
+  if self.responded then return true end
+  reason = reason:sub(1, REASON_SIZE_MAX)
+  if self.reply:find "^_inbox%.%x+%.%d+$" then -- The requester is a node: inbox.c in the core reads this format.
+    return self.cytoplasm:publish(self.reply .. ".failed", ("%s %s"):format(code and code:match "^%u+$" or "", reason))
+  end
+  -- Any other requester may be a NATS client, which knows these headers from the NATS service API.
+  local headers <const> = { ["Nats-Service-Error"] = reason:gsub("%c", " "), ["Nats-Service-Error-Code"] = "500" }
+  return self:respond("", { headers = headers })
 end
 
 -- ── Subscribing ──
 
 --- Subscribes to a subject, and calls handler(msg) for one message at a time. The handler runs in a task, so it can
---- wait. Its return value is the reply to a request. If it raises an error, the error is logged and the next message
---- is handled. In a subject, `*` matches one token and `>` matches all remaining tokens. When the queued messages
+--- wait. Its return value is the reply to a request. If the handler or a child task raises an error, or the handler
+--- returns nil and a message, the failure is logged and sent to the requester, and the next message is handled.
+--- In a subject, `*` matches one token and `>` matches all remaining tokens. When the queued messages
 --- exceed `waiting` (default: 16 MiB), `slow` selects the action: "block" (publishers wait), "drop_oldest",
 --- "drop_newest" or "disconnect". Without `slow`, the slow_subscriber policy decides. If messages were dropped,
 --- `on_gap` is called before the next message is handled.
@@ -120,7 +144,8 @@ end
 
 --- Sends a request to all subscribers, and returns their replies as messages, in order of arrival. Returns after
 --- `count` replies, or at the timeout. Fails immediately with ENORESPONDERS if there are no subscribers, and with
---- ETIMEDOUT if none replied.
+--- ETIMEDOUT if none replied. If there is no reply but a handler failed, fails with that handler's message and code
+--- (default: ELUA).
 ---@param subject string
 ---@param item any
 ---@param options { count: integer?, timeout: number|string?, headers: table<string, string>? }?

@@ -10,6 +10,7 @@
 -- Several states of Lua in one process may serve the same address, each its own paths, when their options are the same.
 
 local core <const> = require "mycorrizal.core"
+local handlers <const> = require "mycorrizal.handler"
 local known <const> = require "mycorrizal.known"
 local native <const> = require "mycorrizal.native"
 local poll <const> = require "mycorrizal.io.poll"
@@ -234,12 +235,23 @@ local function answer(self, key, exchange, response, what)
   exchange:answer(status, header_lines(response.headers), response.body)
 end
 
--- What a handler raises is in the log, and not in its answer.
+-- A response that continues after its headers is sent at once, because it may depend on the handler's child tasks. Any
+-- other response is returned, so that it is sent only if those tasks succeed.
+local function run_handler(self, key, exchange, give, what)
+  local response <const>, message <const>, code <const> = give()
+  if not response and message ~= nil then return nil, message, code end
+  local continues <const> = type(response) == "table"
+    and (response.later or response.socket or response.listener or type(response.body) == "function")
+  if not continues then return { response } end
+  answer(self, key, exchange, response, what)
+end
+
+-- The reason for a failure is logged, and is not sent to the client.
 function serve(self, key, exchange, give, what)
-  local ok, raised = xpcall(function() answer(self, key, exchange, give(), what) end, debug.traceback)
-  if ok then return end
-  core.report(("http: %s: %s"):format(what, raised))
-  exchange:fail()
+  local name <const> = "http: " .. what
+  local ok, unsent = handlers.notify(name, run_handler, self, key, exchange, give, what)
+  if ok and unsent then ok = handlers.notify(name, answer, self, key, exchange, unsent[1], what) end
+  if not ok then exchange:fail() end
 end
 
 local function serve_one(self, key, exchange)

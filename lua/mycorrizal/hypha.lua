@@ -3,6 +3,7 @@
 local channel <const> = require "mycorrizal.channel"
 local belongings <const> = require "mycorrizal.belongings"
 local core <const> = require "mycorrizal.core"
+local handlers <const> = require "mycorrizal.handler"
 local known <const> = require "mycorrizal.known"
 local services <const> = require "mycorrizal.services"
 local task <const> = require "mycorrizal.task"
@@ -229,7 +230,8 @@ end
 ---@return string? message
 ---@return string? code
 function Hypha:expose(name, fn)
-  local held, message, code = core.expose(self.node.handle, name, fn)
+  if type(fn) ~= "function" then error("expose: the second argument must be a function", 2) end
+  local held, message, code = core.expose(self.node.handle, name, handlers.raising(fn))
   if not held then return nil, message, code end
   return belongings.add(setmetatable({ held = held }, Exposed))
 end

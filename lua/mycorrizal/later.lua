@@ -82,6 +82,24 @@ Schedule.fire = change("now")
 --- Deletes the schedule from the whole cluster.
 Schedule.remove = change("cancel")
 
+--- Stores a schedule. `fields` has its name, its cron expression, and either a subject or a queue.
+---@param node myco.node
+---@param fields table
+---@param options { data: any, missed: string?, fence: any }
+---@return myco.schedule?
+---@return string? message
+---@return string? code
+function M.define_schedule(node, fields, options)
+  local bytes, message, code = value.encode(options.data == nil and "" or options.data)
+  if not bytes then return nil, message, code end
+  fields.verb, fields.data, fields.missed = "cron", bytes, options.missed
+  fields.shown, fields.epoch = fence.of(options)
+  local done
+  done, message, code = M.ask(node, fields)
+  if not done then return nil, message, code end
+  return setmetatable({ name = fields.id, node = node }, Schedule)
+end
+
 --- Gives Cytoplasm the methods below.
 ---@param methods table of Cytoplasm
 function M.install(methods)
@@ -125,8 +143,9 @@ function M.install(methods)
     return M.list(self.node, { verb = "list" })
   end
 
-  --- Returns the subject of the delayed message or schedule with this ID. If there is none, returns nil without an
-  --- error message. The lookup examines up to 1,000 IDs that start with `id`. If it reaches that limit without an exact
+  --- Returns the subject of the delayed message or schedule with this ID, or the queue of a schedule that pushes jobs.
+  --- If there is none, returns nil without an error message.
+  --- The lookup examines up to 1,000 IDs that start with `id`. If it reaches that limit without an exact
   --- match, it fails with EFULL.
   ---@param id string
   ---@param schedule boolean?
@@ -137,7 +156,7 @@ function M.install(methods)
     local list, message, code = M.list(self.node, { verb = "list", id = id, schedule = schedule })
     if not list then return nil, message, code end
     for _, item in ipairs(list) do
-      if item.id == id then return item.subject end
+      if item.id == id then return item.queue or item.subject end
     end
     if #list >= LIST_MAX then return nil, "too many IDs start with " .. id, "EFULL" end
   end
@@ -159,22 +178,14 @@ function M.install(methods)
   ---@return string? code
   function Cytoplasm:cron(name, line, subject, options)
     check_cron(options)
-    local schedule = setmetatable({ name = name, node = self.node }, Schedule)
-    if not line then return schedule end
-    options = options or {}
-    local bytes, message, code = value.encode(options.data == nil and "" or options.data)
-    if not bytes then return nil, message, code end
-    local shown, epoch = fence.of(options)
-    local done
-    done, message, code = M.ask(self.node, {
-      verb = "cron", id = name, line = line, subject = subject, data = bytes, missed = options.missed,
-      timeout_ms = text.optional_ms(options, "timeout"), shown = shown, epoch = epoch,
-    })
-    if not done then return nil, message, code end
-    return schedule
+    if not line then return setmetatable({ name = name, node = self.node }, Schedule) end
+    return M.define_schedule(self.node, {
+      id = name, line = line, subject = subject, timeout_ms = text.optional_ms(options, "timeout"),
+    }, options or {})
   end
 
   --- Returns all schedules, as a list of {id, line, subject, due_ms, last_ms, fired, skipped, paused, missed, …}.
+  --- A schedule that pushes jobs also has the field `queue`.
   ---@return table[]?
   ---@return string? message
   ---@return string? code

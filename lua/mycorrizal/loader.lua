@@ -3,6 +3,7 @@
 local belongings <const> = require "mycorrizal.belongings"
 local changes <const> = require "mycorrizal.changes"
 local core <const> = require "mycorrizal.core"
+local handlers <const> = require "mycorrizal.handler"
 local known <const> = require "mycorrizal.known"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
@@ -28,9 +29,8 @@ end
 
 -- Whatever comes of it, also when it raises, the node is told: others wait.
 local function answer(node, owed, load, key)
-  local ok, bytes, message, code = pcall(call, load, key)
-  if not ok then bytes, message, code = nil, bytes, "ELUA" end
-  if bytes then core.loaded(node, owed, bytes) else core.load_failed(node, owed, tostring(code), tostring(message)) end
+  local ok, result, code = handlers.call("loader", call, load, key)
+  if ok then core.loaded(node, owed, result) else core.load_failed(node, owed, code or "EIO", result) end
 end
 
 local function begin(node, owed, load, key)

@@ -2,6 +2,7 @@
 
 local belongings <const> = require "mycorrizal.belongings"
 local core <const> = require "mycorrizal.core"
+local handlers <const> = require "mycorrizal.handler"
 local known <const> = require "mycorrizal.known"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
@@ -35,7 +36,7 @@ Lock.__close = Lock.unlock
 
 local function lost(lock, on_lost)
   lock.held = false
-  if on_lost then task.start(on_lost, lock) end
+  if on_lost then task.start(handlers.notify, lock, on_lost, lock) end
 end
 
 --- What the cluster says of it: first that it is held, or why not; then perhaps that it is lost.

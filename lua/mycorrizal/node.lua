@@ -10,6 +10,7 @@ local nodosum <const> = require "mycorrizal.nodosum"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local traces <const> = require "mycorrizal.traces"
+local workers <const> = require "mycorrizal.worker"
 
 local M <const> = {}
 
@@ -88,6 +89,8 @@ end
 ---@return string? code
 function Node:close()
   if not self.owned or not core.is_open(self.handle) then return true end
+  task.shield(task.await, workers.drain, self.jobs)
+  if not core.is_open(self.handle) then return true end
   if self.traces.on then task.shield(self.traces.stop, self.traces) end
   return task.shield(task.await, core.close, self.handle)
 end

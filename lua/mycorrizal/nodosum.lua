@@ -3,6 +3,7 @@
 local belongings <const> = require "mycorrizal.belongings"
 local core <const> = require "mycorrizal.core"
 local known <const> = require "mycorrizal.known"
+local notify <const> = require("mycorrizal.handler").notify
 local lock <const> = require "mycorrizal.lock"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
@@ -48,7 +49,7 @@ Election.__tostring = function(self) return ("election of %s"):format(self.name)
 -- ── Elections ──
 
 local function start(handler, duty)
-  return handler and task.start(handler, duty)
+  return handler and task.start(notify, "election of " .. duty.name, handler, duty)
 end
 
 local function on_duty(election, handlers, duty)
@@ -134,7 +135,7 @@ Observer.__tostring = function(self) return ("observer of %s"):format(self.name)
 ---@return string? code
 function Nodosum:observe(name, handler)
   local held, message, code = core.observe(self.node.handle, name, function(leadership)
-    task.start(handler, leadership)
+    task.start(notify, "observer of " .. name, handler, leadership)
   end)
   if not held then return nil, message, code end
   return belongings.add(setmetatable({ name = name, held = held }, Observer))

@@ -2,6 +2,7 @@
 
 local belongings <const> = require "mycorrizal.belongings"
 local core <const> = require "mycorrizal.core"
+local handlers <const> = require "mycorrizal.handler"
 local http <const> = require "mycorrizal.io.http"
 local known <const> = require "mycorrizal.known"
 local msgpack <const> = require "mycorrizal.msgpack"
@@ -44,9 +45,9 @@ local function address_of(node, options)
 end
 
 -- A function says it by its result; a URL by an answer from 200 to 399.
-local function look(check)
+local function look(self, check)
   if type(check) == "function" then
-    local ok, well = pcall(check)
+    local ok, well = handlers.call(self, check)
     return ok and well and true or false
   end
   local response = http.request("GET", check)
@@ -55,7 +56,7 @@ end
 
 local function watch(self, check, every)
   while self.held do
-    self:health(look(check))
+    self:health(look(self, check))
     task.sleep(every)
   end
 end
@@ -146,8 +147,7 @@ local function work(self)
   while has_news(self) do
     local offers = self.latest
     self.latest = nil
-    local ok, raised = xpcall(self.handler, debug.traceback, offers)
-    if not ok then core.report(tostring(raised)) end
+    handlers.notify(self, self.handler, offers)
   end
 end
 

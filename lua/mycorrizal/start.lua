@@ -7,10 +7,12 @@ local admin <const> = require "mycorrizal.admin"
 local connections <const> = require "mycorrizal.workflow.connections"
 local discovery <const> = require "mycorrizal.discovery"
 local declare <const> = require "mycorrizal.declare"
+local loop <const> = require "mycorrizal.io.loop"
 local modules <const> = require "mycorrizal.modules"
 local node <const> = require "mycorrizal.node"
 local remotes <const> = require "mycorrizal.daemon.remote"
 local task <const> = require "mycorrizal.task"
+local workers <const> = require "mycorrizal.worker"
 local workflows <const> = require "mycorrizal.workflow.host"
 
 local function addresses(options)
@@ -47,7 +49,12 @@ return function(handle, options)
       task.start(declare.carry_out, self, declared)
       if flows then self.workflows:start() end
     end,
-    stop = flows and function(callback) self.workflows:stop(callback) end,
+    stop = function(callback)
+      local function stop_workflows()
+        if flows then self.workflows:stop(callback) else loop.defer(callback) end
+      end
+      if not workers.drain(self.jobs, stop_workflows) then stop_workflows() end
+    end,
     close = function(callback)
       if self.tries then self.tries:close() end
       server:close(function()

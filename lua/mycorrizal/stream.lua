@@ -244,9 +244,10 @@ end
 -- ── Consuming ──
 
 --- Joins a consumer group, or a private group if `name` is nil, and calls handler(msg) in a task for each message.
---- If the handler returns, the message is acknowledged. If it raises an error, the message is retried later. Each
---- message is delivered at least once, to one member of each group. Without a handler, use consumer:fetch(). A new
---- group starts at `from` ("start", "end" or an offset), `since` or `at`. `filter` selects subjects. The option
+--- The message is acknowledged when the handler and its child tasks have finished. If one of them raises an error, or
+--- the handler returns nil and a message, the message is retried later. Each message is delivered at least once, to one
+--- member of each group. Without a handler, use consumer:fetch().
+--- A new group starts at `from` ("start", "end" or an offset), `since` or `at`. `filter` selects subjects.
 --- `retries` limits how often a message is retried. After the last retry, the message moves to the stream that
 --- `dead_letters` names. `ack` is the time limit for a handler (default: "30s"; see msg:working). `backoff` is the
 --- first retry delay (default: "1s"), which doubles up to `backoff_max` (default: "1m"). With order = "key", messages

@@ -3,6 +3,7 @@
 
 local belongings <const> = require "mycorrizal.belongings"
 local core <const> = require "mycorrizal.core"
+local handlers <const> = require "mycorrizal.handler"
 local known <const> = require "mycorrizal.known"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
@@ -29,15 +30,34 @@ local WINDOW <const> = 64
 local check <const> = known("subscribe", { "queue", "slow" }, { "waiting", "on_gap" })
 local SLOW <const> = { block = 1, drop_oldest = 2, drop_newest = 3, disconnect = 4 }
 
+-- `false` is a valid reply, so only nil can precede the message of a failure.
+local function compute_reply(handler, request)
+  local reply <const>, message <const>, code <const> = handler(request)
+  if reply ~= nil then return reply end
+  return nil, message, code
+end
+
+local function serve_request(subscription, request)
+  local ok, result, code = handlers.notify(subscription, compute_reply, subscription.handler, request)
+  if ok and result ~= nil then ok, result, code = handlers.notify(subscription, request.respond, request, result) end
+  if not ok then handlers.notify(subscription, request.respond_failure, request, result, code) end
+  return ok, result, code
+end
+
 local function handle(subscription, item)
   if item.missed then
-    if subscription.on_gap then subscription.on_gap(item.missed, item.ended) end
+    if subscription.on_gap then handlers.notify(subscription, subscription.on_gap, item.missed, item.ended) end
     return
   end
   local traced <const> = subscription.traces.on
-  local _ <close> = traced and traced:handle(subscription, item)
-  local answer = subscription.handler(item)
-  if answer ~= nil and item.reply then item:respond(answer) end
+  local span <close> = traced and traced:handle(subscription, item)
+  local ok, reason, code
+  if item.reply then
+    ok, reason, code = serve_request(subscription, item)
+  else
+    ok, reason, code = handlers.notify(subscription, subscription.handler, item)
+  end
+  if span and not ok then span:fail(reason, code) end
 end
 
 local function has_work(subscription) return subscription.first <= subscription.last and subscription.held end
@@ -47,9 +67,8 @@ local function work(subscription)
     local item = subscription.queue[subscription.first]
     subscription.queue[subscription.first] = nil
     subscription.first = subscription.first + 1
-    local ok, raised = xpcall(handle, debug.traceback, subscription, item)
+    handle(subscription, item)
     if not item.missed and subscription.held then core.handled(subscription.held, 1) end
-    if not ok then core.report(tostring(raised)) end
   end
 end
 

@@ -81,7 +81,7 @@ function resume(task, ...)
   arm(task)
   local ok, what = coroutine.resume(task.co, ...)
   if task.guard then core.guard() end
-  current = before
+  task, current = current, before -- With try(), another task of the same coroutine may have stopped last.
   belongings.enter(owner)
   if not ok then return end_hard(task, what) end
   if what ~= WAIT and coroutine.status(task.co) == "suspended" then schedule(task) end
@@ -245,14 +245,20 @@ function end_hard(task, message)
   task.traceback = debug.traceback(task.co, tostring(message))
   cancel_children(task)
   tell_end(task)
+  if task.parent and task.parent.co == task.co then end_hard(task.parent, message) end
 end
 
-local function new(parent, guard, fn, ...)
+local function create(parent, guard, co)
   local task = setmetatable(
     { status = "running", parent = parent, guard = guard, children = {}, on_end = {}, shields = 0 }, Task)
   task.owner = belongings.of()
-  task.co = coroutine.create(body)
+  task.co = co
   if parent then parent.children[#parent.children + 1], task.span = task, parent.span end
+  return task
+end
+
+local function new(parent, guard, fn, ...)
+  local task = create(parent, guard, coroutine.create(body))
   schedule(task, task, fn, ...)
   return task
 end
@@ -265,6 +271,21 @@ function M.spawn(fn, ...)
   local parent = running_task()
   check_cancelled(parent)
   return new(parent, parent.guard, fn, ...)
+end
+
+--- Runs fn(…) immediately as a child task, waits until it and its own children have finished, and returns that task.
+--- Unlike pcall(), it also catches the errors of those children, and does not catch the cancellation of the caller.
+---@param fn fun(...): ...
+---@return myco.task
+function M.try(fn, ...)
+  local parent = running_task()
+  check_cancelled(parent)
+  local child = create(parent, parent.guard, parent.co) -- Sharing the coroutine keeps this cheap for every message.
+  child.joined, current = true, child
+  body(child, fn, ...)
+  current = parent
+  if child.status ~= "failed" then check_cancelled(parent) end -- A cancellation must not hide an error.
+  return child
 end
 
 --- Starts a task without a parent. It can be called outside a task.

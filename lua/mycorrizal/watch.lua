@@ -2,6 +2,7 @@
 
 local belongings <const> = require "mycorrizal.belongings"
 local core <const> = require "mycorrizal.core"
+local handlers <const> = require "mycorrizal.handler"
 local known <const> = require "mycorrizal.known"
 local task <const> = require "mycorrizal.task"
 local value <const> = require "mycorrizal.value"
@@ -47,8 +48,7 @@ local function said(page)
 end
 
 local function handle(watch, event)
-  local ok, raised = xpcall(watch.handler, debug.traceback, event)
-  if not ok then core.report(tostring(raised)) end
+  handlers.notify(watch, watch.handler, event)
 end
 
 local function work_on(watch, page)

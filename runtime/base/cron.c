@@ -43,8 +43,8 @@ static bool value_of(const char **at, const struct field *field, unsigned *value
     return number(at, value);
 }
 
-/* One item of a list: *, a, a-b, each with /step. */
-static bool item(const char **at, const struct field *field, uint64_t *bits)
+/* One item of a list: *, a, a-b, each with /step. A range of weekdays or months may wrap around. */
+static bool item(const char **at, const struct field *field, uint64_t *bits, bool *wraps)
 {
     unsigned from = field->low, to = field->high, step = 1;
     bool alone = false;
@@ -64,22 +64,30 @@ static bool item(const char **at, const struct field *field, uint64_t *bits)
         if (!number(at, &step) || step == 0) return false;
         if (alone) to = field->high;
     }
-    if (from < field->low || to > field->high || from > to) return false;
-    for (unsigned i = from; i <= to; i += step) *bits |= UINT64_C(1) << i;
+    if (from < field->low || from > field->high || to < field->low || to > field->high)
+        return false;
+    unsigned period = (unsigned)strlen(field->words) / 3;
+    if (from > to) {
+        if (!period) return false;
+        to += period;
+        *wraps = true;
+    }
+    for (unsigned i = from; i <= to; i += step)
+        *bits |= UINT64_C(1) << (i > field->high ? i - period : i);
     return true;
 }
 
 /* *any: it begins with a star, and so restricts no day when the other one of day and weekday does. */
-static int read_field(
-    const char **at, const struct field *field, uint64_t *bits, bool *any, struct myco_err *err)
+static int read_field(const char **at, const struct field *field, uint64_t *bits, bool *any,
+    bool *wraps, struct myco_err *err)
 {
     *at += strspn(*at, " \t");
     const char *from = *at;
     size_t size = strcspn(from, " \t");
     *bits = 0;
     *any = *from == '*';
-    bool ok = item(at, field, bits);
-    while (ok && **at == ',') ++*at, ok = item(at, field, bits);
+    bool ok = item(at, field, bits, wraps);
+    while (ok && **at == ',') ++*at, ok = item(at, field, bits, wraps);
     if (ok && *at == from + size) return 0;
     return myco_err(err, MYCO_EINVAL,
         "cron: invalid %s field \"%.*s\": it must be %u to %u%s, or *", field->name,
@@ -136,14 +144,14 @@ static bool never(const struct myco_cron *cron)
 int myco_cron_parse(struct myco_cron *cron, const char *text, struct myco_err *err)
 {
     uint64_t bits[5];
-    bool any[5];
+    bool any[5], wraps = false;
     memset(cron, 0, sizeof *cron);
     text += strspn(text, " \t");
     const char *line = NULL;
     int rc = *text == '@' ? read_word(&text, &line, err) : 0;
     const char **at = line ? &line : &text;
     for (size_t i = 0; i < 5 && rc == 0; i++)
-        rc = read_field(at, &fields[i], &bits[i], &any[i], err);
+        rc = read_field(at, &fields[i], &bits[i], &any[i], &wraps, err);
     if (rc) return rc;
     *cron = (struct myco_cron){.minutes = bits[0],
         .hours = (uint32_t)bits[1],
@@ -152,7 +160,8 @@ int myco_cron_parse(struct myco_cron *cron, const char *text, struct myco_err *e
         .weekdays = (uint32_t)(bits[4] | bits[4] >> 7), /* 7 is 0 */
         .any_hour = any[1],
         .any_day = any[2],
-        .any_weekday = any[4]};
+        .any_weekday = any[4],
+        .wraps = wraps};
     if (never(cron))
         return myco_err(err, MYCO_EINVAL,
             "cron: the day of the month does not exist in any of the given months");

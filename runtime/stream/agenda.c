@@ -26,7 +26,7 @@ struct entry {
     struct heap *heap;            /* NULL: in none */
     uint32_t at;
     int32_t priority;
-    uint64_t wake_ms, order;
+    uint64_t wake_ms, due_ms, order;
     struct queue *queue; /* of a job */
     char bytes[];
 };
@@ -35,14 +35,15 @@ struct myco_agenda {
     struct myco_map entries; /* hash of the key → struct entry */
     struct myco_map queues;  /* hash of the name → struct queue, while it has jobs */
     struct heap due;
-    uint32_t count, jobs[MYCO_JOB_DEAD + 1];
+    uint32_t count, jobs[MYCO_JOB_DEAD + 1], kinds[MYCO_TIMED_JOB + 1];
 };
 
 /* ── heaps ── */
 
 static bool earlier(const struct entry *a, const struct entry *b)
 {
-    return a->wake_ms != b->wake_ms ? a->wake_ms < b->wake_ms : a->order < b->order;
+    if (a->wake_ms != b->wake_ms) return a->wake_ms < b->wake_ms;
+    return a->due_ms != b->due_ms ? a->due_ms < b->due_ms : a->order < b->order;
 }
 
 static bool more_urgent(const struct entry *a, const struct entry *b)
@@ -167,6 +168,7 @@ static void remove_entry(struct myco_agenda *agenda, uint64_t hash, struct entry
     take_out(entry);
     if (entry->queue) leave_queue(agenda, entry);
     agenda->count--;
+    agenda->kinds[entry->item.kind]--;
     myco_free(entry);
 }
 
@@ -190,12 +192,14 @@ void myco_agenda_put(struct myco_agenda *agenda, struct myco_slice key,
     entry->item = (struct myco_agenda_item){
         myco_bytes(entry->bytes, key.size), version, timed->kind, timed->state};
     entry->priority = timed->priority;
+    entry->due_ms = timed->due_ms;
     entry->order = timed->order;
     entry->queue = queue;
     if (queue) queue->counts[timed->state]++, agenda->jobs[timed->state]++;
     entry->same = myco_map_get(&agenda->entries, hash);
     myco_map_put(&agenda->entries, hash, entry);
     agenda->count++;
+    agenda->kinds[timed->kind]++;
     wake_at(agenda, entry, timed->due_ms);
 }
 
@@ -235,6 +239,17 @@ const struct myco_agenda_item *myco_agenda_take(
 uint32_t myco_agenda_count(const struct myco_agenda *agenda)
 {
     return agenda->count;
+}
+
+uint32_t myco_agenda_count_like(
+    const struct myco_agenda *agenda, struct myco_slice key, enum myco_timed_kind kind)
+{
+    if (kind != MYCO_TIMED_JOB) return agenda->kinds[kind];
+    struct myco_slice name = myco_timed_queue(key);
+    const struct queue *queue = myco_map_get(&agenda->queues, myco_hash(name.data, name.size));
+    if (!queue) return 0;
+    return queue->counts[MYCO_JOB_WAITING] + queue->counts[MYCO_JOB_RUNNING] +
+           queue->counts[MYCO_JOB_DEAD];
 }
 
 uint32_t myco_agenda_jobs(const struct myco_agenda *agenda, enum myco_job_state state)

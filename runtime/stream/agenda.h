@@ -49,6 +49,9 @@ const struct myco_agenda_item *myco_agenda_take(
 bool myco_agenda_queue(
     const struct myco_agenda *agenda, uint32_t *cursor, struct myco_agenda_queue *queue);
 uint32_t myco_agenda_count(const struct myco_agenda *agenda);
+/* The number of jobs in the queue of `key`, or of the items of `kind` if that is not a job. */
+uint32_t myco_agenda_count_like(
+    const struct myco_agenda *agenda, struct myco_slice key, enum myco_timed_kind kind);
 uint32_t myco_agenda_jobs(const struct myco_agenda *agenda, enum myco_job_state state);
 
 /* "j/QUEUE/ID" → QUEUE; empty: no key of a job. */

@@ -103,6 +103,11 @@ static void report(struct myco_timed_outcome *out, const struct myco_timed_ask *
         out->op = MYCO_TIMED_DEL;
     } else if (ask->verb == MYCO_TIMED_FAIL) {
         failed(out, is, world->now_ms, ask->delay_ms, ask->final, ask->text);
+    } else if (ask->verb == MYCO_TIMED_RELEASE) {
+        out->op = MYCO_TIMED_PUT;
+        out->then.state = MYCO_JOB_WAITING;
+        out->then.due_ms = world->now_ms;
+        out->then.attempts -= is->attempts > 0;
     } else {
         out->op = MYCO_TIMED_PUT;
         out->then.due_ms = world->now_ms + is->timeout_ms;
@@ -163,12 +168,19 @@ static void add(struct myco_timed_outcome *out, const struct myco_timed_ask *ask
     out->op = MYCO_TIMED_PUT;
 }
 
+static bool pushes_same(const struct myco_timed *a, const struct myco_timed *b)
+{
+    return a->pushes == b->pushes && a->priority == b->priority && a->retries == b->retries &&
+           a->timeout_ms == b->timeout_ms && a->backoff_ms == b->backoff_ms;
+}
+
 /* The same schedule, declared again by another instance: nothing to log. */
 static bool unchanged(const struct myco_timed *is, const struct myco_timed *then)
 {
     return is && then->kind == MYCO_TIMED_CRON && is->missed == then->missed &&
-           is->due_ms == then->due_ms && is->line.size == then->line.size &&
-           is->subject.size == then->subject.size && is->data.size == then->data.size &&
+           pushes_same(is, then) && is->due_ms == then->due_ms &&
+           is->line.size == then->line.size && is->subject.size == then->subject.size &&
+           is->data.size == then->data.size &&
            memcmp(is->line.data, then->line.data, is->line.size) == 0 &&
            memcmp(is->subject.data, then->subject.data, is->subject.size) == 0 &&
            (is->data.size == 0 || memcmp(is->data.data, then->data.data, is->data.size) == 0);
@@ -234,6 +246,22 @@ void myco_timed_step(const struct myco_timed_ask *ask, const struct myco_timed *
     if (out->err.code) out->status = out->err.code;
     if (out->status) out->op = MYCO_TIMED_KEEP;
     out->count = out->op != MYCO_TIMED_KEEP;
+}
+
+bool myco_timed_ask_lists(const struct myco_timed_ask *ask)
+{
+    return ask->verb == MYCO_TIMED_LIST || ask->verb == MYCO_TIMED_QUEUES;
+}
+
+bool myco_timed_ask_needs_job_control(const struct myco_timed_ask *ask)
+{
+    char line[MYCO_TIMED_TEXT_MAX + 1] = "";
+    struct myco_timed timed;
+    struct myco_cron cron;
+    if (ask->verb != MYCO_TIMED_ADD) return ask->verb == MYCO_TIMED_RELEASE;
+    if (!myco_timed_read(ask->record, &timed) || !timed.line.size) return false;
+    memcpy(line, timed.line.data, timed.line.size);
+    return timed.pushes || (myco_cron_parse(&cron, line, NULL) == 0 && cron.wraps);
 }
 
 /* ── due ── */

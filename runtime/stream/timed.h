@@ -34,6 +34,7 @@ struct myco_timed {
     enum myco_missed missed;
     bool paused;
     uint64_t last_ms, fired, skipped; /* the last instant; how many were fired, were passed over */
+    bool pushes; /* It pushes a job with the options below; its subject is that of the queue. */
     /* job */
     enum myco_job_state state;
     int32_t priority; /* higher first */
@@ -61,9 +62,10 @@ enum myco_timed_verb {
     MYCO_TIMED_DONE,
     MYCO_TIMED_FAIL,
     MYCO_TIMED_LIST, /* asks only, as the next: see core/later/timed.c */
-    MYCO_TIMED_QUEUES
+    MYCO_TIMED_QUEUES,
+    MYCO_TIMED_RELEASE /* The job waits again, and the attempt is not counted. */
 };
-#define MYCO_TIMED_VERB_LAST MYCO_TIMED_QUEUES
+#define MYCO_TIMED_VERB_LAST MYCO_TIMED_RELEASE
 
 struct myco_timed_ask {
     enum myco_timed_verb verb;
@@ -82,6 +84,9 @@ struct myco_timed_ask {
 
 void myco_timed_ask_write(const struct myco_timed_ask *ask, struct myco_buf *out);
 bool myco_timed_ask_read(struct myco_slice bytes, struct myco_timed_ask *ask);
+bool myco_timed_ask_lists(const struct myco_timed_ask *ask); /* It changes nothing. */
+/* Whether a node without the feature JOB_CONTROL could not execute it, or the record that it adds. */
+bool myco_timed_ask_needs_job_control(const struct myco_timed_ask *ask);
 
 struct myco_timed_world {
     uint64_t now_ms; /* log time */

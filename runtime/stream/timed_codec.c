@@ -4,6 +4,22 @@
 
 #include <string.h>
 
+static void write_job_options(const struct myco_timed *timed, struct myco_buf *out)
+{
+    myco_buf_u32(out, (uint32_t)timed->priority);
+    myco_buf_u32(out, timed->retries);
+    myco_buf_u32(out, timed->timeout_ms);
+    myco_buf_u32(out, timed->backoff_ms);
+}
+
+static void read_job_options(struct myco_reader *in, struct myco_timed *timed)
+{
+    timed->priority = (int32_t)myco_read_u32(in);
+    timed->retries = myco_read_u32(in);
+    timed->timeout_ms = myco_read_u32(in);
+    timed->backoff_ms = myco_read_u32(in);
+}
+
 void myco_timed_write(const struct myco_timed *timed, struct myco_buf *out)
 {
     myco_buf_u8(out, (uint8_t)timed->kind);
@@ -19,12 +35,10 @@ void myco_timed_write(const struct myco_timed *timed, struct myco_buf *out)
         myco_buf_u64(out, timed->fired);
         myco_buf_u64(out, timed->skipped);
     }
+    if (timed->kind == MYCO_TIMED_CRON && timed->pushes) write_job_options(timed, out);
     if (timed->kind == MYCO_TIMED_JOB) {
         myco_buf_u8(out, (uint8_t)timed->state);
-        myco_buf_u32(out, (uint32_t)timed->priority);
-        myco_buf_u32(out, timed->retries);
-        myco_buf_u32(out, timed->timeout_ms);
-        myco_buf_u32(out, timed->backoff_ms);
+        write_job_options(timed, out);
         myco_buf_u32(out, timed->attempts);
         myco_buf_u64(out, timed->order);
         myco_buf_u64(out, timed->fence);
@@ -45,6 +59,8 @@ static void read_cron(struct myco_reader *in, struct myco_timed *timed)
     timed->last_ms = myco_read_u64(in);
     timed->fired = myco_read_u64(in);
     timed->skipped = myco_read_u64(in);
+    timed->pushes = myco_read_left(in) > 0;
+    if (timed->pushes) read_job_options(in, timed);
 }
 
 static void read_job(struct myco_reader *in, struct myco_timed *timed)
@@ -52,10 +68,7 @@ static void read_job(struct myco_reader *in, struct myco_timed *timed)
     uint8_t state = myco_read_u8(in);
     if (state > MYCO_JOB_DEAD) in->bad = true;
     timed->state = (enum myco_job_state)state;
-    timed->priority = (int32_t)myco_read_u32(in);
-    timed->retries = myco_read_u32(in);
-    timed->timeout_ms = myco_read_u32(in);
-    timed->backoff_ms = myco_read_u32(in);
+    read_job_options(in, timed);
     timed->attempts = myco_read_u32(in);
     timed->order = myco_read_u64(in);
     timed->fence = myco_read_u64(in);

@@ -86,6 +86,8 @@
         "writes that span several records, string edits and key copies")                           \
     X(BACKUP_HISTORY, 44, 1, "backup_history",                                                     \
         "incremental backup manifests, and `pulse backup now`")                                    \
+    X(JOB_CONTROL, 60, 1, "job_control",                                                           \
+        "returning a job unused, schedules that push jobs, and cron ranges that wrap around")      \
     X(POLICY_IF, 56, 1, "policy_if", "compare-and-set for policies")
 
 enum myco_feature {

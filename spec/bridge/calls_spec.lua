@@ -126,6 +126,7 @@ describe("every call", function()
     ["Hypha.events"] = { function(o) node.hypha:events(o) end },
     ["Jobs.work"] = { function(o) close(node.jobs:work("q", o, nothing)) end },
     ["Jobs.push"] = { function(o) node.jobs:push("later", 1, o) end, "uniqe" },
+    ["Jobs.cron"] = { function(o) node.jobs:cron("j", "0 3 * * *", "later", o) end, "mised" },
     ["Server.route"] = { function(o) server:route("GET", "/" .. next(o), o, nothing) end },
   }
 

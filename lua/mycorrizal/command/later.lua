@@ -62,7 +62,10 @@ local function add_cron(context, args, flags)
   local allowed, message, code = replace.may(context, "manage", args.name, true)
   if not allowed then return nil, message, code end
   local options = { data = flags.data, missed = flags.missed, fence = flags.fence }
-  return done(context.node.cytoplasm:cron(args.name, args.line, args.subject, options))
+  if not flags.job then return done(context.node.cytoplasm:cron(args.name, args.line, args.subject, options)) end
+  allowed, message, code = context.may("cytoplasm", "write", args.subject)
+  if not allowed then return nil, message, code end
+  return done(context.node.jobs:cron(args.name, args.line, args.subject, options))
 end
 
 local function change_cron(verb)
@@ -149,6 +152,7 @@ return {
       { "subject" },
     },
     flags = {
+      job = { false, "Push a job to the queue that SUBJECT names, instead of publishing a message." },
       json = JSON, fence = FENCE, data = { "DATA", "Data of each published message." },
       missed = {
         "once|skip|all",

@@ -2,7 +2,10 @@
  * node, told apart by their number.
  *
  * A request ends with as many answers as it wants, with its time, or at once with ENORESPONDERS:
- * when nobody subscribes, or when each node that it was sent to said that nobody does any more. */
+ * when nobody subscribes, or when each node that it was sent to said that nobody does any more.
+ *
+ * A handler that fails publishes "CODE MESSAGE" on the reply subject followed by ".failed", which
+ * older nodes ignore. A failure counts only if no other subscriber replies. */
 #include <stdio.h>
 #include <string.h>
 
@@ -11,6 +14,7 @@
 #include "core/internal.h"
 
 #define INBOX_PREFIX_SIZE 24 /* "_inbox.<16 hex>." */
+#define FAILED_SUFFIX     ".failed"
 
 struct inbox_request {
     struct myco_core *core;
@@ -19,7 +23,8 @@ struct inbox_request {
     struct myco_deferred later;
     size_t asked; /* subscriptions here and nodes that may answer */
     unsigned wanted, count;
-    struct myco_err refusal;
+    unsigned failures;
+    struct myco_err refusal, failure; /* failure: of the first handler that failed */
     myco_msg_cb answer;
     myco_result_cb done;
     void *data;
@@ -39,7 +44,10 @@ static void time_is_over(void *data)
 {
     struct inbox_request *request = data;
     struct myco_result result = {.message = ""};
-    if (request->count == 0)
+    if (request->count == 0 && request->failures)
+        result = (struct myco_result){
+            .status = request->failure.code, .message = request->failure.message};
+    else if (request->count == 0)
         result = (struct myco_result){
             .status = MYCO_ETIMEDOUT, .message = "the request timed out without a reply"};
     finish(request, &result);
@@ -93,13 +101,60 @@ static struct inbox_request *find(const struct myco_core *core, struct myco_slic
     return myco_map_get(&core->messages->inbox, number);
 }
 
+/* ENORESPONDERS promises that no handler ran, so a handler cannot pass it on. */
+static int failure_code(const char *name, size_t size)
+{
+    static const struct {
+        const char *name;
+        int code;
+    } errors[] = {
+#define X(symbol, number, text) {#symbol, MYCO_##symbol},
+        MYCO_ERRORS(X)
+#undef X
+    };
+    for (size_t i = 0; i < sizeof errors / sizeof *errors; i++)
+        if (size == strlen(errors[i].name) && memcmp(name, errors[i].name, size) == 0)
+            return errors[i].code == MYCO_ENORESPONDERS ? MYCO_ELUA : errors[i].code;
+    return MYCO_ELUA;
+}
+
+/* Ends the request as its timeout would, once failures account for all replies that it lacks. */
+static void end_if_failed(struct inbox_request *request)
+{
+    size_t responses = (size_t)request->count + request->failures;
+    if (request->failures && request->wanted && responses >= request->wanted &&
+        responses >= request->asked)
+        myco_timer_start(&request->timer, 0, 0);
+}
+
+static void note_failure(struct myco_core *core, const struct myco_msg *msg)
+{
+    size_t suffix = strlen(FAILED_SUFFIX), size = msg->subject.size;
+    const char *subject = msg->subject.data, *text = msg->data.data;
+    if (size <= suffix || memcmp(subject + size - suffix, FAILED_SUFFIX, suffix) != 0) return;
+    struct inbox_request *request = find(core, myco_bytes(subject, size - suffix));
+    const char *space = msg->data.size ? memchr(text, ' ', msg->data.size) : NULL;
+    if (!request || !space) return;
+    size_t code_size = (size_t)(space - text);
+    if (request->failures++ == 0)
+        myco_err(&request->failure, failure_code(text, code_size), "%.*s",
+            (int)(msg->data.size - code_size - 1), space + 1);
+    end_if_failed(request);
+}
+
 static void answered(const struct myco_msg *msg, void *data)
 {
     struct inbox_request *request = find(data, msg->subject);
-    if (!request) return;
+    if (!request) {
+        note_failure(data, msg);
+        return;
+    }
     request->count++;
     if (request->answer) request->answer(msg, request->data);
-    if (request->count != request->wanted) return;
+    if (request->count != request->wanted) {
+        end_if_failed(request);
+        return;
+    }
     struct myco_result result = {.message = "", .value = msg->data};
     finish(request, &result);
 }
@@ -112,7 +167,9 @@ void core_inbox_unanswered(struct myco_slice reply, void *data)
     struct inbox_request *request = find(core, reply);
     if (!request || memcmp(reply.data, prefix, INBOX_PREFIX_SIZE) != 0 || request->asked == 0)
         return;
-    if (--request->asked > 0 || request->count > 0) return;
+    request->asked--;
+    end_if_failed(request);
+    if (request->asked > 0 || request->count > 0 || request->failures > 0) return;
     myco_err(&request->refusal, MYCO_ENORESPONDERS,
         "all subscribers disconnected or unsubscribed before replying");
     refuse(request);

@@ -5,11 +5,14 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "core/later/attempts.h"
 #include "core/later/timed.h"
 
 #define RETRIES        5
 #define JOB_TIMEOUT_MS 60000
 #define BACKOFF_MS     1000
+/* The ID of a scheduled job is NAME@INSTANT, and the instant has up to 15 digits. */
+#define JOB_SCHEDULE_NAME_MAX (MYCO_LATER_ID_MAX - 16)
 
 struct asked {
     char id[MYCO_LATER_ID_MAX + 1];
@@ -40,21 +43,32 @@ static int check_queue(const char *queue, struct myco_err *err)
         MYCO_STATE_NAME_MAX);
 }
 
+static bool is_of_worker(enum myco_later_verb verb)
+{
+    return (verb >= MYCO_LATER_TAKE && verb <= MYCO_LATER_FAIL) || verb == MYCO_LATER_RELEASE;
+}
+
+static bool is_job_schedule(const struct myco_later *later)
+{
+    return later->verb == MYCO_LATER_CRON && later->queue;
+}
+
 static bool needs_queue(enum myco_later_verb verb)
 {
-    return verb == MYCO_LATER_PUSH || (verb >= MYCO_LATER_TAKE && verb <= MYCO_LATER_FAIL);
+    return verb == MYCO_LATER_PUSH || is_of_worker(verb);
 }
 
 static bool needs_id(const struct myco_later *later)
 {
     return later->verb == MYCO_LATER_CRON ||
            (later->verb >= MYCO_LATER_CANCEL && later->verb <= MYCO_LATER_NOW) ||
-           (later->verb >= MYCO_LATER_PROGRESS && later->verb <= MYCO_LATER_FAIL);
+           (is_of_worker(later->verb) && later->verb != MYCO_LATER_TAKE);
 }
 
 int core_later_check(const struct myco_later *later, struct myco_err *err)
 {
-    bool says = later->verb == MYCO_LATER_PUBLISH || later->verb == MYCO_LATER_CRON;
+    bool says =
+        later->verb == MYCO_LATER_PUBLISH || (later->verb == MYCO_LATER_CRON && !later->queue);
     if (later->verb < MYCO_LATER_PUBLISH || later->verb > MYCO_LATER_LAST)
         return myco_err(err, MYCO_EINVAL, "later: unknown verb %d", (int)later->verb);
     if (needs_queue(later->verb) && !later->queue)
@@ -63,6 +77,12 @@ int core_later_check(const struct myco_later *later, struct myco_err *err)
         return myco_err(err, MYCO_EINVAL, "this operation requires an ID");
     if (later->queue && check_queue(later->queue, err)) return MYCO_EINVAL;
     if (later->id && check_id(later->id, err)) return MYCO_EINVAL;
+    if (is_job_schedule(later) && later->subject)
+        return myco_err(err, MYCO_EINVAL, "a schedule takes either a subject or a queue, not both");
+    if (is_job_schedule(later) && later->id && strlen(later->id) > JOB_SCHEDULE_NAME_MAX)
+        return myco_err(err, MYCO_EINVAL,
+            "the name of a schedule that pushes jobs must be at most %d bytes long",
+            JOB_SCHEDULE_NAME_MAX);
     if (says && myco_subject_check(myco_str(later->subject), false, err)) return MYCO_EINVAL;
     if (later->verb == MYCO_LATER_CRON && !later->line)
         return myco_err(
@@ -86,7 +106,7 @@ static void write_key(const struct myco_later *later, const char *id, char *key,
 {
     bool schedule = later->verb == MYCO_LATER_CRON || later->verb == MYCO_LATER_PAUSE ||
                     later->verb == MYCO_LATER_RESUME || later->schedule;
-    if (later->queue)
+    if (later->queue && !is_job_schedule(later))
         snprintf(key, size, "j/%s/%s", later->queue, id);
     else
         snprintf(key, size, "%s/%s", schedule ? "c" : "d", id);
@@ -110,6 +130,12 @@ static void write_record(const struct myco_later *later, struct myco_buf *out)
                                       : RETRIES,
         .timeout_ms = later->job_timeout_ms ? later->job_timeout_ms : JOB_TIMEOUT_MS,
         .backoff_ms = later->backoff_ms ? later->backoff_ms : BACKOFF_MS};
+    char subject[sizeof CORE_TIMED_HINT + MYCO_STATE_NAME_MAX];
+    if (is_job_schedule(later)) {
+        snprintf(subject, sizeof subject, CORE_TIMED_HINT "%s", later->queue);
+        timed.subject = myco_str(subject);
+        timed.pushes = true;
+    }
     myco_timed_write(&timed, out);
 }
 
@@ -120,6 +146,33 @@ static void answered(const struct myco_result *result, void *data)
     if (!result->status) named.value = myco_str(asked->id);
     asked->cb(&named, asked->data);
     myco_free(asked);
+}
+
+struct cancellation {
+    struct myco_core *core;
+    char queue[MYCO_STATE_NAME_MAX + 1], id[MYCO_LATER_ID_MAX + 1];
+    myco_result_cb cb;
+    void *data;
+};
+
+/* A worker that misses this message learns of the cancellation from its next progress report. */
+static void on_cancelled(const struct myco_result *result, void *data)
+{
+    struct cancellation *cancellation = data;
+    if (!result->status) core_timed_hint(cancellation->core, cancellation->queue, cancellation->id);
+    cancellation->cb(result, cancellation->data);
+    myco_free(cancellation);
+}
+
+static void announce_cancellation(
+    struct myco_core *core, const struct myco_later *later, myco_result_cb *cb, void **data)
+{
+    struct cancellation *cancellation = myco_alloc(sizeof *cancellation);
+    *cancellation = (struct cancellation){.core = core, .cb = *cb, .data = *data};
+    snprintf(cancellation->queue, sizeof cancellation->queue, "%s", later->queue);
+    snprintf(cancellation->id, sizeof cancellation->id, "%s", later->id);
+    *cb = on_cancelled;
+    *data = cancellation;
 }
 
 static void ask_list(
@@ -149,10 +202,11 @@ void myco_core_later(
         [MYCO_LATER_TAKE] = MYCO_TIMED_TAKE,
         [MYCO_LATER_PROGRESS] = MYCO_TIMED_TOUCH,
         [MYCO_LATER_DONE] = MYCO_TIMED_DONE,
-        [MYCO_LATER_FAIL] = MYCO_TIMED_FAIL};
+        [MYCO_LATER_FAIL] = MYCO_TIMED_FAIL,
+        [MYCO_LATER_RELEASE] = MYCO_TIMED_RELEASE};
     char id[MYCO_LATER_ID_MAX + 1], key[MYCO_TIMED_KEY_MAX + 1];
     struct myco_buf record = {0};
-    if (later->verb >= MYCO_LATER_LIST) {
+    if (later->verb == MYCO_LATER_LIST || later->verb == MYCO_LATER_QUEUES) {
         ask_list(core, later, cb, data);
         return;
     }
@@ -179,7 +233,10 @@ void myco_core_later(
         write_record(later, &record);
         ask.record = myco_buf_as_slice(&record);
     }
-    struct myco_slice route = myco_str(later->queue ? later->queue : id);
+    if (is_of_worker(later->verb)) core_attempts_track(core, later, key, &cb, &data);
+    if (later->verb == MYCO_LATER_CANCEL && later->queue)
+        announce_cancellation(core, later, &cb, &data);
+    struct myco_slice route = myco_str(later->queue && !is_job_schedule(later) ? later->queue : id);
     myco_core_timed(core, route, &ask, later->timeout_ms, &later->shown, cb, data);
     myco_buf_free(&record);
 }

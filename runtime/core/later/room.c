@@ -2,6 +2,7 @@
 #include "core/room.h"
 
 #include "core/hypha/copies.h"
+#include "core/later/attempts.h"
 #include "core/later/timed.h"
 #include "core/member/nap.h"
 
@@ -23,6 +24,7 @@ static void open(struct myco_core *core)
     myco_list_init(&core->later->firings);
     myco_list_init(&core->later->retired);
     myco_timer_init(&core->later->timer, core->env, due, core);
+    core_attempts_open(core);
 }
 
 static void committed(struct core_hypha *copy, const struct myco_write *write, uint64_t time_ms)
@@ -31,8 +33,15 @@ static void committed(struct core_hypha *copy, const struct myco_write *write, u
     if (copy->agenda) core_timed_committed(copy, write);
 }
 
+static void close_all(struct myco_core *core)
+{
+    core_attempts_close(core);
+    core_timed_close(core);
+}
+
 static void free_all(struct myco_core *core)
 {
+    core_attempts_free(core);
     myco_free(core->later);
 }
 
@@ -41,5 +50,5 @@ const struct core_room core_later_room = {.open = open,
     .lease = lease_changed,
     .committed = committed,
     .gone = core_timed_gone,
-    .close = core_timed_close,
+    .close = close_all,
     .free = free_all};

@@ -7,14 +7,17 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "core/hypha/copies.h"
+#include "core/later/later.h"
+#include "core/member/member.h"
 #include "core/serve/change.h"
 #include "core/serve/pass.h"
 #include "core/serve/serve.h"
 #include "core/stream/stream.h"
 
-#define AT_ONCE    256  /* things due that are done in one turn of the loop, of each hypha */
-#define FIRING_MAX 1024 /* published and not confirmed; more wait */
-#define STAMP_BITS 20
+#define AT_ONCE      256  /* things due that are done in one turn of the loop, of each hypha */
+#define FIRING_MAX   1024 /* published and not confirmed; more wait */
+#define STAMP_BITS   20
+#define SUBSCRIBE_MS 30000 /* Time for a program to subscribe after a start or a failover. */
 
 #define LOAD_BUCKETS 512  /* Read into the agenda per event-loop iteration. */
 #define FREE_ENTRIES 2048 /* Freed per event-loop iteration. */
@@ -24,8 +27,10 @@ struct core_agenda {
     uint64_t cursor; /* In the table, while the agenda is loading. */
     bool loaded;
     struct myco_agenda *items;
-    uint64_t epoch; /* of the primary that made it */
-    uint64_t stamp; /* the last that was given out */
+    uint64_t epoch;              /* of the primary that made it */
+    uint64_t stamp;              /* the last that was given out */
+    uint64_t began_ms;           /* The log time at which this node began to serve the shard. */
+    uint64_t subscribe_until_ms; /* On the node's clock: see awaits_subscriber(). */
 };
 
 /* A message that is being published. */
@@ -125,6 +130,8 @@ static struct core_agenda *agenda_of(struct core_hypha *copy)
     struct core_agenda *agenda = copy->agenda = myco_alloc(sizeof *agenda);
     agenda->items = myco_agenda_new();
     agenda->epoch = epoch;
+    agenda->began_ms = core_expiry_now(copy);
+    agenda->subscribe_until_ms = myco_now_ms(copy->core->env) + SUBSCRIBE_MS;
     agenda->stamp = (core_expiry_now(copy) + 1) << STAMP_BITS;
     agenda->loaded = !core_pass_needed(copy);
     if (agenda->loaded)
@@ -239,6 +246,32 @@ static int list(
     return page.failed ? MYCO_ENOMEM : 0;
 }
 
+/* Each queue, the delayed messages and the schedules compete for the entries of a shard. Each of them
+ * may grow while it holds less than what is free of twice the shard's share. One alone therefore gets
+ * the whole share, and however many are full, they leave room for the next. */
+static int check_capacity(
+    struct core_hypha *copy, struct myco_slice key, enum myco_timed_kind kind, struct myco_err *err)
+{
+    const struct myco_septum_record *septum = myco_state_septum(copy->core->state, copy->septum);
+    if (!septum || !septum->options.entries_max) return 0;
+    const struct myco_agenda *items = copy->agenda->items;
+    int64_t share = (int64_t)((septum->options.entries_max - 1) / septum->options.hyphae + 1);
+    int64_t own = myco_agenda_count_like(items, key, kind) + copy->claimed_count;
+    int64_t all = myco_agenda_count(items) + copy->claimed_count;
+    if (own - share < share - all) return 0;
+    struct myco_slice queue = myco_timed_queue(key);
+    core_use(copy->core, copy->septum)->refused++;
+    if (kind == MYCO_TIMED_JOB)
+        return myco_err(err, MYCO_ENOSPC,
+            "cannot push a job: the queue %.*s is full. Run or cancel its jobs, or raise the limit "
+            "(pulse septum alter _timed entries=N)",
+            (int)queue.size, (const char *)queue.data);
+    return myco_err(err, MYCO_ENOSPC,
+        "cannot store the %s: the septum _timed is full in shard %u. Cancel some, or raise the "
+        "limit (pulse septum alter _timed entries=N)",
+        kind == MYCO_TIMED_CRON ? "schedule" : "delayed message", copy->index);
+}
+
 int core_serve_timed(struct myco_core *core, struct core_hypha *copy, struct myco_slice bytes,
     const struct myco_fence *fence, const struct core_token *token)
 {
@@ -250,11 +283,13 @@ int core_serve_timed(struct myco_core *core, struct core_hypha *copy, struct myc
     if (ask.record.size > CORE_TIMED_DATA_MAX + 4096) return MYCO_ETOOBIG;
     if (fence->name && core_fence_newer(core, fence)) return MYCO_EFENCED;
     if (!agenda_of(copy)->loaded) return MYCO_EUNAVAILABLE;
-    if (ask.verb >= MYCO_TIMED_LIST) return list(copy, &ask, token);
+    if (myco_timed_ask_lists(&ask)) return list(copy, &ask, token);
     bool there = ask.verb == MYCO_TIMED_TAKE ? choose(copy, &ask, &item, &timed)
                                              : latest(copy, ask.key, &item, &timed);
     struct myco_timed_world world = world_of(copy);
     myco_timed_step(&ask, there ? &timed : NULL, &world, &outcome);
+    if (!there && outcome.op == MYCO_TIMED_PUT)
+        outcome.status = check_capacity(copy, ask.key, outcome.then.kind, &outcome.err);
     if (outcome.err.code || (ask.verb == MYCO_TIMED_TAKE && !there)) {
         struct myco_result refused = {.status = outcome.status,
             .message = outcome.err.code ? outcome.err.message : "no job is ready"};
@@ -352,6 +387,36 @@ static void streamed(const struct myco_result *result, void *data)
         say(firing, id);
 }
 
+struct myco_slice core_timed_schedule_queue(const struct myco_timed *timed)
+{
+    size_t prefix = sizeof CORE_TIMED_HINT - 1;
+    if (timed->subject.size < prefix) return myco_bytes(NULL, 0);
+    return myco_bytes((const char *)timed->subject.data + prefix, timed->subject.size - prefix);
+}
+
+static void pushed(const struct myco_result *result, void *data)
+{
+    fired(result->status, data);
+}
+
+/* A new primary may push the job of this instant again, which has no effect while the job exists. */
+static void push_job(struct firing *firing, const struct myco_timed *schedule, const char *id)
+{
+    char queue[MYCO_STATE_NAME_MAX + 1];
+    struct myco_slice name = core_timed_schedule_queue(schedule);
+    snprintf(queue, sizeof queue, "%.*s", (int)name.size, name.size ? (const char *)name.data : "");
+    struct myco_later push = {.size = sizeof push,
+        .verb = MYCO_LATER_PUSH,
+        .queue = queue,
+        .id = id + strlen("c/"),
+        .data = schedule->data,
+        .priority = schedule->priority,
+        .retries = schedule->retries ? (int)schedule->retries : -1,
+        .job_timeout_ms = schedule->timeout_ms,
+        .backoff_ms = schedule->backoff_ms};
+    myco_core_later(firing->core, &push, pushed, firing);
+}
+
 /* Where a stream keeps what is published on the subject, it has it first: once, by its id. */
 static void fire(struct core_hypha *copy, const struct myco_table_item *item,
     const struct myco_timed *timed, uint64_t now_ms)
@@ -371,6 +436,10 @@ static void fire(struct core_hypha *copy, const struct myco_table_item *item,
     myco_list_append(&core->later->firings, &firing->link);
     core->later->firing_count++;
     write_id(firing, id);
+    if (timed->pushes) {
+        push_job(firing, timed, id);
+        return;
+    }
     uint64_t stream = core_bound_to(core, timed->subject);
     struct core_append append = {
         .subject = timed->subject, .id = myco_str(id), .data = timed->data};
@@ -380,12 +449,23 @@ static void fire(struct core_hypha *copy, const struct myco_table_item *item,
         say(firing, id);
 }
 
-static void hint(struct myco_core *core, const char *queue)
+void core_timed_hint(struct myco_core *core, const char *queue, const char *cancelled_id)
 {
     char subject[MYCO_SUBJECT_SIZE_MAX + 1];
     snprintf(subject, sizeof subject, CORE_TIMED_HINT "%s", queue);
     myco_bus_publish(
-        core->bus, myco_str(subject), myco_bytes(NULL, 0), myco_bytes(NULL, 0), NULL, NULL);
+        core->bus, myco_str(subject), myco_str(cancelled_id), myco_bytes(NULL, 0), NULL, NULL);
+}
+
+/* A program can subscribe only after its node is ready, and has unsubscribed before the node stops.
+ * In those periods a message without a subscriber stays due, and the agenda offers it again. */
+static bool awaits_subscriber(const struct core_hypha *copy, const struct myco_timed *timed)
+{
+    struct myco_core *core = copy->core;
+    bool starting = timed->made_ms < copy->agenda->began_ms &&
+                    myco_now_ms(core->env) < copy->agenda->subscribe_until_ms;
+    if (timed->pushes || (!starting && core->member->leave_stage == LEAVE_NOT)) return false;
+    return !core_bound_to(core, timed->subject) && !myco_bus_wanted(core->bus, timed->subject);
 }
 
 static void is_due(struct core_hypha *copy, const struct myco_agenda_item *next)
@@ -395,14 +475,14 @@ static void is_due(struct core_hypha *copy, const struct myco_agenda_item *next)
     struct myco_timed_outcome outcome;
     if (!latest(copy, next->key, &item, &timed) || item.version != next->version) return;
     if (next->kind == MYCO_TIMED_JOB && next->state == MYCO_JOB_WAITING) {
-        hint(copy->core, myco_agenda_ready(copy->agenda->items, next));
+        core_timed_hint(copy->core, myco_agenda_ready(copy->agenda->items, next), NULL);
         return;
     }
     struct myco_timed_world world = world_of(copy);
-    if (myco_timed_due(&timed, &world, &outcome))
-        fire(copy, &item, &timed, world.now_ms);
-    else
+    if (!myco_timed_due(&timed, &world, &outcome))
         conclude(copy, next->key, item.version, &outcome);
+    else if (!awaits_subscriber(copy, &timed))
+        fire(copy, &item, &timed, world.now_ms);
 }
 
 static void serve_due(struct myco_core *core, struct core_hypha *copy)
@@ -428,6 +508,8 @@ void core_timed_tick(struct myco_core *core)
             continue;
         }
         const struct myco_agenda *items = agenda_of(copy)->items;
+        if (!copy->agenda->loaded || !myco_core_ready(core))
+            copy->agenda->subscribe_until_ms = myco_now_ms(core->env) + SUBSCRIBE_MS;
         if (copy->agenda->loaded) serve_due(core, copy);
         waiting += myco_agenda_jobs(items, MYCO_JOB_WAITING);
         dead += myco_agenda_jobs(items, MYCO_JOB_DEAD);

@@ -20,6 +20,7 @@ struct core_later {
     struct myco_map zones;    /* hash of a name → struct myco_zone */
     bool asked;               /* its septum is being made */
     struct myco_list retired; /* Agendas that are being freed. */
+    struct core_attempts *attempts;
     bool closed;
 };
 
@@ -28,7 +29,9 @@ struct core_later {
 #define CORE_TIMED_SPEC     "kind=durable hyphae=8 entries=2000000"
 #define CORE_TIMED_DATA_MAX (1024u * 1024)
 #define CORE_TIMED_LIST_MAX 1000u
-#define CORE_TIMED_HINT     "_jobs." /* a subject: jobs of a queue are ready */
+/* The subject prefix of a queue. An empty message signals that jobs are ready. Any other message is
+ * the ID of a job that was cancelled. */
+#define CORE_TIMED_HINT "_jobs."
 
 struct core_agenda; /* of one hypha, while it is served here */
 
@@ -36,6 +39,9 @@ struct core_agenda; /* of one hypha, while it is served here */
 int core_serve_timed(struct myco_core *core, struct core_hypha *copy, struct myco_slice ask,
     const struct myco_fence *fence, const struct core_token *token);
 void core_timed_committed(struct core_hypha *copy, const struct myco_write *write);
+/* The queue of a schedule that pushes jobs; lent from `timed`. */
+struct myco_slice core_timed_schedule_queue(const struct myco_timed *timed);
+void core_timed_hint(struct myco_core *core, const char *queue, const char *cancelled_id);
 void core_timed_gone(struct core_hypha *copy);
 void core_timed_tick(struct myco_core *core);
 void core_timed_close(struct myco_core *core);

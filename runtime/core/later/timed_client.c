@@ -6,6 +6,7 @@
 #include "consensus/state/policy_docs.h"
 #include "core/ask/op.h"
 #include "core/later/timed.h"
+#include "core/member/member.h"
 
 static void made(const struct myco_result *result, void *data)
 {
@@ -19,6 +20,11 @@ bool core_timed_attempt(struct core_op *op)
     struct myco_core *core = op->core;
     const struct myco_septum_record *septum =
         myco_state_septum_named(core->state, CORE_TIMED_SEPTUM);
+    bool takes = op->value.size && ((const uint8_t *)op->value.data)[0] == MYCO_TIMED_TAKE;
+    if (takes && core->member->leave_stage != LEAVE_NOT) {
+        core_op_answered(op, MYCO_ECLOSED, "cannot take a job: the node is closing", 0);
+        return false;
+    }
     if (septum) {
         op->septum = septum->id;
         return true;
@@ -37,7 +43,7 @@ static struct core_op *new_op(struct myco_core *core, const struct myco_timed_as
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     struct core_op *op = core_op_new(core, MYCO_REQUEST_TIMED, 0, timeout_ms, cb, data);
-    op->writes = ask->verb < MYCO_TIMED_LIST;
+    op->writes = !myco_timed_ask_lists(ask);
     myco_timed_ask_write(ask, &op->value);
     return op;
 }
@@ -50,6 +56,7 @@ void myco_core_timed(struct myco_core *core, struct myco_slice route,
     op->keyed = true;
     core_op_fence(op, fence);
     if (fence->name) op->needs = MYCO_FEATURE_STREAM_FENCES;
+    if (myco_timed_ask_needs_job_control(ask)) op->needs = MYCO_FEATURE_JOB_CONTROL;
     myco_buf_bytes(&op->key, route.data, route.size);
     core_op_start(op);
 }

@@ -49,6 +49,7 @@ static void pack_cron(struct page *page, const struct myco_timed *timed)
 {
     msgpack_packer *pack = &page->pack;
     pack_text(pack, "subject", timed->subject);
+    if (timed->pushes) pack_text(pack, "queue", core_timed_schedule_queue(timed));
     pack_text(pack, "line", timed->line);
     myco_pack_key_str(pack, "missed", missed[timed->missed]);
     myco_pack_key_bool(pack, "paused", timed->paused);
@@ -91,7 +92,7 @@ static bool pack_item(const struct myco_table_item *item, void *data)
     if (page->count == page->limit) return false;
     page->count++;
     msgpack_pack_map(&page->pack, timed.kind == MYCO_TIMED_DELAYED ? 6
-                                  : timed.kind == MYCO_TIMED_CRON  ? 12
+                                  : timed.kind == MYCO_TIMED_CRON  ? 12u + timed.pushes
                                                                    : 13);
     pack_names(&page->pack, item->key);
     pack_time(page, "due_ms", timed.due_ms);

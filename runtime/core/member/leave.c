@@ -1,6 +1,7 @@
 /* Graceful shutdown.
  *
- *   FLUSH      upload what the object store lacks, then tell the peers that this node stops
+ *   FLUSH      return running jobs to their queues, upload what the object store lacks, then tell
+ *              the peers that this node stops
  *   WAIT       remain a normal member while no other in-sync member of some shard is reachable
  *   DEPART     log LEAVE: the node drops out of the sets that it backs up, and is given nothing new
  *   HAND_OVER  pass on the vote and each primary; a last copy is first copied to a node that stays
@@ -21,6 +22,7 @@
 #include "core/hypha/copies.h"
 #include "core/hypha/moves.h"
 #include "core/internal.h"
+#include "core/later/attempts.h"
 #include "core/member/member.h"
 #include "core/member/nap.h"
 #include "core/persist/persist.h"
@@ -425,6 +427,11 @@ static void flushed(void *data)
     core_leave_tick(core);
 }
 
+static void flush(void *core)
+{
+    core_store_flush(core, flushed, core);
+}
+
 void myco_core_leave(
     struct myco_core *core, unsigned patience_ms, void (*done)(void *data), void *data)
 {
@@ -440,7 +447,7 @@ void myco_core_leave(
     leave->fewest_copies = UINT32_MAX;
     enter(core, LEAVE_FLUSH);
     core_stir(core);
-    core_store_flush(core, flushed, core);
+    core_attempts_return(core, flush);
 }
 
 const struct myco_err *myco_core_leave_result(const struct myco_core *core)

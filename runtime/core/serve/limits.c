@@ -269,8 +269,11 @@ static bool over(const struct core_hypha *copy, const struct myco_septum_options
     const struct myco_table *table = myco_hypha_table(copy->hypha);
     int64_t size = (int64_t)myco_table_bytes(table) + copy->claimed_bytes + bytes;
     int64_t entries = (int64_t)myco_table_count(table) + copy->claimed_count + count;
+    /* Job queues have a reserve of the same size, which core_serve_timed() rations. */
+    int64_t shares = copy->agenda ? 2 : 1;
     return (options->size_max && size > (int64_t)part(options->size_max, options)) ||
-           (options->entries_max && entries > (int64_t)part(options->entries_max, options));
+           (options->entries_max &&
+               entries > shares * (int64_t)part(options->entries_max, options));
 }
 
 static int refuse(struct myco_core *core, struct core_hypha *copy, int status)

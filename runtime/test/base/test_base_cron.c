@@ -56,6 +56,17 @@ static void test_names(void)
         "from Saturday to Monday");
     is_int(next("0 0 * * fri-sun", NULL, new_year + 2 * 86400), new_year + 3 * 86400,
         "a range that ends with Sunday");
+    static const char *const wrapping[][2] = {{"0 0 * * FRI-MON", "0 0 * * 5,6,0,1"},
+        {"0 0 * * 7-2", "0 0 * * 0-2"}, {"0 0 * * fri-tue/2", "0 0 * * 5,0,2"},
+        {"0 0 * * sat-wed/2", "0 0 * * 6,1,3"}, {"0 0 * nov-feb *", "0 0 * 11,12,1,2 *"}};
+    for (size_t i = 0; i < sizeof wrapping / sizeof *wrapping; i++) {
+        struct myco_cron range, list;
+        bool parsed = myco_cron_parse(&range, wrapping[i][0], NULL) == 0 &&
+                      myco_cron_parse(&list, wrapping[i][1], NULL) == 0;
+        ok(parsed && range.wraps && !list.wraps && range.months == list.months &&
+                (range.weekdays & 0x7f) == (list.weekdays & 0x7f),
+            "a range of weekdays or months wraps around");
+    }
     is_int(next("0 9 * JAN,mar *", NULL, new_year + 31 * 86400), new_year + 59 * 86400 + 9 * 3600,
         "from February to March");
     is_int(next("@daily", NULL, new_year), new_year + 86400, "@daily");

@@ -1,0 +1,77 @@
+-- The one rule for the functions that a program gives to subscriptions, consumers, workers, watches and servers.
+--
+-- A handler has finished when it and all of its child tasks have. It has failed if it raised any value, if a child task
+-- failed, if it was cancelled, or if it returned nil or false followed by a message. The caller decides what follows
+-- from a failure (a retry, or a reply to the requester), and is never ended by one.
+
+local core <const> = require "mycorrizal.core"
+local json <const> = require "mycorrizal.json"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+local function format_reason(reason)
+  local meta <const> = getmetatable(reason)
+  if type(reason) ~= "table" or type(meta) == "table" and meta.__tostring then return tostring(reason) end
+  return type(reason.message) == "string" and reason.message or json.encode(reason)
+end
+
+-- Any value can be a reason, including one that cannot be printed. The result is passed to C, so it has no NUL byte.
+local function describe(reason)
+  local ok <const>, message <const> = pcall(format_reason, reason)
+  if not ok or not message then return ("the handler failed with a %s"):format(type(reason)) end
+  return (message:gsub("\0", "\\0"))
+end
+
+-- Returns true and the first result, or nil, a message and a code.
+local function outcome(name, finished)
+  if finished.status == "failed" then
+    local message <const> = describe(finished.error)
+    task.on_error(("%s: %s%s"):format(name, message, (finished.traceback or ""):match "\nstack traceback:.*" or ""))
+    return nil, message, "ELUA"
+  end
+  -- A cancelled handler may still have returned, but its child tasks did not complete their work.
+  if finished.cancelled == "ETIMEDOUT" then return nil, "timed out", "ETIMEDOUT" end
+  if finished.cancelled or finished.status == "cancelled" then return nil, "cancelled", "ECANCELED" end
+  local result <const>, reason <const>, code <const> = finished:result()
+  if result or reason == nil then return true, result end
+  return nil, describe(reason), type(code) == "string" and code or nil
+end
+
+--- Runs the handler fn(…) and waits for its child tasks. A raised error is logged, and has the code ELUA. It must be
+--- called in a task.
+---@param name any Identifies the handler in the log.
+---@param fn function
+---@return true? ok
+---@return any result the handler's first result, or the reason for its failure as a string
+---@return string? code nil if the handler returned a message without a code
+function M.call(name, fn, ...)
+  return outcome(name, task.try(fn, ...))
+end
+
+--- Like call(), for a failure that is neither retried nor sent to anyone: a returned failure is logged too.
+---@param name any Identifies the handler in the log.
+---@param fn function
+---@return true? ok
+---@return any result
+---@return string? code
+function M.notify(name, fn, ...)
+  local finished <const> = task.try(fn, ...)
+  local ok <const>, result <const>, code <const> = outcome(name, finished)
+  if not ok and finished.status ~= "failed" then core.report(("%s: the handler failed: %s"):format(name, result)) end
+  return ok, result, code
+end
+
+--- Wraps a handler that C calls outside a task and whose result is a value, so that every failure raises a string.
+---@param fn fun(...): any, any
+---@return fun(...): any
+function M.raising(fn)
+  return function(...)
+    local ok <const>, result <const>, reason <const> = pcall(fn, ...)
+    if not ok then error(describe(result), 0) end
+    if result == nil and reason ~= nil then error(describe(reason), 0) end
+    return result
+  end
+end
+
+return M

@@ -1,0 +1,23 @@
+/* The job attempts that workers on this node have taken and not yet reported on. A node that stops
+ * cleanly returns those jobs to their queues, whichever kind of worker took them. Loop thread only. */
+#ifndef MYCO_CORE_LATER_ATTEMPTS_H
+#define MYCO_CORE_LATER_ATTEMPTS_H
+
+#include "core/core.h"
+
+struct core_attempts;
+
+void core_attempts_open(struct myco_core *core);
+void core_attempts_close(struct myco_core *core); /* core_attempts_return() will not call back. */
+void core_attempts_free(struct myco_core *core);
+
+/* Replaces *cb and *data with a callback that records the outcome of a worker's operation (TAKE,
+ * PROGRESS, DONE, FAIL or RELEASE) on the record `key`, and then calls the original. */
+void core_attempts_track(struct myco_core *core, const struct myco_later *later, const char *key,
+    myco_result_cb *cb, void **data);
+
+/* Returns every open attempt to its queue, and then calls done(core), at once if there is none. If
+ * the queues are unavailable, it gives up after two seconds, and the attempts time out as usual. */
+void core_attempts_return(struct myco_core *core, void (*done)(void *core));
+
+#endif

@@ -1,0 +1,201 @@
+/* Jobs, delayed messages and schedules across stops and restarts, on three simulated nodes. */
+#include "core/later/later.h"
+#include "core/later/timed.h"
+#include "core_kit.h"
+
+#define LIMIT_MS  20000
+#define MINUTE_MS 60000
+#define SHARE     10 /* Entries per shard of the septum _timed. */
+
+static struct core_trio trio;
+
+struct answer {
+    bool done;
+    int status;
+    uint64_t count;
+    struct myco_job job; /* Without its slices. */
+    char id[MYCO_LATER_ID_MAX + 1];
+};
+
+static void on_answer(const struct myco_result *result, void *data)
+{
+    struct answer *answer = data;
+    *answer = (struct answer){.done = true, .status = result->status, .count = result->count};
+    if (!result->status && myco_job_read(result->value, &answer->job))
+        memcpy(answer->id, answer->job.id.data, answer->job.id.size);
+}
+
+static bool is_set(void *flag)
+{
+    return *(bool *)flag;
+}
+
+static void set(void *flag)
+{
+    *(bool *)flag = true;
+}
+
+static void await(bool (*met)(void *data), void *data, const char *what)
+{
+    if (!myco_sim_run_until(trio.sim, met, data, LIMIT_MS)) bail_out("timed out: %s", what);
+}
+
+static struct answer ask(unsigned host, struct myco_later later)
+{
+    struct answer answer = {0};
+    later.size = sizeof later;
+    myco_core_later(trio.nodes[host].core, &later, on_answer, &answer);
+    await(is_set, &answer.done, "an answer");
+    return answer;
+}
+
+static int push(const char *queue)
+{
+    return ask(0, (struct myco_later){.verb = MYCO_LATER_PUSH, .queue = queue, .retries = -1})
+        .status;
+}
+
+static struct answer take(unsigned host, const char *queue)
+{
+    myco_sim_run(trio.sim, 100);
+    return ask(host, (struct myco_later){.verb = MYCO_LATER_TAKE, .queue = queue});
+}
+
+static void start_cluster(const char *spec)
+{
+    struct answer created = {0};
+    trio = (struct core_trio){0};
+    core_trio_start(&trio, 5);
+    await(core_trio_ready, &trio, "the cluster");
+    myco_core_septum(trio.nodes[0].core, CORE_TIMED_SEPTUM, spec, 5000, on_answer, &created);
+    await(is_set, &created.done, "the septum");
+    myco_sim_run(trio.sim, 2000);
+}
+
+static void test_clean_stop(void)
+{
+    bool left = false;
+    struct answer reported = {0};
+    start_cluster(CORE_TIMED_SPEC);
+    if (push("open") || push("finished") || push("untouched")) bail_out("cannot push");
+    struct answer first = take(2, "open"), finished = take(2, "finished");
+    struct myco_later done = {.size = sizeof done,
+        .verb = MYCO_LATER_DONE,
+        .queue = "finished",
+        .id = finished.id,
+        .fence = finished.job.fence};
+    myco_core_later(trio.nodes[2].core, &done, on_answer, &reported);
+    myco_core_leave(trio.nodes[2].core, 10000, set, &left);
+    is_int(ask(2, (struct myco_later){.verb = MYCO_LATER_TAKE, .queue = "untouched"}).status,
+        MYCO_ECLOSED, "a stopping node takes no job");
+    await(is_set, &left, "the stop");
+    myco_sim_crash(trio.sim, 2, MYCO_SIM_KILL);
+    struct answer second = take(0, "open");
+    is_int(second.status, 0, "a job without retries is available right after its node stopped");
+    is_int(second.job.attempts, 1, "the interrupted attempt is not counted");
+    ok(second.job.fence > first.job.fence, "the new attempt has a higher fence");
+    ok(reported.done && !reported.status, "a result that was in flight is recorded");
+    is_int(take(0, "finished").status, MYCO_ENOTFOUND, "and its job does not run again");
+    myco_sim_free(trio.sim);
+}
+
+static char heard[16];
+
+static void on_message(const struct myco_msg *msg, void *data)
+{
+    (void)data;
+    if (strlen(heard) < sizeof heard - 1) heard[strlen(heard)] = *(const char *)msg->data.data;
+}
+
+static void store_message(const char *subject, const char *data, uint64_t delay_ms)
+{
+    struct myco_later later = {.verb = MYCO_LATER_PUBLISH,
+        .id = data,
+        .subject = subject,
+        .data = myco_str(data),
+        .delay_ms = delay_ms};
+    if (ask(0, later).status) bail_out("cannot store a message");
+}
+
+static void test_overdue(void)
+{
+    struct myco_bus_sub *sub;
+    struct myco_later cron = {.verb = MYCO_LATER_CRON,
+        .id = "minutely",
+        .line = "* * * * *",
+        .subject = "wanted",
+        .data = myco_str("c")};
+    start_cluster("kind=durable hyphae=1");
+    store_message("wanted", "2", 100000);
+    store_message("wanted", "1", 90000);
+    store_message("unwanted", "x", 90000);
+    is_int(ask(0, cron).status, 0, "a schedule is stored");
+    for (unsigned i = 0; i < CORE_TRIO; i++) myco_sim_crash(trio.sim, i, MYCO_SIM_KILL);
+    myco_sim_run(trio.sim, 3 * MINUTE_MS);
+    for (unsigned i = 0; i < CORE_TRIO; i++) myco_sim_start(trio.sim, i);
+    await(core_trio_ready, &trio, "the restart");
+    myco_sim_run(trio.sim, 5000);
+    myco_bus_subscribe(trio.nodes[1].core->bus, myco_str("wanted"), myco_bytes(NULL, 0), on_message,
+        NULL, &sub, NULL);
+    myco_sim_run(trio.sim, 2000);
+    is_str(heard, "c12", "a late subscriber gets the missed run and the messages, in due order");
+    struct myco_later list = {.verb = MYCO_LATER_LIST};
+    is_int(ask(0, list).count, 1, "a message without a subscriber waits");
+    myco_sim_run(trio.sim, 30000);
+    is_int(ask(0, list).count, 0, "but not indefinitely");
+    myco_sim_free(trio.sim);
+}
+
+static void test_job_schedule(void)
+{
+    struct myco_later cron = {.verb = MYCO_LATER_CRON,
+        .id = "report",
+        .line = "* * * * *",
+        .queue = "reports",
+        .missed = MYCO_MISSED_ALL,
+        .priority = 4,
+        .job_timeout_ms = 7000};
+    start_cluster(CORE_TIMED_SPEC);
+    is_int(ask(0, cron).count, 1, "a schedule that pushes jobs is stored");
+    is_int(ask(1, cron).count, 0, "declaring it again changes nothing");
+    cron.priority = 5;
+    is_int(ask(1, cron).count, 1, "other job options replace it");
+    myco_sim_run(trio.sim, 3 * MINUTE_MS);
+    struct myco_later list = {.verb = MYCO_LATER_LIST, .queue = "reports"};
+    is_int(ask(0, list).count, 3, "it pushes one job per scheduled time");
+    struct answer job = take(1, "reports");
+    ok(strncmp(job.id, "report@", 7) == 0, "the job's ID names the schedule");
+    ok(job.job.priority == 5 && job.job.timeout_ms == 7000, "the job has the schedule's options");
+    myco_sim_free(trio.sim);
+}
+
+static int fill(const char *queue)
+{
+    int count = 0, status = 0;
+    while (count <= 4 * SHARE && (status = push(queue)) == 0) count++;
+    is_int(status, MYCO_ENOSPC, "a queue is bounded");
+    return count;
+}
+
+static void test_full_queue(void)
+{
+    struct myco_later delayed = {.verb = MYCO_LATER_PUBLISH, .subject = "a", .delay_ms = MINUTE_MS};
+    struct myco_later cron = {.verb = MYCO_LATER_CRON, .id = "c", .line = "@daily", .subject = "a"};
+    start_cluster("kind=durable hyphae=1 entries=10");
+    is_int(fill("first"), SHARE, "one queue can hold the shard's whole share");
+    is_int(fill("second"), SHARE / 2, "a second one gets half of the reserve");
+    is_int(push("third"), 0, "full queues do not block another queue");
+    is_int(ask(0, delayed).status, 0, "or a delayed message");
+    is_int(ask(0, cron).status, 0, "or a schedule");
+    is_int(take(0, "first").status, 0, "a full queue still hands out its jobs");
+    myco_sim_free(trio.sim);
+}
+
+int main(void)
+{
+    test_clean_stop();
+    test_overdue();
+    test_job_schedule();
+    test_full_queue();
+    return plan_done();
+}

@@ -97,7 +97,7 @@ function M.define_schedule(node, fields, options)
   local done
   done, message, code = M.ask(node, fields)
   if not done then return nil, message, code end
-  return setmetatable({ name = fields.id, node = node }, Schedule)
+  return (setmetatable({ name = fields.id, node = node }, Schedule))
 end
 
 --- Gives Cytoplasm the methods below.
@@ -178,7 +178,7 @@ function M.install(methods)
   ---@return string? code
   function Cytoplasm:cron(name, line, subject, options)
     check_cron(options)
-    if not line then return setmetatable({ name = name, node = self.node }, Schedule) end
+    if not line then return (setmetatable({ name = name, node = self.node }, Schedule)) end
     return M.define_schedule(self.node, {
       id = name, line = line, subject = subject, timeout_ms = text.optional_ms(options, "timeout"),
     }, options or {})

@@ -6,6 +6,7 @@ local FILES = {
   balance = { "gentle", "careful", "hurried" },
   election = { "spread", "sticky", "preferred" }, voters = { "odd", "labelled", "three" },
   topology = { "mesh", "cohort-stars", "one-star" }, persistence = { "steady", "every-second", "scheduled", "sparing" },
+  sharding = { "hash", "segment", "range", "pinned" },
   slow_subscriber = { "drop-oldest", "drop-newest", "work-waits" },
   eviction = { "least-often", "longest-ago", "refuse" }, topics = { "explicit", "by-area", "one-log" },
   queue = { "least-busy", "near", "by-weight" }, authz = { "as-given", "freeze", "own-names" },

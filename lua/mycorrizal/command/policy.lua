@@ -7,6 +7,7 @@ local leaders <const> = require "mycorrizal.policy.leaders"
 local placement <const> = require "mycorrizal.placement"
 local policies <const> = require "mycorrizal.policies"
 local settings <const> = require "mycorrizal.policy.settings"
+local sharding <const> = require "mycorrizal.policy.sharding_preview"
 local task <const> = require "mycorrizal.task"
 local topology <const> = require "mycorrizal.topology"
 local trials <const> = require "mycorrizal.daemon.trial"
@@ -279,15 +280,15 @@ end
 
 local TRIED <const> = {
   placement = placement.try, election = leaders.try, topology = topology.try, assignment = trials.try,
-  rollout = trials.try,
+  rollout = trials.try, sharding = sharding.try,
 }
 
 local function try(context, args)
   local policy, message, code = describe(args)
   if not policy then return nil, message, code end
   if not TRIED[policy.kind] then
-    return nil, ("cannot preview a policy of kind '%s': only placement, election, topology, assignment and rollout "
-      .. "policies can be previewed"):format(policy.kind), "ENOTSUP"
+    return nil, ("cannot preview a policy of kind '%s': only placement, election, topology, assignment, rollout "
+      .. "and sharding policies can be previewed"):format(policy.kind), "ENOTSUP"
   end
   local ok
   ok, message, code = policies.check(policy.kind, policy.name, policy.source)
@@ -349,7 +350,8 @@ return {
       .. "their primary, and estimates the bytes to transfer from this node's copies. For an election policy, it "
       .. "shows which node would lead each election. For a topology policy, it shows each node's role and "
       .. "connections, and which connections this node would open and close. For an assignment or rollout policy, it "
-      .. "shows which workflows would move between daemons, or which new versions would proceed or be rolled back.",
+      .. "shows which workflows would move between daemons, or which new versions would proceed or be rolled back. "
+      .. "For a sharding policy, it shows how the keys of each septum would be distributed.",
     args = {
       { "file", "Policy file, or KIND/NAME of a built-in policy, such as placement/weighted.", file = true },
       OPTIONS,

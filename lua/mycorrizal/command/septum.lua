@@ -94,7 +94,9 @@ local function show(context, args)
   return {
     value = septum, rows = rows, columns = { "option", "value", "default", "changes" },
     headings = { changes = "changeable" },
-    head = ("%s, %d hyphae (shards), primaries on %s\n%s"):format(septum.kind, septum.hyphae, line, use(septum.here)),
+    head = ("%s, %d hyphae (shards)%s, primaries on %s\n%s"):format(
+      septum.kind, septum.hyphae, septum.sharding == "hash" and "" or " by " .. septum.sharding, line,
+      use(septum.here)),
   }
 end
 

@@ -136,6 +136,7 @@ local WORLDS <const> = {
   persistence = function() return { septum = "carts", kind = "durable", level = "disk", hyphae = 64 } end,
   slow_subscriber = function() return { subject = "orders.>", queue = "", waiting = 70000, bytes = 16777216 } end,
   eviction = function() return { septum = "pages", size = 1073741824, entries = 0, hyphae = 64, idle_ms = 0 } end,
+  sharding = function() return { septum = "carts", kind = "durable", hyphae = 64 } end,
   topics = function() return { streams = {} } end,
   authz = function() return { user = "alice", roles = { "reader" }, rights = { "mycel:read:*" } } end,
   assignment = function()

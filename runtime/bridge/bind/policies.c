@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "bridge/bind/bind.h"
-#include "consensus/state/policy.h"
+#include "consensus/state/state.h"
 #include "sandbox/msgpack.h"
 #include "sandbox/source.h"
 
@@ -83,6 +83,37 @@ static int policies_cost(lua_State *L)
     return 1;
 }
 
+/* shards_of(result, shards, keys): the shard of each key, by the result of a sharding policy. */
+static int policies_shards_of(lua_State *L)
+{
+    struct myco_err err = {0};
+    struct myco_septum_record septum = {0};
+    const char *why;
+    lua_Integer shards = luaL_checkinteger(L, 2);
+    luaL_argcheck(L, shards >= 1 && shards <= MYCO_HYPHAE_MAX, 2, "must be from 1 to 4096");
+    luaL_checktype(L, 3, LUA_TTABLE);
+    int count = (int)lua_rawlen(L, 3);
+    struct myco_buf *result = myco__new_buf(L), *table = myco__new_buf(L);
+    septum.options.hyphae = (uint32_t)shards;
+    if (!myco__msgpack_pack(L, 1, result, &why)) return myco__push_failure(L, MYCO_EPOLICY, why);
+    if (myco_sharding_compile(myco_buf_as_slice(result), septum.options.hyphae, table, &err))
+        return myco__push_err(L, &err);
+    for (int i = 1; i <= count; i++) {
+        luaL_argcheck(L, lua_rawgeti(L, 3, i) == LUA_TSTRING, 3, "must be a list of strings");
+        lua_pop(L, 1);
+    }
+    lua_createtable(L, count, 0); /* Nothing below can raise an error and leak the table. */
+    myco_sharding_decode(myco_buf_as_slice(table), septum.options.hyphae, &septum.sharding);
+    for (int i = 1; i <= count; i++) {
+        lua_rawgeti(L, 3, i);
+        lua_pushinteger(L, myco_hypha_of(&septum, myco__check_slice(L, lua_gettop(L))));
+        lua_rawseti(L, -3, i);
+        lua_pop(L, 1);
+    }
+    myco_sharding_free(septum.sharding);
+    return 1;
+}
+
 /* kinds(): {{kind, asks = function, default = name or nil}, …} */
 static int policies_kinds(lua_State *L)
 {
@@ -103,7 +134,8 @@ static int policies_kinds(lua_State *L)
 int myco__open_policies(lua_State *L)
 {
     static const luaL_Reg functions[] = {{"check", policies_check}, {"describe", policies_describe},
-        {"ask", policies_ask}, {"cost", policies_cost}, {"kinds", policies_kinds}, {NULL, NULL}};
+        {"ask", policies_ask}, {"cost", policies_cost}, {"kinds", policies_kinds},
+        {"shards_of", policies_shards_of}, {NULL, NULL}};
     luaL_newlib(L, functions);
     return 1;
 }

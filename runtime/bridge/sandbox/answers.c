@@ -7,6 +7,7 @@
 
 #include "base/cron.h"
 #include "consensus/state/state.h"
+#include "sandbox/msgpack.h"
 #include "sandbox/text.h"
 #include "stream/subjects.h"
 
@@ -442,6 +443,22 @@ static void check_rollout(lua_State *L, int world, int answer)
     if (strcmp(next, "back") == 0 && !*reason) luaL_error(L, "next = \"back\" requires a reason");
 }
 
+static void check_sharding(lua_State *L, int world, int answer)
+{
+    struct myco_buf result = {0}, table = {0};
+    struct myco_err err = {0};
+    const char *why;
+    lua_Integer shards = world_integer(L, world, "hyphae", -1);
+    if (shards < 1 || shards > MYCO_HYPHAE_MAX)
+        luaL_error(L, "the input field 'hyphae' must be from 1 to %d", MYCO_HYPHAE_MAX);
+    int rc = myco__msgpack_pack(L, answer, &result, &why)
+                 ? myco_sharding_compile(myco_buf_as_slice(&result), (uint32_t)shards, &table, &err)
+                 : myco_err(&err, MYCO_EPOLICY, "the result cannot be encoded: %s", why);
+    myco_buf_free(&result);
+    myco_buf_free(&table);
+    if (rc) luaL_error(L, "%s", err.message);
+}
+
 typedef void (*check_cb)(lua_State *L, int world, int answer);
 
 static const check_cb checks[MYCO_POLICY_KIND_COUNT] = {
@@ -459,6 +476,7 @@ static const check_cb checks[MYCO_POLICY_KIND_COUNT] = {
     [MYCO_POLICY_PROCESSOR] = check_processor,
     [MYCO_POLICY_ASSIGNMENT] = check_assignment,
     [MYCO_POLICY_ROLLOUT] = check_rollout,
+    [MYCO_POLICY_SHARDING] = check_sharding,
 };
 
 bool myco__answer_known(int kind)

@@ -33,6 +33,7 @@ static const struct {
     {MYCO_POLICY_AUTHZ, "as-given"},
     {MYCO_POLICY_ASSIGNMENT, "steady"},
     {MYCO_POLICY_ROLLOUT, "one-first"},
+    {MYCO_POLICY_SHARDING, "hash"},
 };
 
 struct policy {

@@ -58,7 +58,8 @@ static void read_source(struct myco_reader *in, struct myco_septum_source *sourc
     source->sequence = myco_read_u64(in);
 }
 
-/* SEPTUM_RESTORE: as SEPTUM_MAKE, then the source and u64 replaces. */
+/* SEPTUM_RESTORE: as SEPTUM_MAKE, then the source and u64 replaces. With the feature sharding, the
+ * sharding table can follow as a slice. */
 void myco_command_septum_restore(struct myco_buf *out, const char *name,
     const struct myco_septum_options *options, const struct myco_septum_source *source,
     uint64_t replaces)
@@ -79,6 +80,9 @@ int myco__apply_septum_restore(struct myco__apply *apply)
     myco__septum_extras_read(&apply->in, &options);
     read_source(&apply->in, &source);
     uint64_t replaces = myco_read_u64(&apply->in);
+    struct myco_reader table = apply->in;
+    bool has_table = myco_read_left(&table) && myco_state_feature(state, MYCO_FEATURE_SHARDING);
+    if (has_table) myco_sharding_free(myco_sharding_read(&apply->in, options.hyphae));
     if (!myco_read_done(&apply->in) || !myco__state_name_ok(name))
         return myco__refuse(apply, MYCO_EINVAL,
             "a septum name must be 1 to 63 printable characters without spaces or '/'");
@@ -91,6 +95,7 @@ int myco__apply_septum_restore(struct myco__apply *apply)
     if (old) myco__state_septum_remove(state, old);
     struct myco_septum_record *septum = myco__state_septum_add(state, name, &options);
     septum->source = source;
+    if (has_table) septum->sharding = myco_sharding_read(&table, options.hyphae);
     for (uint32_t h = 0; h < options.hyphae; h++) septum->hyphae[h].from_store = true;
     apply->result->value = septum->id;
     if (state->events.on_septum) state->events.on_septum(septum, state->events.data);

@@ -36,6 +36,7 @@ static const struct section sections[] = {
     {MYCO_FEATURE_ACCESS, myco__access_save, myco__access_load},
     {MYCO_FEATURE_POLICY_HISTORY, myco__policies_save, myco__policies_load},
     {MYCO_FEATURE_STORE_IDENTITY, myco__backup_save, myco__backup_load},
+    {MYCO_FEATURE_SHARDING, myco__sharding_save, myco__sharding_load},
     {MYCO_FEATURE_DRAIN, myco__drain_save, myco__drain_load},
     {MYCO_FEATURE_COMPARE_REPLICAS, myco__restarts_save, myco__restarts_load},
     {MYCO_FEATURE_TIMING, myco__lease_length_save, myco__lease_length_load},
@@ -142,6 +143,7 @@ static int kinds_known(const struct myco_state *state)
     if (!myco_state_feature(state, MYCO_FEATURE_FEATURES)) return KINDS_OLD;
     if (!myco_state_feature(state, MYCO_FEATURE_PROCESSORS)) return MYCO_POLICY_PROCESSOR;
     if (!myco_state_feature(state, MYCO_FEATURE_FLEET)) return MYCO_POLICY_PROCESSOR + 1;
+    if (!myco_state_feature(state, MYCO_FEATURE_SHARDING)) return MYCO_POLICY_SHARDING;
     return MYCO_POLICY_KIND_COUNT;
 }
 

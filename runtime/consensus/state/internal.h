@@ -83,6 +83,11 @@ void myco__placed_load(struct myco_state *state, struct myco_reader *in);
 /* state/septa.c */
 int myco__apply_septum(struct myco__apply *apply);
 int myco__apply_septum_make(struct myco__apply *apply);
+int myco__apply_septum_sharded(struct myco__apply *apply);
+void myco__sharding_save(const struct myco_state *state, struct myco_buf *out);
+void myco__sharding_load(struct myco_state *state, struct myco_reader *in);
+/* Activates a feature that the restored definitions need. */
+void myco__restore_feature(struct myco_state *state, enum myco_feature feature);
 int myco__apply_septum_alter(struct myco__apply *apply);
 int myco__apply_septum_delete(struct myco__apply *apply);
 /* In definitions: written among the policies. False: what comes next is none of them. */

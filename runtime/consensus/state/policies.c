@@ -134,6 +134,11 @@ int myco__apply_policy(struct myco__apply *apply)
         !myco_state_feature(apply->state, MYCO_FEATURE_FLEET))
         return myco__refuse(apply, MYCO_EVERSION,
             "a member runs an older version that does not support this policy kind");
+    if (kind == MYCO_POLICY_SHARDING && apply->head.kind == MYCO_COMMAND_INIT)
+        myco__restore_feature(apply->state, MYCO_FEATURE_SHARDING);
+    if (kind == MYCO_POLICY_SHARDING && !myco_state_feature(apply->state, MYCO_FEATURE_SHARDING))
+        return myco__refuse(apply, MYCO_EVERSION,
+            "a member runs an older version that does not support sharding policies");
     if (source.size > MYCO_POLICY_SIZE_MAX)
         return myco__refuse(apply, MYCO_ETOOBIG, "a policy must not be larger than 64 KiB");
     apply->result->value = version.version = ++apply->state->policies[kind].next_version;

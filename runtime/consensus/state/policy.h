@@ -24,7 +24,8 @@
  * - authz: Determines a user's permissions.
  * - processor: Defines entry processors, which update a value on its primary.
  * - assignment: Decides which daemon runs a single-instance workflow.
- * - rollout: Decides whether a new workflow version proceeds or is rolled back. */
+ * - rollout: Decides whether a new workflow version proceeds or is rolled back.
+ * - sharding: Decides which shard of a septum holds each key. */
 #define MYCO_POLICY_KINDS(X)                                                                       \
     X(DISCOVERY, "discovery", "discover")                                                          \
     X(TOPOLOGY, "topology", "links")                                                               \
@@ -40,7 +41,8 @@
     X(AUTHZ, "authz", "allow")                                                                     \
     X(PROCESSOR, "processor", "process")                                                           \
     X(ASSIGNMENT, "assignment", "assign")                                                          \
-    X(ROLLOUT, "rollout", "judge")
+    X(ROLLOUT, "rollout", "judge")                                                                 \
+    X(SHARDING, "sharding", "shard")
 
 enum myco_policy_kind {
 #define X(symbol, kind, function) MYCO_POLICY_##symbol,
@@ -131,6 +133,9 @@ struct myco_policy_port {
  *                now = {daemons = 1, stopped = 0, records = n, failed = n}, before = the same of the
  *                version before} → {next = "wait", "on" or "back", reason = "…"}: a daemon tries a
  *                new version, then the others have it. Asked by the same node, once a second.
+ *   sharding     {septum = "carts", kind = "durable", hyphae = 64} → {strategy = "hash", "segment"
+ *                or "range", segment = 1, separator = ":", splits = {"g", …}, pins = {["a:"] = 0}}.
+ *                The result is compiled (sharding.h) and logged with the septum.
  *   authz        {user = "alice", roles = {"reader"}, rights = {"mycel:read:*", …} of these roles}
  *                → {"mycel:read:carts", …}: what the user may do, instead. Asked on each node when
  *                somebody comes and after a change; not for those who have the role admin.

@@ -7,7 +7,8 @@
 
 /* What definitions hold beside policies, written as one: a version that does not know it takes it
  * for a policy of an unknown kind, and goes on without. */
-#define PSEUDO_KIND "septum_options"
+#define PSEUDO_KIND   "septum_options"
+#define SHARDING_KIND "septum_sharding"
 
 void myco__state_write_options(struct myco_buf *out, const struct myco_septum_options *options)
 {
@@ -56,6 +57,20 @@ void myco_command_septum_alter(struct myco_buf *out, const char *name, uint64_t 
     myco_buf_u64(out, version_before);
 }
 
+void myco_command_septum_sharded(
+    struct myco_buf *out, uint64_t policy_version, struct myco_slice table)
+{
+    myco_buf_u64(out, policy_version);
+    myco_buf_slice(out, table);
+}
+
+const struct myco_policy_version *myco_state_sharding_policy(
+    const struct myco_state *state, const char *name, const struct myco_septum_options *options)
+{
+    if (name[0] == '_' || options->stream || options->hyphae == 1) return NULL;
+    return myco_state_policy(state, MYCO_POLICY_SHARDING);
+}
+
 void myco_command_septum_delete(struct myco_buf *out, uint64_t id)
 {
     myco_buf_u64(out, id);
@@ -93,8 +108,10 @@ static const char *unknown(
     return NULL;
 }
 
-/* Name and options are read: the septum is made, or found as it is. */
-static int make(struct myco__apply *apply, const char *name, struct myco_septum_options *options)
+/* Name and options are read: the septum is made, or found as it is. `sharding` is borrowed, and is
+ * the result of version `policy_version` of the sharding policy, or of the built-in one for 0. */
+static int make(struct myco__apply *apply, const char *name, struct myco_septum_options *options,
+    uint64_t policy_version, const struct myco_sharding *sharding)
 {
     if (apply->in.bad || !myco__state_name_ok(name))
         return myco__refuse(apply, MYCO_EINVAL,
@@ -108,7 +125,13 @@ static int make(struct myco__apply *apply, const char *name, struct myco_septum_
     if (!septum) {
         if (apply->state->septum_count >= MYCO_SEPTA_MAX)
             return myco__refuse(apply, MYCO_ETOOBIG, "too many septa");
+        const struct myco_policy_version *policy =
+            myco_state_sharding_policy(apply->state, name, options);
+        if ((policy ? policy->version : 0) != policy_version)
+            return myco__refuse(
+                apply, MYCO_ECONFLICT, "the sharding policy was changed concurrently: retry");
         septum = myco__state_septum_add(apply->state, name, options);
+        septum->sharding = myco_sharding_copy(sharding);
         tell(apply->state, septum);
     }
     apply->result->value = septum->id;
@@ -121,7 +144,7 @@ int myco__apply_septum(struct myco__apply *apply)
     struct myco_septum_options options;
     myco_read_str(&apply->in, name, sizeof name);
     myco__state_read_options(&apply->in, &options);
-    return make(apply, name, &options);
+    return make(apply, name, &options, 0, NULL);
 }
 
 int myco__apply_septum_make(struct myco__apply *apply)
@@ -131,7 +154,21 @@ int myco__apply_septum_make(struct myco__apply *apply)
     myco_read_str(&apply->in, name, sizeof name);
     myco__state_read_options(&apply->in, &options);
     myco__septum_extras_read(&apply->in, &options);
-    return make(apply, name, &options);
+    return make(apply, name, &options, 0, NULL);
+}
+
+int myco__apply_septum_sharded(struct myco__apply *apply)
+{
+    char name[MYCO_STATE_NAME_MAX + 1];
+    struct myco_septum_options options;
+    myco_read_str(&apply->in, name, sizeof name);
+    myco__state_read_options(&apply->in, &options);
+    myco__septum_extras_read(&apply->in, &options);
+    uint64_t policy_version = myco_read_u64(&apply->in);
+    struct myco_sharding *sharding = myco_sharding_read(&apply->in, options.hyphae);
+    make(apply, name, &options, policy_version, sharding);
+    myco_sharding_free(sharding);
+    return 0;
 }
 
 static bool same_promise(const struct myco_septum_options *a, const struct myco_septum_options *b)
@@ -194,13 +231,46 @@ void myco__septa_load(struct myco_state *state, struct myco_reader *in)
     }
 }
 
+/* The section of the feature sharding: for each septum in order, its table as a slice. */
+void myco__sharding_save(const struct myco_state *state, struct myco_buf *out)
+{
+    for (uint32_t i = 0; i < state->septum_count; i++)
+        myco_buf_slice(out, myco_sharding_bytes(state->septa[i]->sharding));
+}
+
+static void read_sharding(struct myco_septum_record *septum, struct myco_reader *in)
+{
+    myco_sharding_free(septum->sharding);
+    septum->sharding = myco_sharding_read(in, septum->options.hyphae);
+}
+
+void myco__sharding_load(struct myco_state *state, struct myco_reader *in)
+{
+    for (uint32_t i = 0; i < state->septum_count && !in->bad; i++)
+        read_sharding(state->septa[i], in);
+}
+
 /* ── Definitions, for manifests ── written as a policy: kind, name of the septum, author, time, and
  * the extras as its source */
+
+static void define_sharding(const struct myco_septum_record *septum, struct myco_buf *out)
+{
+    struct myco_buf source = {0};
+    if (!septum->sharding) return;
+    myco_buf_slice(&source, myco_sharding_bytes(septum->sharding));
+    myco_buf_str(out, SHARDING_KIND);
+    myco_buf_str(out, septum->name);
+    myco_buf_str(out, "");
+    myco_buf_u64(out, 0);
+    myco_buf_slice(out, myco_buf_as_slice(&source));
+    myco_buf_free(&source);
+}
 
 void myco__septa_define(const struct myco_state *state, struct myco_buf *out)
 {
     for (uint32_t i = 0; i < state->septum_count; i++) {
         const struct myco_septum_record *septum = state->septa[i];
+        define_sharding(septum, out);
         if (myco_septum_options_plain(&septum->options)) continue;
         struct myco_buf extras = {0};
         myco__septum_extras_write(&extras, &septum->options);
@@ -215,10 +285,12 @@ void myco__septa_define(const struct myco_state *state, struct myco_buf *out)
 
 /* The cluster begins with the feature then: every node that is of it from its first command knows
  * these options, and others are told to be too old. */
-static void feature_begins(struct myco_state *state)
+void myco__restore_feature(struct myco_state *state, enum myco_feature feature)
 {
-    uint64_t needed =
-        MYCO_FEATURE_BIT(MYCO_FEATURE_FEATURES) | MYCO_FEATURE_BIT(MYCO_FEATURE_SEPTUM_OPTIONS);
+    uint64_t needed = MYCO_FEATURE_BIT(MYCO_FEATURE_FEATURES) | MYCO_FEATURE_BIT(feature);
+    /* A snapshot holds the sharding policy only together with all older kinds. */
+    if (feature == MYCO_FEATURE_SHARDING)
+        needed |= MYCO_FEATURE_BIT(MYCO_FEATURE_PROCESSORS) | MYCO_FEATURE_BIT(MYCO_FEATURE_FLEET);
     if ((state->features_active & needed) == needed) return;
     state->features_active |= needed;
     if (state->events.on_features)
@@ -230,7 +302,8 @@ bool myco__septa_restore(struct myco__apply *apply)
     struct myco_reader in = apply->in;
     char kind[32], name[MYCO_STATE_NAME_MAX + 1], author[MYCO_STATE_NAME_MAX + 1];
     myco_read_str(&in, kind, sizeof kind);
-    if (in.bad || strcmp(kind, PSEUDO_KIND) != 0) return false;
+    bool is_sharding = !in.bad && strcmp(kind, SHARDING_KIND) == 0;
+    if (in.bad || (!is_sharding && strcmp(kind, PSEUDO_KIND) != 0)) return false;
     myco_read_str(&in, name, sizeof name);
     myco_read_str(&in, author, sizeof author);
     myco_read_u64(&in);
@@ -239,8 +312,12 @@ bool myco__septa_restore(struct myco__apply *apply)
     struct myco_septum_record *septum = myco_state_septum_named(apply->state, name);
     apply->in = in;
     if (in.bad || !septum) return true;
-    myco__septum_extras_read(&extras, &septum->options);
-    feature_begins(apply->state);
+    if (is_sharding)
+        read_sharding(septum, &extras);
+    else
+        myco__septum_extras_read(&extras, &septum->options);
+    myco__restore_feature(
+        apply->state, is_sharding ? MYCO_FEATURE_SHARDING : MYCO_FEATURE_SEPTUM_OPTIONS);
     tell(apply->state, septum);
     return true;
 }

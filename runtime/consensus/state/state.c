@@ -22,6 +22,7 @@ static void free_septum(struct myco_septum_record *septum)
 {
     myco_free(septum->hyphae);
     myco_free(septum->subjects);
+    myco_sharding_free(septum->sharding);
     myco_free(septum);
 }
 
@@ -183,6 +184,7 @@ void myco__state_septum_remove(struct myco_state *state, struct myco_septum_reco
  * hypha. */
 uint32_t myco_hypha_of(const struct myco_septum_record *septum, struct myco_slice key)
 {
+    if (septum->sharding) return myco_sharding_shard(septum->sharding, key);
     return myco_hypha_at(septum->options.hyphae, key, myco_hash(key.data, key.size));
 }
 

@@ -20,6 +20,7 @@
 #include "consensus/state/locks.h"
 #include "consensus/state/policy.h"
 #include "consensus/state/septum.h"
+#include "consensus/state/sharding.h"
 #include "store/hypha.h"
 #include "wire/feature.h"
 
@@ -66,6 +67,7 @@
     X(STORE, 112, STORE_IDENTITY)          /* binds, claims or releases the object store */        \
     X(SEPTUM_RESTORE, 113, STORE_IDENTITY) /* creates a septum from a backup */                    \
     X(SEPTUM_DELETE, 42, DELETION)         /* it is gone, with all that was in it; its id stays */ \
+    X(SEPTUM_SHARDED, 114, SHARDING)       /* creates a septum with a sharding table */            \
     X(RING, 28, KEYRING)                   /* the ring of gossip's keys, a compare-and-set */      \
     X(CAMPAIGN_WITH, 29, CAMPAIGN_OPTIONS) /* stands, with a priority and labels */                \
     X(LOCK, 30, LOCKS)                     /* asks for a lock, or comes to a barrier */            \
@@ -145,6 +147,7 @@ struct myco_septum_record {
     uint64_t version; /* of the options: how often they were changed */
     struct myco_septum_options options;
     struct myco_hypha_record *hyphae;
+    struct myco_sharding *sharding; /* Owned. NULL: keys are hashed. */
     struct myco_septum_source source;
     char *subjects; /* owned; of a stream: "orders.> invoices.*" are kept in it; NULL: none */
 };
@@ -397,6 +400,12 @@ void myco_command_septum_make(
 /* version_before: of the options that these replace. */
 void myco_command_septum_alter(struct myco_buf *out, const char *name, uint64_t version_before,
     const struct myco_septum_options *options);
+/* Follows myco_command_septum_make(). `policy_version` is the version that produced the table. */
+void myco_command_septum_sharded(
+    struct myco_buf *out, uint64_t policy_version, struct myco_slice table);
+/* The sharding policy that applies to such a septum. NULL: its keys are hashed. */
+const struct myco_policy_version *myco_state_sharding_policy(
+    const struct myco_state *state, const char *name, const struct myco_septum_options *options);
 void myco_command_septum_delete(struct myco_buf *out, uint64_t id);
 /* In place of all that the stream had; "": none. */
 void myco_command_subjects(struct myco_buf *out, const char *stream, const char *subjects);

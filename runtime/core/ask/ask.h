@@ -30,6 +30,9 @@ void core_septum_open(struct myco_core *core, const char *name, const char *defa
  * way round; or it is the runtime's own. */
 void core_septum_delete(struct myco_core *core, const char *name, bool stream, unsigned timeout_ms,
     myco_result_cb cb, void *data);
+/* Evaluates the sharding policy for such a septum, and appends the encoded table to `table`. */
+int core_sharding_ask(struct myco_core *core, const char *name,
+    const struct myco_septum_options *options, struct myco_buf *table, struct myco_err *err);
 void core_septa_close(struct myco_core *core);
 
 /* ── client.c ── */

@@ -65,8 +65,12 @@ static const char *find_hypha(const struct myco_core *core, uint64_t septum_id,
     const struct myco_septum_record *septum = myco_state_septum(core->state, septum_id);
     for (uint32_t i = 1; septum && i < count; i++)
         if (myco_hypha_of(septum, changes[i].key) != myco_hypha_of(septum, changes[0].key))
-            return "the keys are in different shards: give them the same {tag}, as in {u:7}.cart, "
-                   "{u:7}.total";
+            return septum->sharding
+                       ? "the keys are in different shards: use keys that the septum's "
+                         "sharding policy puts into one shard"
+                       : "the keys are in different shards: give them the same {tag}, as in "
+                         "{u:7}.cart, "
+                         "{u:7}.total";
     return NULL;
 }
 

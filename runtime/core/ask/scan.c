@@ -9,6 +9,13 @@
 #define SCAN_LIMIT_MAX 10000
 #define SCAN_BYTES_MAX (4u * 1024 * 1024)
 
+/* Gives, for each shard, whether it can hold the prefix. An unknown septum counts as one shard. */
+static bool *select_shards(const struct myco_septum_record *record, struct myco_slice prefix)
+{
+    return record ? myco_sharding_select(record->sharding, record->options.hyphae, prefix)
+                  : myco_sharding_select(NULL, 1, prefix);
+}
+
 /* ── counting: every hypha's primary, added up ── */
 
 struct count {
@@ -40,11 +47,14 @@ void myco_core_count(struct myco_core *core, uint64_t septum, struct myco_slice 
 {
     const struct myco_septum_record *record = myco_state_septum(core->state, septum);
     struct count *count = myco_alloc(sizeof *count);
-    count->left = record ? record->options.hyphae : 1;
+    uint32_t shards = record ? record->options.hyphae : 1;
+    bool *selected = select_shards(record, prefix);
+    for (uint32_t h = 0; h < shards; h++) count->left += selected[h];
     enum myco_request what = prefix.size ? MYCO_REQUEST_COUNT_PREFIX : MYCO_REQUEST_COUNT;
     count->cb = cb;
     count->data = data;
-    for (uint32_t h = 0, n = count->left; h < n; h++) {
+    for (uint32_t h = 0; h < shards; h++) {
+        if (!selected[h]) continue;
         struct core_op *op =
             core_op_new(core, what, record ? septum : 0, timeout_ms, counted, count);
         op->hypha = h;
@@ -52,6 +62,7 @@ void myco_core_count(struct myco_core *core, uint64_t septum, struct myco_slice 
         myco_buf_bytes(&op->key, prefix.data, prefix.size);
         core_op_start(op);
     }
+    myco_free(selected);
 }
 
 /* ── scanning: hypha by hypha ── the cursor is the hypha (u32) and the last key */
@@ -61,12 +72,18 @@ struct scan {
     uint64_t septum, deadline_ns;
     struct myco_buf prefix, after, items;
     uint32_t hypha, hyphae, limit, count;
+    bool *selected; /* For each shard, whether it can hold the prefix. */
     bool keys_only;
     myco_page_cb cb;
     void *data;
 };
 
 static void scan_next(struct scan *scan);
+
+static void skip_unselected(struct scan *scan)
+{
+    while (scan->hypha < scan->hyphae && !scan->selected[scan->hypha]) scan->hypha++;
+}
 
 static void scan_end(struct scan *scan, int status, const char *message)
 {
@@ -96,6 +113,7 @@ static void scan_end(struct scan *scan, int status, const char *message)
     myco_buf_free(&scan->prefix);
     myco_buf_free(&scan->after);
     myco_buf_free(&scan->items);
+    myco_free(scan->selected);
     myco_free(scan);
 }
 
@@ -132,6 +150,7 @@ static void scanned(const struct myco_result *result, void *data)
         myco_buf_bytes(&scan->after, last.data, last.size);
     } else {
         scan->hypha++;
+        skip_unselected(scan);
     }
     if (scan->hypha >= scan->hyphae || scan->count >= scan->limit ||
         scan->items.size >= SCAN_BYTES_MAX)
@@ -176,7 +195,9 @@ void myco_core_scan(struct myco_core *core, uint64_t septum, struct myco_slice p
         struct myco_reader in = myco_reader(cursor.data, cursor.size);
         scan->hypha = myco_read_u32(&in);
         myco_buf_bytes(&scan->after, in.at, myco_read_left(&in));
-        if (scan->hypha >= scan->hyphae) scan->hypha = scan->hyphae - 1;
     }
+    scan->selected = select_shards(record, prefix);
+    skip_unselected(scan);
+    if (scan->hypha >= scan->hyphae) scan->hypha = scan->hyphae - 1;
     scan_next(scan);
 }

@@ -3,6 +3,7 @@
 
 #include "base/hash.h"
 #include "base/text.h"
+#include "consensus/state/policy_docs.h"
 #include "core/ask/ask.h"
 #include "core/look/witness.h"
 #include "core/member/member.h"
@@ -113,7 +114,9 @@ static void look_again(const struct myco_result *result, void *data)
     struct myco_err err = {0};
     const struct myco_septum_record *septum =
         myco_state_septum_named(search->core->state, search->name);
-    if (result->status == MYCO_EVERSION && myco_now_ms(search->core->env) < search->until_ms) {
+    bool is_early =
+        result->status == MYCO_EVERSION || (search->spec && result->status == MYCO_ECONFLICT);
+    if (is_early && myco_now_ms(search->core->env) < search->until_ms) {
         myco_timer_start(&search->timer, FEATURE_MS, 0);
         return;
     }
@@ -131,6 +134,40 @@ static void look_again(const struct myco_result *result, void *data)
     end_search(search, &found);
 }
 
+int core_sharding_ask(struct myco_core *core, const char *name,
+    const struct myco_septum_options *options, struct myco_buf *table, struct myco_err *err)
+{
+    struct myco_buf world = {0}, result = {0};
+    msgpack_packer pack;
+    if (!myco_state_sharding_policy(core->state, name, options)) return 0;
+    myco_pack_init(&pack, &world);
+    msgpack_pack_map(&pack, 3);
+    myco_pack_key_str(&pack, "septum", name);
+    myco_pack_key_str(&pack, "kind", options->kind == MYCO_SEPTUM_DURABLE ? "durable" : "cache");
+    myco_pack_key_u64(&pack, "hyphae", options->hyphae);
+    int rc = myco_core_ask_policy(core, "sharding", myco_buf_as_slice(&world), &result, err);
+    if (!rc) rc = myco_sharding_compile(myco_buf_as_slice(&result), options->hyphae, table, err);
+    myco_buf_free(&world);
+    myco_buf_free(&result);
+    return rc ? myco_err_wrap(err, "the sharding policy failed") : 0;
+}
+
+/* Returns false if the policy failed, which ends the search. */
+static bool write_sharded(struct search *search, uint64_t policy_version, struct myco_buf *body)
+{
+    struct myco_buf table = {0};
+    struct myco_err err = {0};
+    int rc = core_sharding_ask(search->core, search->name, &search->options, &table, &err);
+    if (rc) {
+        end_search(search, &(struct myco_result){.status = rc, .message = err.message});
+    } else {
+        myco_command_septum_make(body, search->name, &search->options);
+        myco_command_septum_sharded(body, policy_version, myco_buf_as_slice(&table));
+    }
+    myco_buf_free(&table);
+    return rc == 0;
+}
+
 static void ask(void *data)
 {
     struct search *search = data;
@@ -138,7 +175,13 @@ static void ask(void *data)
     struct myco_buf body = {0};
     uint64_t now = myco_now_ms(core->env);
     uint8_t kind = MYCO_COMMAND_BARRIER;
-    if (search->found) {
+    bool creates = search->spec && !myco_state_septum_named(core->state, search->name);
+    const struct myco_policy_version *sharding =
+        creates ? myco_state_sharding_policy(core->state, search->name, &search->options) : NULL;
+    if (sharding) {
+        kind = MYCO_COMMAND_SEPTUM_SHARDED;
+        if (!write_sharded(search, sharding->version, &body)) return;
+    } else if (search->found) {
         kind = MYCO_COMMAND_SEPTUM_DELETE;
         myco_command_septum_delete(&body, search->found);
     } else if (search->spec && myco_septum_options_plain(&search->options)) {

@@ -219,7 +219,10 @@ static void pack_use(msgpack_packer *pack, struct myco_core *core, uint64_t sept
 static void pack_septum(
     msgpack_packer *pack, struct myco_core *core, const struct myco_septum_record *septum)
 {
-    msgpack_pack_map(pack, septum->subjects ? 12 : 11);
+    char sharding[64];
+    msgpack_pack_map(pack, septum->subjects ? 13 : 12);
+    myco_pack_key_str(
+        pack, "sharding", myco_sharding_describe(septum->sharding, sharding, sizeof sharding));
     myco_pack_key_str(pack, "name", septum->name);
     if (septum->subjects) myco_pack_key_str(pack, "subjects", septum->subjects);
     myco_pack_key_u64(pack, "version", septum->version);

@@ -37,8 +37,12 @@ static int submit(const struct restore *restore, const struct myco_manifest *man
         return myco_err(err, MYCO_EEXISTS,
             "septum %s exists. Choose another name with --as, or replace it with --force",
             restore->name);
+    if (saved->sharding && !myco_state_feature(restore->core->state, MYCO_FEATURE_SHARDING))
+        return myco_err(err, MYCO_EVERSION,
+            "it has a sharding policy, which a member does not support yet: see pulse features");
     struct myco_septum_source source = {saved->id, manifest->epoch, manifest->sequence};
     myco_command_septum_restore(&body, restore->name, &saved->options, &source, old ? old->id : 0);
+    if (saved->sharding) myco_buf_slice(&body, myco_sharding_bytes(saved->sharding));
     myco_core_submit(restore->core, MYCO_COMMAND_SEPTUM_RESTORE, &body, restore->timeout_ms,
         restore->cb, restore->data);
     return 0;

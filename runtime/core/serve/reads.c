@@ -83,6 +83,7 @@ struct core_gates {
     struct core_gates *next;
     struct core_reads *reads;
     uint64_t septum;
+    struct myco_sharding *sharding; /* An own copy, because readers can outlive the septum. */
     uint32_t hyphae;
     uint32_t store_min; /* of values that are to be compressed; 0: none is (serve/stored.h) */
     bool straight;      /* none is, and the counter can be asked */
@@ -133,6 +134,7 @@ void core_reads_free(struct core_reads *reads)
     if (!reads) return;
     for (struct core_gates *gates = reads->septa, *next; gates; gates = next) {
         next = gates->next;
+        myco_sharding_free(gates->sharding);
         myco_free(gates);
     }
     myco_map_free(&reads->by_septum);
@@ -174,6 +176,7 @@ struct core_gates *core_gates_of(struct myco_core *core, uint64_t septum)
     gates->reads = core->reads;
     gates->septum = septum;
     gates->hyphae = hyphae;
+    gates->sharding = myco_sharding_copy(record->sharding);
     know_options(gates, &record->options);
     gates->next = core->reads->septa;
     myco_map_put(&core->reads->by_septum, septum, gates);
@@ -260,6 +263,14 @@ void core_gate_time(struct core_hypha *copy)
 }
 
 /* ── reading ── */
+
+static inline uint32_t shard_at(
+    const struct core_gates *gates, struct myco_slice key, uint64_t hash)
+{
+    if (__builtin_expect(gates->sharding != NULL, 0))
+        return myco_sharding_shard(gates->sharding, key);
+    return myco_hypha_at(gates->hyphae, key, hash);
+}
 
 /* The place is anybody's: who finds it taken leaves nothing. */
 static __attribute__((noinline)) void leave_sample(
@@ -371,7 +382,7 @@ static inline void begin(
     struct core_gates *gates, struct myco_slice key, uint64_t hash, struct reading *reading)
 {
     reading->hash = hash;
-    reading->gate = &gates->gates[myco_hypha_at(gates->hyphae, key, hash)];
+    reading->gate = &gates->gates[shard_at(gates, key, hash)];
     reading->turn = LOAD(&reading->gate->turn);
     reading->table = reading->turn % 2 ? LOAD(&reading->gate->table) : NULL;
     reading->kind = LOOK(&reading->gate->kind);
@@ -491,7 +502,7 @@ static inline __attribute__((always_inline)) bool read_quickly(struct core_gates
     struct myco_slice key, uint64_t hash, bool hinted, struct myco_value *value,
     struct myco_visitor *visitor)
 {
-    struct core_gate *gate = &gates->gates[myco_hypha_at(gates->hyphae, key, hash)];
+    struct core_gate *gate = &gates->gates[shard_at(gates, key, hash)];
     struct myco_table_item item;
 
     uint64_t turn = LOAD(&gate->turn);
@@ -565,7 +576,7 @@ bool core_reads_store(
 
 uint64_t core_reads_leader(const struct core_gates *gates, struct myco_slice key, uint32_t *hypha)
 {
-    *hypha = myco_hypha_at(gates->hyphae, key, myco_hash(key.data, key.size));
+    *hypha = shard_at(gates, key, myco_hash(key.data, key.size));
     return LOOK(&gates->gates[*hypha].leader);
 }
 

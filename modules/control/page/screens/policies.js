@@ -20,6 +20,7 @@ const SAYS = {
   balance: "Rebalancing rate",
   persistence: "Object store uploads",
   topology: "Connections between nodes",
+  sharding: "Sharding",
   slow_subscriber: "Slow subscribers",
   eviction: "Cache eviction",
   topics: "Subjects stored in streams",

@@ -1,0 +1,24 @@
+-- Sharding: each listed prefix has a shard of its own, and all other keys are hashed over the remaining shards.
+
+return {
+  kind = "sharding",
+  doc = "Reserves shards 0, 1, ... for the given key prefixes, and hashes all other keys.",
+  options = {
+    prefixes = { type = "string", default = "", doc = "comma-separated prefixes; the first one gets shard 0" },
+    septum = { type = "string", default = "", doc = "the only septum to shard in this way; empty means all septa" },
+  },
+
+  shard = function(world, options)
+    if options.septum ~= "" and options.septum ~= world.septum then return { strategy = "hash" } end
+    local pins, count = {}, 0
+    for prefix in options.prefixes:gmatch("[^,]+") do
+      -- In a small septum the prefixes share shards, because one shard must remain for the other keys.
+      pins[prefix], count = count % (world.hyphae - 1), count + 1
+    end
+    return { strategy = "hash", pins = pins }
+  end,
+
+  examples = {
+    { given = { septum = "carts", kind = "durable", hyphae = 64 }, expect = { strategy = "hash", pins = {} } },
+  },
+}

@@ -1,0 +1,23 @@
+-- Sharding: keys with the same segment, such as the tenant in "acme:cart:7", share a shard.
+
+return {
+  kind = "sharding",
+  doc = "Hashes one segment of the key, so that all keys of a tenant share a shard.",
+  options = {
+    segment = { type = "integer", default = 1, doc = "which segment to hash, counted from 1" },
+    separator = { type = "string", default = ":", doc = "the byte between segments" },
+    septum = { type = "string", default = "", doc = "the only septum to shard in this way; empty means all septa" },
+  },
+
+  shard = function(world, options)
+    if options.septum ~= "" and options.septum ~= world.septum then return { strategy = "hash" } end
+    return { strategy = "segment", segment = options.segment, separator = options.separator }
+  end,
+
+  examples = {
+    {
+      given = { septum = "carts", kind = "durable", hyphae = 64 },
+      expect = { strategy = "segment", segment = 1, separator = ":" },
+    },
+  },
+}

@@ -1,0 +1,76 @@
+-- `pulse policy try` for sharding policies: shows how a policy would distribute the keys that the septa hold now.
+
+local listing <const> = require "mycorrizal.listing"
+local policies <const> = require "mycorrizal.policies"
+
+local M <const> = {}
+
+local KEYS_MAX <const> = 100000 -- Keys that are read of each septum.
+
+-- Returns the number of keys in each shard, and whether all keys were read.
+local function count_keys(handle, result, shards)
+  local counts, total, cursor = {}, 0, nil
+  for shard = 1, shards do counts[shard] = 0 end
+  repeat
+    local page, next_cursor, code = handle:page("", cursor, { keys_only = true })
+    if not page then return nil, next_cursor, code end
+    local keys = {}
+    for at = 1, #page, 3 do keys[#keys + 1] = page[at] end
+    for _, shard in ipairs(assert(policies.shards_of(result, shards, keys))) do
+      counts[shard + 1] = counts[shard + 1] + 1
+    end
+    total, cursor = total + #keys, next_cursor
+  until cursor == "" or total >= KEYS_MAX
+  return counts, cursor == ""
+end
+
+local function preview(context, policy, septum)
+  local world <const> = { septum = septum.name, kind = septum.kind, hyphae = septum.hyphae }
+  local result, message, code = policies.ask(policy.kind, policy.name, policy.source, world)
+  if not result then return nil, message, code end
+  local handle
+  handle, message, code = context.node.mycel:septum(septum.name)
+  if not handle then return nil, message, code end
+  local counts, is_complete, failure = count_keys(handle, result, septum.hyphae)
+  if not counts then return nil, is_complete, failure end
+  local row = {
+    septum = septum.name, strategy = result.strategy, hyphae = septum.hyphae, keys = 0, empty = 0,
+    smallest = math.maxinteger, largest = 0, complete = is_complete, counts = counts,
+  }
+  for _, count in ipairs(counts) do
+    row.keys, row.empty = row.keys + count, row.empty + (count == 0 and 1 or 0)
+    row.smallest, row.largest = math.min(row.smallest, count), math.max(row.largest, count)
+  end
+  return row
+end
+
+local function is_stream(septum)
+  for _, option in ipairs(septum.options) do
+    if option.option == "stream" then return option.value == "yes" end
+  end
+end
+
+--- Previews a policy on every septum that it applies to and that the user may read.
+---@param context table of the command
+---@param policy { kind: string, name: string, source: string }
+---@return table? result
+---@return any message
+---@return string? code
+function M.try(context, policy)
+  local septa, message, code = listing.inspect(context.node, "septa")
+  if not septa then return nil, message, code end
+  local rows = {}
+  for _, septum in ipairs(septa) do
+    local applies <const> = septum.name:sub(1, 1) ~= "_" and septum.hyphae > 1 and not is_stream(septum)
+    if applies and context.may("mycel", "read", septum.name) then
+      local row, why, failure = preview(context, policy, septum)
+      if not row then return nil, ("cannot preview septum %s: %s"):format(septum.name, why), failure end
+      rows[#rows + 1] = row
+    end
+  end
+  return {
+    value = rows, columns = { "septum", "strategy", "hyphae", "keys", "smallest", "largest", "empty", "complete" },
+  }
+end
+
+return M

@@ -1,0 +1,400 @@
+/* Tables that map keys to shards.
+ *
+ * The longest pinned prefix of a key decides first. The strategy spreads all other keys over the
+ * shards that have no pin.
+ *
+ *   encoding   u8 strategy, u8 segment, u8 separator
+ *              u32 count, each: slice split            in ascending order
+ *              u32 count, each: slice prefix, u32 shard    in ascending order */
+#include "consensus/state/sharding.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/mem.h"
+#include "consensus/state/policy_docs.h"
+#include "consensus/state/state.h"
+
+#define SEGMENT_MAX 32
+#define NO_PIN      UINT32_MAX
+
+enum strategy { HASH, SEGMENT, RANGE };
+
+/* A split of the ranges, or a pin. */
+struct entry {
+    struct myco_slice key;
+    uint32_t shard;
+    uint32_t parent; /* The longest other pin that is a prefix of this one. */
+};
+
+struct myco_sharding {
+    uint8_t *bytes; /* The encoding. The entries point into it. */
+    size_t size;
+    uint8_t strategy, segment, separator;
+    uint32_t shards, split_count, pin_count, unpinned_count;
+    struct entry *splits, *pins;
+    uint32_t *unpinned;
+};
+
+static int compare(struct myco_slice a, struct myco_slice b)
+{
+    size_t common = a.size < b.size ? a.size : b.size;
+    int order = common ? memcmp(a.data, b.data, common) : 0;
+    return order ? order : (a.size > b.size) - (a.size < b.size);
+}
+
+static bool starts_with(struct myco_slice key, struct myco_slice prefix)
+{
+    return key.size >= prefix.size && compare(myco_bytes(key.data, prefix.size), prefix) == 0;
+}
+
+/* ── Lookups ── */
+
+/* The number of entries that sort before `key` or equal it. */
+static uint32_t rank(const struct entry *entries, uint32_t count, struct myco_slice key)
+{
+    uint32_t low = 0;
+    while (low < count) {
+        uint32_t middle = low + (count - low) / 2;
+        if (compare(entries[middle].key, key) <= 0)
+            low = middle + 1;
+        else
+            count = middle;
+    }
+    return low;
+}
+
+/* Every pin that matches a key is a prefix of the last pin that sorts before that key. */
+static uint32_t longest_pin(const struct entry *pins, uint32_t count, struct myco_slice key)
+{
+    uint32_t at = rank(pins, count, key);
+    at = at ? at - 1 : NO_PIN;
+    while (at != NO_PIN && !starts_with(key, pins[at].key)) at = pins[at].parent;
+    return at;
+}
+
+/* Returns the segment that is hashed, or the whole key if it has too few segments. `is_complete`
+ * says whether a separator ends the segment, so that longer keys have the same one. */
+static struct myco_slice segment_of(
+    const struct myco_sharding *table, struct myco_slice key, bool *is_complete)
+{
+    const uint8_t *bytes = key.data;
+    size_t start = 0;
+    unsigned number = 1;
+    *is_complete = false;
+    for (size_t at = 0; at < key.size; at++) {
+        if (bytes[at] != table->separator) continue;
+        *is_complete = number == table->segment;
+        if (*is_complete) return myco_bytes(bytes + start, at - start);
+        number++;
+        start = at + 1;
+    }
+    return start && number == table->segment ? myco_bytes(bytes + start, key.size - start) : key;
+}
+
+static uint32_t range_shard(const struct myco_sharding *table, uint32_t range)
+{
+    return table->unpinned[range % table->unpinned_count];
+}
+
+static uint32_t hash_shard(const struct myco_sharding *table, struct myco_slice part)
+{
+    uint64_t hash = myco_hash(part.data, part.size);
+    return table->unpinned[myco__hypha_tagged(table->unpinned_count, part, hash)];
+}
+
+uint32_t myco_sharding_shard(const struct myco_sharding *table, struct myco_slice key)
+{
+    bool is_complete;
+    uint32_t pin = longest_pin(table->pins, table->pin_count, key);
+    if (pin != NO_PIN) return table->pins[pin].shard;
+    if (table->strategy == RANGE)
+        return range_shard(table, rank(table->splits, table->split_count, key));
+    if (table->strategy == SEGMENT) key = segment_of(table, key, &is_complete);
+    return hash_shard(table, key);
+}
+
+static void select_unpinned(
+    const struct myco_sharding *table, struct myco_slice prefix, bool *selected)
+{
+    bool is_complete = false;
+    if (table->strategy == RANGE) {
+        uint32_t range = rank(table->splits, table->split_count, prefix);
+        selected[range_shard(table, range)] = true;
+        while (range < table->split_count && starts_with(table->splits[range].key, prefix))
+            selected[range_shard(table, ++range)] = true;
+        return;
+    }
+    if (table->strategy == SEGMENT) prefix = segment_of(table, prefix, &is_complete);
+    if (is_complete) {
+        selected[hash_shard(table, prefix)] = true;
+        return;
+    }
+    for (uint32_t i = 0; i < table->unpinned_count; i++) selected[table->unpinned[i]] = true;
+}
+
+bool *myco_sharding_select(
+    const struct myco_sharding *table, uint32_t shards, struct myco_slice prefix)
+{
+    bool *selected = myco_alloc(shards * sizeof *selected);
+    if (!table) {
+        for (uint32_t i = 0; i < shards; i++) selected[i] = true;
+        return selected;
+    }
+    for (uint32_t i = rank(table->pins, table->pin_count, prefix);
+         i < table->pin_count && starts_with(table->pins[i].key, prefix); i++)
+        selected[table->pins[i].shard] = true;
+    uint32_t pin = longest_pin(table->pins, table->pin_count, prefix);
+    if (pin != NO_PIN)
+        selected[table->pins[pin].shard] = true;
+    else
+        select_unpinned(table, prefix, selected);
+    return selected;
+}
+
+/* ── Decoding ── */
+
+static struct entry *read_entries(struct myco_reader *in, bool are_pins, uint32_t *count)
+{
+    *count = myco_read_u32(in);
+    if (*count > myco_read_left(in) / 4) in->bad = true;
+    if (in->bad) *count = 0;
+    struct entry *entries = myco_alloc((*count + 1) * sizeof *entries);
+    for (uint32_t i = 0; i < *count && !in->bad; i++) {
+        entries[i].key = myco_read_slice(in);
+        if (!entries[i].key.size || (i && compare(entries[i - 1].key, entries[i].key) >= 0))
+            in->bad = true;
+        if (!are_pins || in->bad) continue;
+        entries[i].shard = myco_read_u32(in);
+        entries[i].parent = longest_pin(entries, i, entries[i].key);
+    }
+    return entries;
+}
+
+static bool list_unpinned(struct myco_sharding *table)
+{
+    uint32_t *slots = table->unpinned = myco_alloc(table->shards * sizeof *slots);
+    for (uint32_t i = 0; i < table->pin_count; i++) {
+        if (table->pins[i].shard >= table->shards) return false;
+        slots[table->pins[i].shard] = NO_PIN;
+    }
+    for (uint32_t shard = 0; shard < table->shards; shard++)
+        if (slots[shard] != NO_PIN) slots[table->unpinned_count++] = shard;
+    return table->unpinned_count > 0;
+}
+
+bool myco_sharding_decode(struct myco_slice bytes, uint32_t shards, struct myco_sharding **given)
+{
+    *given = NULL;
+    if (!bytes.size) return true;
+    if (bytes.size > MYCO_SHARDING_SIZE_MAX || !shards || shards > MYCO_HYPHAE_MAX) return false;
+    struct myco_sharding *table = myco_alloc(sizeof *table);
+    table->bytes = myco_memdup(bytes.data, bytes.size);
+    table->size = bytes.size;
+    struct myco_reader in = myco_reader(table->bytes, bytes.size);
+    table->shards = shards;
+    table->strategy = myco_read_u8(&in);
+    table->segment = myco_read_u8(&in);
+    table->separator = myco_read_u8(&in);
+    table->splits = read_entries(&in, false, &table->split_count);
+    table->pins = read_entries(&in, true, &table->pin_count);
+    bool is_valid = myco_read_done(&in) && table->strategy <= RANGE && list_unpinned(table);
+    if (is_valid)
+        *given = table;
+    else
+        myco_sharding_free(table);
+    return is_valid;
+}
+
+struct myco_sharding *myco_sharding_read(struct myco_reader *in, uint32_t shards)
+{
+    struct myco_sharding *table = NULL;
+    struct myco_slice bytes = myco_read_slice(in);
+    if (!in->bad && !myco_sharding_decode(bytes, shards, &table)) in->bad = true;
+    return table;
+}
+
+struct myco_sharding *myco_sharding_copy(const struct myco_sharding *table)
+{
+    struct myco_sharding *copy = NULL;
+    if (table) myco_sharding_decode(myco_sharding_bytes(table), table->shards, &copy);
+    return copy;
+}
+
+void myco_sharding_free(struct myco_sharding *table)
+{
+    if (!table) return;
+    myco_free(table->bytes);
+    myco_free(table->splits);
+    myco_free(table->pins);
+    myco_free(table->unpinned);
+    myco_free(table);
+}
+
+struct myco_slice myco_sharding_bytes(const struct myco_sharding *table)
+{
+    return table ? myco_bytes(table->bytes, table->size) : myco_bytes(NULL, 0);
+}
+
+const char *myco_sharding_describe(const struct myco_sharding *table, char *out, size_t size)
+{
+    char pins[40] = "";
+    if (table && table->pin_count) snprintf(pins, sizeof pins, ", pins: %u", table->pin_count);
+    if (!table || table->strategy == HASH)
+        snprintf(out, size, "hash%s", pins);
+    else if (table->strategy == SEGMENT)
+        snprintf(out, size, "segment %u%s", table->segment, pins);
+    else
+        snprintf(out, size, "%u ranges%s", table->split_count + 1, pins);
+    return out;
+}
+
+/* ── Compiling a policy's result ── */
+
+/* Returns an empty slice for anything but a string. */
+static struct myco_slice string_of(const msgpack_object *object)
+{
+    if (object->type == MSGPACK_OBJECT_STR)
+        return myco_bytes(object->via.str.ptr, object->via.str.size);
+    if (object->type == MSGPACK_OBJECT_BIN)
+        return myco_bytes(object->via.bin.ptr, object->via.bin.size);
+    return myco_bytes(NULL, 0);
+}
+
+/* An empty Lua table can arrive as a list or as a map. */
+static bool is_empty(const msgpack_object *object)
+{
+    return !object || (object->type == MSGPACK_OBJECT_ARRAY && !object->via.array.size) ||
+           (object->type == MSGPACK_OBJECT_MAP && !object->via.map.size);
+}
+
+static int check_fields(const msgpack_object *result, struct myco_err *err)
+{
+    static const char *const names[] = {"strategy", "segment", "separator", "splits", "pins"};
+    if (result->type != MSGPACK_OBJECT_MAP)
+        return myco_err(err, MYCO_EPOLICY, "the result is not a table with the field 'strategy'");
+    for (uint32_t i = 0; i < result->via.map.size; i++) {
+        const msgpack_object *key = &result->via.map.ptr[i].key;
+        struct myco_slice name = string_of(key);
+        bool known = false;
+        for (size_t n = 0; n < sizeof names / sizeof *names; n++)
+            known |= myco_doc_is(key, names[n]);
+        if (!known)
+            return myco_err(err, MYCO_EPOLICY,
+                "unknown field '%.*s': use strategy, segment, separator, splits or pins",
+                (int)name.size, name.size ? (const char *)name.data : "");
+    }
+    return 0;
+}
+
+static int compile_strategy(
+    const msgpack_object *result, struct myco_buf *out, struct myco_err *err)
+{
+    const msgpack_object *strategy = myco_doc_get(result, "strategy");
+    const msgpack_object *segment = myco_doc_get(result, "segment");
+    const msgpack_object *separator = myco_doc_get(result, "separator");
+    bool by_segment = myco_doc_is(strategy, "segment"), by_range = myco_doc_is(strategy, "range");
+    struct myco_slice byte = separator ? string_of(separator) : myco_str(":");
+    uint64_t number = 1;
+    if (!by_segment && !by_range && !myco_doc_is(strategy, "hash"))
+        return myco_err(err, MYCO_EPOLICY, "strategy must be \"hash\", \"segment\" or \"range\"");
+    if (!by_segment && (segment || separator))
+        return myco_err(err, MYCO_EPOLICY, "segment and separator require strategy = \"segment\"");
+    if (!by_range && myco_doc_get(result, "splits"))
+        return myco_err(err, MYCO_EPOLICY, "splits requires strategy = \"range\"");
+    if (segment && (!myco_doc_u64(segment, &number) || number < 1 || number > SEGMENT_MAX))
+        return myco_err(err, MYCO_EPOLICY, "segment must be an integer from 1 to %d", SEGMENT_MAX);
+    if (byte.size != 1)
+        return myco_err(err, MYCO_EPOLICY, "separator must be a string of one byte");
+    myco_buf_u8(out, by_segment ? SEGMENT : by_range ? RANGE : HASH);
+    myco_buf_u8(out, (uint8_t)number);
+    myco_buf_bytes(out, byte.data, 1);
+    return 0;
+}
+
+static int compile_splits(const msgpack_object *splits, struct myco_buf *out, struct myco_err *err)
+{
+    struct myco_slice previous = {NULL, 0};
+    if (!is_empty(splits) && splits->type != MSGPACK_OBJECT_ARRAY)
+        return myco_err(err, MYCO_EPOLICY, "splits must be a list of keys");
+    uint32_t count = is_empty(splits) ? 0 : splits->via.array.size;
+    myco_buf_u32(out, count);
+    for (uint32_t i = 0; i < count; i++) {
+        struct myco_slice split = string_of(&splits->via.array.ptr[i]);
+        if (compare(previous, split) >= 0)
+            return myco_err(err, MYCO_EPOLICY,
+                "split %u must be a non-empty string that sorts after the previous split", i + 1);
+        myco_buf_slice(out, split);
+        previous = split;
+    }
+    return 0;
+}
+
+static int compare_entries(const void *a, const void *b)
+{
+    return compare(((const struct entry *)a)->key, ((const struct entry *)b)->key);
+}
+
+static int compile_pins(
+    const msgpack_object *pins, uint32_t shards, struct myco_buf *out, struct myco_err *err)
+{
+    if (!is_empty(pins) && pins->type != MSGPACK_OBJECT_MAP)
+        return myco_err(err, MYCO_EPOLICY, "pins must be a table that maps prefixes to shards");
+    uint32_t count = is_empty(pins) ? 0 : pins->via.map.size;
+    struct entry *entries = myco_alloc((count + 1) * sizeof *entries);
+    int rc = 0;
+    for (uint32_t i = 0; i < count && !rc; i++) {
+        struct myco_slice prefix = string_of(&pins->via.map.ptr[i].key);
+        uint64_t shard = 0;
+        if (!prefix.size)
+            rc = myco_err(err, MYCO_EPOLICY, "a pinned prefix must be a non-empty string");
+        else if (!myco_doc_u64(&pins->via.map.ptr[i].val, &shard) || shard >= shards)
+            rc = myco_err(err, MYCO_EPOLICY, "prefix '%.*s' must be pinned to a shard from 0 to %u",
+                (int)prefix.size, (const char *)prefix.data, shards - 1);
+        entries[i] = (struct entry){.key = prefix, .shard = (uint32_t)shard};
+    }
+    qsort(entries, count, sizeof *entries, compare_entries);
+    myco_buf_u32(out, count);
+    for (uint32_t i = 0; i < count; i++) {
+        myco_buf_slice(out, entries[i].key);
+        myco_buf_u32(out, entries[i].shard);
+    }
+    myco_free(entries);
+    return rc;
+}
+
+static int compile(
+    const msgpack_object *result, uint32_t shards, struct myco_buf *out, struct myco_err *err)
+{
+    struct myco_sharding *table;
+    int rc = check_fields(result, err);
+    if (!rc) rc = compile_strategy(result, out, err);
+    if (!rc) rc = compile_splits(myco_doc_get(result, "splits"), out, err);
+    if (!rc) rc = compile_pins(myco_doc_get(result, "pins"), shards, out, err);
+    if (rc) return rc;
+    if (out->failed || out->size > MYCO_SHARDING_SIZE_MAX)
+        return myco_err(err, MYCO_EPOLICY, "the splits and pins are larger than 64 KiB");
+    if (!myco_sharding_decode(myco_buf_as_slice(out), shards, &table))
+        return myco_err(
+            err, MYCO_EPOLICY, "all %u shards are pinned: leave one for the other keys", shards);
+    if (table->strategy == HASH && !table->pin_count) myco_buf_clear(out);
+    myco_sharding_free(table);
+    return 0;
+}
+
+int myco_sharding_compile(
+    struct myco_slice result, uint32_t shards, struct myco_buf *out, struct myco_err *err)
+{
+    struct myco_buf bytes = {0};
+    msgpack_unpacked doc;
+    msgpack_unpacked_init(&doc);
+    int rc = msgpack_unpack_next(&doc, result.data, result.size, NULL) == MSGPACK_UNPACK_SUCCESS
+                 ? compile(&doc.data, shards, &bytes, err)
+                 : myco_err(err, MYCO_EPOLICY, "the result cannot be decoded");
+    if (!rc && bytes.size) myco_buf_bytes(out, bytes.data, bytes.size);
+    msgpack_unpacked_destroy(&doc);
+    myco_buf_free(&bytes);
+    return rc;
+}

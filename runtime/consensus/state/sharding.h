@@ -1,0 +1,33 @@
+/* The mapping of keys to shards: the result of a `sharding` policy, compiled to a table. A table
+ * never changes. NULL stands for the default, which hashes the whole key or its {tag}. */
+#ifndef MYCO_CONSENSUS_STATE_SHARDING_H
+#define MYCO_CONSENSUS_STATE_SHARDING_H
+
+#include "base/buf.h"
+#include "base/err.h"
+
+#define MYCO_SHARDING_SIZE_MAX (64 * 1024) /* Bytes of an encoded table. */
+
+struct myco_sharding;
+
+/* Validates a policy's result (MessagePack), and appends its encoding to `out`. The default mapping
+ * has an empty encoding. Fails with EPOLICY. */
+int myco_sharding_compile(
+    struct myco_slice result, uint32_t shards, struct myco_buf *out, struct myco_err *err);
+/* Gives the table of an encoding. Returns false if the encoding is malformed. */
+bool myco_sharding_decode(struct myco_slice bytes, uint32_t shards, struct myco_sharding **table);
+/* Reads a slice and decodes it. A malformed one sets `in->bad`. */
+struct myco_sharding *myco_sharding_read(struct myco_reader *in, uint32_t shards);
+struct myco_sharding *myco_sharding_copy(const struct myco_sharding *table);
+void myco_sharding_free(struct myco_sharding *table);
+struct myco_slice myco_sharding_bytes(const struct myco_sharding *table); /* Lends the encoding. */
+const char *myco_sharding_describe(const struct myco_sharding *table, char *out, size_t size);
+
+/* `table` must not be NULL. May be called from any thread. */
+uint32_t myco_sharding_shard(const struct myco_sharding *table, struct myco_slice key);
+/* Gives an array that says for each shard whether it can hold a key with this prefix. At least one
+ * shard can. */
+bool *myco_sharding_select(
+    const struct myco_sharding *table, uint32_t shards, struct myco_slice prefix);
+
+#endif

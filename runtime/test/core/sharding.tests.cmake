@@ -1,0 +1,3 @@
+if(TARGET myco_node)
+  myco_test(sharding LAYERS node)
+endif()

@@ -87,6 +87,28 @@ function Mycel.alter(self, name, options, if_version)
   return task.await(core.septum_alter, rawget(self, "node").handle, name, if_version, spec(options), 0)
 end
 
+--- Starts to reshard a septum with the active sharding policy, while it serves. The cluster completes the work in the
+--- background. `node:inspect("septa/NAME").reshard` shows the progress.
+---@param name string
+---@param hyphae integer? The new number of shards. By default, the number stays the same.
+---@return integer? layout The value that `reshard.layout` has once the new shards serve.
+---@return string? message
+---@return string? code
+function Mycel.reshard(self, name, hyphae)
+  return task.await(core.septum_reshard, rawget(self, "node").handle, name, hyphae or 0, false)
+end
+
+--- Cancels the resharding of a septum, unless the new shards already serve.
+---@param name string
+---@return true?
+---@return string? message
+---@return string? code
+function Mycel.cancel_reshard(self, name)
+  local done, message, code = task.await(core.septum_reshard, rawget(self, "node").handle, name, 0, true)
+  if not done then return nil, message, code end
+  return true
+end
+
 --- Deletes a septum and all its data on all nodes. A new septum with the same name starts empty.
 ---@param name string
 ---@param options { timeout: number|string? }?

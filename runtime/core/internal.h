@@ -64,6 +64,7 @@ struct myco_core {
     struct core_scripts *scripts;
     struct core_nap *nap;
     struct core_latency *latency;
+    struct core_reshard *reshard;
 
     struct myco_map up; /* peer → struct core_peer: those that are up */
     struct myco_timer tick, freeing;

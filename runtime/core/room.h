@@ -49,7 +49,7 @@ struct core_room {
     void (*free)(struct myco_core *core);
 };
 
-#define CORE_ROOMS 13
+#define CORE_ROOMS 14
 extern const struct core_room *const core_rooms[CORE_ROOMS];
 
 /* CORE_TELL(tick, core): each room that wants to hear it, from the first to the last. */

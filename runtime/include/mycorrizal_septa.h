@@ -118,6 +118,30 @@ MYCO_API int myco_septum_alter_async(struct myco *node, const char *name, const 
 MYCO_API int myco_septum_alter_if_async(struct myco *node, const char *name, uint64_t version,
     const char *spec, unsigned timeout_ms, myco_result_cb cb, void *data);
 
+/* Starts to reshard a septum while it serves, to `hyphae` shards and with the active sharding policy.
+ * A `hyphae` of 0 keeps the number of shards. The call returns when the cluster has recorded the
+ * request, and the cluster then completes it even if this node stops. Handles and watches stay
+ * valid. The field `reshard` of the inspection topic "septa/NAME" shows the progress.
+ *
+ * Fails with MYCO_EBUSY if the septum is already being resharded. Fails with MYCO_EINVAL for a
+ * stream, an internal septum or a Redis database. Fails with MYCO_ENOTFOUND if the septum does not
+ * exist, with MYCO_EPOLICY if the policy fails, and with MYCO_EVERSION if a member is too old. This
+ * function blocks. If you call it on the event-loop thread, it fails with MYCO_EBUSY. */
+MYCO_API int myco_septum_reshard(
+    struct myco *node, const char *name, uint32_t hyphae, struct myco_err *err);
+
+/* Asynchronous form of myco_septum_reshard(). A `timeout_ms` of 0 uses the node's default. May be
+ * called from any thread. The callback runs once on the event-loop thread, unless the call itself
+ * returns an error. */
+MYCO_API int myco_septum_reshard_async(struct myco *node, const char *name, uint32_t hyphae,
+    unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Cancels a resharding, and leaves the septum as it was. Fails with MYCO_ECONFLICT if there is none,
+ * or if the new shards already serve. May be called from any thread. The callback runs once on the
+ * event-loop thread, unless the call itself returns an error. */
+MYCO_API int myco_septum_reshard_cancel_async(
+    struct myco *node, const char *name, unsigned timeout_ms, myco_result_cb cb, void *data);
+
 /* Deletes a septum and all its data on every node. An offline node deletes its replicas when it
  * returns. A new septum with the same name starts empty, and calls with an old handle fail with
  * MYCO_ECLOSED. You can still restore the septum from an earlier backup, for as long as the

@@ -25,6 +25,7 @@ static const struct sim_actor *const actors[] = {
     &sim_disks_actor,
     &sim_latency_actor,
     &sim_acts_actor,
+    &sim_reshard_actor,
 };
 
 #define COUNT (sizeof actors / sizeof *actors)

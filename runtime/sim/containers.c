@@ -308,10 +308,10 @@ static bool look_at_rest(struct sim_containers *containers, unsigned list)
     for (unsigned i = 0; i < containers->world->options.nodes; i++) {
         struct myco_core *core = containers->world->nodes[i].core;
         const struct myco_septum_record *septum =
-            core ? myco_state_septum(core->state, containers->septum) : NULL;
+            core ? myco_state_septum_current(core->state, containers->septum) : NULL;
         if (!septum) continue;
         struct core_hypha *copy =
-            core_hypha_find(core, containers->septum, myco_hypha_of(septum, myco_str(key)));
+            core_hypha_find(core, septum->id, myco_hypha_of(septum, myco_str(key)));
         struct myco_table_item item;
         if (!copy || !myco_hypha_serving(copy->hypha)) continue;
         if (myco_table_find(myco_hypha_table(copy->hypha), myco_str(key), &item))

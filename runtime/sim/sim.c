@@ -40,6 +40,8 @@ const struct myco_option myco_sim_options[] = {
     {"no_faults", MYCO_OPTION_BOOL, COMMAND(no_faults), .doc = "inject no faults"},
     {"disk_faults", MYCO_OPTION_BOOL, RUN(disk_faults),
         .doc = "also simulate slow, full, failing and corrupting disks"},
+    {"reshard", MYCO_OPTION_BOOL, RUN(reshard),
+        .doc = "reshard the septa repeatedly while clients use them"},
     {"all_faults", MYCO_OPTION_BOOL, RUN(all_faults),
         .doc = "inject disk faults and all other faults: partial partitions, flapping and broken "
                "links, datagram floods, suspended machines, corrupt objects, departing nodes, "

@@ -468,10 +468,15 @@ uint64_t myco_hypha_kept_ms(const struct myco_hypha *hypha)
     return hypha->kept_ms;
 }
 
-void myco__hypha_keep_time(struct myco_hypha *hypha)
+void myco_hypha_advance_time(struct myco_hypha *hypha, uint64_t time_ms)
 {
     uint64_t now_ms = myco_hypha_slow_ms(myco_now_ms(hypha->env));
-    if (hypha->log.time_ms > hypha->kept_ms + now_ms) hypha->kept_ms = hypha->log.time_ms - now_ms;
+    if (time_ms > hypha->kept_ms + now_ms) hypha->kept_ms = time_ms - now_ms;
+}
+
+void myco__hypha_keep_time(struct myco_hypha *hypha)
+{
+    myco_hypha_advance_time(hypha, hypha->log.time_ms);
 }
 
 const struct myco_set *myco_hypha_set(const struct myco_hypha *hypha)

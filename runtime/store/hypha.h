@@ -104,6 +104,9 @@ struct myco_write {
      * with has_edited means that the container becomes empty. Used only with a view. */
     const struct myco_container *edited;
     bool has_edited;
+    /* In a group that resharding imports: the version that the key keeps, which is below the log's
+     * first offset. 0 means the record's offset. All members must have the feature `reshard`. */
+    uint64_t version;
     const struct myco_view *view; /* optional; that of a group's first write counts for all */
 };
 
@@ -286,6 +289,11 @@ struct myco_table *myco_hypha_table(const struct myco_hypha *hypha);
 uint64_t myco_hypha_fence(const struct myco_hypha *hypha, struct myco_slice name);
 /* Primary: the highest that it was shown, committed or not: lower ones will be refused. */
 uint64_t myco_hypha_fence_latest(const struct myco_hypha *hypha, struct myco_slice name);
+/* Lists the fences from index 0, with their committed epochs. Returns false after the last one. */
+bool myco_hypha_fence_at(
+    const struct myco_hypha *hypha, uint32_t index, struct myco_slice *name, uint64_t *epoch);
+/* Primary: the log's time is at least `time_ms` from now on. */
+void myco_hypha_advance_time(struct myco_hypha *hypha, uint64_t time_ms);
 uint64_t myco_hypha_epoch(const struct myco_hypha *hypha);  /* of the last record in the log */
 uint64_t myco_hypha_offset(const struct myco_hypha *hypha); /* of the last record in the log */
 uint64_t myco_hypha_committed(const struct myco_hypha *hypha);

@@ -56,14 +56,16 @@ static int publish_record(struct myco_hypha *hypha, struct myco__record *record,
         const struct myco_write *write = part->write;
         approach(hypha->table, record, &coming);
         if (part->superseded) continue;
+        uint64_t version = write->version ? write->version : record->offset;
         myco__images_keep(hypha, write->key);
+        if (write->version) myco__images_skip(hypha, write->key);
         if (write->op == MYCO_OP_PUT) {
             spend(budget, write->value.size / BYTES_PER_WORK);
             rc = myco_table_put(
-                hypha->table, write->key, write->value, record->offset, write->expires_ms, NULL);
+                hypha->table, write->key, write->value, version, write->expires_ms, NULL);
         } else if (part->next != NULL) {
             rc = myco_table_put_container(
-                hypha->table, write->key, part->next, record->offset, write->expires_ms, NULL);
+                hypha->table, write->key, part->next, version, write->expires_ms, NULL);
         } else {
             myco_table_del(hypha->table, write->key);
         }

@@ -8,6 +8,8 @@
  *     The value of a group: u32 n │ n × (u64 expires_ms │ u8 op │ slice key │ slice value); no key
  *     stands twice. Of an edit: store/container.c.
  *
+ *     With the flag VERSIONED in its op, a part of a group has a u64 version before its key.
+ *
  *     A group with the flag MORE or FOLLOWS in op is a part of a large write: hypha_large.c.
  *
  *     `commit` is how far the primary had committed when it made the record: who reads its journal
@@ -41,6 +43,7 @@
 #define FENCED         0x80 /* in op */
 #define MORE           0x40 /* in op */
 #define FOLLOWS        0x20 /* in op */
+#define VERSIONED      0x80 /* in the op of a part */
 #define OP_AT          (5u * 8)
 #define PART_FIXED     (8u + 1 + 4 + 4)
 #define GROUP_SIZE_MAX (4u + MYCO_GROUP_MAX * PART_FIXED + MYCO_VALUE_SIZE_MAX)
@@ -119,7 +122,8 @@ void myco__hypha_group_write(const struct myco_write *writes, size_t count, stru
     myco_buf_u32(out, (uint32_t)count);
     for (size_t i = 0; i < count; i++) {
         myco_buf_u64(out, writes[i].expires_ms);
-        myco_buf_u8(out, (uint8_t)writes[i].op);
+        myco_buf_u8(out, (uint8_t)(writes[i].op | (writes[i].version ? VERSIONED : 0)));
+        if (writes[i].version) myco_buf_u64(out, writes[i].version);
         myco_buf_slice(out, writes[i].key);
         myco_buf_slice(out, writes[i].value);
     }
@@ -150,7 +154,11 @@ static int group_parse(struct myco__record *record)
     struct myco_write *writes = (struct myco_write *)(record->parts + count);
     for (uint32_t i = 0; i < count; i++) {
         writes[i] = (struct myco_write){.expires_ms = myco_read_u64(&reader)};
-        writes[i].op = (enum myco_op)myco_read_u8(&reader);
+        uint8_t op = myco_read_u8(&reader);
+        writes[i].op = (enum myco_op)(op & ~VERSIONED);
+        if (op & VERSIONED) writes[i].version = myco_read_u64(&reader);
+        if (op & VERSIONED && (!writes[i].version || writes[i].version >= record->offset))
+            return MYCO_EPROTO;
         writes[i].key = myco_read_slice(&reader);
         writes[i].value = myco_read_slice(&reader);
         if (reader.bad || !change_is_right(&writes[i])) return MYCO_EPROTO;

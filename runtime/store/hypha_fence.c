@@ -160,3 +160,12 @@ uint64_t myco_hypha_fence_latest(const struct myco_hypha *hypha, struct myco_sli
     const struct myco__fence *fence = find(&hypha->fences, name);
     return fence != NULL ? newest_of(fence) : 0;
 }
+
+bool myco_hypha_fence_at(
+    const struct myco_hypha *hypha, uint32_t index, struct myco_slice *name, uint64_t *epoch)
+{
+    if (index >= hypha->fences.count) return false;
+    *name = myco_str(hypha->fences.items[index].name);
+    *epoch = hypha->fences.items[index].epoch;
+    return true;
+}

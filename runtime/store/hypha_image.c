@@ -35,8 +35,9 @@ struct myco_image {
     uint64_t items_left;
     bool walked, typed;
     struct held *held;
-    struct myco_buf ready; /* the head; then items that went before the walk came to them */
-    struct myco_buf tail;  /* records that were not applied */
+    struct myco_table *imported; /* Keys that are newer than the image despite their versions. */
+    struct myco_buf ready;       /* the head; then items that went before the walk came to them */
+    struct myco_buf tail;        /* records that were not applied */
 };
 
 static void write_tail(const struct myco__log *log, uint32_t count, struct myco_buf *out)
@@ -64,6 +65,19 @@ struct myco_image *myco__image_new(struct myco_hypha *hypha, bool tail)
     return image;
 }
 
+static bool includes(const struct myco_image *image, const struct myco_table_item *item)
+{
+    struct myco_table_item found;
+    return item->version <= image->offset &&
+           !(image->imported && myco_table_find(image->imported, item->key, &found));
+}
+
+static void forget_imported(struct myco_image *image)
+{
+    if (image->imported) myco_table_free(image->imported);
+    image->imported = NULL;
+}
+
 static void hold(struct myco_image *image, const struct myco_table_item *item)
 {
     struct held *held = myco_try_alloc(sizeof(*held) + item->key.size);
@@ -89,6 +103,7 @@ void myco_image_free(struct myco_image *image)
 {
     if (image == NULL) return;
     while (image->held != NULL) let_go(image);
+    forget_imported(image);
     myco_list_remove(&image->link);
     myco_buf_free(&image->ready);
     myco_buf_free(&image->tail);
@@ -117,9 +132,9 @@ static bool write_item(const struct myco_table_item *item, void *data)
 {
     struct visit *visit = data;
     size_t before = visit->out->size;
-    if (item->version <= visit->image->offset && item->container != NULL) {
+    if (includes(visit->image, item) && item->container != NULL) {
         hold(visit->image, item);
-    } else if (item->version <= visit->image->offset) {
+    } else if (includes(visit->image, item)) {
         myco__state_write_item(item, visit->image->typed, visit->out);
         visit->image->items_left--;
     }
@@ -174,7 +189,7 @@ void myco__images_keep(struct myco_hypha *hypha, struct myco_slice key)
     uint64_t place = myco_table_place(key);
     MYCO_LIST_EACH (link, &hypha->images) {
         struct myco_image *image = MYCO_CONTAINER(link, struct myco_image, link);
-        if (image->walked || place < image->at || item.version > image->offset) continue;
+        if (image->walked || place < image->at || !includes(image, &item)) continue;
         if (item.container != NULL) {
             hold(image, &item);
             continue;
@@ -184,12 +199,24 @@ void myco__images_keep(struct myco_hypha *hypha, struct myco_slice key)
     }
 }
 
+void myco__images_skip(struct myco_hypha *hypha, struct myco_slice key)
+{
+    MYCO_LIST_EACH (link, &hypha->images) {
+        struct myco_image *image = MYCO_CONTAINER(link, struct myco_image, link);
+        if (image->walked || myco_table_place(key) < image->at) continue;
+        if (!image->imported) image->imported = myco_table_new(hypha->options.domain);
+        if (myco_table_put(image->imported, key, myco_bytes(NULL, 0), 1, 0, NULL))
+            image->ready.failed = true;
+    }
+}
+
 void myco__images_void(struct myco_hypha *hypha)
 {
     struct myco_list *link;
     while ((link = myco_list_pop(&hypha->images)) != NULL) {
         struct myco_image *image = MYCO_CONTAINER(link, struct myco_image, link);
         while (image->held != NULL) let_go(image);
+        forget_imported(image);
         myco_list_init(&image->link);
         image->hypha = NULL;
     }

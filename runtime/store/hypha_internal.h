@@ -447,6 +447,8 @@ struct myco_image *myco__image_new(struct myco_hypha *hypha, bool tail);
 void myco__state_write(struct myco_hypha *hypha, bool tail, struct myco_buf *out);
 /* This key is about to change. */
 void myco__images_keep(struct myco_hypha *hypha, struct myco_slice key);
+/* This key is about to be imported with an old version, and is not part of the images in progress. */
+void myco__images_skip(struct myco_hypha *hypha, struct myco_slice key);
 /* The table goes: images of it come to nothing. */
 void myco__images_void(struct myco_hypha *hypha);
 

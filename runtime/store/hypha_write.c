@@ -346,6 +346,7 @@ static int check_group(const struct myco_write *writes, size_t count)
         if (rc != 0) return rc;
         size += writes[i].key.size + writes[i].value.size;
     }
+    if (count == 1 && writes[0].version) return 0; /* One imported key of any size fits a record. */
     int rc = writes[0].look ? 0 : check_each_once(writes, count);
     return rc == 0 && !myco__hypha_group_fits(count, size) ? MYCO_ETOOBIG : rc;
 }

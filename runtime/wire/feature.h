@@ -67,6 +67,7 @@
     X(COMPRESSION, 43, 1, "compression", "compression of septum values")                           \
     X(ROLLING, 27, 1, "rolling", "rolling restarts: a stopping node finishes its requests first")  \
     X(SHARDING, 45, 1, "sharding", "policies that map keys to shards")                             \
+    X(RESHARD, 46, 1, "reshard", "the shards of a septum can be changed while it serves")          \
     X(TRACE, 57, 1, "trace", "tracing of one operation across nodes, with timings")                \
     X(HEADERS, 30, 1, "headers", "message headers, and an error for requests without responders")  \
     X(CREDIT, 31, 1, "credit", "flow control for subscriptions")                                   \

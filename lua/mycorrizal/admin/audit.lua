@@ -88,7 +88,7 @@ local STATES <const> = {
   ["user set"] = document("user", "roles"), ["user remove"] = document("user", "roles"),
   ["role set"] = document("role", "rights"), ["role remove"] = document("role", "rights"),
   ["policy apply"] = policy, ["policy rollback"] = policy,
-  ["septum create"] = septum, ["septum alter"] = septum,
+  ["septum create"] = septum, ["septum alter"] = septum, ["septum reshard"] = septum,
   ["septum delete"] = septum, ["stream delete"] = septum,
 }
 

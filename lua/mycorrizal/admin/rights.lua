@@ -24,6 +24,7 @@ local COMMANDS <const> = {
 
   ["septa"] = "mycel:read =septa", ["hyphae"] = "mycel:read =hyphae", ["septum"] = "mycel:read name",
   ["septum create"] = "mycel:manage name", ["septum alter"] = "mycel:manage name",
+  ["septum reshard"] = "mycel:manage name",
   ["septum delete"] = "mycel:manage name", ["stream delete"] = "cytoplasm:manage name",
   ["hypha accept-loss"] = "mycel:manage septum",
   ["get"] = "mycel:read septum", ["count"] = "mycel:read septum", ["scan"] = "mycel:read septum",

@@ -2,6 +2,7 @@
 
 local flags_of_many <const> = require "mycorrizal.command.flags"
 local listing <const> = require "mycorrizal.listing"
+local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local there <const> = require "mycorrizal.command.there"
 
@@ -75,6 +76,11 @@ local function use(here)
   return "primaries on this node: " .. table.concat(words, ", ")
 end
 
+local function progress(state)
+  return ("resharding to %d hyphae: %s, %d%%%s"):format(state.hyphae, state.phase, state.percent,
+    state.attempts > 1 and (", attempt %d"):format(state.attempts) or "")
+end
+
 local function show(context, args)
   local septum, message, code = context.node:inspect("septa/" .. args.name)
   if code == "ENOTFOUND" then return { missing = ("septum %s does not exist"):format(args.name) } end
@@ -96,7 +102,7 @@ local function show(context, args)
     headings = { changes = "changeable" },
     head = ("%s, %d hyphae (shards)%s, primaries on %s\n%s"):format(
       septum.kind, septum.hyphae, septum.sharding == "hash" and "" or " by " .. septum.sharding, line,
-      use(septum.here)),
+      use(septum.here)) .. (septum.reshard.phase ~= "idle" and "\n" .. progress(septum.reshard) or ""),
   }
 end
 
@@ -154,6 +160,45 @@ local function alter(context, args, flags)
   return { value = { name = args.name, version = version }, text = "" }
 end
 
+local function reshard(context, args, flags)
+  if flags.hyphae == 0 then return nil, "--hyphae must be from 1 to 4096", "EINVAL" end
+  local mycel <const> = context.node.mycel
+  local layout, message, code
+  if flags.cancel then
+    layout, message, code = mycel:cancel_reshard(args.name)
+  else
+    layout, message, code = mycel:reshard(args.name, flags.hyphae)
+  end
+  if not layout then return nil, message, code end
+  return { value = { name = args.name, layout = not flags.cancel and layout or nil }, text = "" }
+end
+
+-- Runs in the client, and polls the node. The resharding continues if the client exits.
+local function reshard_and_wait(context, args, flags)
+  local started, message, code = there.ask(context.client, {
+    name = "septum reshard", args = args, flags = { hyphae = flags.hyphae, cancel = flags.cancel },
+  })
+  if not started or flags.cancel or flags["no-wait"] then return started, message, code end
+  local last
+  while true do
+    local shown, why, failure = there.ask(context.client, { name = "septum", args = args, flags = {} })
+    if not shown then return nil, why, failure end
+    if shown.missing then return nil, shown.missing, "ENOTFOUND" end
+    local state <const> = shown.value.reshard
+    local has_switched <const> = state.layout >= started.value.layout
+    if has_switched and (state.phase ~= "retiring" or state.layout > started.value.layout) then
+      started.text = ("%s has %d hyphae (shards), by %s\n"):format(args.name, shown.value.hyphae, shown.value.sharding)
+      return started
+    end
+    if state.phase == "idle" then
+      return nil, ("cannot reshard %s: %s. The septum is unchanged"):format(args.name, state.error), "ECANCELED"
+    end
+    if progress(state) ~= last and not flags.json then io.stderr:write(progress(state), "\n") end
+    last = progress(state)
+    task.sleep("200ms")
+  end
+end
+
 local function delete(context, args, flags)
   local septum = context.node.mycel:septum(args.name)
   if septum and not flags.yes then
@@ -204,6 +249,19 @@ return {
       { "options", "Options to change, each in the form NAME=VALUE.", rest = true },
     },
     flags = { json = JSON, ["if-version"] = flags_of_many["if-version"] }, run = alter,
+  },
+  {
+    name = "septum reshard",
+    summary = "Changes the shard count or sharding strategy of a septum while it serves.",
+    doc = "The septum gets the active sharding policy. The command prints the progress, and waits until the old shards "
+      .. "are deleted. The nodes need memory and disk space for a second copy of the septum.",
+    args = { { "name", names = "septa" } },
+    flags = {
+      json = JSON, hyphae = { "N", "New number of hyphae (shards). (default: unchanged)", integer = true },
+      ["no-wait"] = { false, "Return when the resharding has started." },
+      cancel = { false, "Cancel the resharding that is in progress." },
+    },
+    client = reshard_and_wait, run = reshard,
   },
   {
     name = "septum delete",

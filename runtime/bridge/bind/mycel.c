@@ -43,6 +43,21 @@ static int mycel_septum_alter(lua_State *L)
     return myco__started(L, status, call);
 }
 
+/* septum_reshard(node, name, hyphae, cancel, callback): the number of the new layout. */
+static int mycel_septum_reshard(lua_State *L)
+{
+    struct myco *node = myco__check_node(L, 1);
+    const char *name = myco__check_text(L, 2);
+    lua_Integer hyphae = luaL_checkinteger(L, 3);
+    uint32_t shards = hyphae < 0 || hyphae > UINT32_MAX ? UINT32_MAX : (uint32_t)hyphae;
+    bool cancels = lua_toboolean(L, 4);
+    struct myco__call *call = myco__call_new(L, 5);
+    int status = cancels
+                     ? myco_septum_reshard_cancel_async(node, name, 0, myco__give_version, call)
+                     : myco_septum_reshard_async(node, name, shards, 0, myco__give_version, call);
+    return myco__started(L, status, call);
+}
+
 /* septum_delete(node, name, stream, timeout_ms, callback): a number when it is done. */
 static int mycel_septum_delete(lua_State *L)
 {
@@ -267,6 +282,7 @@ static int mycel_hypha_of(lua_State *L)
 }
 
 const luaL_Reg myco__bind_mycel[] = {{"septum", mycel_septum}, {"septum_alter", mycel_septum_alter},
-    {"septum_delete", mycel_septum_delete}, {"septum_deleted", mycel_septum_deleted},
-    {"put", mycel_put}, {"get", mycel_get}, {"get_now", mycel_get_now}, {"del", mycel_del},
-    {"count", mycel_count}, {"scan", mycel_scan}, {"hypha_of", mycel_hypha_of}, {NULL, NULL}};
+    {"septum_reshard", mycel_septum_reshard}, {"septum_delete", mycel_septum_delete},
+    {"septum_deleted", mycel_septum_deleted}, {"put", mycel_put}, {"get", mycel_get},
+    {"get_now", mycel_get_now}, {"del", mycel_del}, {"count", mycel_count}, {"scan", mycel_scan},
+    {"hypha_of", mycel_hypha_of}, {NULL, NULL}};

@@ -405,6 +405,7 @@ int myco_state_apply(
     case MYCO_COMMAND_SEPTUM: return myco__apply_septum(&apply);
     case MYCO_COMMAND_SEPTUM_MAKE: return myco__apply_septum_make(&apply);
     case MYCO_COMMAND_SEPTUM_SHARDED: return myco__apply_septum_sharded(&apply);
+    case MYCO_COMMAND_RESHARD: return myco__apply_reshard(&apply);
     case MYCO_COMMAND_SEPTUM_ALTER: return myco__apply_septum_alter(&apply);
     case MYCO_COMMAND_SEPTUM_DELETE: return myco__apply_septum_delete(&apply);
     case MYCO_COMMAND_SEPTUM_RESTORE: return myco__apply_septum_restore(&apply);

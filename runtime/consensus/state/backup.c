@@ -59,7 +59,7 @@ static void read_source(struct myco_reader *in, struct myco_septum_source *sourc
 }
 
 /* SEPTUM_RESTORE: as SEPTUM_MAKE, then the source and u64 replaces. With the feature sharding, the
- * sharding table can follow as a slice. */
+ * sharding table can follow as a slice, and with the feature reshard then u32 layout. */
 void myco_command_septum_restore(struct myco_buf *out, const char *name,
     const struct myco_septum_options *options, const struct myco_septum_source *source,
     uint64_t replaces)
@@ -83,6 +83,8 @@ int myco__apply_septum_restore(struct myco__apply *apply)
     struct myco_reader table = apply->in;
     bool has_table = myco_read_left(&table) && myco_state_feature(state, MYCO_FEATURE_SHARDING);
     if (has_table) myco_sharding_free(myco_sharding_read(&apply->in, options.hyphae));
+    bool has_layout = myco_read_left(&apply->in) && myco_state_feature(state, MYCO_FEATURE_RESHARD);
+    uint32_t layout = has_layout ? myco_read_u32(&apply->in) : 0;
     if (!myco_read_done(&apply->in) || !myco__state_name_ok(name))
         return myco__refuse(apply, MYCO_EINVAL,
             "a septum name must be 1 to 63 printable characters without spaces or '/'");
@@ -95,6 +97,7 @@ int myco__apply_septum_restore(struct myco__apply *apply)
     if (old) myco__state_septum_remove(state, old);
     struct myco_septum_record *septum = myco__state_septum_add(state, name, &options);
     septum->source = source;
+    septum->layout = layout;
     if (has_table) septum->sharding = myco_sharding_read(&table, options.hyphae);
     for (uint32_t h = 0; h < options.hyphae; h++) septum->hyphae[h].from_store = true;
     apply->result->value = septum->id;

@@ -37,6 +37,7 @@ static const struct section sections[] = {
     {MYCO_FEATURE_POLICY_HISTORY, myco__policies_save, myco__policies_load},
     {MYCO_FEATURE_STORE_IDENTITY, myco__backup_save, myco__backup_load},
     {MYCO_FEATURE_SHARDING, myco__sharding_save, myco__sharding_load},
+    {MYCO_FEATURE_RESHARD, myco__reshard_save, myco__reshard_load},
     {MYCO_FEATURE_DRAIN, myco__drain_save, myco__drain_load},
     {MYCO_FEATURE_COMPARE_REPLICAS, myco__restarts_save, myco__restarts_load},
     {MYCO_FEATURE_TIMING, myco__lease_length_save, myco__lease_length_load},

@@ -101,6 +101,14 @@ bool myco__septa_restore(struct myco__apply *apply);
 void myco__septa_save(const struct myco_state *state, struct myco_buf *out);
 void myco__septa_load(struct myco_state *state, struct myco_reader *in);
 
+/* state/reshard.c */
+int myco__apply_reshard(struct myco__apply *apply);
+/* Deletes the hidden septum. `why` is "" unless the resharding failed. */
+void myco__reshard_end(
+    struct myco_state *state, struct myco_septum_record *septum, const char *why);
+void myco__reshard_save(const struct myco_state *state, struct myco_buf *out);
+void myco__reshard_load(struct myco_state *state, struct myco_reader *in);
+
 /* state/access.c */
 int myco__apply_access(struct myco__apply *apply);
 void myco__access_clear(struct myco_access *access);

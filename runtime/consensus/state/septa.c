@@ -119,6 +119,7 @@ static int make(struct myco__apply *apply, const char *name, struct myco_septum_
     if (unknown(apply->state, options))
         return myco__refuse(apply, MYCO_EVERSION, unknown(apply->state, options));
     struct myco_septum_record *septum = myco_state_septum_named(apply->state, name);
+    if (septum && septum->layout) options->hyphae = septum->options.hyphae;
     if (septum && !same_shape(&septum->options, options))
         return myco__refuse(apply, MYCO_EEXISTS,
             "the septum already exists with a different kind or number of shards");
@@ -134,7 +135,7 @@ static int make(struct myco__apply *apply, const char *name, struct myco_septum_
         septum->sharding = myco_sharding_copy(sharding);
         tell(apply->state, septum);
     }
-    apply->result->value = septum->id;
+    apply->result->value = septum->origin;
     return 0;
 }
 
@@ -198,6 +199,14 @@ int myco__apply_septum_alter(struct myco__apply *apply)
         return myco__refuse(apply, MYCO_EVERSION, unknown(apply->state, &options));
     septum->options = options;
     apply->result->value = ++septum->version;
+    struct myco_septum_record *hidden =
+        septum->reshard ? myco_state_septum(apply->state, septum->reshard->other) : NULL;
+    if (hidden) {
+        options.hyphae = hidden->options.hyphae;
+        hidden->options = options;
+        hidden->version = septum->version;
+        tell(apply->state, hidden);
+    }
     tell(apply->state, septum);
     return 0;
 }
@@ -207,7 +216,7 @@ int myco__apply_septum_delete(struct myco__apply *apply)
 {
     uint64_t id = myco_read_u64(&apply->in);
     if (!myco_read_done(&apply->in)) return myco__refuse(apply, MYCO_EINVAL, "malformed");
-    struct myco_septum_record *septum = myco_state_septum(apply->state, id);
+    struct myco_septum_record *septum = myco_state_septum_current(apply->state, id);
     if (!septum) return myco__refuse(apply, MYCO_ENOTFOUND, "the septum has already been deleted");
     myco__state_septum_remove(apply->state, septum);
     return 0;
@@ -256,8 +265,12 @@ void myco__sharding_load(struct myco_state *state, struct myco_reader *in)
 static void define_sharding(const struct myco_septum_record *septum, struct myco_buf *out)
 {
     struct myco_buf source = {0};
-    if (!septum->sharding) return;
+    if (!septum->sharding && !septum->layout) return;
     myco_buf_slice(&source, myco_sharding_bytes(septum->sharding));
+    if (septum->layout) {
+        myco_buf_u32(&source, septum->layout);
+        myco_buf_u64(&source, septum->origin);
+    }
     myco_buf_str(out, SHARDING_KIND);
     myco_buf_str(out, septum->name);
     myco_buf_str(out, "");
@@ -316,6 +329,11 @@ bool myco__septa_restore(struct myco__apply *apply)
         read_sharding(septum, &extras);
     else
         myco__septum_extras_read(&extras, &septum->options);
+    if (is_sharding && myco_read_left(&extras)) {
+        septum->layout = myco_read_u32(&extras);
+        septum->origin = myco_read_u64(&extras);
+        myco__restore_feature(apply->state, MYCO_FEATURE_RESHARD);
+    }
     myco__restore_feature(
         apply->state, is_sharding ? MYCO_FEATURE_SHARDING : MYCO_FEATURE_SEPTUM_OPTIONS);
     tell(apply->state, septum);

@@ -22,6 +22,7 @@ static void free_septum(struct myco_septum_record *septum)
 {
     myco_free(septum->hyphae);
     myco_free(septum->subjects);
+    myco__reshard_free(septum->reshard);
     myco_sharding_free(septum->sharding);
     myco_free(septum);
 }
@@ -152,7 +153,8 @@ bool myco_state_septum_gone(const struct myco_state *state, uint64_t id)
 struct myco_septum_record *myco_state_septum_named(const struct myco_state *state, const char *name)
 {
     for (uint32_t i = 0; i < state->septum_count; i++)
-        if (strcmp(state->septa[i]->name, name) == 0) return state->septa[i];
+        if (!state->septa[i]->hidden && strcmp(state->septa[i]->name, name) == 0)
+            return state->septa[i];
     return NULL;
 }
 
@@ -160,7 +162,7 @@ struct myco_septum_record *myco__state_septum_add(
     struct myco_state *state, const char *name, const struct myco_septum_options *options)
 {
     struct myco_septum_record *septum = myco_alloc(sizeof *septum);
-    septum->id = state->next_septum++;
+    septum->origin = septum->id = state->next_septum++;
     myco_text_copy(septum->name, sizeof septum->name, name);
     septum->options = *options;
     septum->hyphae = myco_alloc(options->hyphae * sizeof *septum->hyphae);
@@ -172,6 +174,7 @@ struct myco_septum_record *myco__state_septum_add(
 void myco__state_septum_remove(struct myco_state *state, struct myco_septum_record *septum)
 {
     uint32_t at = 0;
+    if (septum->reshard) myco__reshard_end(state, septum, "");
     while (state->septa[at] != septum) at++;
     state->septum_count--;
     memmove(state->septa + at, state->septa + at + 1,

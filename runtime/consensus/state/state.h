@@ -19,6 +19,7 @@
 #include "consensus/state/lease_length.h"
 #include "consensus/state/locks.h"
 #include "consensus/state/policy.h"
+#include "consensus/state/reshard.h"
 #include "consensus/state/septum.h"
 #include "consensus/state/sharding.h"
 #include "store/hypha.h"
@@ -68,6 +69,7 @@
     X(SEPTUM_RESTORE, 113, STORE_IDENTITY) /* creates a septum from a backup */                    \
     X(SEPTUM_DELETE, 42, DELETION)         /* it is gone, with all that was in it; its id stays */ \
     X(SEPTUM_SHARDED, 114, SHARDING)       /* creates a septum with a sharding table */            \
+    X(RESHARD, 115, RESHARD)               /* starts, advances or cancels a resharding */          \
     X(RING, 28, KEYRING)                   /* the ring of gossip's keys, a compare-and-set */      \
     X(CAMPAIGN_WITH, 29, CAMPAIGN_OPTIONS) /* stands, with a priority and labels */                \
     X(LOCK, 30, LOCKS)                     /* asks for a lock, or comes to a barrier */            \
@@ -148,6 +150,13 @@ struct myco_septum_record {
     struct myco_septum_options options;
     struct myco_hypha_record *hyphae;
     struct myco_sharding *sharding; /* Owned. NULL: keys are hashed. */
+    /* Resharding replaces a septum by one with a new ID (reshard.h). */
+    uint64_t origin;       /* The first of these IDs, which handles use. */
+    uint32_t layout;       /* How often the septum was resharded. */
+    uint64_t first_offset; /* Where the logs of its shards began to take writes of clients. */
+    bool hidden;           /* It is being filled, or was replaced. Clients cannot use it. */
+    struct myco_reshard *reshard; /* Owned. NULL unless a resharding is in progress. */
+    char reshard_error[128];      /* Why the last resharding was cancelled, or "". */
     struct myco_septum_source source;
     char *subjects; /* owned; of a stream: "orders.> invoices.*" are kept in it; NULL: none */
 };

@@ -17,6 +17,7 @@
 #include "core/member/nap.h"
 #include "core/persist/persist.h"
 #include "core/redis/redis.h"
+#include "core/reshard/reshard.h"
 #include "core/serve/change.h"
 #include "core/serve/reads.h"
 #include "core/serve/serve.h"
@@ -255,11 +256,30 @@ static bool store_value(struct core_op *op, const struct myco_septum_options *op
     return rc == 0;
 }
 
+/* An operation on a key follows its key to the new shards. An operation on a given shard fails with
+ * ECOMPACTED, and this returns false. Only a watch can still read an old shard, while that exists. */
+static bool follow_resharding(struct core_op *op)
+{
+    const struct myco_state *state = op->core->state;
+    const struct myco_septum_record *current = myco_state_septum_current(state, op->origin);
+    if (!current || current->id == op->septum || op->what == MYCO_REQUEST_IMPORT) return true;
+    if (op->what == MYCO_REQUEST_WATCH && myco_state_septum(state, op->septum)) return true;
+    if (!op->keyed) {
+        core_op_fail(op, MYCO_ECOMPACTED, "the septum was resharded during the operation: retry");
+        return false;
+    }
+    op->septum = current->id;
+    op->hypha = myco_hypha_of(current, myco_buf_as_slice(&op->key));
+    op->near_seen = 0;
+    return true;
+}
+
 static void attempt(struct core_op *op)
 {
     struct myco_core *core = op->core;
     if (!core->joined) return; /* it may not know what the cluster has, yet */
     if (op->what == MYCO_REQUEST_TIMED && !core_timed_attempt(op)) return;
+    if (op->origin && !follow_resharding(op)) return;
     const struct myco_septum_record *septum = myco_state_septum(core->state, op->septum);
     if (!septum) {
         if (myco_state_septum_gone(core->state, op->septum))
@@ -443,6 +463,8 @@ struct core_op *core_op_new(struct myco_core *core, enum myco_request what, uint
     op->core = core;
     op->what = what;
     op->septum = septum;
+    const struct myco_septum_record *record = myco_state_septum(core->state, septum);
+    op->origin = record ? record->origin : septum;
     op->cb = cb;
     op->data = data;
     op->asker = data;
@@ -514,7 +536,7 @@ void myco_core_put(struct myco_core *core, uint64_t septum, struct myco_slice ke
 
 bool myco_core_compresses(const struct myco_core *core, uint64_t septum)
 {
-    const struct myco_septum_record *record = myco_state_septum(core->state, septum);
+    const struct myco_septum_record *record = myco_state_septum_current(core->state, septum);
     return record && record->options.compressed;
 }
 

@@ -62,7 +62,7 @@ static void on_answer(const struct myco_result *all, void *data)
 static const char *find_hypha(const struct myco_core *core, uint64_t septum_id,
     const struct myco_change *changes, uint32_t count)
 {
-    const struct myco_septum_record *septum = myco_state_septum(core->state, septum_id);
+    const struct myco_septum_record *septum = myco_state_septum_current(core->state, septum_id);
     for (uint32_t i = 1; septum && i < count; i++)
         if (myco_hypha_of(septum, changes[i].key) != myco_hypha_of(septum, changes[0].key))
             return septum->sharding

@@ -7,6 +7,7 @@
 #include "core/later/timed.h"
 #include "core/look/trace.h"
 #include "core/redis/redis.h"
+#include "core/reshard/reshard.h"
 #include "core/serve/change.h"
 #include "core/serve/reads.h"
 #include "core/serve/serve.h"
@@ -178,6 +179,13 @@ static int redis(struct core_op *op, struct core_hypha *copy)
     return core_serve_redis(op->core, copy, myco_buf_as_slice(&op->value), op->limit, &token);
 }
 
+static int import(struct core_op *op, struct core_hypha *copy)
+{
+    struct core_token token = {.answered = answered, .op = op, .number = &op->token};
+    return core_serve_import(
+        copy, myco_buf_as_slice(&op->key), myco_buf_as_slice(&op->value), &token);
+}
+
 /* ── by kind ── */
 
 struct kind {
@@ -199,12 +207,14 @@ void core_op_here(struct core_op *op)
         [MYCO_REQUEST_COMMIT] = {commit},
         [MYCO_REQUEST_STREAM] = {stream, true},
         [MYCO_REQUEST_TIMED] = {timed},
+        [MYCO_REQUEST_IMPORT] = {import},
         [MYCO_REQUEST_TRACE] = {trace, true},
         [MYCO_REQUEST_REDIS] = {redis, true}};
     const struct kind *kind = &kinds[op->what];
     struct core_hypha *copy = NULL;
     bool one = op->what != MYCO_REQUEST_MANY;
-    if (one && core_serve_table(op->core, op->septum, op->hypha, &copy)) return; /* stays waiting */
+    if (one && core_serve_for(op->core, op->what, op->septum, op->hypha, &copy))
+        return; /* stays waiting */
     op->where = CORE_OP_LOCAL;
     if (kind->holds) op->held++;
     MYCO_ASSERT(kind->serve);

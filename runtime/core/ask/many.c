@@ -22,7 +22,7 @@ struct asked {
 
 struct many {
     struct myco_core *core;
-    uint64_t septum, deadline_ns;
+    uint64_t origin, septum, deadline_ns; /* `septum` follows a resharding. */
     bool has_default_timeout;
     struct myco_fence fence; /* name owned */
     myco_results_cb cb;
@@ -92,6 +92,7 @@ static void on_part(const struct myco_result *all, void *data)
         struct myco_result result;
         char message[160];
         item->sent = false;
+        if (all->status == MYCO_ECOMPACTED) continue; /* It is sent again, to the new shards. */
         if (all->status) {
             settle_failed(many, item, all);
         } else if (!core_result_read(&in, &result, message)) {
@@ -156,7 +157,9 @@ static void send_from(struct many *many, const struct myco_septum_record *septum
 
 static void send_all(struct many *many, bool later)
 {
-    const struct myco_septum_record *septum = myco_state_septum(many->core->state, many->septum);
+    const struct myco_septum_record *septum =
+        myco_state_septum_current(many->core->state, many->origin);
+    if (septum) many->septum = septum->id;
     const struct myco_change **changes = myco_alloc(many->count * sizeof *changes);
     for (uint32_t i = 0; i < many->count; i++) {
         struct asked *item = &many->items[i];
@@ -183,7 +186,7 @@ void myco_core_many(struct myco_core *core, uint64_t septum, struct myco_slice b
     }
     struct many *many = myco_alloc(sizeof *many + count * sizeof many->items[0]);
     many->core = core;
-    many->septum = septum;
+    many->origin = many->septum = septum;
     many->has_default_timeout = !timeout_ms;
     many->deadline_ns = myco_now_ns(core->env) +
                         (uint64_t)(timeout_ms ? timeout_ms : core->options.timeout_ms) * 1000000;

@@ -219,6 +219,8 @@ static bool in_copy(struct core_hypha *copy, const struct myco_septum_record *se
 {
     struct myco_core *core = op->core;
     struct myco_table_item item;
+    /* Before that offset, a new shard can lack writes that this node made to the old shards. */
+    if (!has_version(copy, septum->first_offset)) return false;
     if (!has_version(copy, copy->told) || !has_version(copy, op->version_min)) return false;
     uint64_t now = core_expiry_now(copy);
     core_gate_lend(core, op->septum, op->hypha, myco_hypha_table(copy->hypha), CORE_GATE_COPY,

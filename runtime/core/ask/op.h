@@ -13,6 +13,7 @@ struct core_op {
     enum core_op_where where;
     enum myco_request what;
     uint64_t septum;
+    uint64_t origin; /* Finds the septum after resharding has replaced it. */
     uint32_t hypha;
     struct myco_buf key, value; /* SCAN: prefix and after */
     struct myco_put_options put;

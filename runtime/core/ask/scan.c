@@ -5,6 +5,7 @@
 #include "core/ask/op.h"
 #include "core/serve/serve.h"
 
+#define OUTDATED       "the septum was resharded during the scan: start it again without a cursor"
 #define SCAN_LIMIT     1000
 #define SCAN_LIMIT_MAX 10000
 #define SCAN_BYTES_MAX (4u * 1024 * 1024)
@@ -19,6 +20,10 @@ static bool *select_shards(const struct myco_septum_record *record, struct myco_
 /* ── counting: every hypha's primary, added up ── */
 
 struct count {
+    struct myco_core *core;
+    uint64_t origin;
+    struct myco_buf prefix;
+    unsigned timeout_ms;
     uint32_t left;
     uint64_t sum;
     int status;
@@ -38,25 +43,34 @@ static void counted(const struct myco_result *result, void *data)
     if (--count->left) return;
     struct myco_result total = {
         .status = count->status, .message = count->message, .count = count->sum};
-    count->cb(&total, count->data);
+    if (count->status == MYCO_ECOMPACTED)
+        myco_core_count(count->core, count->origin, myco_buf_as_slice(&count->prefix),
+            count->timeout_ms, count->cb, count->data);
+    else
+        count->cb(&total, count->data);
+    myco_buf_free(&count->prefix);
     myco_free(count);
 }
 
 void myco_core_count(struct myco_core *core, uint64_t septum, struct myco_slice prefix,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
-    const struct myco_septum_record *record = myco_state_septum(core->state, septum);
+    const struct myco_septum_record *record = myco_state_septum_current(core->state, septum);
     struct count *count = myco_alloc(sizeof *count);
     uint32_t shards = record ? record->options.hyphae : 1;
     bool *selected = select_shards(record, prefix);
     for (uint32_t h = 0; h < shards; h++) count->left += selected[h];
     enum myco_request what = prefix.size ? MYCO_REQUEST_COUNT_PREFIX : MYCO_REQUEST_COUNT;
+    count->core = core;
+    count->origin = septum;
+    count->timeout_ms = timeout_ms;
+    myco_buf_bytes(&count->prefix, prefix.data, prefix.size);
     count->cb = cb;
     count->data = data;
     for (uint32_t h = 0; h < shards; h++) {
         if (!selected[h]) continue;
         struct core_op *op =
-            core_op_new(core, what, record ? septum : 0, timeout_ms, counted, count);
+            core_op_new(core, what, record ? record->id : 0, timeout_ms, counted, count);
         op->hypha = h;
         op->asker = data;
         myco_buf_bytes(&op->key, prefix.data, prefix.size);
@@ -65,14 +79,17 @@ void myco_core_count(struct myco_core *core, uint64_t septum, struct myco_slice 
     myco_free(selected);
 }
 
-/* ── scanning: hypha by hypha ── the cursor is the hypha (u32) and the last key */
+/* ── scanning: hypha by hypha ── the cursor is u16 shard, u16 layout of the septum, and the last key */
 
 struct scan {
     struct myco_core *core;
     uint64_t septum, deadline_ns;
     struct myco_buf prefix, after, items;
     uint32_t hypha, hyphae, limit, count;
-    bool *selected; /* For each shard, whether it can hold the prefix. */
+    uint64_t origin;
+    uint16_t layout;
+    bool has_cursor, is_outdated; /* The cursor belongs to shards that no longer serve. */
+    bool *selected;               /* For each shard, whether it can hold the prefix. */
     bool keys_only;
     myco_page_cb cb;
     void *data;
@@ -100,7 +117,8 @@ static void scan_end(struct scan *scan, int status, const char *message)
     }
     struct myco_buf cursor = {0};
     if (scan->hypha < scan->hyphae && !status) {
-        myco_buf_u32(&cursor, scan->hypha);
+        myco_buf_u16(&cursor, (uint16_t)scan->hypha);
+        myco_buf_u16(&cursor, scan->layout);
         myco_buf_bytes(&cursor, scan->after.data, scan->after.size);
     }
     struct myco_page page = {status, message, items, status ? 0 : scan->count,
@@ -117,12 +135,41 @@ static void scan_end(struct scan *scan, int status, const char *message)
     myco_free(scan);
 }
 
+static void use_layout(struct scan *scan, const struct myco_septum_record *record)
+{
+    scan->septum = record ? record->id : 0; /* unknown here: refused, once this node has joined */
+    scan->hyphae = record ? record->options.hyphae : 1;
+    scan->layout = record ? (uint16_t)record->layout : 0;
+    myco_free(scan->selected);
+    scan->selected = select_shards(record, myco_buf_as_slice(&scan->prefix));
+    skip_unselected(scan);
+    if (scan->hypha >= scan->hyphae) scan->hypha = scan->hyphae - 1;
+}
+
+/* A first page can start again, because the caller has not seen any key yet. */
+static void on_resharded(struct scan *scan)
+{
+    if (scan->has_cursor) {
+        scan_end(scan, MYCO_ECOMPACTED, OUTDATED);
+        return;
+    }
+    scan->hypha = scan->count = 0;
+    myco_buf_clear(&scan->after);
+    myco_buf_clear(&scan->items);
+    use_layout(scan, myco_state_septum_current(scan->core->state, scan->origin));
+    scan_next(scan);
+}
+
 /* A page of one hypha: u32 count, u8 flags, then items: slice key, slice value, u64 version, and
  * with CORE_SCAN_EXPIRIES u64 expires_in_ms, which earlier versions don't say; with
  * CORE_SCAN_TYPES u8 type. */
 static void scanned(const struct myco_result *result, void *data)
 {
     struct scan *scan = data;
+    if (result->status == MYCO_ECOMPACTED) {
+        on_resharded(scan);
+        return;
+    }
     if (result->status) {
         scan_end(scan, result->status, result->message);
         return;
@@ -172,18 +219,20 @@ static void scan_next(struct scan *scan)
     op->put.if_absent = true; /* and when each expires */
     myco_buf_bytes(&op->key, scan->prefix.data, scan->prefix.size);
     myco_buf_bytes(&op->value, scan->after.data, scan->after.size);
-    core_op_start(op);
+    if (scan->is_outdated)
+        core_op_refuse(op, MYCO_ECOMPACTED, OUTDATED);
+    else
+        core_op_start(op);
 }
 
 void myco_core_scan(struct myco_core *core, uint64_t septum, struct myco_slice prefix,
     struct myco_slice cursor, unsigned limit, bool keys_only, unsigned timeout_ms, myco_page_cb cb,
     void *data)
 {
-    const struct myco_septum_record *record = myco_state_septum(core->state, septum);
+    const struct myco_septum_record *record = myco_state_septum_current(core->state, septum);
     struct scan *scan = myco_alloc(sizeof *scan);
     scan->core = core;
-    scan->septum = record ? septum : 0; /* unknown here: refused, once this node has joined */
-    scan->hyphae = record ? record->options.hyphae : 1;
+    scan->origin = septum;
     scan->limit = limit == 0 ? SCAN_LIMIT : limit > SCAN_LIMIT_MAX ? SCAN_LIMIT_MAX : limit;
     scan->keys_only = keys_only;
     scan->cb = cb;
@@ -193,11 +242,11 @@ void myco_core_scan(struct myco_core *core, uint64_t septum, struct myco_slice p
     myco_buf_bytes(&scan->prefix, prefix.data, prefix.size);
     if (cursor.size >= 4) {
         struct myco_reader in = myco_reader(cursor.data, cursor.size);
-        scan->hypha = myco_read_u32(&in);
+        scan->has_cursor = true;
+        scan->hypha = myco_read_u16(&in);
+        scan->is_outdated = myco_read_u16(&in) != (record ? (uint16_t)record->layout : 0) && record;
         myco_buf_bytes(&scan->after, in.at, myco_read_left(&in));
     }
-    scan->selected = select_shards(record, prefix);
-    skip_unselected(scan);
-    if (scan->hypha >= scan->hyphae) scan->hypha = scan->hyphae - 1;
+    use_layout(scan, record);
     scan_next(scan);
 }

@@ -58,8 +58,10 @@ static void compare(struct search *search, const struct myco_septum_record *sept
     struct myco_result *found, struct myco_err *err)
 {
     struct myco_buf said = {0};
-    bool is_weaker =
-        myco_septum_options_differ(&septum->options, &search->options, search->given, &said);
+    struct myco_septum_options there = septum->options;
+    /* Programs keep opening a resharded septum with the shard count that they created it with. */
+    if (septum->layout) there.hyphae = search->options.hyphae;
+    bool is_weaker = myco_septum_options_differ(&there, &search->options, search->given, &said);
     myco_buf_u8(&said, 0);
     const char *text = said.failed ? "different options" : (const char *)said.data;
     if (is_weaker) {
@@ -102,7 +104,7 @@ static void deleted(struct search *search, const struct myco_result *result)
     if (result->status || search->found) {
         end_search(search, result);
     } else if (may_delete(search, septum)) {
-        search->found = septum->id;
+        search->found = septum->origin;
         ask(search);
     }
 }
@@ -124,7 +126,7 @@ static void look_again(const struct myco_result *result, void *data)
         deleted(search, result);
         return;
     }
-    if (septum && !result->status) found.version = septum->id;
+    if (septum && !result->status) found.version = septum->origin;
     if (!septum && !result->status) {
         found.status = myco_err(&err, MYCO_ENOTFOUND, "there is no septum %s", search->name);
         found.message = err.message;
@@ -254,7 +256,7 @@ void core_septum_open(struct myco_core *core, const char *name, const char *defa
             "a septum name must be 1 to 63 printable characters without spaces or '/'");
         result.message = err.message;
     }
-    if (septum) result.version = septum->id;
+    if (septum) result.version = septum->origin;
     if (septum || result.status)
         end_search(search, &result);
     else

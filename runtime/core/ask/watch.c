@@ -15,8 +15,10 @@ struct part {
     struct core_watch *watch;
     struct core_op *op; /* under way */
     uint64_t epoch, offset;
-    bool placed; /* it has a position */
-    bool held;   /* `page` waits for resume */
+    bool placed;  /* it has a position */
+    bool held;    /* `page` waits for resume */
+    bool is_last; /* The shard was already replaced when it was asked. */
+    bool drained; /* The replaced shard has no further changes. */
     int status;
     struct myco_buf page;
 };
@@ -24,14 +26,14 @@ struct part {
 struct core_watch {
     struct myco_list link; /* core->ask->watches */
     struct myco_core *core;
-    uint64_t septum;
+    uint64_t origin, septum; /* `septum` follows a resharding when the old shards are drained. */
     struct myco_buf prefix;
     myco_watch_cb cb;
     void *data;
     bool paused, ended, freed, ready, keys_only;
     unsigned held; /* calls under way that need it; freed after them */
     uint32_t count;
-    struct part parts[];
+    struct part *parts;
 };
 
 static void on_answer(const struct myco_result *result, void *data);
@@ -46,15 +48,44 @@ static void ask(struct part *part)
     myco_buf_bytes(&op->key, watch->prefix.data, watch->prefix.size);
     myco_buf_u64(&op->value, part->epoch);
     myco_buf_u64(&op->value, part->offset);
-    myco_buf_u32(&op->value, part->placed ? WAIT_MS : 0); /* the first answer says where it is */
+    const struct myco_septum_record *current =
+        myco_state_septum_current(watch->core->state, watch->origin);
+    op->origin = watch->origin;
+    part->is_last = current && current->id != watch->septum;
+    /* the first answer says where it is */
+    myco_buf_u32(&op->value, part->placed && !part->is_last ? WAIT_MS : 0);
     part->op = op;
     core_op_start(op);
+}
+
+static void free_parts(struct core_watch *watch)
+{
+    for (uint32_t i = 0; i < watch->count; i++) myco_buf_free(&watch->parts[i].page);
+    myco_free(watch->parts);
+}
+
+static void use_shards(struct core_watch *watch, const struct myco_septum_record *septum)
+{
+    free_parts(watch);
+    watch->septum = septum->id;
+    watch->count = septum->options.hyphae;
+    watch->parts = myco_alloc(watch->count * sizeof *watch->parts);
+    for (uint32_t i = 0; i < watch->count; i++) watch->parts[i].watch = watch;
+}
+
+/* Offset 0 is in no log of a resharded septum, so each shard reports that changes were missed. */
+static void start_at(struct core_watch *watch, uint64_t offset)
+{
+    for (uint32_t i = 0; i < watch->count; i++) {
+        watch->parts[i].epoch = offset ? UINT64_MAX : 1;
+        watch->parts[i].offset = offset;
+    }
 }
 
 static void free_watch(struct core_watch *watch)
 {
     myco_list_remove(&watch->link);
-    for (uint32_t i = 0; i < watch->count; i++) myco_buf_free(&watch->parts[i].page);
+    free_parts(watch);
     myco_buf_free(&watch->prefix);
     myco_free(watch);
 }
@@ -142,6 +173,7 @@ static bool tell_part(struct part *part)
     }
     page.events = events;
     page.count = count;
+    part->drained = part->is_last && !part->status && !count;
     part->epoch = epoch, part->offset = offset, part->placed = true;
     if (part->status == MYCO_ECOMPACTED)
         page.message = "the watch missed changes that are no longer retained";
@@ -150,13 +182,41 @@ static bool tell_part(struct part *part)
     return there && tell_ready(watch);
 }
 
+/* Continues on the new shards after a resharding. The changes of a key stay in order, because all
+ * old shards were drained first. */
+static void follow_resharding(struct core_watch *watch, bool has_missed)
+{
+    const struct myco_septum_record *current =
+        myco_state_septum_current(watch->core->state, watch->origin);
+    if (!current) {
+        tell_end(watch, MYCO_ECLOSED, "the septum was deleted: open it again");
+        return;
+    }
+    bool is_next = current->reshard && current->reshard->other == watch->septum;
+    stop_asking(watch);
+    use_shards(watch, current);
+    start_at(watch, has_missed || !is_next ? 0 : current->first_offset);
+    for (uint32_t i = 0; i < watch->count; i++) ask(&watch->parts[i]);
+}
+
+static bool is_drained(const struct core_watch *watch)
+{
+    for (uint32_t i = 0; i < watch->count; i++)
+        if (!watch->parts[i].drained) return false;
+    return true;
+}
+
 static void go_on(struct part *part)
 {
     struct core_watch *watch = part->watch;
     part->held = false;
     if (!tell_part(part)) return;
     myco_buf_clear(&part->page);
-    if (!watch->ended && !part->op) ask(part);
+    if (watch->ended || part->op) return;
+    if (!part->drained)
+        ask(part);
+    else if (is_drained(watch))
+        follow_resharding(watch, false);
 }
 
 static void on_answer(const struct myco_result *result, void *data)
@@ -165,7 +225,9 @@ static void on_answer(const struct myco_result *result, void *data)
     struct core_watch *watch = part->watch;
     int status = result->status;
     part->op = NULL;
-    if (status == 0 || status == MYCO_ECOMPACTED) {
+    if (status == MYCO_ECOMPACTED && !result->value.size) {
+        follow_resharding(watch, true); /* The old shards were deleted before they were drained. */
+    } else if (status == 0 || status == MYCO_ECOMPACTED) {
         part->status = status;
         myco_buf_clear(&part->page);
         myco_buf_bytes(&part->page, result->value.data, result->value.size);
@@ -187,6 +249,13 @@ static int read_token(struct core_watch *watch, struct myco_slice token)
     uint8_t version = myco_read_u8(&in);
     uint64_t septum = myco_read_u64(&in);
     uint32_t count = myco_read_u32(&in);
+    const struct myco_septum_record *old = myco_state_septum(watch->core->state, septum);
+    bool is_older = version == TOKEN_VERSION && septum >= watch->origin && septum < watch->septum;
+    if (is_older && !old) {
+        start_at(watch, 0);
+        return 0;
+    }
+    if (is_older && old->origin == watch->origin) use_shards(watch, old);
     if (version != TOKEN_VERSION || septum != watch->septum || count != watch->count)
         return MYCO_EINVAL;
     for (uint32_t i = 0; i < count; i++) {
@@ -211,28 +280,26 @@ struct core_watch *myco_core_watch(struct myco_core *core, uint64_t septum,
     struct myco_slice prefix, struct myco_slice token, myco_watch_cb cb, void *data,
     struct myco_err *err)
 {
-    const struct myco_septum_record *record = myco_state_septum(core->state, septum);
+    const struct myco_septum_record *record = myco_state_septum_current(core->state, septum);
     if (!record) {
         myco_err(err, MYCO_EINVAL, "watch: no such septum");
         return NULL;
     }
-    uint32_t count = record->options.hyphae;
-    struct core_watch *watch = myco_alloc(sizeof *watch + count * sizeof watch->parts[0]);
+    struct core_watch *watch = myco_alloc(sizeof *watch);
     watch->core = core;
-    watch->septum = septum;
+    watch->origin = record->origin;
     watch->cb = cb;
     watch->data = data;
-    watch->count = count;
     myco_list_append(&core->ask->watches, &watch->link);
     myco_buf_bytes(&watch->prefix, prefix.data, prefix.size);
-    for (uint32_t i = 0; i < count; i++) watch->parts[i].watch = watch;
+    use_shards(watch, record);
     if (read_token(watch, token)) {
         myco_err(
             err, MYCO_EINVAL, "watch: the resume token is not valid for septum %s", record->name);
         free_watch(watch);
         return NULL;
     }
-    for (uint32_t i = 0; i < count; i++) ask(&watch->parts[i]);
+    for (uint32_t i = 0; i < watch->count; i++) ask(&watch->parts[i]);
     return watch;
 }
 

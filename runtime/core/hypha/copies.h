@@ -46,8 +46,11 @@ struct core_hypha {
                          ended */
     struct core_agenda *agenda; /* of the septum _timed, while it is served here; NULL: none */
     struct core_comparison *comparison; /* NULL unless it is being compared (compare.h). */
-    struct core_gate *gate;             /* for other threads; NULL: none asked yet */
-    uint64_t told;                      /* the newest version that this node heard of: ask/near.c */
+    struct core_sender *sender;         /* NULL unless its keys are being copied (core/reshard/). */
+    uint64_t *imported_rounds; /* Of a new shard: the last round that each old shard has sent. */
+    uint64_t retire_at_ms;     /* Of a new shard: when watches no longer need the old shards. */
+    struct core_gate *gate;    /* for other threads; NULL: none asked yet */
+    uint64_t told;             /* the newest version that this node heard of: ask/near.c */
     uint32_t frozen; /* not a member as far as we know: hears nothing; the barrier that frees it, 0:
                         a member */
 };

@@ -50,6 +50,9 @@ static uint64_t heir(struct myco_core *core, const struct core_hypha *copy, bool
     if (!septum || copy->loading_epoch || set->primary != self) return 0;
     const struct myco_hypha_record *record = &septum->hyphae[copy->index];
     if (record->set.epoch != set->epoch) return 0;
+    /* A new primary would make the resharding start again. */
+    const struct myco_septum_record *current = myco_state_septum_current(core->state, septum->id);
+    if (!all && current->reshard && current->reshard->phase != MYCO_RESHARD_RETIRE) return 0;
     uint64_t first = record->target_count ? record->targets[0] : 0;
     if (!all && myco_now_ms(core->env) - copy->primary_since_ms < STAY_MS) return 0;
     if (first != self && may_inherit(core, set, first)) return first;

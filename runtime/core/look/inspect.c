@@ -13,6 +13,7 @@
 #include "core/member/member.h"
 #include "core/member/nap.h"
 #include "core/persist/upkeep.h"
+#include "core/reshard/reshard.h"
 #include "core/serve/hot.h"
 #include "core/serve/pass.h"
 #include "core/serve/reads.h"
@@ -220,7 +221,9 @@ static void pack_septum(
     msgpack_packer *pack, struct myco_core *core, const struct myco_septum_record *septum)
 {
     char sharding[64];
-    msgpack_pack_map(pack, septum->subjects ? 13 : 12);
+    msgpack_pack_map(pack, septum->subjects ? 14 : 13);
+    myco_pack_str(pack, "reshard");
+    core_reshard_pack(pack, septum);
     myco_pack_key_str(
         pack, "sharding", myco_sharding_describe(septum->sharding, sharding, sizeof sharding));
     myco_pack_key_str(pack, "name", septum->name);
@@ -229,7 +232,7 @@ static void pack_septum(
     myco_pack_str(pack, "options");
     pack_options(pack, &septum->options);
     pack_use(pack, core, septum->id);
-    myco_pack_key_u64(pack, "id", septum->id);
+    myco_pack_key_u64(pack, "id", septum->origin);
     myco_pack_key_str(
         pack, "kind", septum->options.kind == MYCO_SEPTUM_DURABLE ? "durable" : "cache");
     myco_pack_key_u64(pack, "hyphae", septum->options.hyphae);
@@ -239,22 +242,30 @@ static void pack_septum(
     myco_pack_key_str(pack, "level", myco_septum_level_name(&septum->options));
 }
 
+static uint32_t count_visible(const struct myco_state *state)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < state->septum_count; i++) count += !state->septa[i]->hidden;
+    return count;
+}
+
 static void septa(struct myco_core *core, msgpack_packer *pack)
 {
-    msgpack_pack_array(pack, core->state->septum_count);
+    msgpack_pack_array(pack, count_visible(core->state));
     for (uint32_t i = 0; i < core->state->septum_count; i++)
-        pack_septum(pack, core, core->state->septa[i]);
+        if (!core->state->septa[i]->hidden) pack_septum(pack, core, core->state->septa[i]);
 }
 
 /* The same list without options and usage, which are most of its cost. */
 static void septum_names(struct myco_core *core, msgpack_packer *pack)
 {
-    msgpack_pack_array(pack, core->state->septum_count);
+    msgpack_pack_array(pack, count_visible(core->state));
     for (uint32_t i = 0; i < core->state->septum_count; i++) {
         const struct myco_septum_record *septum = core->state->septa[i];
+        if (septum->hidden) continue;
         msgpack_pack_map(pack, septum->subjects ? 5 : 4);
         myco_pack_key_str(pack, "name", septum->name);
-        myco_pack_key_u64(pack, "id", septum->id);
+        myco_pack_key_u64(pack, "id", septum->origin);
         myco_pack_key_u64(pack, "version", septum->version);
         myco_pack_key_bool(pack, "stream", septum->options.stream);
         if (septum->subjects) myco_pack_key_str(pack, "subjects", septum->subjects);
@@ -337,6 +348,7 @@ static int one_key(struct myco_core *core, const char *text, msgpack_packer *pac
     for (uint32_t i = 0; slash && i < core->state->septum_count; i++) {
         const struct myco_septum_record *septum = core->state->septa[i];
         size_t size = (size_t)(slash - text);
+        if (septum->hidden) continue;
         if (strlen(septum->name) != size || memcmp(septum->name, text, size) != 0) continue;
         pack_hypha(pack, core, septum, myco_hypha_of(septum, myco_str(slash + 1)));
         return 0;
@@ -348,11 +360,11 @@ static void hyphae(struct myco_core *core, msgpack_packer *pack)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < core->state->septum_count; i++)
-        count += core->state->septa[i]->options.hyphae;
+        if (!core->state->septa[i]->hidden) count += core->state->septa[i]->options.hyphae;
     msgpack_pack_array(pack, count);
     for (uint32_t i = 0; i < core->state->septum_count; i++)
         for (uint32_t h = 0; h < core->state->septa[i]->options.hyphae; h++)
-            pack_hypha(pack, core, core->state->septa[i], h);
+            if (!core->state->septa[i]->hidden) pack_hypha(pack, core, core->state->septa[i], h);
 }
 
 static int hyphae_of(struct myco_core *core, const char *name, msgpack_packer *pack)

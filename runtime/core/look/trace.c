@@ -243,7 +243,7 @@ static void traced(const struct myco_result *result, void *data)
     struct myco_result said = *result;
     struct myco_buf out = {0};
     const struct myco_septum_record *septum =
-        myco_state_septum(tracing->core->state, tracing->septum);
+        myco_state_septum_current(tracing->core->state, tracing->septum);
     if (said.status == 0 && !septum)
         said.status = MYCO_ENOTFOUND, said.message = "the septum no longer exists";
     if (said.status == 0) report(tracing, septum, result->value, &out);

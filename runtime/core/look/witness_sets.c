@@ -21,7 +21,7 @@ void witness_septum(struct myco_core *core, const struct myco_septum_record *sep
 {
     if (myco_map_get(&core->look->witness->septa, septum->id)) return;
     septum_of(core, septum);
-    if (!core->joined) return;
+    if (!core->joined || septum->hidden) return;
     const char *kind = septum->options.kind == MYCO_SEPTUM_DURABLE ? "durable" : "cache";
     struct chronicle_note note = chronicle_note(MYCO_EVENT_SEPTUM_CREATED, septum->name);
     chronicle_field(&note, "kind", kind);
@@ -35,7 +35,7 @@ void witness_septum(struct myco_core *core, const struct myco_septum_record *sep
 void witness_septum_gone(struct myco_core *core, const struct myco_septum_record *septum)
 {
     myco_free(myco_map_del(&core->look->witness->septa, septum->id));
-    if (!core->joined) return;
+    if (!core->joined || septum->hidden) return;
     struct chronicle_note note = chronicle_note(MYCO_EVENT_SEPTUM_DELETED, septum->name);
     chronicle_tell(core->look->chronicle, &note, "septum %s was deleted", septum->name);
 }

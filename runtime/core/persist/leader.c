@@ -335,6 +335,16 @@ static void written(int status, const char *message, void *data)
         "error=\"%s\"", message);
 }
 
+static bool has_resharded(const struct myco_septum_record *septum, void *data)
+{
+    const struct myco_manifest *manifest = data;
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < manifest->hypha_count; i++)
+        count += manifest->hyphae[i].septum == septum->id &&
+                 held_to(&manifest->hyphae[i]) >= septum->first_offset;
+    return count == septum->options.hyphae;
+}
+
 static void write_manifest(struct core_persist *persist)
 {
     struct myco_core *core = persist->core;
@@ -344,7 +354,7 @@ static void write_manifest(struct core_persist *persist)
     myco_manifest_drop_unused(manifest);
     drop_unnamed(persist);
     myco_buf_clear(&manifest->definitions);
-    myco_state_definitions(core->state, &manifest->definitions);
+    myco_state_backup_definitions(core->state, &manifest->definitions, has_resharded, manifest);
     manifest->cluster = core->state->cluster;
     manifest->incarnation = core->state->incarnation;
     persist->dirty = false;

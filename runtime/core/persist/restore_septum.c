@@ -42,7 +42,10 @@ static int submit(const struct restore *restore, const struct myco_manifest *man
             "it has a sharding policy, which a member does not support yet: see pulse features");
     struct myco_septum_source source = {saved->id, manifest->epoch, manifest->sequence};
     myco_command_septum_restore(&body, restore->name, &saved->options, &source, old ? old->id : 0);
-    if (saved->sharding) myco_buf_slice(&body, myco_sharding_bytes(saved->sharding));
+    bool has_layout =
+        saved->layout && myco_state_feature(restore->core->state, MYCO_FEATURE_RESHARD);
+    if (saved->sharding || has_layout) myco_buf_slice(&body, myco_sharding_bytes(saved->sharding));
+    if (has_layout) myco_buf_u32(&body, saved->layout);
     myco_core_submit(restore->core, MYCO_COMMAND_SEPTUM_RESTORE, &body, restore->timeout_ms,
         restore->cb, restore->data);
     return 0;

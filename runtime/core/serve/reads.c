@@ -168,7 +168,8 @@ static void know_options(struct core_gates *gates, const struct myco_septum_opti
 
 struct core_gates *core_gates_of(struct myco_core *core, uint64_t septum)
 {
-    const struct myco_septum_record *record = myco_state_septum(core->state, septum);
+    const struct myco_septum_record *record = myco_state_septum_current(core->state, septum);
+    if (record) septum = record->id;
     struct core_gates *gates = find(core->reads, septum);
     if (gates || !record) return gates;
     uint32_t hyphae = record->options.hyphae;
@@ -578,6 +579,11 @@ uint64_t core_reads_leader(const struct core_gates *gates, struct myco_slice key
 {
     *hypha = shard_at(gates, key, myco_hash(key.data, key.size));
     return LOOK(&gates->gates[*hypha].leader);
+}
+
+uint64_t core_reads_septum(const struct core_gates *gates)
+{
+    return gates->septum;
 }
 
 int core_reads_load(const struct core_gates *gates, struct myco_value *value)

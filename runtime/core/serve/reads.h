@@ -28,6 +28,8 @@ void core_reads_get_many(struct core_gates *gates, const struct myco_slice *keys
 /* Who leads the key's hypha, as far as known: only where its answers are the only ones, and it is
  * not this node. 0: the loop knows. */
 uint64_t core_reads_leader(const struct core_gates *gates, struct myco_slice key, uint32_t *hypha);
+/* The ID that requests for these shards must name. Resharding changes it, and the gates. */
+uint64_t core_reads_septum(const struct core_gates *gates);
 /* A value that came as it is stored becomes what was written. ENOMEM; EUNAVAILABLE: it is damaged,
  * which the loop explains. It is released then. */
 int core_reads_load(const struct core_gates *gates, struct myco_value *value);

@@ -9,6 +9,7 @@
 #include "core/member/nap.h"
 #include "core/persist/persist.h"
 #include "core/redis/redis.h"
+#include "core/reshard/reshard.h"
 #include "core/serve/change.h"
 #include "core/serve/hot.h"
 #include "core/serve/pass.h"
@@ -25,7 +26,7 @@ uint64_t core_expiry_now(const struct core_hypha *copy)
     return myco_hypha_log_time_ms(copy->hypha);
 }
 
-int core_serve_peek(
+static int find_serving(
     struct myco_core *core, uint64_t septum, uint32_t index, struct core_hypha **copy)
 {
     *copy = core_hypha_find(core, septum, index);
@@ -33,6 +34,21 @@ int core_serve_peek(
         core_given_away(*copy))
         return MYCO_EUNAVAILABLE;
     return myco_lease_valid(core->lease) ? 0 : MYCO_EUNAVAILABLE;
+}
+
+int core_serve_peek(
+    struct myco_core *core, uint64_t septum, uint32_t index, struct core_hypha **copy)
+{
+    int rc = find_serving(core, septum, index, copy);
+    return !rc && core_reshard_blocks(*copy, false) ? MYCO_EUNAVAILABLE : rc;
+}
+
+int core_serve_for(struct myco_core *core, enum myco_request what, uint64_t septum, uint32_t index,
+    struct core_hypha **copy)
+{
+    int rc = core_serve_table(core, septum, index, copy);
+    bool uses_log = what == MYCO_REQUEST_WATCH || what == MYCO_REQUEST_IMPORT;
+    return rc && uses_log ? find_serving(core, septum, index, copy) : rc;
 }
 
 int core_serve_table(
@@ -77,6 +93,7 @@ static int give(struct myco_core *core, struct core_hypha *copy, const struct my
 {
     const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
     char why[160];
+    if (core_reshard_blocks(copy, true)) return MYCO_EUNAVAILABLE;
     bool asked = septum && token->answered && !write->look && write->op != MYCO_OP_NOOP;
     int refused = asked ? core_object_ready(core, septum, why, sizeof why) : 0;
     if (refused) return refused;
@@ -431,7 +448,8 @@ void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice
     }
     bool known = (what >= MYCO_REQUEST_GET && what <= MYCO_REQUEST_LAST) ||
                  what == MYCO_REQUEST_TIMED || what == MYCO_REQUEST_STREAM ||
-                 what == MYCO_REQUEST_TRACE || what == MYCO_REQUEST_REDIS;
+                 what == MYCO_REQUEST_TRACE || what == MYCO_REQUEST_REDIS ||
+                 what == MYCO_REQUEST_IMPORT;
     if (!myco_read_done(&in) || !known) {
         MYCO_METRIC_ADD(core->env->metrics, FRAMES_REFUSED, 1);
         return;
@@ -443,7 +461,7 @@ void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice
         if (failed) refuse(&token, 0, 0, failed, &options.fence);
         return;
     }
-    int rc = core_serve_table(core, septum, index, &copy);
+    int rc = core_serve_for(core, what, septum, index, &copy);
     if (rc == 0 && (what == MYCO_REQUEST_PUT || what == MYCO_REQUEST_DEL)) {
         rc = core_serve_write(core, copy, what, key, value, &options, &token);
         if (rc == 0) return;
@@ -464,6 +482,9 @@ void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice
         if (rc == 0) return;
     } else if (rc == 0 && what == MYCO_REQUEST_REDIS) {
         rc = core_serve_redis(core, copy, value, limit, &token);
+        if (rc == 0) return;
+    } else if (rc == 0 && what == MYCO_REQUEST_IMPORT) {
+        rc = core_serve_import(copy, key, value, &token);
         if (rc == 0) return;
     } else if (rc == 0 && what == MYCO_REQUEST_TRACE) {
         rc = core_serve_trace(core, copy, key, keys_only, &token);

@@ -89,6 +89,9 @@ int core_serve_write(struct myco_core *core, struct core_hypha *copy, enum myco_
     const struct core_token *token);
 int core_serve_table(struct myco_core *core, uint64_t septum, uint32_t index,
     struct core_hypha **copy); /* may it be read here now? */
+/* Like core_serve_table(), but watches and imports can also use shards that resharding blocks. */
+int core_serve_for(struct myco_core *core, enum myco_request what, uint64_t septum, uint32_t index,
+    struct core_hypha **copy);
 /* The same, for who only looks whether there is anything to do: it ends no nap. */
 int core_serve_peek(
     struct myco_core *core, uint64_t septum, uint32_t index, struct core_hypha **copy);

@@ -169,10 +169,13 @@ static bool try_answer(struct core_parked *parked, bool late)
     struct myco_buf out = {0};
     uint32_t count = 0;
     bool now = parked->epoch == 0;
-    int rc = core_serve_table(parked->core, parked->septum, parked->index, &copy);
+    int rc = core_serve_for(parked->core, MYCO_REQUEST_WATCH, parked->septum, parked->index, &copy);
     if (rc == 0) rc = read_page(copy, parked, &out, &count);
     parked->due = false;
-    bool answered = rc || count || now || late;
+    const struct myco_septum_record *current =
+        myco_state_septum_current(parked->core->state, parked->septum);
+    bool is_replaced = current && current->id > parked->septum; /* No more changes will come. */
+    bool answered = rc || count || now || late || is_replaced;
     if (answered) say(parked, rc, myco_buf_as_slice(&out));
     myco_buf_free(&out);
     return answered;

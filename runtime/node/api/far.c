@@ -90,11 +90,11 @@ static bool withdraw(struct myco *node, struct asking *asking)
     return asks;
 }
 
-static bool send_get(const struct myco_septum *septum, uint32_t hypha, struct myco_slice key,
-    const struct asking *asking)
+static bool send_get(const struct myco_septum *septum, const struct core_gates *gates,
+    uint32_t hypha, struct myco_slice key, const struct asking *asking)
 {
     struct myco_buf out = {0};
-    myco_core_write_get(&out, asking->request, septum->id, hypha, key);
+    myco_core_write_get(&out, asking->request, core_reads_septum(gates), hypha, key);
     bool sent = !out.failed && myco_line_send(septum->node->lines, asking->peer,
                                    MYCO_MESSAGE_REQUEST, myco_buf_as_slice(&out));
     myco_buf_free(&out);
@@ -114,7 +114,7 @@ static int ask(struct myco_septum *septum, const struct core_gates *gates, struc
     myco_list_init(&asking.link);
     node_waiter_init(&asking.waiter, node, err, value);
     if (join(node, &asking)) {
-        bool sent = send_get(septum, hypha, key, &asking);
+        bool sent = send_get(septum, gates, hypha, key, &asking);
         bool answered = sent && node_waiter_done(&asking.waiter, until_ns);
         if (answered || !withdraw(node, &asking)) {
             node_waiter_done(&asking.waiter, 0);

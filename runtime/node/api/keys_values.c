@@ -118,9 +118,8 @@ int myco_del_async(struct myco_septum *septum, struct myco_slice key,
 
 void node_let_read(struct myco_septum *septum)
 {
-    if (septum->gates) return;
-    __atomic_store_n(
-        &septum->gates, core_gates_of(septum->node->core, septum->id), __ATOMIC_RELEASE);
+    struct core_gates *gates = core_gates_of(septum->node->core, septum->id);
+    if (gates && gates != septum->gates) __atomic_store_n(&septum->gates, gates, __ATOMIC_RELEASE);
 }
 
 static void begin_get(struct myco *node, struct node_ask *ask)

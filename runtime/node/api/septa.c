@@ -31,7 +31,8 @@ void node_septa_buried(void *data)
     if (!node->core) return;
     pthread_mutex_lock(&node->mutex);
     for (struct myco_septum *septum = node->septa; septum; septum = septum->next)
-        if (myco_state_septum_gone(node->core->state, septum->id))
+        if (myco_state_septum_gone(node->core->state, septum->id) &&
+            !myco_state_septum_current(node->core->state, septum->id))
             __atomic_store_n(&septum->deleted, true, __ATOMIC_RELAXED);
     pthread_mutex_unlock(&node->mutex);
 }
@@ -242,7 +243,7 @@ static int do_place(struct myco *node, void *arg)
 {
     const struct placing *placing = arg;
     const struct myco_septum_record *record =
-        myco_state_septum(node->core->state, placing->septum->id);
+        myco_state_septum_current(node->core->state, placing->septum->id);
     return record ? (int)myco_hypha_of(record, placing->key) : 0;
 }
 

@@ -1,0 +1,355 @@
+/* Applies the RESHARD command, and stores its state in snapshots. */
+#include "base/mem.h"
+#include "base/text.h"
+#include "consensus/state/internal.h"
+
+#define OFFSET_GAP (UINT64_C(1) << 32) /* More offsets than a shard uses during one attempt. */
+
+void myco_command_reshard(
+    struct myco_buf *out, enum myco_reshard_action action, uint64_t septum, uint64_t step)
+{
+    myco_buf_u8(out, (uint8_t)action);
+    myco_buf_u64(out, septum);
+    myco_buf_u64(out, step);
+}
+
+struct myco_septum_record *myco_state_septum_current(const struct myco_state *state, uint64_t id)
+{
+    struct myco_septum_record *septum = myco_state_septum(state, id);
+    if (septum && !septum->hidden) return septum;
+    if (septum) id = septum->origin;
+    for (uint32_t i = 0; i < state->septum_count; i++)
+        if (state->septa[i]->origin == id && !state->septa[i]->hidden) return state->septa[i];
+    return NULL;
+}
+
+const char *myco_reshard_obstacle(const struct myco_septum_record *septum, uint32_t shards)
+{
+    if (shards < 1 || shards > MYCO_HYPHAE_MAX)
+        return "the number of shards must be from 1 to 4096";
+    if (septum->name[0] == '_') return "the septum is reserved for the cluster's internal use";
+    if (septum->options.stream)
+        return "it is a stream, whose order and offsets belong to its partitions: create a new one";
+    if (septum->options.types && (septum->options.hyphae == 1 || shards == 1))
+        return "a septum with types=yes and one shard can be a Redis database, which cannot be "
+               "split: copy the keys instead";
+    return NULL;
+}
+
+static bool is_stable(const struct myco_septum_record *septum, uint64_t since)
+{
+    for (uint32_t i = 0; i < septum->options.hyphae; i++) {
+        const struct myco_hypha_record *shard = &septum->hyphae[i];
+        if (!shard->set.primary || shard->set.epoch > since || myco_shard_incomplete(shard))
+            return false;
+    }
+    return true;
+}
+
+bool myco_reshard_is_void(const struct myco_state *state, const struct myco_septum_record *septum)
+{
+    const struct myco_reshard *reshard = septum->reshard;
+    if (reshard->phase != MYCO_RESHARD_COPY && reshard->phase != MYCO_RESHARD_SEAL) return false;
+    return !is_stable(septum, reshard->copy_step) ||
+           !is_stable(myco_state_septum(state, reshard->other), reshard->copy_step);
+}
+
+void myco__reshard_free(struct myco_reshard *reshard)
+{
+    if (!reshard) return;
+    myco_sharding_free(reshard->sharding);
+    myco_free(reshard->reports);
+    myco_free(reshard);
+}
+
+/* ── Steps ── */
+
+static void tell(const struct myco_state *state, struct myco_septum_record *septum)
+{
+    if (state->events.on_septum) state->events.on_septum(septum, state->events.data);
+}
+
+static void enter(
+    struct myco_state *state, struct myco_septum_record *septum, enum myco_reshard_phase phase)
+{
+    struct myco_reshard *reshard = septum->reshard;
+    reshard->phase = phase;
+    reshard->step = myco__state_next_epoch(state);
+    myco_free(reshard->reports);
+    reshard->reports = myco_alloc(septum->options.hyphae * sizeof *reshard->reports);
+    for (uint32_t i = 0; phase >= MYCO_RESHARD_SEAL && i < septum->options.hyphae; i++)
+        reshard->reports[i].percent = 100;
+}
+
+static void remove_hidden(struct myco_state *state, uint64_t id)
+{
+    struct myco_septum_record *hidden = myco_state_septum(state, id);
+    if (hidden) myco__state_septum_remove(state, hidden);
+}
+
+void myco__reshard_end(struct myco_state *state, struct myco_septum_record *septum, const char *why)
+{
+    uint64_t other = septum->reshard->other;
+    myco_text_copy(septum->reshard_error, sizeof septum->reshard_error, why);
+    myco__reshard_free(septum->reshard);
+    septum->reshard = NULL;
+    remove_hidden(state, other);
+}
+
+static void restart(struct myco_state *state, struct myco_septum_record *septum)
+{
+    uint64_t other = septum->reshard->other;
+    septum->reshard->other = septum->reshard->floor = 0;
+    septum->reshard->attempts++;
+    enter(state, septum, MYCO_RESHARD_PREPARE);
+    remove_hidden(state, other);
+}
+
+/* The new logs start above every old version, so that keys keep their versions when they move. */
+static void create_target(struct myco_state *state, struct myco_septum_record *septum)
+{
+    struct myco_reshard *reshard = septum->reshard;
+    struct myco_septum_options options = septum->options;
+    if (state->septum_count >= MYCO_SEPTA_MAX) {
+        myco__reshard_end(state, septum, "the cluster has too many septa: delete one and retry");
+        return;
+    }
+    options.hyphae = reshard->hyphae;
+    struct myco_septum_record *target = myco__state_septum_add(state, septum->name, &options);
+    target->hidden = true;
+    target->origin = septum->origin;
+    target->layout = septum->layout + 1;
+    target->sharding = myco_sharding_copy(reshard->sharding);
+    reshard->other = target->id;
+    reshard->floor = (reshard->floor | UINT32_MAX) + 1 + OFFSET_GAP;
+    for (uint32_t i = 0; i < options.hyphae; i++) target->hyphae[i].set.floor = reshard->floor;
+    enter(state, septum, MYCO_RESHARD_PLACE);
+    tell(state, target);
+}
+
+/* A higher floor tells a restarted replica that it need not compare its log (core/hypha/compare.c). */
+static bool has_unverified(const struct myco_state *state, const struct myco_septum_record *septum)
+{
+    for (uint32_t h = 0; h < septum->options.hyphae; h++) {
+        const struct myco_set *set = &septum->hyphae[h].set;
+        for (uint8_t i = 0; i < set->in_sync_count; i++)
+            if (myco_state_unverified(state, set->in_sync[i].node)) return true;
+    }
+    return false;
+}
+
+/* Each new shard starts a new epoch at a common offset. Watches continue from that offset, and a
+ * manifest writer that has not applied the switch yet rejects the uploads of that epoch. */
+static void switch_over(struct myco_state *state, struct myco_septum_record *old)
+{
+    struct myco_septum_record *target = myco_state_septum(state, old->reshard->other);
+    if (has_unverified(state, target)) {
+        enter(state, old, MYCO_RESHARD_COPY);
+        return;
+    }
+    target->reshard = old->reshard;
+    target->reshard->other = old->id;
+    target->first_offset = target->reshard->floor + OFFSET_GAP;
+    target->version = old->version + 1;
+    target->hidden = false;
+    old->hidden = true;
+    old->reshard = NULL;
+    enter(state, target, MYCO_RESHARD_RETIRE);
+    for (uint32_t i = 0; i < target->options.hyphae; i++) {
+        struct myco_set *set = &target->hyphae[i].set;
+        set->floor = target->first_offset;
+        set->epoch = myco__state_next_epoch(state);
+        set->version++;
+    }
+    tell(state, old);
+    tell(state, target);
+    for (uint32_t i = 0; state->events.on_hypha && i < target->options.hyphae; i++)
+        state->events.on_hypha(target, i, state->events.data);
+}
+
+static void advance(struct myco_state *state, struct myco_septum_record *septum)
+{
+    struct myco_reshard *reshard = septum->reshard;
+    if (myco_reshard_is_void(state, septum)) {
+        restart(state, septum);
+        return;
+    }
+    switch (reshard->phase) {
+    case MYCO_RESHARD_PREPARE: create_target(state, septum); break;
+    case MYCO_RESHARD_PLACE:
+        enter(state, septum, MYCO_RESHARD_COPY);
+        reshard->copy_step = reshard->step;
+        break;
+    case MYCO_RESHARD_COPY: enter(state, septum, MYCO_RESHARD_SEAL); break;
+    case MYCO_RESHARD_SEAL: switch_over(state, septum); break;
+    case MYCO_RESHARD_RETIRE: myco__reshard_end(state, septum, ""); break;
+    }
+}
+
+/* ── Commands ── */
+
+static int begin(struct myco__apply *apply, struct myco_septum_record *septum)
+{
+    uint32_t shards = myco_read_u32(&apply->in);
+    const char *obstacle = myco_reshard_obstacle(septum, shards);
+    if (obstacle) return myco__refuse(apply, MYCO_EINVAL, obstacle);
+    if (septum->reshard)
+        return myco__refuse(apply, MYCO_EBUSY,
+            "the previous resharding has not finished: wait for it, or cancel it");
+    struct myco_sharding *sharding = myco_sharding_read(&apply->in, shards);
+    if (apply->in.bad) return myco__refuse(apply, MYCO_EINVAL, "the command is malformed");
+    septum->reshard = myco_alloc(sizeof *septum->reshard);
+    *septum->reshard = (struct myco_reshard){.attempts = 1, .hyphae = shards, .sharding = sharding};
+    septum->reshard_error[0] = 0;
+    enter(apply->state, septum, MYCO_RESHARD_PREPARE);
+    apply->result->value = septum->layout + 1;
+    return 0;
+}
+
+static int cancel(struct myco__apply *apply, struct myco_septum_record *septum)
+{
+    char reason[sizeof septum->reshard_error];
+    myco_read_str(&apply->in, reason, sizeof reason);
+    if (apply->in.bad) return myco__refuse(apply, MYCO_EINVAL, "the command is malformed");
+    if (septum->reshard->phase == MYCO_RESHARD_RETIRE)
+        return myco__refuse(
+            apply, MYCO_ECONFLICT, "the new shards already serve: reshard again to go back");
+    myco__reshard_end(apply->state, septum, reason);
+    return 0;
+}
+
+static void report(struct myco__apply *apply, struct myco_septum_record *septum)
+{
+    struct myco_reshard *reshard = septum->reshard;
+    struct myco_reader *in = &apply->in;
+    while (myco_read_left(in)) {
+        uint32_t index = myco_read_u32(in);
+        bool done = myco_read_u8(in);
+        uint8_t percent = myco_read_u8(in);
+        uint64_t offset = myco_read_u64(in);
+        if (in->bad || index >= septum->options.hyphae) return;
+        if (septum->hyphae[index].set.primary != apply->head.node) continue;
+        reshard->reports[index].done |= done;
+        reshard->reports[index].percent = percent;
+        if (reshard->phase == MYCO_RESHARD_PREPARE && offset > reshard->floor)
+            reshard->floor = offset;
+    }
+    for (uint32_t i = 0; i < septum->options.hyphae; i++)
+        if (!reshard->reports[i].done) return;
+    advance(apply->state, septum);
+}
+
+int myco__apply_reshard(struct myco__apply *apply)
+{
+    struct myco_state *state = apply->state;
+    uint8_t action = myco_read_u8(&apply->in);
+    struct myco_septum_record *septum = myco_state_septum_current(state, myco_read_u64(&apply->in));
+    uint64_t step = myco_read_u64(&apply->in);
+    if (apply->in.bad || action > MYCO_RESHARD_REPORT)
+        return myco__refuse(apply, MYCO_EINVAL, "the command is malformed");
+    if (!septum) return myco__refuse(apply, MYCO_ENOTFOUND, "the septum was deleted");
+    if (action == MYCO_RESHARD_BEGIN) return begin(apply, septum);
+    const struct myco_reshard *reshard = septum->reshard;
+    if (!reshard) return myco__refuse(apply, MYCO_ECONFLICT, "the septum is not being resharded");
+    if (action == MYCO_RESHARD_CANCEL && (!step || step == reshard->step))
+        return cancel(apply, septum);
+    if (step != reshard->step) return myco__refuse(apply, MYCO_ECONFLICT, "the step has ended");
+    if (action == MYCO_RESHARD_REPORT)
+        report(apply, septum);
+    else if (action == MYCO_RESHARD_RESTART && reshard->phase != MYCO_RESHARD_RETIRE)
+        restart(state, septum);
+    else if (action == MYCO_RESHARD_RESUME && reshard->phase == MYCO_RESHARD_SEAL)
+        enter(state, septum, MYCO_RESHARD_COPY);
+    return 0;
+}
+
+/* ── Backups ── */
+
+void myco_state_backup_definitions(
+    const struct myco_state *state, struct myco_buf *out, myco_backed_up_cb has_all, void *data)
+{
+    struct myco_state *view = myco_memdup(state, sizeof *state);
+    view->septa = myco_alloc((state->septum_count + 1) * sizeof *view->septa);
+    view->septum_count = 0;
+    for (uint32_t i = 0; i < state->septum_count; i++) {
+        const struct myco_septum_record *now =
+            myco_state_septum_current(state, state->septa[i]->id);
+        /* At level=object, each copied key was in the backup before the switch. */
+        bool uses_old = now->reshard && now->reshard->phase == MYCO_RESHARD_RETIRE &&
+                        now->options.kind == MYCO_SEPTUM_DURABLE && !now->options.object &&
+                        !has_all(now, data);
+        if (state->septa[i]->id == (uses_old ? now->reshard->other : now->id))
+            view->septa[view->septum_count++] = state->septa[i];
+    }
+    myco_state_definitions(view, out);
+    myco_free(view->septa);
+    myco_free(view);
+}
+
+/* ── Snapshots ── for each septum in order, the fields below */
+
+void myco__reshard_save(const struct myco_state *state, struct myco_buf *out)
+{
+    for (uint32_t s = 0; s < state->septum_count; s++) {
+        const struct myco_septum_record *septum = state->septa[s];
+        const struct myco_reshard *reshard = septum->reshard;
+        myco_buf_u64(out, septum->origin);
+        myco_buf_u32(out, septum->layout);
+        myco_buf_u64(out, septum->first_offset);
+        myco_buf_u8(out, septum->hidden);
+        myco_buf_str(out, septum->reshard_error);
+        myco_buf_u8(out, reshard != NULL);
+        if (!reshard) continue;
+        myco_buf_u8(out, (uint8_t)reshard->phase);
+        myco_buf_u64(out, reshard->step);
+        myco_buf_u64(out, reshard->copy_step);
+        myco_buf_u64(out, reshard->other);
+        myco_buf_u64(out, reshard->floor);
+        myco_buf_u32(out, reshard->attempts);
+        myco_buf_u32(out, reshard->hyphae);
+        myco_buf_slice(out, myco_sharding_bytes(reshard->sharding));
+        for (uint32_t i = 0; i < septum->options.hyphae; i++) {
+            myco_buf_u8(out, reshard->reports[i].done);
+            myco_buf_u8(out, reshard->reports[i].percent);
+        }
+    }
+}
+
+static void load_reshard(
+    const struct myco_state *state, struct myco_septum_record *septum, struct myco_reader *in)
+{
+    myco__reshard_free(septum->reshard);
+    struct myco_reshard *reshard = septum->reshard = myco_alloc(sizeof *reshard);
+    reshard->phase = (enum myco_reshard_phase)myco_read_u8(in);
+    reshard->step = myco_read_u64(in);
+    reshard->copy_step = myco_read_u64(in);
+    reshard->other = myco_read_u64(in);
+    reshard->floor = myco_read_u64(in);
+    reshard->attempts = myco_read_u32(in);
+    reshard->hyphae = myco_read_u32(in);
+    reshard->sharding = myco_sharding_read(in, reshard->hyphae);
+    reshard->reports = myco_alloc(septum->options.hyphae * sizeof *reshard->reports);
+    for (uint32_t i = 0; i < septum->options.hyphae; i++) {
+        reshard->reports[i].done = myco_read_u8(in);
+        reshard->reports[i].percent = myco_read_u8(in);
+    }
+    bool has_other = myco_state_septum(state, reshard->other) && reshard->other != septum->id;
+    if (reshard->phase > MYCO_RESHARD_RETIRE || myco_reshard_obstacle(septum, reshard->hyphae) ||
+        (reshard->phase == MYCO_RESHARD_PREPARE ? reshard->other != 0 : !has_other))
+        in->bad = true;
+}
+
+void myco__reshard_load(struct myco_state *state, struct myco_reader *in)
+{
+    for (uint32_t s = 0; s < state->septum_count && !in->bad; s++) {
+        struct myco_septum_record *septum = state->septa[s];
+        septum->origin = myco_read_u64(in);
+        septum->layout = myco_read_u32(in);
+        septum->first_offset = myco_read_u64(in);
+        septum->hidden = myco_read_u8(in);
+        myco_read_str(in, septum->reshard_error, sizeof septum->reshard_error);
+        if (myco_read_u8(in)) load_reshard(state, septum, in);
+    }
+    for (uint32_t s = 0; s < state->septum_count; s++)
+        if (!myco_state_septum_current(state, state->septa[s]->id)) in->bad = true;
+}

@@ -1,0 +1,66 @@
+/* Resharding in the replicated state. docs/internals/resharding.md explains the protocol.
+ *
+ * The keys are copied to a hidden septum with the same name, which then replaces the visible one.
+ * The primaries of the visible septum drive this: a step ends when each of them has reported it as
+ * done. Every command names its step, so a late command has no effect. */
+#ifndef MYCO_CONSENSUS_STATE_RESHARD_H
+#define MYCO_CONSENSUS_STATE_RESHARD_H
+
+#include "consensus/state/sharding.h"
+
+struct myco_state;
+struct myco_septum_record;
+
+enum myco_reshard_phase {
+    MYCO_RESHARD_PREPARE, /* The old shards report their offsets. */
+    MYCO_RESHARD_PLACE,   /* The new shards wait for their primaries. */
+    MYCO_RESHARD_COPY,    /* Keys are copied while writes continue. */
+    MYCO_RESHARD_SEAL,    /* Writes pause, and the last changes are copied. */
+    MYCO_RESHARD_RETIRE,  /* The new shards serve. The old ones remain for watches and backups. */
+};
+
+enum myco_reshard_action {
+    MYCO_RESHARD_BEGIN,   /* u32 shards, slice sharding table */
+    MYCO_RESHARD_CANCEL,  /* str reason; step 0 means any step */
+    MYCO_RESHARD_RESTART, /* Discards the new shards, and prepares again. */
+    MYCO_RESHARD_RESUME,  /* Returns from SEAL to COPY. */
+    MYCO_RESHARD_REPORT,  /* For each shard: u32 index, u8 done, u8 percent, u64 offset */
+};
+
+struct myco_reshard_report {
+    bool done; /* With the current step. */
+    uint8_t percent;
+};
+
+struct myco_reshard {
+    enum myco_reshard_phase phase;
+    uint64_t step;      /* Never repeats. Steps are numbered by the counter of epochs. */
+    uint64_t copy_step; /* The step in which this attempt started to copy. */
+    uint64_t other;     /* The ID of the hidden septum, or 0. */
+    uint64_t floor; /* The first offset of the new shards. In PREPARE, the highest old offset. */
+    uint32_t attempts, hyphae;
+    struct myco_sharding *sharding;
+    struct myco_reshard_report *reports; /* For each shard of the visible septum. */
+};
+
+/* Writes the head of a RESHARD command. The caller appends what the action needs. */
+void myco_command_reshard(
+    struct myco_buf *out, enum myco_reshard_action action, uint64_t septum, uint64_t step);
+/* Returns why this septum cannot be resharded to so many shards now, or NULL. */
+const char *myco_reshard_obstacle(const struct myco_septum_record *septum, uint32_t shards);
+/* Whether an old or new shard has changed its primary since copying began. The primaries hold the
+ * progress only in memory, so such an attempt must never switch. */
+bool myco_reshard_is_void(const struct myco_state *state, const struct myco_septum_record *septum);
+
+/* The septum that serves the handles with this ID now. NULL if it is unknown or deleted. */
+struct myco_septum_record *myco_state_septum_current(const struct myco_state *state, uint64_t id);
+
+/* Like myco_state_definitions(), but with one septum for each name: a resharded septum replaces its
+ * predecessor only once the backup has all of its keys. */
+typedef bool (*myco_backed_up_cb)(const struct myco_septum_record *septum, void *data);
+void myco_state_backup_definitions(
+    const struct myco_state *state, struct myco_buf *out, myco_backed_up_cb has_all, void *data);
+
+void myco__reshard_free(struct myco_reshard *reshard);
+
+#endif

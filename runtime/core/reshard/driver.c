@@ -1,0 +1,253 @@
+/* Does the current step of each resharding for the shards that this node leads, and reports it. */
+#include "core/persist/persist.h"
+#include "core/reshard/reshard.h"
+#include "core/room.h"
+#include "core/serve/reads.h"
+#include "core/serve/serve.h"
+
+#define RUN_MS          5
+#define RUN_SIZE        (1024u * 1024) /* Bytes sent in one run. */
+#define SUBMIT_MS       1000
+#define PROGRESS_MS     500
+#define PAUSE_MS        600  /* Then writes resume, and the switch is tried again later. */
+#define OBJECT_PAUSE_MS 2000 /* In addition at level=object, where copies wait for an upload. */
+#define PAUSE_GAP_MS    2000 /* Between two pauses. */
+#define RETIRE_MS       3000 /* How long watches have to read the rest of the old logs. */
+
+/* One run over the shards of one septum. */
+struct run {
+    struct myco_core *core;
+    const struct myco_septum_record *septum, *other;
+    uint64_t now_ms;
+    size_t sent;
+    bool restarts, resumes, is_placed, wants_upload;
+    const char *failure;
+    struct myco_buf reports;
+};
+
+bool core_reshard_blocks(const struct core_hypha *copy, bool writes)
+{
+    const struct myco_septum_record *septum = myco_state_septum(copy->core->state, copy->septum);
+    const struct core_sender *sender = copy->sender;
+    if (!septum || septum->hidden) return septum != NULL;
+    if (!sender || !septum->reshard || sender->seal_step != septum->reshard->step) return false;
+    return writes ? sender->pauses_writes : sender->pauses_reads;
+}
+
+/* ── Steps ── each returns whether the shard is done with it */
+
+/* Once a shard has reported this step, the switch can commit without this node knowing. So the shard
+ * serves nothing until the step has ended. Before it reports, it may give up by itself. */
+static bool seal(struct run *run, struct core_sender *sender)
+{
+    struct myco_core *core = run->core;
+    if (sender->seal_step != run->septum->reshard->step) {
+        sender->seal_step = run->septum->reshard->step;
+        sender->seal_until_ms =
+            run->now_ms + PAUSE_MS + 4 * myco_latency_write_ms(core->env->latency);
+        if (run->septum->options.object)
+            sender->seal_until_ms += OBJECT_PAUSE_MS + core_persist_allowance_ms(core);
+        sender->pauses_writes = true;
+        sender->pauses_reads = false;
+    }
+    if (run->now_ms >= sender->seal_until_ms) {
+        run->resumes = true;
+        sender->pauses_writes = sender->pauses_reads;
+    }
+    if (sender->pauses_writes && !sender->pauses_reads && myco_hypha_serving(sender->copy->hypha) &&
+        core_sender_is_done(sender)) {
+        sender->pauses_reads = true;
+        core_gate_close(sender->copy);
+    }
+    return sender->pauses_reads;
+}
+
+static bool copy_keys(struct run *run, struct core_hypha *copy)
+{
+    const struct myco_reshard *reshard = run->septum->reshard;
+    if (myco_hypha_offset(copy->hypha) >= reshard->floor) {
+        run->restarts = true;
+        return false;
+    }
+    struct core_sender *sender =
+        copy->sender ? copy->sender : core_sender_new(copy, reshard->other);
+    if (run->sent < RUN_SIZE && myco_hypha_serving(copy->hypha))
+        run->sent += core_sender_pump(sender, run->other);
+    if (sender->failure) run->failure = sender->failure;
+    if (sender->has_lost_round && !run->core->leaving) run->restarts = true;
+    if (reshard->phase == MYCO_RESHARD_SEAL) return seal(run, sender);
+    bool has_rested = !sender->seal_step || run->now_ms >= sender->seal_until_ms + PAUSE_GAP_MS;
+    return has_rested && core_sender_is_close(sender);
+}
+
+static bool retire(struct run *run, struct core_hypha *copy)
+{
+    struct myco_core *core = run->core;
+    const struct myco_septum_record *septum = run->septum;
+    bool is_backed_up = septum->options.kind != MYCO_SEPTUM_DURABLE || !core_persist_store(core) ||
+                        core->state->store.released ||
+                        core_persist_offset(core, septum->id, copy->index) >= septum->first_offset;
+    if (!copy->retire_at_ms) copy->retire_at_ms = run->now_ms + RETIRE_MS;
+    if (run->now_ms < copy->retire_at_ms) return false;
+    if (!is_backed_up) run->wants_upload = true;
+    return is_backed_up;
+}
+
+static void visit(struct run *run, struct core_hypha *copy)
+{
+    const struct myco_reshard *reshard = run->septum->reshard;
+    const struct myco_reshard_report *known = &reshard->reports[copy->index];
+    bool done = false;
+    switch (reshard->phase) {
+    case MYCO_RESHARD_PREPARE: done = myco_hypha_serving(copy->hypha); break;
+    case MYCO_RESHARD_PLACE: done = run->is_placed; break;
+    case MYCO_RESHARD_COPY:
+    case MYCO_RESHARD_SEAL: done = copy_keys(run, copy); break;
+    case MYCO_RESHARD_RETIRE: done = retire(run, copy); break;
+    }
+    uint8_t percent = copy->sender ? core_sender_percent(copy->sender) : known->percent;
+    bool shows = percent != known->percent && run->now_ms >= run->core->reshard->progress_at_ms;
+    if (known->done || (!done && !shows)) return;
+    myco_buf_u32(&run->reports, copy->index);
+    myco_buf_u8(&run->reports, done);
+    myco_buf_u8(&run->reports, percent);
+    myco_buf_u64(&run->reports, myco_hypha_offset(copy->hypha));
+}
+
+/* ── Commands ── a command that is lost is still needed, so a later run repeats it */
+
+static void on_applied(const struct myco_command_result *result, void *in_flight)
+{
+    (void)result;
+    *(bool *)in_flight = false;
+}
+
+static void submit(struct run *run, enum myco_reshard_action action, bool *in_flight)
+{
+    struct myco_buf body = {0};
+    if (*in_flight) return;
+    myco_command_reshard(&body, action, run->septum->id, run->septum->reshard->step);
+    if (action == MYCO_RESHARD_CANCEL) myco_buf_str(&body, run->failure);
+    if (action == MYCO_RESHARD_REPORT) {
+        myco_buf_bytes(&body, run->reports.data, run->reports.size);
+        run->core->reshard->progress_at_ms = run->now_ms + PROGRESS_MS;
+    }
+    *in_flight = true;
+    if (myco_commands_submit(
+            run->core->commands, MYCO_COMMAND_RESHARD, &body, SUBMIT_MS, on_applied, in_flight))
+        *in_flight = false;
+}
+
+static bool is_placed(const struct myco_septum_record *septum)
+{
+    for (uint32_t i = 0; i < septum->options.hyphae; i++)
+        if (!septum->hyphae[i].set.primary) return false;
+    return true;
+}
+
+static void drive(struct myco_core *core, const struct myco_septum_record *septum)
+{
+    struct core_reshard *node = core->reshard;
+    struct run run = {.core = core, .septum = septum, .now_ms = myco_now_ms(core->env)};
+    bool is_void = myco_reshard_is_void(core->state, septum);
+    run.other = myco_state_septum(core->state, septum->reshard->other);
+    run.is_placed = septum->reshard->phase == MYCO_RESHARD_PLACE && is_placed(run.other);
+    for (uint32_t i = 0; i < septum->options.hyphae; i++) {
+        uint32_t index = (node->turn + i) % septum->options.hyphae;
+        if (septum->hyphae[index].set.primary != core->identity.id) continue;
+        struct core_hypha *copy = core_hypha_find(core, septum->id, index);
+        if (!copy || copy->loading_epoch) continue;
+        /* A void attempt never switches, so the shard can serve again immediately. */
+        if (copy->sender && (is_void || copy->sender->target != septum->reshard->other))
+            core_sender_drop(copy);
+        run.restarts |= is_void;
+        if (!is_void) visit(&run, copy);
+    }
+    if (run.wants_upload && run.now_ms >= node->upload_at_ms) {
+        node->upload_at_ms = run.now_ms + SUBMIT_MS;
+        persist_plans_hurry(core->persist, septum->id);
+    }
+    if (run.failure)
+        submit(&run, MYCO_RESHARD_CANCEL, &node->deciding);
+    else if (run.restarts || run.resumes)
+        submit(&run, run.restarts ? MYCO_RESHARD_RESTART : MYCO_RESHARD_RESUME, &node->deciding);
+    else if (run.reports.size)
+        submit(&run, MYCO_RESHARD_REPORT, &node->reporting);
+    myco_buf_free(&run.reports);
+}
+
+/* ── Hooks ── */
+
+static bool is_idle(struct myco_core *core)
+{
+    for (uint32_t i = 0; i < core->state->septum_count; i++)
+        if (core->state->septa[i]->reshard) return false;
+    return true;
+}
+
+static void run_all(void *data)
+{
+    struct myco_core *core = data;
+    core->reshard->turn++;
+    if (!core->joined || core->failed) return;
+    for (uint32_t i = 0; i < core->state->septum_count; i++)
+        if (core->state->septa[i]->reshard) drive(core, core->state->septa[i]);
+}
+
+static bool is_wanted(const struct core_sender *sender)
+{
+    const struct core_hypha *copy = sender->copy;
+    const struct myco_septum_record *septum = myco_state_septum(copy->core->state, copy->septum);
+    return septum && septum->reshard && septum->reshard->other == sender->target &&
+           septum->hyphae[copy->index].set.epoch == sender->epoch;
+}
+
+static void tick(struct myco_core *core)
+{
+    struct myco_timer *timer = &core->reshard->timer;
+    bool idle = is_idle(core);
+    if (core->reshard->stopped || (idle && !myco_timer_active(timer))) return;
+    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all)
+        if (copy->sender && !is_wanted(copy->sender)) core_sender_drop(copy);
+    if (idle)
+        myco_timer_stop(timer);
+    else if (!myco_timer_active(timer))
+        myco_timer_start(timer, 0, RUN_MS);
+}
+
+static void committed(struct core_hypha *copy, const struct myco_write *write, uint64_t time_ms)
+{
+    (void)time_ms;
+    if (copy->sender && write->key.size) core_sender_queue(copy->sender, write->key);
+}
+
+static void gone(struct core_hypha *copy)
+{
+    core_sender_drop(copy);
+    myco_free(copy->imported_rounds);
+}
+
+static void open_reshard(struct myco_core *core)
+{
+    core->reshard = myco_alloc(sizeof *core->reshard);
+    myco_timer_init(&core->reshard->timer, core->env, run_all, core);
+}
+
+static void stop_reshard(struct myco_core *core)
+{
+    core->reshard->stopped = true;
+    myco_timer_stop(&core->reshard->timer);
+}
+
+static void free_reshard(struct myco_core *core)
+{
+    myco_free(core->reshard);
+}
+
+const struct core_room core_reshard_room = {.open = open_reshard,
+    .tick = tick,
+    .rests = is_idle,
+    .committed = committed,
+    .gone = gone,
+    .stop = stop_reshard,
+    .free = free_reshard};

@@ -1,0 +1,59 @@
+/* The public calls that start and cancel the resharding of a septum. */
+#include "core/reshard/reshard.h"
+
+#include "base/text.h"
+#include "node/call.h"
+
+struct resharding {
+    struct node_ask ask;
+    uint32_t hyphae;
+    bool cancels;
+    unsigned timeout_ms;
+    char name[MYCO_STATE_NAME_MAX + 1];
+};
+
+static void begin(struct myco *node, struct node_ask *ask)
+{
+    const struct resharding *asked = MYCO_CONTAINER(ask, struct resharding, ask);
+    core_reshard_start(node->core, asked->name, asked->hyphae, asked->cancels, asked->timeout_ms,
+        ask->cb, ask->data);
+}
+
+static int post(struct myco *node, const char *name, const struct resharding *wanted)
+{
+    if (!name || !wanted->ask.cb)
+        return node_refuse(MYCO_EINVAL, "the septum's name and the callback must not be NULL");
+    struct resharding *asked = myco_memdup(wanted, sizeof *wanted);
+    asked->ask.begin = begin;
+    if (myco_text_copy(asked->name, sizeof asked->name, name)) return node_ask(node, &asked->ask);
+    node_ask_free(&asked->ask);
+    return node_refuse(MYCO_ENOTFOUND, "the name is too long for a septum");
+}
+
+int myco_septum_reshard_async(struct myco *node, const char *name, uint32_t hyphae,
+    unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    struct resharding wanted = {
+        .ask = {.cb = cb, .data = data}, .hyphae = hyphae, .timeout_ms = timeout_ms};
+    return post(node, name, &wanted);
+}
+
+int myco_septum_reshard_cancel_async(
+    struct myco *node, const char *name, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    struct resharding wanted = {
+        .ask = {.cb = cb, .data = data}, .cancels = true, .timeout_ms = timeout_ms};
+    return post(node, name, &wanted);
+}
+
+int myco_septum_reshard(struct myco *node, const char *name, uint32_t hyphae, struct myco_err *err)
+{
+    struct node_waiter waiter;
+    struct myco_err ignored = {0};
+    if (!err) err = &ignored;
+    int rc = node_refuse_on_loop(node, err);
+    if (rc) return rc;
+    node_waiter_init(&waiter, node, err, NULL);
+    rc = myco_septum_reshard_async(node, name, hyphae, 0, node_waiter_wake, &waiter);
+    return node_waiter_wait(&waiter, rc, "reshard");
+}

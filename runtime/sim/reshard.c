@@ -1,0 +1,182 @@
+/* An operator who reshards the septa of the other clients again and again (--reshard). Their
+ * checkers then judge the resharding: linearizability, versions, fences, collections and restores.
+ *
+ * In runs without faults, this file also writes and watches a counter. The watch must report each
+ * value once and in order, and no write may take more than a second. */
+#include <stdio.h>
+
+#include "core/reshard/reshard.h"
+#include "sim/world.h"
+
+#define PAUSE_MS_MAX 1000
+
+struct sim_reshard {
+    struct sim_world *world;
+    bool stopped, writing;
+    unsigned starts; /* Of the actor: the second start follows the loss of a node. */
+    uint64_t write_at_ns, longest_ns;
+    uint64_t written, watched; /* Values of the counter. */
+    struct core_watch *watch;
+    bool watch_ready;
+    uint64_t layouts;
+};
+
+static const char *const names[] = {
+    "registers", "registers", "changes", "fenced", "containers", "nearby", "cache"};
+
+static bool is_calm(const struct sim_reshard *reshard)
+{
+    const struct sim_options *options = &reshard->world->options;
+    return !options->faults && !options->disk_faults && reshard->starts == 1 && !reshard->stopped;
+}
+
+/* ── The operator ── */
+
+/* Encodes ranges with a pin, or a segment. The keys of "registers" are k0 to k23. */
+static void write_table(struct myco_buf *table, uint32_t shards, bool by_range)
+{
+    myco_buf_u8(table, by_range ? 2 : 1);
+    myco_buf_u8(table, 1);
+    myco_buf_u8(table, '1');
+    myco_buf_u32(table, by_range ? 2 : 0);
+    if (by_range) myco_buf_slice(table, myco_str("k15"));
+    if (by_range) myco_buf_slice(table, myco_str("k4"));
+    myco_buf_u32(table, 1);
+    myco_buf_slice(table, myco_str("k2"));
+    myco_buf_u32(table, shards - 1);
+}
+
+static void operate(void *data)
+{
+    struct sim_reshard *reshard = data;
+    struct sim_world *world = reshard->world;
+    struct myco_sim_random *random = myco_sim_random(world->sim);
+    struct myco_core *core = sim_leader(world);
+    myco_sim_at(world->sim, myco_sim_random_below(random, 1000 * MYCO_SIM_MS), operate, reshard);
+    if (reshard->stopped || !core || world->violation[0]) return;
+    uint64_t which = myco_sim_random_below(random, sizeof names / sizeof *names);
+    const struct myco_septum_record *septum = myco_state_septum_named(core->state, names[which]);
+    uint32_t shards = 2 + (uint32_t)myco_sim_random_below(random, 10);
+    struct myco_buf body = {0}, table = {0};
+    if (!septum || (septum->reshard && myco_sim_random_below(random, 10))) return;
+    if (septum->reshard) {
+        myco_command_reshard(&body, MYCO_RESHARD_CANCEL, septum->id, 0);
+        myco_buf_str(&body, "it was cancelled");
+    } else {
+        if (which == 0) write_table(&table, shards, shards % 2);
+        myco_command_reshard(&body, MYCO_RESHARD_BEGIN, septum->id, 0);
+        myco_buf_u32(&body, shards);
+        myco_buf_slice(&body, myco_buf_as_slice(&table));
+    }
+    myco_core_submit(core, MYCO_COMMAND_RESHARD, &body, 2000, NULL, NULL);
+    myco_buf_free(&table);
+}
+
+/* ── The counter ── only in runs without faults, where every write succeeds */
+
+static bool on_page(const struct myco_watch_page *page, void *data)
+{
+    struct sim_reshard *reshard = data;
+    reshard->watch_ready |= page->ready;
+    if (!is_calm(reshard)) return true;
+    if (page->status) sim_violated(reshard->world, "a watch failed: %s", page->message);
+    for (size_t i = 0; i < page->count; i++) {
+        uint64_t value = 0;
+        if (page->events[i].value.size == 8) memcpy(&value, page->events[i].value.data, 8);
+        if (value != ++reshard->watched)
+            sim_violated(reshard->world, "a watch reported the value %llu instead of %llu",
+                (unsigned long long)value, (unsigned long long)reshard->watched);
+    }
+    return true;
+}
+
+static void on_written(const struct myco_result *result, void *data)
+{
+    struct sim_reshard *reshard = data;
+    if (reshard->world->closing || !is_calm(reshard)) return;
+    uint64_t took_ns = myco_sim_now_ns(reshard->world->sim) - reshard->write_at_ns;
+    reshard->writing = false;
+    if (took_ns > reshard->longest_ns) reshard->longest_ns = took_ns;
+    if (result->status || took_ns > PAUSE_MS_MAX * MYCO_SIM_MS)
+        sim_violated(reshard->world, "a write took %llu ms during resharding: %s",
+            (unsigned long long)(took_ns / MYCO_SIM_MS), myco_errname(result->status));
+    if (reshard->written > reshard->watched + 100)
+        sim_violated(reshard->world, "a watch has stopped reporting writes");
+}
+
+static void write_counter(void *data)
+{
+    struct sim_reshard *reshard = data;
+    struct myco_core *core = reshard->world->nodes[0].core;
+    struct myco_err err = {0};
+    if (!is_calm(reshard) || !core) return;
+    myco_sim_at(reshard->world->sim, 10 * MYCO_SIM_MS, write_counter, reshard);
+    const struct myco_septum_record *septum = myco_state_septum_named(core->state, "registers");
+    if (!septum || reshard->writing || !myco_state_feature(core->state, MYCO_FEATURE_RESHARD))
+        return;
+    if (!reshard->watch)
+        reshard->watch = myco_core_watch(
+            core, septum->origin, myco_str("counter"), myco_bytes(NULL, 0), on_page, reshard, &err);
+    if (!reshard->watch_ready) return;
+    reshard->writing = true;
+    reshard->written++;
+    reshard->write_at_ns = myco_sim_now_ns(reshard->world->sim);
+    myco_core_put(core, septum->origin, myco_str("counter"), myco_bytes(&reshard->written, 8), NULL,
+        on_written, reshard);
+}
+
+/* ── The actor ── */
+
+static void open_reshard(struct sim_world *world)
+{
+    world->reshard = myco_alloc(sizeof *world->reshard);
+    world->reshard->world = world;
+}
+
+static void close_reshard(struct sim_world *world)
+{
+    myco_free(world->reshard);
+}
+
+/* It stays stopped after the first rest, because later scenarios count the shards that they lose. */
+static void start(struct sim_world *world)
+{
+    if (!world->options.reshard || ++world->reshard->starts > 1) return;
+    myco_sim_at(world->sim, 0, operate, world->reshard);
+    myco_sim_at(world->sim, 0, write_counter, world->reshard);
+}
+
+static void stop(struct sim_world *world)
+{
+    world->reshard->stopped = true;
+}
+
+static bool is_idle(const struct sim_world *world)
+{
+    for (unsigned n = 0; world->options.reshard && n < world->options.nodes; n++) {
+        const struct myco_core *core = world->nodes[n].core;
+        uint64_t layouts = 0;
+        for (uint32_t i = 0; core && i < core->state->septum_count; i++) {
+            if (core->state->septa[i]->reshard) return false;
+            layouts += core->state->septa[i]->layout;
+        }
+        if (layouts > world->reshard->layouts) world->reshard->layouts = layouts;
+    }
+    return true;
+}
+
+static void report(struct sim_world *world, FILE *file)
+{
+    const struct sim_reshard *reshard = world->reshard;
+    if (!world->options.reshard) return;
+    fprintf(file, "  %llu reshardings; %llu watched writes, the slowest took %llu ms\n",
+        (unsigned long long)reshard->layouts, (unsigned long long)reshard->watched,
+        (unsigned long long)(reshard->longest_ns / MYCO_SIM_MS));
+}
+
+const struct sim_actor sim_reshard_actor = {.open = open_reshard,
+    .close = close_reshard,
+    .start = start,
+    .stop = stop,
+    .idle = is_idle,
+    .report = report};

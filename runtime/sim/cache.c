@@ -1,6 +1,7 @@
 /* Those who use a cache, or a septum that acknowledges before it is on disks: it may forget what
  * was written last, but a read returns only what somebody once wrote to that key, whole. A cache
- * serves again after healing, whoever of its holders is lost for ever. */
+ * serves again after healing, whoever of its holders is lost for ever. Whatever is lost, a write gets
+ * a higher version than its key ever had, and a version has one value. */
 #include <stdio.h>
 #include <string.h>
 
@@ -18,6 +19,8 @@ struct cache {
     uint64_t septum, written, under_way;
     uint32_t served; /* a bit for each key that was read since sim_cache_last() */
     bool stopped, creating, running;
+    uint64_t newest[KEYS];    /* The highest version of each key that a client has seen. */
+    struct myco_map versions; /* version × KEYS + key → the number of the value */
 };
 
 struct sim_cache {
@@ -27,6 +30,8 @@ struct sim_cache {
 struct asked {
     struct cache *cache;
     unsigned key;
+    uint64_t number, newest; /* Of a put: its value, and the key's newest version when it began. */
+    bool checks_version;
 };
 
 static void cache_new(struct sim_world *world)
@@ -41,6 +46,8 @@ static void cache_new(struct sim_world *world)
 
 static void cache_free(struct sim_world *world)
 {
+    myco_map_free(&world->cache->cache.versions);
+    myco_map_free(&world->cache->loose.versions);
     myco_free(world->cache);
 }
 
@@ -49,6 +56,29 @@ static void fill(uint8_t value[SIZE], unsigned key, uint64_t number)
 {
     uint64_t word = (uint64_t)key << 56 | number;
     for (size_t i = 0; i < SIZE; i += sizeof word) memcpy(value + i, &word, sizeof word);
+}
+
+/* Versions are unique only once the shard has reserved offsets, which an older node prevents. */
+static bool has_reserved(const struct cache *cache, const struct myco_core *core, const char *key)
+{
+    const struct myco_septum_record *septum = myco_state_septum(core->state, cache->septum);
+    return septum && septum->hyphae[myco_hypha_of(septum, myco_str(key))].set.limit;
+}
+
+static void check_version(const struct asked *asked, uint64_t version, uint64_t number)
+{
+    struct cache *cache = asked->cache;
+    uint64_t id = version * KEYS + asked->key;
+    uint64_t known = (uintptr_t)myco_map_get(&cache->versions, id);
+    if (!asked->checks_version) return;
+    if (known && known != number)
+        sim_violated(cache->world, "%s: version %llu of c%u has two values", cache->name,
+            (unsigned long long)version, asked->key);
+    if (version <= asked->newest)
+        sim_violated(cache->world, "%s: c%u was written with version %llu after %llu", cache->name,
+            asked->key, (unsigned long long)version, (unsigned long long)asked->newest);
+    if (!known) myco_map_put(&cache->versions, id, (void *)(uintptr_t)number);
+    if (version > cache->newest[asked->key]) cache->newest[asked->key] = version;
 }
 
 static void got(const struct myco_result *result, void *data)
@@ -66,6 +96,7 @@ static void got(const struct myco_result *result, void *data)
             memcmp(result->value.data, wanted, SIZE) != 0))
         sim_violated(cache->world, "%s returned for c%u what nobody wrote there (%llx)",
             cache->name, asked->key, (unsigned long long)word);
+    if (result->status == 0) check_version(asked, result->version, number);
     if (result->status == 0 || result->status == MYCO_ENOTFOUND)
         cache->served |= UINT32_C(1) << asked->key;
     myco_free(asked);
@@ -74,7 +105,7 @@ static void got(const struct myco_result *result, void *data)
 static void done(const struct myco_result *result, void *data)
 {
     struct asked *asked = data;
-    (void)result;
+    if (result->status == 0 && asked->number) check_version(asked, result->version, asked->number);
     asked->cache->under_way--;
     myco_free(asked);
 }
@@ -88,6 +119,7 @@ static void ask(struct cache *cache, struct myco_core *core)
     char key[16];
     *asked = (struct asked){cache, (unsigned)myco_sim_random_below(random, KEYS)};
     snprintf(key, sizeof key, "c%u", asked->key);
+    asked->checks_version = has_reserved(cache, core, key);
     cache->under_way++;
     uint64_t dice = myco_sim_random_below(random, 8);
     if (dice < 4) {
@@ -95,7 +127,9 @@ static void ask(struct cache *cache, struct myco_core *core)
     } else if (dice == 4) {
         myco_core_del(core, cache->septum, myco_str(key), &options, done, asked);
     } else {
-        fill(value, asked->key, ++cache->written);
+        asked->number = ++cache->written;
+        asked->newest = cache->newest[asked->key];
+        fill(value, asked->key, asked->number);
         if (dice == 5) options.ttl_ms = 200;
         myco_core_put(
             core, cache->septum, myco_str(key), myco_bytes(value, SIZE), &options, done, asked);

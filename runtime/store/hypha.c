@@ -125,15 +125,43 @@ static bool may_lack_records(const struct myco_hypha *hypha)
     return hypha->options.level == MYCO_LEVEL_MEMORY || hypha->recovered;
 }
 
+/* Below level DISK, any primary may lack acknowledged records. It begins in the range that was
+ * reserved for its epoch, so that their versions are not assigned again. */
+static uint64_t first_offset(const struct myco_hypha *hypha)
+{
+    const struct myco_set *set = &hypha->set;
+    uint64_t offset = hypha->log.last + 1;
+    if (set->limit == 0) {
+        if (may_lack_records(hypha)) offset += MYCO__SKIP;
+        /* A restored cluster places its empty caches before it can reserve offsets. */
+        uint64_t incarnation = set->epoch >> MYCO__INCARNATION_SHIFT;
+        if (hypha->options.level != MYCO_LEVEL_DISK && incarnation > 1 &&
+            offset < myco_incarnation_offset(incarnation))
+            offset = myco_incarnation_offset(incarnation);
+    } else if (hypha->options.level != MYCO_LEVEL_DISK &&
+               offset + MYCO_RESERVED_OFFSETS <= set->limit) {
+        offset = set->limit - MYCO_RESERVED_OFFSETS + 1;
+    }
+    return offset > set->floor ? offset : set->floor;
+}
+
+uint64_t myco_hypha_wanted_limit(const struct myco_hypha *hypha)
+{
+    uint64_t limit = hypha->set.limit;
+    if (hypha->role != MYCO__ROLE_PRIMARY || hypha->suspended) return 0;
+    /* Without a limit, only the first record of the epoch is above all that may be lost. */
+    if (hypha->noop == 0 && limit == 0) return 0;
+    uint64_t next = hypha->noop == 0 ? first_offset(hypha) : hypha->log.last + 1;
+    return next + MYCO_RESERVED_OFFSETS / 2 > limit ? next + MYCO_RESERVED_OFFSETS : 0;
+}
+
 /* The NOOP carries the epoch to every member; the journal may have no room for it: the tick tries
  * again. */
 static void begin_epoch(struct myco_hypha *hypha)
 {
     struct myco_write noop = {.op = MYCO_OP_NOOP};
-    uint64_t offset = hypha->log.last + 1;
     if (hypha->restoring != NULL || hypha->suspended) return;
-    if (may_lack_records(hypha)) offset += MYCO__SKIP;
-    if (offset < hypha->set.floor) offset = hypha->set.floor;
+    uint64_t offset = first_offset(hypha);
     if (myco__hypha_append(hypha, &noop, NULL, offset, NULL) != 0) return;
     hypha->noop = offset;
     hypha->recovered = false;
@@ -230,6 +258,8 @@ static void take_role(struct myco_hypha *hypha, bool fresh)
 
 void myco_hypha_configure(struct myco_hypha *hypha, const struct myco_set *set)
 {
+    if (set->epoch == hypha->set.epoch && set->limit > hypha->set.limit)
+        hypha->set.limit = set->limit;
     if (!set_is_newer(set, &hypha->set)) return;
     MYCO_ASSERT(set->in_sync_count <= MYCO_COPIES_MAX);
     MYCO_ASSERT(set->joining_count <= MYCO_COPIES_MAX);

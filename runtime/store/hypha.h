@@ -37,6 +37,14 @@
 /* Limits of a large write, which takes several records: keys, and bytes of keys and values. */
 #define MYCO_LARGE_WRITE_KEYS_MAX (1u << 21)
 #define MYCO_LARGE_WRITE_SIZE_MAX ((size_t)1 << 30)
+/* The number of log offsets that a shard reserves at a time. */
+#define MYCO_RESERVED_OFFSETS (UINT64_C(1) << 24)
+
+/* The offset at which shards continue after a restore, above those of earlier incarnations. */
+static inline uint64_t myco_incarnation_offset(uint64_t incarnation)
+{
+    return (incarnation & 0xfffff) << 40;
+}
 
 /* What an acknowledgement means. */
 enum myco_level {
@@ -57,6 +65,9 @@ struct myco_set {
     uint64_t primary; /* node id; 0: none now */
     uint64_t floor;   /* its records have this offset or a higher one, from this epoch on; what came
                          before was lost with who had it; 0: none */
+    /* The highest offset that the primary may assign, or 0 if none is reserved yet. It can rise
+     * without a new version. Below level DISK, each epoch adds MYCO_RESERVED_OFFSETS to it. */
+    uint64_t limit;
     uint8_t in_sync_count, joining_count;
     struct myco_holder in_sync[MYCO_COPIES_MAX]; /* with the primary */
     struct myco_holder joining[MYCO_COPIES_MAX]; /* shall hold a copy, and lack some of it */
@@ -219,6 +230,9 @@ int myco_hypha_records(
     const struct myco_hypha *hypha, uint64_t epoch, uint64_t offset, myco_record_cb cb, void *data);
 
 void myco_hypha_configure(struct myco_hypha *hypha, const struct myco_set *set);
+/* The `limit` that a primary needs consensus to set, or 0 if it has enough offsets left. At the limit,
+ * writes fail with EUNAVAILABLE. */
+uint64_t myco_hypha_wanted_limit(const struct myco_hypha *hypha);
 /* The proposal was not taken; the set is what it was. */
 void myco_hypha_refused(struct myco_hypha *hypha);
 void myco_hypha_receive(struct myco_hypha *hypha, uint64_t from, struct myco_slice payload);

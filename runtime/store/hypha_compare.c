@@ -3,8 +3,6 @@
 
 #include "store/hypha_internal.h"
 
-#define INCARNATION_SHIFT 48 /* An epoch begins with the incarnation of the cluster. */
-
 void myco_hypha_suspend(struct myco_hypha *hypha, bool suspended)
 {
     if (hypha->suspended == suspended) return;
@@ -39,7 +37,8 @@ bool myco_hypha_lacks(const struct myco_hypha *hypha, struct myco_log_position c
     const struct myco_set *set = &hypha->set;
     if (hypha->options.level != MYCO_LEVEL_DISK || committed.epoch == 0) return false;
     if (committed.offset < set->floor) return false;
-    if (committed.epoch >> INCARNATION_SHIFT != set->epoch >> INCARNATION_SHIFT) return false;
+    if (committed.epoch >> MYCO__INCARNATION_SHIFT != set->epoch >> MYCO__INCARNATION_SHIFT)
+        return false;
     return !is_forgotten(&hypha->log, committed.epoch) &&
            myco__log_epoch_at(&hypha->log, committed.offset) != committed.epoch;
 }

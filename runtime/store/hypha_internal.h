@@ -44,8 +44,10 @@
 #define MYCO__ASK_MS              200u /* between two requests for a resend */
 /* Below level DISK a primary may lack acknowledged records: at MEMORY the unsent tail, at
  * REPLICATED what its journal had not yet when everybody crashed. Then it begins that far above its
- * own end, so that no version of the lost ones is given to another value. */
+ * own end, if the shard has no reserved offsets yet (myco_set.limit). */
 #define MYCO__SKIP (1ull << 24)
+
+#define MYCO__INCARNATION_SHIFT 48 /* An epoch begins with the incarnation of the cluster. */
 
 #define MYCO__OFFSET_MAX (1ull << 62) /* so that no sum of offsets overflows */
 

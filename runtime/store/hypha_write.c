@@ -175,6 +175,7 @@ int myco__hypha_append_record(struct myco_hypha *hypha, struct myco__record *rec
     struct myco__log *log = &hypha->log;
     uint64_t sequence = 0;
     int rc = myco__log_reserve(log) ? 0 : MYCO_ENOMEM;
+    if (hypha->set.limit != 0 && record->offset > hypha->set.limit) rc = MYCO_EUNAVAILABLE;
     if (rc == 0 && hypha->options.level != MYCO_LEVEL_MEMORY)
         rc = hypha->effects.journal(record->offset, MYCO__KIND_RECORD,
             myco_bytes(record->bytes, record->size), &sequence, hypha->effects.data);

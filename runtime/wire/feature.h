@@ -84,6 +84,8 @@
     X(REDIS, 36, 1, "redis", "Redis commands that run on the primary")                             \
     X(TYPES, 25, 1, "types", "hashes, lists, sets and sorted sets as values")                      \
     X(COMPARE_REPLICAS, 39, 1, "compare_replicas", "replicas are compared after a restart")        \
+    X(RESERVED_OFFSETS, 54, 1, "reserved_offsets",                                                 \
+        "key versions do not repeat after a shard has lost its log")                               \
     X(LARGE_WRITES, 37, 1, "large_writes",                                                         \
         "writes that span several records, string edits and key copies")                           \
     X(BACKUP_HISTORY, 44, 1, "backup_history",                                                     \

@@ -433,6 +433,7 @@ int myco_state_apply(
     case MYCO_COMMAND_DRAIN: return myco__apply_drain(&apply);
     case MYCO_COMMAND_ACCEPT_LOSS: return myco__apply_loss(&apply);
     case MYCO_COMMAND_VERIFIED: return myco__apply_verified(&apply);
+    case MYCO_COMMAND_RESERVE: return myco__apply_reserve(&apply);
     case MYCO_COMMAND_ACCESS: return myco__apply_access(&apply);
     case MYCO_COMMAND_RING: return myco__apply_ring(&apply);
     default: return MYCO_EVERSION;

@@ -64,6 +64,17 @@ int myco__apply_verified(struct myco__apply *apply);
 void myco__restarts_save(const struct myco_state *state, struct myco_buf *out);
 void myco__restarts_load(struct myco_state *state, struct myco_reader *in);
 
+/* state/offsets.c */
+/* Every new epoch of a shard must come from here, because it may need a new range of offsets. */
+void myco__shard_next_epoch(struct myco_state *state, const struct myco_septum_record *septum,
+    struct myco_hypha_record *shard);
+/* After a loss, the shard continues at `floor`, or higher if it can have used that offset. */
+void myco__shard_raise_floor(
+    const struct myco_state *state, struct myco_hypha_record *shard, uint64_t floor);
+int myco__apply_reserve(struct myco__apply *apply);
+void myco__offsets_save(const struct myco_state *state, struct myco_buf *out);
+void myco__offsets_load(struct myco_state *state, struct myco_reader *in);
+
 /* state/loss.c */
 int myco__apply_loss(struct myco__apply *apply);
 void myco__loss_save(const struct myco_state *state, struct myco_buf *out);

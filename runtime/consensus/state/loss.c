@@ -67,16 +67,17 @@ static bool holds(const struct myco_state *state, const struct myco_septum_recor
 }
 
 static void restart(
-    struct myco_state *state, struct myco_hypha_record *hypha, const struct myco_loss *loss)
+    struct myco_state *state, struct myco_septum_record *septum, const struct myco_loss *loss)
 {
+    struct myco_hypha_record *hypha = &septum->hyphae[loss->index];
     struct myco_set *set = &hypha->set;
     memset(set->in_sync, 0, sizeof set->in_sync);
     set->in_sync[0] = (struct myco_holder){loss->node, loss->generation};
     set->in_sync_count = 1;
     set->primary = loss->node;
-    set->floor = loss->floor;
+    myco__shard_raise_floor(state, hypha, loss->floor);
     hypha->from_store = loss->from_store;
-    set->epoch = myco__state_next_epoch(state);
+    myco__shard_next_epoch(state, septum, hypha);
     set->version++;
     myco__sets_join_targets(state, hypha);
 }
@@ -97,7 +98,7 @@ int myco__apply_loss(struct myco__apply *apply)
             apply->result->status = MYCO_ECONFLICT;
             continue;
         }
-        restart(state, &septum->hyphae[loss.index], &loss);
+        restart(state, septum, &loss);
         apply->result->value++;
         if (events->on_hypha) events->on_hypha(septum, loss.index, events->data);
     }

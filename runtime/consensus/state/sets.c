@@ -39,7 +39,8 @@ bool myco__sets_join_targets(const struct myco_state *state, struct myco_hypha_r
 
 /* A hypha without any copy begins: a new one on all its targets at once (all are equally empty),
  * one that is to be loaded from the object store on its first target, and the others join. */
-static void begin(struct myco_state *state, struct myco_hypha_record *hypha)
+static void begin(struct myco_state *state, const struct myco_septum_record *septum,
+    struct myco_hypha_record *hypha)
 {
     struct myco_set *set = &hypha->set;
     set->in_sync_count = 0;
@@ -51,7 +52,7 @@ static void begin(struct myco_state *state, struct myco_hypha_record *hypha)
                 (struct myco_holder){member->id, member->generation};
     }
     set->primary = set->in_sync_count ? set->in_sync[0].node : 0;
-    if (set->primary) set->epoch = myco__state_next_epoch(state);
+    if (set->primary) myco__shard_next_epoch(state, septum, hypha);
 }
 
 static void place(struct myco_state *state, struct myco_septum_record *septum, uint32_t index)
@@ -63,7 +64,7 @@ static void place(struct myco_state *state, struct myco_septum_record *septum, u
         kept |= hypha->targets[i] == set->primary && present(state, set->primary);
     bool changed = false;
     if (set->in_sync_count == 0 || (hypha->from_store && !kept)) {
-        begin(state, hypha);
+        begin(state, septum, hypha);
         changed = true;
     }
     changed |= myco__sets_join_targets(state, hypha);
@@ -112,14 +113,14 @@ static bool expand(
     return true;
 }
 
-static bool take_over(
-    struct myco_state *state, struct myco_hypha_record *hypha, uint64_t node, bool replace)
+static bool take_over(struct myco_state *state, const struct myco_septum_record *septum,
+    struct myco_hypha_record *hypha, uint64_t node, bool replace)
 {
     struct myco_set *set = &hypha->set;
     if (node == set->primary || !myco_set_has(set, node, 0) || !present(state, node)) return false;
     uint64_t old = set->primary;
     set->primary = node;
-    set->epoch = myco__state_next_epoch(state);
+    myco__shard_next_epoch(state, septum, hypha);
     /* An unverified successor has to compare its copy with the old primary's first. */
     if (myco_state_unverified(state, node)) replace = false;
     if (replace || !present(state, old)) drop(set->in_sync, &set->in_sync_count, old);
@@ -142,8 +143,8 @@ static bool change(struct myco_state *state, const struct myco_septum_record *se
     switch (what) {
     case MYCO_SET_SHRINK: return shrink(state, hypha, node);
     case MYCO_SET_EXPAND: return expand(state, hypha, node, generation);
-    case MYCO_SET_PRIMARY: return take_over(state, hypha, node, false);
-    case MYCO_SET_REPLACE: return take_over(state, hypha, node, true);
+    case MYCO_SET_PRIMARY: return take_over(state, septum, hypha, node, false);
+    case MYCO_SET_REPLACE: return take_over(state, septum, hypha, node, true);
     case MYCO_SET_LOADED:
         if (node != hypha->set.primary || !hypha->from_store) return false;
         hypha->from_store = false;
@@ -193,11 +194,11 @@ static bool restart(struct myco_state *state, const struct myco_septum_record *s
         if (clean && (septum->options.level == MYCO_LEVEL_DISK || last)) {
             for (uint8_t i = 0; i < set->in_sync_count; i++)
                 if (set->in_sync[i].node == node) set->in_sync[i].generation = generation;
-            if (set->primary == node) set->epoch = myco__state_next_epoch(state);
+            if (set->primary == node) myco__shard_next_epoch(state, septum, hypha);
         } else {
             drop(set->in_sync, &set->in_sync_count, node);
             if (set->primary == node) set->primary = set->in_sync_count ? set->in_sync[0].node : 0;
-            if (set->in_sync_count) set->epoch = myco__state_next_epoch(state);
+            if (set->in_sync_count) myco__shard_next_epoch(state, septum, hypha);
         }
     }
     return myco__sets_join_targets(state, hypha) || changed;

@@ -85,6 +85,7 @@
     X(POLICY_IF, 94, POLICY_IF)        /* either of them, a compare-and-set */                     \
     X(PLACED, 44, ROLLING)             /* these members have what they are to hold as targets */   \
     X(VERIFIED, 104, COMPARE_REPLICAS) /* the sender's copies were compared after its restart */   \
+    X(RESERVE, 105, RESERVED_OFFSETS)  /* raises the limits of the log offsets of shards */        \
     X(ACCESS, 86, ACCESS)              /* who may do what: one document, a compare-and-set */      \
     X(ACCEPT_LOSS, 25, ACCEPT_LOSS)    /* an operator's word: go on without who has everything */
 
@@ -442,6 +443,9 @@ enum myco_set_change {
 void myco_command_set(struct myco_buf *out, enum myco_set_change change, uint64_t septum,
     uint32_t hypha, uint64_t epoch, uint64_t version, uint64_t node,
     uint64_t generation); /* repeat */
+/* RESERVE raises a shard's `limit`, unless its epoch has changed. Repeat for more shards. */
+void myco_command_reserve(
+    struct myco_buf *out, uint64_t septum, uint32_t shard, uint64_t epoch, uint64_t limit);
 /* ACCEPT_LOSS of hyphae of one septum, each a compare-and-set: they go on with the copy of `node`,
  * the only member of the set then, empty or not, from the offset `floor`. */
 struct myco_loss {

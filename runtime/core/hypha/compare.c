@@ -297,8 +297,9 @@ static struct tally tally_in_sync(
     return tally;
 }
 
-/* Returns false while a connected joining member may still answer. Below level DISK only a recovered
- * copy qualifies, because only such a copy skips the versions that may have been lost. */
+/* Returns false while a connected joining member may still answer. Below level DISK, the new primary
+ * must skip the versions that may have been lost. Until the shard has reserved offsets, only a
+ * recovered copy does that. */
 static bool add_joining(const struct core_comparison *comparison, const struct myco_set *set,
     struct core_copy_report *longest)
 {
@@ -310,7 +311,7 @@ static bool add_joining(const struct core_comparison *comparison, const struct m
         const struct core_copy_report *report = report_of(comparison, set->joining[i].node);
         if (!report && patient && core_is_up(core, set->joining[i].node)) return false;
         if (report && is_longer(report, longest) &&
-            (on_disk || (report->flags & CORE_COPY_RECOVERED)))
+            (on_disk || set->limit || (report->flags & CORE_COPY_RECOVERED)))
             *longest = *report;
     }
     return true;

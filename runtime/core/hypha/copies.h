@@ -83,6 +83,7 @@ struct core_copies {
     uint64_t next_loss;
     uint32_t barriers_sent, barriers_passed;
     bool barrier_under_way;
+    bool reserving; /* A RESERVE command is in flight. */
 };
 
 /* ── hyphae.c ── */
@@ -124,6 +125,10 @@ void core_space_tick(struct myco_core *core);
 bool core_space_low(const struct myco_core *core); /* streams take no messages */
 bool core_space_gone(struct myco_core *core);      /* what needs the disk had better be elsewhere */
 bool core_member_full(struct myco_core *core, uint64_t node); /* as it says in gossip */
+
+/* ── reserve.c ── */
+
+void core_reserve_offsets(struct myco_core *core); /* Called at each tick. */
 
 /* ── loss.c ── */
 

@@ -327,7 +327,7 @@ static uint64_t who_goes_on(
     return may_go_on(core, core->identity.id) ? core->identity.id : 0;
 }
 
-/* Above all that anybody knows of: what the lost ones gave since is less than this far away. */
+/* Above every offset that a running node knows of. The command raises it above the reserved ones. */
 static uint64_t floor_above(const struct myco_hypha_record *hypha, const struct lost *lost)
 {
     uint64_t known = hypha->set.floor > lost->persisted ? hypha->set.floor : lost->persisted;
@@ -364,7 +364,7 @@ static void judge_one(
     }
     if (hypha->from_store && loss->flags & MYCO_LOSS_WITHOUT_STORE) {
         /* Nothing has been served, but versions must still exceed those of earlier incarnations. */
-        uint64_t restored = (core->state->incarnation & 0xfffff) << 40;
+        uint64_t restored = myco_incarnation_offset(core->state->incarnation);
         if (restored > lost->loss.floor) lost->loss.floor = restored;
         lost->loss.abandons_load = lost->certain = lost->empty = true;
         lost->alive = false;

@@ -136,7 +136,7 @@ static uint64_t restored_offset(const struct persist_load *load)
     uint64_t to = load->part_count ? load->parts[load->part_count - 1].section.to : 0;
     uint64_t after = (to | UINT32_MAX) + 1;
     uint64_t floor = myco_state_septum(state, load->septum)->hyphae[load->hypha].set.floor;
-    if (!floor) floor = (state->incarnation & 0xfffff) << 40;
+    if (!floor) floor = myco_incarnation_offset(state->incarnation);
     return after > floor ? after : floor;
 }
 

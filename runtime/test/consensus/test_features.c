@@ -284,6 +284,42 @@ static void test_loss(void)
     myco_state_free(other);
 }
 
+/* The node that accepts a loss cannot know how far the lost log went, but the state does. */
+static void test_loss_above_reservation(void)
+{
+    uint64_t has = BIT(FEATURES) | BIT(ACCEPT_LOSS) | BIT(RESERVED_OFFSETS), target = 1;
+    uint64_t reserved = UINT64_C(5) << 40;
+    struct myco_state *state = open_state(has), *other = open_state(has);
+    struct myco_septum_options options;
+    struct myco_buf body = {0}, saved = {0};
+    struct myco_err err = {0};
+    init(state);
+    join(state, 1, 1, has);
+    join(state, 2, 1, has);
+    activate(state, has, has, 2);
+    myco_septum_options_parse(&options, "kind=durable hyphae=1 replicas=0", &err);
+    myco_command_septum(&body, "risky", &options);
+    apply(state, MYCO_COMMAND_SEPTUM, 1, 1, &body);
+    uint64_t id = result.value;
+    myco_command_place(&body, id, 0, &target, 1);
+    apply(state, MYCO_COMMAND_PLACE, 1, 1, &body);
+    const struct myco_set *set = &myco_state_septum(state, id)->hyphae[0].set;
+    myco_command_reserve(&body, id, 0, set->epoch, reserved);
+    myco_command_reserve(&body, id, 0, set->epoch, reserved - 1);
+    myco_command_reserve(&body, id, 0, set->epoch - 1, reserved + 1);
+    apply(state, MYCO_COMMAND_RESERVE, 1, 1, &body);
+    is_int(set->limit, reserved, "a limit only rises, and only in the current epoch");
+    lose(&body, set, 2, UINT64_C(1) << 32);
+    apply(state, MYCO_COMMAND_ACCEPT_LOSS, 2, 1, &body);
+    ok(set->floor > reserved && set->limit > set->floor, "a lost shard continues above it");
+    myco_state_save(state, &saved);
+    is_int(myco_state_load(other, myco_buf_as_slice(&saved), &err), 0, "saved and loaded");
+    is_int(myco_state_septum(other, id)->hyphae[0].set.limit, set->limit, "with the limit");
+    myco_buf_free(&saved);
+    myco_state_free(state);
+    myco_state_free(other);
+}
+
 static void test_names(void)
 {
     char text[64], small[8];
@@ -304,6 +340,7 @@ int main(void)
     test_gate();
     test_removal();
     test_loss();
+    test_loss_above_reservation();
     test_names();
     return plan_done();
 }

@@ -1,0 +1,99 @@
+/* Reservations of log offsets (feature reserved_offsets).
+ *
+ * A key's version is an offset in its shard's log, and every copy of that log can be lost. So the
+ * consensus state holds a limit for each shard, and no primary assigns an offset above it. A primary
+ * that may lack records begins above the previous limit: in every epoch below level DISK, and after
+ * an accepted loss. The primary raises the limit before it gets there (core/hypha/reserve.c).
+ *
+ * A shard that is older than the feature has the limit 0 until its primary reports its offset.
+ *
+ *   RESERVE    for each shard: u64 septum, u32 shard, u64 epoch, u64 limit
+ *   snapshot   u32 count, each: u64 septum, u32 shards, then u64 limit for each shard */
+#include "consensus/state/internal.h"
+
+static uint64_t larger(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
+/* The highest offset that the shard can have used. The reservations of an earlier incarnation may
+ * be lost, so each incarnation has its own range. A shard that is loaded from the object store
+ * begins there too (core/persist/load.c). */
+static uint64_t highest_used(const struct myco_state *state, const struct myco_hypha_record *shard)
+{
+    bool has_own_range = state->incarnation > 1 || shard->from_store;
+    return larger(
+        shard->set.limit, has_own_range ? myco_incarnation_offset(state->incarnation) : 0);
+}
+
+void myco__shard_next_epoch(struct myco_state *state, const struct myco_septum_record *septum,
+    struct myco_hypha_record *shard)
+{
+    struct myco_set *set = &shard->set;
+    bool is_new = set->epoch == 0;
+    set->epoch = myco__state_next_epoch(state);
+    if (!myco_state_feature(state, MYCO_FEATURE_RESERVED_OFFSETS) || (!is_new && !set->limit))
+        return;
+    if (is_new || septum->options.level != MYCO_LEVEL_DISK)
+        set->limit = highest_used(state, shard) + MYCO_RESERVED_OFFSETS;
+}
+
+void myco__shard_raise_floor(
+    const struct myco_state *state, struct myco_hypha_record *shard, uint64_t floor)
+{
+    shard->set.floor = floor;
+    if (!myco_state_feature(state, MYCO_FEATURE_RESERVED_OFFSETS)) return;
+    shard->set.floor = larger(floor, (highest_used(state, shard) | UINT32_MAX) + 1);
+    shard->set.limit = shard->set.floor + MYCO_RESERVED_OFFSETS;
+}
+
+void myco_command_reserve(
+    struct myco_buf *out, uint64_t septum, uint32_t shard, uint64_t epoch, uint64_t limit)
+{
+    myco_buf_u64(out, septum);
+    myco_buf_u32(out, shard);
+    myco_buf_u64(out, epoch);
+    myco_buf_u64(out, limit);
+}
+
+/* The version of the set stays, so that a reservation does not cancel a pending change of it. */
+int myco__apply_reserve(struct myco__apply *apply)
+{
+    struct myco_state *state = apply->state;
+    struct myco_reader *in = &apply->in;
+    while (myco_read_left(in)) {
+        struct myco_septum_record *septum = myco_state_septum(state, myco_read_u64(in));
+        uint32_t index = myco_read_u32(in);
+        uint64_t epoch = myco_read_u64(in), limit = myco_read_u64(in);
+        if (in->bad) return myco__refuse(apply, MYCO_EINVAL, "the command is malformed");
+        if (!septum || index >= septum->options.hyphae) continue;
+        struct myco_set *set = &septum->hyphae[index].set;
+        if (set->epoch != epoch || limit <= set->limit) continue;
+        set->limit = limit;
+        if (state->events.on_hypha) state->events.on_hypha(septum, index, state->events.data);
+    }
+    return 0;
+}
+
+void myco__offsets_save(const struct myco_state *state, struct myco_buf *out)
+{
+    myco_buf_u32(out, state->septum_count);
+    for (uint32_t s = 0; s < state->septum_count; s++) {
+        const struct myco_septum_record *septum = state->septa[s];
+        myco_buf_u64(out, septum->id);
+        myco_buf_u32(out, septum->options.hyphae);
+        for (uint32_t h = 0; h < septum->options.hyphae; h++)
+            myco_buf_u64(out, septum->hyphae[h].set.limit);
+    }
+}
+
+void myco__offsets_load(struct myco_state *state, struct myco_reader *in)
+{
+    for (uint32_t count = myco_read_u32(in); count > 0 && !in->bad; count--) {
+        struct myco_septum_record *septum = myco_state_septum(state, myco_read_u64(in));
+        uint32_t shards = myco_read_u32(in);
+        in->bad |= !septum || shards != septum->options.hyphae;
+        if (in->bad || !septum) return;
+        for (uint32_t h = 0; h < shards; h++) septum->hyphae[h].set.limit = myco_read_u64(in);
+    }
+}

@@ -1,0 +1,221 @@
+/* Key versions on three simulated nodes. Catches a version that is assigned again after a shard has
+ * lost its log, an offset that was not reserved, and a restarted primary that discards a longer
+ * log. */
+#include "core/hypha/copies.h"
+#include "core_kit.h"
+#include "env/sim/damage.h"
+
+#define WAIT_MS 20000
+
+static struct {
+    struct core_trio trio;
+    uint64_t septum, features_masked;
+    struct myco_sim_backup *empty[CORE_TRIO]; /* The disks before the septum existed. */
+} world;
+
+struct reply {
+    bool done;
+    int status;
+    uint64_t version;
+};
+
+static void on_reply(const struct myco_result *result, void *data)
+{
+    *(struct reply *)data = (struct reply){true, result->status, result->version};
+}
+
+static bool is_done(void *data)
+{
+    return ((struct reply *)data)->done;
+}
+
+static void await(bool (*met)(void *data), void *data, const char *what)
+{
+    if (!myco_sim_run_until(world.trio.sim, met, data, WAIT_MS)) bail_out("timed out: %s", what);
+}
+
+static struct myco_core *core_of(unsigned host)
+{
+    return world.trio.nodes[host].core;
+}
+
+static const struct myco_set *set_at(unsigned host)
+{
+    return &myco_state_septum(core_of(host)->state, world.septum)->hyphae[0].set;
+}
+
+static bool is_served(void *data)
+{
+    (void)data;
+    return core_trio_ready(&world.trio) && core_trio_primary(&world.trio, world.septum) >= 0;
+}
+
+static unsigned primary(void)
+{
+    await(is_served, NULL, "a primary");
+    return (unsigned)core_trio_primary(&world.trio, world.septum);
+}
+
+static uint64_t put(unsigned host)
+{
+    struct reply reply = {0};
+    struct myco_put_options options = {.timeout_ms = WAIT_MS / 2};
+    myco_core_put(
+        core_of(host), world.septum, myco_str("k"), myco_str("v"), &options, on_reply, &reply);
+    await(is_done, &reply, "a put");
+    if (reply.status) bail_out("put: %s", myco_errname(reply.status));
+    return reply.version;
+}
+
+/* Returns 0 if the key is absent. */
+static uint64_t stored_version(void)
+{
+    struct reply reply = {0};
+    myco_core_get(core_of(primary()), world.septum, myco_str("k"), WAIT_MS / 2, on_reply, &reply);
+    await(is_done, &reply, "a get");
+    if (reply.status && reply.status != MYCO_ENOTFOUND)
+        bail_out("get: %s", myco_errname(reply.status));
+    return reply.status ? 0 : reply.version;
+}
+
+static void on_start(struct myco_sim *sim, unsigned host, void *data)
+{
+    struct core_trio *trio = data;
+    struct myco_addr seed = myco_sim_addr((host + 1) % CORE_TRIO);
+    struct myco_core_options options = {
+        .cluster = "trio", .expect = CORE_TRIO, .features_masked = world.features_masked};
+    core_kit_start_with(&trio->nodes[host], sim, host, options, &trio->events);
+    myco_core_join(core_of(host), &seed);
+}
+
+static void start_cluster(uint64_t seed, const char *spec)
+{
+    struct myco_sim_options options;
+    struct reply reply = {0};
+    myco_sim_options_init(&options, seed, CORE_TRIO);
+    options.on_start = on_start;
+    options.on_crash = core_trio_on_crash;
+    options.data = &world.trio;
+    world.trio.sim = myco_sim_new(&options);
+    for (unsigned i = 0; i < CORE_TRIO; i++) myco_sim_start(world.trio.sim, i);
+    await(core_trio_ready, &world.trio, "three ready nodes");
+    for (unsigned i = 0; i < CORE_TRIO; i++)
+        world.empty[i] = myco_sim_disk_backup(myco_sim_disk(world.trio.sim, i));
+    myco_core_septum(core_of(0), "data", spec, WAIT_MS / 2, on_reply, &reply);
+    await(is_done, &reply, "a septum");
+    if (reply.status) bail_out("septum: %s", myco_errname(reply.status));
+    world.septum = reply.version;
+}
+
+static void stop_cluster(void)
+{
+    for (unsigned i = 0; i < CORE_TRIO; i++) myco_sim_backup_free(world.empty[i]);
+    myco_sim_free(world.trio.sim);
+}
+
+/* A power failure before any of the shard's records has reached the disk. */
+static void lose_journal(unsigned host)
+{
+    struct myco_disk *disk = myco_sim_disk(world.trio.sim, host);
+    myco_sim_crash(world.trio.sim, host, MYCO_SIM_POWER);
+    myco_sim_disk_roll_back(disk, world.empty[host], "journal/");
+    myco_sim_disk_roll_back(disk, world.empty[host], "progress");
+}
+
+static void restart_all(void)
+{
+    for (unsigned i = 0; i < CORE_TRIO; i++) myco_sim_crash(world.trio.sim, i, MYCO_SIM_KILL);
+    for (unsigned i = 0; i < CORE_TRIO; i++) myco_sim_start(world.trio.sim, i);
+}
+
+static void test_lost_log(const char *spec)
+{
+    start_cluster(1, spec);
+    for (unsigned round = 0; round < 2; round++) {
+        uint64_t lost = put(primary());
+        for (unsigned i = 0; i < CORE_TRIO; i++) lose_journal(i);
+        for (unsigned i = 0; i < CORE_TRIO; i++) myco_sim_start(world.trio.sim, i);
+        is_int(stored_version(), 0, "%s: a power failure loses the whole log", spec);
+        ok(put(primary()) > lost, "its version is not assigned again");
+    }
+    stop_cluster();
+}
+
+static void test_limit(void)
+{
+    start_cluster(2, "kind=durable hyphae=1 replicas=1");
+    unsigned host = primary();
+    uint64_t version = put(host), limit = set_at(host)->limit;
+    struct core_hypha *copy = core_hypha_find(core_of(host), world.septum, 0);
+    /* This stands in for the millions of writes that use up a reservation. */
+    ((struct myco_set *)myco_hypha_set(copy->hypha))->limit = version;
+    is_int(put(host), version + 1, "a write at the limit succeeds, with the next version");
+    ok(set_at(host)->limit > limit, "but only after more offsets were reserved");
+    restart_all();
+    is_int(put(primary()), version + 3, "at level=disk, a new epoch skips no versions");
+    stop_cluster();
+}
+
+static bool has_limit(void *data)
+{
+    (void)data;
+    return set_at(0)->limit != 0;
+}
+
+static void test_upgrade(void)
+{
+    world.features_masked = MYCO_FEATURE_BIT(MYCO_FEATURE_RESERVED_OFFSETS);
+    start_cluster(3, "kind=cache hyphae=1 replicas=2");
+    put(primary());
+    is_int(set_at(0)->limit, 0, "older nodes reserve no offsets");
+    world.features_masked = 0;
+    uint64_t version = 0;
+    for (unsigned i = 0; i < CORE_TRIO; i++) {
+        version = put(primary());
+        myco_sim_crash(world.trio.sim, i, MYCO_SIM_KILL);
+        myco_sim_start(world.trio.sim, i);
+        primary();
+    }
+    await(has_limit, NULL, "a reservation after the upgrade");
+    restart_all();
+    is_int(stored_version(), 0, "the upgraded cache restarts empty");
+    ok(put(primary()) > version, "and continues above the versions from before the upgrade");
+    stop_cluster();
+}
+
+static bool is_alone(void *data)
+{
+    return set_at(*(unsigned *)data)->in_sync_count == 1;
+}
+
+/* The replica leaves the in-sync set but keeps running. The primary then loses its writes. */
+static void test_longer_log_outside_the_set(void)
+{
+    start_cluster(4, "kind=durable level=replicated hyphae=1 replicas=1");
+    struct myco_sim *sim = world.trio.sim;
+    unsigned host = primary(), replica = (host + 1) % CORE_TRIO;
+    if (!myco_set_has(set_at(host), core_of(replica)->identity.id, 0))
+        replica = (host + 2) % CORE_TRIO;
+    uint64_t replicated = put(host);
+    myco_sim_run(sim, 500);
+    myco_sim_isolate(sim, replica);
+    await(is_alone, &host, "a smaller in-sync set");
+    uint64_t lost = put(host);
+    lose_journal(host);
+    myco_sim_mend_all(sim);
+    myco_sim_run(sim, 3000);
+    myco_sim_start(sim, host);
+    is_int(stored_version(), replicated, "the running replica's writes are kept");
+    ok(put(primary()) > lost, "it skips the versions that it never saw");
+    stop_cluster();
+}
+
+int main(void)
+{
+    test_lost_log("kind=cache hyphae=1 replicas=1");
+    test_lost_log("kind=durable level=replicated hyphae=1 replicas=1");
+    test_limit();
+    test_upgrade();
+    test_longer_log_outside_the_set();
+    return plan_done();
+}

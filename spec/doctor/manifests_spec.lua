@@ -104,6 +104,12 @@ local FAULTS = {
     code = "stream_segments_lost", finding = "^stream events has lost messages",
     metric = { name = "mycorrizal_backup_lost_segments" },
     repair = function(cluster, finding)
+      local read = pulse(cluster, "a", "-e", [[
+        local stream = assert(cytoplasm:stream "events")
+        local page, message, code = stream:read { from = "start" }
+        while page and #page > 0 do page, message, code = stream:read { from = page.next } end
+        return ("%s: %s"):format(code, message)]])
+      assert.matches("ECORRUPT: .*the object store has lost or corrupted t/", read)
       pulse(cluster, "a", "stream", "trim", finding.advice:match("pulse stream trim (%S+) (%d+) (%S+) (%d+)$"))
     end,
     verify = function(cluster)

@@ -80,6 +80,16 @@ static uint32_t fair_count(const struct core_asked *asked)
     return share < asked->count ? (uint32_t)share : asked->count;
 }
 
+/* A read fails at a lost segment. A group keeps waiting, because the object may be put back. */
+static bool report_loss(struct core_asked *asked)
+{
+    struct myco_err err = {0};
+    if (!asked->loading || !core_tier_lost(asked->part, asked->at, &err)) return false;
+    struct myco_result result = {.status = err.code, .message = err.message};
+    asked->asker.answered(&asked->asker, &result);
+    return true;
+}
+
 static void answer(struct core_asked *asked)
 {
     struct myco_buf out = {0};
@@ -96,7 +106,9 @@ static void answer(struct core_asked *asked)
         got = core_group_page(asked->group, asked->member, fair_count(asked), &out);
     bool late = asked->until_ms + (asked->loading ? CORE_FETCH_WAIT_MS : 0) <= now;
     bool committed = asked->change && kept >= asked->change;
-    if (got || committed || (late && !asked->change)) {
+    if (!got && report_loss(asked)) {
+        end(asked);
+    } else if (got || committed || (late && !asked->change)) {
         int status = out.failed ? MYCO_ENOMEM : asked->loading && !got ? MYCO_EUNAVAILABLE : 0;
         say(asked, status, myco_buf_as_slice(&out));
         end(asked);
@@ -163,6 +175,17 @@ static int park(struct core_part *part, const struct core_token *token, struct c
     return 0;
 }
 
+/* Whether the segment in which a search by time has to look is lost. */
+static bool lost_at_time(const struct core_part *part, uint64_t time_ms)
+{
+    struct myco_err err;
+    for (uint32_t i = 0; i < part->segment_count; i++) {
+        const struct myco_segment *segment = &part->segments[i];
+        if (segment->last_ms >= time_ms) return core_tier_lost(part, segment->first, &err) != 0;
+    }
+    return false;
+}
+
 static int serve_read(struct core_part *part, struct myco_reader *in,
     const struct core_token *token, struct core_asked **given)
 {
@@ -173,6 +196,7 @@ static int serve_read(struct core_part *part, struct myco_reader *in,
         .count = count < CORE_FETCH_COUNT_MAX ? count : CORE_FETCH_COUNT_MAX};
     if (!myco_read_done(in) || from > MYCO_FROM_TIME || !count) return MYCO_EPROTO;
     asked.at = core_part_begin(part, from, at);
+    if (!asked.at && lost_at_time(part, at)) return MYCO_ECORRUPT;
     if (!asked.at) return MYCO_EUNAVAILABLE; /* asked again, until it was read from the store */
     return park(part, token, &asked, wait_ms, given);
 }

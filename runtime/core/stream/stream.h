@@ -246,6 +246,8 @@ int core_tier_drop(struct core_part *part, uint64_t offset, struct core_token *t
 /* ── core/stream/tier_load.c ── */
 enum core_found core_tier_find(const struct core_part *part, const struct myco_segment *segment,
     uint64_t offset, struct myco_slice *bytes, struct myco_entry *entry);
+/* Returns ECORRUPT if reads have shown that the store has lost the segment of this offset. */
+int core_tier_lost(const struct core_part *part, uint64_t offset, struct myco_err *err);
 void core_tier_tick(struct myco_core *core);
 void core_tier_close(struct myco_core *core);
 

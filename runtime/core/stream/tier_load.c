@@ -3,6 +3,7 @@
  * when it came. */
 #include <string.h>
 
+#include "base/err.h"
 #include "base/hash.h"
 #include "base/text.h"
 #include "core/hypha/copies.h"
@@ -14,13 +15,15 @@
 #define UNUSED_MS   10000
 #define AGAIN_MS    500 /* after a failure, doubled by each */
 #define AGAIN_MAX   30000
+#define LOST_READS  2 /* One bad read can be a fault of the transfer. */
 
 struct loaded {
     struct myco_list link; /* used longest ago first */
     struct myco_core *core;
     uint64_t septum, first, last, used_ms;
     uint32_t index, crc;
-    unsigned again_ms; /* after it failed */
+    unsigned again_ms;  /* after it failed */
+    unsigned bad_reads; /* Consecutive reads that found the object missing or corrupted. */
     bool loading;
     struct myco_buf bytes;
     uint32_t *places; /* NULL: not there yet */
@@ -71,6 +74,8 @@ static void got(int status, const char *message, struct myco_buf *bytes, void *d
     core->streams->loading_count--;
     loaded->used_ms = myco_now_ms(core->env);
     if (!status) status = take(loaded, bytes), message = "the segment has a wrong checksum";
+    bool is_bad = status == MYCO_ENOTFOUND || status == MYCO_ECORRUPT;
+    loaded->bad_reads = is_bad ? loaded->bad_reads + 1 : 0;
     if (status) {
         loaded->again_ms = loaded->again_ms ? loaded->again_ms * 2 : AGAIN_MS;
         if (loaded->again_ms > AGAIN_MAX) loaded->again_ms = AGAIN_MAX;
@@ -79,9 +84,10 @@ static void got(int status, const char *message, struct myco_buf *bytes, void *d
             "cannot read a stream's old messages from the object store; readers wait while the "
             "node retries",
             "object=%s error=\"%s\" again_in_ms=%u", loaded->name, message, loaded->again_ms);
-        return;
+        if (loaded->bad_reads < LOST_READS) return;
+    } else {
+        MYCO_METRIC_ADD(core->env->metrics, STREAM_LOADS, 1);
     }
-    MYCO_METRIC_ADD(core->env->metrics, STREAM_LOADS, 1);
     struct core_hypha *copy = core_hypha_find(core, loaded->septum, loaded->index);
     if (copy && copy->part) core_asked_due(copy->part);
 }
@@ -125,6 +131,18 @@ static struct loaded *find(struct myco_core *core, const char *name)
         if (strcmp(loaded->name, name) == 0) return loaded;
     }
     return NULL;
+}
+
+int core_tier_lost(const struct core_part *part, uint64_t offset, struct myco_err *err)
+{
+    const struct myco_segment *segment = core_tier_segment(part, offset);
+    const struct loaded *loaded = segment ? find(part->copy->core, segment->name) : NULL;
+    if (!loaded || loaded->loading || loaded->bad_reads < LOST_READS) return 0;
+    return myco_err(err, MYCO_ECORRUPT,
+        "cannot read messages %llu to %llu of partition %u: the object store has lost or corrupted "
+        "%s. Put the object back, or trim the stream",
+        (unsigned long long)segment->first, (unsigned long long)segment->last, part->copy->index,
+        segment->name);
 }
 
 enum core_found core_tier_find(const struct core_part *part, const struct myco_segment *segment,

@@ -156,6 +156,7 @@ static void drop_unnamed(struct core_persist *persist)
             manifest->dropped, (manifest->dropped_count + 1) * sizeof *manifest->dropped);
         manifest->dropped[manifest->dropped_count++] =
             myco_read_strdup(&in, MYCO_SEGMENT_NAME_SIZE);
+        persist->upkeep->dropped_segments++;
     }
     myco_buf_clear(&persist->unnamed);
 }

@@ -49,7 +49,7 @@ struct persist_verify {
     uint64_t claim_due_ms; /* When a background pass next reads the claim of the incarnation. */
     enum persist_depth depth, next_depth; /* The next pass starts early if it is a deeper one. */
     uint64_t due_ms, ended_ms, read_at_ms;
-    uint64_t due_commits; /* The next pass is also due at this count of committed manifests. */
+    uint64_t due_writes; /* The next pass is also due at this count of manifests and segments. */
     unsigned pages, manifest_pages, reads, warnings;
     uint64_t read_bytes;
     uint64_t asked_ms,
@@ -91,6 +91,7 @@ struct persist_upkeep {
     /* The leader's. */
     struct myco_map uploaders; /* Node → struct uploader (rounds.c). */
     uint64_t commits, defer_until_ms, committed_ms, write_ms, writing_since_ms;
+    uint64_t dropped_segments; /* Of streams, in all manifests that this node wrote. */
     uint64_t checkpoint_ms, checkpoint_every_ms, expiry_every_ms;
     uint64_t compacted_ms, compact_until_ms;
     uint32_t small_objects, small_left; /* Now, and after the last compaction. */

@@ -7,8 +7,8 @@
  * A damaged manifest is replaced by a checkpoint, and a damaged data object by new uploads
  * (rewrite.c). A segment has no other copy, so it is only reported. The leader's listings also drive
  * garbage collection. Passes are spaced so that they average one request every 10 seconds, or one
- * for every COMMITS_PER_REQUEST manifests if that is more. Otherwise the garbage of a busy cluster
- * would lengthen the listings, and so delay its own deletion without bound. */
+ * for every WRITES_PER_REQUEST manifests and dropped segments if that is more. Otherwise the garbage
+ * of a busy cluster would lengthen the listings, and so delay its own deletion without bound. */
 #include <stdio.h>
 
 #include "base/hash.h"
@@ -18,21 +18,26 @@
 #include "core/persist/upkeep.h"
 #include "core/stream/stream.h"
 
-#define REQUEST_MS          10000
-#define COMMITS_PER_REQUEST 50
-#define PASS_MIN_MS         30000
-#define REQUESTED_PAGE_MS   100 /* The pause before a requested pass, per page of the last one. */
-#define CLAIM_MS            (60 * 60 * 1000)
-#define READ_MS_PER_MIB     30000
-#define PIECE_SIZE          (8u * 1024 * 1024)
-#define SAMPLE_READS        32 /* What a check on request reads, up to PIECE_SIZE bytes. */
-#define BAD_READS_MAX       2  /* One bad read can be a fault of the transfer. */
+#define REQUEST_MS         10000
+#define WRITES_PER_REQUEST 50
+#define PASS_MIN_MS        30000
+#define REQUESTED_PAGE_MS  100 /* The pause before a requested pass, per page of the last one. */
+#define CLAIM_MS           (60 * 60 * 1000)
+#define READ_MS_PER_MIB    30000
+#define PIECE_SIZE         (8u * 1024 * 1024)
+#define SAMPLE_READS       32 /* What a check on request reads, up to PIECE_SIZE bytes. */
+#define BAD_READS_MAX      2  /* One bad read can be a fault of the transfer. */
 
 static const char missing[] = "the file is missing";
 
 static struct persist_verify *verify_of(struct core_persist *persist)
 {
     return &persist->upkeep->verify;
+}
+
+static uint64_t count_writes(const struct core_persist *persist)
+{
+    return persist->upkeep->commits + persist->upkeep->dropped_segments;
 }
 
 static bool still_leads(struct core_persist *persist)
@@ -162,8 +167,7 @@ static void end_pass(struct core_persist *persist)
     uint64_t pause_ms = (uint64_t)(verify->pages + 1) * REQUEST_MS;
     verify->ended = verify->begun;
     verify->ended_ms = now_ms;
-    verify->due_commits =
-        persist->upkeep->commits + (uint64_t)(verify->pages + 1) * COMMITS_PER_REQUEST;
+    verify->due_writes = count_writes(persist) + (uint64_t)(verify->pages + 1) * WRITES_PER_REQUEST;
     verify->due_ms = now_ms + (pause_ms > PASS_MIN_MS ? pause_ms : PASS_MIN_MS);
     if (verify->reads) verify->read_at_ms = now_ms + (verify->read_bytes * READ_MS_PER_MIB >> 20);
     myco_text_copy(verify->error, sizeof verify->error, verify->pass_error);
@@ -455,7 +459,7 @@ void persist_verify_tick(struct core_persist *persist)
     if (!verify->due_ms) verify->due_ms = now_ms + PASS_MIN_MS;
     bool is_requested = verify->next_depth != PERSIST_BACKGROUND &&
                         now_ms >= verify->ended_ms + (uint64_t)verify->pages * REQUESTED_PAGE_MS;
-    bool is_busy = verify->due_commits && persist->upkeep->commits >= verify->due_commits &&
+    bool is_busy = verify->due_writes && count_writes(persist) >= verify->due_writes &&
                    now_ms >= verify->ended_ms + PASS_MIN_MS;
     bool is_due = now_ms >= verify->due_ms || is_requested || is_busy;
     if (verify->begun != verify->ended || !is_due) return;

@@ -14,13 +14,16 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/hash.h"
 #include "core/hypha/copies.h"
 #include "core/persist/persist.h"
 #include "core/stream/stream.h"
 
-#define LOOK_MS  60000
-#define MORE_MS  2000 /* Until the next listing, if one had more than TOLD_MAX to report. */
-#define TOLD_MAX 1000 /* at once */
+#define LOOK_MS 60000
+#define MORE_MS 2000 /* Until the next listing, if one had more than TOLD_MAX to report. */
+/* Names in one report. A partition uploads one segment at a time, so it cannot drop this many
+ * between two reports. The leader accepts 1 MiB of names for each manifest. */
+#define TOLD_MAX 16000
 
 struct looking {
     struct myco_core *core;
@@ -54,11 +57,10 @@ void core_tier_untidy(struct core_part *part)
     if (!part->tidy_at_ms) part->tidy_at_ms = myco_now_ms(part->copy->core->env) + LOOK_MS;
 }
 
-static bool is_named(const struct core_part *part, const char *name)
+/* A collision of two hashes only keeps an unused object for longer. */
+static uint64_t name_hash(const char *name)
 {
-    for (uint32_t i = 0; i < part->segment_count; i++)
-        if (strcmp(part->segments[i].name, name) == 0) return true;
-    return false;
+    return myco_hash(name, strlen(name));
 }
 
 /* Reads what core_tier_name() wrote. */
@@ -118,13 +120,17 @@ static void listed(
     /* What is being put now is not named yet. */
     bool settled = part->tidy_round == looking.start.round && !part->cooling;
     size_t seen = 0;
+    struct myco_map named = {0};
+    for (uint32_t i = 0; i < part->segment_count; i++)
+        myco_map_put(&named, name_hash(part->segments[i].name), part);
     for (size_t i = 0; i < count && unnamed < TOLD_MAX; i++) {
         if (!settled && !was_unused(infos[i].key, &looking.start)) continue;
         /* Reported objects stay listed until their grace period ends. */
-        if (is_named(part, infos[i].key) || seen++ < part->tidy_reported) continue;
+        if (myco_map_get(&named, name_hash(infos[i].key)) || seen++ < part->tidy_reported) continue;
         myco_buf_str(&names, infos[i].key);
         unnamed++;
     }
+    myco_map_free(&named);
     part->tidy_reported = unnamed == TOLD_MAX ? seen : 0;
     if (unnamed == TOLD_MAX) part->tidy_at_ms = myco_now_ms(core->env) + MORE_MS;
     if (unnamed) core_persist_unnamed(core, unnamed, &names);

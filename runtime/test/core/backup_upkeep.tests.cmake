@@ -2,4 +2,5 @@
 if(TARGET myco_node)
   myco_test(backup_cost LAYERS node)
   myco_test(backup_repair LAYERS node)
+  myco_test(segment_deletion LAYERS node)
 endif()

@@ -1,0 +1,99 @@
+/* How long the dropped segments of a stream stay in the object store, in virtual time. Catches a lag
+ * that grows with the write rate. The arguments SEGMENTS_PER_SECOND MINUTES measure one other rate. */
+#include <stdlib.h>
+
+#include "backup_kit.h"
+#include "core/hypha/copies.h"
+#include "core/stream/stream.h"
+
+#define LAG_S_MAX    200
+#define MESSAGE_SIZE 40000 /* More than half of `memory`, so each message becomes a segment. */
+
+static uint64_t stream;
+
+/* Keeps no history, so a segment may be deleted as soon as it is dropped. */
+static int policy(
+    int kind, struct myco_slice world, struct myco_buf *answer, struct myco_err *err, void *data)
+{
+    msgpack_packer pack;
+    (void)world, (void)err, (void)data;
+    if (kind != MYCO_POLICY_PERSISTENCE) return MYCO_EPOLICY;
+    myco_pack_init(&pack, answer);
+    msgpack_pack_map(&pack, 1);
+    myco_pack_key_u64(&pack, "retain_ms", 1000);
+    return 0;
+}
+
+static void append(void)
+{
+    static const char data[MESSAGE_SIZE];
+    struct backup_reply reply = {0};
+    struct core_append message = {.subject = myco_str("e"), .data = myco_bytes(data, sizeof data)};
+    core_stream_append(kit.nodes[0].core, stream, &message, backup_kit_on_reply, &reply);
+    if (backup_kit_wait(&reply)) bail_out("append: %s", reply.message);
+}
+
+struct listing {
+    bool done;
+    uint64_t oldest_ms;
+};
+
+static void on_listed(
+    int status, const char *message, const struct myco_object_info *infos, size_t count, void *data)
+{
+    struct listing *listing = data;
+    if (status || !count) bail_out("no segments are listed: %s", status ? message : "");
+    for (size_t i = 0; i < count; i++)
+        if (infos[i].modified_ms < listing->oldest_ms) listing->oldest_ms = infos[i].modified_ms;
+    listing->done = true;
+}
+
+static bool is_listed(void *listing)
+{
+    return ((struct listing *)listing)->done;
+}
+
+/* The stream keeps only a few messages, so the age of its oldest segment is the lag. */
+static uint64_t lag_s(void)
+{
+    struct myco_object *store = core_persist_store(kit.nodes[0].core);
+    struct listing listing = {.oldest_ms = UINT64_MAX};
+    store->ops->list(store, "t/", on_listed, &listing);
+    backup_kit_await(is_listed, &listing, "a listing");
+    return (myco_sim_shared_wall_ms(kit.sim) - listing.oldest_ms) / 1000;
+}
+
+static void test_rate(unsigned rate, unsigned minutes)
+{
+    struct backup_reply reply = {0};
+    uint64_t worst_s = 0;
+    kit.policy.ask = policy;
+    backup_kit_start(1);
+    myco_core_stream(kit.nodes[0].core, "events", "hyphae=1 replicas=0 memory=64KiB entries=4",
+        5000, backup_kit_on_reply, &reply);
+    if (backup_kit_wait(&reply)) bail_out("stream: %s", reply.message);
+    stream = reply.version;
+    uint64_t began_ms = myco_sim_now_ms(kit.sim), count = 0;
+    while (myco_sim_now_ms(kit.sim) < began_ms + minutes * MINUTE_MS) {
+        append();
+        uint64_t now_ms = myco_sim_now_ms(kit.sim), next_ms = began_ms + ++count * 1000 / rate;
+        if (now_ms < next_ms) myco_sim_run(kit.sim, next_ms - now_ms);
+        uint64_t now_s = count % (10 * (uint64_t)rate) ? 0 : lag_s();
+        if (now_s > worst_s) worst_s = now_s;
+    }
+    uint64_t segments = backup_kit_metric(MYCO_METRIC_STREAM_SEGMENTS, true);
+    ok(worst_s > 0 && worst_s <= LAG_S_MAX, "at %.1f segments a second, the lag is at most %u s",
+        (double)segments / 60 / minutes, (unsigned)worst_s);
+    backup_kit_stop();
+}
+
+int main(int argc, char **argv)
+{
+    if (argc == 3) {
+        test_rate((unsigned)strtoul(argv[1], NULL, 10), (unsigned)strtoul(argv[2], NULL, 10));
+    } else {
+        test_rate(1, 10);
+        test_rate(40, 6);
+    }
+    return plan_done();
+}

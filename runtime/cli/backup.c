@@ -58,26 +58,27 @@ static uint64_t wall_ms(struct backup *backup)
     return env->ops->wall_ms(env);
 }
 
-static int parse_time(struct backup *backup, uint64_t *ms, struct myco_err *err)
+/* Reads a UTC time, or an age relative to now_ms. NULL means the latest time. */
+static int parse_time(const char *text, uint64_t now_ms, uint64_t *ms, struct myco_err *err)
 {
     struct tm tm = {0};
     uint64_t ago;
     unsigned thousandth = 0;
     *ms = UINT64_MAX;
-    if (!backup->at) return 0;
-    const char *rest = strptime(backup->at, "%Y-%m-%dT%H:%M:%S", &tm);
+    if (!text) return 0;
+    const char *rest = strptime(text, "%Y-%m-%dT%H:%M:%S", &tm);
     if (rest && *rest == '.' && sscanf(rest, ".%3uZ", &thousandth) == 1) rest += strcspn(rest, "Z");
     if (rest && strcmp(rest, "Z") == 0) {
         *ms = (uint64_t)timegm(&tm) * 1000 + thousandth;
         return 0;
     }
-    if (myco_text_duration(backup->at, &ago, NULL) == 0 && ago < wall_ms(backup)) {
-        *ms = wall_ms(backup) - ago;
+    if (myco_text_duration(text, &ago, NULL) == 0) {
+        *ms = ago < now_ms ? now_ms - ago : 0;
         return 0;
     }
     return myco_err(err, MYCO_EINVAL,
         "invalid --at %.60s: use a UTC time such as 2026-11-22T07:30:00Z, or an age such as 90m",
-        backup->at);
+        text);
 }
 
 /* ── choosing ── */
@@ -121,7 +122,7 @@ static int choose(struct backup *backup, struct myco_manifest *manifest, struct 
 {
     uint64_t at_ms, oldest_ms = 0;
     char text[32];
-    int rc = parse_time(backup, &at_ms, err);
+    int rc = parse_time(backup->at, wall_ms(backup), &at_ms, err);
     size_t later = rc ? 0 : find_later(backup, at_ms);
     for (size_t i = backup->count; rc == 0 && i-- > 0;) {
         /* The store's clock must agree, because a leader's clock may have been wrong. */
@@ -541,6 +542,8 @@ static int run(const struct myco_command *command, int (*what)(struct backup *, 
     struct backup *backup = myco_alloc(sizeof *backup);
     struct myco_option_set given = {{0}};
     int rc = myco_command_read(command, backup, argc, argv, &given, err);
+    uint64_t at_ms;
+    if (rc == 0) rc = parse_time(backup->at, 0, &at_ms, err); /* Before the store is opened. */
     if (rc == 0 && what(backup, err)) {
         fprintf(stderr, "mycorrizal: %s\n", err->message);
         rc = MYCO_EXIT_FAILED;

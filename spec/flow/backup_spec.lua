@@ -214,9 +214,12 @@ describe("a backup", function()
     assert(os.execute("mkdir " .. folder .. "/store"))
     assert.equal(2, helper.run({ "backup", "verify" }).status)
     assert.equal(2, helper.run({ "restore", "--store", store }).status)
-    local bad = helper.run { "restore", "--store", store, "--at", "yesterday" }
-    assert.equal(1, bad.status)
-    assert.matches("such as 2026%-11%-22T07:30:00Z", bad.err)
+    for _, words in ipairs { { "restore" }, { "backup", "verify" } } do
+      table.move({ "--store", store .. "/missing", "--at", "yesterday" }, 1, 4, #words + 1, words)
+      local bad = helper.run(words)
+      assert.equal(2, bad.status)
+      assert.matches("such as 2026%-11%-22T07:30:00Z", bad.err)
+    end
     assert.matches("the object store contains no backup",
       helper.run({ "restore", "--store", store, "--at", "1h" }).err)
   end)

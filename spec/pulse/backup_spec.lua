@@ -93,7 +93,7 @@ describe("a backup, by way of pulse,", function()
     assert.matches("%-%-at TIME is required", helper.pulse(node, { "restore" }).err)
     local bad = helper.pulse(node, { "backup", "verify", "--at", "yesterday" })
     assert.equal(2, bad.status)
-    assert.matches("^pulse: invalid %-%-at yesterday: use a UTC time such as 2026", bad.err)
+    assert.matches("^pulse: invalid %-%-at yesterday: use a UTC time such as 2026.*90m %(EINVAL%)", bad.err)
   end)
 
   it("is listed by who may read, and restored by admins only", function()

@@ -57,6 +57,8 @@ local function leave(program)
   program:kill("sigterm")
 end
 
+local EXIT_USAGE <const> = 2
+
 -- Runs it to its end, or to that of the request. Its exit status, what it wrote, and lines of what went wrong.
 local function run_beside(argv)
   if running >= AT_ONCE_MAX then
@@ -68,6 +70,9 @@ local function run_beside(argv)
   local _ <close> = setmetatable({}, { __close = function() leave(program) end })
   local status, complaints = program:wait_end(), {}
   for line in program.err:gmatch("[^\n]+") do complaints[#complaints + 1] = line:gsub("^mycorrizal: ", "") end
+  if status == EXIT_USAGE then -- The program's name and its pointer to --help do not apply to pulse.
+    return nil, table.concat(complaints, "\n"):gsub("^mycorrizal [%a ]+: ", ""):gsub(" %(see .-%)$", ""), "EINVAL"
+  end
   return status, program.out, complaints
 end
 

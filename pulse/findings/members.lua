@@ -89,14 +89,20 @@ function M.node.node_draining(report, node, facts)
   end
 end
 
+-- Two builds can have the same version number, so their features are compared too.
 function M.cluster.mixed_versions(report, facts)
-  local seen, list = {}, {}
+  local builds, counts, list = {}, {}, {}
   for _, node in ipairs(facts.nodes) do
-    local version = node.said and node.said.status.version
-    if version and not seen[version] then
-      seen[version] = true
-      list[#list + 1] = version
+    local version, features = node.said and node.said.status.version, node.member.features or {}
+    local key = version and version .. " " .. table.concat(features, " ")
+    if key and not builds[key] then
+      builds[key] = { version = version, features = #features, node = node.member.name }
+      counts[version] = (counts[version] or 0) + 1
     end
+  end
+  for _, build in pairs(builds) do
+    local detail = counts[build.version] > 1 and (" with %d features (%s)"):format(build.features, build.node) or ""
+    list[#list + 1] = build.version .. detail
   end
   table.sort(list)
   if #list < 2 then return end

@@ -140,3 +140,19 @@ describe("pulse doctor, on faults of nodes,", function()
     it("diagnoses " .. fault.name, function() matrix.run(fault) end)
   end
 end)
+
+describe("pulse doctor, on builds with the same version number,", function()
+  local function finding(features_of_b)
+    local function node(name, features)
+      return { member = { name = name, features = features }, said = { status = { version = "0.1.0" } } }
+    end
+    local facts, found = { nodes = { node("a", { "tail", "drain" }), node("b", features_of_b) } }, nil
+    require("pulse.findings.members").cluster.mixed_versions(function(_, text) found = text end, facts)
+    return found
+  end
+
+  it("reports mixed_versions only if their features differ", function()
+    assert.is_nil(finding { "tail", "drain" })
+    assert.matches("0.1.0 with 1 features (b), 0.1.0 with 2 features (a)", finding { "tail" }, 1, true)
+  end)
+end)

@@ -293,7 +293,7 @@ static int run(struct program *program, struct myco_log *log)
                 "STATUS=Leaving the cluster");
     myco_keep(node);
     node_close_watched(node, exit_on_hung_disk);
-    if (myco_close_status(node, &err)) status = myco_complain(&err);
+    if (status == MYCO_EXIT_OK && myco_close_status(node, &err)) status = myco_complain(&err);
     myco_let_go(node);
     return status;
 }

@@ -29,11 +29,30 @@ local function follow_advice(cluster, finding)
   helper.wait_until(finding.advice, 30, function() return cluster:pulse("a", table.unpack(words)).status == 0 end)
 end
 
+local function c_has_last_copy(cluster)
+  for _, shard in ipairs(assert(cluster:ask("c", "hyphae"))) do
+    if shard.septum == "carts" and shard.primary == "c" and #shard.in_sync == 1 and #shard.joining == 0 then
+      return true
+    end
+  end
+  return false
+end
+
+-- On a loaded machine, c can be suspected and lose its shards at any time. Only the loss of the quorum ends that.
+local function pause_while_c_has_last_copy(cluster)
+  helper.wait_until("c to hold a last copy", 60, function()
+    for _, name in ipairs { "a", "b" } do helper.pause(cluster.nodes[name].process) end
+    if c_has_last_copy(cluster) then return true end
+    for _, name in ipairs { "a", "b" } do cluster.nodes[name].process:kill("sigcont") end
+    matrix.wait_primary(cluster, "c", "carts")
+  end)
+end
+
 local FAULTS = {
   {
     name = "a node that stopped without handing over its data", prepare = septum(0),
     inject = function(cluster)
-      for _, name in ipairs { "a", "b" } do helper.pause(cluster.nodes[name].process) end
+      pause_while_c_has_last_copy(cluster)
       local process = cluster.nodes.c.process
       process:kill("sigterm")
       helper.wait_until("c to give up", 60, function() return process.status end)

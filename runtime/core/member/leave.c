@@ -234,13 +234,20 @@ static const char *failure_reason(struct myco_core *core)
     return "the other nodes did not take over the shards in time";
 }
 
-/* A node that never joined has changed nothing, and one that failed has reported that already. */
+/* A node that never joined has changed nothing. One that failed cannot hand over, and its host may
+ * not know that: the failure can come after the request to stop. */
 static void record_result(struct myco_core *core)
 {
     struct myco_err *result = &core->member->leave.result;
-    if (!core->joined || core->failed) return;
+    if (!core->joined) return;
     struct remaining remaining = count_remaining(core);
     if (!remaining.durable) return;
+    if (core->failed) {
+        myco_err(result, MYCO_EUNAVAILABLE,
+            "leave: could not hand over %u shards, because this node has failed: %.160s",
+            remaining.durable, core->member->failure.message);
+        return;
+    }
     if (cluster_stops(core)) {
         MYCO_INFO(core->env->log, "hypha",
             "the whole cluster is stopping, so this node retains its data", "hyphae=%u",

@@ -204,6 +204,21 @@ static bool holds_copies(void *host)
 static const unsigned gaps_ms[] = {0, 15, 45, 70};
 #define GAPS (sizeof gaps_ms / sizeof *gaps_ms)
 
+static void fail_last_node(void *data)
+{
+    (void)data;
+    core_fail(core_of(NODES - 1), MYCO_EIO, "cannot write the journal");
+}
+
+static void test_failure_while_leaving(void)
+{
+    create_cluster(5, 0);
+    myco_sim_at(cluster.sim, MYCO_SIM_MS, fail_last_node, NULL);
+    stop(1U << (NODES - 1), 0);
+    ok(copies_on(NODES - 1) > 0, "a node that fails while it leaves keeps its last copies");
+    is_int(cluster.failed, 1U << (NODES - 1), "and its shutdown reports the failure");
+}
+
 static void test_leaving_together(void)
 {
     for (unsigned count = 1; count < NODES; count++) {
@@ -329,6 +344,7 @@ static void test_partition_is_no_departure(void)
 int main(void)
 {
     test_leaving_together();
+    test_failure_while_leaving();
     test_stopping_the_cluster();
     test_failed_hand_over();
     test_leaving_with_a_dead_peer();

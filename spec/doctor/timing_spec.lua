@@ -107,7 +107,7 @@ local FAULTS = {
     name = "a pause that is longer than the lease", prepare = create_septum,
     options = { expect = 3, args = { "--lease", "3s", "--no-nap" } },
     inject = function(cluster)
-      helper.wait_until("c to hold a shard", 30, function() return primaries_on(cluster, "c") > 0 end)
+      matrix.wait_primary(cluster, "c", "carts")
       helper.pause(cluster.nodes.c.process)
       task.sleep "3200ms" -- the fault itself
       cluster.nodes.c.process:kill "sigcont"

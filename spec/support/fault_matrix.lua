@@ -6,7 +6,6 @@ local helper <const> = require "spec.support.helper"
 local http <const> = require "mycorrizal.io.http"
 local json <const> = require "mycorrizal.json"
 local prometheus <const> = require "spec.support.prometheus"
-local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
@@ -78,20 +77,6 @@ local function metric_shows_fault(cluster, metric, observer)
   return value > 0, value
 end
 
--- Polls until `check` returns a true value. Its second result explains a timeout.
-local function wait_for(what, seconds, check)
-  local detail
-  local found = task.deadline(seconds, function()
-    while true do
-      local result
-      result, detail = check()
-      if result then return result end
-      task.sleep(POLL)
-    end
-  end)
-  return found or error(("waited %d s for %s; last seen: %s"):format(seconds, what, detail), 0)
-end
-
 --- Returns doctor's findings, or nil and its error output.
 ---@param cluster spec.cluster
 ---@param name string
@@ -131,31 +116,31 @@ end
 ---@param name string
 ---@param septum string
 function M.wait_primary(cluster, name, septum)
-  wait_for(("%s to hold a shard of %s"):format(name, septum), RECOVER_S, function()
+  helper.wait_until(("%s to hold a shard of %s"):format(name, septum), RECOVER_S, function()
     for _, shard in ipairs(assert(cluster:ask(name, "hyphae"))) do
       if shard.septum == septum and shard.primary == name then return true end
     end
-  end)
+  end, POLL)
 end
 
 local function wait_healthy(cluster, observer, code, what)
-  wait_for(what, RECOVER_S, function()
+  helper.wait_until(what, RECOVER_S, function()
     local findings, output = M.findings(cluster, observer)
     for _, finding in ipairs(findings or {}) do
       if finding.code == code or not AMBIENT[finding.code] then return false, output end
     end
     return findings ~= nil, output
-  end)
+  end, POLL)
 end
 
 local function wait_finding(cluster, observer, fault)
-  return wait_for("doctor to report " .. fault.code, DETECT_S, function()
+  return helper.wait_until("doctor to report " .. fault.code, DETECT_S, function()
     local findings, output = M.findings(cluster, observer)
     for _, finding in ipairs(findings or {}) do
       if finding.code == fault.code and finding.finding:find(fault.finding or "") then return finding end
     end
     return nil, output
-  end)
+  end, POLL)
 end
 
 --- Runs one row of the matrix. Raises if any step fails.
@@ -170,15 +155,17 @@ function M.run(fault)
   if fault.start then fault.start(cluster) else cluster:start(names) end
   if fault.prepare then fault.prepare(cluster) end
   wait_healthy(cluster, observer, fault.code, "a healthy cluster before the fault")
-  wait_for("the metrics endpoint", DETECT_S, function() return scrape(cluster, fault.metric.node or observer) end)
+  helper.wait_until("the metrics endpoint", DETECT_S, function()
+    return scrape(cluster, fault.metric.node or observer)
+  end, POLL)
   local shows, value = metric_shows_fault(cluster, fault.metric, observer)
   assert(not shows, ("%s is %s before the fault"):format(fault.metric.name, value))
 
   fault.inject(cluster)
   local finding = wait_finding(cluster, observer, fault)
-  wait_for(fault.metric.name .. " to show the fault", DETECT_S, function()
+  helper.wait_until(fault.metric.name .. " to show the fault", DETECT_S, function()
     return metric_shows_fault(cluster, fault.metric, observer)
-  end)
+  end, POLL)
 
   fault.repair(cluster, finding)
   wait_healthy(cluster, observer, fault.code, "a healthy cluster after the repair")

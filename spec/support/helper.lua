@@ -16,18 +16,21 @@ M.build = os.getenv("SPEC_BUILD") or "build/debug"
 --- Asks again and again until `ask()` returns something true, which is returned; raises after `seconds`.
 ---@param what string for the message
 ---@param seconds number
----@param ask fun(): any
+---@param ask fun(): any, any? its second result explains a timeout
+---@param interval string? the pause between two calls (default: 10ms)
 ---@return any
-function M.wait_until(what, seconds, ask)
+function M.wait_until(what, seconds, ask, interval)
+  local detail
   local found = task.deadline(seconds, function()
-    local answer = ask()
-    while not answer do
-      task.sleep("10ms")
-      answer = ask()
+    while true do
+      local answer
+      answer, detail = ask()
+      if answer then return answer end
+      task.sleep(interval or "10ms")
     end
-    return answer
   end)
-  return found or error(("waited %g s for %s"):format(seconds, what), 2)
+  if found then return found end
+  error(("waited %g s for %s%s"):format(seconds, what, detail and "; last seen: " .. tostring(detail) or ""), 2)
 end
 
 --- Starts a program; raises when it can't be.

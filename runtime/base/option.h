@@ -45,6 +45,9 @@ struct myco_option {
     int (*check)(const char *value, struct myco_err *err);
     bool secret; /* never shown again */
     bool needed; /* a command line without it is wrong */
+    /* The default value, as one would write it, of an option whose field stays 0 when it is not set,
+     * because the program applies the default itself. */
+    const char *implied;
 };
 #define MYCO_OPTION_AT(type, field) offsetof(type, field), sizeof(((type *)0)->field)
 

@@ -181,6 +181,7 @@ void myco_options_help(const struct myco_option *options, struct myco_buf *text)
             myco_buf_printf(text, "%s%*s", left, (int)(HELP_COLUMN - width), "");
         }
         const char *shown = options->shown != NULL ? options->shown : options->initial;
+        if (shown == NULL) shown = options->implied;
         struct myco_buf words = {0};
         myco_buf_printf(&words, "%s", options->doc);
         if (options->choices != NULL) myco_buf_printf(&words, ": %s", options->choices);

@@ -141,7 +141,7 @@ const struct myco_option myco_run_options[] = {
     {"timeout", MYCO_OPTION_DURATION, NODE(timeout_ms), .min = 1,
         .doc = "timeout for calls that do not specify their own; the default increases "
                "automatically on slow disks and networks",
-        .shown = "5s"},
+        .implied = "5s"},
     {"lease", MYCO_OPTION_DURATION, NODE(lease_ms), .initial = "300ms", .min = 50, .max = 60000,
         .doc = "minimum lease duration of a new cluster; change it later with `pulse lease set`"},
     {"no_nap", MYCO_OPTION_BOOL, NODE(no_nap),
@@ -156,7 +156,7 @@ const struct myco_option myco_run_options[] = {
         .doc = "memory limit of the process; near it, caches evict entries and other writes fail "
                "(default: 90 % of the cgroup limit or of the machine's memory)"},
     {"script_time", MYCO_OPTION_DURATION, NODE(script_ms), .max = 60000,
-        .doc = "CPU time limit for one Redis script (default: 5s)"},
+        .doc = "CPU time limit for one Redis script", .implied = "5s"},
     {"script_memory", MYCO_OPTION_SIZE, NODE(script_size_max), .initial = "128MiB", .min = 1 << 20,
         .max = 1u << 31, .doc = "memory limit for all Redis scripts together"},
     {"lua_path", MYCO_OPTION_TEXT, NODE(lua_path), .hint = "DIR",
@@ -167,7 +167,7 @@ const struct myco_option myco_run_options[] = {
                "configuration cannot declare septa or modules"},
     {"events_max", MYCO_OPTION_U64, NODE(events_max), .hint = "N", .min = 16,
         .max = MYCO_EVENTS_MAX, .doc = "number of events to retain in memory for `pulse events`",
-        .shown = "4096"},
+        .implied = "4096"},
     {"log", MYCO_OPTION_CHOICE, NODE(log_level), .initial = "info",
         .choices = "trace,debug,info,warn,error,off", .hint = "LEVEL",
         .doc = "minimum level of the messages logged to standard error"},

@@ -15,6 +15,7 @@ static const char *default_of(const struct myco_option *option)
 {
     if (option->shown) return option->shown;
     if (option->initial) return option->initial;
+    if (option->implied) return option->implied;
     return option->type == MYCO_OPTION_BOOL ? "false" : "none";
 }
 
@@ -36,12 +37,10 @@ static void pack_option(msgpack_packer *pack, const struct myco_run_options *opt
     if (option->secret && text.size > 0) memset(text.data, '*', text.size);
     if (text.size > 0) hide_secrets(&text);
     const char *source = source_of(options, place);
-    bool silent = option->shown && strcmp(source, "default") == 0;
-    if (silent && option->type == MYCO_OPTION_DURATION) {
-        /* An unset duration adapts at run time, and `shown` is its base value. */
-        text.size = 0;
-        myco_buf_printf(&text, "%s", option->shown);
-        silent = false;
+    bool is_default = strcmp(source, "default") == 0, silent = is_default && option->shown;
+    if (is_default && option->implied) {
+        myco_buf_clear(&text);
+        myco_buf_printf(&text, "%s", option->implied);
     }
     msgpack_pack_map(pack, 5);
     myco_pack_key_str(pack, "option", option->name);

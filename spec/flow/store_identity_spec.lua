@@ -39,7 +39,7 @@ describe("a cluster's object store", function()
     local words = { "hypha", "accept-loss", "orders", "--all-lost", ... }
     return helper.wait_until("the accepted loss", 30, function()
       local ran = cluster:pulse("a", table.unpack(words))
-      return ran.status == 0 and ran.out:find("are lost", 1, true) and ran.out
+      return ran.status == 0 and ran.out:find("are now lost", 1, true) and ran.out
     end)
   end
 

@@ -376,7 +376,7 @@ static int compile(
     if (rc) return rc;
     if (out->failed || out->size > MYCO_SHARDING_SIZE_MAX)
         return myco_err(err, MYCO_EPOLICY, "the splits and pins are larger than 64 KiB");
-    if (!myco_sharding_decode(myco_buf_as_slice(out), shards, &table))
+    if (!myco_sharding_decode(myco_buf_as_slice(out), shards, &table) || !table)
         return myco_err(
             err, MYCO_EPOLICY, "all %u shards are pinned: leave one for the other keys", shards);
     if (table->strategy == HASH && !table->pin_count) myco_buf_clear(out);

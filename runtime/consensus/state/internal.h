@@ -65,10 +65,13 @@ void myco__restarts_save(const struct myco_state *state, struct myco_buf *out);
 void myco__restarts_load(struct myco_state *state, struct myco_reader *in);
 
 /* state/offsets.c */
-/* Every new epoch of a shard must come from here, because it may need a new range of offsets. */
+/* Starts a new epoch of a shard, with a new range of offsets if its level needs one. */
 void myco__shard_next_epoch(struct myco_state *state, const struct myco_septum_record *septum,
     struct myco_hypha_record *shard);
-/* After a loss, the shard continues at `floor`, or higher if it can have used that offset. */
+/* Returns `floor`, or a higher offset if the shard can have used that one. */
+uint64_t myco__shard_safe_floor(
+    const struct myco_state *state, const struct myco_hypha_record *shard, uint64_t floor);
+/* Makes the shard continue at its safe floor, with a new range of offsets. */
 void myco__shard_raise_floor(
     const struct myco_state *state, struct myco_hypha_record *shard, uint64_t floor);
 int myco__apply_reserve(struct myco__apply *apply);

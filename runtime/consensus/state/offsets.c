@@ -22,8 +22,8 @@ static uint64_t larger(uint64_t a, uint64_t b)
 static uint64_t highest_used(const struct myco_state *state, const struct myco_hypha_record *shard)
 {
     bool has_own_range = state->incarnation > 1 || shard->from_store;
-    return larger(
-        shard->set.limit, has_own_range ? myco_incarnation_offset(state->incarnation) : 0);
+    uint64_t reserved = larger(shard->set.limit, shard->set.floor);
+    return larger(reserved, has_own_range ? myco_incarnation_offset(state->incarnation) : 0);
 }
 
 void myco__shard_next_epoch(struct myco_state *state, const struct myco_septum_record *septum,
@@ -38,13 +38,19 @@ void myco__shard_next_epoch(struct myco_state *state, const struct myco_septum_r
         set->limit = highest_used(state, shard) + MYCO_RESERVED_OFFSETS;
 }
 
+uint64_t myco__shard_safe_floor(
+    const struct myco_state *state, const struct myco_hypha_record *shard, uint64_t floor)
+{
+    if (!myco_state_feature(state, MYCO_FEATURE_RESERVED_OFFSETS)) return floor;
+    return larger(floor, (highest_used(state, shard) | UINT32_MAX) + 1);
+}
+
 void myco__shard_raise_floor(
     const struct myco_state *state, struct myco_hypha_record *shard, uint64_t floor)
 {
-    shard->set.floor = floor;
-    if (!myco_state_feature(state, MYCO_FEATURE_RESERVED_OFFSETS)) return;
-    shard->set.floor = larger(floor, (highest_used(state, shard) | UINT32_MAX) + 1);
-    shard->set.limit = shard->set.floor + MYCO_RESERVED_OFFSETS;
+    shard->set.floor = myco__shard_safe_floor(state, shard, floor);
+    if (myco_state_feature(state, MYCO_FEATURE_RESERVED_OFFSETS))
+        shard->set.limit = shard->set.floor + MYCO_RESERVED_OFFSETS - 1;
 }
 
 void myco_command_reserve(

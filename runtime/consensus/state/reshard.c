@@ -138,6 +138,15 @@ static bool has_unverified(const struct myco_state *state, const struct myco_sep
     return false;
 }
 
+/* Raises `floor` above every offset that a shard of the septum can have used, even in a lost log. */
+static uint64_t floor_above(
+    const struct myco_state *state, const struct myco_septum_record *septum, uint64_t floor)
+{
+    for (uint32_t i = 0; i < septum->options.hyphae; i++)
+        floor = myco__shard_safe_floor(state, &septum->hyphae[i], floor);
+    return floor;
+}
+
 /* Each new shard starts a new epoch at a common offset. Watches continue from that offset, and a
  * manifest writer that has not applied the switch yet rejects the uploads of that epoch. */
 static void switch_over(struct myco_state *state, struct myco_septum_record *old)
@@ -149,7 +158,8 @@ static void switch_over(struct myco_state *state, struct myco_septum_record *old
     }
     target->reshard = old->reshard;
     target->reshard->other = old->id;
-    target->first_offset = target->reshard->floor + OFFSET_GAP;
+    target->first_offset =
+        floor_above(state, target, floor_above(state, old, target->reshard->floor + OFFSET_GAP));
     target->version = old->version + 1;
     target->hidden = false;
     old->hidden = true;
@@ -157,7 +167,7 @@ static void switch_over(struct myco_state *state, struct myco_septum_record *old
     enter(state, target, MYCO_RESHARD_RETIRE);
     for (uint32_t i = 0; i < target->options.hyphae; i++) {
         struct myco_set *set = &target->hyphae[i].set;
-        set->floor = target->first_offset;
+        myco__shard_raise_floor(state, &target->hyphae[i], target->first_offset);
         set->epoch = myco__state_next_epoch(state);
         set->version++;
     }

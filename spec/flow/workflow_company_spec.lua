@@ -3,7 +3,7 @@
 
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
-local lookups <const> = require "mycorrizal.workflow.lookup"
+local lookups <const> = require "mycorrizal.connector.lookup_cache"
 local record <const> = require "mycorrizal.record"
 local module <const> = require "mycorrizal.module"
 local task <const> = require "mycorrizal.task"

@@ -2,7 +2,7 @@
 -- costs the others theirs; one that is alike and not the same; a digit that is lost; rows that are asked for again.
 
 local assert <const> = require "luassert"
-local lookups <const> = require "mycorrizal.workflow.lookup"
+local lookups <const> = require "mycorrizal.connector.lookup_cache"
 local record <const> = require "mycorrizal.record"
 local task <const> = require "mycorrizal.task"
 

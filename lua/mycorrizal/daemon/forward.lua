@@ -1,4 +1,5 @@
--- Sends what a daemon has for streams and septa of its cluster (outbox.lua) to whichever control node answers:
+-- Sends what a daemon has for streams and septa of its cluster (connector/outbox.lua) to whichever control node
+-- answers:
 --
 --     POST /daemons/NAME/streams/orders   {}                              ← { mark, credit, … }: where it goes on
 --                                         { after, messages, proof }      ← the same again
@@ -15,7 +16,7 @@ local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
 local msgpack <const> = require "mycorrizal.msgpack"
-local outboxes <const> = require "mycorrizal.daemon.outbox"
+local outboxes <const> = require "mycorrizal.connector.outbox"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}

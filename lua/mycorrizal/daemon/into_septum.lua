@@ -11,7 +11,7 @@
 -- up to where the store had all.
 
 local core <const> = require "mycorrizal.core"
-local inside <const> = require "mycorrizal.workflow.inside"
+local inside <const> = require "mycorrizal.connector.cluster_data"
 
 local M <const> = {}
 

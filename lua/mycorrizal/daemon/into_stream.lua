@@ -1,7 +1,7 @@
 -- Messages of daemons into a stream: it keeps the number of each daemon's last one beside them, and leaves out what it
 -- has already.
 
-local inside <const> = require "mycorrizal.workflow.inside"
+local inside <const> = require "mycorrizal.connector.cluster_data"
 
 local M <const> = {}
 

@@ -22,7 +22,7 @@ local M <const> = {}
 
 ---@class myco.workflow.side what a connector can do as a source, or as a destination
 ---@field options table<string, myco.workflow.option>
----@field open fun(options: table, context: table, wanted: table?): any, string?, string? wanted: see lookup.lua
+---@field open fun(options: table, context: table, wanted: table?): any, string?, string? wanted: see connector/lookup_cache.lua
 ---@field close fun(handle: any)?
 ---@field is_inside boolean? it reaches nothing but the cluster itself
 ---@field connection string? the connector whose connections it uses, if not its own
@@ -40,7 +40,7 @@ local M <const> = {}
 ---@field read fun(handle: any): any, string?, any
 ---@field at_hand (fun(handle: any): any, string?, any)? the same; nil when it would have to wait for something new
 ---@field find (fun(handle: any, keys: string[]): table<string, string>?, string?, string?)? of a connector's `lookup`:
---- see lookup.lua
+--- see connector/lookup_cache.lua
 ---@field settled fun(handle: any, part: string, to: table)?
 ---@field gone (fun(handle: any): string[])? parts that will not come again: their positions are not kept
 ---@field since (fun(options: table, context: table, time_ms: integer): table<string, table>?, string?, string?)? the

@@ -3,7 +3,7 @@
 local definitions <const> = require "mycorrizal.workflow.definition"
 local far <const> = require "mycorrizal.daemon.far"
 local files <const> = require "mycorrizal.io.files"
-local outboxes <const> = require "mycorrizal.daemon.outbox"
+local outboxes <const> = require "mycorrizal.connector.outbox"
 local plans <const> = require "mycorrizal.workflow.plan"
 
 local M <const> = {}

@@ -13,7 +13,7 @@ local core <const> = require "mycorrizal.core"
 local definitions <const> = require "mycorrizal.workflow.definition"
 local gatherings <const> = require "mycorrizal.workflow.gathering"
 local inner <const> = require "mycorrizal.workflow.inner"
-local inside <const> = require "mycorrizal.workflow.inside"
+local inside <const> = require "mycorrizal.connector.cluster_data"
 local record <const> = require "mycorrizal.record"
 local text <const> = require "mycorrizal.text"
 

@@ -1,7 +1,7 @@
 -- Files as they are, each a record with all that is in it: once it has been left alone for a moment, and again when it
 -- has changed. A position is how often a file came, with its size and time, so that it is known again.
 
-local ahead <const> = require "mycorrizal.workflow.ahead"
+local ahead <const> = require "mycorrizal.connector.unrepeatable_source"
 local file <const> = require "mycorrizal.io.file"
 local glob <const> = require "mycorrizal.glob"
 local loop <const> = require "mycorrizal.io.loop"

@@ -1,7 +1,7 @@
 -- Files: read as they grow, and written.
 
 local destination <const> = require "connectors.file.destination"
-local form <const> = require "mycorrizal.workflow.form"
+local form <const> = require "mycorrizal.connector.format_detection"
 local source <const> = require "connectors.file.source"
 
 source.near = "machine"

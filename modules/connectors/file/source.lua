@@ -1,6 +1,6 @@
 -- Files as a source, read as they grow.
 
-local form <const> = require "mycorrizal.workflow.form"
+local form <const> = require "mycorrizal.connector.format_detection"
 local finder <const> = require "connectors.file.finder"
 local known <const> = require "connectors.file.known"
 local loop <const> = require "mycorrizal.io.loop"

@@ -8,9 +8,9 @@
 -- Pages change. Where a destination is ahead, they are read for the others with only the records that it has, too, and
 -- count as no pages of their own (`again`); then all go on where it is.
 
-local ahead <const> = require "mycorrizal.workflow.ahead"
-local beside <const> = require "mycorrizal.workflow.beside"
-local form <const> = require "mycorrizal.workflow.form"
+local ahead <const> = require "mycorrizal.connector.unrepeatable_source"
+local beside <const> = require "mycorrizal.connector.relative_path"
+local form <const> = require "mycorrizal.connector.format_detection"
 local http <const> = require "mycorrizal.io.http"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"

@@ -7,7 +7,7 @@
 --
 -- By RFC 9110 (15, 10.2.3) and the draft of the header Idempotency-Key.
 
-local beside <const> = require "mycorrizal.workflow.beside"
+local beside <const> = require "mycorrizal.connector.relative_path"
 local http <const> = require "mycorrizal.io.http"
 local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"

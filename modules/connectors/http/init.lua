@@ -4,7 +4,7 @@
 
 local content <const> = require "connectors.http.content"
 local core <const> = require "mycorrizal.core"
-local form <const> = require "mycorrizal.workflow.form"
+local form <const> = require "mycorrizal.connector.format_detection"
 local http <const> = require "mycorrizal.http"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"

@@ -8,7 +8,7 @@
 local clients <const> = require "connectors.kafka.client"
 local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
-local kept <const> = require "mycorrizal.workflow.kept"
+local kept <const> = require "mycorrizal.connector.positions"
 local positions <const> = require "connectors.kafka.positions"
 local servers <const> = require "connectors.kafka.server"
 

@@ -1,7 +1,7 @@
 -- Where a cluster is, and who logs in there: the same options for a source and a destination, and what librdkafka calls
 -- them: https://github.com/confluentinc/librdkafka/blob/v2.0.2/CONFIGURATION.md
 
-local passwords <const> = require "mycorrizal.workflow.password"
+local passwords <const> = require "mycorrizal.connector.password_file"
 
 local M <const> = {}
 

@@ -1,6 +1,6 @@
 -- How the machine does, one record every so often: what is a rate or a share holds for the time since the last one.
 
-local ahead <const> = require "mycorrizal.workflow.ahead"
+local ahead <const> = require "mycorrizal.connector.unrepeatable_source"
 local loop <const> = require "mycorrizal.io.loop"
 local machine <const> = require "mycorrizal.io.machine"
 local task <const> = require "mycorrizal.task"

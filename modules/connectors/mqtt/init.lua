@@ -11,7 +11,7 @@
 
 local clients <const> = require "connectors.mqtt.client"
 local core <const> = require "mycorrizal.core"
-local keepers <const> = require "mycorrizal.workflow.keeper"
+local keepers <const> = require "mycorrizal.connector.durable_accept"
 local loop <const> = require "mycorrizal.io.loop"
 local records <const> = require "connectors.mqtt.records"
 local settings <const> = require "connectors.mqtt.settings"

@@ -1,6 +1,6 @@
 -- Where a broker is, who logs in there, and which topics are wanted.
 
-local beside <const> = require "mycorrizal.workflow.beside"
+local beside <const> = require "mycorrizal.connector.relative_path"
 local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
 local secured <const> = require "mycorrizal.io.secured"

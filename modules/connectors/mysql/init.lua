@@ -4,13 +4,13 @@
 -- there innodb-error-handling.html and packet-too-large.html; https://mariadb.com/kb/en/mariadb-error-codes/.
 
 local core <const> = require "mycorrizal.core"
-local fit <const> = require "mycorrizal.workflow.fit"
-local kept <const> = require "mycorrizal.workflow.kept"
+local fit <const> = require "mycorrizal.connector.schema"
+local kept <const> = require "mycorrizal.connector.positions"
 local native <const> = require "mycorrizal.native"
 local positions <const> = require "connectors.mysql.positions"
 local server <const> = require "connectors.mysql.server"
 local sessions <const> = require "connectors.mysql.session"
-local tables <const> = require "mycorrizal.workflow.tables"
+local tables <const> = require "mycorrizal.connector.sql_destination"
 local targets <const> = require "connectors.mysql.target"
 local writing <const> = require "connectors.mysql.write"
 

@@ -1,8 +1,8 @@
 -- Rows of a table or a query, looked up by a column.
 
-local by_key <const> = require "mycorrizal.workflow.by_key"
+local by_key <const> = require "mycorrizal.connector.sql_lookup"
 local columns <const> = require "connectors.mysql.columns"
-local rows <const> = require "mycorrizal.workflow.rows"
+local rows <const> = require "mycorrizal.connector.sql_source"
 local server <const> = require "connectors.mysql.server"
 local sessions <const> = require "connectors.mysql.session"
 local source <const> = require "connectors.mysql.source"

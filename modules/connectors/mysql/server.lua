@@ -1,7 +1,7 @@
 -- Where a server is, and who logs in there: the same options for a source and a destination.
 
-local beside <const> = require "mycorrizal.workflow.beside"
-local passwords <const> = require "mycorrizal.workflow.password"
+local beside <const> = require "mycorrizal.connector.relative_path"
+local passwords <const> = require "mycorrizal.connector.password_file"
 
 local M <const> = {}
 

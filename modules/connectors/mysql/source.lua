@@ -2,10 +2,10 @@
 -- is changed or deleted without that column growing is not seen.
 
 local columns <const> = require "connectors.mysql.columns"
-local growing <const> = require "mycorrizal.workflow.grown"
+local growing <const> = require "mycorrizal.connector.watermark"
 local loop <const> = require "mycorrizal.io.loop"
 local native <const> = require "mycorrizal.native"
-local rows <const> = require "mycorrizal.workflow.rows"
+local rows <const> = require "mycorrizal.connector.sql_source"
 local server <const> = require "connectors.mysql.server"
 local sessions <const> = require "connectors.mysql.session"
 local task <const> = require "mycorrizal.task"

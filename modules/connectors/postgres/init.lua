@@ -3,14 +3,14 @@
 -- What the server does, and what its errors mean: https://www.postgresql.org/docs/current/sql-copy.html, and there
 -- sql-insert.html and errcodes-appendix.html.
 
-local fit <const> = require "mycorrizal.workflow.fit"
-local kept <const> = require "mycorrizal.workflow.kept"
+local fit <const> = require "mycorrizal.connector.schema"
+local kept <const> = require "mycorrizal.connector.positions"
 local native <const> = require "mycorrizal.native"
 local positions <const> = require "connectors.postgres.positions"
 local replica <const> = require "connectors.postgres.replica"
 local server <const> = require "connectors.postgres.server"
 local sessions <const> = require "connectors.postgres.session"
-local tables <const> = require "mycorrizal.workflow.tables"
+local tables <const> = require "mycorrizal.connector.sql_destination"
 local targets <const> = require "connectors.postgres.target"
 local writing <const> = require "connectors.postgres.write"
 
@@ -43,7 +43,7 @@ local function connect(handle)
   return true
 end
 
--- What a table has to do with the records is the same for all databases: mycorrizal.workflow.fit.
+-- What a table has to do with the records is the same for all databases: mycorrizal.connector.schema.
 local function new_tables(handle)
   local library = native.load("postgres")
   return tables.new(handle.options, library, function(options)

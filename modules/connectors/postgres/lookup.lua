@@ -1,9 +1,9 @@
 -- Rows of a table or a query, looked up by a column.
 
-local by_key <const> = require "mycorrizal.workflow.by_key"
+local by_key <const> = require "mycorrizal.connector.sql_lookup"
 local columns <const> = require "connectors.postgres.columns"
 local native <const> = require "mycorrizal.native"
-local rows <const> = require "mycorrizal.workflow.rows"
+local rows <const> = require "mycorrizal.connector.sql_source"
 local server <const> = require "connectors.postgres.server"
 local sessions <const> = require "connectors.postgres.session"
 local source <const> = require "connectors.postgres.source"

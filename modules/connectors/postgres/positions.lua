@@ -9,7 +9,7 @@
 -- comes next waits, and asks for the position only then, so that it sees the truth.
 
 local json <const> = require "mycorrizal.json"
-local kept <const> = require "mycorrizal.workflow.kept"
+local kept <const> = require "mycorrizal.connector.positions"
 local trouble <const> = require "connectors.postgres.trouble"
 
 local M <const> = {}

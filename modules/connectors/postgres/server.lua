@@ -1,7 +1,7 @@
 -- Where a server is, and who logs in there: the same options for all connectors that speak to PostgreSQL.
 
 local native <const> = require "mycorrizal.native"
-local passwords <const> = require "mycorrizal.workflow.password"
+local passwords <const> = require "mycorrizal.connector.password_file"
 
 local M <const> = {}
 

@@ -2,10 +2,10 @@
 -- changed or deleted without that column growing is not seen: postgres-changes tells all of it.
 
 local columns <const> = require "connectors.postgres.columns"
-local growing <const> = require "mycorrizal.workflow.grown"
+local growing <const> = require "mycorrizal.connector.watermark"
 local native <const> = require "mycorrizal.native"
 local pages <const> = require "connectors.postgres.page"
-local rows <const> = require "mycorrizal.workflow.rows"
+local rows <const> = require "mycorrizal.connector.sql_source"
 local server <const> = require "connectors.postgres.server"
 local sessions <const> = require "connectors.postgres.session"
 local text <const> = require "mycorrizal.text"

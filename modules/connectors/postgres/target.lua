@@ -1,7 +1,7 @@
 -- The table that rows go to: its columns and their types, as the server has them; made and widened when that is asked
 -- for.
 
-local fit <const> = require "mycorrizal.workflow.fit"
+local fit <const> = require "mycorrizal.connector.schema"
 local trouble <const> = require "connectors.postgres.trouble"
 
 local M <const> = {}

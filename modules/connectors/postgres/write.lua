@@ -8,7 +8,7 @@
 -- are first done in their order: a foreign key, say, may have been against what they come to together.
 
 local core <const> = require "mycorrizal.core"
-local kept <const> = require "mycorrizal.workflow.kept"
+local kept <const> = require "mycorrizal.connector.positions"
 local positions <const> = require "connectors.postgres.positions"
 local statements <const> = require "connectors.postgres.statement"
 local trouble <const> = require "connectors.postgres.trouble"

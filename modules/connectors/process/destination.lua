@@ -2,7 +2,7 @@
 -- and answers each line with a line.
 
 local json <const> = require "mycorrizal.json"
-local partners <const> = require "mycorrizal.workflow.partner"
+local partners <const> = require "mycorrizal.connector.subprocess"
 
 local M <const> = {}
 

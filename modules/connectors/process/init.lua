@@ -1,7 +1,7 @@
 -- Programs in any language: what one writes are records, or it gets records.
 
 local destination <const> = require "connectors.process.destination"
-local form <const> = require "mycorrizal.workflow.form"
+local form <const> = require "mycorrizal.connector.format_detection"
 local source <const> = require "connectors.process.source"
 
 local function command(example)

@@ -3,11 +3,11 @@
 -- A position says of which run it is, how much of that was read, and how many records came before it in all. Where a
 -- destination is ahead, a program that goes on at its POSITION runs once for the records that the others lack.
 
-local ahead <const> = require "mycorrizal.workflow.ahead"
-local form <const> = require "mycorrizal.workflow.form"
+local ahead <const> = require "mycorrizal.connector.unrepeatable_source"
+local form <const> = require "mycorrizal.connector.format_detection"
 local loop <const> = require "mycorrizal.io.loop"
-local partners <const> = require "mycorrizal.workflow.partner"
-local piped <const> = require "mycorrizal.workflow.piped"
+local partners <const> = require "mycorrizal.connector.subprocess"
+local piped <const> = require "mycorrizal.connector.piped_text"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}

@@ -1,8 +1,8 @@
 -- How a server is named, and a connection to it that is made again when it broke.
 
-local beside <const> = require "mycorrizal.workflow.beside"
+local beside <const> = require "mycorrizal.connector.relative_path"
 local clients <const> = require "mycorrizal.io.redis"
-local passwords <const> = require "mycorrizal.workflow.password"
+local passwords <const> = require "mycorrizal.connector.password_file"
 
 local M <const> = {}
 

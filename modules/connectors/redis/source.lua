@@ -5,9 +5,9 @@
 --
 --     orders ──LMOVE──→ orders:taken:WORKFLOW ──LTRIM, once settled──→
 
-local ahead <const> = require "mycorrizal.workflow.ahead"
+local ahead <const> = require "mycorrizal.connector.unrepeatable_source"
 local clients <const> = require "mycorrizal.io.redis"
-local items <const> = require "mycorrizal.workflow.items"
+local items <const> = require "mycorrizal.connector.record_encoding"
 local servers <const> = require "connectors.redis.server"
 
 local M <const> = {}

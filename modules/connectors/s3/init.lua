@@ -3,7 +3,7 @@
 
 local address <const> = require "connectors.s3.address"
 local destination <const> = require "connectors.s3.destination"
-local form <const> = require "mycorrizal.workflow.form"
+local form <const> = require "mycorrizal.connector.format_detection"
 local names <const> = require "connectors.s3.names"
 local source <const> = require "connectors.s3.source"
 

@@ -1,9 +1,9 @@
 -- Records as values of a septum, each under its key. A batch that comes twice leaves what it left the first time.
 
-local inside <const> = require "mycorrizal.workflow.inside"
-local items <const> = require "mycorrizal.workflow.items"
-local kept <const> = require "mycorrizal.workflow.kept"
-local outboxes <const> = require "mycorrizal.daemon.outbox"
+local inside <const> = require "mycorrizal.connector.cluster_data"
+local items <const> = require "mycorrizal.connector.record_encoding"
+local kept <const> = require "mycorrizal.connector.positions"
+local outboxes <const> = require "mycorrizal.connector.outbox"
 
 local OPTIONS <const> = {
   septum = {

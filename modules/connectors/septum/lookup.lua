@@ -1,7 +1,7 @@
 -- Values of a septum, looked up by their keys.
 
-local inside <const> = require "mycorrizal.workflow.inside"
-local items <const> = require "mycorrizal.workflow.items"
+local inside <const> = require "mycorrizal.connector.cluster_data"
+local items <const> = require "mycorrizal.connector.record_encoding"
 
 return {
   is_inside = true,

@@ -8,9 +8,9 @@
 -- A position is the token of the watch from which on changes are to come again, and during the first copy the place of
 -- its next page.
 
-local ahead <const> = require "mycorrizal.workflow.ahead"
-local inside <const> = require "mycorrizal.workflow.inside"
-local items <const> = require "mycorrizal.workflow.items"
+local ahead <const> = require "mycorrizal.connector.unrepeatable_source"
+local inside <const> = require "mycorrizal.connector.cluster_data"
+local items <const> = require "mycorrizal.connector.record_encoding"
 local task <const> = require "mycorrizal.task"
 local value <const> = require "mycorrizal.value"
 

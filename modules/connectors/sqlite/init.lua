@@ -2,12 +2,12 @@
 -- Who waits for whom, and what its errors mean: https://www.sqlite.org/wal.html, and there rescode.html.
 
 local core <const> = require "mycorrizal.core"
-local fit <const> = require "mycorrizal.workflow.fit"
-local kept <const> = require "mycorrizal.workflow.kept"
+local fit <const> = require "mycorrizal.connector.schema"
+local kept <const> = require "mycorrizal.connector.positions"
 local native <const> = require "mycorrizal.native"
 local positions <const> = require "connectors.sqlite.positions"
 local sessions <const> = require "connectors.sqlite.session"
-local tables <const> = require "mycorrizal.workflow.tables"
+local tables <const> = require "mycorrizal.connector.sql_destination"
 local targets <const> = require "connectors.sqlite.target"
 
 ---@class connectors.sqlite.handle

@@ -1,7 +1,7 @@
 -- Rows of a table or a query, looked up by a column.
 
-local by_key <const> = require "mycorrizal.workflow.by_key"
-local rows <const> = require "mycorrizal.workflow.rows"
+local by_key <const> = require "mycorrizal.connector.sql_lookup"
+local rows <const> = require "mycorrizal.connector.sql_source"
 local sessions <const> = require "connectors.sqlite.session"
 local source <const> = require "connectors.sqlite.source"
 local targets <const> = require "connectors.sqlite.target"

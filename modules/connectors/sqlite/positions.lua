@@ -1,7 +1,7 @@
 -- How far a workflow is, kept in the file itself: the position changes in the transaction that writes its rows.
 
 local json <const> = require "mycorrizal.json"
-local kept <const> = require "mycorrizal.workflow.kept"
+local kept <const> = require "mycorrizal.connector.positions"
 local sessions <const> = require "connectors.sqlite.session"
 
 local M <const> = {}

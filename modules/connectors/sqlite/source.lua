@@ -2,9 +2,9 @@
 -- page is a transaction of its own, which has ended before its rows go on, so that a program that writes there can
 -- always begin its log anew (https://www.sqlite.org/wal.html, "Avoiding Excessively Large WAL Files").
 
-local growing <const> = require "mycorrizal.workflow.grown"
+local growing <const> = require "mycorrizal.connector.watermark"
 local native <const> = require "mycorrizal.native"
-local rows <const> = require "mycorrizal.workflow.rows"
+local rows <const> = require "mycorrizal.connector.sql_source"
 local sessions <const> = require "connectors.sqlite.session"
 local targets <const> = require "connectors.sqlite.target"
 

@@ -1,6 +1,6 @@
 -- The table that rows go to: its columns, and what SQLite makes of values there.
 
-local fit <const> = require "mycorrizal.workflow.fit"
+local fit <const> = require "mycorrizal.connector.schema"
 local sessions <const> = require "connectors.sqlite.session"
 
 local M <const> = {}

@@ -1,9 +1,9 @@
 -- Records from standard input. Each run has an input of its own, so a position says which run it belongs to.
 
-local ahead <const> = require "mycorrizal.workflow.ahead"
-local form <const> = require "mycorrizal.workflow.form"
+local ahead <const> = require "mycorrizal.connector.unrepeatable_source"
+local form <const> = require "mycorrizal.connector.format_detection"
 local input <const> = require "mycorrizal.io.input"
-local piped <const> = require "mycorrizal.workflow.piped"
+local piped <const> = require "mycorrizal.connector.piped_text"
 
 local PART <const> = "input"
 

@@ -6,9 +6,9 @@
 -- came already, and is passed over.
 
 local core <const> = require "mycorrizal.core"
-local inside <const> = require "mycorrizal.workflow.inside"
-local items <const> = require "mycorrizal.workflow.items"
-local outboxes <const> = require "mycorrizal.daemon.outbox"
+local inside <const> = require "mycorrizal.connector.cluster_data"
+local items <const> = require "mycorrizal.connector.record_encoding"
+local outboxes <const> = require "mycorrizal.connector.outbox"
 local task <const> = require "mycorrizal.task"
 
 local AT_ONCE <const> = 256 -- messages under way

@@ -1,8 +1,8 @@
 -- Messages of a stream as records, in the order of each partition. The stream knows how far we are, as it does of its
 -- other readers: one that keeps what is unread keeps it for us, too.
 
-local inside <const> = require "mycorrizal.workflow.inside"
-local items <const> = require "mycorrizal.workflow.items"
+local inside <const> = require "mycorrizal.connector.cluster_data"
+local items <const> = require "mycorrizal.connector.record_encoding"
 local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
 

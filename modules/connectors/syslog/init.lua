@@ -3,10 +3,10 @@
 -- Syslog knows no acknowledgement, so a message is safe only once it is in the buffer. Until then it can be lost: over
 -- UDP when more comes than is taken, which the system counts; over TCP what is under way when either side ends.
 
-local callers <const> = require "mycorrizal.workflow.callers"
+local callers <const> = require "mycorrizal.connector.tcp_clients"
 local frames <const> = require "connectors.syslog.frames"
 local inbox <const> = require "mycorrizal.io.inbox"
-local keepers <const> = require "mycorrizal.workflow.keeper"
+local keepers <const> = require "mycorrizal.connector.durable_accept"
 local messages <const> = require "connectors.syslog.messages"
 local task <const> = require "mycorrizal.task"
 

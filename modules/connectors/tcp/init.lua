@@ -1,10 +1,10 @@
 -- Lines, JSON or whatever text has a format, from whoever connects. There is no acknowledgement: who sends is not read
 -- on while there is no room, and what is under way when either side ends is lost.
 
-local callers <const> = require "mycorrizal.workflow.callers"
-local form <const> = require "mycorrizal.workflow.form"
-local keepers <const> = require "mycorrizal.workflow.keeper"
-local piped <const> = require "mycorrizal.workflow.piped"
+local callers <const> = require "mycorrizal.connector.tcp_clients"
+local form <const> = require "mycorrizal.connector.format_detection"
+local keepers <const> = require "mycorrizal.connector.durable_accept"
+local piped <const> = require "mycorrizal.connector.piped_text"
 local record <const> = require "mycorrizal.record"
 local text <const> = require "mycorrizal.text"
 

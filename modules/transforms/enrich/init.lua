@@ -1,7 +1,7 @@
 -- enrich: what another table says of a record's key becomes a part of the record.
 
 local json <const> = require "mycorrizal.json"
-local lookups <const> = require "mycorrizal.workflow.lookup"
+local lookups <const> = require "mycorrizal.connector.lookup_cache"
 
 -- What is taken of a record that was found: of its key the record has the value already.
 local function shape(engine, options)

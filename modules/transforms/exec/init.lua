@@ -2,7 +2,7 @@
 -- place, null drops it, and a text says why it fails.
 
 local json <const> = require "mycorrizal.json"
-local partners <const> = require "mycorrizal.workflow.partner"
+local partners <const> = require "mycorrizal.connector.subprocess"
 
 local function open(options, context)
   local partner = partners.new {

@@ -8,7 +8,7 @@
 -- are for is in the septum `_daemon`: "to streams/orders" = { stream = its name here }.
 
 local core <const> = require "mycorrizal.core"
-local items <const> = require "mycorrizal.workflow.items"
+local items <const> = require "mycorrizal.connector.record_encoding"
 local value <const> = require "mycorrizal.value"
 
 local M <const> = {}

@@ -3,7 +3,7 @@
 --
 --     connector.lookup = { options =, open(options, context, wanted), find(handle, keys), close(handle) }
 --
--- `wanted` says for what: mycorrizal.workflow.by_key, which does most of it for databases. find() gives records as
+-- `wanted` says for what: mycorrizal.connector.sql_lookup, which does most of it for databases. find() gives records as
 -- JSON, by key. Whoever wants a key that is being looked up already waits for that.
 
 local loop <const> = require "mycorrizal.io.loop"

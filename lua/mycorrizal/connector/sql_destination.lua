@@ -7,7 +7,7 @@
 -- Where the order of all of them counts, as by a foreign key, they are taken in order: then a group has only changes
 -- that followed each other.
 
-local kept <const> = require "mycorrizal.workflow.kept"
+local kept <const> = require "mycorrizal.connector.positions"
 
 local M <const> = {}
 
@@ -29,7 +29,7 @@ local M <const> = {}
 ---@field in_order boolean as take() was asked
 
 ---@class myco.workflow.tables
----@field options table those of mycorrizal.workflow.fit
+---@field options table those of mycorrizal.connector.schema
 ---@field new_fit fun(options: table): myco.workflow.fit without `key` it is the primary key
 ---@field name_of fun(table: string): string what a table of another database is called here
 ---@field private changes any

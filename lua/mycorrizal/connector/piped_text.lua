@@ -24,8 +24,9 @@ local Piped <const> = {}
 Piped.__index = Piped
 
 --- The input has read(), which gives at least one byte, and "" at the end; and is_ready(): whether that waits.
---- Its options are `name` and `said` (of mycorrizal.workflow.form), `log`, and `record_max`: a longer record ends it.
---- One of very many has `spare`, a batch whose memory they share, and is to rest() once its records were taken.
+--- Its options are `name` and `said` (of mycorrizal.connector.format_detection), `log`, and `record_max`: a longer
+--- record ends it. One of very many has `spare`, a batch whose memory they share, and is to rest() once its records
+--- were taken.
 ---@param engine myco.record.engine
 ---@param input table
 ---@param options { name: string, said: table, log: function, record_max: integer?, spare: myco.record.batch? }

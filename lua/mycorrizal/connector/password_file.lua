@@ -1,6 +1,6 @@
 -- A password that stands in a file, as a connector's option password_file names it.
 
-local beside <const> = require "mycorrizal.workflow.beside"
+local beside <const> = require "mycorrizal.connector.relative_path"
 
 local M <const> = {}
 

@@ -2,7 +2,7 @@
 -- their rows may be more than should lie in memory at once. What the server refuses, or has cut off, is asked for in
 -- halves, down to single keys.
 
-local rows <const> = require "mycorrizal.workflow.rows"
+local rows <const> = require "mycorrizal.connector.sql_source"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}

@@ -14,7 +14,7 @@ static int run(const struct myco_command *command, int argc, char **argv, struct
     struct install_options options = {0};
     struct myco_option_set given = {{0}};
     struct myco_program_call call = {
-        .script = "daemon/install.lua", .options = &options, .given = &given};
+        .script = "daemon/cli/install_service.lua", .options = &options, .given = &given};
     int rc = myco_command_read(command, &options, argc, argv, &given, err);
     if (rc == 0) rc = myco_program_call(command, &call, err);
     myco_options_release(command->options, &options);

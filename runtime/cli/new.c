@@ -12,7 +12,7 @@ static int run(int argc, char **argv, struct myco_err *err)
     if (argc > 1)
         return myco_err(
             err, MYCO_EINVAL, "unexpected argument \"%.80s\": specify only one name", argv[1]);
-    struct myco_program_call call = {.script = "workflow/new_connector.lua",
+    struct myco_program_call call = {.script = "workflow/cli/new_connector.lua",
         .options = no_options,
         .given = &nothing,
         .argument = argv[0]};

@@ -1,5 +1,5 @@
 /* The commands of `workflow`: their lines are read here, so that --help and completion come from the same tables as
- * everywhere, and mycorrizal.workflow.program does them. */
+ * everywhere, and mycorrizal.workflow.cli.main does them. */
 #include "cli/workflow.h"
 
 #include <string.h>
@@ -64,7 +64,7 @@ static int call_program(const struct myco_command *command, const struct workflo
     struct myco_buf config = {0};
     int rc = options->config ? read_config(options->config, &config, err) : 0;
     if (rc) return rc;
-    struct myco_program_call call = {.script = "workflow/program.lua",
+    struct myco_program_call call = {.script = "workflow/cli/main.lua",
         .options = options,
         .given = given,
         .argument = file ? file : ""};

@@ -6,7 +6,7 @@ local module = require "mycorrizal.module"
 local plans = require "mycorrizal.workflow.plan"
 local record = require "mycorrizal.record"
 local section = require "spec.support.transforms_page"
-local tests = require "mycorrizal.workflow.test"
+local tests = require "mycorrizal.workflow.cli.test"
 
 -- One record, or a list of them.
 local function as_list(records)

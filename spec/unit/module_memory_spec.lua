@@ -17,7 +17,7 @@ local MEASURE <const> = [[
     below = outside + grown
     return found
   end
-  require "mycorrizal.workflow.alone"]]
+  require "mycorrizal.workflow.cli.run_standalone"]]
 
 it("no module takes more than 64 KiB of a state", function()
   local folder = helper.new_folder()

@@ -6,7 +6,7 @@ local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
 local there <const> = require "mycorrizal.command.there"
 local tried <const> = require "mycorrizal.command.tried"
-local try_text <const> = require("mycorrizal.workflow.try").text
+local try_text <const> = require("mycorrizal.workflow.cli.try").text
 
 local JSON <const> = require("mycorrizal.command.flags").json
 local RECORDS <const>, RECORDS_MAX <const> = 10, 100

@@ -2,7 +2,7 @@
 
 local expected <const> = require "mycorrizal.command.expected"
 local fleets <const> = require "mycorrizal.daemon.fleet"
-local folder <const> = require "mycorrizal.workflow.folder"
+local folder <const> = require "mycorrizal.workflow.cli.apply_export"
 local judged <const> = require "mycorrizal.workflow.judged"
 local plans <const> = require "mycorrizal.workflow.plan"
 local publications <const> = require "mycorrizal.workflow.published"

@@ -2,7 +2,7 @@
 
 local publications <const> = require "mycorrizal.workflow.published"
 local tries <const> = require "mycorrizal.workflow.tries"
-local try_text <const> = require("mycorrizal.workflow.try").text
+local try_text <const> = require("mycorrizal.workflow.cli.try").text
 
 local M <const> = {}
 

@@ -64,7 +64,7 @@ end
 
 local function list_here(context, _, flags)
   if not flags.all then return { value = context.node.workflows and context.node.workflows:list() or {} } end
-  local everywhere = require("mycorrizal.workflow.everywhere").of(context.node) -- now: few are asked
+  local everywhere = require("mycorrizal.workflow.cli.list_all").of(context.node) -- now: few are asked
   local rows, message, code = everywhere:list(context.stays)
   if not rows then return nil, message, code end
   return { value = rows }

@@ -25,12 +25,12 @@ end
 
 -- ── The line ──
 
-local COMMANDS <const> = { check = check, new = require "mycorrizal.workflow.new" }
-function COMMANDS.run(...) return require("mycorrizal.workflow.alone").run(...) end
-function COMMANDS.test(...) return require("mycorrizal.workflow.test").run(...) end
-function COMMANDS.try(...) return require("mycorrizal.workflow.try").run(...) end
+local COMMANDS <const> = { check = check, new = require "mycorrizal.workflow.cli.new_workflow" }
+function COMMANDS.run(...) return require("mycorrizal.workflow.cli.run_standalone").run(...) end
+function COMMANDS.test(...) return require("mycorrizal.workflow.cli.test").run(...) end
+function COMMANDS.try(...) return require("mycorrizal.workflow.cli.try").run(...) end
 for _, name in ipairs { "apply", "list", "export" } do
-  COMMANDS[name] = function(...) return require("mycorrizal.workflow.control")[name](...) end
+  COMMANDS[name] = function(...) return require("mycorrizal.workflow.cli.cluster_commands")[name](...) end
 end
 
 local function main(command, file, ...)

@@ -4,7 +4,7 @@
 local command <const> = require "mycorrizal.command"
 local loop <const> = require "mycorrizal.io.loop"
 local output <const> = require "pulse.print"
-local remotes <const> = require "mycorrizal.workflow.remote"
+local remotes <const> = require "mycorrizal.workflow.cli.control_plane_client"
 local text <const> = require "mycorrizal.text"
 
 local M <const> = {}

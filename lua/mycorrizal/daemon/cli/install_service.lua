@@ -137,7 +137,7 @@ local function unit_of(place)
   local command = ("%s daemon --config %s"):format(assert(uv.exepath()), place.config)
   local check = ("%s check --config %s"):format(assert(uv.exepath()), place.config)
   if not place.user then return OWN_UNIT:format(command, check) end
-  local here = debug.getinfo(1, "S").source:match "^@(.*)/lua/mycorrizal/daemon/[^/]*$"
+  local here = debug.getinfo(1, "S").source:match "^@(.*)/lua/mycorrizal/daemon/cli/[^/]*$"
   local unit = read(here .. "/service/mycorrizal.service")
   if not unit then fail("%s/service/mycorrizal.service is missing: reinstall Mycorrizal", here) end
   local changed = {

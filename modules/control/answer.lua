@@ -2,13 +2,13 @@
 
 local command <const> = require "mycorrizal.command"
 local core <const> = require "mycorrizal.core"
-local fleets <const> = require "mycorrizal.daemon.fleet"
+local fleets <const> = require "mycorrizal.fleet.daemon_registry"
 local inside <const> = require "mycorrizal.admin.inside"
 local json <const> = require "mycorrizal.json"
 local list <const> = require "control.list"
 local problem <const> = require "control.problem"
 local version <const> = require "control.version"
-local watcheds <const> = require "mycorrizal.daemon.watched"
+local watcheds <const> = require "mycorrizal.fleet.live_status"
 
 local M <const> = {}
 

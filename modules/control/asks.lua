@@ -2,8 +2,8 @@
 --
 --     POST /daemons/NAME/asks/ID   { items, over, result, message, code }   ← { listens }
 
-local asks <const> = require "mycorrizal.daemon.asks"
-local fleets <const> = require "mycorrizal.daemon.fleet"
+local asks <const> = require "mycorrizal.fleet.remote_commands"
+local fleets <const> = require "mycorrizal.fleet.daemon_registry"
 local json <const> = require "mycorrizal.json"
 local problem <const> = require "control.problem"
 

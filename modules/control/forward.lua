@@ -7,12 +7,12 @@
 --
 --     POST /daemons/NAME/reads/streams/STREAM   MessagePack { verb, … }   ← MessagePack
 
-local fleets <const> = require "mycorrizal.daemon.fleet"
-local forwarded <const> = require "mycorrizal.daemon.forwarded"
+local fleets <const> = require "mycorrizal.fleet.daemon_registry"
+local forwarded <const> = require "mycorrizal.fleet.receive_records"
 local json <const> = require "mycorrizal.json"
 local msgpack <const> = require "mycorrizal.msgpack"
 local problem <const> = require "control.problem"
-local read_out <const> = require "mycorrizal.daemon.read_out"
+local read_out <const> = require "mycorrizal.fleet.serve_reads"
 
 local M <const> = {}
 

@@ -11,11 +11,11 @@
 --     POST /daemons/NAME/failed      {"workflow", "records"}, or {"workflow", "took"}    ← {"received"}
 --         failed records of a workflow that left, and those that an answer to its next daemon had as "failed"
 
-local asks <const> = require "mycorrizal.daemon.asks"
-local brought <const> = require "mycorrizal.daemon.brought"
+local asks <const> = require "mycorrizal.fleet.remote_commands"
+local brought <const> = require "mycorrizal.fleet.failed_record_handover"
 local core <const> = require "mycorrizal.core"
 local credentials <const> = require "mycorrizal.daemon.credential"
-local fleets <const> = require "mycorrizal.daemon.fleet"
+local fleets <const> = require "mycorrizal.fleet.daemon_registry"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
 local msgpack <const> = require "mycorrizal.msgpack"

@@ -1,7 +1,7 @@
 -- Who has a workflow that only one daemon may run, step by step. Would catch: two that have it at once; one that is
 -- taken from a daemon that is there before it says how far it is; positions that are lost on the way.
 
-local assignments = require "mycorrizal.daemon.assignment"
+local assignments = require "mycorrizal.fleet.assignment"
 local declare = require "mycorrizal.declare"
 local policies = require "mycorrizal.policies"
 

@@ -3,7 +3,7 @@
 
 local declare = require "mycorrizal.declare"
 local policies = require "mycorrizal.policies"
-local rollouts = require "mycorrizal.daemon.rollout"
+local rollouts = require "mycorrizal.fleet.rollout"
 
 local SOURCE = declare.find_policy("rollout", "one-first")
 

@@ -5,7 +5,7 @@ local helper = require "spec.support.helper"
 local loop = require "mycorrizal.io.loop"
 local paces = require "mycorrizal.workflow.pace"
 local task = require "mycorrizal.task"
-local watcheds = require "mycorrizal.daemon.watched"
+local watcheds = require "mycorrizal.fleet.live_status"
 
 describe("daemons that are looked at", function()
   local MOST <const> = 256

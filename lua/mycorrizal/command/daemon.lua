@@ -1,6 +1,6 @@
 -- Commands about daemons: machines elsewhere that run workflows of this cluster.
 
-local fleets <const> = require "mycorrizal.daemon.fleet"
+local fleets <const> = require "mycorrizal.fleet.daemon_registry"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
 local logs <const> = require "mycorrizal.daemon.log"

@@ -55,7 +55,7 @@ end
 
 local function of_daemons(context)
   if not context.node.mycel:septum "_fleet" then return {} end -- it is not made by looking
-  local fleet, message, code = require("mycorrizal.daemon.fleet").open(context.node)
+  local fleet, message, code = require("mycorrizal.fleet.daemon_registry").open(context.node)
   if not fleet then return nil, message, code end
   local found = {}
   for _, daemon in ipairs(fleet:list()) do

@@ -1,7 +1,7 @@
 -- pulse failed: records that workflows could not deliver.
 
 local again <const> = require "mycorrizal.workflow.again"
-local fleets <const> = require "mycorrizal.daemon.fleet"
+local fleets <const> = require "mycorrizal.fleet.daemon_registry"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local there <const> = require "mycorrizal.command.there"

@@ -1,7 +1,7 @@
 -- Commands that show real records: of a workflow that runs, and of one that is tried.
 
 local definitions <const> = require "mycorrizal.workflow.definition"
-local fleets <const> = require "mycorrizal.daemon.fleet"
+local fleets <const> = require "mycorrizal.fleet.daemon_registry"
 local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
 local there <const> = require "mycorrizal.command.there"

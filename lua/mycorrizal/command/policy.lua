@@ -10,7 +10,7 @@ local settings <const> = require "mycorrizal.policy.settings"
 local sharding <const> = require "mycorrizal.policy.sharding_preview"
 local task <const> = require "mycorrizal.task"
 local topology <const> = require "mycorrizal.topology"
-local trials <const> = require "mycorrizal.daemon.trial"
+local trials <const> = require "mycorrizal.fleet.policy_preview"
 
 local flags_of_many <const> = require "mycorrizal.command.flags"
 

@@ -1,7 +1,7 @@
 -- Commands about workflows that lie in the cluster.
 
 local expected <const> = require "mycorrizal.command.expected"
-local fleets <const> = require "mycorrizal.daemon.fleet"
+local fleets <const> = require "mycorrizal.fleet.daemon_registry"
 local folder <const> = require "mycorrizal.workflow.cli.apply_export"
 local judged <const> = require "mycorrizal.workflow.judged"
 local plans <const> = require "mycorrizal.workflow.plan"

@@ -1,6 +1,6 @@
 -- Commands about new versions of workflows on their way to the daemons.
 
-local fleets <const> = require "mycorrizal.daemon.fleet"
+local fleets <const> = require "mycorrizal.fleet.daemon_registry"
 
 local FLAGS <const> = require "mycorrizal.command.flags"
 

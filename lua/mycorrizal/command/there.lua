@@ -1,6 +1,6 @@
 -- Where a workflow runs, and having a command run there: whichever node of the cluster it is, or daemon elsewhere.
 
-local fleets <const> = require "mycorrizal.daemon.fleet"
+local fleets <const> = require "mycorrizal.fleet.daemon_registry"
 
 local M <const> = {}
 

@@ -1,5 +1,5 @@
 -- Streams and septa of its cluster, as a workflow on a daemon reads them: in the place of the daemon's own, a source
--- gets what only asks. reads.lua passes that on, and read_out.lua answers.
+-- gets what only asks. reads.lua passes that on, and fleet/serve_reads.lua answers.
 --
 --     workflow ── request ── the daemon's link ── POST /daemons/NAME/reads/streams/orders ── a control node
 

@@ -23,7 +23,7 @@ local SIZE_MAX <const> = 256 * 1024
 ---@field time_ms integer
 ---@field on table<string, any>? labels of the daemons that run it; without them nodes of the cluster do
 ---@field into string[] parts of the cluster that it writes to: "streams/orders"; and reads: "from streams/orders"
----@field rolls_out boolean? not to all daemons at once: see mycorrizal/daemon/rollout.lua
+---@field rolls_out boolean? not to all daemons at once: see mycorrizal/fleet/rollout.lua
 ---@field near boolean? each of them its own, since what it reads lies on their machines
 ---@field from_control boolean? here is a daemon, and was told so
 ---@field seal string? of the control plane that it is from: mycorrizal.daemon.recall

@@ -2,15 +2,15 @@
 -- same time shares one look at the nodes. Daemons say by themselves how they are: who goes on looking sees that at
 -- once, and the nodes as they were a moment ago.
 
-local fleets <const> = require "mycorrizal.daemon.fleet"
+local fleets <const> = require "mycorrizal.fleet.daemon_registry"
 local follow <const> = require "mycorrizal.follow"
 local inside <const> = require "mycorrizal.admin.inside"
 local loop <const> = require "mycorrizal.io.loop"
 local publications <const> = require "mycorrizal.workflow.published"
-local shown <const> = require "mycorrizal.daemon.shown"
+local shown <const> = require "mycorrizal.fleet.daemon_view"
 local task <const> = require "mycorrizal.task"
 local there <const> = require "mycorrizal.command.there"
-local watcheds <const> = require "mycorrizal.daemon.watched"
+local watcheds <const> = require "mycorrizal.fleet.live_status"
 
 local M <const> = {}
 

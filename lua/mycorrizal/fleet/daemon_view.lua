@@ -2,8 +2,8 @@
 
 local credentials <const> = require "mycorrizal.daemon.credential"
 local loop <const> = require "mycorrizal.io.loop"
-local rollouts <const> = require "mycorrizal.daemon.rollout"
-local watcheds <const> = require "mycorrizal.daemon.watched"
+local rollouts <const> = require "mycorrizal.fleet.rollout"
+local watcheds <const> = require "mycorrizal.fleet.live_status"
 
 local M <const> = {}
 

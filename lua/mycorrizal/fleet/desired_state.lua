@@ -4,7 +4,7 @@
 local core <const> = require "mycorrizal.core"
 local follow <const> = require "mycorrizal.follow"
 local json <const> = require "mycorrizal.json"
-local rollouts <const> = require "mycorrizal.daemon.rollout"
+local rollouts <const> = require "mycorrizal.fleet.rollout"
 
 local M <const> = {}
 

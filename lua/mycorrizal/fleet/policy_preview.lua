@@ -1,10 +1,10 @@
 -- What a policy for the workflows of daemons would change, as they are now: for `pulse policy try`.
 
-local fleets <const> = require "mycorrizal.daemon.fleet"
+local fleets <const> = require "mycorrizal.fleet.daemon_registry"
 local loop <const> = require "mycorrizal.io.loop"
 local policies <const> = require "mycorrizal.policies"
-local stewards <const> = require "mycorrizal.daemon.steward"
-local tolds <const> = require "mycorrizal.daemon.told"
+local stewards <const> = require "mycorrizal.fleet.coordinator"
+local tolds <const> = require "mycorrizal.fleet.desired_state"
 
 local M <const> = {}
 

@@ -10,16 +10,16 @@
 -- A daemon shows a ticket, and gets a fresh one with each connection, and before its end: credential.lua.
 
 local access <const> = require "mycorrizal.access"
-local asks <const> = require "mycorrizal.daemon.asks"
-local assignments <const> = require "mycorrizal.daemon.assignment"
+local asks <const> = require "mycorrizal.fleet.remote_commands"
+local assignments <const> = require "mycorrizal.fleet.assignment"
 local core <const> = require "mycorrizal.core"
 local credentials <const> = require "mycorrizal.daemon.credential"
 local loop <const> = require "mycorrizal.io.loop"
 local publications <const> = require "mycorrizal.workflow.published"
-local rollouts <const> = require "mycorrizal.daemon.rollout"
-local shown <const> = require "mycorrizal.daemon.shown"
-local stewards <const> = require "mycorrizal.daemon.steward"
-local tolds <const> = require "mycorrizal.daemon.told"
+local rollouts <const> = require "mycorrizal.fleet.rollout"
+local shown <const> = require "mycorrizal.fleet.daemon_view"
+local stewards <const> = require "mycorrizal.fleet.coordinator"
+local tolds <const> = require "mycorrizal.fleet.desired_state"
 
 local M <const> = {}
 
@@ -318,7 +318,7 @@ end
 
 -- ── Looking ──
 
---- All daemons, in the order of their names: see shown.lua.
+--- All daemons, in the order of their names: see daemon_view.lua.
 ---@return table[]
 function Fleet:list()
   local found, nodes = {}, shown.nodes(self)

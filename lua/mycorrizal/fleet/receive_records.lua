@@ -3,10 +3,10 @@
 -- A daemon is known here by its name and by when it joined: a copy of its folder is refused by its ticket, and has to
 -- join anew, as somebody else.
 
-local into_septum <const> = require "mycorrizal.daemon.into_septum"
-local into_stream <const> = require "mycorrizal.daemon.into_stream"
+local into_septum <const> = require "mycorrizal.fleet.write_to_septum"
+local into_stream <const> = require "mycorrizal.fleet.write_to_stream"
 local loop <const> = require "mycorrizal.io.loop"
-local persisted <const> = require "mycorrizal.daemon.persisted"
+local persisted <const> = require "mycorrizal.fleet.backup_confirmation"
 
 local M <const> = {}
 

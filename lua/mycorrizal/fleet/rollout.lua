@@ -4,7 +4,7 @@
 --     trying ──on──→ spreading ──on──→ done
 --        └──────back─────┴──→ back: the version before runs everywhere
 --
--- Steps without I/O: steward.lua looks and writes. A roll-out is written before its version is in force, so that no
+-- Steps without I/O: coordinator.lua looks and writes. A roll-out is written before its version is in force, so that no
 -- daemon has that by accident.
 
 local same <const> = require "mycorrizal.same"

@@ -1,13 +1,14 @@
 -- The elected node of a control plane: it looks at what daemons say, and decides which of them has a workflow that only
--- one may run, and how far a new version goes. What it decides lies in the septum `_fleet`; told.lua has daemons know.
+-- one may run, and how far a new version goes. What it decides lies in the septum `_fleet`; desired_state.lua has
+-- daemons know.
 
-local assignments <const> = require "mycorrizal.daemon.assignment"
+local assignments <const> = require "mycorrizal.fleet.assignment"
 local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
-local rollouts <const> = require "mycorrizal.daemon.rollout"
+local rollouts <const> = require "mycorrizal.fleet.rollout"
 local same <const> = require "mycorrizal.same"
 local task <const> = require "mycorrizal.task"
-local tolds <const> = require "mycorrizal.daemon.told"
+local tolds <const> = require "mycorrizal.fleet.desired_state"
 
 local M <const> = {}
 

@@ -3,7 +3,7 @@
 -- (`brought` counts them), so that nobody has to look.
 
 local failures <const> = require "mycorrizal.daemon.failures"
-local tolds <const> = require "mycorrizal.daemon.told"
+local tolds <const> = require "mycorrizal.fleet.desired_state"
 
 local M <const> = {}
 

@@ -6,7 +6,7 @@
 -- A daemon that is revoked, or away for longer than the policy allows, gives none. Then the last copy of its positions
 -- has to do, and the epoch keeps it from writing where positions lie beside the records. Steps without I/O.
 
-local rollouts <const> = require "mycorrizal.daemon.rollout"
+local rollouts <const> = require "mycorrizal.fleet.rollout"
 
 local M <const> = {}
 
@@ -20,7 +20,7 @@ local M <const> = {}
 ---@field kept string? its positions, as receipts.lua packs them
 ---@field failed_ms integer? the last record that failed before those positions
 ---@field late table<string, integer>? by daemon that it was taken from: the same
----@field brought integer? how often failed records came from those who had it: brought.lua
+---@field brought integer? how often failed records came from those who had it: failed_record_handover.lua
 
 local function is_there(daemon, now_ms)
   return daemon ~= nil and not daemon.revoked and now_ms - daemon.seen_ms < rollouts.AWAY_MS

@@ -1,9 +1,9 @@
 -- Talks to a node's admin server: requests go out, parts and replies come back by their id.
 
-local files <const> = require "mycorrizal.io.files"
-local frame <const> = require "mycorrizal.io.frame"
-local intake <const> = require "mycorrizal.intake"
-local stream <const> = require "mycorrizal.io.stream"
+local files <const> = require "mycorrizal.io.directory"
+local frame <const> = require "mycorrizal.io.admin_frame"
+local intake <const> = require "mycorrizal.byte_reader"
+local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}

@@ -1,16 +1,16 @@
 -- One-shot commands: words of a command line in, output and an exit status out.
 
-local declare <const> = require "mycorrizal.declare"
-local filter <const> = require "pulse.filter"
+local declare <const> = require "mycorrizal.apply_config"
+local filter <const> = require "pulse.message_filter"
 local help <const> = require "pulse.help"
-local line <const> = require "mycorrizal.command.line"
+local line <const> = require "mycorrizal.command.parse_arguments"
 local output <const> = require "pulse.print"
-local files <const> = require "mycorrizal.io.files"
+local files <const> = require "mycorrizal.io.directory"
 local loop <const> = require "mycorrizal.io.loop"
 local json <const> = require "mycorrizal.json"
 local line_editor <const> = require "pulse.line"
-local page <const> = require "pulse.page"
-local paint <const> = require "pulse.paint"
+local page <const> = require "pulse.pager"
+local paint <const> = require "pulse.colors"
 local texts <const> = require "mycorrizal.text"
 local tty <const> = require "mycorrizal.io.tty"
 

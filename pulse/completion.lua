@@ -2,7 +2,7 @@
 -- bash, zsh and fish (complete.bash, complete.zsh, complete.fish ask for it), and for :COMMAND in the conversation.
 
 local command <const> = require "mycorrizal.command"
-local line <const> = require "mycorrizal.command.line"
+local line <const> = require "mycorrizal.command.parse_arguments"
 
 local M <const> = {}
 

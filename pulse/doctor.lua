@@ -2,8 +2,8 @@
 
 local diagnosis <const> = require "pulse.diagnosis"
 local loop <const> = require "mycorrizal.io.loop"
-local targets <const> = require "pulse.targets"
-local there <const> = require "mycorrizal.command.there"
+local targets <const> = require "pulse.node_targets"
+local there <const> = require "mycorrizal.command.workflow_location"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 

@@ -1,7 +1,7 @@
 -- What pulse can do: all of it, a group of commands, or one.
 
 local command <const> = require "mycorrizal.command"
-local line <const> = require "mycorrizal.command.line"
+local line <const> = require "mycorrizal.command.parse_arguments"
 local texts <const> = require "mycorrizal.command.help"
 
 local M <const> = {}

@@ -2,7 +2,7 @@
 
 local command <const> = require "pulse.command"
 local repl <const> = require "pulse.repl"
-local targets <const> = require "pulse.targets"
+local targets <const> = require "pulse.node_targets"
 
 local M <const> = {}
 

@@ -4,8 +4,8 @@ local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local tty <const> = require "mycorrizal.io.tty"
-local views <const> = require "pulse.views"
-local vitals <const> = require "pulse.vitals"
+local views <const> = require "pulse.top_views"
+local vitals <const> = require "pulse.node_stats"
 
 local M <const> = {}
 

@@ -1,7 +1,7 @@
 -- A wire between two ports of this machine that can be cut, or slow: for demonstrations and tests of what a network
 -- does.
 
-local stream <const> = require "mycorrizal.io.stream"
+local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}

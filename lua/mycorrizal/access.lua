@@ -7,11 +7,11 @@
 --              that begin with orders. – and * is all, but for names that begin with _: those take the role admin
 
 local core <const> = require "mycorrizal.core"
-local listing <const> = require "mycorrizal.listing"
+local listing <const> = require "mycorrizal.shard_listing"
 local loop <const> = require "mycorrizal.io.loop"
 local msgpack <const> = require "mycorrizal.msgpack"
 local policies <const> = require "mycorrizal.policies"
-local right <const> = require "mycorrizal.admin.right"
+local right <const> = require "mycorrizal.access.right"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = { parse = right.parse, covers = right.covers }

@@ -1,10 +1,10 @@
 -- Write-behind: batches of committed changes for a function that tells another system, at least once each, by one node
 -- at a time.
 
-local belongings <const> = require "mycorrizal.belongings"
+local belongings <const> = require "mycorrizal.session_resources"
 local core <const> = require "mycorrizal.core"
 local handlers <const> = require "mycorrizal.handler"
-local known <const> = require "mycorrizal.known"
+local known <const> = require "mycorrizal.unknown_options"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local value <const> = require "mycorrizal.value"

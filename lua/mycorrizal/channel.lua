@@ -1,7 +1,7 @@
 -- Application channels: the instances of one application, talking to each other. Two subjects and a service for each,
 -- as runtime/node/api/channels.c has them, so that programs in C and Lua meet.
 
-local belongings <const> = require "mycorrizal.belongings"
+local belongings <const> = require "mycorrizal.session_resources"
 local services <const> = require "mycorrizal.services"
 local task <const> = require "mycorrizal.task"
 

@@ -1,9 +1,9 @@
 -- Members of consumer groups of streams. Messages wait in a queue, no more than in_flight; `parallel` tasks work on it.
 
-local belongings <const> = require "mycorrizal.belongings"
+local belongings <const> = require "mycorrizal.session_resources"
 local core <const> = require "mycorrizal.core"
 local handlers <const> = require "mycorrizal.handler"
-local known <const> = require "mycorrizal.known"
+local known <const> = require "mycorrizal.unknown_options"
 local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"

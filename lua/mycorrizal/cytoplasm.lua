@@ -2,7 +2,7 @@
 
 local core <const> = require "mycorrizal.core"
 local fence <const> = require "mycorrizal.fence"
-local known <const> = require "mycorrizal.known"
+local known <const> = require "mycorrizal.unknown_options"
 local later <const> = require "mycorrizal.later"
 local subscription <const> = require "mycorrizal.subscription"
 local task <const> = require "mycorrizal.task"

@@ -11,11 +11,11 @@
 
 local core <const> = require "mycorrizal.core"
 local handlers <const> = require "mycorrizal.handler"
-local known <const> = require "mycorrizal.known"
-local native <const> = require "mycorrizal.native"
+local known <const> = require "mycorrizal.unknown_options"
+local native <const> = require "mycorrizal.native_module"
 local poll <const> = require "mycorrizal.io.poll"
-local sockets <const> = require "mycorrizal.http.socket"
-local stream <const> = require "mycorrizal.io.stream"
+local sockets <const> = require "mycorrizal.http.websocket"
+local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 

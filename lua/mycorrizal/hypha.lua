@@ -1,10 +1,10 @@
 -- Hypha, this node: what it is, how it does, and the functions of its host.
 
 local channel <const> = require "mycorrizal.channel"
-local belongings <const> = require "mycorrizal.belongings"
+local belongings <const> = require "mycorrizal.session_resources"
 local core <const> = require "mycorrizal.core"
 local handlers <const> = require "mycorrizal.handler"
-local known <const> = require "mycorrizal.known"
+local known <const> = require "mycorrizal.unknown_options"
 local services <const> = require "mycorrizal.services"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"

@@ -1,6 +1,6 @@
 -- Jobs: work that is kept until somebody did it, at least once, by one worker at a time.
 
-local known <const> = require "mycorrizal.known"
+local known <const> = require "mycorrizal.unknown_options"
 local later <const> = require "mycorrizal.later"
 local text <const> = require "mycorrizal.text"
 local value <const> = require "mycorrizal.value"

@@ -1,10 +1,10 @@
 -- Read-through: what a septum lacks is loaded by a function, once for all who ask meanwhile, on all nodes.
 
-local belongings <const> = require "mycorrizal.belongings"
+local belongings <const> = require "mycorrizal.session_resources"
 local changes <const> = require "mycorrizal.changes"
 local core <const> = require "mycorrizal.core"
 local handlers <const> = require "mycorrizal.handler"
-local known <const> = require "mycorrizal.known"
+local known <const> = require "mycorrizal.unknown_options"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local value <const> = require "mycorrizal.value"

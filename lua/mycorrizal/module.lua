@@ -7,7 +7,7 @@
 -- The fence around a module's globals is against accidents, not against malice.
 
 local core <const> = require "mycorrizal.core"
-local files <const> = require "mycorrizal.io.files"
+local files <const> = require "mycorrizal.io.directory"
 
 local _, FILE <const> = ... -- this file, as require found it
 

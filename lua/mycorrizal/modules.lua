@@ -5,7 +5,7 @@
 -- start. A module that fails when it starts, or later, is reported and stopped; the node goes on.
 
 local core <const> = require "mycorrizal.core"
-local files <const> = require "mycorrizal.io.files"
+local files <const> = require "mycorrizal.io.directory"
 local loop <const> = require "mycorrizal.io.loop"
 local module <const> = require "mycorrizal.module"
 local task <const> = require "mycorrizal.task"

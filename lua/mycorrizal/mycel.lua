@@ -3,7 +3,7 @@
 local changes <const> = require "mycorrizal.changes"
 local core <const> = require "mycorrizal.core"
 local fence <const> = require "mycorrizal.fence"
-local known <const> = require "mycorrizal.known"
+local known <const> = require "mycorrizal.unknown_options"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local value <const> = require "mycorrizal.value"

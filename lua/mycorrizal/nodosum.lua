@@ -1,8 +1,8 @@
 -- Nodosum, coordination: members, elections, policies of the cluster.
 
-local belongings <const> = require "mycorrizal.belongings"
+local belongings <const> = require "mycorrizal.session_resources"
 local core <const> = require "mycorrizal.core"
-local known <const> = require "mycorrizal.known"
+local known <const> = require "mycorrizal.unknown_options"
 local notify <const> = require("mycorrizal.handler").notify
 local lock <const> = require "mycorrizal.lock"
 local task <const> = require "mycorrizal.task"

@@ -1,6 +1,6 @@
 -- What a placement policy would change, by this node's view of members and hyphae: for `pulse policy try`.
 
-local listing <const> = require "mycorrizal.listing"
+local listing <const> = require "mycorrizal.shard_listing"
 local policies <const> = require "mycorrizal.policies"
 
 local M <const> = {}

@@ -1,10 +1,10 @@
 -- Services: what the instances offer, and who offers it.
 
-local belongings <const> = require "mycorrizal.belongings"
+local belongings <const> = require "mycorrizal.session_resources"
 local core <const> = require "mycorrizal.core"
 local handlers <const> = require "mycorrizal.handler"
 local http <const> = require "mycorrizal.io.http"
-local known <const> = require "mycorrizal.known"
+local known <const> = require "mycorrizal.unknown_options"
 local msgpack <const> = require "mycorrizal.msgpack"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"

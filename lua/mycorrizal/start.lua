@@ -4,16 +4,16 @@
 -- message and code. Modules run before the node is ready: some say whether it is.
 
 local admin <const> = require "mycorrizal.admin"
-local connections <const> = require "mycorrizal.workflow.connections"
+local connections <const> = require "mycorrizal.workflow.definition.named_connections"
 local discovery <const> = require "mycorrizal.discovery"
-local declare <const> = require "mycorrizal.declare"
+local declare <const> = require "mycorrizal.apply_config"
 local loop <const> = require "mycorrizal.io.loop"
 local modules <const> = require "mycorrizal.modules"
 local node <const> = require "mycorrizal.node"
-local remotes <const> = require "mycorrizal.daemon.remote"
+local remotes <const> = require "mycorrizal.daemon.remote_permissions"
 local task <const> = require "mycorrizal.task"
 local workers <const> = require "mycorrizal.worker"
-local workflows <const> = require "mycorrizal.workflow.host"
+local workflows <const> = require "mycorrizal.workflow.supervisor.runner_pool"
 
 local function addresses(options)
   local out = {}

@@ -3,7 +3,7 @@
 local consumers <const> = require "mycorrizal.consumer"
 local core <const> = require "mycorrizal.core"
 local fence <const> = require "mycorrizal.fence"
-local known <const> = require "mycorrizal.known"
+local known <const> = require "mycorrizal.unknown_options"
 local msgpack <const> = require "mycorrizal.msgpack"
 local mycel <const> = require "mycorrizal.mycel"
 local task <const> = require "mycorrizal.task"

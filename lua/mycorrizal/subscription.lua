@@ -1,10 +1,10 @@
 -- Subscriptions: a queue, and a task that works on it while there is something in it. A few messages lie in Lua; the
 -- rest waits in C, where a limit and a policy watch over it.
 
-local belongings <const> = require "mycorrizal.belongings"
+local belongings <const> = require "mycorrizal.session_resources"
 local core <const> = require "mycorrizal.core"
 local handlers <const> = require "mycorrizal.handler"
-local known <const> = require "mycorrizal.known"
+local known <const> = require "mycorrizal.unknown_options"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 

@@ -1,9 +1,9 @@
 -- Watching a septum: the committed changes of a prefix, each once, over failovers and moves.
 
-local belongings <const> = require "mycorrizal.belongings"
+local belongings <const> = require "mycorrizal.session_resources"
 local core <const> = require "mycorrizal.core"
 local handlers <const> = require "mycorrizal.handler"
-local known <const> = require "mycorrizal.known"
+local known <const> = require "mycorrizal.unknown_options"
 local task <const> = require "mycorrizal.task"
 local value <const> = require "mycorrizal.value"
 

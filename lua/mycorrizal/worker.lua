@@ -1,6 +1,6 @@
 -- Job workers: take the jobs of a queue, run a handler for each, report the result, and drain when the node closes.
 
-local belongings <const> = require "mycorrizal.belongings"
+local belongings <const> = require "mycorrizal.session_resources"
 local core <const> = require "mycorrizal.core"
 local handlers <const> = require "mycorrizal.handler"
 local later <const> = require "mycorrizal.later"

@@ -7,22 +7,22 @@
 --     GET /page/*file           Returns a script, style sheet or other file of the web page.
 --     GET /api/v1/openapi.json  Returns the OpenAPI 3.1 description of the API.
 
-local answer <const> = require "control.answer"
-local calls <const> = require "control.calls"
+local answer <const> = require "control.handle_call"
+local calls <const> = require "control.api_calls"
 local command <const> = require "mycorrizal.command"
 local core <const> = require "mycorrizal.core"
-local findings <const> = require "control.findings"
-local history <const> = require "control.history"
+local findings <const> = require "control.doctor_webhook"
+local history <const> = require "control.metrics_history"
 local http <const> = require "mycorrizal.http"
 local json <const> = require "mycorrizal.json"
-local once <const> = require "control.once"
+local once <const> = require "control.idempotency"
 local openapi <const> = require "control.openapi"
 local page <const> = require "control.page"
-local rates <const> = require "control.rate"
+local rates <const> = require "control.rate_limit"
 local routes <const> = require "control.routes"
-local sessions <const> = require "control.session"
+local sessions <const> = require "control.authentication"
 local task <const> = require "mycorrizal.task"
-local traced <const> = require "control.traced"
+local traced <const> = require "control.tracing"
 
 local API <const> = "/api/v1"
 

@@ -1,8 +1,8 @@
 -- The description of the API (OpenAPI 3.1), made of its calls and of the commands behind them.
 
-local answer <const> = require "control.answer"
+local answer <const> = require "control.handle_call"
 local command <const> = require "mycorrizal.command"
-local list <const> = require "control.list"
+local list <const> = require "control.pagination"
 
 local M <const> = {}
 

@@ -6,16 +6,16 @@
 --       body = { name = doc }, or "bytes", headers = { name = doc }, gives = type of its answer, if not JSON,
 --       talks = true: it is a WebSocket }
 
-local asks <const> = require "control.asks"
-local data <const> = require "control.data"
-local events <const> = require "control.events"
-local forwards <const> = require "control.forward"
+local asks <const> = require "control.daemon_replies"
+local data <const> = require "control.data_routes"
+local events <const> = require "control.cluster_event_feed"
+local forwards <const> = require "control.daemon_records"
 local json <const> = require "mycorrizal.json"
-local lines <const> = require "control.line"
-local links <const> = require "control.link"
-local offered <const> = require "control.offered"
-local tap <const> = require "control.tap"
-local watch <const> = require "control.watch"
+local lines <const> = require "control.daemon_websocket"
+local links <const> = require "control.daemon_port"
+local offered <const> = require "control.allowed_commands"
+local tap <const> = require "control.workflow_samples"
+local watch <const> = require "control.call_watch"
 
 local M <const> = {}
 

@@ -2,7 +2,7 @@
 -- without the network.
 
 local http <const> = require "mycorrizal.io.http"
-local links <const> = require "mycorrizal.daemon.link"
+local links <const> = require "mycorrizal.daemon.control_link"
 
 return {
   name = "daemon",

@@ -8,7 +8,7 @@
 
 local core <const> = require "mycorrizal.core"
 local exposition <const> = require "metrics.exposition"
-local facts <const> = require "metrics.facts"
+local facts <const> = require "metrics.collect"
 local http <const> = require "mycorrizal.http"
 local text <const> = require "mycorrizal.text"
 

@@ -3,13 +3,13 @@
 -- What clients said of it beyond our options is a note in the septum _nats, as their consumers are:
 --
 --     ID/          { config, version, created_ms, deleted }, of the septum with that id
---     ID/NAME      a consumer of it (consumers.lua)
+--     ID/NAME      a consumer of it (consumer_api.lua)
 
-local Bucket <const> = require "nats.bucket"
+local Bucket <const> = require "nats.kv_bucket"
 local Stream <const> = require "nats.stream"
-local fields <const> = require "nats.fields"
-local listing <const> = require "mycorrizal.listing"
-local refusal <const> = require "nats.refusal"
+local fields <const> = require "nats.request_fields"
+local listing <const> = require "mycorrizal.shard_listing"
+local refusal <const> = require "nats.api_errors"
 local text <const> = require "mycorrizal.text"
 
 local must <const> = refusal.must

@@ -4,7 +4,7 @@
 local JetStream <const> = require "nats.jetstream"
 local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
-local native <const> = require "mycorrizal.native"
+local native <const> = require "mycorrizal.native_module"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 

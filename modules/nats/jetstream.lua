@@ -4,12 +4,12 @@
 -- of that client which hears its reply subject, and to nobody else.
 
 local Catalog <const> = require "nats.catalog"
-local Served <const> = require "nats.served"
-local consumers <const> = require "nats.consumers"
+local Served <const> = require "nats.consumer_registry"
+local consumers <const> = require "nats.consumer_api"
 local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
-local refusal <const> = require "nats.refusal"
-local streams <const> = require "nats.streams"
+local refusal <const> = require "nats.api_errors"
+local streams <const> = require "nats.stream_api"
 local task <const> = require "mycorrizal.task"
 local wire <const> = require "nats.wire"
 

@@ -1,6 +1,6 @@
 -- A stream of ours as JetStream sees it: sequences are the offsets of its one partition.
 
-local refusal <const> = require "nats.refusal"
+local refusal <const> = require "nats.api_errors"
 local text <const> = require "mycorrizal.text"
 local wire <const> = require "nats.wire"
 

@@ -1,6 +1,6 @@
 -- Headers, times and subjects as NATS writes them.
 
-local native <const> = require "mycorrizal.native"
+local native <const> = require "mycorrizal.native_module"
 
 local M <const> = {}
 

@@ -1,8 +1,8 @@
 -- FUNCTION: libraries of functions. All of them are one value on their shelf, which is changed by compare-and-set.
 
-local dump <const> = require "redis.dump"
+local dump <const> = require "redis.function_dump"
 local reply <const> = require "redis.reply"
-local shelves <const> = require "redis.shelves"
+local shelves <const> = require "redis.script_storage"
 
 local OK <const> = reply.text "OK"
 local KEY <const> = "libraries"

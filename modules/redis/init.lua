@@ -1,16 +1,16 @@
 -- Speaks with Redis' clients: a database is a septum of one hypha, and every node answers for all keys.
 
 local cluster <const> = require "redis.cluster"
-local commands <const> = require "redis.commands"
+local commands <const> = require "redis.server_commands"
 local core <const> = require "mycorrizal.core"
 local databases <const> = require "redis.databases"
-local events <const> = require "redis.events"
+local events <const> = require "redis.keyspace_events"
 local loop <const> = require "mycorrizal.io.loop"
-local native <const> = require "mycorrizal.native"
+local native <const> = require "mycorrizal.native_module"
 local reply <const> = require "redis.reply"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
-local who <const> = require "redis.who"
+local who <const> = require "redis.authentication"
 
 local DATABASES_MAX <const> = 64
 local USUAL <const> = 16 -- databases of "name*"

@@ -1,8 +1,8 @@
--- What the node of a client answers of scripts and functions; each as in commands.lua. They run at primaries.
+-- What the node of a client answers of scripts and functions; each as in server_commands.lua. They run at primaries.
 
 local functions <const> = require "redis.functions"
 local reply <const> = require "redis.reply"
-local shelves <const> = require "redis.shelves"
+local shelves <const> = require "redis.script_storage"
 
 local OK <const> = reply.text "OK"
 local NO_SCRIPT <const> = reply.error "NOSCRIPT No matching script."

@@ -10,8 +10,8 @@ static const struct {
     {"mycorrizal.audit", "mycorrizal.admin.audit"},
     {"mycorrizal.io.admin", "mycorrizal.admin"},
     {"mycorrizal.requests", "mycorrizal.admin.requests"},
-    {"mycorrizal.rights", "mycorrizal.admin.rights"},
-    {"mycorrizal.session", "mycorrizal.admin.session"},
+    {"mycorrizal.rights", "mycorrizal.admin.required_rights"},
+    {"mycorrizal.session", "mycorrizal.admin.repl_session"},
     {"mycorrizal.tunnel", "mycorrizal.admin.tunnel"},
 };
 

@@ -1,5 +1,5 @@
 /* Records as rows of a sheet in a workbook (ECMA-376 part 1, 18.3.1.73); what stands around them is for
- * lua/mycorrizal/io/workbook_writer.lua. Rows and cells bear no numbers, so that a row can stand anywhere: an
+ * lua/mycorrizal/io/xlsx_writer.lua. Rows and cells bear no numbers, so that a row can stand anywhere: an
  * empty cell keeps its place as <c/>.
  *
  * Numbers, truths, dates and times are cells of their own kinds, also where they came as text. What a cell
@@ -14,7 +14,7 @@
 #include "record/value.h"
 #include "record/writer.h"
 
-/* The place of each style in cellXfs of workbook_writer.lua. */
+/* The place of each style in cellXfs of xlsx_writer.lua. */
 enum style { PLAIN, HEADER, WHOLE, DATE, TIME, TIME_MS, MOMENT, MOMENT_MS };
 
 enum {

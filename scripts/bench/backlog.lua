@@ -5,7 +5,7 @@ package.path = "./?.lua;" .. package.path
 local helper <const> = require "spec.support.helper"
 local loop <const> = require "mycorrizal.io.loop"
 local postgres <const> = require "spec.support.postgres"
-local stream <const> = require "mycorrizal.io.stream"
+local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 
 local MB <const> = tonumber((...)) or 1000

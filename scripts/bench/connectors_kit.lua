@@ -3,7 +3,7 @@
 local helper <const> = require "spec.support.helper"
 local listening <const> = require "spec.support.listening"
 local loop <const> = require "mycorrizal.io.loop"
-local stream <const> = require "mycorrizal.io.stream"
+local stream <const> = require "mycorrizal.io.socket"
 local uv <const> = require "luv"
 
 local M <const> = {}

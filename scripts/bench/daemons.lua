@@ -5,7 +5,7 @@ package.path = "scripts/?.lua;" .. package.path
 local cluster <const> = require "cluster"
 local http <const> = require "mycorrizal.io.http"
 local json <const> = require "mycorrizal.json"
-local lines <const> = require "mycorrizal.daemon.line"
+local lines <const> = require "mycorrizal.daemon.websocket"
 local loop <const> = require "mycorrizal.io.loop"
 local msgpack <const> = require "mycorrizal.msgpack"
 local task <const> = require "mycorrizal.task"
@@ -56,7 +56,7 @@ local ABOUT <const> = {
   workflows = { { name = "shop", state = "running", version = 1, records = 1e6, written = 1e6, failed = 0, lag = 0 } },
 }
 
--- As mycorrizal.daemon.link does.
+-- As mycorrizal.daemon.control_link does.
 local function play(url, token, number, sessions)
   local name = ("d%05d"):format(number)
   local session = assert(lines.open(url, ("/api/v1/daemons/%s/link"):format(name), token, CA))

@@ -7,7 +7,7 @@ local client <const> = require "pulse.client"
 local cluster <const> = require "cluster"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
-local targets <const> = require "pulse.targets"
+local targets <const> = require "pulse.node_targets"
 
 local FOLDER <const>, BIN <const>, COUNT <const> = arg[1], arg[2], math.tointeger(tonumber(arg[3]))
 local LIMIT <const> = 20 -- ms, at p99

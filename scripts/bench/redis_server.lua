@@ -3,7 +3,7 @@
 local cluster <const> = require "spec.support.cluster"
 local helper <const> = require "spec.support.helper"
 local resp <const> = require "spec.support.resp"
-local stream <const> = require "mycorrizal.io.stream"
+local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
 

@@ -3,9 +3,9 @@
 -- without rights who changes something. FUZZ_SEED gives other requests.
 
 local client <const> = require "pulse.client"
-local frame <const> = require "mycorrizal.io.frame"
+local frame <const> = require "mycorrizal.io.admin_frame"
 local helper <const> = require "spec.support.helper"
-local stream <const> = require "mycorrizal.io.stream"
+local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 
 local SAMPLES <const> = {

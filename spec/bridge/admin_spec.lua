@@ -1,7 +1,7 @@
 local client = require "pulse.client"
-local frame = require "mycorrizal.io.frame"
+local frame = require "mycorrizal.io.admin_frame"
 local helper = require "spec.support.helper"
-local stream = require "mycorrizal.io.stream"
+local stream = require "mycorrizal.io.socket"
 local task = require "mycorrizal.task"
 local uv = require "luv"
 

@@ -8,7 +8,7 @@ local helper = require "spec.support.helper"
 local http = require "mycorrizal.io.http"
 local myco = require "mycorrizal"
 local names = require "spec.support.names"
-local stream = require "mycorrizal.io.stream"
+local stream = require "mycorrizal.io.socket"
 local task = require "mycorrizal.task"
 local udp = require "mycorrizal.io.udp"
 

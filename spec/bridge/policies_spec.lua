@@ -1,4 +1,4 @@
-local declare = require "mycorrizal.declare"
+local declare = require "mycorrizal.apply_config"
 local helper = require "spec.support.helper"
 
 local SOURCE = [[

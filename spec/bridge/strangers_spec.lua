@@ -1,9 +1,9 @@
 -- Catches: who has not said who they are, and keeps the admin port from others: by staying, by talking, by number.
 
 local client = require "pulse.client"
-local frame = require "mycorrizal.io.frame"
+local frame = require "mycorrizal.io.admin_frame"
 local helper = require "spec.support.helper"
-local stream = require "mycorrizal.io.stream"
+local stream = require "mycorrizal.io.socket"
 
 describe("who has not logged in", function()
   local folder, node

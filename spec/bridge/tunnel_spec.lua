@@ -50,7 +50,7 @@ describe("another node, by way of the one that pulse is connected to", function(
 
   it("is asked again over the same tunnel, on behalf of the same person", function()
     local code = [[
-      local inside = require "mycorrizal.admin.inside"
+      local inside = require "mycorrizal.admin.local_client"
       local first, words = node.tunnels.last, {}
       for i, from in ipairs { "ada", "ada", "ben", "ada" } do
         local there = assert(inside.new(node, { all = true, from = from }):reach { id = %q })

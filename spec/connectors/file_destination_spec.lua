@@ -1,12 +1,12 @@
 -- Catches: a record that is lost or comes twice in a file after a crash, somebody else's file that is cut back, a part
 -- of a file that readers see, and a table whose rows have other columns than its header.
 
-local books = require "mycorrizal.io.workbook_writer"
+local books = require "mycorrizal.io.xlsx_writer"
 local connector = require "spec.support.connector"
 local file = require "mycorrizal.io.file"
 local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
-local workbooks = require "mycorrizal.io.workbook"
+local workbooks = require "mycorrizal.io.xlsx_reader"
 
 describe("a file as a destination", function()
   local folder, handles

@@ -4,7 +4,7 @@
 local log_files = require "spec.support.logs"
 local file = require "connectors.file"
 local helper = require "spec.support.helper"
-local lanes = require "connectors.file.lanes"
+local lanes = require "connectors.file.position_slots"
 local task = require "mycorrizal.task"
 local uv = require "luv"
 

@@ -3,7 +3,7 @@
 
 local conformance <const> = require "mycorrizal.workflow.conformance"
 local helper <const> = require "spec.support.helper"
-local intake <const> = require "mycorrizal.workflow.intake"
+local intake <const> = require "mycorrizal.workflow.engine.source_buffer"
 local record <const> = require "mycorrizal.record"
 local task <const> = require "mycorrizal.task"
 

@@ -6,7 +6,7 @@ package.path = package.path:find("./modules/?.lua", 1, true) and package.path
 local contract = require "spec.support.contract"
 local helper = require "spec.support.helper"
 local listening = require "spec.support.listening"
-local stream = require "mycorrizal.io.stream"
+local stream = require "mycorrizal.io.socket"
 local task = require "mycorrizal.task"
 
 describe("the source tcp", function()

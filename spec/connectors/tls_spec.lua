@@ -3,8 +3,8 @@
 local certificates = require "spec.support.certificates"
 local helper = require "spec.support.helper"
 local listening = require "spec.support.listening"
-local secured = require "mycorrizal.io.secured"
-local stream = require "mycorrizal.io.stream"
+local secured = require "mycorrizal.io.tls"
+local stream = require "mycorrizal.io.socket"
 
 describe("a source that listens with a certificate", function()
   local folder, source, ca

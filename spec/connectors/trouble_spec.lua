@@ -9,7 +9,7 @@ local mosquitto <const> = require "spec.support.mosquitto"
 local post <const> = require("spec.support.post").post
 local postgres <const> = require "spec.support.postgres"
 local redis <const> = require "spec.support.redis"
-local stream <const> = require "mycorrizal.io.stream"
+local stream <const> = require "mycorrizal.io.socket"
 local uv <const> = require "luv"
 
 describe("a full disk", function()

@@ -4,7 +4,7 @@
 local conformance = require "mycorrizal.workflow.conformance"
 local record = require "mycorrizal.record"
 local task = require "mycorrizal.task"
-local watch = require "mycorrizal.io.watch"
+local watch = require "mycorrizal.io.directory_watch"
 
 -- Handles that nobody closes for a while.
 local function leave_open()

@@ -6,7 +6,7 @@ local clusters = require "spec.support.cluster"
 local helper = require "spec.support.helper"
 local http = require "mycorrizal.http"
 local json = require "mycorrizal.json"
-local native = require "mycorrizal.native"
+local native = require "mycorrizal.native_module"
 
 describe("a webhook", function()
   local SECRET <const> = base64.encode "a secret of the webhook"

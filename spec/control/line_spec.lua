@@ -3,13 +3,13 @@
 
 local helper = require "spec.support.helper"
 local http = require "mycorrizal.http"
-local lines = require "mycorrizal.daemon.line"
-local pieces = require "mycorrizal.daemon.pieces"
+local lines = require "mycorrizal.daemon.websocket"
+local pieces = require "mycorrizal.daemon.link_messages"
 local task = require "mycorrizal.task"
 local websocket = require "mycorrizal.io.websocket"
 
 package.path = "modules/?.lua;" .. package.path
-local controls = require "control.line"
+local controls = require "control.daemon_websocket"
 
 local TARGET <const> = "/api/v1/daemons/d1/link"
 

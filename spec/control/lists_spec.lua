@@ -9,7 +9,7 @@ local control = require "spec.support.control"
 local fleets = require "spec.support.fleet"
 local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
-local list = require "control.list"
+local list = require "control.pagination"
 
 describe("a list", function()
   local rows = {}

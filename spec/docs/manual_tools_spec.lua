@@ -55,7 +55,7 @@ describe("the tools of the manual", function()
     edit("runtime/core/look/chronicle.h", "X%(MEMBER_DEAD,", 'X(BARE, "bare.event", INFO, "", NONE) %0')
     edit("runtime/base/metric.h", "X%(PEERS_CONNECTED,", 'X(BARE, "mycorrizal_bare", GAUGE, "") %0')
     edit("modules/control/init.lua", '  server:route%("GET", "/",', '  server:route("GET", "/bare", print)\n%0')
-    edit("pulse/paint.lua", "NO_COLOR\"", "BARE_VARIABLE\"")
+    edit("pulse/colors.lua", "NO_COLOR\"", "BARE_VARIABLE\"")
     assert_fails(run("scripts/reference", "--check"),
       "the exported function myco_undeclared has no entry", "myco_bare has no description",
       "bare of struct myco_err has no description", "EBARE has no description", "bare.event has no description",

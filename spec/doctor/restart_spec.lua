@@ -1,6 +1,6 @@
 -- Rows of doctor's fault matrix: journals and data directories that have lost writes while their node was down.
 
-local files = require "mycorrizal.io.files"
+local files = require "mycorrizal.io.directory"
 local helper = require "spec.support.helper"
 local matrix = require "spec.support.fault_matrix"
 

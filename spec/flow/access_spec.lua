@@ -4,10 +4,10 @@
 
 local client <const> = require "pulse.client"
 local cluster_module <const> = require "spec.support.cluster"
-local frame <const> = require "mycorrizal.io.frame"
+local frame <const> = require "mycorrizal.io.admin_frame"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
-local stream <const> = require "mycorrizal.io.stream"
+local stream <const> = require "mycorrizal.io.socket"
 
 describe("who may do what", function()
   local cluster, address

@@ -5,7 +5,7 @@ local client <const> = require "pulse.client"
 local cluster_module <const> = require "spec.support.cluster"
 local commands <const> = require "mycorrizal.command"
 local helper <const> = require "spec.support.helper"
-local rights <const> = require "mycorrizal.admin.rights"
+local rights <const> = require "mycorrizal.admin.required_rights"
 
 describe("who has few rights", function()
   local cluster, address

@@ -5,7 +5,7 @@
 local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
 local s3_module = require "spec.support.s3"
-local stream = require "mycorrizal.io.stream"
+local stream = require "mycorrizal.io.socket"
 local task = require "mycorrizal.task"
 
 local RECORDS <const> = 300

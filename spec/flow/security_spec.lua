@@ -3,7 +3,7 @@
 -- file that others can read, and a node that listens to the world without TLS.
 
 local cluster_module <const> = require "spec.support.cluster"
-local files <const> = require "mycorrizal.io.files"
+local files <const> = require "mycorrizal.io.directory"
 local helper <const> = require "spec.support.helper"
 local uv <const> = require "luv"
 

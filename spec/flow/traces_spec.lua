@@ -6,7 +6,7 @@ local clusters <const> = require "spec.support.cluster"
 local control <const> = require "spec.support.control"
 local helper <const> = require "spec.support.helper"
 local otlp <const> = require "spec.support.otlp"
-local streams <const> = require "mycorrizal.io.stream"
+local streams <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 local terminals <const> = require "spec.support.terminal"
 

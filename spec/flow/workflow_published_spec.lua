@@ -2,7 +2,7 @@
 -- its connections don't lead; a version that can't be taken back.
 
 local clusters = require "spec.support.cluster"
-local files = require "mycorrizal.io.files"
+local files = require "mycorrizal.io.directory"
 local helper = require "spec.support.helper"
 
 describe("a workflow that is published", function()

@@ -2,7 +2,7 @@
 -- others from their turn, or is waited for without end.
 
 local helper <const> = require "spec.support.helper"
-local stream <const> = require "mycorrizal.io.stream"
+local stream <const> = require "mycorrizal.io.socket"
 
 local SOURCE <const>, OUT <const> = '{ "generate", fields = { id = "number" } }', '{ "file", path = "out.jsonl" }'
 

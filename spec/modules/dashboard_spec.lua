@@ -4,7 +4,7 @@ package.path = package.path:find("./modules/?.lua", 1, true) and package.path
   or "./modules/?.lua;./modules/?/init.lua;" .. package.path -- for the module's own files
 
 local exposition = require "metrics.exposition"
-local facts = require "metrics.facts"
+local facts = require "metrics.collect"
 local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
 local prometheus = require "spec.support.prometheus"

@@ -2,7 +2,7 @@
 
 local helper <const> = require "spec.support.helper"
 local http <const> = require "mycorrizal.http"
-local stream <const> = require "mycorrizal.io.stream"
+local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 
 -- Another project's client.

@@ -5,7 +5,7 @@ local helper <const> = require "spec.support.helper"
 local http <const> = require "mycorrizal.http"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
-local stream <const> = require "mycorrizal.io.stream"
+local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 
 local function curl(...)

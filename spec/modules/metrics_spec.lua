@@ -8,7 +8,7 @@ local client = require "pulse.client"
 local exposition = require "metrics.exposition"
 local helper = require "spec.support.helper"
 local prometheus = require "spec.support.prometheus"
-local stream = require "mycorrizal.io.stream"
+local stream = require "mycorrizal.io.socket"
 local task = require "mycorrizal.task"
 
 local parse <const>, value_of <const> = prometheus.parse, prometheus.value

@@ -5,7 +5,7 @@
 local certificates <const> = require "spec.support.certificates"
 local helper <const> = require "spec.support.helper"
 local plain <const> = require "spec.nats.plain"
-local secured <const> = require "mycorrizal.io.secured"
+local secured <const> = require "mycorrizal.io.tls"
 local task <const> = require "mycorrizal.task"
 
 local start <const>, talk <const> = plain.start, plain.talk

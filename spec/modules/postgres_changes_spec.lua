@@ -242,7 +242,7 @@ describe("changes of PostgreSQL", function()
   end)
 
   it("says when the server keeps too much, or drops the slot", function()
-    local watching = require "connectors.postgres-changes.watch"
+    local watching = require "connectors.postgres-changes.wal_retention"
     local every = watching.every
     watching.every = "50ms"
     finally(function() watching.every = every end)

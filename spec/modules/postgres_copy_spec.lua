@@ -3,7 +3,7 @@
 package.path = package.path:find("./modules/?.lua", 1, true) and package.path
   or "./modules/?.lua;./modules/?/init.lua;" .. package.path
 
-local copies <const> = require "connectors.postgres-changes.copy"
+local copies <const> = require "connectors.postgres-changes.initial_copy"
 local core <const> = require "mycorrizal.core"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"

@@ -4,7 +4,7 @@
 package.path = package.path:find("./modules/?.lua", 1, true) and package.path
   or "./modules/?.lua;./modules/?/init.lua;" .. package.path
 
-local finder = require "connectors.s3.finder"
+local finder = require "connectors.s3.discovery"
 
 local DAY <const>, HOUR <const> = 86400000, 3600000
 

@@ -1,9 +1,9 @@
 -- Each step that comes along does what its examples say.
 
-local companies = require "mycorrizal.workflow.company"
+local companies = require "mycorrizal.workflow.engine.external_step"
 local helper = require "spec.support.helper"
 local module = require "mycorrizal.module"
-local plans = require "mycorrizal.workflow.plan"
+local plans = require "mycorrizal.workflow.definition.plan"
 local record = require "mycorrizal.record"
 local section = require "spec.support.transforms_page"
 local tests = require "mycorrizal.workflow.cli.test"

@@ -2,7 +2,7 @@
 
 local client <const> = require "pulse.client"
 local helper <const> = require "spec.support.helper"
-local stream <const> = require "mycorrizal.io.stream"
+local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}

@@ -8,7 +8,7 @@ local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
 local redis = require "mycorrizal.io.redis"
 local servers = require "spec.support.redis"
-local sources = require "mycorrizal.import.source"
+local sources = require "mycorrizal.import.redis_source"
 local task = require "mycorrizal.task"
 
 local function connect(port)

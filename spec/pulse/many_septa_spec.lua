@@ -2,10 +2,10 @@
 -- are lost or reordered between pages.
 
 local client = require "pulse.client"
-local frame = require "mycorrizal.io.frame"
+local frame = require "mycorrizal.io.admin_frame"
 local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
-local stream = require "mycorrizal.io.stream"
+local stream = require "mycorrizal.io.socket"
 
 describe("with many septa and shards,", function()
   local SEPTA <const>, SHARDS <const> = 45, 50
@@ -68,7 +68,7 @@ describe("with many septa and shards,", function()
     assert.equal(true, evaluate [[
       local ran = false
       task.spawn(function() ran = true end)
-      require("mycorrizal.listing").inspect(node, "hyphae")
+      require("mycorrizal.shard_listing").inspect(node, "hyphae")
       return ran]])
   end)
 

@@ -1,4 +1,4 @@
-local files = require "mycorrizal.io.files"
+local files = require "mycorrizal.io.directory"
 local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
 

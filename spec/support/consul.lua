@@ -3,7 +3,7 @@
 -- refuses those who don't show it.
 
 local json <const> = require "mycorrizal.json"
-local stream <const> = require "mycorrizal.io.stream"
+local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}

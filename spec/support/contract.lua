@@ -3,9 +3,9 @@
 local catalog <const> = require "mycorrizal.workflow.catalog"
 local conformance <const> = require "mycorrizal.workflow.conformance"
 local helper <const> = require "spec.support.helper"
-local intake <const> = require "mycorrizal.workflow.intake"
+local intake <const> = require "mycorrizal.workflow.engine.source_buffer"
 local record <const> = require "mycorrizal.record"
-local stream <const> = require "mycorrizal.io.stream"
+local stream <const> = require "mycorrizal.io.socket"
 
 local M <const> = {}
 

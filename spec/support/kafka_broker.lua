@@ -8,10 +8,10 @@
 
 package.path = "./?.lua;" .. package.path
 
-local inputs <const> = require "mycorrizal.io.input"
+local inputs <const> = require "mycorrizal.io.stdin"
 local logs <const> = require "spec.support.kafka_log"
-local secured <const> = require "mycorrizal.io.secured"
-local streams <const> = require "mycorrizal.io.stream"
+local secured <const> = require "mycorrizal.io.tls"
+local streams <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 
 local ADDRESS <const>, CERTIFICATE <const>, KEY <const>, USER <const>, PASSWORD <const> = ...

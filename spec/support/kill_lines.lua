@@ -2,7 +2,7 @@
 -- nothing comes twice. What is compared is how many came twice, and whether there are more gaps than kills.
 
 local listening <const> = require "spec.support.listening"
-local stream <const> = require "mycorrizal.io.stream"
+local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}

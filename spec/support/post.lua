@@ -1,6 +1,6 @@
 -- A sender of webhooks: posts, and says what it was answered.
 
-local stream <const> = require "mycorrizal.io.stream"
+local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}

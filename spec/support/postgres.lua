@@ -1,7 +1,7 @@
 -- A real PostgreSQL (scripts/postgres-server), asked by its own psql: what a connector wrote is seen by other eyes.
 
 local helper <const> = require "spec.support.helper"
-local stream <const> = require "mycorrizal.io.stream"
+local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
 

@@ -1,6 +1,6 @@
 -- A client of Redis' protocol for specs: it sends what it is told, and shows replies as text, with their types.
 
-local stream <const> = require "mycorrizal.io.stream"
+local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}

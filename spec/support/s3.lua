@@ -2,7 +2,7 @@
 -- stores do.
 
 local helper <const> = require "spec.support.helper"
-local stream <const> = require "mycorrizal.io.stream"
+local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
 

@@ -11,7 +11,7 @@ return function()
 
   local function message_of(failure)
     local message = failure.message
-    return type(message) == "table" and require("mycorrizal.show").value(message) or message or "no message"
+    return type(message) == "table" and require("mycorrizal.pretty_print").value(message) or message or "no message"
   end
 
   local function report_last(list)

@@ -3,7 +3,7 @@
 
 local access <const> = require "mycorrizal.access"
 local command <const> = require "mycorrizal.command"
-local rights <const> = require "mycorrizal.admin.rights"
+local rights <const> = require "mycorrizal.admin.required_rights"
 
 local function covers(text, ...)
   return access.covers({ assert(access.parse(text)) }, ...)

@@ -1,6 +1,6 @@
 local command = require "mycorrizal.command"
 local help = require "mycorrizal.command.help"
-local line = require "mycorrizal.command.line"
+local line = require "mycorrizal.command.parse_arguments"
 local overview = require "pulse.help"
 
 local function parse(...)

@@ -1,6 +1,6 @@
 -- Following a septum. Catches: what was changed while all of it was read, and is taken for gone, or for what it was.
 
-local follow = require "mycorrizal.follow"
+local follow = require "mycorrizal.prefix_follower"
 
 describe("who follows a septum", function()
   it("hears the newest, also of what changes while it is read", function()

@@ -1,7 +1,7 @@
 -- Catches: a file of lines whose end is not found behind a long line, or only after minutes; a torn line that stays.
 
 local helper <const> = require "spec.support.helper"
-local lines <const> = require "mycorrizal.io.lines"
+local lines <const> = require "mycorrizal.io.rotating_log"
 
 describe("a file of lines", function()
   local folder, path

@@ -1,6 +1,6 @@
 -- Catches: dozens of lines for one node that stood still, and a line that hides another cause.
 
-local moves = require "pulse.moves"
+local moves = require "pulse.group_shard_moves"
 
 local function moved(time_ms, node, septum, from, to, count, reason)
   return {

@@ -14,7 +14,7 @@ describe("a module of the Lua layer", function()
   end)
 
   it("is one, by whichever name it is asked for", function()
-    assert.equal(require "mycorrizal.admin.rights", require "mycorrizal.rights")
+    assert.equal(require "mycorrizal.admin.required_rights", require "mycorrizal.rights")
     assert.equal(require "mycorrizal.admin", require "mycorrizal.io.admin")
   end)
 end)

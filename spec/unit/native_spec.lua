@@ -1,7 +1,7 @@
 -- Modules in C for Lua: what is said when one, or the library that it speaks to, is not there.
 
 local helper <const> = require "spec.support.helper"
-local native <const> = require "mycorrizal.native"
+local native <const> = require "mycorrizal.native_module"
 local uv <const> = require "luv"
 
 describe("native", function()

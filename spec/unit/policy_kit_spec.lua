@@ -1,4 +1,4 @@
-local declare = require "mycorrizal.declare"
+local declare = require "mycorrizal.apply_config"
 local kit = require "mycorrizal.policy.kit"
 local policies = require "mycorrizal.policies"
 

@@ -1,7 +1,7 @@
 -- Connections that share a room: together they hold no more than it has, and all of it comes in the end.
 
-local rooms <const> = require "mycorrizal.io.room"
-local stream <const> = require "mycorrizal.io.stream"
+local rooms <const> = require "mycorrizal.io.read_budget"
+local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 
 describe("connections that share a room", function()

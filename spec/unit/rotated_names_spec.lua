@@ -3,7 +3,7 @@
 package.path = package.path:find("./modules/?.lua", 1, true) and package.path
   or "./modules/?.lua;./modules/?/init.lua;" .. package.path
 
-local names = require "connectors.file.names"
+local names = require "connectors.file.rotated_names"
 
 describe("names of rotated files", function()
   it("are told from others", function()

@@ -1,8 +1,8 @@
 -- Catches: a screen that overflows the terminal, rates of a node that started again, keys that lead nowhere.
 
 local top = require "pulse.top"
-local views = require "pulse.views"
-local vitals = require "pulse.vitals"
+local views = require "pulse.top_views"
+local vitals = require "pulse.node_stats"
 
 local function said(now_ms, generation, gets)
   return {

@@ -3,7 +3,7 @@
 
 local helper = require "spec.support.helper"
 local loop = require "mycorrizal.io.loop"
-local paces = require "mycorrizal.workflow.pace"
+local paces = require "mycorrizal.workflow.engine.throughput"
 local task = require "mycorrizal.task"
 local watcheds = require "mycorrizal.fleet.live_status"
 

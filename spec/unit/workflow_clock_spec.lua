@@ -1,6 +1,6 @@
 -- When a workflow with a schedule runs.
 
-local clock <const> = require "mycorrizal.workflow.clock"
+local clock <const> = require "mycorrizal.workflow.supervisor.cron_schedule"
 local loop <const> = require "mycorrizal.io.loop"
 
 local HOUR_MS <const> = 3600000

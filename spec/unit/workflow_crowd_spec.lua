@@ -1,7 +1,7 @@
 -- Catches: workflows that hold two large batches each while all their databases are slow; one that waits though nobody
 -- else has much under way, or goes on before its own database is done.
 
-local crowd <const> = require "mycorrizal.workflow.crowd"
+local crowd <const> = require "mycorrizal.workflow.engine.read_ahead_limit"
 
 local SMALL <const>, LARGE <const> = 32 << 10, 512 << 10
 

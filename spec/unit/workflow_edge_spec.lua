@@ -1,7 +1,7 @@
 -- Catches: records of one source that are left out, and lost, while a failed one of another source is sent again; a
 -- position that passes records which the destination has not put there yet; one that a destination does not know again.
 
-local edges <const> = require "mycorrizal.workflow.edge"
+local edges <const> = require "mycorrizal.workflow.engine.destination_writer"
 
 describe("an edge of a workflow", function()
   it("leaves out only what is not for it", function()

@@ -1,6 +1,6 @@
 -- Would catch: a history that grows for ever, or has nothing of last week.
 
-local histories = require "mycorrizal.workflow.history"
+local histories = require "mycorrizal.workflow.engine.position_history"
 
 describe("where a workflow was", function()
   it("is known for each of the last minutes, and about for long ago", function()

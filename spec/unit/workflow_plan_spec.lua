@@ -1,8 +1,8 @@
 -- What a workflow means, and all that can be wrong with one: each mistake is named with its line, all at once.
 
-local definitions <const> = require "mycorrizal.workflow.definition"
+local definitions <const> = require "mycorrizal.workflow.definition.load"
 local helper <const> = require "spec.support.helper"
-local plans <const> = require "mycorrizal.workflow.plan"
+local plans <const> = require "mycorrizal.workflow.definition.plan"
 
 describe("a workflow's definition", function()
   local folder

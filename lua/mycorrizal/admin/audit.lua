@@ -4,14 +4,14 @@
 --     HASH {"n":7,"previous":"HASH of the line before",…}        HASH is SHA-256 of all that follows it in its line
 --
 -- So a line that was changed, or is missing, breaks the chain: `pulse audit --verify`. Who can write the file could
--- make a whole new chain, or cut it: so the cluster knows the newest hash of each node's (chain.lua). Values, secrets
--- and the results of what is evaluated are not in it; what is evaluated, is.
+-- make a whole new chain, or cut it: so the cluster knows the newest hash of each node's (audit_hash_chain.lua).
+-- Values, secrets and the results of what is evaluated are not in it; what is evaluated, is.
 
-local chain <const> = require "mycorrizal.admin.chain"
+local chain <const> = require "mycorrizal.admin.audit_hash_chain"
 local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
-local lines <const> = require "mycorrizal.io.lines"
-local listing <const> = require "mycorrizal.listing"
+local lines <const> = require "mycorrizal.io.rotating_log"
+local listing <const> = require "mycorrizal.shard_listing"
 local loop <const> = require "mycorrizal.io.loop"
 
 local M <const> = {}

@@ -2,8 +2,8 @@
 -- audit log has one line. The client sends a frame { commands }, and waits for { replies } or { failure, code }.
 
 local core <const> = require "mycorrizal.core"
-local frame <const> = require "mycorrizal.io.frame"
-local intake <const> = require "mycorrizal.intake"
+local frame <const> = require "mycorrizal.io.admin_frame"
+local intake <const> = require "mycorrizal.byte_reader"
 local module <const> = require "mycorrizal.module"
 local redis <const> = require "mycorrizal.io.redis"
 local task <const> = require "mycorrizal.task"

@@ -1,4 +1,4 @@
--- The admin server: what pulse talks to. Requests and answers are frames (see io/frame.lua).
+-- The admin server: what pulse talks to. Requests and answers are frames (see io/admin_frame.lua).
 --
 --     → {id, op = "login", credential}                     ← {id, done = true, name}
 --     → {id, op = "hello"}                                 ← {id, done = true, version, name, cluster, node, …}
@@ -30,13 +30,13 @@
 
 local audit <const> = require "mycorrizal.admin.audit"
 local core <const> = require "mycorrizal.core"
-local frame <const> = require "mycorrizal.io.frame"
-local gate <const> = require "mycorrizal.admin.gate"
+local frame <const> = require "mycorrizal.io.admin_frame"
+local gate <const> = require "mycorrizal.admin.authorize"
 local loop <const> = require "mycorrizal.io.loop"
-local places <const> = require "mycorrizal.admin.places"
+local places <const> = require "mycorrizal.admin.connection_limit"
 local requests <const> = require "mycorrizal.admin.requests"
-local session <const> = require "mycorrizal.admin.session"
-local stream <const> = require "mycorrizal.io.stream"
+local session <const> = require "mycorrizal.admin.repl_session"
+local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 local tunnel <const> = require "mycorrizal.admin.tunnel"
 

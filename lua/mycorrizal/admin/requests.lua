@@ -3,13 +3,13 @@
 -- stays: who asks does so again and again, tell = function(part) sends a part before the reply,
 -- on_feed = function(callback) gets the bytes that the client sends for this request}
 
-local files <const> = require "mycorrizal.io.files"
-local intake <const> = require "mycorrizal.intake"
-local listing <const> = require "mycorrizal.listing"
+local files <const> = require "mycorrizal.io.directory"
+local intake <const> = require "mycorrizal.byte_reader"
+local listing <const> = require "mycorrizal.shard_listing"
 local loop <const> = require "mycorrizal.io.loop"
 local msgpack <const> = require "mycorrizal.msgpack"
-local sessions <const> = require "mycorrizal.admin.session"
-local show <const> = require "mycorrizal.show"
+local sessions <const> = require "mycorrizal.admin.repl_session"
+local show <const> = require "mycorrizal.pretty_print"
 local task <const> = require "mycorrizal.task"
 local value <const> = require "mycorrizal.value"
 

@@ -1,7 +1,7 @@
 -- Commands about the cluster: nodes, hyphae, status, metrics.
 
-local listing <const> = require "mycorrizal.listing"
-local there <const> = require "mycorrizal.command.there"
+local listing <const> = require "mycorrizal.shard_listing"
+local there <const> = require "mycorrizal.command.workflow_location"
 
 local JSON <const> = require("mycorrizal.command.flags").json
 
@@ -60,8 +60,8 @@ local function of_septum(list, name)
 end
 
 local function hyphae(context, _, flags)
-  local to <close> = require("pulse.targets").new(context.client)
-  local list, silent, code = require("pulse.copies").ask(to)
+  local to <close> = require("pulse.node_targets").new(context.client)
+  local list, silent, code = require("pulse.shard_sizes").ask(to)
   if not list then return nil, silent, code end
   if flags.septum then list = of_septum(list, flags.septum) end
   local shown = {}

@@ -6,7 +6,7 @@ local loop <const> = require "mycorrizal.io.loop"
 local logs <const> = require "mycorrizal.daemon.log"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
-local there <const> = require "mycorrizal.command.there"
+local there <const> = require "mycorrizal.command.workflow_location"
 
 local JSON <const> = require("mycorrizal.command.flags").json
 local LINES <const>, LINES_MAX <const> = 50, 1000

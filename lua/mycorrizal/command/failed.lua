@@ -1,11 +1,11 @@
 -- pulse failed: records that workflows could not deliver.
 
-local again <const> = require "mycorrizal.workflow.again"
+local again <const> = require "mycorrizal.workflow.failures.replay"
 local fleets <const> = require "mycorrizal.fleet.daemon_registry"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
-local there <const> = require "mycorrizal.command.there"
-local tried <const> = require "mycorrizal.command.tried"
+local there <const> = require "mycorrizal.command.workflow_location"
+local tried <const> = require "mycorrizal.command.workflow_dry_run"
 
 local JSON <const> = require("mycorrizal.command.flags").json
 

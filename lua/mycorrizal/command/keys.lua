@@ -8,7 +8,7 @@ local SCAN_SIZE <const> = 4 << 20 -- bytes of values in one answer, and a page m
 
 local fences <const> = require "mycorrizal.fence"
 local json <const> = require "mycorrizal.json"
-local shown <const> = require "mycorrizal.command.shown"
+local shown <const> = require "mycorrizal.command.value_output"
 local text <const> = require "mycorrizal.text"
 local value <const> = require "mycorrizal.value"
 

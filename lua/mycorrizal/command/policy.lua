@@ -1,7 +1,7 @@
 -- Commands about policies: what is in force, its history, checks, and changes.
 
 local discovery <const> = require "mycorrizal.discovery.source"
-local declare <const> = require "mycorrizal.declare"
+local declare <const> = require "mycorrizal.apply_config"
 local diff <const> = require "mycorrizal.diff"
 local leaders <const> = require "mycorrizal.policy.leaders"
 local placement <const> = require "mycorrizal.placement"

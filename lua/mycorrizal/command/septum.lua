@@ -1,10 +1,10 @@
 -- Commands about septa: list, show, create and alter.
 
 local flags_of_many <const> = require "mycorrizal.command.flags"
-local listing <const> = require "mycorrizal.listing"
+local listing <const> = require "mycorrizal.shard_listing"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
-local there <const> = require "mycorrizal.command.there"
+local there <const> = require "mycorrizal.command.workflow_location"
 
 local JSON <const> = flags_of_many.json
 
@@ -32,9 +32,9 @@ end
 local function list_sizes(context, args, flags)
   local result, message, code = there.ask(context.client, { name = "septa", args = args, flags = { all = flags.all } })
   if not result or not flags.sizes then return result, message, code end
-  local to <close> = require("pulse.targets").new(context.client)
+  local to <close> = require("pulse.node_targets").new(context.client)
   local hyphae, silent
-  hyphae, silent, code = require("pulse.copies").ask(to)
+  hyphae, silent, code = require("pulse.shard_sizes").ask(to)
   if not hyphae then return nil, silent --[[@as string]], code end
   local by_name <const> = {}
   for _, septum in ipairs(result.value) do by_name[septum.name], septum.keys, septum.bytes = septum, 0, 0 end

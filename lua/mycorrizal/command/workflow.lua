@@ -2,7 +2,7 @@
 
 local loop <const> = require "mycorrizal.io.loop"
 local text <const> = require "mycorrizal.text"
-local there <const> = require "mycorrizal.command.there"
+local there <const> = require "mycorrizal.command.workflow_location"
 
 local JSON <const> = require("mycorrizal.command.flags").json
 local NAME <const> = { { "name", names = "workflows" } }
@@ -41,7 +41,7 @@ end
 
 local function list(context, _, flags)
   if flags.all then return list_all(context, flags) end
-  local to <close> = require("pulse.targets").new(context.client)
+  local to <close> = require("pulse.node_targets").new(context.client)
   local found, silent, code = there.find_all(to)
   if not found then return nil, silent, code end
   local all, rows = {}, {}

@@ -1,8 +1,8 @@
 -- What a daemon has for a stream or a septum of its cluster: it lies in a durable stream of the daemon, which refuses
 -- when it is full, until the cluster has it. So a workflow that the control plane published has this in place of such
--- a destination, and forward.lua sends what comes in.
+-- a destination, and forward_records.lua sends what comes in.
 --
---     workflow ── write() ── the daemon's stream ── forward.lua ── the cluster's "streams/orders" or "septa/users"
+--     workflow ── write() ── the daemon's stream ── forward_records.lua ── the cluster's "streams/orders" or "septa/users"
 --
 -- Records come in once: each part of a source numbers its own, and the stream keeps what was numbered once. Where they
 -- are for is in the septum `_daemon`: "to streams/orders" = { stream = its name here }.

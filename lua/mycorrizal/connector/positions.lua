@@ -9,7 +9,7 @@
 -- brought to its machine before. Whose workflow it is says its home: the same file may run on many machines, and write
 -- to one database.
 
-local same <const> = require "mycorrizal.same"
+local same <const> = require "mycorrizal.deep_equal"
 
 local M <const> = {}
 

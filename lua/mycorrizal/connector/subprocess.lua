@@ -1,7 +1,7 @@
 -- A program beside a workflow, in any language. It gets records as lines of JSON on its standard input, and writes a
 -- line for each on its standard output. What it says on standard error goes into the log.
 
-local input <const> = require "mycorrizal.io.input"
+local input <const> = require "mycorrizal.io.stdin"
 local json <const> = require "mycorrizal.json"
 local process <const> = require "mycorrizal.io.process"
 local task <const> = require "mycorrizal.task"

@@ -1,9 +1,9 @@
 -- Who connects to a source that listens: a task for each, up to a number. One that is quiet for too long is let go.
 
 local loop <const> = require "mycorrizal.io.loop"
-local rooms <const> = require "mycorrizal.io.room"
-local secured <const> = require "mycorrizal.io.secured"
-local stream <const> = require "mycorrizal.io.stream"
+local rooms <const> = require "mycorrizal.io.read_budget"
+local secured <const> = require "mycorrizal.io.tls"
+local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}

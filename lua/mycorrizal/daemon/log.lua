@@ -4,7 +4,7 @@
 
 local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
-local lines <const> = require "mycorrizal.io.lines"
+local lines <const> = require "mycorrizal.io.rotating_log"
 local loop <const> = require "mycorrizal.io.loop"
 
 local M <const> = {}

@@ -6,7 +6,7 @@
 --         -> failed: said once; the candidates stay            -> again after 1 s, 2 s, 4 s … `every`
 
 local core <const> = require "mycorrizal.core"
-local files <const> = require "mycorrizal.io.files"
+local files <const> = require "mycorrizal.io.directory"
 local kit_module <const> = require "mycorrizal.discovery.kit"
 local loop <const> = require "mycorrizal.io.loop"
 local source_module <const> = require "mycorrizal.discovery.source"

@@ -12,8 +12,8 @@
 -- Besides discover(world, options) it may have serve(world, options), which runs as long as the
 -- source does, and leave(world, options), which runs when the node closes.
 
-local same <const> = require "mycorrizal.same"
-local stream <const> = require "mycorrizal.io.stream"
+local same <const> = require "mycorrizal.deep_equal"
+local stream <const> = require "mycorrizal.io.socket"
 local text <const> = require "mycorrizal.text"
 
 local M <const> = {}

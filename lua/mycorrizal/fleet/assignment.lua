@@ -17,7 +17,7 @@ local M <const> = {}
 ---@field since_ms integer
 ---@field to string? it is to leave for this one
 ---@field has_left boolean? it did
----@field kept string? its positions, as receipts.lua packs them
+---@field kept string? its positions, as position_handover.lua packs them
 ---@field failed_ms integer? the last record that failed before those positions
 ---@field late table<string, integer>? by daemon that it was taken from: the same
 ---@field brought integer? how often failed records came from those who had it: failed_record_handover.lua

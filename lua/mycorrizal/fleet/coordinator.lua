@@ -6,7 +6,7 @@ local assignments <const> = require "mycorrizal.fleet.assignment"
 local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
 local rollouts <const> = require "mycorrizal.fleet.rollout"
-local same <const> = require "mycorrizal.same"
+local same <const> = require "mycorrizal.deep_equal"
 local task <const> = require "mycorrizal.task"
 local tolds <const> = require "mycorrizal.fleet.desired_state"
 

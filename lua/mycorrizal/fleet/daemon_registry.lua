@@ -1,7 +1,7 @@
 -- What a cluster knows of its daemons: machines elsewhere that run its workflows and call home. In the durable septum
 -- `_fleet`, so that every node with the control module is as good as another:
 --
---     "secret"             by which definitions are known again: recall.lua
+--     "secret"             by which definitions are known again: definition_recovery.lua
 --     "invitation HASH"    { labels =, uses = }                     of a token by which daemons join; it expires
 --     "daemon NAME"        { labels =, ticket = HASH, next = HASH, ends =, about = what it said last, … }
 --     "workflow NAME"      { daemon = NAME, epoch =, … }            who runs one that only one may run: assignment.lua
@@ -15,7 +15,7 @@ local assignments <const> = require "mycorrizal.fleet.assignment"
 local core <const> = require "mycorrizal.core"
 local credentials <const> = require "mycorrizal.daemon.credential"
 local loop <const> = require "mycorrizal.io.loop"
-local publications <const> = require "mycorrizal.workflow.published"
+local publications <const> = require "mycorrizal.workflow.definition.published"
 local rollouts <const> = require "mycorrizal.fleet.rollout"
 local shown <const> = require "mycorrizal.fleet.daemon_view"
 local stewards <const> = require "mycorrizal.fleet.coordinator"
@@ -30,7 +30,7 @@ local SEPTUM <const>, OPTIONS <const> = "_fleet", { kind = "durable", hyphae = 4
 ---@field told myco.daemon.told? once it follows
 ---@field septum myco.septum
 ---@field published myco.workflow.published
----@field secret string? of recall.lua
+---@field secret string? of definition_recovery.lua
 local Fleet <const> = {}
 Fleet.__index = Fleet
 

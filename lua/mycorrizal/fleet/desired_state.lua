@@ -2,7 +2,7 @@
 -- A thousand daemons ask for it at once when something changes.
 
 local core <const> = require "mycorrizal.core"
-local follow <const> = require "mycorrizal.follow"
+local follow <const> = require "mycorrizal.prefix_follower"
 local json <const> = require "mycorrizal.json"
 local rollouts <const> = require "mycorrizal.fleet.rollout"
 

@@ -1,8 +1,9 @@
--- Failed records on their way from a daemon that a workflow left to the one that has it next (failures.lua). They lie
--- in the durable septum `_failed` of the cluster, by their keys. That there are some, the workflow's assignment says
+-- Failed records on their way from a daemon that a workflow left to the one that has it next
+-- (failed_record_handover.lua). They lie in the durable septum `_failed` of the cluster, by their keys. That there are
+-- some, the workflow's assignment says
 -- (`brought` counts them), so that nobody has to look.
 
-local failures <const> = require "mycorrizal.daemon.failures"
+local failures <const> = require "mycorrizal.daemon.failed_record_handover"
 local tolds <const> = require "mycorrizal.fleet.desired_state"
 
 local M <const> = {}

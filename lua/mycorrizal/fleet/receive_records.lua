@@ -1,4 +1,5 @@
--- What daemons send for streams and septa of this cluster (forward.lua): who may, where it goes on, what comes in.
+-- What daemons send for streams and septa of this cluster (forward_records.lua): who may, where it goes on, what comes
+-- in.
 --
 -- A daemon is known here by its name and by when it joined: a copy of its folder is refused by its ticket, and has to
 -- join anew, as somebody else.

@@ -7,7 +7,7 @@
 -- Steps without I/O: coordinator.lua looks and writes. A roll-out is written before its version is in force, so that no
 -- daemon has that by accident.
 
-local same <const> = require "mycorrizal.same"
+local same <const> = require "mycorrizal.deep_equal"
 
 local M <const> = {}
 

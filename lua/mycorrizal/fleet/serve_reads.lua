@@ -1,5 +1,5 @@
--- What daemons read of this cluster for their workflows (far.lua): messages of streams, and how far they have them;
--- values of septa. Only what some workflow for a daemon's labels names: receive_records.lua knows.
+-- What daemons read of this cluster for their workflows (cluster_sources.lua): messages of streams, and how far they
+-- have them; values of septa. Only what some workflow for a daemon's labels names: receive_records.lua knows.
 
 local M <const> = {}
 

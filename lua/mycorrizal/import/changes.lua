@@ -4,7 +4,7 @@
 
 local loop <const> = require "mycorrizal.io.loop"
 local redis <const> = require "mycorrizal.io.redis"
-local stop <const> = require "mycorrizal.import.stop"
+local stop <const> = require "mycorrizal.import.fatal_error"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}

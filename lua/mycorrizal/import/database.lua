@@ -4,8 +4,8 @@
 -- Small keys are read many at a time, each at one moment. Large hashes, sets and streams come in pages, so that the
 -- server goes on serving; a list has no pages that stay while it changes, and comes whole.
 
-local sources <const> = require "mycorrizal.import.source"
-local stop <const> = require "mycorrizal.import.stop"
+local sources <const> = require "mycorrizal.import.redis_source"
+local stop <const> = require "mycorrizal.import.fatal_error"
 local streams <const> = require "mycorrizal.import.streams"
 local text <const> = require "mycorrizal.text"
 

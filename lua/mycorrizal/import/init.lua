@@ -8,8 +8,8 @@
 
 local changes <const> = require "mycorrizal.import.changes"
 local databases <const> = require "mycorrizal.import.database"
-local sources <const> = require "mycorrizal.import.source"
-local stop <const> = require "mycorrizal.import.stop"
+local sources <const> = require "mycorrizal.import.redis_source"
+local stop <const> = require "mycorrizal.import.fatal_error"
 local targets <const> = require "mycorrizal.import.target"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"

@@ -1,7 +1,7 @@
 -- A stream is copied with its groups: their consumers, how far they are, and what was given and not acknowledged.
 
 local core <const> = require "mycorrizal.core"
-local sources <const> = require "mycorrizal.import.source"
+local sources <const> = require "mycorrizal.import.redis_source"
 
 local M <const> = {}
 

@@ -1,8 +1,8 @@
 -- A septum that keys go to: commands gather, and go to the node together (mycorrizal.admin.import).
 
-local frame <const> = require "mycorrizal.io.frame"
-local sources <const> = require "mycorrizal.import.source"
-local stop <const> = require "mycorrizal.import.stop"
+local frame <const> = require "mycorrizal.io.admin_frame"
+local sources <const> = require "mycorrizal.import.redis_source"
+local stop <const> = require "mycorrizal.import.fatal_error"
 
 local M <const> = {}
 

@@ -6,7 +6,7 @@
 --     a service over TCP at once: some servers cut its records off UDP, and don't say so; UDP where that fails
 
 local dns <const> = require "mycorrizal.dns"
-local stream <const> = require "mycorrizal.io.stream"
+local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 local udp <const> = require "mycorrizal.io.udp"
 local uv <const> = require "luv"

@@ -1,9 +1,9 @@
 -- Asking servers over HTTP/1.1, in the clear or over TLS, also by way of a proxy. What comes back is bounded.
 
 local base64 <const> = require "mycorrizal.base64"
-local hosts <const> = require "mycorrizal.io.host"
+local hosts <const> = require "mycorrizal.io.connect"
 local loop <const> = require "mycorrizal.io.loop"
-local secured <const> = require "mycorrizal.io.secured"
+local secured <const> = require "mycorrizal.io.tls"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 

@@ -2,7 +2,7 @@
 -- Commands go together, and their replies are a list. A reply is a text, a whole number, a list, or false for null; an
 -- error is { err = "…" }.
 
-local hosts <const> = require "mycorrizal.io.host"
+local hosts <const> = require "mycorrizal.io.connect"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}

@@ -2,7 +2,7 @@
 
 local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
-local stream <const> = require "mycorrizal.io.stream"
+local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local uv <const> = require "luv"

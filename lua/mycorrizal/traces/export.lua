@@ -7,7 +7,7 @@
 --
 -- A task runs only while there are spans.
 
-local belongings <const> = require "mycorrizal.belongings"
+local belongings <const> = require "mycorrizal.session_resources"
 local core <const> = require "mycorrizal.core"
 local http <const> = require "mycorrizal.io.http"
 local loop <const> = require "mycorrizal.io.loop"

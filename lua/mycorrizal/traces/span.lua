@@ -4,7 +4,7 @@
 -- A task knows the span that it is in (task.span), and each span the one that the task was in before.
 
 local contexts <const> = require "mycorrizal.traces.context"
-local known <const> = require "mycorrizal.known"
+local known <const> = require "mycorrizal.unknown_options"
 local loop <const> = require "mycorrizal.io.loop"
 local otlp <const> = require "mycorrizal.traces.otlp"
 local task <const> = require "mycorrizal.task"

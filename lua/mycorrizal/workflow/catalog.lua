@@ -2,7 +2,7 @@
 -- they describe themselves; and the options that a step gives them, checked by that description.
 
 local core <const> = require "mycorrizal.core"
-local intake <const> = require "mycorrizal.workflow.intake"
+local intake <const> = require "mycorrizal.workflow.engine.source_buffer"
 local module <const> = require "mycorrizal.module"
 local text <const> = require "mycorrizal.text"
 
@@ -15,7 +15,7 @@ local M <const> = {}
 ---@field required boolean?
 ---@field secret boolean?
 ---@field address boolean? says where something lies, or who logs in there: a connection's matter
----@field is_source boolean? a table that names a source of its own: see inner.lua
+---@field is_source boolean? a table that names a source of its own: see definition/nested_source.lua
 ---@field choices string[]?
 ---@field min number?
 ---@field max number?
@@ -26,7 +26,7 @@ local M <const> = {}
 ---@field close fun(handle: any)?
 ---@field is_inside boolean? it reaches nothing but the cluster itself
 ---@field connection string? the connector whose connections it uses, if not its own
----@field listen fun(options: table, context: table): any, string?, string? in place of open and read: see intake.lua
+---@field listen fun(options: table, context: table): any, string?, string? in place of open and read: see engine/source_buffer.lua
 ---@field listens boolean? it did: what senders brought lies on the node, in a buffer
 ---@field ahead fun(options: table, context: table): any, string?, string? before its destinations are open: what it
 --- gives is context.ahead of open(), and closed as a handle is
@@ -48,7 +48,7 @@ local M <const> = {}
 ---@field forgets string? why it can't begin where it was once: what came is not there any more
 ---@field lag fun(handle: any): number?
 ---@field leaves (fun(handle: any): string?)? what stays elsewhere when the workflow is gone, and how it is removed
----@field buffer fun(handle: any): { used: integer, limit: integer, lost: integer } of intake.lua: bytes, and records
+---@field buffer fun(handle: any): { used: integer, limit: integer, lost: integer } of engine/source_buffer.lua: bytes, and records
 ---@field place fun(handle: any, part: string): string? what people call the part that was read last
 ---@field before fun(a: table, b: table): boolean
 ---@field positions fun(handle: any): table<string, table>?
@@ -73,16 +73,16 @@ local M <const> = {}
 ---@field destination myco.workflow.side?
 ---@field lookup myco.workflow.side?
 
----@class myco.workflow.transform of the engine; with open, pass and close one of company.lua
+---@class myco.workflow.transform of the engine; with open, pass and close one of engine/external_step.lua
 ---@field name string
 ---@field doc string
 ---@field options table<string, myco.workflow.option>
 ---@field examples table[]?
 ---@field reaches boolean? what it reaches is for the owner of a node to say, as that of connectors
----@field open (fun(options: table, context: table): any, string?, string?)? this and the next two: see company.lua
+---@field open (fun(options: table, context: table): any, string?, string?)? this and the next two: see engine/external_step.lua
 ---@field pass (fun(handle: any, batch: myco.record.batch): true?, string?, string?)?
 ---@field check (fun(options: table): string?)? what is wrong with them
----@field gathers myco.workflow.gathers? in place of these: see gathering.lua
+---@field gathers myco.workflow.gathers? in place of these: see engine/aggregating_step.lua
 ---@field close fun(handle: any)?
 
 local connectors, transforms = {}, {}

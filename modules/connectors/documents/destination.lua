@@ -2,7 +2,7 @@
 -- and one that comes twice is the same file.
 
 local file <const> = require "mycorrizal.io.file"
-local files <const> = require "mycorrizal.io.files"
+local files <const> = require "mycorrizal.io.directory"
 
 local M <const> = {}
 

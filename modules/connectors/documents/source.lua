@@ -5,7 +5,7 @@ local ahead <const> = require "mycorrizal.connector.unrepeatable_source"
 local file <const> = require "mycorrizal.io.file"
 local glob <const> = require "mycorrizal.glob"
 local loop <const> = require "mycorrizal.io.loop"
-local watch <const> = require "mycorrizal.io.watch"
+local watch <const> = require "mycorrizal.io.directory_watch"
 
 local M <const> = {}
 

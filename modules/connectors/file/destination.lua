@@ -5,12 +5,12 @@
 -- After a crash the file is cut back to the stored place, and what came after it comes again. With `whole`, a file lies
 -- under a hidden name until the place that says it is finished is stored: who looks for files never sees a part of one.
 
-local books <const> = require "connectors.file.book"
+local books <const> = require "connectors.file.xlsx_output"
 local file <const> = require "mycorrizal.io.file"
 local glob <const> = require "mycorrizal.glob"
-local journal <const> = require "connectors.file.journal"
+local journal <const> = require "connectors.file.output_journal"
 local loop <const> = require "mycorrizal.io.loop"
-local names <const> = require "connectors.file.names"
+local names <const> = require "connectors.file.rotated_names"
 local output <const> = require "connectors.file.output"
 local record <const> = require "mycorrizal.record"
 

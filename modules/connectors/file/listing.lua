@@ -2,7 +2,7 @@
 
 local file <const> = require "mycorrizal.io.file"
 local glob <const> = require "mycorrizal.glob"
-local names <const> = require "connectors.file.names"
+local names <const> = require "connectors.file.rotated_names"
 
 local M <const> = {}
 

@@ -1,11 +1,11 @@
 -- Files as a source, read as they grow.
 
 local form <const> = require "mycorrizal.connector.format_detection"
-local finder <const> = require "connectors.file.finder"
-local known <const> = require "connectors.file.known"
+local finder <const> = require "connectors.file.discovery"
+local known <const> = require "connectors.file.tracked_files"
 local loop <const> = require "mycorrizal.io.loop"
 local record <const> = require "mycorrizal.record"
-local watch <const> = require "mycorrizal.io.watch"
+local watch <const> = require "mycorrizal.io.directory_watch"
 
 local M <const> = {}
 

@@ -8,7 +8,7 @@ local form <const> = require "mycorrizal.connector.format_detection"
 local http <const> = require "mycorrizal.http"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
-local native <const> = require "mycorrizal.native"
+local native <const> = require "mycorrizal.native_module"
 local signatures <const> = require "connectors.http.signature"
 
 local PIECE <const> = 4 << 20 -- kept at once

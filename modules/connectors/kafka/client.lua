@@ -2,10 +2,10 @@
 -- what was not committed did not happen.
 
 local loop <const> = require "mycorrizal.io.loop"
-local native <const> = require "mycorrizal.native"
+local native <const> = require "mycorrizal.native_module"
 local poll <const> = require "mycorrizal.io.poll"
 local task <const> = require "mycorrizal.task"
-local trouble <const> = require "connectors.kafka.trouble"
+local trouble <const> = require "connectors.kafka.errors"
 
 local M <const> = {}
 

@@ -10,7 +10,7 @@ local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
 local kept <const> = require "mycorrizal.connector.positions"
 local positions <const> = require "connectors.kafka.positions"
-local servers <const> = require "connectors.kafka.server"
+local servers <const> = require "connectors.kafka.connection_options"
 
 local M <const> = {}
 

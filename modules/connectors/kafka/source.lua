@@ -3,7 +3,7 @@
 
 local clients <const> = require "connectors.kafka.client"
 local loop <const> = require "mycorrizal.io.loop"
-local servers <const> = require "connectors.kafka.server"
+local servers <const> = require "connectors.kafka.connection_options"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}

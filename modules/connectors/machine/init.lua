@@ -2,7 +2,7 @@
 
 local ahead <const> = require "mycorrizal.connector.unrepeatable_source"
 local loop <const> = require "mycorrizal.io.loop"
-local machine <const> = require "mycorrizal.io.machine"
+local machine <const> = require "mycorrizal.io.system_stats"
 local task <const> = require "mycorrizal.task"
 
 local PART <const> = "machine"

@@ -1,6 +1,6 @@
 -- A connection to a broker, on which messages come and are acknowledged when we say so.
 
-local host <const> = require "mycorrizal.io.host"
+local host <const> = require "mycorrizal.io.connect"
 local loop <const> = require "mycorrizal.io.loop"
 local packets <const> = require "connectors.mqtt.packets"
 local task <const> = require "mycorrizal.task"

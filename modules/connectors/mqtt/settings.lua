@@ -3,7 +3,7 @@
 local beside <const> = require "mycorrizal.connector.relative_path"
 local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
-local secured <const> = require "mycorrizal.io.secured"
+local secured <const> = require "mycorrizal.io.tls"
 
 local M <const> = {}
 

@@ -1,8 +1,8 @@
 -- What is read of a server, as SQL: a table or a query, whose rows are called r, and its columns.
 
 local sessions <const> = require "connectors.mysql.session"
-local targets <const> = require "connectors.mysql.target"
-local trouble <const> = require "connectors.mysql.trouble"
+local targets <const> = require "connectors.mysql.target_table"
+local trouble <const> = require "connectors.mysql.errors"
 
 local M <const> = {}
 

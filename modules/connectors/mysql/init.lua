@@ -6,12 +6,12 @@
 local core <const> = require "mycorrizal.core"
 local fit <const> = require "mycorrizal.connector.schema"
 local kept <const> = require "mycorrizal.connector.positions"
-local native <const> = require "mycorrizal.native"
+local native <const> = require "mycorrizal.native_module"
 local positions <const> = require "connectors.mysql.positions"
-local server <const> = require "connectors.mysql.server"
+local server <const> = require "connectors.mysql.connection_options"
 local sessions <const> = require "connectors.mysql.session"
 local tables <const> = require "mycorrizal.connector.sql_destination"
-local targets <const> = require "connectors.mysql.target"
+local targets <const> = require "connectors.mysql.target_table"
 local writing <const> = require "connectors.mysql.write"
 
 ---@class connectors.mysql.handle

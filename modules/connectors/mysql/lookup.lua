@@ -3,10 +3,10 @@
 local by_key <const> = require "mycorrizal.connector.sql_lookup"
 local columns <const> = require "connectors.mysql.columns"
 local rows <const> = require "mycorrizal.connector.sql_source"
-local server <const> = require "connectors.mysql.server"
+local server <const> = require "connectors.mysql.connection_options"
 local sessions <const> = require "connectors.mysql.session"
 local source <const> = require "connectors.mysql.source"
-local trouble <const> = require "connectors.mysql.trouble"
+local trouble <const> = require "connectors.mysql.errors"
 
 -- A text that a date can't be compared with; its class says nothing.
 local WRONG_VALUE <const> = 1525

@@ -5,7 +5,7 @@
 local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
 local kept <const> = require "mycorrizal.connector.positions"
-local trouble <const> = require "connectors.mysql.trouble"
+local trouble <const> = require "connectors.mysql.errors"
 
 local M <const> = {}
 

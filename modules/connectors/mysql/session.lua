@@ -2,9 +2,9 @@
 -- asks. A call that was cut off leaves a session that nobody can use: it is closed, and the server takes back what was
 -- not committed.
 
-local native <const> = require "mycorrizal.native"
+local native <const> = require "mycorrizal.native_module"
 local poll <const> = require "mycorrizal.io.poll"
-local trouble <const> = require "connectors.mysql.trouble"
+local trouble <const> = require "connectors.mysql.errors"
 
 local M <const> = {}
 

@@ -4,12 +4,12 @@
 local columns <const> = require "connectors.mysql.columns"
 local growing <const> = require "mycorrizal.connector.watermark"
 local loop <const> = require "mycorrizal.io.loop"
-local native <const> = require "mycorrizal.native"
+local native <const> = require "mycorrizal.native_module"
 local rows <const> = require "mycorrizal.connector.sql_source"
-local server <const> = require "connectors.mysql.server"
+local server <const> = require "connectors.mysql.connection_options"
 local sessions <const> = require "connectors.mysql.session"
 local task <const> = require "mycorrizal.task"
-local trouble <const> = require "connectors.mysql.trouble"
+local trouble <const> = require "connectors.mysql.errors"
 
 local BATCH_MAX <const> = 1 << 30
 local ROWS_FIRST <const>, ROWS_MOST <const> = 64, 50000

@@ -3,7 +3,7 @@
 
 local core <const> = require "mycorrizal.core"
 local statements <const> = require "connectors.mysql.statement"
-local trouble <const> = require "connectors.mysql.trouble"
+local trouble <const> = require "connectors.mysql.errors"
 
 local M <const> = {}
 

@@ -2,17 +2,17 @@
 -- and truncate, in the order in which they were committed. What the server does is in its documentation, under "Logical
 -- Replication", "Logical Decoding" and "Streaming Replication Protocol".
 
-local copies <const> = require "connectors.postgres-changes.copy"
+local copies <const> = require "connectors.postgres-changes.initial_copy"
 local loop <const> = require "mycorrizal.io.loop"
-local native <const> = require "mycorrizal.native"
+local native <const> = require "mycorrizal.native_module"
 local publications <const> = require "connectors.postgres-changes.publication"
-local servers <const> = require "connectors.postgres.server"
+local servers <const> = require "connectors.postgres.connection_options"
 local sessions <const> = require "connectors.postgres.session"
-local slots <const> = require "connectors.postgres-changes.slot"
+local slots <const> = require "connectors.postgres-changes.replication_slot"
 local streams <const> = require "connectors.postgres-changes.stream"
 local tables <const> = require "connectors.postgres-changes.tables"
-local trouble <const> = require "connectors.postgres.trouble"
-local watching <const> = require "connectors.postgres-changes.watch"
+local trouble <const> = require "connectors.postgres.errors"
+local watching <const> = require "connectors.postgres-changes.wal_retention"
 
 local PART <const> = "changes"
 local BATCH_MAX <const> = 1 << 30

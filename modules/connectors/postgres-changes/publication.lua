@@ -3,7 +3,7 @@
 
 local json <const> = require "mycorrizal.json"
 local tables <const> = require "connectors.postgres-changes.tables"
-local trouble <const> = require "connectors.postgres.trouble"
+local trouble <const> = require "connectors.postgres.errors"
 
 local M <const> = {}
 

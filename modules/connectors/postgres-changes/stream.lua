@@ -3,9 +3,9 @@
 
 local loop <const> = require "mycorrizal.io.loop"
 local sessions <const> = require "connectors.postgres.session"
-local slots <const> = require "connectors.postgres-changes.slot"
+local slots <const> = require "connectors.postgres-changes.replication_slot"
 local task <const> = require "mycorrizal.task"
-local trouble <const> = require "connectors.postgres.trouble"
+local trouble <const> = require "connectors.postgres.errors"
 
 local M <const> = {}
 

@@ -1,7 +1,7 @@
 -- Tables whose changes are read: what the server says of them, and what to do when that is not what it was.
 
 local core <const> = require "mycorrizal.core"
-local trouble <const> = require "connectors.postgres.trouble"
+local trouble <const> = require "connectors.postgres.errors"
 
 local M <const> = {}
 

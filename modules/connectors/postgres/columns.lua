@@ -1,7 +1,7 @@
 -- What is read of a server, as SQL: a table or a query, and the types of its columns.
 
 local tables <const> = require "connectors.postgres-changes.tables"
-local trouble <const> = require "connectors.postgres.trouble"
+local trouble <const> = require "connectors.postgres.errors"
 
 local M <const> = {}
 

@@ -5,13 +5,13 @@
 
 local fit <const> = require "mycorrizal.connector.schema"
 local kept <const> = require "mycorrizal.connector.positions"
-local native <const> = require "mycorrizal.native"
+local native <const> = require "mycorrizal.native_module"
 local positions <const> = require "connectors.postgres.positions"
-local replica <const> = require "connectors.postgres.replica"
-local server <const> = require "connectors.postgres.server"
+local replica <const> = require "connectors.postgres.replica_role"
+local server <const> = require "connectors.postgres.connection_options"
 local sessions <const> = require "connectors.postgres.session"
 local tables <const> = require "mycorrizal.connector.sql_destination"
-local targets <const> = require "connectors.postgres.target"
+local targets <const> = require "connectors.postgres.target_table"
 local writing <const> = require "connectors.postgres.write"
 
 ---@class connectors.postgres.handle

@@ -2,12 +2,12 @@
 
 local by_key <const> = require "mycorrizal.connector.sql_lookup"
 local columns <const> = require "connectors.postgres.columns"
-local native <const> = require "mycorrizal.native"
+local native <const> = require "mycorrizal.native_module"
 local rows <const> = require "mycorrizal.connector.sql_source"
-local server <const> = require "connectors.postgres.server"
+local server <const> = require "connectors.postgres.connection_options"
 local sessions <const> = require "connectors.postgres.session"
 local source <const> = require "connectors.postgres.source"
-local trouble <const> = require "connectors.postgres.trouble"
+local trouble <const> = require "connectors.postgres.errors"
 
 -- Errors of a text that is no value of the column's type:
 -- https://www.postgresql.org/docs/current/errcodes-appendix.html

@@ -10,7 +10,7 @@
 
 local json <const> = require "mycorrizal.json"
 local kept <const> = require "mycorrizal.connector.positions"
-local trouble <const> = require "connectors.postgres.trouble"
+local trouble <const> = require "connectors.postgres.errors"
 
 local M <const> = {}
 

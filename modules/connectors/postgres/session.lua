@@ -12,16 +12,16 @@
 
 local dns <const> = require "mycorrizal.io.dns"
 local loop <const> = require "mycorrizal.io.loop"
-local native <const> = require "mycorrizal.native"
+local native <const> = require "mycorrizal.native_module"
 local poll <const> = require "mycorrizal.io.poll"
-local trouble <const> = require "connectors.postgres.trouble"
+local trouble <const> = require "connectors.postgres.errors"
 
 local M <const> = {}
 
 ---@class connectors.postgres.session
 ---@field closed boolean
 ---@field lost boolean? the server went away, or was silent for too long
----@field is_replica boolean? the user may do changes as replicas do: replica.lua; nil: not known yet
+---@field is_replica boolean? the user may do changes as replicas do: replica_role.lua; nil: not known yet
 ---@field private pq any
 ---@field private poll myco.io.poll
 ---@field private patience_ms number

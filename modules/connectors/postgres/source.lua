@@ -3,13 +3,13 @@
 
 local columns <const> = require "connectors.postgres.columns"
 local growing <const> = require "mycorrizal.connector.watermark"
-local native <const> = require "mycorrizal.native"
-local pages <const> = require "connectors.postgres.page"
+local native <const> = require "mycorrizal.native_module"
+local pages <const> = require "connectors.postgres.paging"
 local rows <const> = require "mycorrizal.connector.sql_source"
-local server <const> = require "connectors.postgres.server"
+local server <const> = require "connectors.postgres.connection_options"
 local sessions <const> = require "connectors.postgres.session"
 local text <const> = require "mycorrizal.text"
-local trouble <const> = require "connectors.postgres.trouble"
+local trouble <const> = require "connectors.postgres.errors"
 
 local BATCH_MAX <const> = 1 << 30
 local ROWS_FIRST <const>, ROWS_MOST <const> = 16, 50000

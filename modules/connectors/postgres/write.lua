@@ -11,7 +11,7 @@ local core <const> = require "mycorrizal.core"
 local kept <const> = require "mycorrizal.connector.positions"
 local positions <const> = require "connectors.postgres.positions"
 local statements <const> = require "connectors.postgres.statement"
-local trouble <const> = require "connectors.postgres.trouble"
+local trouble <const> = require "connectors.postgres.errors"
 
 local M <const> = {}
 

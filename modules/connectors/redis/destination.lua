@@ -7,7 +7,7 @@ local clients <const> = require "mycorrizal.io.redis"
 local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
 local kept <const> = require "mycorrizal.connector.positions"
-local servers <const> = require "connectors.redis.server"
+local servers <const> = require "connectors.redis.connection"
 
 local M <const> = {}
 

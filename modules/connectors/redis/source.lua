@@ -8,7 +8,7 @@
 local ahead <const> = require "mycorrizal.connector.unrepeatable_source"
 local clients <const> = require "mycorrizal.io.redis"
 local items <const> = require "mycorrizal.connector.record_encoding"
-local servers <const> = require "connectors.redis.server"
+local servers <const> = require "connectors.redis.connection"
 
 local M <const> = {}
 

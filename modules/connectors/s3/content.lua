@@ -1,7 +1,7 @@
 -- What is in an object, from the front on: its bytes, or what they unpack to. Offsets count what is given. Names say
 -- little: what is compressed shows by its first bytes.
 
-local packed <const> = require "mycorrizal.io.packed"
+local packed <const> = require "mycorrizal.io.decompress"
 
 local M <const> = {}
 

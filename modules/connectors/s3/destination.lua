@@ -11,8 +11,8 @@ local address <const> = require "connectors.s3.address"
 local clients <const> = require "connectors.s3.client"
 local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
-local names <const> = require "connectors.s3.names"
-local objects <const> = require "connectors.s3.object"
+local names <const> = require "connectors.s3.key_template"
+local objects <const> = require "connectors.s3.upload"
 
 local M <const> = {}
 

@@ -4,7 +4,7 @@
 local address <const> = require "connectors.s3.address"
 local destination <const> = require "connectors.s3.destination"
 local form <const> = require "mycorrizal.connector.format_detection"
-local names <const> = require "connectors.s3.names"
+local names <const> = require "connectors.s3.key_template"
 local source <const> = require "connectors.s3.source"
 
 source.options = {

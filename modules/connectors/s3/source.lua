@@ -4,10 +4,10 @@
 --     { turn = 17, key =, etag =, offset =, lines =, found =, …, since =, seen = }     without `key`: none is under way
 
 local address <const> = require "connectors.s3.address"
-local ahead <const> = require "connectors.s3.ahead"
+local ahead <const> = require "connectors.s3.read_ahead"
 local clients <const> = require "connectors.s3.client"
 local contents <const> = require "connectors.s3.content"
-local finder <const> = require "connectors.s3.finder"
+local finder <const> = require "connectors.s3.discovery"
 local form <const> = require "mycorrizal.connector.format_detection"
 local loop <const> = require "mycorrizal.io.loop"
 local record <const> = require "mycorrizal.record"

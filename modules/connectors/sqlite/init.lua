@@ -4,11 +4,11 @@
 local core <const> = require "mycorrizal.core"
 local fit <const> = require "mycorrizal.connector.schema"
 local kept <const> = require "mycorrizal.connector.positions"
-local native <const> = require "mycorrizal.native"
+local native <const> = require "mycorrizal.native_module"
 local positions <const> = require "connectors.sqlite.positions"
 local sessions <const> = require "connectors.sqlite.session"
 local tables <const> = require "mycorrizal.connector.sql_destination"
-local targets <const> = require "connectors.sqlite.target"
+local targets <const> = require "connectors.sqlite.target_table"
 
 ---@class connectors.sqlite.handle
 ---@field options table

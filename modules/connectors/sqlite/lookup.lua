@@ -4,7 +4,7 @@ local by_key <const> = require "mycorrizal.connector.sql_lookup"
 local rows <const> = require "mycorrizal.connector.sql_source"
 local sessions <const> = require "connectors.sqlite.session"
 local source <const> = require "connectors.sqlite.source"
-local targets <const> = require "connectors.sqlite.target"
+local targets <const> = require "connectors.sqlite.target_table"
 
 local function close(handle)
   if handle.session then handle.session:close() end

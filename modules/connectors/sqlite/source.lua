@@ -3,10 +3,10 @@
 -- always begin its log anew (https://www.sqlite.org/wal.html, "Avoiding Excessively Large WAL Files").
 
 local growing <const> = require "mycorrizal.connector.watermark"
-local native <const> = require "mycorrizal.native"
+local native <const> = require "mycorrizal.native_module"
 local rows <const> = require "mycorrizal.connector.sql_source"
 local sessions <const> = require "connectors.sqlite.session"
-local targets <const> = require "connectors.sqlite.target"
+local targets <const> = require "connectors.sqlite.target_table"
 
 local BATCH_MAX <const> = 1 << 30
 local ROWID <const> = { rowid = true, _rowid_ = true, oid = true }

@@ -2,7 +2,7 @@
 
 local ahead <const> = require "mycorrizal.connector.unrepeatable_source"
 local form <const> = require "mycorrizal.connector.format_detection"
-local input <const> = require "mycorrizal.io.input"
+local input <const> = require "mycorrizal.io.stdin"
 local piped <const> = require "mycorrizal.connector.piped_text"
 
 local PART <const> = "input"

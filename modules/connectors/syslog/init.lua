@@ -5,7 +5,7 @@
 
 local callers <const> = require "mycorrizal.connector.tcp_clients"
 local frames <const> = require "connectors.syslog.frames"
-local inbox <const> = require "mycorrizal.io.inbox"
+local inbox <const> = require "mycorrizal.io.udp_receiver"
 local keepers <const> = require "mycorrizal.connector.durable_accept"
 local messages <const> = require "connectors.syslog.messages"
 local task <const> = require "mycorrizal.task"

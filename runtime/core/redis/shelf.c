@@ -13,7 +13,7 @@
 #include "core/redis/long_run.h"
 #include "core/room.h"
 
-/* As in modules/redis/shelves.lua. */
+/* As in modules/redis/script_storage.lua. */
 #define SCRIPTS        "_redis-scripts"
 #define SCRIPTS_SPEC   "kind=cache hyphae=1 size=64MiB eviction=lru"
 #define FUNCTIONS      "_redis-functions"

@@ -8,7 +8,7 @@
  *     _redis-scripts     a cache:  SHA1, as 40 digits → source
  *     _redis-functions   durable:  "libraries" → of each: slice name │ slice code │ slice functions
  *
- * modules/redis/shelves.lua writes them, too. */
+ * modules/redis/script_storage.lua writes them, too. */
 #ifndef MYCO_CORE_REDIS_SHELF_H
 #define MYCO_CORE_REDIS_SHELF_H
 

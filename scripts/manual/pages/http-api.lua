@@ -38,7 +38,7 @@ local function add_call(page, call, name)
     call.by and " Accepts the [list parameters](#list-parameters)." or ""))
   local arguments <const> = {}
   for _, row in ipairs(require("mycorrizal.command.help").arguments(definition)) do arguments[row[1]] = row[2] end
-  for field_name, field in source.sorted(require("control.answer").fields(call)) do
+  for field_name, field in source.sorted(require("control.handle_call").fields(call)) do
     local doc <const> = field.doc == field_name and arguments[field_name:upper()]
     rows[#rows + 1] = { pages.code(field_name), call[1] == "GET" and "query" or "JSON body",
       field.needed and "yes" or "", page:entry(name .. " " .. field_name, doc or field.doc) }
@@ -63,7 +63,7 @@ end
 
 -- Returns the routes by their first path segment, and then by path and method.
 local function grouped_routes()
-  local calls, groups = require "control.calls", {}
+  local calls, groups = require "control.api_calls", {}
   -- No handler runs, so the routes need neither a node nor sessions.
   for add, routes in pairs { [add_call] = calls, [add_route] = require("control.routes").all({}, {}, calls) } do
     for _, route in ipairs(routes) do
@@ -82,7 +82,7 @@ return function()
   add_plain_routes(page)
   page:heading(2, "List parameters")
   page:add("Routes that return a list accept these query parameters.")
-  for name, doc in source.sorted(require("control.list").WORDS) do
+  for name, doc in source.sorted(require("control.pagination").WORDS) do
     rows[#rows + 1] = { pages.code(name), page:entry("list parameter " .. name, doc) }
   end
   page:table({ "Parameter", "Description" }, rows)

@@ -3,7 +3,7 @@
 
 local helper <const> = require "spec.support.helper"
 local post <const> = require("spec.support.post").post
-local stream <const> = require "mycorrizal.io.stream"
+local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
 

@@ -7,7 +7,7 @@ local clients <const> = require "connectors.s3.client"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
 local kills <const> = require "spec.support.kills"
-local packed <const> = require "mycorrizal.io.packed"
+local packed <const> = require "mycorrizal.io.decompress"
 local s3 <const> = require "spec.support.s3"
 local way <const> = require "spec.support.kill_way"
 

@@ -2,7 +2,7 @@
 -- everybody else for themselves. The words come checked from runtime/cli/install.c.
 
 local client <const> = require "pulse.client"
-local files <const> = require "mycorrizal.io.files"
+local files <const> = require "mycorrizal.io.directory"
 local http <const> = require "mycorrizal.io.http"
 local process <const> = require "mycorrizal.io.process"
 local uv <const> = require "luv"

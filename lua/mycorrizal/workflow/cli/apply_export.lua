@@ -9,7 +9,7 @@
 -- Both run in the client, and ask a node or a control plane by `context.client`.
 
 local access <const> = require "mycorrizal.access"
-local files <const> = require "mycorrizal.io.files"
+local files <const> = require "mycorrizal.io.directory"
 local json <const> = require "mycorrizal.json"
 
 local M <const> = {}

@@ -3,13 +3,13 @@
 -- once, and the nodes as they were a moment ago.
 
 local fleets <const> = require "mycorrizal.fleet.daemon_registry"
-local follow <const> = require "mycorrizal.follow"
-local inside <const> = require "mycorrizal.admin.inside"
+local follow <const> = require "mycorrizal.prefix_follower"
+local inside <const> = require "mycorrizal.admin.local_client"
 local loop <const> = require "mycorrizal.io.loop"
-local publications <const> = require "mycorrizal.workflow.published"
+local publications <const> = require "mycorrizal.workflow.definition.published"
 local shown <const> = require "mycorrizal.fleet.daemon_view"
 local task <const> = require "mycorrizal.task"
-local there <const> = require "mycorrizal.command.there"
+local there <const> = require "mycorrizal.command.workflow_location"
 local watcheds <const> = require "mycorrizal.fleet.live_status"
 
 local M <const> = {}
@@ -126,7 +126,7 @@ local function look(self)
     local done, message, code = open(self)
     if not done then return nil, message, code end
   end
-  local to <close> = require("pulse.targets").new(inside.new(self.node, { all = true, from = "workflow list" }))
+  local to <close> = require("pulse.node_targets").new(inside.new(self.node, { all = true, from = "workflow list" }))
   return there.find_all(to)
 end
 

@@ -1,11 +1,11 @@
 -- `mycorrizal workflow COMMAND FILE`: the words come checked from runtime/cli/workflow.c, as "run", the file, and
 -- "name=value" for each option that was given.
 
-local connections <const> = require "mycorrizal.workflow.connections"
-local declare <const> = require "mycorrizal.declare"
-local definitions <const> = require "mycorrizal.workflow.definition"
+local connections <const> = require "mycorrizal.workflow.definition.named_connections"
+local declare <const> = require "mycorrizal.apply_config"
+local definitions <const> = require "mycorrizal.workflow.definition.load"
 local json <const> = require "mycorrizal.json"
-local plans <const> = require "mycorrizal.workflow.plan"
+local plans <const> = require "mycorrizal.workflow.definition.plan"
 
 local DONE <const>, WRONG <const> = 0, 2
 

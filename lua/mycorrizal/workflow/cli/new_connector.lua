@@ -1,6 +1,6 @@
 -- `mycorrizal new connector NAME`: writes connectors/NAME, a connector that runs.
 
-local files <const> = require "mycorrizal.io.files"
+local files <const> = require "mycorrizal.io.directory"
 
 local DONE <const>, FAILED <const>, WRONG <const> = 0, 1, 2
 local ENDS <const> = { "init.lua", "check.lua" }

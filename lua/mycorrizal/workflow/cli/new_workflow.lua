@@ -2,7 +2,7 @@
 
 local catalog <const> = require "mycorrizal.workflow.catalog"
 local core <const> = require "mycorrizal.core"
-local files <const> = require "mycorrizal.io.files"
+local files <const> = require "mycorrizal.io.directory"
 local text <const> = require "mycorrizal.text"
 
 local DONE <const>, FAILED <const>, WRONG <const> = 0, 1, 2

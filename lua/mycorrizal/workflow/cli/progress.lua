@@ -3,7 +3,7 @@
 
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
-local tally <const> = require "mycorrizal.workflow.tally"
+local tally <const> = require "mycorrizal.workflow.engine.step_counters"
 local text <const> = require "mycorrizal.text"
 local tty <const> = require "mycorrizal.io.tty"
 

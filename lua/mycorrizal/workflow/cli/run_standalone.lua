@@ -1,17 +1,17 @@
 -- `mycorrizal workflow run FILE`: one workflow by itself, with a small node of its own that keeps its positions and
 -- failed records.
 
-local backs <const> = require "mycorrizal.workflow.back"
-local clock <const> = require "mycorrizal.workflow.clock"
+local backs <const> = require "mycorrizal.workflow.engine.rewind"
+local clock <const> = require "mycorrizal.workflow.supervisor.cron_schedule"
 local core <const> = require "mycorrizal.core"
-local files <const> = require "mycorrizal.io.files"
+local files <const> = require "mycorrizal.io.directory"
 local loop <const> = require "mycorrizal.io.loop"
 local myco <const> = require "mycorrizal"
-local plans <const> = require "mycorrizal.workflow.plan"
+local plans <const> = require "mycorrizal.workflow.definition.plan"
 local progress <const> = require "mycorrizal.workflow.cli.progress"
 local reload <const> = require "mycorrizal.workflow.cli.reload"
-local runs <const> = require "mycorrizal.workflow.run"
-local stores <const> = require "mycorrizal.workflow.store"
+local runs <const> = require "mycorrizal.workflow.engine.run"
+local stores <const> = require "mycorrizal.workflow.engine.state_store"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local tty <const> = require "mycorrizal.io.tty"
@@ -80,7 +80,7 @@ end
 ---@field plan myco.workflow.plan
 ---@field node myco.node
 ---@field options table
----@field places table? where it begins: of back.lua
+---@field places table? where it begins: of rewind.lua
 ---@field running myco.workflow.run?
 ---@field waiting myco.task? for its time
 ---@field stopped boolean?

@@ -6,13 +6,13 @@
 --       { from = "log", given = …, at = "postgres", expect = … },      -- where there are several
 --     }
 
-local definitions <const> = require "mycorrizal.workflow.definition"
-local flow <const> = require "mycorrizal.workflow.flow"
-local gatherings <const> = require "mycorrizal.workflow.gathering"
+local definitions <const> = require "mycorrizal.workflow.definition.load"
+local flow <const> = require "mycorrizal.workflow.engine.batch_routing"
+local gatherings <const> = require "mycorrizal.workflow.engine.aggregating_step"
 local json <const> = require "mycorrizal.json"
-local plans <const> = require "mycorrizal.workflow.plan"
+local plans <const> = require "mycorrizal.workflow.definition.plan"
 local record <const> = require "mycorrizal.record"
-local trials <const> = require "mycorrizal.workflow.trial"
+local trials <const> = require "mycorrizal.workflow.dry_run.run"
 
 local DONE <const>, FAILED <const>, WRONG <const> = 0, 1, 2
 

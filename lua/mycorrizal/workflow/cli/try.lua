@@ -2,7 +2,7 @@
 -- are shown, to whom a node tells them, too.
 
 local json <const> = require "mycorrizal.json"
-local plans <const> = require "mycorrizal.workflow.plan"
+local plans <const> = require "mycorrizal.workflow.definition.plan"
 local text <const> = require "mycorrizal.text"
 local tty <const> = require "mycorrizal.io.tty"
 
@@ -49,7 +49,7 @@ end
 function M.run(file, options)
   local plan = plans.open(file, options.connections)
   if not plan then return WRONG end
-  local trial <const> = require "mycorrizal.workflow.trial"
+  local trial <const> = require "mycorrizal.workflow.dry_run.run"
   local status, most = DONE, math.tointeger(tonumber(options.records)) or 10
   local function log(sentence) io.stderr:write(text.printable(sentence), "\n") end
   for _, step in ipairs(plan.steps) do

@@ -1,0 +1,71 @@
+-- What each request passes, whichever way it comes to a node: whether who asks may ask that, and the audit log.
+
+local audit <const> = require "mycorrizal.admin.audit"
+local rights <const> = require "mycorrizal.admin.required_rights"
+
+local M <const> = {}
+
+--- They go on until the client ends them, or hangs up.
+M.ENDLESS = { events = true, log = true, campaign = true, lock = true, tunnel = true, import = true }
+
+-- So does this command.
+local LONG <const> = { ["workflow tap"] = true }
+
+---@class myco.gate.asked who asks; a login changes `who`
+---@field who myco.who
+
+--- Before anything is looked at: who may not ask learns nothing of what there is.
+---@param node myco.node
+---@param who myco.who
+---@param request table
+---@return true?
+---@return string? message
+---@return string? code
+function M.authorize(node, who, request)
+  if request.op == "login" then return true end
+  local needs = rights.of(request)
+  local allowed, why, code = node.access:may(who)
+  for _, need in ipairs(needs or { { "admin", "manage", "" } }) do
+    if allowed then allowed, why, code = node.access:may(who, table.unpack(need)) end
+  end
+  if allowed and not needs then
+    local what = request.op == "command" and request.name or request.op == "inspect" and request.topic or request.op
+    return nil, ("unknown request '%s'"):format(tostring(what)), "ENOTSUP"
+  end
+  return allowed, why, code
+end
+
+-- What only reads is let pass without a word. What goes on for long is written down when it begins.
+local function is_noted(request)
+  return request.op == "login" or request.op ~= "complete" and rights.changes(rights.of(request))
+end
+
+--- Does what is asked, if it is allowed, and writes it down.
+---@param node myco.node
+---@param asked myco.gate.asked
+---@param request table
+---@param handle fun(): table?, string?, string?
+---@return table? reply
+---@return string? message
+---@return string? code
+function M.pass(node, asked, request, handle)
+  local log, who = node.audit, asked.who
+  local allowed, why, denied = M.authorize(node, who, request)
+  if not allowed then
+    log:add(who, request, false)
+    return nil, why, denied
+  end
+  local noted = is_noted(request)
+  local early = noted and (M.ENDLESS[request.op] or request.op == "eval" or LONG[request.name])
+  if early then log:add(who, request, true) end
+  local before = noted and not early and audit.state(node, request)
+  local reply, message, code = handle()
+  if noted and not early then
+    local after = audit.state(node, request)
+    log:add(reply and asked.who or who, request, reply ~= nil or request.op ~= "login",
+      { code = not reply and (code or "ELUA") or nil, before = before, after = after })
+  end
+  return reply, message, code
+end
+
+return M

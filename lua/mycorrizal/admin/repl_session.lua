@@ -1,0 +1,396 @@
+-- What one person types: its globals, evaluation, completion. Globals are those of the node's Lua
+-- state; what a session assigns stays its own.
+
+local belongings <const> = require "mycorrizal.session_resources"
+local core <const> = require "mycorrizal.core"
+local locals <const> = require "mycorrizal.admin.locals"
+local loop <const> = require "mycorrizal.io.loop"
+local show <const> = require "mycorrizal.pretty_print"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+---@class myco.session
+---@field env table
+---@field private given table what was in `env` at the start
+---@field private begun myco.belongings what ends with the session
+---@field private lasting table<any, true> what keep() was given
+---@field private locals myco.locals Top-level locals of earlier inputs, and `_`.
+---@field private lost table<string, true> Variables of the client's previous session.
+---@field private node myco.node
+---@field private out fun(text: string)
+---@field private keep fun(text: string) where it goes between two evaluations
+---@field private kept string
+local Session <const> = {}
+Session.__index = Session
+
+local KEPT_MAX <const> = 16384 -- bytes printed while nothing is evaluated: the last ones
+local VARIABLES_MAX <const> = 1000 -- names that are reported to the client
+
+local HELP <const> = [[
+Globals: node, mycel, cytoplasm, nodosum, hypha, myco, task, runtime
+Key-value store (a septum is a bucket):
+  mycel:septum("carts", { kind = "durable" })   create or open a septum
+  mycel.carts:put("u:7", { items = 3 })         also :get :del :count :update
+  for key, value in mycel.carts:scan("u:") do … end
+Messaging, coordination and this node:
+  cytoplasm:publish("orders.7.created", "…")    also :request :subscribe :flush
+  nodosum:leaders()  nodosum:members()  nodosum:campaign("name", { … })
+  hypha:status()  hypha:metrics()  hypha:call("host.function", …)
+In the REPL:
+  help(mycel.carts.put)  help "lock"   describe an object, function or word
+  _                                    the last result
+  :members  :hyphae --help             run a pulse command; :help lists them
+  @all CODE  @n1,n2 CODE  @leader:mycel CODE    run CODE on those nodes
+  keep(cytoplasm:subscribe("a.b", print))       keep it open after pulse exits
+Anything else that you open here is closed when pulse exits. Tab completes
+names, including septa, subjects, elections and nodes inside quotes. Incomplete
+input continues on the next line. Locals last until pulse exits. Input that
+starts with a space is not saved in the history file. Press Ctrl-D or type exit
+to leave.]]
+
+-- What help() returns: shown as it is, and a page at a time where it is long.
+local Page <const> = { __tostring = function(self) return self.text end }
+
+local function help(...)
+  local about = (...)
+  if select("#", ...) == 0 then return setmetatable({ text = HELP }, Page) end
+  return setmetatable({ text = require("mycorrizal.reference").about(about) }, Page)
+end
+
+-- ── Globals ──
+
+local function new_runtime(node)
+  return {
+    memory = function() return ("%.1f MiB"):format(loop.memory() / (1 << 20)) end,
+    lua_memory = function() return ("%.1f MiB"):format(core.memory() / (1 << 20)) end,
+    version = core.version(),
+    node = node.name,
+  }
+end
+
+local function new_print(self)
+  return function(...)
+    local parts = {}
+    for i = 1, select("#", ...) do parts[i] = tostring((select(i, ...))) end
+    self.out(table.concat(parts, "\t") .. "\n")
+  end
+end
+
+-- What goes on after the session: keep(worker, …) gives them back.
+local function new_keep(self)
+  return function(...)
+    for _, object in ipairs { ... } do
+      if type(object) == "table" then belongings.remove(object) end
+      self.lasting[object] = true
+    end
+    return ...
+  end
+end
+
+-- The host's functions: shop.recount(…) of an exposed "shop.recount".
+local function exposed(node)
+  local roots = {}
+  for _, name in ipairs(node.hypha:functions()) do
+    local at, last = roots, name:match("([^.]+)$")
+    for part in name:gmatch("([^.]+)%.") do
+      if type(at[part]) ~= "table" then at[part] = {} end
+      at = at[part]
+    end
+    if last then at[last] = function(...) return node.hypha:call(name, ...) end end
+  end
+  return roots
+end
+
+-- os, but for what would end the host.
+local function tame_os()
+  local function exit()
+    error("os.exit would stop the node; press Ctrl-D to leave pulse, or use return or error() in a script", 2)
+  end
+  return setmetatable({ exit = exit }, { __index = os })
+end
+
+local function new_env(self, node)
+  local own = {
+    os = tame_os(),
+    node = node, mycel = node.mycel, cytoplasm = node.cytoplasm, nodosum = node.nodosum, hypha = node.hypha,
+    jobs = node.jobs, traces = node.traces,
+    myco = require "mycorrizal", task = require "mycorrizal.task", runtime = new_runtime(node), show = show.value,
+    print = new_print(self), help = help, keep = new_keep(self),
+  }
+  own._G = own
+  return setmetatable(own, {
+    __index = function(_, name)
+      if self.locals[name] then return self.locals[name]() end
+      if self.lost[name] then
+        error(("the variable '%s' was lost with the previous connection; assign it again"):format(name), 2)
+      end
+      local global = _G[name]
+      if global ~= nil then return global end
+      return exposed(node)[name]
+    end,
+    __newindex = function(env, name, value)
+      self.lost[name] = nil
+      if self.locals[name] then locals.assign(self.locals, name, value) else rawset(env, name, value) end
+    end,
+  })
+end
+
+--- A session on a node.
+---@param node myco.node
+---@return myco.session
+function M.new(node)
+  local self = setmetatable(
+    { kept = "", node = node, begun = {}, lasting = setmetatable({}, { __mode = "k" }) }, Session)
+  self.keep = function(text) self.kept = (self.kept .. text):sub(-KEPT_MAX) end
+  self.out, self.locals, self.lost = self.keep, {}, {}
+  self.env = new_env(self, node)
+  self.given = {}
+  for name, value in next, self.env do self.given[name] = value end
+  return self
+end
+
+local function report(object, raised)
+  core.report(("pulse: closing %s: %s"):format(tostring(object), tostring(raised)))
+end
+
+--- Ends what was begun in it, such as subscriptions, workers and locks, and what its variables hold: nobody can reach
+--- it once the session is over. In a task.
+function Session:finish()
+  belongings.close(self.begun, report)
+  for name, value in next, self.env do
+    local is_new = value ~= self.given[name] and not self.lasting[value]
+    local meta = is_new and type(value) == "table" and getmetatable(value)
+    if type(meta) == "table" and meta.__close then
+      local ok, raised = pcall(meta.__close, value)
+      if not ok then report(name, raised) end
+    end
+  end
+end
+
+--- Whether a result is a page of help.
+---@param result any
+---@return boolean
+function Session.is_page(result)
+  return getmetatable(result) == Page
+end
+
+--- Where print() goes until the evaluation ends, which closes what this gives. What was printed since the one before,
+--- by the handler of a subscription for example, comes first.
+---@param out fun(text: string)
+---@return table closing
+function Session:print_to(out)
+  if self.kept ~= "" then out(self.kept) end
+  self.kept, self.out = "", out
+  return setmetatable({}, { __close = function()
+    if self.out == out then self.out = self.keep end
+  end })
+end
+
+-- ── Evaluation ──
+
+-- Returns a chunk and its arguments.
+local function compile(self, request)
+  local code, name = request.code, type(request.name) == "string" and "@" .. request.name or "=pulse"
+  local arguments = type(request.arguments) == "table" and request.arguments or nil
+  if arguments then rawset(self.env, "arg", table.move(arguments, 1, #arguments, 1, { [0] = request.name })) end
+  local expression = load("return " .. code, name, "t", self.env)
+  if expression then return expression, arguments end
+  local chunk, message = load(code, name, "t", self.env)
+  if not chunk then return nil, message end
+  local keeping = request.conversation and locals.compile(code, name, self.env)
+  if not keeping then return chunk, arguments end
+  return keeping, { function(candidates) locals.keep(self.locals, self.env, candidates) end }
+end
+
+local function mark_lost(self, names)
+  for _, name in ipairs(type(names) == "table" and names or {}) do
+    if type(name) == "string" then self.lost[name] = true end
+  end
+end
+
+--- Evaluates an expression or statements, in the running task, which is the session's from now on. What it raises is
+--- raised.
+---@param request { code: string, name: string?, arguments: string[]?, conversation: boolean?, lost: string[]? }
+---@return table? results as table.pack
+---@return string? message
+---@return string? code
+function Session:eval(request)
+  mark_lost(self, request.lost)
+  local chunk, arguments = compile(self, request)
+  if not chunk then return nil, arguments --[[@as string]], "ELUA" end
+  task.current().owner = self.begun
+  belongings.enter(self.begun)
+  local results = table.pack(chunk(table.unpack(arguments --[[@as table?]] or {})))
+  local last = results[1]
+  if request.conversation and results.n > 0 and not self.is_page(last) then
+    locals.keep(self.locals, self.env, { _ = function() return last end })
+  end
+  return results
+end
+
+--- Returns the names of the session's variables, including those that were lost with an earlier connection.
+---@return string[]
+function Session:variables()
+  local names, seen = {}, {}
+  for _, variables in ipairs { self.locals, self.lost, self.env } do
+    for name in next, variables do
+      if #names == VARIABLES_MAX then return names end
+      if type(name) == "string" and self.given[name] == nil and not seen[name] then
+        names[#names + 1], seen[name] = name, true
+      end
+    end
+  end
+  return names
+end
+
+--- Returns the failure if the results are `nil, message, code`. The code is optional, as in Lua's own library.
+---@param results table as table.pack
+---@return { message: string, code: string }?
+function M.failure(results)
+  if results[1] ~= nil or type(results[2]) ~= "string" then return nil end
+  return { message = results[2], code = type(results[3]) == "string" and results[3] or "ELUA" }
+end
+
+--- Describes a raised value. A plain table is shown with its fields.
+---@param raised any
+---@return string
+function M.error_text(raised)
+  return type(raised) == "table" and not getmetatable(raised) and show.value(raised) or tostring(raised)
+end
+
+-- mycel.carts.get("u:7") lacks what it is called on. In a task: mycel.carts may have to be opened.
+local function wrong_point(env, code)
+  for path, name in code:gmatch("([%a_][%w_.]*)%.([%a_][%w_]*)%s*[%(\"'{]") do
+    local object = env
+    for part in path:gmatch("[^.]+") do object = type(object) == "table" and object[part] or nil end
+    local method = type(object) == "table" and object[name]
+    if type(method) == "function" and debug.getlocal(method, 1) == "self" then return path, name end
+  end
+end
+
+--- What was perhaps meant by code that failed; nil: nothing is known to be. It looks at objects of whoever typed, and
+--- these may raise.
+---@param session myco.session
+---@param code string
+---@return string?
+function M.hint(session, code)
+  local done, path, name = pcall(wrong_point, session.env, code)
+  return done and path and ("call the method with a colon: %s:%s"):format(path, name) or nil
+end
+
+--- The part of a traceback that is of the code that was typed, and of what it called; nil when that is only itself.
+---@param traceback string?
+---@return string?
+function M.traceback(traceback)
+  local lines, own = {}, 0
+  for line in ((traceback or ""):match("\nstack traceback:\n(.*)$") or ""):gmatch("[^\n]+") do
+    if line:find("in method 'eval'", 1, true) then break end
+    own = own + (line:match("^%s*%[C%]") and 0 or 1)
+    lines[#lines + 1] = line:gsub("%S*/lua/mycorrizal/", "mycorrizal/"):gsub("in local 'chunk'", "in main chunk")
+  end
+  return own > 1 and table.concat(lines, "\n") or nil
+end
+
+-- ── Completion ──
+
+local function add_names(names, from)
+  if type(from) ~= "table" then return end
+  for name in next, from do
+    if type(name) == "string" and name:match("^[%a_][%w_]*$") then names[name] = true end
+  end
+end
+
+local function names_of(object)
+  local names = {}
+  add_names(names, object)
+  local meta = type(object) == "string" and { __index = string } or type(object) == "table" and getmetatable(object)
+  if type(meta) == "table" then
+    if type(meta.__index) == "table" then add_names(names, meta.__index) end
+    for _, name in ipairs(meta.__names and meta.__names(object) or {}) do add_names(names, { [name] = true }) end
+  end
+  return names
+end
+
+local KEYWORDS <const> = [[and break do else elseif end false for function goto if in local nil not or repeat return
+  then true until while]]
+
+local function fitting(names, partial)
+  local found = {}
+  for name in pairs(names) do
+    if name:sub(1, #partial) == partial then found[#found + 1] = name end
+  end
+  table.sort(found)
+  return found
+end
+
+local function global_names(self)
+  local names = {}
+  add_names(names, self.env)
+  add_names(names, self.locals)
+  add_names(names, _G)
+  add_names(names, exposed(self.node))
+  for word in KEYWORDS:gmatch("%a+") do names[word] = true end
+  return names
+end
+
+-- The object that a path of names stands for; nothing is called but the lookup of septa by name.
+local function follow(env, path)
+  local object = env
+  for name in path:gmatch("[%a_][%w_]*") do
+    local kind = type(object)
+    if kind ~= "table" and kind ~= "string" then return nil end
+    object = object[name]
+  end
+  return object
+end
+
+-- What stands in quotes is mostly a name of the cluster. Others chose it: one that would end the quotes is not offered.
+local NAMED <const> = { septa = "name", subscriptions = "subject", leaders = "subsystem", members = "name" }
+
+local function cluster_names(node)
+  local names = {}
+  for topic, field in pairs(NAMED) do
+    for _, row in ipairs(node:inspect(topic) or {}) do
+      if not row[field]:find("^_") and not row[field]:find("[%c\"'\\]") then names[row[field]] = true end
+    end
+  end
+  return names
+end
+
+-- What stands after a quote that is still open.
+local function open_string(text)
+  local quote, start = nil, 1
+  for at, char in text:gmatch("()([\"'])") do
+    if not quote then
+      quote, start = char, at + 1
+    elseif char == quote then
+      quote = nil
+    end
+  end
+  return quote and text:sub(start)
+end
+
+--- Names that continue the end of `text`: where they start in it, and what they are.
+---@param text string up to the cursor
+---@return integer start
+---@return string[] names
+function Session:complete(text)
+  local quoted = open_string(text)
+  if quoted then return #text - #quoted + 1, fitting(cluster_names(self.node), quoted) end
+  local start, path = text:match("()([%a_][%w_.:]*)$")
+  if not start then return #text + 1, {} end
+  local owner, separator, partial = path:match("^(.*)([.:])([%w_]*)$")
+  local object = owner and follow(self.env, owner)
+  local names = owner and names_of(object) or global_names(self)
+  partial = partial or path
+  local found = {}
+  for name in pairs(names) do
+    local fits = name:sub(1, #partial) == partial and (partial ~= "" or name:sub(1, 1) ~= "_")
+    if fits and (separator ~= ":" or type(object[name]) == "function") then found[#found + 1] = name end
+  end
+  table.sort(found)
+  return #text - #partial + 1, found
+end
+
+return M

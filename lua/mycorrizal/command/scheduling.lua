@@ -1,0 +1,216 @@
+-- Commands about what is kept for later: delayed messages, schedules, jobs.
+
+local loop <const> = require "mycorrizal.io.loop"
+local replace <const> = require "mycorrizal.command.overwrite_rights"
+local text <const> = require "mycorrizal.text"
+
+local FENCE <const> = require("mycorrizal.command.flags").fence
+local JSON <const> = require("mycorrizal.command.flags").json
+
+-- ── Shown ──
+
+-- To the nearest unit: what is due in two hours is not due "in 1h" a moment later.
+local function from_now(ms, now_ms)
+  if not ms or ms == 0 then return "-" end
+  local away = math.abs(ms - now_ms)
+  local half = away >= 3570000 and 1800000 or away >= 59500 and 30000 or 500
+  return (ms < now_ms and "%s ago" or "in %s"):format(text.show_duration(away + half))
+end
+
+-- Rows for people: `row` makes one of an item.
+local function shown(list, columns, row)
+  local rows, now_ms = {}, loop.wall_ms() // 1
+  for i, item in ipairs(list) do rows[i] = row(item, now_ms) end
+  return { value = list, rows = rows, columns = columns }
+end
+
+-- What a method returned, when nothing is to be said but that it was done.
+local function done(ok, message, code)
+  if ok then return { value = { done = true }, text = "" } end
+  if code == "ENOTFOUND" then return { missing = message } end
+  return nil, message, code
+end
+
+-- ── Delayed messages ──
+
+local function delayed(context)
+  local list, message, code = context.node.cytoplasm:delayed()
+  if not list then return nil, message, code end
+  return shown(list, { "id", "subject", "due", "size" }, function(item, now_ms)
+    return { id = item.id, subject = item.subject, due = from_now(item.due_ms, now_ms), size = item.size }
+  end)
+end
+
+local function cancel_delayed(context, args)
+  return done(context.node.cytoplasm:cancel(args.id))
+end
+
+-- ── Schedules ──
+
+local function crons(context)
+  local list, message, code = context.node.cytoplasm:crons()
+  if not list then return nil, message, code end
+  return shown(list, { "name", "schedule", "subject", "next", "last", "fired", "skipped" }, function(item, now_ms)
+    return {
+      name = item.id, schedule = item.line, subject = item.subject, fired = item.fired, skipped = item.skipped,
+      next = item.paused and "paused" or from_now(item.due_ms, now_ms), last = from_now(item.last_ms, now_ms),
+    }
+  end)
+end
+
+local function add_cron(context, args, flags)
+  local allowed, message, code = replace.may(context, "manage", args.name, true)
+  if not allowed then return nil, message, code end
+  local options = { data = flags.data, missed = flags.missed, fence = flags.fence }
+  if not flags.job then return done(context.node.cytoplasm:cron(args.name, args.line, args.subject, options)) end
+  allowed, message, code = context.may("cytoplasm", "write", args.subject)
+  if not allowed then return nil, message, code end
+  return done(context.node.jobs:cron(args.name, args.line, args.subject, options))
+end
+
+local function change_cron(verb)
+  return function(context, args)
+    local schedule = context.node.cytoplasm:cron(args.name)
+    return done(schedule[verb](schedule))
+  end
+end
+
+-- ── Jobs ──
+
+local function queues(context)
+  local list, message, code = context.node.jobs:queues()
+  if not list then return nil, message, code end
+  return { value = list, columns = { "queue", "waiting", "running", "dead" } }
+end
+
+local function jobs(context, args, flags)
+  local list, message, code = context.node.jobs:list(args.queue, flags.state)
+  if not list then return nil, message, code end
+  local columns = { "queue", "id", "state", "due", "priority", "attempts", "progress", "node", "note" }
+  return shown(list, columns, function(item, now_ms)
+    local row = { due = from_now(item.due_ms, now_ms), progress = item.progress .. "%" }
+    for _, column in ipairs(columns) do row[column] = row[column] or item[column] end
+    if item.state == "waiting" and item.due_ms <= now_ms then row.due = "now" end
+    if item.state ~= "running" then row.node, row.progress = "-", "-" end
+    return row
+  end)
+end
+
+local function push(context, args, flags)
+  local id, pushed, code = context.node.jobs:push(args.queue, args.data, flags)
+  if not id then return nil, pushed, code end
+  if not pushed then return { missing = ("job %s already exists"):format(id) } end
+  return { value = { id = id }, text = id .. "\n" }
+end
+
+local function cancel_job(context, args)
+  return done(context.node.jobs:cancel(args.queue, args.id))
+end
+
+-- One job, or all that are dead.
+local function retry(context, args)
+  if args.id then return done(context.node.jobs:retry(args.queue, args.id)) end
+  local list, message, code = context.node.jobs:list(args.queue, "dead")
+  if not list then return nil, message, code end
+  local count = 0
+  for _, item in ipairs(list) do
+    local ok
+    ok, message, code = context.node.jobs:retry(args.queue, item.id)
+    if not ok and code ~= "ENOTFOUND" then return nil, message, code end
+    count = count + (ok and 1 or 0)
+  end
+  return { value = { retried = count }, text = ("queued %d jobs for retry\n"):format(count) }
+end
+
+local SCHEDULE <const> = { { "name", names = "schedules" } }
+
+---@type myco.command[]
+return {
+  {
+    name = "delayed", summary = "Lists the delayed messages, in the order in which they are due.",
+    doc = "Create a delayed message with `pulse pub --delay`.", args = {}, flags = { json = JSON }, run = delayed,
+  },
+  {
+    name = "delayed cancel", summary = "Cancels a delayed message.",
+    args = { { "id", "ID of the delayed message." } },
+    flags = { json = JSON }, missing = "the message was already published or does not exist",
+    run = cancel_delayed,
+  },
+  {
+    name = "cron list", summary = "Lists the cron schedules, in the order in which they are due.", args = {},
+    flags = { json = JSON }, run = crons,
+  },
+  {
+    name = "cron add", summary = "Creates a schedule that publishes messages at set times.",
+    doc = "An existing schedule with the same name is replaced.",
+    args = {
+      { "name", "Name of the schedule." },
+      {
+        "line",
+        "Cron expression and optional time zone (default: UTC), such as '30 3 * * mon-fri Europe/Berlin' or @daily.",
+      },
+      { "subject" },
+    },
+    flags = {
+      job = { false, "Push a job to the queue that SUBJECT names, instead of publishing a message." },
+      json = JSON, fence = FENCE, data = { "DATA", "Data of each published message." },
+      missed = {
+        "once|skip|all",
+        "How to handle runs that were missed during an outage: fire once, skip them, or fire all. (default: once)",
+      },
+    },
+    run = add_cron,
+  },
+  {
+    name = "cron pause", summary = "Pauses a schedule until it is resumed.",
+    args = SCHEDULE, flags = { json = JSON }, missing = "the schedule does not exist", run = change_cron("pause"),
+  },
+  {
+    name = "cron resume", summary = "Resumes a paused schedule from its next scheduled time.",
+    args = SCHEDULE, flags = { json = JSON }, missing = "the schedule does not exist", run = change_cron("resume"),
+  },
+  {
+    name = "cron fire", summary = "Publishes a schedule's message now, in addition to its scheduled times.",
+    args = SCHEDULE, flags = { json = JSON }, missing = "the schedule does not exist", run = change_cron("fire"),
+  },
+  {
+    name = "cron remove", summary = "Deletes a schedule.",
+    args = SCHEDULE, flags = { json = JSON }, missing = "the schedule does not exist", run = change_cron("remove"),
+  },
+  {
+    name = "jobs", summary = "Lists the job queues, with counts of waiting, running and dead jobs.",
+    args = {}, flags = { json = JSON }, run = queues,
+  },
+  {
+    name = "jobs list", summary = "Lists up to 1,000 jobs of one queue or of all queues.",
+    args = { { "queue", optional = true } },
+    flags = { json = JSON, state = { "waiting|running|dead", "List only jobs in this state." } }, run = jobs,
+  },
+  {
+    name = "jobs push", summary = "Adds a job to a queue and prints its ID.",
+    args = { { "queue" }, { "data", "Data of the job." } },
+    flags = {
+      json = JSON, fence = FENCE,
+      priority = { "N", "Priority of the job. Higher priorities run first. (default: 0)", integer = true },
+      delay = { "TIME", "Do not run the job until this duration has passed.", duration = true },
+      unique = { "ID", "ID of the job. The job is not added if one with this ID exists." },
+      retries = { "N", "Number of retries after the first attempt. (default: 5)", integer = true },
+      timeout = {
+        "TIME",
+        "Fail an attempt if its worker sends no progress report for this duration. (default: 60s)", duration = true,
+      },
+    },
+    missing = "a job with this ID already exists", run = push,
+  },
+  {
+    name = "jobs cancel", summary = "Cancels a job, even if it is running.",
+    args = { { "queue" }, { "id", "ID of the job." } },
+    flags = { json = JSON }, missing = "the job does not exist", run = cancel_job,
+  },
+  {
+    name = "jobs retry", summary = "Retries one dead job, or all dead jobs of a queue.",
+    args = { { "queue" }, { "id", "ID of the job. (default: all dead jobs)", optional = true } },
+    flags = { json = JSON }, missing = "the job does not exist",
+    run = retry,
+  },
+}

@@ -1,0 +1,84 @@
+-- Having a node try a workflow: which one, what it may reach there, and how that is shown.
+
+local publications <const> = require "mycorrizal.workflow.definition.published"
+local tries <const> = require "mycorrizal.workflow.dry_run.requests"
+local try_text <const> = require("mycorrizal.workflow.cli.try").text
+
+local M <const> = {}
+
+local SIZE_MAX <const> = 16 * 1024 -- of a record, after each step
+
+--- How a workflow of a node is; nil: it has none of this name.
+---@param node myco.node
+---@param name string
+---@return table?
+function M.status_of(node, name)
+  for _, status in ipairs(node.workflows and node.workflows:list() or {}) do
+    if status.name == name then return status end
+  end
+end
+
+local function of_file(path)
+  local file <close>, message = io.open(path, "rb")
+  local source = file and file:read "a"
+  if not source then return nil, message or path .. ": cannot read the file", "ENOTFOUND" end
+  return { file = path, source = source, folder = path:match "^(.*)/[^/]*$" or "." }
+end
+
+--- What is to be tried: a text, a workflow of this node's configuration, or one that was published.
+---@param node myco.node
+---@param wanted string
+---@return table? told
+---@return string? message
+---@return string? code
+function M.find(node, wanted)
+  if wanted:find("\n", 1, true) then
+    local file, source = wanted:match "^([^\n/]+%.%a+)\n(.*)$"
+    return { file = file or "workflow.lua", source = source or wanted }
+  end
+  local status = M.status_of(node, wanted)
+  if status and not status.version then return of_file(status.file) end
+  local published, message, code = publications.open(node)
+  if not published then return nil, message, code end
+  local found
+  found, message, code = published:get(wanted)
+  if not found then return nil, message, code end
+  if found.on and not node.modules.daemon then return nil, wanted .. " runs only on daemons", "ENOTFOUND" end
+  return { file = found.file, source = found.source }
+end
+
+-- Whoever may have it run here reads there what those do that run.
+local function reach(node, told)
+  if not node.workflows then
+    told.connections = {}
+  else
+    told.connections, told.reach = node.workflows:reach()
+  end
+  if told.folder then
+    told.reach = nil -- its owner has it here
+  elseif not told.reach then
+    return nil, ("node %s is not configured to run or test published workflows; to allow it, set workflows = { "
+      .. 'published = "connections" } in its configuration'):format(node.name), "ENOTSUP"
+  end
+  return true
+end
+
+--- Tries it: a command's result.
+---@param node myco.node
+---@param told table of find(), with what else requests.lua is told
+---@return table?
+---@return string? message
+---@return string? code
+function M.run(node, told)
+  told.size_max = SIZE_MAX
+  local done, answer, message, code = true, nil, nil, nil
+  if not told.given then done, message, code = reach(node, told) end
+  if done then answer, message, code = tries.of(node):run(told) end
+  if not answer then return nil, message, code end
+  local lines = {}
+  for i, seen in ipairs(answer.records) do lines[i] = try_text(seen) end
+  table.move(answer.messages, 1, #answer.messages, #lines + 1, lines)
+  return { value = answer, text = table.concat(lines, "\n") .. "\n" }
+end
+
+return M

@@ -1,0 +1,156 @@
+-- Commands that show real records: of a workflow that runs, and of one that is tried.
+
+local definitions <const> = require "mycorrizal.workflow.definition.load"
+local fleets <const> = require "mycorrizal.fleet.daemon_registry"
+local loop <const> = require "mycorrizal.io.loop"
+local task <const> = require "mycorrizal.task"
+local there <const> = require "mycorrizal.command.workflow_location"
+local tried <const> = require "mycorrizal.command.workflow_dry_run"
+local try_text <const> = require("mycorrizal.workflow.cli.try").text
+
+local JSON <const> = require("mycorrizal.command.flags").json
+local RECORDS <const>, RECORDS_MAX <const> = 10, 100
+local NUMBERS_EVERY_MS <const> = 1000
+
+-- ── Those that pass ──
+
+-- The name of a step, which may be given by its number.
+local function find_step(status, wanted)
+  local names = {}
+  for i, step in ipairs(status.steps) do
+    if wanted == step.name or tonumber(wanted) == i then return step.name end
+    names[i] = step.name
+  end
+  return nil, ("workflow %s has no step '%s'; its steps are %s"):format(status.name, wanted, table.concat(names, ", ")),
+    "EINVAL"
+end
+
+-- A record before and after one step; nil: it did not come there.
+local function at_step(seen, step)
+  for i, sight in ipairs(seen.steps) do
+    if sight.step == step then
+      local steps = { seen.steps[i - 1] or sight, i > 1 and sight or nil }
+      return { source = seen.source, record = seen.record, steps = steps }
+    end
+  end
+end
+
+-- How far each step is, as long as it is here.
+local function numbers(node, name)
+  local status = tried.status_of(node, name)
+  return status and { numbers = { state = status.state, steps = status.steps, connections = status.connections } }
+end
+
+local function tap(context, args, flags)
+  local node, name = context.node, args.name
+  local status = tried.status_of(node, name)
+  if not status then return { missing = ("workflow %s does not exist"):format(name) } end
+  local step, message, code
+  if flags.step then
+    step, message, code = find_step(status, flags.step)
+    if not step then return nil, message, code end
+  end
+  local left, wake = flags.records or math.huge, nil
+  local looking <close>, why, which = node.workflows:show_records(name, function(seen)
+    seen = step and at_step(seen, step) or not step and seen or nil
+    if not seen or left == 0 then return end
+    left = left - 1
+    context.emit(seen)
+    if left == 0 and wake then wake() end
+  end)
+  if not looking then return nil, why, which end
+  while left > 0 do
+    local now = numbers(node, name)
+    if not now then return { missing = name .. " is no longer running on this node" } end
+    if flags.numbers then context.emit(now) end
+    task.await(function(callback)
+      wake = callback
+      loop.after(NUMBERS_EVERY_MS, callback)
+      return true
+    end)
+  end
+  return { items = true }
+end
+
+local function tap_text(item)
+  if not item.numbers then return try_text(item) end
+  local words = {}
+  for i, step in ipairs(item.numbers.steps) do words[i] = ("%s %d"):format(step.name, step.sent) end
+  return ("%s: %s"):format(item.numbers.state, table.concat(words, ", "))
+end
+
+-- ── Those that are tried ──
+
+local function try(context, args, flags)
+  local told, message, code = tried.find(context.node, args.path)
+  if not told then return code == "ENOTFOUND" and { missing = message } or nil, message, code end
+  told.given = flags.given
+  told.records = math.max(1, math.min(flags.records or RECORDS, RECORDS_MAX))
+  return tried.run(context.node, told)
+end
+
+-- A text that says by labels for which daemons it is, one of those tries.
+local function try_here_or_there(context, args, flags)
+  local file, source = args.path:match "^([^\n/]+%.%a+)\n(.*)$"
+  if not flags.daemon and not flags.given and source and not context.node.modules.daemon then
+    local definition = definitions.parse(file, source)
+    local labels = definition and definition.content.on
+    local fleet, message, code = nil, nil, nil
+    if type(labels) == "table" then fleet, message, code = fleets.open(context.node) end
+    if message then return nil, message, code end
+    flags.daemon = fleet and fleet:nearest(labels)
+    if fleet and not flags.daemon then
+      return nil, "cannot test the workflow: no daemon has the labels that it requires", "EUNAVAILABLE"
+    end
+  end
+  return there.or_daemon("workflow try", try)(context, args, flags)
+end
+
+-- By the first node that may: the one that is asked, or another.
+local function try_somewhere(context, args, flags)
+  if not args.path:find("\n", 1, true) then
+    return there.run "workflow try" (context, args, flags)
+  end
+  local request = { name = "workflow try", args = args, flags = flags, limit = 75 }
+  local result, message, code = there.ask(context.client, request)
+  if code ~= "ENOTSUP" then return result, message, code end
+  local to <close> = require("pulse.node_targets").new(context.client)
+  for _, member in ipairs(to:find "all" or {}) do
+    local client = not member.self and to:connect(member)
+    local why, which
+    if client then result, why, which = there.ask(client, request) end
+    if client and which ~= "ENOTSUP" then return result, why, which end
+  end
+  return nil, message, code
+end
+
+---@type myco.command[]
+return {
+  {
+    name = "workflow tap", summary = "Shows a live sample of a workflow's records after each step.",
+    doc = "The command shows at most ten records per second, and does not slow "
+      .. "down the workflow. Press Ctrl-C to stop.",
+    args = { { "name", names = "workflows" } },
+    flags = {
+      json = { false, "Print one JSON object per line." },
+      records = { "N", "Exit after this many records.", integer = true },
+      step = { "STEP", "Show records only before and after this step, given by name or number." },
+      daemon = there.DAEMON, numbers = { false, "Also print the record count of each step, once per second." },
+    },
+    missing = "the workflow does not exist", limit = 0,
+    client = there.run("workflow tap", tap_text, 0),
+    run = there.or_daemon("workflow tap", tap),
+  },
+  {
+    name = "workflow try", summary = "Tests a workflow on real records, without writing anything.",
+    doc = "The command shows each record before and after each step. The test runs where the workflow would run. It "
+      .. "reads the sources from the beginning, and does not change their stored positions.",
+    args = { { "path", "Name of a workflow, or a workflow definition file.", names = "workflows", definition = true } },
+    flags = {
+      json = JSON, records = { "N", "Number of records to read from each source. (default: 10)", integer = true },
+      daemon = there.DAEMON,
+      given = { "FILE", "Read test records from this JSON Lines file instead of from the sources.", lines = true },
+    },
+    missing = "the workflow does not exist", limit = 75, client = try_somewhere, run = try_here_or_there,
+  },
+}

@@ -1,0 +1,58 @@
+-- Passes on what workflows of this daemon ask of its cluster (cluster_sources.lua), while the link stands.
+
+local far <const> = require "mycorrizal.daemon.cluster_sources"
+local json <const> = require "mycorrizal.json"
+local msgpack <const> = require "mycorrizal.msgpack"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+local API <const> = "/api/v1/daemons"
+local ANSWER <const>, ANSWER_MAX <const> = "60s", 10 << 20
+
+local function escape(name)
+  return (name:gsub("[^%w._/-]", function(char) return ("%%%02X"):format(char:byte()) end))
+end
+
+---@param link myco.daemon.link
+---@param asked { part: string, what: table }
+---@return any
+---@return string? message
+---@return string? code
+local function pass(link, asked)
+  if link.state ~= "connected" then return nil, "the daemon is not connected to the control plane", "ENOTCONN" end
+  local ticket, message, code = link:ticket()
+  if not ticket then return nil, message, code end
+  local session
+  session, message, code = link:dial(false)
+  if not session then return nil, message, code end
+  local _ <close> = setmetatable({}, { __close = function() session:close() end })
+  if session.allow then session:allow(ANSWER_MAX) end
+  local response
+  response, message, code = task.deadline(ANSWER, session.request, session, "POST",
+    ("%s/%s/reads/%s"):format(API, link.node.name, escape(asked.part)), msgpack.pack(asked.what),
+    { Authorization = "Bearer " .. ticket, ["Content-Type"] = "application/msgpack" })
+  if not response then return nil, message, code end
+  if response.status == 200 then return (msgpack.unpack(response.body)) end
+  local problem <const> = json.decode(response.body)
+  if type(problem) == "table" and problem.detail then return nil, problem.detail, problem.code end
+  return nil, ("the control plane returned HTTP status %d"):format(response.status), "EPROTO"
+end
+
+--- Begins to.
+---@param link myco.daemon.link whose node is ready
+---@return myco.subscription?
+---@return string? message
+---@return string? code
+function M.start(link)
+  return link.node.cytoplasm:subscribe(far.SUBJECT, function(msg)
+    task.start(function() -- others need not wait for one that waits for messages
+      local value, message, code = pass(link, msg.data)
+      msg:respond(value == nil and { message = message or "the control plane returned an empty response",
+        code = code or "EPROTO" }
+        or { value = value })
+    end)
+  end)
+end
+
+return M

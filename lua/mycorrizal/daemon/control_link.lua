@@ -1,0 +1,381 @@
+-- The daemon's half of its link to a control plane. What it is told lies in its own cluster of one, so that it goes on
+-- without the network, and after a restart.
+
+local answers <const> = require "mycorrizal.daemon.remote_commands"
+local core <const> = require "mycorrizal.core"
+local credentials <const> = require "mycorrizal.daemon.credential"
+local failures <const> = require "mycorrizal.daemon.failed_record_handover"
+local forwarders <const> = require "mycorrizal.daemon.forward_records"
+local http <const> = require "mycorrizal.io.http"
+local json <const> = require "mycorrizal.json"
+local lines <const> = require "mycorrizal.daemon.websocket"
+local loop <const> = require "mycorrizal.io.loop"
+local logs <const> = require "mycorrizal.daemon.log"
+local msgpack <const> = require "mycorrizal.msgpack"
+local publications <const> = require "mycorrizal.workflow.definition.published"
+local receipts <const> = require "mycorrizal.daemon.position_handover"
+local reads <const> = require "mycorrizal.daemon.cluster_read_relay"
+local recalls <const> = require "mycorrizal.daemon.definition_recovery"
+local status <const> = require "mycorrizal.daemon.status_report"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+local API <const> = "/api/v1/daemons"
+local ANSWER <const> = "60s"
+local FORMER <const> = 32 -- tickets that are kept
+local SETTLING_MS <const> = 5000
+local PAUSE_S <const>, PAUSE_MAX_S <const> = 1, 60
+
+---@class myco.daemon.link
+---@field state "joining"|"connected"|"away"|"refused"
+---@field message string? why
+---@field node myco.node
+---@field private options { control: string, token: string, ca: string }
+---@field own myco.septum what only this daemon knows
+---@field private forwarder myco.daemon.forwarder?
+---@field private reads myco.subscription? what workflows ask of the cluster
+---@field private log myco.daemon.log?
+---@field private answers myco.daemon.answers
+---@field private left_ms number when it was connected last
+---@field private waiting fun()[] for the link to stand
+---@field private published myco.workflow.published
+---@field private urls string[] of control nodes, the one that is called first
+---@field private receipts myco.daemon.receipts
+---@field private failures myco.daemon.failures
+---@field private session myco.daemon.line|myco.http.session|nil
+---@field private is_line boolean? it is one, by which all goes
+---@field private is_mute boolean? a line stood, but nothing came back
+---@field private packs boolean? the control node reads MessagePack
+---@field private told_ms number when it was told something else to run
+---@field private known string? digest of what it was told last
+---@field private is_fresh boolean? the connection is new
+---@field private is_refused boolean? the control plane said no
+---@field private task myco.task
+local Link <const> = {}
+Link.__index = Link
+
+local function enter(self, state, message)
+  if self.state == state and self.message == message then return end
+  if self.state == "connected" then self.left_ms = loop.now_ms() end
+  self.state, self.message = state, message
+  if state == "connected" then
+    local waiting = self.waiting
+    self.waiting = {}
+    for _, callback in ipairs(waiting) do callback(true) end
+  end
+  local say = state == "connected" and core.note or core.warned
+  say("daemon", message and ("%s: %s"):format(state, message) or state)
+end
+
+-- ── Asking ──
+
+local function hang_up(self)
+  if self.session then self.session:close() end
+  self.session = nil
+end
+
+local function ca_of(self) return self.options.ca ~= "" and self.options.ca or nil end
+
+--- A way to the control node that the link has; close it when it is not needed.
+---@param is_urgent boolean else it gives way to all that is
+---@return myco.daemon.session?
+---@return string? message
+---@return string? code
+function Link:dial(is_urgent)
+  local session <const> = self.session ---@type any
+  if not session then return nil, "the daemon is not connected to the control plane", "ENOTCONN" end
+  if self.is_line then return session:lane(is_urgent) end
+  return http.dial(self.urls[1], ca_of(self))
+end
+
+-- One line for everything. A control node of the version before has none, and some proxies let none through: then
+-- requests go one by one.
+local function connect(self)
+  local url <const>, ca <const>, is_mute <const> = self.urls[1], ca_of(self), self.is_mute
+  local session, message, code, is_there
+  self.is_fresh, self.is_mute, self.packs = true, false, false
+  if not is_mute then
+    local credential <const> = self:ticket() or self.options.token
+    session, message, code, is_there = lines.open(url, ("%s/%s/link"):format(API, self.node.name), credential, ca)
+  end
+  self.is_line = session ~= nil
+  if not session and (is_mute or is_there) then session, message, code = http.dial(url, ca) end
+  self.session = session
+  return session, message, code
+end
+
+local function ask(self, path, body, ticket)
+  self.is_refused = false
+  if not self.session then
+    local session, message, code = connect(self)
+    if not session then return nil, message, code end
+  end
+  local fields = ticket and { Authorization = "Bearer " .. ticket } or nil
+  local response, message, code = task.deadline(ANSWER, self.session.request, self.session, "POST", API .. path,
+    (self.packs and msgpack.pack or json.encode)(body), fields)
+  if not response then
+    self.is_mute = self.is_line and code == "ETIMEDOUT" and not self.session.has_heard
+    return nil, message, code
+  end
+  local answer = json.decode(response.body)
+  if type(answer) ~= "table" then
+    return nil, ("the control plane returned HTTP status %d"):format(response.status), "EPROTO"
+  end
+  self.is_refused = response.status >= 400 and response.status < 500
+  self.packs = self.packs or answer.packs == true
+  if response.status ~= 200 then return nil, answer.detail or answer.title, answer.code end
+  return answer
+end
+
+-- ── Who this is ──
+
+--- What it shows to be let in.
+---@return string?
+---@return string? message
+---@return string? code
+function Link:ticket()
+  local identity, message, code = self.own:get "identity"
+  if identity then return identity.ticket end
+  return nil, code and message or "the daemon has not joined the control plane yet", code or "EDENIED"
+end
+
+--- Waits until the link stands; for how many milliseconds it had not.
+---@return number
+function Link:wait()
+  if self.state == "connected" then return 0 end
+  task.await(function(callback)
+    self.waiting[#self.waiting + 1] = callback
+    return true
+  end)
+  return loop.now_ms() - self.left_ms
+end
+
+-- With those before it: a control plane that came back from a backup knows one of these.
+local function keep_ticket(self, given)
+  local identity, message, code = self.own:get "identity"
+  if not identity and code then return nil, message, code end
+  local is_same = identity and identity.name == self.node.name
+  local former = is_same and identity.former or {}
+  if is_same then table.insert(former, 1, identity.ticket) end
+  former[FORMER + 1] = nil
+  local renews_ms = given.lasts_ms and credentials.renews_ms(math.floor(loop.wall_ms()), given.lasts_ms)
+  return self.own:put("identity", {
+    name = self.node.name, ticket = given.ticket, former = former, renews_ms = renews_ms or nil,
+  })
+end
+
+-- Asks by a ticket; when that is refused since somebody showed another one, by those before it.
+local function ask_by(self, path, body, ticket)
+  local answer, message, code = ask(self, path, body, ticket)
+  if answer or code ~= "EFENCED" then return answer, message, code end
+  local identity = self.own:get "identity"
+  for _, former in ipairs(identity and identity.former or {}) do
+    local found, _, refusal = ask(self, path, body, former)
+    if found then return found end
+    if refusal ~= "EFENCED" then break end
+  end
+  self.is_refused = true
+  return nil, message, code
+end
+
+-- A folder that was copied is somebody else's under another name, and joins anew.
+---@return string? ticket
+---@return any is_due it ends soon; or a message
+---@return string? code
+local function ticket_of(self)
+  local identity, message, code = self.own:get "identity"
+  if identity and identity.name == self.node.name then
+    return identity.ticket, identity.renews_ms ~= nil and loop.wall_ms() >= identity.renews_ms
+  end
+  if not identity and code then return nil, message, code end
+  if self.options.token == "" then
+    return nil, "this daemon has not joined a control plane yet: run `pulse daemon invite` on the control plane and "
+      .. "pass the result as --token", "EINVAL"
+  end
+  local answer
+  answer, message, code = ask(self, "", { token = self.options.token, name = self.node.name })
+  if not answer then return nil, message, code end
+  local done
+  done, message, code = keep_ticket(self, answer)
+  if not done then return nil, message, code end
+  return answer.ticket, false
+end
+
+-- ── What it says, and is told ──
+
+--- How it is, as its control plane is told.
+---@return table
+function Link:about() return status.of(self.node, self.forwarder) end
+
+-- Those that came from the control plane follow it; what somebody published here stays.
+local function take(self, definitions, seals)
+  for _, publication in ipairs(self.published:list()) do
+    if publication.from_control and not definitions[publication.name] then
+      local end_it = publication.epoch and self.published.leave or self.published.remove
+      local done, message, code = end_it(self.published, publication.name)
+      if not done then return nil, message, code end
+    end
+  end
+  for _, publication in pairs(definitions) do
+    publication.from_control, publication.seal = true, seals and seals[publication.name]
+    local done, message, code = self.receipts:take(publication)
+    if done then done, message, code = self.published:take(publication) end
+    self.failures:stay(publication.name)
+    if not done then return nil, message, code end
+  end
+  return true
+end
+
+-- One that leaves has left once the cluster has what it wrote: what the next daemon brings is newer.
+local function states(self)
+  local found = {}
+  for _, item in ipairs(self.node.workflows and self.node.workflows:list() or {}) do found[item.name] = item.state end
+  for _, publication in ipairs(self.published:list()) do
+    local name = publication.name
+    if found[name] == "left" and not self.forwarder:has_sent(name, publication.into or {}) then found[name] = nil end
+  end
+  return found
+end
+
+-- What it says of itself will be another thing soon: some workflows begin, or leave.
+local function is_changing(self)
+  if loop.now_ms() - self.told_ms < SETTLING_MS then return true end
+  for _, publication in ipairs(self.published:list()) do
+    if publication.is_leaving then return true end
+  end
+  return false
+end
+
+-- About failed records; false: the control plane does not take them.
+local function tell_of_failed(self, ticket)
+  return function(body)
+    local answer, message, code = ask(self, ("/%s/failed"):format(self.node.name), body, ticket)
+    if not answer and self.is_refused then return false end
+    return answer, message, code
+  end
+end
+
+-- A control node of the version before knows none: another one takes them.
+local function give_receipts(self, ticket)
+  local tell, all, how = tell_of_failed(self, ticket), self.published:list(), states(self)
+  for _, receipt in ipairs(self.receipts:due(all, how)) do
+    local done, message, code = true, nil, nil ---@type any, string?, string?
+    if receipt.has_left then done, message, code = self.failures:bring(receipt.workflow, true, tell) end
+    if not done then return nil, message, code end
+    done, message, code = ask(self, ("/%s/receipts"):format(self.node.name), receipt, ticket)
+    if not done and self.is_refused then return true end
+    if done and receipt.has_left then done, message, code = self.published:remove(receipt.workflow) end
+    if not done then return nil, message, code end
+  end
+  local stuck = {}
+  for _, publication in ipairs(all) do
+    if publication.is_leaving and how[publication.name] == "failed" then stuck[publication.name] = true end
+  end
+  return self.failures:bring_rest(stuck, tell)
+end
+
+-- The control plane forgot these. What it does not take it tells anew, as it has it.
+local function give_back(self, names, ticket)
+  for _, name in ipairs(names) do
+    local publication = self.published:get(name)
+    if publication then
+      local done, message, code = ask(self, ("/%s/link"):format(self.node.name), { gives = publication }, ticket)
+      if not done and not self.is_refused then return nil, message, code end
+    end
+  end
+  return true
+end
+
+local function exchange(self)
+  local ticket, is_due, code = ticket_of(self)
+  if not ticket then return nil, is_due, code end
+  local is_fresh = self.is_fresh or not self.session
+  local answer, message
+  answer, message, code = ask_by(self, ("/%s/link"):format(self.node.name), {
+    hello = is_fresh or is_due, known = self.known, about = self:about(), is_brief = is_changing(self),
+    has = is_fresh and recalls.has(self.published) or nil,
+  }, ticket)
+  if not answer then return nil, message, code end
+  local done = true
+  if answer.ticket then done, message, code = keep_ticket(self, answer) end
+  if done and answer.has_ended then return true end -- now the fresh one is shown
+  if done and answer.definitions then
+    self.told_ms = loop.now_ms()
+    done, message, code = take(self, answer.definitions, answer.seals)
+  end
+  if not done then return nil, message, code end
+  self.is_fresh, self.known = false, answer.known
+  if type(answer.lacks) == "table" then return give_back(self, answer.lacks, answer.ticket or ticket) end
+  if type(answer.failed) == "table" then
+    return self.failures:take(answer.failed, tell_of_failed(self, answer.ticket or ticket))
+  end
+  if type(answer.asks) == "table" then self.answers:take(answer.asks) end
+  enter(self, "connected")
+  return give_receipts(self, answer.ticket or ticket)
+end
+
+local function live(self)
+  local pause_s = PAUSE_S
+  while true do
+    local done, message = exchange(self)
+    if done then
+      pause_s = PAUSE_S
+    else
+      hang_up(self)
+      table.insert(self.urls, table.remove(self.urls, 1)) -- all know the same
+      enter(self, self.is_refused and "refused" or "away", message)
+      task.sleep(pause_s * (0.5 + math.random()))
+      pause_s = math.min(2 * pause_s, PAUSE_MAX_S)
+    end
+  end
+end
+
+-- A node that has just started may need its time.
+local function insist(open, ...)
+  while true do
+    local found, message = open(...)
+    if found then return found end
+    core.warned("daemon", ("%s; retrying"):format(message))
+    task.sleep(1)
+  end
+end
+
+--- Calls home from now on.
+---@param node myco.node
+---@param options { control: string, token: string, ca: string }
+---@return myco.daemon.link
+function M.start(node, options)
+  local self = setmetatable({
+    node = node, options = options, state = "joining", urls = {}, waiting = {}, left_ms = loop.now_ms(),
+    told_ms = loop.now_ms(),
+  }, Link)
+  self.answers = answers.new(self)
+  self.log = node.remote.log and logs.start(node, node.remote.log)
+  for url in options.control:gmatch "[^,]+" do self.urls[#self.urls + 1] = url end
+  self.task = task.start(function()
+    node:ready "1h"
+    self.own = insist(node.mycel.septum, node.mycel, "_daemon", { kind = "durable", hyphae = 1 })
+    self.published = insist(publications.open, node)
+    self.forwarder = insist(forwarders.start, self)
+    self.reads = insist(reads.start, self)
+    self.receipts = insist(receipts.open, node)
+    self.failures = insist(failures.open, node, function(name)
+      return node.workflows and node.workflows:declares(name) or self.published:get(name) ~= nil
+    end)
+    live(self)
+  end)
+  return self
+end
+
+--- Hangs up; the node closes.
+function Link:stop()
+  self.task:cancel()
+  if self.forwarder then self.forwarder:stop() end
+  if self.reads then self.reads:close() end
+  self.answers:stop()
+  if self.log then self.log:stop() end
+  hang_up(self)
+end
+
+return M

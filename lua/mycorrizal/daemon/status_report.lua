@@ -1,0 +1,37 @@
+-- What a daemon says of itself to its control plane.
+
+local files <const> = require "mycorrizal.io.directory"
+local loop <const> = require "mycorrizal.io.loop"
+local remotes <const> = require "mycorrizal.daemon.remote_permissions"
+
+local M <const> = {}
+
+-- Records that could not be delivered, and wait here. Before the first one there is no such septum.
+local function count_failed(node)
+  local failed = node.mycel:septum "failed"
+  return failed and failed:count() or 0
+end
+
+--- How a daemon is, with its workflows.
+---@param node myco.node
+---@param forwarder myco.daemon.forwarder?
+---@return table
+function M.of(node, forwarder)
+  local workflows = {}
+  for i, item in ipairs(node.workflows and node.workflows:list() or {}) do
+    workflows[i] = {
+      name = item.name, state = item.state, message = remotes.veil(node.remote, item.message),
+      version = item.version, records = item.records, written = item.written, failed = item.failed, lag = item.lag,
+      of_version = item.of_version, refused = item.refused, given = item.given, rate = item.rate,
+    }
+  end
+  return {
+    version = require("mycorrizal").version, workflows = workflows, memory = loop.memory(),
+    connections = node.workflows and node.workflows:connected(),
+    failed = count_failed(node), disk_free = (files.space(node.data)),
+    forwards = forwarder and forwarder:status() or nil, answers = true,
+    takes_failed = true,
+  }
+end
+
+return M

@@ -1,0 +1,105 @@
+-- The server that keys are taken from. Nothing is ever changed there.
+
+local redis <const> = require "mycorrizal.io.redis"
+local stop <const> = require "mycorrizal.import.fatal_error"
+
+local M <const> = {}
+
+---@class myco.import.source
+---@field private client myco.io.redis
+---@field private selected integer
+local Source <const> = {}
+Source.__index = Source
+
+--- Whether a reply is an error, and which.
+---@param reply any
+---@return string?
+function M.refusal(reply) return type(reply) == "table" and reply.err or nil end
+
+--- A list of names and values, as a table.
+---@param list any[]
+---@return table<string, any>
+function M.by_name(list)
+  local found <const> = {}
+  for i = 1, #list, 2 do found[list[i]] = list[i + 1] end
+  return found
+end
+
+--- The replies to commands in a database. Errors that concern a command are among them; one that concerns the server,
+--- such as LOADING, stops.
+---@param database integer
+---@param commands (string|number)[][]
+---@return any[]
+function Source:ask(database, commands)
+  if database ~= self.selected then stop.unless(self.client:call("SELECT", database)) end
+  self.selected = database
+  local replies <const> = stop.unless(self.client:ask(commands))
+  for _, reply in ipairs(replies) do
+    local message <const>, code <const> = redis.trouble(reply)
+    if code == "EBUSY" then stop.now(message, code) end
+  end
+  return replies
+end
+
+--- The reply to one, of which every error stops.
+---@param database integer
+---@param ... string|number
+---@return any
+function Source:call(database, ...)
+  local reply <const> = self:ask(database, { { ... } })[1]
+  if M.refusal(reply) then stop.now(redis.trouble(reply)) end
+  return reply
+end
+
+--- What INFO says, by name.
+---@param section string
+---@return table<string, string>
+function Source:info(section)
+  local found <const> = {}
+  for name, value in self:call(self.selected, "INFO", section):gmatch "\n([^#:\r]+):([^\r]*)" do found[name] = value end
+  return found
+end
+
+--- The databases that have keys, by their numbers. Redis and Valkey each have a name for hashes whose fields expire.
+---@return table<integer, { count: integer, fields_expire: boolean }>
+function Source:databases()
+  local found <const> = {}
+  for name, said in pairs(self:info "keyspace") do
+    local number <const> = math.tointeger(tonumber(name:match "^db(%d+)$"))
+    if number then
+      found[number] = {
+        count = math.tointeger(tonumber(said:match "^keys=(%d+)")) or 0,
+        fields_expire = (said:match "subexpiry=(%d+)" or said:match "volatile_items=(%d+)" or "0") ~= "0",
+      }
+    end
+  end
+  return found
+end
+
+function Source:close() self.client:close() end
+Source.__close = Source.close
+
+local function check(self)
+  if self:info "server".mycorrizal_version then
+    stop.now("the source is a Mycorrizal node, not a Redis server: use `pulse backup`, or `pulse scan` and "
+      .. "`pulse load`", "EINVAL")
+  end
+  if self:info "cluster".cluster_enabled == "1" then
+    stop.now("the source is a Redis Cluster node, which holds only some of the keys: importing from Redis Cluster is "
+      .. "not supported", "ENOTSUP")
+  end
+  return self
+end
+
+--- Connects.
+---@param settings myco.io.redis.settings
+---@return myco.import.source
+function M.open(settings)
+  local client <const> = stop.unless(redis.open(settings))
+  local self <const> = setmetatable({ client = client, selected = settings.database or 0 }, Source)
+  local fine <const>, message, code = stop.catch(check, self)
+  if not fine then self:close() end
+  return (stop.unless(fine, message, code))
+end
+
+return M

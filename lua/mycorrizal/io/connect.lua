@@ -1,0 +1,42 @@
+-- Connecting to a host by its name, or by its address; over TLS, too.
+
+local dns <const> = require "mycorrizal.io.dns"
+local secured <const> = require "mycorrizal.io.tls"
+local stream <const> = require "mycorrizal.io.socket"
+
+local M <const> = {}
+
+local function addresses_of(host)
+  if host:match("^%d+%.%d+%.%d+%.%d+$") or host:find(":", 1, true) then return { host } end
+  local found, message, code = dns.resolve(host, "A")
+  if not found or not found[1] then found = dns.resolve(host, "AAAA") end
+  if not found or not found[1] then
+    return nil, message or host .. ": the host name has no IP address", code or "ENOTFOUND"
+  end
+  return found
+end
+
+local function connect(host, port)
+  local addresses, message, code = addresses_of(host)
+  for _, ip in ipairs(addresses or {}) do
+    local connection
+    connection, message, code = stream.connect(stream.format_address { ip = ip, port = port })
+    if connection then return connection end
+  end
+  return nil, message, code
+end
+
+--- Connects to the first of its addresses where somebody listens.
+---@param host string
+---@param port integer
+---@param files myco.io.secured.files? for TLS: the host has to prove its name
+---@return myco.io.stream|myco.io.secured|nil
+---@return string? message
+---@return string? code
+function M.connect(host, port, files)
+  local connection, message, code = connect(host, port)
+  if not connection or not files then return connection, message, code end
+  return secured.connect(connection, host, files)
+end
+
+return M

@@ -1,0 +1,273 @@
+-- Streams: TCP and Unix sockets, connected and accepted, read and written by tasks.
+
+local core <const> = require "mycorrizal.core"
+local intake <const> = require "mycorrizal.byte_reader"
+local task <const> = require "mycorrizal.task"
+local uv <const> = require "luv"
+
+local M <const> = {}
+
+---@class myco.io.stream
+---@field private handle uv.uv_stream_t
+---@field closed boolean
+---@field from string? of an accepted one: the other's IP address, or "socket"
+---@field private intake myco.intake
+---@field private unread_max integer
+---@field private on_read fun(message: string?, chunk: string?)
+---@field private paused boolean? until somebody took what has come
+---@field private held boolean? until others gave room
+---@field private room myco.io.room? that it shares with others
+---@field private taken integer bytes that its reader has
+local Stream <const> = {}
+Stream.__index = Stream
+
+local UNREAD_MAX <const> = 1 << 20 -- then reading pauses until somebody took it
+
+local CODES <const> = {
+  ECONNREFUSED = "ENOTCONN", ENOENT = "ENOTCONN", EADDRINUSE = "EADDRINUSE",
+  EADDRNOTAVAIL = "EINVAL", EACCES = "EDENIED",
+  ECANCELED = "ECANCELED", ENAMETOOLONG = "ETOOBIG",
+}
+
+local SENTENCES <const> = {
+  ECONNREFUSED = "connection refused", ENOENT = "the socket does not exist", EADDRINUSE = "the address is in use",
+  EACCES = "permission denied",
+}
+
+--- What luv says ("ECONNREFUSED", or "ECONNREFUSED: connection refused") as nil, message, code.
+---@param what string that failed
+---@param message string?
+---@return nil
+---@return string message
+---@return string code
+function M.failure(what, message)
+  local name = tostring(message):match("^(%u+)")
+  return nil, ("%s: %s"):format(what, SENTENCES[name] or tostring(message)), CODES[name] or "EIO"
+end
+
+--- "HOST:PORT" with a numeric host or localhost, "[IPv6]:PORT", or the path of a Unix socket (with
+--- a slash in it).
+---@param address string
+---@return { path: string?, host: string?, port: integer? }?
+---@return string? message
+---@return string? code
+function M.parse_address(address)
+  if address:find("/", 1, true) then return { path = address } end
+  local host, port = address:match("^%[([%x:%.]+)%]:(%d+)$")
+  if not host then host, port = address:match("^([^:]*):(%d+)$") end
+  if host == "localhost" or host == "" then host = "127.0.0.1" end
+  local number = math.tointeger(tonumber(port))
+  local numeric = host and (host:match("^%d+%.%d+%.%d+%.%d+$") or host:find(":", 1, true))
+  if not numeric or number > 65535 then
+    return nil, ("invalid address '%s': use HOST:PORT or the path of a Unix socket"):format(address), "EINVAL"
+  end
+  return { host = host, port = number }
+end
+
+-- ── Reading ──
+
+local function on_read(self, message, chunk)
+  if not chunk then return self.intake:finish(message or "the peer closed the connection") end
+  self.intake:put(chunk)
+  if self.closed then return end
+  if self.intake.size >= self.unread_max then
+    self.paused = true
+    self.handle:read_stop()
+  end
+  if self.room then self.room:take(self, #chunk) end
+end
+
+local function read_on(self)
+  if not self.paused and not self.held and not self.closed then self.handle:read_start(self.on_read) end
+end
+
+--- Reads no more until it is told otherwise: the room that it shares is used up.
+---@param is_held boolean
+function Stream:hold(is_held)
+  self.held = is_held
+  if is_held and not self.closed then self.handle:read_stop() end
+  read_on(self)
+end
+
+--- Whether nothing is read of it, since others hold too much.
+---@return boolean
+function Stream:is_held() return self.held or false end
+
+--- What has come, at least one byte; nil, message, code at the end.
+---@return string? bytes
+---@return string? message
+---@return string? code
+function Stream:read()
+  if self.room and self.taken > 0 then self.room:give(self, self.taken) end
+  self.taken = 0
+  local bytes, message, code = self.intake:read()
+  self.taken = #(bytes or "")
+  if self.paused then
+    self.paused = false
+    read_on(self)
+  end
+  return bytes, message, code
+end
+
+--- Whether read() has something to give at once.
+---@return boolean
+function Stream:is_ready()
+  return self.intake.size > 0 or self.intake.ended ~= nil
+end
+
+-- ── Writing and closing ──
+
+--- Writes everything; returns once it was handed to the system.
+---@param bytes string
+---@return true?
+---@return string? message
+---@return string? code
+function Stream:write(bytes)
+  if self.closed then return nil, "closed", "ECLOSED" end
+  local failed, reason = task.await(function(callback)
+    return self.handle:write(bytes, function(message) callback(message or false) end)
+  end)
+  if failed == nil or failed then return M.failure("write", failed or reason) end
+  return true
+end
+
+--- Writes without waiting; the bytes that are still queued then.
+---@param bytes string
+---@return integer? queued
+---@return string? message
+---@return string? code
+function Stream:send(bytes)
+  if self.closed or self.handle:is_closing() then return nil, "closed", "ECLOSED" end
+  local _, message = self.handle:write(bytes)
+  if message then return M.failure("write", message) end
+  return self.handle:get_write_queue_size()
+end
+
+--- Says that nothing more will be written; what the peer still sends can be read.
+function Stream:finish()
+  if not self.closed and not self.handle:is_closing() then self.handle:shutdown() end
+end
+
+--- Closes it; who reads gets ECLOSED.
+function Stream:close()
+  if self.closed then return end
+  self.closed = true
+  if self.room then self.room:give(self) end
+  if not self.handle:is_closing() then self.handle:close() end
+  self.intake:finish("closed")
+end
+
+Stream.__close = Stream.close
+
+local function wrap(handle, unread_max, room)
+  local self = setmetatable({
+    handle = handle, intake = intake.new(), unread_max = unread_max or UNREAD_MAX, closed = false, room = room,
+    taken = 0,
+  }, Stream)
+  self.on_read = function(message, chunk) on_read(self, message, chunk) end
+  handle:read_start(self.on_read)
+  core.own(handle:fileno())
+  if room then room:take(self, 0) end
+  return self
+end
+
+-- ── Connecting and listening ──
+
+local function new_handle(address)
+  return address.path and uv.new_pipe(false) or uv.new_tcp()
+end
+
+local function start_connecting(handle, address, callback)
+  local function on_connected(message) callback(message or false) end
+  if address.path then return handle:connect(address.path, on_connected) end
+  handle:nodelay(true)
+  return handle:connect(address.host, address.port, on_connected)
+end
+
+--- Connects.
+---@param text string address
+---@return myco.io.stream?
+---@return string? message
+---@return string? code
+function M.connect(text)
+  local address, message, code = M.parse_address(text)
+  if not address then return nil, message, code end
+  local handle, is_connected = new_handle(address), false
+  local _ <close> = setmetatable({}, { __close = function() -- also when the task is cancelled
+    if not is_connected then handle:close() end
+  end })
+  local refused, reason = task.await(start_connecting, handle, address)
+  if refused == nil or refused then return M.failure("cannot connect to " .. text, refused or reason) end
+  is_connected = true
+  return wrap(handle)
+end
+
+local function accept(server, address, on_stream, options)
+  local handle = new_handle(address)
+  if not server:accept(handle) then return handle:close() end
+  if options.alive and not address.path then handle:keepalive(true, options.alive) end
+  local stream = wrap(handle, options.unread_max, options.room)
+  local peer = not address.path and handle:getpeername()
+  stream.from = peer and peer.ip or "socket"
+  on_stream(stream)
+end
+
+--- HOST:PORT of what the system says of a socket.
+---@param name { ip: string, port: integer }
+---@return string
+function M.format_address(name)
+  return (name.ip:find(":", 1, true) and "[%s]:%d" or "%s:%d"):format(name.ip, name.port)
+end
+
+local function bind(server, address)
+  if not address.path then return server:bind(address.host, address.port) end
+  local stat = uv.fs_stat(address.path)
+  if stat and stat.type == "socket" then uv.fs_unlink(address.path) end -- stale: the folder is ours
+  local ok, message = server:bind(address.path)
+  if ok then uv.fs_chmod(address.path, 384) end -- 0600, before anybody can connect
+  return ok, message
+end
+
+---@class myco.listener
+---@field address string as bound
+---@field private handle uv.uv_stream_t
+---@field private path string? of a Unix socket
+local Listener <const> = {}
+Listener.__index = Listener
+
+--- Listens, and calls on_stream(stream) for each connection. Does not wait.
+---@param text string address; port 0 binds a free one
+---@param on_stream fun(stream: myco.io.stream)
+---@param options { unread_max: integer?, alive: integer?, room: myco.io.room? }? of each connection: how many bytes
+---  wait for who reads it; after how many quiet seconds the system asks whether the other side is still there; what all
+---  of them may hold together
+---@return myco.listener?
+---@return string? message
+---@return string? code
+function M.listen(text, on_stream, options)
+  local address, reason, code = M.parse_address(text)
+  if not address then return nil, reason, code end
+  local server = new_handle(address)
+  local ok, message = bind(server, address)
+  if ok then
+    ok, message = server:listen(128, function(failed)
+      if not failed then accept(server, address, on_stream, options or {}) end
+    end)
+  end
+  if not ok then
+    server:close()
+    return M.failure("cannot listen on " .. text, message)
+  end
+  core.own(server:fileno())
+  local bound = address.path or M.format_address(server:getsockname())
+  return (setmetatable({ handle = server, address = bound, path = address.path }, Listener))
+end
+
+--- Stops listening, and removes the socket's file.
+function Listener:close()
+  if self.handle:is_closing() then return end
+  self.handle:close()
+  if self.path then uv.fs_unlink(self.path) end
+end
+
+return M

@@ -1,0 +1,119 @@
+-- Datagrams for a server that takes many at once. What it has no room for stays with the system, which counts what it
+-- drops: so nothing is lost unseen.
+
+local core <const> = require "mycorrizal.core"
+local stream <const> = require "mycorrizal.io.socket"
+local task <const> = require "mycorrizal.task"
+local uv <const> = require "luv"
+
+local M <const> = {}
+
+local UNREAD_MAX <const> = 1 << 20  -- bytes; then receiving pauses until somebody took them
+local BUFFER_SIZE <const> = 4 << 20 -- asked of the system, which gives what net.core.rmem_max allows
+
+---@class myco.inbox
+---@field address string as bound
+---@field private handle uv.uv_udp_t
+---@field private texts string[]
+---@field private senders string[]
+---@field private size integer
+---@field private table string of the system, in which this socket has a line
+---@field private inode string
+---@field private dropped integer what that line said last
+---@field private waiting fun(event: true)?
+---@field private paused boolean?
+local Inbox <const> = {}
+Inbox.__index = Inbox
+
+local function wake(self)
+  local waiting = self.waiting
+  self.waiting = nil
+  if waiting then waiting(true) end
+end
+
+local function on_datagram(self, data, from)
+  if not data or not from then return end
+  local count = #self.texts + 1
+  self.texts[count], self.senders[count], self.size = data, from.ip, self.size + #data
+  if self.size >= UNREAD_MAX and not self.paused then
+    self.paused = true
+    self.handle:recv_stop()
+  end
+  wake(self)
+end
+
+local function receive(self)
+  return self.handle:recv_start(function(_, data, from) on_datagram(self, data, from) end)
+end
+
+--- Listens on HOST:PORT; port 0 binds a free one.
+---@param text string
+---@return myco.inbox?
+---@return string? message
+---@return string? code
+function M.open(text)
+  local address, wrong, code = stream.parse_address(text)
+  if not address or address.path then
+    return nil, wrong or "a UDP address must be HOST:PORT, not a socket path", code or "EINVAL"
+  end
+  local handle = assert(uv.new_udp()) -- with `mmsgs`, what came along with the last one before a pause would be lost
+  local self = setmetatable({ handle = handle, texts = {}, senders = {}, size = 0, dropped = 0 }, Inbox)
+  local ok, message = handle:bind(address.host, address.port)
+  if ok then ok, message = receive(self) end
+  if not ok then
+    handle:close()
+    return stream.failure("cannot listen on UDP " .. text, message)
+  end
+  handle:recv_buffer_size(BUFFER_SIZE)
+  core.own(handle:fileno())
+  self.address = stream.format_address(handle:getsockname())
+  self.table = address.host:find(":", 1, true) and "/proc/net/udp6" or "/proc/net/udp"
+  self.inode = tostring(uv.fs_fstat(handle:fileno()).ino)
+  return self
+end
+
+--- All that has come, one datagram at least, and the IP address that sent each.
+---@return string[]? texts
+---@return string[]|string senders or a message
+---@return string? code
+function Inbox:take()
+  if #self.texts == 0 and not self.handle:is_closing() then
+    task.await(function(callback)
+      self.waiting = callback
+      return true
+    end)
+  end
+  local texts, senders = self.texts, self.senders
+  if #texts == 0 then return nil, "closed", "ECLOSED" end
+  self.texts, self.senders, self.size = {}, {}, 0
+  if self.paused and not self.handle:is_closing() then
+    self.paused = false
+    receive(self)
+  end
+  return texts, senders
+end
+
+--- How many the system has dropped since the last call, for want of room.
+---@return integer
+function Inbox:lost()
+  local file <close> = io.open(self.table)
+  for line in file and file:lines() or function() end do
+    local inode, dropped = line:match("(%d+) %d+ %x+ (%d+)%s*$")
+    if inode == self.inode then
+      local count = tonumber(dropped) - self.dropped
+      self.dropped = self.dropped + count
+      return math.tointeger(count)
+    end
+  end
+  return 0
+end
+
+--- Closes it. What has come can still be taken.
+function Inbox:close()
+  if self.handle:is_closing() then return end
+  self.handle:close()
+  wake(self)
+end
+Inbox.__close = Inbox.close
+
+return M

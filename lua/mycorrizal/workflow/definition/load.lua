@@ -1,0 +1,171 @@
+-- A workflow as its author wrote it: a Lua file that returns a list of steps, or the same in JSON.
+--
+--     return {
+--       doc = "Paid orders into the warehouse.",
+--       { "file", path = "/var/log/shop/*.jsonl" },
+--       { "filter", where = "status == 'paid'" },
+--       function(order) order.region = order.customer:sub(1, 2) end,
+--       { "postgres", url = env "WAREHOUSE", table = "orders", key = "id" },
+--     }
+--
+-- It sees the parts of Lua's library that do no I/O, env "NAME" and secret "FILE"; what it reads by these belongs to
+-- the machine that runs it. One that was published has neither: what it needs of a machine is in its connections.
+
+local json <const> = require "mycorrizal.json"
+local places <const> = require "mycorrizal.workflow.definition.line_numbers"
+
+local M <const> = {}
+
+---@class myco.workflow.definition
+---@field file string
+---@field name string
+---@field folder string
+---@field source string
+---@field content table
+---@field places myco.workflow.place?
+
+local GLOBALS <const> = {
+  "assert", "error", "ipairs", "next", "pairs", "pcall", "rawequal", "rawget", "rawlen", "rawset", "select",
+  "setmetatable", "tonumber", "tostring", "type", "xpcall", "_VERSION",
+}
+local LIBRARIES <const> = { "math", "string", "table", "utf8" }
+
+-- Reading one takes some thousand instructions; one that goes on and on would take its thread with it.
+local INSTRUCTIONS_MAX <const> = 5000000
+local DEPTH_MAX <const> = 32
+
+-- What it changed in them, connectors would call: so each has its own.
+local function own_libraries(environment)
+  for _, name in ipairs(LIBRARIES) do
+    environment[name] = {}
+    for field, value in pairs(_G[name]) do environment[name][field] = value end
+  end
+  function environment.getmetatable(value) return type(value) == "table" and getmetatable(value) or nil end
+end
+
+-- The same without metatables, whose functions would run while connectors look at it.
+local function plain(value, depth)
+  if type(value) ~= "table" then return value end
+  if depth > DEPTH_MAX then error("the definition is nested too deeply or contains a reference to itself", 0) end
+  local out = {}
+  for key, item in next, value do out[key] = plain(item, depth + 1) end
+  return out
+end
+
+local function of_machine()
+  error('a published workflow cannot use env or secret: use connection = "NAME" instead', 2)
+end
+
+local function new_environment(folder)
+  local environment = { os = { time = os.time, date = os.date, clock = os.clock } }
+  for _, name in ipairs(GLOBALS) do environment[name] = _G[name] end
+  own_libraries(environment)
+  environment._G = environment
+  if not folder then
+    environment.env, environment.secret = of_machine, of_machine
+    return environment
+  end
+  function environment.env(name, otherwise)
+    local value = os.getenv(name)
+    if value and value ~= "" then return value end
+    if otherwise == nil then error(("the environment variable %s is not set"):format(name), 2) end
+    return otherwise
+  end
+  function environment.secret(path)
+    local place = path:sub(1, 1) == "/" and path or folder .. "/" .. path
+    local file <close> = io.open(place, "rb") or error(("cannot open the secret file %s"):format(place), 2)
+    return (file:read("a"):gsub("%s+$", ""))
+  end
+  return environment
+end
+
+local function read_json(file, source)
+  local content, message, code = json.decode(source)
+  if not content then return nil, ("%s: %s"):format(file, message), code end
+  return content
+end
+
+local function read_lua(file, source, folder)
+  local chunk, message = load(source, "@" .. file, "t", new_environment(folder))
+  if not chunk then return nil, message, "EINVAL" end
+  local running = coroutine.create(chunk)
+  debug.sethook(running, function() error("the definition takes too long to evaluate", 0) end, "", INSTRUCTIONS_MAX)
+  local ok, content = coroutine.resume(running)
+  if ok and coroutine.status(running) ~= "dead" then
+    ok, content = false, "the definition must not wait or yield while it is evaluated"
+  end
+  if ok and not folder then ok, content = pcall(plain, content, 0) end
+  if not ok then return nil, tostring(content), "EINVAL" end
+  return content
+end
+
+--- A definition from its text; what stands in it is not checked yet.
+---@param file string its name
+---@param source string
+---@param folder string? where it lies; nil: it was published
+---@return myco.workflow.definition?
+---@return string? message
+---@return string? code
+function M.parse(file, source, folder)
+  local is_json = file:match("%.json$")
+  local content, message, code
+  if is_json then
+    content, message, code = read_json(file, source)
+  else
+    content, message, code = read_lua(file, source, folder)
+  end
+  if content == nil and message then return nil, message, code end
+  if type(content) ~= "table" then
+    return nil, ('%s: the file returns %s instead of a list of steps, such as return { { "file", … }, … }'):format(
+      file, content == nil and "nothing" or "a " .. type(content)), "EINVAL"
+  end
+  return {
+    file = file, name = file:match("([^/]+)%.%w+$") or file:match("([^/]+)$"), folder = folder or ".", source = source,
+    content = content, places = not is_json and places.find(source) or nil,
+  }
+end
+
+--- Reads a definition from its file.
+---@param file string
+---@return myco.workflow.definition?
+---@return string? message
+---@return string? code
+function M.read(file)
+  local handle <close>, why = io.open(file, "rb")
+  local source = handle and handle:read("a")
+  if not source then
+    local reason = (why or "not a regular file"):gsub("^.*: ", "")
+    return nil, ("cannot read %s: %s"):format(file, reason), "EINVAL"
+  end
+  return M.parse(file, source, file:match("^(.*)/[^/]*$") or ".")
+end
+
+--- Where something stands: "orders.lua:5". The path is of keys, as in line_numbers.lua.
+---@param definition myco.workflow.definition
+---@param ... string|integer
+---@return string
+function M.where(definition, ...)
+  local place = definition.places
+  local line
+  for _, key in ipairs({ ... }) do
+    place = place and place[key]
+    line = place and place.line or line
+  end
+  return line and ("%s:%d"):format(definition.file, line) or definition.file
+end
+
+--- Problems as they stand in the file.
+---@param problems myco.workflow.problem[]
+---@return myco.workflow.problem[]
+function M.in_order(problems)
+  local order = {}
+  for i, problem in ipairs(problems) do order[problem] = { tonumber(problem.where:match(":(%d+)$")) or 0, i } end
+  table.sort(problems, function(a, b)
+    local first, second = order[a], order[b]
+    if first[1] ~= second[1] then return first[1] < second[1] end
+    return first[2] < second[2]
+  end)
+  return problems
+end
+
+return M

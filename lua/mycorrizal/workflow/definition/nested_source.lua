@@ -1,0 +1,52 @@
+-- An option that names a source of its own, as a step does: from = { "file", path = "customers.csv" }. It is checked as
+-- that step would be, and its connection is its node's owner's to give.
+
+local catalog <const> = require "mycorrizal.workflow.catalog"
+local connections <const> = require "mycorrizal.workflow.definition.named_connections"
+
+local M <const> = {}
+
+---@class myco.workflow.inner
+---@field kind string the connector
+---@field side myco.workflow.side
+---@field options table
+
+-- Where single records are looked up, that comes before reading all.
+local function side_of(connector)
+  return connector and (connector.lookup or connector.source) or nil
+end
+
+---@param connected myco.workflow.connections
+---@param reach "connections"|"any"|nil
+---@param given table as it stands in the definition
+---@param complain fun(message: string)
+---@return myco.workflow.inner?
+function M.settle(connected, reach, given, complain)
+  local kind = given[1] or given.use
+  local known, connector = pcall(catalog.connector, kind)
+  local side = known and side_of(connector)
+  if not side then
+    return complain(('expected a source, such as { "file", path = "customers.csv" }, but got %s'):format(
+      type(kind) == "string" and ("'%s'"):format(kind) or "a table without a connector name"))
+  end
+  if side.listens then
+    return complain(("%s only receives records from senders and cannot be used for lookups"):format(kind))
+  end
+  local own, is_wrong = {}, false
+  for name, value in pairs(given) do
+    if name ~= 1 and name ~= "use" then own[name] = value end
+  end
+  local function wrong(_, message)
+    is_wrong = true
+    complain(message)
+  end
+  local step = { kind = kind, side = side, connector = connector }
+  local is_partial
+  own, is_partial = connections.merge(connected, step, own, reach, wrong)
+  if is_wrong then return end
+  local options = side.options or {}
+  own = catalog.settle(is_partial and catalog.without_needed(options) or options, own, wrong)
+  return not is_wrong and { kind = kind, side = side, options = own } or nil
+end
+
+return M

@@ -1,0 +1,400 @@
+-- What a definition means: its steps with their checked options, and which follows which.
+--
+-- A list is a pipe: each step follows the one before it, and a destination is followed by nothing, so that what stands
+-- behind one gets what it got. Where a workflow branches or joins, steps say what they follow: after = "log", or
+-- after = { "web", "app" }. A connector that can be both is a source when it is the first, or when it follows nothing
+-- (after = {}).
+
+local catalog <const> = require "mycorrizal.workflow.catalog"
+local clock <const> = require "mycorrizal.workflow.supervisor.cron_schedule"
+local companies <const> = require "mycorrizal.workflow.engine.external_step"
+local connections <const> = require "mycorrizal.workflow.definition.named_connections"
+local core <const> = require "mycorrizal.core"
+local definitions <const> = require "mycorrizal.workflow.definition.load"
+local gatherings <const> = require "mycorrizal.workflow.engine.aggregating_step"
+local inner <const> = require "mycorrizal.workflow.definition.nested_source"
+local inside <const> = require "mycorrizal.connector.cluster_data"
+local record <const> = require "mycorrizal.record"
+local text <const> = require "mycorrizal.text"
+
+local M <const> = {}
+
+---@class myco.workflow.step
+---@field index integer its place in the definition
+---@field name string
+---@field role "source"|"transform"|"destination"
+---@field kind string the connector, the transform, or "function"
+---@field options table
+---@field connector myco.workflow.connector?
+---@field side myco.workflow.side? of the connector
+---@field transform myco.workflow.transform?
+---@field fn function?
+---@field after myco.workflow.step[]
+---@field next myco.workflow.step[]
+---@field origin myco.workflow.step? see engine/aggregating_step.lua
+
+---@class myco.workflow.plan
+---@field name string
+---@field doc string?
+---@field schedule string?
+---@field examples table[]?
+---@field failures "keep"|"stop"
+---@field on table<string, any>? labels of the daemons that run it
+---@field definition myco.workflow.definition
+---@field steps myco.workflow.step[]
+---@field version integer? this and the next two: as its origin has them, see supervisor/lifecycle.lua
+---@field epoch integer?
+---@field home string?
+
+---@class myco.workflow.problem
+---@field where string file and line
+---@field message string
+
+local FIELDS <const> = {
+  doc = { type = "string", doc = "description of the workflow" },
+  name = { type = "string", doc = "name under which the workflow's positions are stored (default: the file's name)" },
+  schedule = { type = "string", doc = 'cron expression for running a workflow whose input ends, such as "0 3 * * *"' },
+  examples = { type = "list", doc = "test cases, each with input records and the expected output" },
+  failures = {
+    type = "string", choices = { "keep", "stop" }, default = "keep",
+    doc = "what to do when a record fails: 'keep' stores it as a failed record and continues, and 'stop' stops the "
+      .. "workflow",
+  },
+  on = { type = "table", doc = 'labels of the daemons that run the published workflow, such as { site = "berlin" }' },
+  steps = { type = "list", doc = "list of steps, as an alternative to listing them directly in the workflow's table" },
+}
+local OF_EVERY_STEP <const> = { [1] = true, use = true, name = true, after = true, doc = true }
+
+---@class myco.workflow.reading
+---@field definition myco.workflow.definition
+---@field problems myco.workflow.problem[]
+---@field steps myco.workflow.step[]
+---@field by_name table<string, myco.workflow.step>
+---@field connections myco.workflow.connections
+---@field reach "connections"|"any"|nil of one that was published
+---@field root (string|integer)[] where the steps stand
+
+local function wrong(reading, message, ...)
+  local path = table.move({ ... }, 1, select("#", ...), #reading.root + 1, { table.unpack(reading.root) })
+  reading.problems[#reading.problems + 1] = {
+    where = definitions.where(reading.definition, table.unpack(path)), message = message,
+  }
+end
+
+-- ── One step ──
+
+local function unknown_kind(kind)
+  local connectors, transforms = catalog.names()
+  local names = table.move(transforms, 1, #transforms, #connectors + 1, connectors)
+  table.sort(names)
+  local nearest = core.nearest(names, tostring(kind))
+  return ("unknown connector or transform '%s': %s"):format(tostring(kind),
+    nearest and ("did you mean %s?"):format(nearest) or "valid names: " .. table.concat(names, ", "))
+end
+
+local function find_kind(reading, step, kind)
+  if type(kind) ~= "string" then
+    return wrong(reading, 'a step must be a function, or a table that starts with a connector or transform name, such '
+      .. 'as { "filter", … }', step.index)
+  end
+  step.kind, step.name = kind, kind
+  local ok, message = pcall(function()
+    step.connector, step.transform = catalog.connector(kind), catalog.transform(kind)
+  end)
+  if not ok then return wrong(reading, tostring(message), step.index) end
+  if not step.connector and not step.transform then return wrong(reading, unknown_kind(kind), step.index) end
+  return true
+end
+
+local function read_step(reading, index, given)
+  local step = { index = index, after = {}, next = {}, given = given, options = {} }
+  if type(given) == "function" then
+    step.kind, step.name, step.role, step.fn, step.given = "function", "function", "transform", given, {}
+    return step
+  end
+  if type(given) ~= "table" then
+    wrong(reading, ("a step must be a function or a table, not a %s"):format(type(given)), index)
+    return nil
+  end
+  if not find_kind(reading, step, given[1] or given.use) then return nil end
+  if given.name ~= nil and (type(given.name) ~= "string" or given.name == "") then
+    wrong(reading, "name must be a string", index, "name")
+  elseif given.name then
+    step.name = given.name
+  end
+  return step
+end
+
+-- Steps of one kind are told apart by their number.
+local function name_step(reading, step)
+  local taken = reading.by_name[step.name]
+  if taken and step.given.name then
+    wrong(reading, ("two steps have the name '%s'"):format(step.name), step.index, "name")
+  end
+  local base, number = step.name, 1
+  while reading.by_name[step.name] do
+    number = number + 1
+    step.name = ("%s-%d"):format(base, number)
+  end
+  reading.by_name[step.name] = step
+end
+
+-- ── Who follows whom ──
+
+local function follow(reading, step, names)
+  for _, name in ipairs(type(names) == "table" and names or { names }) do
+    local before = reading.by_name[name]
+    if before == step then
+      wrong(reading, ("step '%s' lists itself in `after`"):format(step.name), step.index, "after")
+    elseif before then
+      step.after[#step.after + 1] = before
+    else
+      local known = {}
+      for other in pairs(reading.by_name) do known[#known + 1] = other end
+      table.sort(known)
+      local nearest = core.nearest(known, tostring(name))
+      wrong(reading, ("`after` refers to '%s', which is not a step%s"):format(tostring(name),
+        nearest and (": did you mean %s?"):format(nearest) or ""), step.index, "after")
+    end
+  end
+end
+
+local function decide_role(reading, step)
+  if step.role then return end
+  if step.transform and not step.connector then
+    step.role = "transform"
+    return
+  end
+  local connector = step.connector
+  step.role = (#step.after == 0 and connector.source or not connector.destination) and "source" or "destination"
+  step.side = connector[step.role]
+  if step.role == "source" and #step.after > 0 and step.given.after ~= nil then
+    wrong(reading, ("%s is a source and cannot take input from another step: remove `after`"):format(step.kind),
+      step.index, "after")
+  end
+end
+
+-- Names that some step says it follows.
+local function followed_names(reading)
+  local names = {}
+  for _, step in ipairs(reading.steps) do
+    local after = step.given.after
+    for _, name in ipairs(type(after) == "table" and after or { after }) do names[name] = true end
+  end
+  return names
+end
+
+-- Whether it follows the step before it, as in a pipe. Nothing follows a destination, so what is followed by name is a
+-- source.
+local function is_in_pipe(step, followed)
+  local connector = step.connector
+  return not connector or connector.destination and not (connector.source and followed[step.name])
+end
+
+-- Two of a kind in a row, and others behind them: perhaps two sources were meant, and the second would be written to.
+local function ask_which(reading, step, last)
+  if last.role ~= "source" or last.kind ~= step.kind or not step.connector.source then return end
+  if reading.steps[#reading.steps].kind == step.kind then return end
+  local sentence = "cannot tell whether '%s' is a source or a destination: set after = {} for a source, or after = "
+    .. "\"%s\" for a destination"
+  wrong(reading, sentence:format(step.name, last.name), step.index)
+end
+
+local function connect(reading)
+  local last
+  local followed = followed_names(reading)
+  for _, step in ipairs(reading.steps) do
+    local after = step.given.after
+    if after ~= nil then
+      follow(reading, step, after)
+    elseif last and is_in_pipe(step, followed) then
+      step.after[1] = last
+      if step.connector then ask_which(reading, step, last) end
+    end
+    decide_role(reading, step)
+    if step.role == "source" then step.after = {} end
+    if step.role ~= "destination" then last = step end
+  end
+  for _, step in ipairs(reading.steps) do
+    for _, before in ipairs(step.after) do before.next[#before.next + 1] = step end
+  end
+end
+
+local function has_circle(step, seen)
+  if seen[step] then return seen[step] == "above" end
+  seen[step] = "above"
+  for _, after in ipairs(step.next) do
+    if has_circle(after, seen) then return true end
+  end
+  seen[step] = "done"
+  return false
+end
+
+local function check_ways(reading)
+  for _, step in ipairs(reading.steps) do
+    if step.role ~= "source" and #step.after == 0 then
+      wrong(reading, ("step '%s' has no input: add a source before it"):format(step.name), step.index)
+    elseif step.role ~= "destination" and #step.next == 0 then
+      local sentence = "the output of step '%s' is not used: add a destination after it"
+      wrong(reading, sentence:format(step.name), step.index)
+    elseif gatherings.is_one(step) and gatherings.count_ways(step) > 1 then
+      wrong(reading, ("step '%s' has several inputs but supports only one: add a separate step for each input")
+        :format(step.name), step.index)
+    elseif has_circle(step, {}) then
+      wrong(reading, ("step '%s' is part of a cycle: check the `after` options"):format(step.name), step.index, "after")
+    end
+  end
+  if #reading.steps == 0 then
+    wrong(reading, 'the workflow has no steps: add some, such as { "file", path = "in.jsonl" }, { "stdout" }')
+  end
+end
+
+-- ── Options ──
+
+-- As the engine takes it: { "rename", fields = … }.
+function M.for_engine(step)
+  if step.fn then return step.fn end
+  local out = { step.kind }
+  for name, value in pairs(step.options) do out[name] = value end
+  return out
+end
+
+-- A step that starts a program reaches out as a connector does.
+local function who_reaches(step)
+  local transform = step.transform
+  if step.side or not transform or not transform.reaches then return step end
+  return { kind = step.kind, side = transform, connector = { source = transform } }
+end
+
+-- Sources within options, as enrich has one.
+local function settle_inner(reading, options, given, complain)
+  for name, option in pairs(options) do
+    if option.is_source and given[name] then
+      given[name] = inner.settle(reading.connections, reading.reach, given[name], function(message)
+        complain(name, ("%s: %s"):format(name, message))
+      end)
+    end
+  end
+end
+
+local function settle(reading, step)
+  if step.fn then return end
+  local problems = #reading.problems
+  local description = step.side or step.transform
+  local given = {}
+  for name, value in pairs(step.given) do
+    if not OF_EVERY_STEP[name] or (description.options or {})[name] then given[name] = value end
+  end
+  given[1] = nil
+  local function complain(option, message)
+    wrong(reading, ("%s: %s"):format(step.name, message), step.index, option)
+  end
+  local options = description.options or {}
+  local is_partial
+  given, is_partial = connections.merge(reading.connections, who_reaches(step), given, reading.reach, complain)
+  if #reading.problems > problems then return end
+  if is_partial then options = catalog.without_needed(options) end
+  step.options = catalog.settle(options, given, complain)
+  settle_inner(reading, options, step.options, complain)
+  if step.role ~= "transform" or #reading.problems > problems then return end
+  if not companies.is_of_engine(step) then
+    local message = step.transform.check and step.transform.check(step.options)
+    return message and complain(nil, message)
+  end
+  local compiled, message = record.engine():steps { M.for_engine(step) }
+  if not compiled then wrong(reading, (message:gsub("^step 1, ", "")), step.index) end
+end
+
+local function settle_fields(reading, content)
+  local given = {}
+  for name, value in pairs(content) do
+    if type(name) ~= "number" then given[name] = value end
+  end
+  reading.root = {}
+  return catalog.settle(FIELDS, given, function(option, message) wrong(reading, message, option) end)
+end
+
+--- Reads a definition. All problems are found at once.
+---@param definition myco.workflow.definition
+---@param connected myco.workflow.connections? that it may use
+---@param reach "connections"|"any"|nil how far one reaches that was published
+---@return myco.workflow.plan? plan
+---@return myco.workflow.problem[]? problems in their order
+---@return myco.workflow.step[]? steps as far as they can be read, where there are problems
+function M.read(definition, connected, reach)
+  local content = definition.content
+  local reading = {
+    definition = definition, problems = {}, steps = {}, by_name = {}, root = {}, connections = connected or {},
+    reach = reach,
+  }
+  local fields = settle_fields(reading, content)
+  if fields.steps then reading.root = { "steps" } end
+  for index, given in ipairs(fields.steps or content) do
+    local step = read_step(reading, index, given)
+    if step then
+      name_step(reading, step)
+      reading.steps[#reading.steps + 1] = step
+    end
+  end
+  if #reading.problems == 0 or #reading.steps > 0 then connect(reading) end
+  for _, step in ipairs(reading.steps) do settle(reading, step) end
+  if fields.on then
+    inside.check_for_daemons(reading.steps, function(step, message) wrong(reading, message, step.index) end)
+  end
+  if #reading.problems == 0 then check_ways(reading) end
+  for _, step in ipairs(#reading.problems == 0 and reading.steps or {}) do
+    local option, why = nil, nil
+    if step.side and step.side.check then option, why = step.side.check(step) end
+    if why then wrong(reading, ("%s: %s"):format(step.name, why), step.index, option) end
+  end
+  local known, message = clock.check(fields.schedule)
+  if not known then wrong(reading, "schedule: " .. message, "schedule") end
+  if #reading.problems > 0 then return nil, definitions.in_order(reading.problems), reading.steps end
+  return {
+    name = fields.name or definition.name, doc = fields.doc, schedule = fields.schedule, examples = fields.examples,
+    failures = fields.failures, on = fields.on, definition = definition, steps = reading.steps,
+  }
+end
+
+--- Whether what it reads lies on one machine, or belongs to the program that runs it; and the step that does.
+---@param plan myco.workflow.plan
+---@return "machine"|"program"|nil
+---@return myco.workflow.step?
+function M.nearness(plan)
+  local found
+  for _, step in ipairs(plan.steps) do
+    local near = step.role == "source" and step.side.near
+    if near == "program" then return near, step end
+    found = near or found
+  end
+  return found
+end
+
+--- The parts of the cluster that it writes to: "streams/orders", "septa/users"; and reads: "from streams/orders".
+---@param plan myco.workflow.plan
+---@return string[]
+function M.into(plan)
+  local found = {}
+  for _, step in ipairs(plan.steps) do
+    local side = step.role == "destination" and step.side
+    if side and side.into and not step.options.here then found[#found + 1] = side.into(step.options) end
+  end
+  return inside.add_read(plan.steps, found)
+end
+
+--- Reads a file; what is wrong with it is said on standard error.
+---@param file string
+---@param connected myco.workflow.connections? that it may use
+---@return myco.workflow.plan?
+function M.open(file, connected)
+  local definition, message = definitions.read(file)
+  local plan, problems
+  if definition then plan, problems = M.read(definition, connected) end
+  for _, problem in ipairs(problems or {}) do
+    io.stderr:write(text.printable(("%s: %s"):format(problem.where, problem.message)), "\n")
+  end
+  if message then io.stderr:write("mycorrizal: ", text.printable(message), "\n") end
+  return plan
+end
+
+return M

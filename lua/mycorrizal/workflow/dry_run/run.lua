@@ -1,0 +1,131 @@
+-- A workflow on trial: the first records of its sources go their way, and nothing is written. Sources are opened
+-- without a position and read once; or somebody gives records in their place, or has one that failed tried again. A
+-- destination that knows what it can hold says what it would refuse.
+
+local again <const> = require "mycorrizal.workflow.failures.replay"
+local flow <const> = require "mycorrizal.workflow.engine.batch_routing"
+local gatherings <const> = require "mycorrizal.workflow.engine.aggregating_step"
+local record <const> = require "mycorrizal.record"
+local sights <const> = require "mycorrizal.workflow.engine.step_samples"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+local WAIT <const> = "5s" -- for a source that has nothing yet
+local WAIT_FOR_SENDER <const> = "1m"
+
+---@class myco.workflow.trial.options
+---@field records integer how many of each source
+---@field size_max integer? bytes of a record that are shown
+---@field given string? records in place of those of the sources, as JSON lines; then nothing outside is asked
+---@field failed table? a record that failed, as it is kept; in place of those of the sources
+---@field limits { memory: integer?, batch_ms: integer? }? of its functions
+---@field node myco.node? where it is tried
+---@field log fun(sentence: string)
+
+local function context_of(plan, engine, step, options)
+  return {
+    engine = engine, node = options.node, name = plan.name, step = step.name, once = true, dry = true,
+    base = plan.definition.folder, positions = {}, stops = {}, batch_size = 64 * 1024,
+    log = function(_, sentence) options.log(("%s: %s"):format(step.name, sentence)) end,
+  }
+end
+
+local function read_some(plan, engine, step, options)
+  local context = context_of(plan, engine, step, options)
+  local handle <const>, message = step.side.open(step.options, context)
+  if not handle then return nil, message end
+  if step.side.listens then
+    context.log("info", "listening for one minute; received records are displayed but not stored")
+  end
+  local batch, why = task.deadline(step.side.listens and WAIT_FOR_SENDER or WAIT, step.side.read, handle)
+  if step.side.close then step.side.close(handle) end
+  return batch, why or "the source returned no records"
+end
+
+--- A batch of records that somebody gives.
+---@param engine myco.record.engine
+---@param lines string of JSON
+---@return myco.record.batch?
+---@return string? message
+function M.take_given(engine, lines)
+  local parser, batch = assert(engine:parser "jsonl"), engine:batch()
+  local filled, message = batch:fill(lines)
+  if not filled then return nil, message end
+  local count, why = parser:parse(batch, true)
+  return count and batch or nil, why
+end
+
+local function get_batch(plan, engine, source, options)
+  if options.given then return M.take_given(engine, options.given) end
+  if options.failed then return again.read(engine, options.failed) end
+  return read_some(plan, engine, source, options)
+end
+
+-- What the destination would refuse; or what keeps it from taking anything.
+local function ask(plan, engine, step, batch, seen, options)
+  local would <const> = step.side.would
+  if not would then return true end
+  local refused, message = task.deadline(WAIT, would, step.options, context_of(plan, engine, step, options), batch)
+  if not refused then return nil, ("%s: %s"):format(step.name, message) end
+  for _, refusal in ipairs(refused) do seen:refuse(step.name, refusal.row, refusal.reason) end
+  return true
+end
+
+--- What stands for a run, where steps are built that write nothing. flow.close() closes what they opened.
+---@param plan myco.workflow.plan
+---@param engine myco.record.engine
+---@param options { node: myco.node?, log: fun(sentence: string) }
+---@return table
+function M.stand_in(plan, engine, options)
+  return {
+    name = plan.name, plan = plan, engine = engine, compiled = {}, edges = {},
+    trouble = { insist = function(_, _, fn, ...) return task.deadline(WAIT, fn, ...) end },
+    context = function(_, step) return context_of(plan, engine, step, options) end,
+  }
+end
+
+-- The way behind a source, at whose ends nothing is written.
+local function build(plan, engine, source, seen, options)
+  local run <const> = M.stand_in(plan, engine, options)
+  local way, message = flow.build(run, source)
+  if not way then return nil, message, run end
+  local only <const> = options.failed and again.edges_behind(run, options.failed)
+  flow.each_edge(way, function(edge)
+    function edge.write(_, batch)
+      if options.given or only and not only[edge] then return true end
+      return ask(plan, engine, edge.step, batch, seen, options)
+    end
+  end)
+  return way, nil, run
+end
+
+--- Tries what follows one source.
+---@param plan myco.workflow.plan
+---@param source myco.workflow.step
+---@param options myco.workflow.trial.options
+---@return myco.workflow.seen[]? records
+---@return string? message also when only a destination could not be asked
+function M.run(plan, source, options)
+  local engine <const> = record.engine(options.limits)
+  local batch <const>, why = get_batch(plan, engine, source, options)
+  if not batch then return nil, ("%s: %s"):format(source.name, why) end
+  local seen <const> = sights.new(options.records, options.size_max)
+  local way <const>, wrong, run = build(plan, engine, source, seen, options)
+  local _ <close> = setmetatable({}, { __close = function() flow.close(run) end })
+  if not way then return nil, wrong end
+  local function keep() return true end
+  local at <const> = { part = "trial", from = {}, to = {}, identity = source.name, sights = seen }
+  local gathered <const> = gatherings.try(run.edges, run.context, function(step, failures)
+    for _, failure in ipairs(failures) do seen:refuse(step, failure.row, failure.reason) end
+  end)
+  local done, message = flow.pass(way, batch, at, keep, 0, seen:begin(source.name, batch))
+  local list <const> = seen:list()
+  for _, each in ipairs(done and gathered or {}) do
+    local own <const> = setmetatable({ given = gatherings.result(each) }, { __index = options })
+    table.move(M.run(plan, gatherings.as_source(each.step), own) or {}, 1, options.records, #list + 1, list)
+  end
+  return list, not done and message or nil
+end
+
+return M

@@ -1,0 +1,40 @@
+-- What a connector is told by the run that it belongs to.
+
+local files <const> = require "mycorrizal.io.directory"
+
+local M <const> = {}
+
+local BATCH <const> = 64 * 1024
+
+--- A folder for what one step keeps, made when it is absent.
+---@param run myco.workflow.run
+---@param step string
+---@return string
+function M.folder(run, step)
+  local path = run.node.data
+  for _, name in ipairs { "workflows", run.name, step } do
+    path = ("%s/%s"):format(path, (name:gsub("[^%w._-]", function(char) return ("%%%02X"):format(char:byte()) end)))
+    files.make_folder(path)
+  end
+  return path
+end
+
+--- `machine`: the daemon that runs it, of a workflow that may go on on another one.
+---@param run myco.workflow.run
+---@param step myco.workflow.step
+---@param more table
+---@return table
+function M.of(run, step, more)
+  local options <const> = run.options
+  local context = {
+    engine = run.engine, node = run.node, name = run.name, step = step.name, once = options.once or false,
+    dry = false, base = run.plan.definition.folder, positions = {}, stops = {},
+    batch_size = BATCH, machine = options.home and run.node.name or nil, drains = options.drains or false,
+    lag = function() return run:lag() end, -- what is still to come from all sources
+    log = function(level, sentence) options.log(level, ("%s: %s"):format(step.name, sentence)) end,
+  }
+  for name, value in pairs(more) do context[name] = value end
+  return context
+end
+
+return M

@@ -1,0 +1,384 @@
+-- A workflow that runs: each source is a task that reads a batch, sends it through the steps, has it written, and only
+-- then moves on. Positions, failed records and trouble are in files of their own.
+
+local again <const> = require "mycorrizal.workflow.failures.replay"
+local beginnings <const> = require "mycorrizal.workflow.engine.start_position"
+local contexts <const> = require "mycorrizal.workflow.engine.connector_context"
+local crowd <const> = require "mycorrizal.workflow.engine.read_ahead_limit"
+local flow <const> = require "mycorrizal.workflow.engine.batch_routing"
+local gatherings <const> = require "mycorrizal.workflow.engine.aggregating_step"
+local intakes <const> = require "mycorrizal.workflow.engine.source_buffer"
+local loop <const> = require "mycorrizal.io.loop"
+local record <const> = require "mycorrizal.record"
+local stores <const> = require "mycorrizal.workflow.engine.state_store"
+local task <const> = require "mycorrizal.task"
+local text <const> = require "mycorrizal.text"
+local troubles <const> = require "mycorrizal.workflow.failures.transient_errors"
+
+local M <const> = {}
+
+local BATCH <const> = 64 * 1024
+local SETTLE_EVERY <const>, LOOK_EVERY_MS <const> = "1s", 900
+local TURN_MS <const> = 5 -- so long a source goes on before others have their turn
+local FAREWELL_MS <const> = 5000 -- for what is under way when it is to stop
+
+---@class myco.workflow.run
+---@field name string
+---@field plan myco.workflow.plan
+---@field node myco.node
+---@field engine any
+---@field store myco.workflow.store
+---@field trouble myco.workflow.trouble
+---@field edges myco.workflow.edge[]
+---@field compiled table
+---@field status "running"|"stopping"|"done"|"failed"
+---@field message string? why it failed
+---@field counts { read: integer, failed: integer, bytes: integer }
+---@field epoch integer?
+---@field sources table[]
+---@field ahead table<myco.workflow.step, any> sources that listen while destinations are opened
+---@field private kept table<myco.workflow.step, table> what sources keep beside their positions
+---@field options table
+---@field private task myco.task
+---@field private work myco.task? in it: all but closing
+---@field private stop_waiting fun()? for what is under way
+local Run <const> = {}
+Run.__index = Run
+
+-- ── Sources ──
+
+local function default_before(a, b) return (a.offset or 0) < (b.offset or 0) end
+
+-- What a source keeps beside its positions, and under which name: one that has something made elsewhere, say.
+function Run:remember(step, wanted)
+  if not step.side.remembers then return true end
+  local kept, message, code = self.kept[step], nil, nil
+  if not kept then
+    kept, message, code = self.store:take("@sources/" .. self.name, step.name, self.epoch, self.options.home)
+  end
+  if not kept then return nil, message, code end
+  self.kept[step], wanted.place, wanted.home = kept, kept.place, kept.home
+  wanted.remember = function(place)
+    kept.place = place
+    local done, why, which = self.store:put(kept)
+    if not done then return nil, why, which end
+    return true
+  end
+  return true
+end
+
+function Run:open_source(step)
+  local before = step.side.before or default_before
+  local way, message, code = flow.build(self, step)
+  if not way then return nil, message, code end
+  local source = {
+    step = step, way = way, edges = {}, at = {}, under_way = {}, looked_ms = -LOOK_EVERY_MS, turned_ms = 0, count = 0,
+    failed = 0, took_ms = 0,
+  }
+  flow.each_edge(way, function(edge)
+    edge.before = before
+    source.edges[#source.edges + 1] = edge
+  end)
+  local batch = BATCH
+  for _, edge in ipairs(source.edges) do
+    local done
+    done, message, code = edge:open()
+    if not done then return nil, ("%s: %s"):format(edge.step.name, message), code end
+    batch = math.max(batch, text.size_bytes(edge.step.side.batch or BATCH))
+  end
+  local start, stops = beginnings.find(source.edges, before)
+  source.at = start
+  local wanted = {
+    positions = start, stops = stops, start = self.options.from, batch_size = batch, ahead = self.ahead[step],
+  }
+  local done
+  done, message, code = self:remember(step, wanted)
+  if not done then return nil, ("%s: %s"):format(step.name, message), code end
+  local context = self:context(step, wanted)
+  source.context, source.batch_size = context, batch
+  source.handle, message, code = self.trouble:insist(step.name, step.side.open, step.options, context)
+  if not source.handle then return nil, ("%s: %s"):format(step.name, message), code end
+  self.ahead[step] = nil
+  self.sources[#self.sources + 1] = source
+  return source
+end
+
+-- All destinations have it: the source may forget it.
+local function settle_source(source, part)
+  local settled = source.step.side.settled
+  if not settled then return true end
+  local lowest
+  for _, edge in ipairs(source.edges) do
+    local safe = edge.safe[part]
+    if not safe then return end
+    if not lowest or edge.before(safe, lowest) then lowest = safe end
+  end
+  settled(source.handle, part, lowest)
+  return lowest == source.at[part]
+end
+
+local function settle(source, now, is_end)
+  for _, edge in ipairs(source.edges) do
+    local done, message, code = edge:settle(now, is_end)
+    if not done then return nil, ("%s: %s"):format(edge.step.name, message), code end
+  end
+  for part in pairs(source.under_way) do
+    if settle_source(source, part) then source.under_way[part] = nil end
+  end
+  return true
+end
+
+function Run:keep(source, at, failures)
+  self.counts.failed = self.counts.failed + #failures
+  for _, failure in ipairs(failures) do
+    if failure.step == source.step.name then source.failed = source.failed + 1 end
+    self.options.on_failure(source.step, at.place, failure)
+  end
+  if self.plan.failures == "stop" then
+    return nil, ("%s: a record failed: %s"):format(failures[1].step, failures[1].reason), "EINVAL"
+  end
+  return self.trouble:insist("failed", self.store.fail, self.store, self.name, at, failures)
+end
+
+function Run:pass(source, batch, part, to)
+  local name, side = source.step.name, source.step.side
+  local at = { part = part, from = source.at[part] or {}, to = to, identity = name, source = name }
+  at.place = side.place and side.place(source.handle, part) or part -- as people call it: a path
+  at.came_once = side.listens and true or nil -- its sender does not bring it again
+  local way = self.options.tap and self.options.tap:look(at, name, batch)
+  local done, message, code = flow.pass(source.way, batch, at, function(failures)
+    return self:keep(source, at, failures)
+  end, 0, way)
+  if way then self.options.tap:tell(at.sights) end
+  if not done then return nil, message, code end
+  source.at[part], source.under_way[part] = to, true
+  return settle(source)
+end
+
+-- Of parts that will not come again, such as files that are gone, nothing is kept.
+local function forget(source)
+  local gone = source.step.side.gone and source.step.side.gone(source.handle) or {}
+  if not gone[1] then return true end
+  for _, part in ipairs(gone) do source.at[part], source.under_way[part] = nil, nil end
+  for _, edge in ipairs(source.edges) do
+    local done, message, code = edge:forget(gone)
+    if not done then return nil, ("%s: %s"):format(edge.step.name, message), code end
+  end
+  return true
+end
+
+-- Failed records that somebody has sent again have their turn between two batches.
+function Run:look_again(source)
+  local now_ms = loop.now_ms()
+  if now_ms - source.looked_ms < LOOK_EVERY_MS then return true end
+  source.looked_ms = now_ms
+  local done, message, code = forget(source)
+  if not done then return nil, message, code end
+  return self.trouble:insist("failed", again.look, self, source)
+end
+
+-- What is there already costs no task of its own.
+local function read_at_hand(self, source)
+  local at_hand = source.step.side.at_hand
+  if not at_hand then return nil end
+  local began_ms = loop.now_ms()
+  if began_ms - source.turned_ms >= TURN_MS then
+    task.yield()
+    began_ms = loop.now_ms()
+    source.turned_ms = began_ms
+  end
+  local batch, part, to = self.trouble:insist(source.step.name, at_hand, source.handle)
+  source.took_ms = source.took_ms + loop.now_ms() - began_ms
+  return batch, part, to
+end
+
+-- The next batch; reading ends at once when the run is to stop.
+function Run:read(source)
+  local batch, part, to = read_at_hand(self, source)
+  if batch or part then return batch, part, to end
+  if self.status ~= "running" then return nil end -- nobody would wake the reader any more
+  local began_ms = loop.now_ms()
+  source.reader = task.spawn(function()
+    return self.trouble:insist(source.step.name, source.step.side.read, source.handle)
+  end)
+  while source.reader.status == "running" do -- what was written is made safe, also when nothing more comes
+    task.deadline(SETTLE_EVERY, source.reader.join, source.reader)
+    local done, message, code = settle(source)
+    if done then done, message, code = self:look_again(source) end
+    if not done then return nil, message, code end
+    if source.reader.status == "running" then crowd.rest(source.edges) end
+  end
+  batch, part, to = source.reader:join()
+  source.reader, source.took_ms = nil, source.took_ms + loop.now_ms() - began_ms
+  if self.status ~= "running" then return nil end
+  if not batch and part then part = ("%s: %s"):format(source.step.name, part) end
+  return batch, part, to
+end
+
+function Run:move(source)
+  local _ <close> = setmetatable({}, { __close = function() crowd.rest(source.edges) end })
+  local looked, why, which = self:look_again(source)
+  if not looked then return nil, why, which end
+  while self.status == "running" do
+    local batch, part, to = self:read(source)
+    if not batch and part then return nil, part, to end
+    if not batch then break end
+    local count = batch:count()
+    source.count, self.counts.read = source.count + count, self.counts.read + (source.step.origin and 0 or count)
+    self.counts.bytes = self.counts.bytes + batch:used()
+    source.context.batch_size = crowd.share(source.edges, source.batch_size, batch:used())
+    local done, message, code = self:pass(source, batch, part, to)
+    if done then done, message, code = crowd.wait(source.edges, batch) end
+    if done then done, message, code = self:look_again(source) end
+    if not done then return nil, message, code end
+  end
+  local done, message, code = settle(source, true, self.status == "running")
+  for _, edge in ipairs(source.edges) do
+    if done then done, message, code = edge:finish() end
+  end
+  return done, message, code
+end
+
+-- ── Life ──
+
+Run.folder, Run.context = contexts.folder, contexts.of
+
+function Run:fail(message, code)
+  if self.status == "failed" then return end
+  if self.status == "stopping" then -- what could not be written is read again
+    return self.options.log("warn", message)
+  end
+  self.status, self.message, self.code = "failed", message, code
+  self:interrupt()
+end
+
+function Run:interrupt()
+  self.trouble:wake()
+  for _, source in ipairs(self.sources) do
+    if source.reader then source.reader:cancel() end
+  end
+end
+
+local function body(self)
+  local message, code
+  self.store, message, code = stores.open(self.node)
+  if not self.store then return self:fail(message, code) end
+  if self.options.from then
+    local done
+    done, message, code = self.store:forget(self.name, self.options.places)
+    if not done then return self:fail(message, code) end
+  end
+  local tasks = {}
+  local heard
+  heard, message, code = intakes.listen(self)
+  if not heard then return self:fail(message, code) end
+  for _, step in ipairs(gatherings.sources(self.plan)) do
+    if step.side.listens or step.origin or not self.options.drains then
+      local source
+      source, message, code = self:open_source(step)
+      if not source then return self:fail(message, code) end
+    end
+  end
+  for i, source in ipairs(self.sources) do
+    tasks[i] = task.spawn(function()
+      local done, why, which = self:move(source)
+      if not done then self:fail(why, which) end
+    end)
+  end
+  for _, each in ipairs(tasks) do each:join() end
+end
+
+local function close(self)
+  for _, source in ipairs(self.sources) do
+    if source.step.side.close then source.step.side.close(source.handle) end
+  end
+  for step, handle in pairs(self.ahead) do step.side.close(handle) end
+  for _, edge in ipairs(self.edges) do edge:close() end
+  flow.close(self)
+end
+
+---@class myco.workflow.run.options
+---@field node myco.node where positions and failed records are kept
+---@field once boolean? end at the end of the input
+---@field from "start"|"now"|integer|nil begin anew: a time in ms,
+---@field places table? and what rewind.lua found for it
+---@field patience_ms number? how long to wait for what is away; nil: for ever
+---@field epoch integer? of the election by which it runs here
+---@field tap myco.workflow.tap? by which some of its records are seen
+---@field home string? by which destinations know its positions, on whichever machine
+---@field drains boolean? only what senders brought here is to arrive: another daemon has the workflow
+---@field log fun(level: string, sentence: string)
+---@field on_failure fun(step: myco.workflow.step, part: string, failure: table)
+
+--- One that was not started.
+---@param plan myco.workflow.plan
+---@param options table
+---@return myco.workflow.run
+function M.new(plan, options)
+  return setmetatable({
+    name = plan.name, plan = plan, node = options.node, options = options, epoch = options.epoch,
+    engine = record.engine(), edges = {}, sources = {}, ahead = {}, kept = {}, compiled = {}, status = "running",
+    counts = { read = 0, failed = 0, bytes = 0 },
+  }, Run)
+end
+
+--- Starts it, in a task of its own.
+---@param plan myco.workflow.plan
+---@param options myco.workflow.run.options
+---@return myco.workflow.run
+function M.start(plan, options)
+  local self = M.new(plan, options)
+  self.trouble = troubles.new(options.log, options.patience_ms, function() return self.status ~= "running" end)
+  self.task = task.start(function()
+    local work <const> = task.spawn(body, self)
+    self.work = work
+    local ok, raised = pcall(work.join, work)
+    if not ok then self:fail(work.traceback or tostring(raised), "ELUA") end
+    if self.stop_waiting then self.stop_waiting() end
+    close(self)
+    if self.status ~= "failed" then self.status = "done" end
+  end)
+  return self
+end
+
+--- Lets what is under way arrive, stores positions, and ends. What takes too long comes again with the next start.
+function Run:stop()
+  if self.status ~= "running" then return end
+  self.status = "stopping"
+  self:interrupt()
+  self.stop_waiting = loop.after(FAREWELL_MS, function()
+    if not self.work or self.work.status ~= "running" then return end
+    self.options.log("warn", "in-flight records were not delivered before the shutdown timeout; they will be read "
+      .. "again at the next start")
+    self.work:cancel()
+  end)
+end
+
+--- Waits for its end.
+---@return "done"|"failed" status
+---@return string? message
+function Run:wait()
+  self.task:join()
+  return self.status, self.message
+end
+
+--- How much is still to come: bytes or records, as its sources count; nil: they don't know.
+---@return number?
+function Run:lag()
+  local sum
+  for _, source in ipairs(self.sources) do
+    local lag = source.step.side.lag and source.step.side.lag(source.handle)
+    sum = lag and (sum or 0) + lag or sum
+  end
+  return sum
+end
+
+--- Records that arrived, over all destinations.
+---@return integer
+function Run:written()
+  local sum = 0
+  for _, edge in ipairs(self.edges) do sum = sum + (edge.step.origin and 0 or edge.count) end
+  return sum
+end
+
+return M

@@ -1,0 +1,47 @@
+-- Where a source goes on: at the lowest position of its destinations. One that is new begins where the others are.
+
+local again <const> = require "mycorrizal.workflow.failures.replay"
+
+local M <const> = {}
+
+--- Of each part of a source: the position, and where batches have to end since some destination is there already.
+---@param edges myco.workflow.edge[]
+---@param before fun(a: table, b: table): boolean
+---@return table<string, table> start
+---@return table<string, table[]> stops
+function M.find(edges, before)
+  local start, stops, old = {}, {}, {}
+  for _, edge in ipairs(edges) do
+    if not edge.is_new then old[#old + 1] = edge end
+  end
+  local parts = {}
+  for _, edge in ipairs(old) do
+    for part in pairs(edge.written) do parts[part] = part ~= again.PART or nil end
+  end
+  for part in pairs(parts) do
+    local lowest, missing
+    for _, edge in ipairs(old) do
+      local position = edge.written[part]
+      missing = missing or not position
+      if position and (not lowest or before(position, lowest)) then lowest = position end
+    end
+    start[part] = not missing and lowest or nil
+    for _, edge in ipairs(old) do
+      local position = edge.written[part]
+      if position and (missing or before(lowest, position)) then
+        edge.ahead[part] = position
+        stops[part] = stops[part] or {}
+        table.insert(stops[part], position)
+      end
+    end
+  end
+  for _, edge in ipairs(edges) do
+    for part, position in pairs(edge.stops) do
+      stops[part] = stops[part] or {}
+      table.insert(stops[part], position)
+    end
+  end
+  return start, stops
+end
+
+return M

@@ -1,0 +1,278 @@
+-- The workflows of a node, as its own state sees them: they run on runners, threads beside the node, so that none of
+-- them costs it a lease. Declared as
+--
+--     workflows = { "orders.lua", "users.lua", published = "connections", runners = 2, stop = "1m" }
+--
+-- Of the workflows that were published in the cluster it runs those that need nothing here but the node's connections;
+-- with "any" all of them, with "none", as by default, none.
+
+local connections <const> = require "mycorrizal.workflow.definition.named_connections"
+local core <const> = require "mycorrizal.core"
+local loop <const> = require "mycorrizal.io.loop"
+local task <const> = require "mycorrizal.task"
+local text <const> = require "mycorrizal.text"
+
+local M <const> = {}
+
+local RUNNERS_MAX <const> = 64
+local STOP <const> = "30s"
+local ANSWER <const> = "10s"
+local AT_ONCE_MS <const>, AGAIN_MS <const> = 100, 1500 -- who looks again between these goes on looking
+
+---@class myco.workflows in node.workflows
+---@field node myco.node
+---@field private wanted table
+---@field private connections myco.workflow.connections
+---@field private runners { handle: userdata, workflows: table[] }[]
+---@field private asked table<integer, fun(message: table)>
+---@field private said table<string, string> of each, what was told last
+---@field private last_id integer
+---@field private viewers table<integer, fun(seen: myco.workflow.seen)>
+---@field private listed_ms number when somebody looked at all
+---@field private hurried_ms number when the runners heard of that
+---@field private running integer runners that have not ended
+---@field private on_end fun()?
+---@field private on_workflow fun(name: string, what: "started"|"stopped"|"failed", why: string?)
+local Workflows <const> = {}
+Workflows.__index = Workflows
+
+local function refuse(sentence, ...)
+  return nil, "workflows: " .. sentence:format(...), "EINVAL"
+end
+
+--- Checks what a configuration declares; nil alone: nothing.
+---@param declared any
+---@return table? wanted
+---@return string? message
+---@return string? code
+function M.resolve(declared)
+  if declared == nil then return nil end
+  local wanted = { runners = declared.runners or 1, files = {} }
+  for key, value in pairs(declared) do
+    if math.type(key) == "integer" then
+      if type(value) ~= "string" then return refuse("each list item must be a file name, not a %s", type(value)) end
+    elseif key ~= "runners" and key ~= "stop" and key ~= "published" then
+      return refuse("unknown option %s; valid options: files, published, runners, stop", tostring(key))
+    end
+  end
+  if declared.published ~= nil and declared.published ~= "none" then
+    if not connections.REACHES[declared.published] then
+      return refuse("'published' must be 'none', 'connections' or 'any'")
+    end
+    wanted.published = declared.published
+  end
+  if math.type(wanted.runners) ~= "integer" or wanted.runners < 1 or wanted.runners > RUNNERS_MAX then
+    return refuse("runners must be an integer from 1 to %d", RUNNERS_MAX)
+  end
+  local ok, stop_ms = pcall(text.duration_ms, declared.stop or STOP)
+  if not ok then return refuse("stop: %s", stop_ms) end
+  wanted.stop_ms = stop_ms
+  local names = {}
+  for i, file in ipairs(declared) do
+    local name = file:match("([^/]+)%.%w+$") or file
+    if names[name] then return refuse("%s and %s define workflows with the same name", names[name], file) end
+    names[name], wanted.files[i] = file, file
+  end
+  wanted.names = names
+  return wanted
+end
+
+-- ── Events ──
+
+local function what_is(state)
+  if state == "running" then return "started" end
+  return (state == "failed" or state == "wrong") and "failed" or "stopped"
+end
+
+-- Tells what began, ended or failed since the last time.
+function Workflows:compare(workflows)
+  for _, status in ipairs(workflows) do
+    local what = what_is(status.state)
+    if status.state ~= "stopping" and what ~= (self.said[status.name] or "stopped") then
+      self.said[status.name] = what
+      self.on_workflow(status.name, what, status.message)
+    end
+  end
+end
+
+-- ── Runners ──
+
+local function on_message(self, runner, message)
+  if message == nil then -- it has ended
+    self.running = self.running - 1
+    if self.running == 0 and self.on_end then self.on_end() end
+  elseif message.workflows then
+    self:compare(message.workflows)
+    runner.workflows = message.workflows
+  elseif message.viewer then
+    local callback = self.viewers[message.viewer]
+    if callback then callback(message.seen) end
+  else
+    local callback = self.asked[message.id]
+    self.asked[message.id] = nil
+    if callback then callback(message) end
+  end
+end
+
+local function open_runner(self)
+  local runner = { workflows = {} }
+  local message, code
+  runner.handle, message, code = core.runner(self.node.handle, "mycorrizal.workflow.supervisor.runner_thread",
+    function(told) on_message(self, runner, told) end)
+  if not runner.handle then return nil, message, code end
+  self.running = self.running + 1
+  return runner
+end
+
+--- Starts them; the node is ready.
+function Workflows:start()
+  if self.leaving then return end
+  local count = self.wanted.published and self.wanted.runners or math.min(self.wanted.runners, #self.wanted.files)
+  core.spare_memory()
+  for i = 1, count do
+    local runner, message = open_runner(self)
+    if not runner then return core.report("workflows: " .. message) end
+    self.runners[i] = runner
+  end
+  for i, file in ipairs(self.wanted.files) do
+    core.runner_tell(self.runners[(i - 1) % #self.runners + 1].handle, {
+      verb = "add", file = file, connections = self.connections,
+    })
+  end
+  if not self.wanted.published then return end
+  for i, runner in ipairs(self.runners) do
+    core.runner_tell(runner.handle, {
+      verb = "follow", reach = self.wanted.published, share = i - 1, of = count, own = self.wanted.names,
+      connections = self.connections,
+    })
+  end
+end
+
+--- Stops all, and calls back when their positions are stored, or when that takes too long.
+---@param callback fun()
+function Workflows:stop(callback)
+  local stop_waiting, is_over
+  local function go_on()
+    if stop_waiting then stop_waiting() end
+    if not is_over then loop.defer(callback) end
+    is_over = true
+  end
+  self.leaving = true
+  if self.running == 0 then return go_on() end
+  self.on_end = go_on
+  stop_waiting = loop.after(self.wanted.stop_ms, function()
+    core.report(("workflows: %d runners did not stop within %s; their in-flight records will be read again at "
+      .. "the next start"):format(
+      self.running, text.show_duration(self.wanted.stop_ms)))
+    go_on()
+  end)
+  for _, runner in ipairs(self.runners) do core.runner_tell(runner.handle, { verb = "leave" }) end
+end
+
+-- ── Asking ──
+
+--- The connections that workflows here may use: what each connects to, by its name. What they say is their owner's.
+---@return table<string, string>
+function Workflows:connected()
+  local found = {}
+  for name, connection in pairs(self.connections) do found[name] = connection[1] end
+  return found
+end
+
+-- The runners tell how they are each second; as long as somebody looks, more often.
+local function hurry(self)
+  local now_ms <const> = loop.now_ms()
+  local passed_ms <const> = now_ms - self.listed_ms
+  if passed_ms < AT_ONCE_MS then return end
+  self.listed_ms = now_ms
+  if passed_ms > AGAIN_MS or now_ms - self.hurried_ms < AGAIN_MS then return end
+  self.hurried_ms = now_ms
+  for _, runner in ipairs(self.runners) do core.runner_tell(runner.handle, { verb = "hurry" }) end
+end
+
+--- How all of them are, in the order of their names.
+---@return table[]
+function Workflows:list()
+  hurry(self)
+  local list = {}
+  for _, runner in ipairs(self.runners) do table.move(runner.workflows, 1, #runner.workflows, #list + 1, list) end
+  table.sort(list, function(a, b) return a.name < b.name end)
+  return list
+end
+
+local function find(self, name)
+  for _, runner in ipairs(self.runners) do
+    for _, status in ipairs(runner.workflows) do
+      if status.name == name then return runner end
+    end
+  end
+end
+
+--- "start", "restart", "stop", "pause" or "show".
+---@param verb string
+---@param name string
+---@param with any where to begin, of "restart"; the viewer of show_records()
+---@return any answer
+---@return string? message
+---@return string? code
+function Workflows:ask(verb, name, with)
+  local runner = find(self, name)
+  if not runner then return nil, ("the workflow %s does not exist on this node"):format(name), "ENOTFOUND" end
+  self.last_id = self.last_id + 1
+  local id = self.last_id
+  local message, why, code = task.deadline(ANSWER, task.await, function(callback)
+    self.asked[id] = callback
+    core.runner_tell(runner.handle, { verb = verb, name = name, id = id, with = with })
+    return true
+  end)
+  self.asked[id] = nil
+  if not message then return nil, why, code end
+  return message.answer, message.message, message.code
+end
+
+--- Shows some of the records that pass a workflow, until what this gives is closed.
+---@param name string
+---@param callback fun(seen: myco.workflow.seen)
+---@return table?
+---@return string? message
+---@return string? code
+function Workflows:show_records(name, callback)
+  local runner = find(self, name)
+  self.last_id = self.last_id + 1
+  local viewer, is_shown = self.last_id, false
+  local function look_away()
+    self.viewers[viewer] = nil
+    if runner then core.runner_tell(runner.handle, { verb = "look away", name = name, id = 0, with = viewer }) end
+  end
+  local looking = setmetatable({}, { __close = look_away }) ---@type table
+  local _ <close> = setmetatable({}, { __close = function() return is_shown or look_away() end })
+  self.viewers[viewer] = callback
+  local done, message, code = self:ask("look", name, viewer)
+  if not done then return nil, message, code end
+  is_shown = true
+  return looking
+end
+
+--- Whether the node's configuration has a workflow of this name.
+---@param name string
+---@return boolean
+function Workflows:declares(name) return self.wanted.names[name] ~= nil end
+
+--- The connections that its workflows may use, and how far those reach that were published; nil: none may run here.
+---@return myco.workflow.connections
+---@return "connections"|"any"|nil
+function Workflows:reach() return self.connections, self.wanted.published end
+
+---@param node myco.node
+---@param wanted table of resolve()
+---@param connected myco.workflow.connections that they may use
+---@param on_workflow fun(name: string, what: "started"|"stopped"|"failed", why: string?) makes an event of it
+---@return myco.workflows
+function M.new(node, wanted, connected, on_workflow)
+  return setmetatable({
+    node = node, wanted = wanted, connections = connected, on_workflow = on_workflow, runners = {}, asked = {},
+    viewers = {}, said = {}, last_id = 0, running = 0, listed_ms = -math.huge, hurried_ms = -math.huge,
+  }, Workflows)
+end
+
+return M

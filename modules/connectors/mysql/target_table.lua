@@ -1,0 +1,284 @@
+-- The table that rows go to: its columns and their types, as the server has them; made and widened when that is asked
+-- for.
+
+local fit <const> = require "mycorrizal.connector.schema"
+local sessions <const> = require "connectors.mysql.session"
+local trouble <const> = require "connectors.mysql.errors"
+
+local M <const> = {}
+
+---@class connectors.mysql.column
+---@field name string
+---@field kind string as the module in C writes values
+---@field size integer?
+---@field key boolean?
+---@field type string as the server calls it
+---@field whole string with its size
+---@field collation string?
+---@field modified string? what is said behind another type; nil: it would lose something with it
+
+---@class connectors.mysql.target
+---@field table string as the definition has it
+---@field sql string quoted
+---@field columns connectors.mysql.column[]
+---@field keys string[]
+---@field has_others boolean a row may be like another one in more columns than the key: those of another unique index
+
+local INTEGERS <const> = { tinyint = 1, smallint = 2, mediumint = 3, int = 4, bigint = 8 }
+local TIMES <const> = { time = true, datetime = true, timestamp = true }
+local BYTES <const> = {
+  varbinary = true, tinyblob = true, blob = true, mediumblob = true, longblob = true, vector = true, geometry = true,
+  point = true, linestring = true, polygon = true, multipoint = true, multilinestring = true, multipolygon = true,
+  geometrycollection = true, geomcollection = true,
+}
+
+-- Types of new columns, by what values are. Texts are compared to the letter.
+local NEW <const> = {
+  integer = "bigint", decimal = "decimal(38,10)", string = "text", boolean = "boolean", bytes = "longblob",
+  uuid = "char(36)", date = "date", time = "time(6)", timestamp = "timestamp(6) null default null", map = "json",
+  list = "json",
+}
+local NEW_KEY <const> = { string = "varchar(190)", bytes = "varbinary(190)", timestamp = "timestamp(6)" }
+
+-- What takes more than a type does.
+local WIDER <const> = {
+  tinyint = "bigint", smallint = "bigint", mediumint = "bigint", int = "bigint", bigint = "decimal(65,30)",
+  decimal = "decimal(65,30)", float = "double", double = "decimal(65,30)", char = "longtext", varchar = "longtext",
+  tinytext = "longtext", text = "longtext", mediumtext = "longtext",
+}
+
+-- "shop.orders" is in another database.
+local function split(name)
+  local database, rest = name:match("^([^.]+)%.([^.]+)$")
+  return database, rest or name
+end
+
+--- A table's name, quoted to stand in SQL.
+---@param name string
+---@return string
+function M.quote(name)
+  local database, rest = split(name)
+  return (database and sessions.name(database) .. "." or "") .. sessions.name(rest)
+end
+
+-- What a type keeps, as value.c has it.
+local function kind_of(type, whole, length, precision, scale)
+  if INTEGERS[type] then return "integer", INTEGERS[type] * (whole:find "unsigned" and -1 or 1) end
+  if type == "bit" then return "integer", -((precision + 7) // 8) end
+  if scale and (type == "decimal" or type == "float" or type == "double") then return "decimal", scale end
+  if type == "float" or type == "double" then return "float", type == "float" and 4 or 8 end
+  if type == "char" or type == "varchar" then return "text", length end
+  if type == "enum" or type == "set" then return whole:find "'%d+'" and "long" or "word" end
+  if type == "binary" then return "fixed", length end
+  if BYTES[type] then return "bytes" end
+  if type == "json" or type == "year" or type == "date" then return type end
+  if TIMES[type] then return type, precision end
+  return "long", length and length < 1 << 31 and length or 0
+end
+
+local COLUMNS <const> = [[select column_name, data_type, column_type, character_maximum_length,
+    coalesce(datetime_precision, numeric_precision), numeric_scale, is_nullable, extra, column_default, collation_name
+  from information_schema.columns
+  where table_schema = %s and table_name = %s and coalesce(generation_expression, '') = '' order by ordinal_position]]
+
+local ENGINE <const> = [[select t.engine, e.transactions from information_schema.tables t
+    left join information_schema.engines e on e.engine = t.engine
+  where t.table_schema = %s and t.table_name = %s]]
+
+local UNIQUE <const> = [[select index_name, column_name, sub_part from information_schema.statistics
+  where table_schema = %s and table_name = %s and non_unique = 0 order by index_name, seq_in_index]]
+
+-- MariaDB keeps JSON as text that it checks.
+local JSON <const> = [[select check_clause from information_schema.check_constraints
+  where constraint_schema = %s and table_name = %s and check_clause like 'json_valid(%%']]
+
+local function number(text) return text and math.tointeger(tonumber(text)) end
+
+-- What is said of a column once more when its type changes: it would be forgotten.
+local function modified(row)
+  local default <const> = row[9]
+  if row[8] ~= "" or default and default ~= "NULL" then return nil end
+  return row[7] == "NO" and " not null" or " null"
+end
+
+local function missing(session, database, name)
+  local rows <const> = session:ask(
+    ("select table_name from information_schema.tables where table_schema = %s limit 255"):format(database))
+  local names <const> = {}
+  for i, row in ipairs(rows or {}) do names[i] = row[1] end
+  return nil, fit.no_table(names, name), "ENOTFOUND"
+end
+
+-- The unique indexes: { { "id" }, { "shop", "number" } }; the primary key is `primary`.
+local function read_unique(rows)
+  local indexes, by_name = {}, {}
+  for _, row in ipairs(rows) do
+    local index = by_name[row[1]]
+    if not index then
+      index = {}
+      by_name[row[1]], indexes[#indexes + 1] = index, index
+    end
+    index[#index + 1] = row[3] and "" or row[2] or "" -- the begin of a column is none
+  end
+  return indexes, by_name.PRIMARY
+end
+
+local function has_all(index, keys)
+  local known <const> = {}
+  for _, name in ipairs(index) do known[name:lower()] = true end
+  for _, key in ipairs(keys) do
+    if not known[key:lower()] then return false end
+  end
+  return #index == #keys
+end
+
+local function set_keys(target, rows, keys)
+  local indexes <const>, primary <const> = read_unique(rows)
+  target.keys = keys or primary or {}
+  local is_unique = #target.keys == 0
+  for _, index in ipairs(indexes) do is_unique = is_unique or has_all(index, target.keys) end
+  for _, key in ipairs(target.keys) do
+    local column
+    for _, each in ipairs(target.columns) do column = each.name == key and each or column end
+    if not column then return nil, fit.no_column(target, key), "ENOTFOUND" end
+    column.key = true
+  end
+  if not is_unique then
+    return nil, ("the key columns have no unique index in table %s: create one, or change `key`"):format(target.table),
+      "ENOTFOUND"
+  end
+  target.has_others = #indexes > 1
+  return target
+end
+
+-- What the server says of a table, by several questions.
+local function look(session, database, name, questions)
+  local found <const> = {}
+  for i, sql in ipairs(questions) do
+    local rows, failed = session:ask(sql:format(database, name))
+    if not rows then return nil, trouble.explain(failed) end
+    found[i] = rows
+  end
+  return found
+end
+
+--- Reads what the server says of a table.
+---@param session connectors.mysql.session
+---@param name string
+---@param keys string[]? nil: its primary key
+---@return connectors.mysql.target?
+---@return string? message
+---@return string? code
+function M.find(session, name, keys)
+  local other, rest = split(name)
+  local database <const> = other and session:text(other) or "database()"
+  local found, message, code = look(session, database, session:text(rest),
+    { COLUMNS, ENGINE, UNIQUE, session.is_mariadb and JSON or nil })
+  if not found then return nil, message, code end
+  local rows, engine = found[1], found[2][1]
+  if #rows == 0 then return missing(session, database, name) end
+  if engine and engine[1] and engine[2] ~= "YES" then
+    return nil, ("table %s does not support transactions, so records could be written twice. Run: alter table %s "
+      .. "engine = InnoDB"):format(
+      name, M.quote(name)), "EINVAL"
+  end
+  local target <const>, is_json <const> = { table = name, sql = M.quote(name), columns = {} }, {}
+  for _, row in ipairs(found[4] or {}) do is_json[row[1]:match "^json_valid%(`(.*)`%)$" or ""] = true end
+  for i, row in ipairs(rows) do
+    local type <const> = is_json[row[1]] and "json" or row[2]
+    local kind, size = kind_of(type, row[3], number(row[4]), number(row[5]), number(row[6]))
+    target.columns[i] = {
+      name = row[1], kind = kind, size = size, type = type, whole = row[3], modified = modified(row),
+      collation = row[10],
+    }
+  end
+  return set_keys(target, found[3], keys)
+end
+
+--- The columns of a table's primary key; a view has none.
+---@param session connectors.mysql.session
+---@param name string
+---@return string[]?
+---@return string? message
+---@return string? code
+function M.primary(session, name)
+  local other, rest = split(name)
+  local database <const> = other and session:text(other) or "database()"
+  local found, message, code = look(session, database, session:text(rest), { ENGINE, UNIQUE })
+  if not found then return nil, message, code end
+  if not found[1][1] then return missing(session, database, name) end
+  local _, primary = read_unique(found[2])
+  return primary or {}
+end
+
+local EXISTS <const>, HAS_COLUMN <const> = 1050, 1060
+
+local function change(session, sql)
+  local done, failed = session:ask(sql)
+  if done or failed.code == EXISTS or failed.code == HAS_COLUMN then return true end -- another one was faster
+  return nil, trouble.explain(failed)
+end
+
+--- Makes the table for records with these fields.
+---@param session connectors.mysql.session
+---@param name string
+---@param keys string[]
+---@param types table<string|integer, string>
+---@return true?
+---@return string? message
+---@return string? code
+function M.create(session, name, keys, types)
+  local parts, is_key, quoted = {}, {}, {}
+  for i, key in ipairs(keys) do
+    local type <const> = NEW_KEY[types[key]] or NEW[types[key]]
+    if not type then
+      return nil, ("cannot create the table: no record has a value for the key column %s"):format(key), "EINVAL"
+    end
+    is_key[key], quoted[i] = true, sessions.name(key)
+    parts[i] = ("%s %s"):format(quoted[i], type)
+  end
+  for _, field in ipairs(fit.typed(types)) do
+    if not is_key[field] then parts[#parts + 1] = ("%s %s"):format(sessions.name(field), NEW[types[field]]) end
+  end
+  if #quoted > 0 then parts[#parts + 1] = ("primary key (%s)"):format(table.concat(quoted, ", ")) end
+  return change(session, ("create table %s (%s) engine = InnoDB character set utf8mb4 collate utf8mb4_bin"):format(
+    M.quote(name), table.concat(parts, ", ")))
+end
+
+--- Adds columns for these fields.
+---@param session connectors.mysql.session
+---@param target connectors.mysql.target
+---@param types table<string|integer, string>
+---@return true?
+---@return string? message
+---@return string? code
+function M.add(session, target, types)
+  for _, field in ipairs(fit.typed(types)) do
+    local done, message, code = change(session, ("alter table %s add column %s %s"):format(
+      target.sql, sessions.name(field), NEW[types[field]]))
+    if not done then return nil, message, code end
+  end
+  return true
+end
+
+--- Gives a column the next wider type. false: there is none, or the column would lose more than it gains.
+---@param session connectors.mysql.session
+---@param target connectors.mysql.target
+---@param name string
+---@return boolean?
+---@return string? message
+---@return string? code
+function M.widen(session, target, name)
+  for _, column in ipairs(target.columns) do
+    local wider <const> = column.name == name and WIDER[column.type]
+    if wider then
+      if not column.modified or column.key or wider == column.whole then return false end
+      local collation <const> = column.collation and " collate " .. column.collation or ""
+      return change(session, ("alter table %s modify column %s %s%s%s"):format(
+        target.sql, sessions.name(name), wider, collation, column.modified))
+    end
+  end
+  return false
+end
+
+return M

@@ -1,0 +1,64 @@
+-- Where a server is, and who logs in there: the same options for all connectors that speak to PostgreSQL.
+
+local native <const> = require "mycorrizal.native_module"
+local passwords <const> = require "mycorrizal.connector.password_file"
+
+local M <const> = {}
+
+M.OPTIONS = {
+  url = {
+    type = "string", address = true, secret = true,
+    doc = "server URL, as postgres://USER@HOST:PORT/DATABASE with optional libpq parameters after a '?', or a libpq "
+      .. "string such as \"host=… dbname=…\"; omitted settings are read from PGHOST, PGUSER and so on",
+  },
+  host = { address = true, type = "string", doc = "host name, IP address or Unix socket directory of the server" },
+  port = { address = true, type = "integer", min = 1, max = 65535, doc = "server port" },
+  database = { address = true, type = "string", doc = "database name" },
+  user = { address = true, type = "string", doc = "user name for authentication" },
+  password_file = {
+    address = true, type = "string", doc = "file that contains the password; PGPASSFILE and ~/.pgpass also work",
+  },
+  patience = {
+    type = "duration", default = "5m", doc = "statement timeout: how long the server may take to run one statement",
+  },
+}
+
+-- What libpq says of a URL that it can't read. It quotes pieces of it, in which a password may stand.
+local function explain(url, message)
+  if url:gsub("^%w+://", ""):find ":.*@" or url:find "password" then
+    message = message:gsub('"="', "="):gsub('".*"', "(value hidden)")
+  end
+  return "url: " .. message:gsub("%s+$", "")
+end
+
+--- What libpq is told: the URL's parameters, and what stands beside it.
+---@param options table
+---@param context table
+---@return table<string, string>?
+---@return string? message
+---@return string? code
+function M.read(options, context)
+  local library, message, code = native.load("postgres")
+  if not library then return nil, message, code end
+  local parameters
+  parameters, message = library.parse(options.url or "")
+  if not parameters then return nil, explain(options.url, message), "EINVAL" end
+  for name, parameter in pairs { host = "host", port = "port", database = "dbname", user = "user" } do
+    if options[name] then parameters[parameter] = tostring(options[name]) end
+  end
+  if options.password_file then
+    parameters.password, message, code = passwords.read(options.password_file, context)
+    if not parameters.password then return nil, message, code end
+  end
+  local several = (parameters.host or ""):find(",", 1, true)
+  for name, value in pairs {
+    application_name = "mycorrizal " .. context.name, client_encoding = "UTF8", gssencmode = "disable",
+    keepalives_idle = "10", keepalives_interval = "5", keepalives_count = "3", tcp_user_timeout = "30000",
+    target_session_attrs = several and "read-write" or nil,
+  } do
+    parameters[name] = parameters[name] or value
+  end
+  return parameters
+end
+
+return M

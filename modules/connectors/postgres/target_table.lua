@@ -1,0 +1,188 @@
+-- The table that rows go to: its columns and their types, as the server has them; made and widened when that is asked
+-- for.
+
+local fit <const> = require "mycorrizal.connector.schema"
+local trouble <const> = require "connectors.postgres.errors"
+
+local M <const> = {}
+
+---@class connectors.postgres.column
+---@field name string
+---@field kind string as module.c writes values
+---@field size integer?
+---@field type string as the server spells it
+---@field base string the same without modifiers
+---@field key boolean?
+---@field identity boolean? numbers that the server gives, unless it is told otherwise
+
+---@class connectors.postgres.target
+---@field table string as the definition has it
+---@field sql string quoted
+---@field columns connectors.postgres.column[]
+---@field keys string[] quoted
+---@field waiting string where rows wait for those with their key: a table that only this session sees
+---@field id string
+---@field parents string[] ids of tables that it refers to
+---@field referenced boolean? other tables refer to it, so that the server does not truncate it
+
+-- What a type keeps; all others are text that the server reads.
+local KINDS <const> = {
+  int2 = { "integer", 2 }, int4 = { "integer", 4 }, int8 = { "integer", 8 }, numeric = { "numeric" },
+  float4 = { "float", 4 }, float8 = { "float", 8 }, bytea = { "bytes" }, json = { "json" }, jsonb = { "json" },
+  date = { "date" }, time = { "time" }, timestamp = { "timestamp" }, timestamptz = { "timestamp_zone" },
+}
+local FRACTIONS <const> = { time = true, timestamp = true, timestamptz = true }
+
+-- Types of new columns, by what values are.
+local NEW <const> = {
+  integer = "bigint", decimal = "numeric", string = "text", boolean = "boolean", bytes = "bytea", uuid = "uuid",
+  date = "date", time = "time", timestamp = "timestamptz", map = "jsonb", list = "jsonb",
+}
+-- What takes more than a type does.
+local WIDER <const> = {
+  int2 = "bigint", int4 = "bigint", int8 = "numeric", numeric = "numeric", float4 = "double precision",
+  float8 = "numeric", varchar = "text", bpchar = "text",
+}
+
+-- "shop.orders" is in a schema.
+local function quote(session, name)
+  local schema, rest = name:match("^([^.]+)%.([^.]+)$")
+  if schema then return ("%s.%s"):format(session:name(schema), session:name(rest)) end
+  return session:name(name)
+end
+
+local function size_of(type, modifier)
+  if type == "numeric" then return modifier < 4 and -1 or (modifier - 4) & 0x7ff end
+  if FRACTIONS[type] then return modifier < 0 and 6 or modifier end
+  if type == "varchar" or type == "bpchar" then return modifier < 4 and 0 or modifier - 4 end
+  return (KINDS[type] or {})[2]
+end
+
+local COLUMNS <const> = [[
+select a.attname, coalesce(b.typname, t.typname), coalesce(b.typcategory, t.typcategory),
+  case t.typtype when 'd' then t.typtypmod else a.atttypmod end, a.attidentity, format_type(a.atttypid, a.atttypmod),
+  a.attrelid, exists (select from pg_constraint where confrelid = a.attrelid and conrelid <> a.attrelid),
+  (select string_agg(confrelid::text, ' ') from pg_constraint where conrelid = a.attrelid and contype = 'f')
+from pg_attribute a join pg_type t on t.oid = a.atttypid
+  left join pg_type b on t.typtype = 'd' and b.oid = t.typbasetype
+where a.attrelid = to_regclass(%s) and a.attnum > 0 and not a.attisdropped and a.attgenerated = '' order by a.attnum]]
+
+-- The columns by which rows are known: those of the replica identity where there is an index for it, as changes have
+-- them, else of the primary key.
+local KEY <const> = [[
+select a.attname from (select * from pg_index where indrelid = to_regclass(%s) and (indisprimary or indisreplident)
+    and indisunique and indimmediate and indisvalid order by indisreplident desc limit 1) i,
+  unnest(i.indkey::int2[]) with ordinality k(number, place) join pg_attribute a on a.attnum = k.number
+where a.attrelid = i.indrelid and k.place <= i.indnkeyatts order by k.place]]
+
+local function missing(session, name)
+  local rows = session:ask("select relname from pg_class where relkind in ('r', 'p', 'v', 'f') "
+    .. "and pg_table_is_visible(oid) and relnamespace <> 'pg_catalog'::regnamespace limit 255")
+  local names = {}
+  for i, row in ipairs(rows or {}) do names[i] = row[1] end
+  return nil, fit.no_table(names, name), "ENOTFOUND"
+end
+
+--- Reads what the server says of a table.
+---@param session connectors.postgres.session
+---@param name string
+---@param keys string[]? nil: what the server knows as its key
+---@return connectors.postgres.target?
+---@return string? message
+---@return string? code
+function M.find(session, name, keys)
+  local sql = quote(session, name)
+  local rows, failed = session:ask(COLUMNS:format(session:text(sql)))
+  if not rows then return nil, trouble.explain(failed) end
+  if #rows == 0 then return missing(session, name) end
+  local target = {
+    table = name, sql = sql, columns = {}, keys = {}, waiting = "pg_temp.mycorrizal_rows_" .. rows[1][7],
+    referenced = rows[1][8] == "t", id = rows[1][7], parents = {},
+  }
+  for id in (rows[1][9] or ""):gmatch("%d+") do table.insert(target.parents, id) end
+  local by_name = {}
+  for i, row in ipairs(rows) do
+    local type, modifier = row[2], math.tointeger(tonumber(row[4]))
+    target.columns[i] = {
+      name = row[1], kind = row[3] == "A" and "array" or (KINDS[type] or { "text" })[1], size = size_of(type, modifier),
+      type = row[6], base = type, identity = row[5] == "a",
+    }
+    by_name[row[1]] = target.columns[i]
+  end
+  if not keys then
+    keys, failed = session:ask(KEY:format(session:text(sql)))
+    if not keys then return nil, trouble.explain(failed) end
+    for i, row in ipairs(keys) do keys[i] = row[1] end
+  end
+  for i, key in ipairs(keys) do
+    if not by_name[key] then return nil, fit.no_column(target, key), "ENOTFOUND" end
+    by_name[key].key, target.keys[i] = true, session:name(key)
+  end
+  return target
+end
+
+local function change(session, sql)
+  local done, failed = session:ask(sql)
+  if done or failed.state == "42P07" or failed.state == "42701" then return true end -- another one was faster
+  return nil, trouble.explain(failed)
+end
+
+--- Makes the table for records with these fields.
+---@param session connectors.postgres.session
+---@param name string
+---@param keys string[]
+---@param types table<string|integer, string>
+---@return true?
+---@return string? message
+---@return string? code
+function M.create(session, name, keys, types)
+  local parts, is_key, quoted = {}, {}, {}
+  for i, key in ipairs(keys) do
+    if not NEW[types[key]] then
+      return nil, ("cannot create the table: no record has a value for the key column %s"):format(key), "EINVAL"
+    end
+    is_key[key], quoted[i] = true, session:name(key)
+    parts[i] = ("%s %s"):format(quoted[i], NEW[types[key]])
+  end
+  for _, field in ipairs(fit.typed(types)) do
+    if not is_key[field] then parts[#parts + 1] = ("%s %s"):format(session:name(field), NEW[types[field]]) end
+  end
+  if #quoted > 0 then parts[#parts + 1] = ("primary key (%s)"):format(table.concat(quoted, ", ")) end
+  return change(session, ("create table %s (%s)"):format(quote(session, name), table.concat(parts, ", ")))
+end
+
+--- Adds columns for these fields.
+---@param session connectors.postgres.session
+---@param target connectors.postgres.target
+---@param types table<string|integer, string>
+---@return true?
+---@return string? message
+---@return string? code
+function M.add(session, target, types)
+  for _, field in ipairs(fit.typed(types)) do
+    local done, message, code = change(session, ("alter table %s add column %s %s"):format(
+      target.sql, session:name(field), NEW[types[field]]))
+    if not done then return nil, message, code end
+  end
+  return true
+end
+
+--- Gives a column the next wider type. false: there is none.
+---@param session connectors.postgres.session
+---@param target connectors.postgres.target
+---@param name string
+---@return boolean?
+---@return string? message
+---@return string? code
+function M.widen(session, target, name)
+  for _, column in ipairs(target.columns) do
+    if column.name == name then
+      if not WIDER[column.base] then return false end
+      return change(session, ("alter table %s alter column %s type %s"):format(
+        target.sql, session:name(name), WIDER[column.base]))
+    end
+  end
+  return false
+end
+
+return M

@@ -1,0 +1,132 @@
+-- The calls of the API: each does what a command of pulse does. Its arguments and options are, by their names, in the
+-- path, behind the "?" of a call that reads, or in the JSON body of one that changes something.
+--
+--     { METHOD, PATH below /api/v1, COMMAND, by = what its rows are told apart by, where it gives a list }
+--
+-- What bears a version can be changed only if nobody else did meanwhile: see etag.lua.
+
+---@class control.call
+---@field [1] string
+---@field [2] string
+---@field [3] string
+---@field by string?
+---@field whole boolean? all rows at once, and a page only when somebody asks for one
+---@field daemons string? the field that names daemons whose numbers a row has
+---@field every_ms number? who watches it is told of changes that late: 500 unless said
+---@field most string? the option that says how many items it gives: 100 unless somebody says, 1,000 at most
+---@field only table<string, true>? of its options
+---@field one string? the command gives a list, and the call the row whose field of this name is as in the path
+---@field is_text boolean? its argument is a file's text: what pulse does before, reading files, is not for this machine
+
+---@type control.call[]
+return {
+  { "GET", "/status", "status" },
+  { "GET", "/findings", "doctor", every_ms = 2000 },
+  { "GET", "/nodes", "nodes", by = "name" },
+  { "GET", "/top", "top" },
+  { "GET", "/hyphae", "hyphae" },
+  { "GET", "/members", "members", by = "name" },
+  { "DELETE", "/members/:member", "remove" },
+  { "GET", "/leaders", "leaders", by = "subsystem" },
+  { "GET", "/locks", "locks", by = "name" },
+  { "GET", "/topology", "topology" },
+  { "GET", "/services", "services" },
+  { "GET", "/features", "features" },
+  { "GET", "/config", "config", by = "option" },
+  { "GET", "/metrics", "metrics" },
+  { "GET", "/metrics/history", "metrics history", by = "time_ms" },
+
+  { "GET", "/workflows", "workflow list", by = "name", daemons = "daemons" },
+  { "GET", "/workflows/:name", "workflow show" },
+  { "GET", "/workflows/:name/log", "workflow log" },
+  { "GET", "/workflows/:name/positions", "workflow positions" },
+  { "POST", "/workflows/:name/start", "workflow start" },
+  { "POST", "/workflows/:name/restart", "workflow restart" },
+  { "POST", "/workflows/:name/stop", "workflow stop" },
+  { "POST", "/workflows/:name/pause", "workflow pause" },
+
+  { "GET", "/connectors", "workflow connectors", by = "id" },
+  { "GET", "/connections", "workflow connections", by = "name" },
+  { "GET", "/definitions", "workflow published", by = "name" },
+  { "POST", "/definitions", "workflow apply", is_text = true },
+  { "POST", "/definitions/check", "workflow check", is_text = true },
+  { "POST", "/definitions/try", "workflow try" },
+  { "GET", "/definitions/:name", "workflow source" },
+  { "GET", "/definitions/:name/diff", "workflow diff" },
+  { "DELETE", "/definitions/:name", "workflow remove" },
+  { "GET", "/definitions/:name/versions", "workflow versions", by = "version" },
+  { "POST", "/definitions/:name/rollback", "workflow rollback" },
+  { "POST", "/definitions/:name/move", "workflow move" },
+  { "POST", "/definitions/:name/rollout", "workflow rollout" },
+  { "GET", "/rollouts", "workflow rollouts", by = "name" },
+
+  { "GET", "/daemons", "daemon list", by = "name", daemons = "name" },
+  { "GET", "/daemons/:name", "daemon show", daemons = "name" },
+  { "POST", "/daemons/invitations", "daemon invite" },
+  { "DELETE", "/daemons/:name", "daemon revoke" },
+  { "GET", "/daemons/:name/log", "daemon log", only = { lines = true } },
+
+  { "GET", "/failed", "failed list", by = "key" },
+  { "GET", "/failed/reasons", "failed reasons" },
+  { "POST", "/failed/try", "failed try" },
+  { "POST", "/failed/retry", "failed retry" },
+  { "POST", "/failed/discard", "failed discard" },
+  { "GET", "/failed/records/*key", "failed show" },
+  { "PUT", "/failed/records/*key", "failed edit" },
+  { "DELETE", "/failed/records/*key", "failed discard" },
+
+  { "GET", "/septa", "septa", by = "name" },
+  { "POST", "/septa", "septum create" },
+  { "GET", "/septa/:name", "septum" },
+  { "PATCH", "/septa/:name", "septum alter" },
+  { "DELETE", "/septa/:name", "septum delete" },
+  { "GET", "/septa/:septum/keys", "scan", most = "limit", only = { limit = true, cursor = true } },
+  { "GET", "/septa/:septum/keys/*key", "get", only = { version = true } },
+  { "PUT", "/septa/:septum/keys/*key", "put", only = { ttl = true, ["if-absent"] = true, ["if-version"] = true } },
+  { "DELETE", "/septa/:septum/keys/*key", "del", only = { ["if-version"] = true } },
+  { "POST", "/septa/:septum/commit", "commit", only = {} },
+
+  { "GET", "/streams", "streams", by = "name" },
+  { "POST", "/streams", "stream create" },
+  { "DELETE", "/streams/:name", "stream delete" },
+  { "GET", "/streams/:stream/consumers", "consumers" },
+  { "GET", "/consumers", "consumers", by = "id", whole = true },
+  { "GET", "/streams/:stream/messages", "replay", most = "count", only = { count = true, from = true, since = true } },
+  { "POST", "/streams/:stream/messages", "stream publish", only = { id = true, key = true } },
+  { "GET", "/streams/:stream/dead-letters", "dlq list" },
+  { "POST", "/streams/:stream/dead-letters/retry", "dlq retry" },
+
+  { "POST", "/messages", "pub", only = { headers = true, delay = true, id = true } },
+  { "GET", "/delayed", "delayed" },
+  { "DELETE", "/delayed/:id", "delayed cancel" },
+  { "GET", "/schedules", "cron list", by = "name" },
+  { "POST", "/schedules", "cron add" },
+  { "POST", "/schedules/:name/pause", "cron pause" },
+  { "POST", "/schedules/:name/resume", "cron resume" },
+  { "POST", "/schedules/:name/fire", "cron fire" },
+  { "DELETE", "/schedules/:name", "cron remove" },
+  { "GET", "/jobs", "jobs" },
+  { "GET", "/jobs/:queue", "jobs list", by = "id" },
+  { "POST", "/jobs/:queue", "jobs push" },
+  { "POST", "/jobs/:queue/retry", "jobs retry" },
+  { "DELETE", "/jobs/:queue/:id", "jobs cancel" },
+
+  { "GET", "/policies", "policy list" },
+  { "POST", "/policies/check", "policy check" },
+  { "POST", "/policies/try", "policy try" },
+  { "POST", "/policies/apply", "policy apply" },
+  { "GET", "/policies/:kind", "policy show" },
+  { "GET", "/policies/:kind/history", "policy history", by = "version" },
+  { "POST", "/policies/:kind/rollback", "policy rollback" },
+
+  { "GET", "/users", "user list", by = "name" },
+  { "GET", "/users/:name", "user list", one = "name" },
+  { "PUT", "/users/:name", "user set" },
+  { "DELETE", "/users/:name", "user remove" },
+  { "GET", "/roles", "role list", by = "name" },
+  { "GET", "/roles/:name", "role list", one = "name" },
+  { "PUT", "/roles/:name", "role set" },
+  { "DELETE", "/roles/:name", "role remove" },
+  { "GET", "/audit", "audit" },
+  { "GET", "/backups", "backup list" },
+}

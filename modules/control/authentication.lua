@@ -1,0 +1,197 @@
+-- Who asks. A program shows a credential with each request (Authorization: Bearer …); a browser shows it once, and has
+-- a cookie from then on, which no script can read and no other site's page can use.
+--
+-- Of a session the cluster keeps the hash of its cookie, and who it is: so it is good at each node, and a backup has
+-- nothing to sign in with. Before a cluster has users, the node prints a token for the first sign-in.
+
+local access <const> = require "mycorrizal.access"
+local core <const> = require "mycorrizal.core"
+local json <const> = require "mycorrizal.json"
+local loop <const> = require "mycorrizal.io.loop"
+local problem <const> = require "control.error_response"
+
+local M <const> = {}
+
+local COOKIE <const> = "mycorrizal"
+local SEPTUM <const>, LIFE_S <const> = "_sessions", 12 * 3600
+local FIRST_LIFE <const> = "1d"
+local KNOWN_MS <const>, KNOWN_MAX <const> = 60000, 1000
+local WRONG_MAX <const>, WRONG_MS <const> = 10, 60000 -- credentials of one client
+
+---@class control.sessions
+---@field private node myco.node
+---@field private secure boolean whether the server speaks TLS
+---@field private septum myco.septum?
+---@field private known table<string, { name: string, since: integer?, until_ms: number }> by hash of a credential
+---@field private known_count integer
+---@field private wrong table<string, { count: integer, until_ms: number }> by client
+local Sessions <const> = {}
+Sessions.__index = Sessions
+
+local function open(self)
+  if self.septum then return self.septum end
+  local message, code
+  self.septum, message, code = self.node.mycel:septum(SEPTUM, { kind = "durable", ttl = LIFE_S, hyphae = 4 })
+  return self.septum, message, code
+end
+
+-- ── Credentials ──
+
+local function refuse_guessing(self, client)
+  local wrong = self.wrong[client]
+  if not wrong or wrong.until_ms < loop.now_ms() or wrong.count < WRONG_MAX then return nil end
+  local headers = { ["Retry-After"] = tostring(WRONG_MS // 1000) }
+  return problem.new("EBUSY", "too many failed sign-in attempts: retry in one minute", 429, headers)
+end
+
+local function count_wrong(self, client)
+  local now = loop.now_ms()
+  for other, wrong in pairs(self.wrong) do
+    if wrong.until_ms < now then self.wrong[other] = nil end
+  end
+  local wrong = self.wrong[client] or { count = 0 }
+  self.wrong[client], wrong.count, wrong.until_ms = wrong, wrong.count + 1, now + WRONG_MS
+end
+
+local function unauthorized(message, code)
+  local status = code == "EDENIED" and 401 or nil
+  return problem.new(code, message, status, { ["WWW-Authenticate"] = "Bearer" })
+end
+
+-- Judging one takes time on purpose: it is remembered for a minute. What they may do is looked at each time.
+local function log_in(self, credential, client)
+  local hash, now = core.digest(credential), loop.now_ms()
+  local known = self.known[hash]
+  if known and known.until_ms > now and known.since == self.node.access:since(known.name) then return known end
+  local refused = refuse_guessing(self, client)
+  if refused then return nil, refused end
+  local name, message, code = self.node.access:login(credential)
+  if not name then
+    if code == "EDENIED" then count_wrong(self, client) end
+    return nil, unauthorized(message, code)
+  end
+  if self.known_count >= KNOWN_MAX then self.known, self.known_count = {}, 0 end
+  known = { name = name, since = self.node.access:since(name), until_ms = now + KNOWN_MS }
+  self.known[hash], self.known_count = known, self.known_count + 1
+  return known
+end
+
+-- ── The first one ──
+
+--- Before there are users: a token that is good for one sign-in at this node.
+---@return string?
+---@return string? message
+---@return string? code
+function Sessions:first_token()
+  if self.node.access:is_secured() then return nil end
+  local septum, message, code = open(self)
+  if not septum then return nil, message, code end
+  local token = access.new_secret()
+  local version
+  version, message, code = septum:put("first/" .. self.node.name, core.digest(token), { ttl = FIRST_LIFE })
+  if not version then return nil, message, code end
+  return token
+end
+
+local function take_first(self, credential)
+  if self.node.access:is_secured() then return nil end
+  local septum, key = open(self), "first/" .. self.node.name
+  if not septum or septum:get(key) ~= core.digest(credential) then return nil end
+  return septum:take(key) and { name = "admin", is_first = true }
+end
+
+-- ── Sessions ──
+
+local function cookie_of(request)
+  return (request.headers.cookie or ""):match("%f[%w]" .. COOKIE .. "=(%x+)")
+end
+
+local function set_cookie(self, value, life_s)
+  return ("%s=%s; Path=/; Max-Age=%d; HttpOnly; SameSite=Strict%s"):format(
+    COOKIE, value, life_s, self.secure and "; Secure" or "")
+end
+
+-- What a page of another site sent.
+local function is_foreign(request)
+  local origin, site = request.headers.origin, request.headers["sec-fetch-site"]
+  if site and site ~= "same-origin" and site ~= "none" then return true end
+  return origin ~= nil and origin:match("^%a+://(.*)$") ~= request.headers.host
+end
+
+local function of_session(self, request, client)
+  local secret = cookie_of(request)
+  if not secret then return nil, unauthorized(self.node.access.STRANGER, "EDENIED") end
+  if request.method ~= "GET" and is_foreign(request) then
+    return nil, problem.new("EDENIED", "cross-site request rejected: the request came from another site's page")
+  end
+  local septum, message, code = open(self)
+  if not septum then return nil, problem.new(code, message) end
+  local found
+  found, message, code = septum:get("session/" .. core.digest(secret))
+  if not found and code then return nil, problem.new(code, message) end
+  local users = self.node.access
+  if not found or found.is_first and users:is_secured() or found.since ~= users:since(found.name) then
+    return nil, unauthorized("the session has expired or was revoked: sign in again", "EDENIED")
+  end
+  return { name = found.name, since = found.since, from = client, all = found.is_first }
+end
+
+--- Who sent a request; or the answer that refuses it.
+---@param request myco.http.request
+---@return myco.who?
+---@return myco.http.answer? refusal
+function Sessions:who(request)
+  local credential = (request.headers.authorization or ""):match("^[Bb]earer +(%S+)$")
+  if not credential then return of_session(self, request, request.client) end
+  local found, refusal = log_in(self, credential, request.client)
+  if not found then return nil, refusal end
+  return { name = found.name, since = found.since, from = request.client }
+end
+
+--- POST /session {"token": "…"}: begins one.
+---@param request myco.http.request
+---@return myco.http.answer
+function Sessions:begin(request)
+  local given = json.decode(request.body)
+  if type(given) ~= "table" or type(given.token) ~= "string" then
+    return problem.new("EINVAL", 'the request body must contain a token: {"token": "…"}')
+  end
+  if is_foreign(request) then
+    return problem.new("EDENIED", "cross-site request rejected: the request came from another site's page")
+  end
+  local found, refusal = take_first(self, given.token), nil
+  if not found then found, refusal = log_in(self, given.token, request.client) end
+  if not found then return refusal --[[@as myco.http.answer]] end
+  local septum, message, code = open(self)
+  if not septum then return problem.new(code, message) end
+  local secret = access.new_secret()
+  local version
+  version, message, code = septum:put("session/" .. core.digest(secret),
+    { name = found.name, since = found.since, is_first = found.is_first })
+  if not version then return problem.new(code, message) end
+  return {
+    headers = { ["Set-Cookie"] = set_cookie(self, secret, LIFE_S), ["Content-Type"] = "application/json" },
+    body = json.encode { name = found.name } .. "\n",
+  }
+end
+
+--- DELETE /session: ends it.
+---@param request myco.http.request
+---@return myco.http.answer
+function Sessions:finish(request)
+  local secret, septum = cookie_of(request), open(self)
+  if secret and septum then
+    local done, message, code = septum:del("session/" .. core.digest(secret))
+    if done == nil then return problem.new(code, message) end
+  end
+  return { headers = { ["Set-Cookie"] = set_cookie(self, "", 0) } }
+end
+
+---@param node myco.node
+---@param secure boolean
+---@return control.sessions
+function M.new(node, secure)
+  return setmetatable({ node = node, secure = secure, known = {}, known_count = 0, wrong = {} }, Sessions)
+end
+
+return M

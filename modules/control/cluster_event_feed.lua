@@ -1,0 +1,75 @@
+-- GET /events: what happens to the cluster, as it happens (server-sent events). Who was cut off goes on behind the last
+-- one that was heard, at any control node: browsers do so by themselves. An event's id says where that is:
+--
+--     1798105508706-42-9f3a61c2    its time, its number at a node, and the life of that node
+--
+-- That node itself goes on with the next number. Any other has seen the same in its own time: it begins a little
+-- earlier, so that nothing is lost, and something may come twice.
+
+local access <const> = require "mycorrizal.access"
+local gate <const> = require "mycorrizal.admin.authorize"
+local json <const> = require "mycorrizal.json"
+local problem <const> = require "control.error_response"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+local LOOK_EVERY <const> = "500ms"
+local SILENCE_MAX <const> = 30 -- looks without a word, before a sign of life
+local EARLIER_MS <const> = 2000
+local LIFE <const> = access.new_secret():sub(1, 8) -- numbers begin anew with the node
+
+-- Sends what happened from this number on; the next number, or nil when nobody hears it any more.
+local function send_from(node, from, since_ms, send)
+  for event in assert(node.hypha:events { from = from }) do
+    if event.time_ms >= since_ms then
+      local id = ("%d-%d-%s"):format(event.time_ms, event.sequence, LIFE)
+      if not send(("id: %s\nevent: %s\ndata: %s\n\n"):format(id, event.kind, json.encode(event))) then return nil end
+    end
+    from = event.sequence + 1
+  end
+  return from
+end
+
+-- From which number on, and not before which time. A number alone is one of this node.
+---@param last string?
+---@return integer? from
+---@return integer|string since_ms or a message
+local function place_behind(last)
+  if not last or last == "" then return 0, 0 end
+  local time, number, life = last:match "^(%d+)%-(%d+)%-(%x+)$"
+  number = math.tointeger(tonumber(number or last))
+  if not number then return nil, "Last-Event-ID (or `after`) is not a valid event ID: " .. last end
+  if life and life ~= LIFE then return 0, math.tointeger(tonumber(time)) - EARLIER_MS end
+  return number + 1, 0
+end
+
+---@param node myco.node
+---@param who myco.who
+---@param request myco.http.request
+---@return myco.http.answer
+function M.answer(node, who, request)
+  local asked = { op = "events", follow = true }
+  local allowed, message, code = gate.authorize(node, who, asked)
+  if not allowed then return problem.new(code, message) end
+  local first, since_ms = place_behind(request.headers["last-event-id"] or request.query.after)
+  if not first then return problem.new("EINVAL", since_ms --[[@as string]]) end
+  return {
+    headers = { ["Content-Type"] = "text/event-stream", ["Cache-Control"] = "no-store" },
+    body = function(send)
+      local from, silence = first, 0 ---@type integer?, integer
+      while from and gate.authorize(node, who, asked) do
+        local before = from
+        from = send_from(node, from, since_ms --[[@as integer]], send)
+        silence = from == before and silence + 1 or 0
+        if silence == SILENCE_MAX then
+          if not send ":\n\n" then break end
+          silence = 0
+        end
+        task.sleep(LOOK_EVERY)
+      end
+    end,
+  }
+end
+
+return M

@@ -1,0 +1,258 @@
+-- The daemons' port. A daemon asks, says how it is, and its answer waits until there is something new for it, or for as
+-- long as proxies let it: one connection, by which both sides hear of each other at once.
+--
+--     POST /daemons              {"token": of `pulse daemon invite`, "name"}  ← {"ticket", "lasts_ms"}
+--     POST /daemons/NAME/link    {"hello": true?, "known", "about": {…}, "is_brief": true?}
+--                                                       ← {"ticket"?, "lasts_ms"?, "known", "definitions"?, "asks"?}
+--         with "hello" there is a fresh ticket; who shows one that "has_ended" gets that alone
+--         with "has", and {"gives"}: what this control plane may have forgotten, see mycorrizal.daemon.definition_recovery
+--         with "packs" in the answer the next ones may come as MessagePack, which is read sooner
+--     POST /daemons/NAME/receipts    {"workflow", "epoch", "kept", "has_left": true?}    ← {"received"}
+--     POST /daemons/NAME/failed      {"workflow", "records"}, or {"workflow", "took"}    ← {"received"}
+--         failed records of a workflow that left, and those that an answer to its next daemon had as "failed"
+
+local asks <const> = require "mycorrizal.fleet.remote_commands"
+local brought <const> = require "mycorrizal.fleet.failed_record_handover"
+local core <const> = require "mycorrizal.core"
+local credentials <const> = require "mycorrizal.daemon.credential"
+local fleets <const> = require "mycorrizal.fleet.daemon_registry"
+local json <const> = require "mycorrizal.json"
+local loop <const> = require "mycorrizal.io.loop"
+local msgpack <const> = require "mycorrizal.msgpack"
+local problem <const> = require "control.error_response"
+local recalls <const> = require "mycorrizal.daemon.definition_recovery"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+local HOLD_MS <const>, HOLD_BRIEFLY_MS <const> = 25000, 1000
+local TICK_MS <const> = 500
+local NO_LABELS <const> = {}
+
+---@class control.link
+---@field private node myco.node
+---@field private fleet myco.fleet?
+---@field private opening myco.task? of it
+---@field private asks myco.asks what is asked of those that hang here
+---@field private hanging table<control.link.hanging, true>
+---@field private is_timed boolean? somebody looks each second whose answer is due
+local Link <const> = {}
+Link.__index = Link
+
+---@class control.link.hanging a daemon whose answer waits. There may be thousands: so it is small
+---@field name string
+---@field labels table<string, string>
+---@field takes_failed boolean?
+---@field link control.link
+---@field known string? what it was told last
+---@field due_ms number
+---@field reply fun(give: fun(): myco.http.answer)
+local Hanging <const> = {}
+Hanging.__index = Hanging
+
+local function wake_all(self)
+  for hanging in pairs(self.hanging) do hanging:come() end
+end
+
+-- One timer for all: a thousand may wait.
+local function time(self)
+  if self.is_timed or not next(self.hanging) then return end
+  self.is_timed = true
+  loop.after(TICK_MS, function()
+    local now = loop.now_ms()
+    self.is_timed = false
+    for hanging in pairs(self.hanging) do
+      if hanging.due_ms <= now then hanging:come() end
+    end
+    time(self)
+  end)
+end
+
+local function open_now(self)
+  local fleet, message, code = fleets.open(self.node)
+  if not fleet then return nil, message, code end
+  self.asks, message, code = asks.of(self.node)
+  if not self.asks then return nil, message, code end
+  local done
+  done, message, code = fleet:follow(function() wake_all(self) end)
+  if not done then return nil, message, code end
+  self.fleet = fleet
+  return fleet
+end
+
+-- Once: after a restart a thousand daemons come at the same time.
+local function open(self)
+  if self.fleet then return self.fleet end
+  if not self.opening then
+    self.opening = task.start(open_now, self)
+    self.opening.on_end[1] = function() self.opening = nil end
+  end
+  return self.opening:join()
+end
+
+local function said(request)
+  local is_json = request.body:find "^%s*{" -- so no map of MessagePack begins
+  local body = (is_json and json.decode or msgpack.unpack)(request.body)
+  return type(body) == "table" and body or {}
+end
+
+local function answer(value)
+  return { headers = { ["Content-Type"] = "application/json", ["Cache-Control"] = "no-store" },
+    body = json.encode(value) .. "\n" }
+end
+
+-- With a fresh ticket, if there is one.
+local function answer_with(ticket, value)
+  value.ticket, value.lasts_ms, value.packs = ticket, ticket and credentials.LASTS_MS or nil, true
+  return answer(value)
+end
+
+--- Whether this daemon shows a ticket of its own, or somebody an invitation.
+---@param name string
+---@param secret string
+---@return boolean
+function Link:knows(name, secret)
+  local fleet = open(self)
+  return fleet ~= nil and fleet:knows(name, secret)
+end
+
+---@param request myco.http.request
+---@return myco.http.answer
+function Link:join(request)
+  local fleet, message, code = open(self)
+  if not fleet then return problem.new(code, message) end
+  local body = said(request)
+  local ticket
+  ticket, message, code = fleet:join(tostring(body.token), tostring(body.name))
+  if not ticket then return problem.new(code, message) end
+  core.note("control", ("daemon %s joined the control plane"):format(body.name))
+  return answer_with(ticket, {})
+end
+
+-- Who asks, what it was told last, and its fresh ticket.
+---@return table? daemon
+---@return any body of the request; a message
+---@return string? ticket that is fresh; a code
+---@return boolean? has_ended
+local function admit(fleet, request)
+  local ticket = (request.headers.authorization or ""):match "^Bearer (%S+)$"
+  local body = said(request)
+  local about = type(body.about) == "table" and body.about or nil
+  local daemon, fresh, code, has_ended = fleet:admit(request.params.name, ticket or "", about, body.hello == true)
+  if not daemon then return nil, fresh, code end
+  body.about = nil
+  local takes_failed = daemon.about and daemon.about.takes_failed
+  local labels = next(daemon.labels) and daemon.labels or NO_LABELS
+  return { name = daemon.name, labels = labels, takes_failed = takes_failed }, body, fresh, has_ended
+end
+
+-- What is new for a daemon that knows as much.
+local function tell(self, daemon, known_there, ticket)
+  local found, known = self.fleet.told:to(daemon)
+  if known == known_there then
+    return answer_with(ticket, { known = known, asks = self.asks:take(daemon.name) })
+  end
+  local failed = daemon.takes_failed and brought.page_for(self.fleet, found)
+  if failed then return answer_with(ticket, { known = known_there, failed = failed }) end
+  local seals, message, code = recalls.seals(self.fleet, found)
+  if not seals then return problem.new(code, message) end
+  return answer_with(ticket, {
+    known = known, definitions = found, seals = seals, asks = self.asks:take(daemon.name),
+  })
+end
+
+--- It is answered now, once.
+function Hanging:come()
+  if not self.link.hanging[self] then return end
+  self.link.hanging[self] = nil
+  self.reply(function() return tell(self.link, self, self.known) end)
+end
+
+--- It hung up.
+function Hanging:leave()
+  self.link.hanging[self] = nil
+  self.link.asks:leave(self.name, self)
+end
+
+-- The same, as soon as something changed, or somebody asks the daemon.
+local function tell_later(self, daemon, known_there, hold_ms)
+  return {
+    later = function(reply)
+      local hanging <const> = setmetatable({
+        name = daemon.name, labels = daemon.labels, takes_failed = daemon.takes_failed, link = self,
+        known = known_there, due_ms = loop.now_ms() + hold_ms, reply = reply,
+      }, Hanging)
+      self.hanging[hanging] = true
+      self.asks:come(hanging.name, hanging)
+      time(self)
+      return function() hanging:leave() end
+    end,
+  }
+end
+
+---@param request myco.http.request
+---@return myco.http.answer
+function Link:serve(request)
+  local fleet, message, code = open(self)
+  if not fleet then return problem.new(code, message) end
+  local daemon, body, fresh, has_ended = admit(fleet, request)
+  if not daemon then return problem.new(fresh, body) end
+  if has_ended then return answer_with(fresh, { has_ended = true }) end
+  if body.gives then
+    local done
+    done, message, code = recalls.take(fleet, body.gives, daemon.name)
+    return done and answer { received = true } or problem.new(code, message)
+  end
+  local lacks = recalls.lacks(fleet, body.has)
+  if lacks[1] then return answer_with(fresh, { lacks = lacks }) end
+  local is_brief = body.is_brief or fleet.told:is_watched(daemon)
+  local _, known = fleet.told:to(daemon)
+  if fresh or self.asks:is_wanted(daemon.name) or known ~= body.known then
+    return tell(self, daemon, body.known, fresh)
+  end
+  return tell_later(self, daemon, known, is_brief and HOLD_BRIEFLY_MS or HOLD_MS)
+end
+
+--- Where a workflow is that only one daemon may run: so that another one can go on there.
+---@param request myco.http.request
+---@return myco.http.answer
+function Link:receive(request)
+  local fleet, message, code = open(self)
+  if not fleet then return problem.new(code, message) end
+  local daemon, body, why = admit(fleet, request)
+  if not daemon then return problem.new(why, body) end
+  if type(body.workflow) ~= "string" or math.type(body.epoch) ~= "integer" or type(body.kept) ~= "string" then
+    return problem.new("EINVAL", "invalid checkpoint: the fields 'workflow', 'epoch' and 'kept' are required")
+  end
+  local done
+  done, message, code = fleet:receive(body.workflow, {
+    daemon = daemon.name, epoch = body.epoch, kept = body.kept, has_left = body.has_left == true,
+    failed_ms = math.tointeger(body.failed_ms),
+  })
+  if not done then return problem.new(code, message) end
+  return answer { received = true }
+end
+
+--- Failed records of a workflow that goes on on another daemon.
+---@param request myco.http.request
+---@return myco.http.answer
+function Link:take_failed(request)
+  local fleet, message, code = open(self)
+  if not fleet then return problem.new(code, message) end
+  local daemon, body, why = admit(fleet, request)
+  if not daemon then return problem.new(why, body) end
+  if type(body.workflow) ~= "string" then
+    return problem.new("EINVAL", "cannot store failed records: the field 'workflow' is required")
+  end
+  local take = type(body.took) == "table" and brought.took or brought.bring
+  local received
+  received, message, code = take(fleet, daemon, body)
+  if received == nil then return problem.new(code, message) end
+  return answer { received = received }
+end
+
+---@param node myco.node
+---@return control.link
+function M.new(node) return setmetatable({ node = node, hanging = {} }, Link) end
+
+return M

@@ -1,0 +1,210 @@
+-- Findings of `pulse doctor`, told to a webhook when they begin and when they end. One control node, elected, looks and
+-- tells; what it still has to tell lies in the cluster, and outlives it. In the septum `_findings`:
+--
+--     "ID"    { finding =, began_ms =, ended_ms = once it is over, has_begun = the webhook heard of it }
+--
+-- Each message has an id that stays the same when it is sent again, since an answer may get lost; and it is signed as
+-- standardwebhooks.com has it, if there is a secret.
+
+local base64 <const> = require "mycorrizal.base64"
+local command <const> = require "mycorrizal.command"
+local core <const> = require "mycorrizal.core"
+local http <const> = require "mycorrizal.io.http"
+local inside <const> = require "mycorrizal.admin.local_client"
+local json <const> = require "mycorrizal.json"
+local loop <const> = require "mycorrizal.io.loop"
+local native <const> = require "mycorrizal.native_module"
+local task <const> = require "mycorrizal.task"
+local text <const> = require "mycorrizal.text"
+
+local M <const> = {}
+
+local SEPTUM <const>, OPTIONS <const> = "_findings", { kind = "durable", hyphae = 1 }
+local ELECTION <const> = "control.findings"
+local SURE <const> = 2 -- looks that agree, so that what comes and goes is not told
+local PATIENCE <const> = "10s"
+local PAUSE_MAX_MS <const> = 300000
+
+---@class control.findings
+---@field private node myco.node
+---@field private options { webhook: string, webhook_secret: string, webhook_every: string }
+---@field private septum myco.septum
+---@field private agreed table<string, integer> how many looks in a row said otherwise than the cluster has it
+---@field private pause_ms integer after a failure
+---@field private rest_until_ms number
+local Findings <const> = {}
+Findings.__index = Findings
+
+-- ── Looking ──
+
+-- Numbers in a sentence change while it is the same finding.
+local function id_of(finding)
+  local sentence = finding.finding:gsub("%d[%w.]*", "#")
+  return core.digest(("%s\n%s"):format(finding.node or "", sentence)):sub(1, 32)
+end
+
+local function look(self)
+  local who = { all = true, from = "control" }
+  local result, message, code = inside.new(self.node, who):run(assert(command.find "doctor"), {}, {})
+  if not result then return nil, message, code end
+  local found = {}
+  for _, finding in ipairs(result.value) do found[id_of(finding)] = finding end
+  return found
+end
+
+local function is_sure(self, id)
+  self.agreed[id] = (self.agreed[id] or 0) + 1
+  return self.agreed[id] >= SURE
+end
+
+-- What began or ended since the cluster was told last.
+local function note(self, found)
+  local known, changed = {}, {}
+  for id, one in self.septum:scan() do
+    known[id] = true
+    if (found[id] == nil) ~= (one.ended_ms ~= nil) then changed[id] = one end
+  end
+  for id, finding in pairs(found) do
+    if not known[id] then changed[id] = { finding = finding, began_ms = math.floor(loop.wall_ms()) } end
+  end
+  for id in pairs(self.agreed) do
+    if not changed[id] then self.agreed[id] = nil end
+  end
+  for id, one in pairs(changed) do
+    if is_sure(self, id) then
+      if known[id] then one.ended_ms = not found[id] and math.floor(loop.wall_ms()) or nil end
+      local done, message, code = self.septum:put(id, one)
+      if not done then return nil, message, code end
+      self.agreed[id] = nil
+    end
+  end
+  return true
+end
+
+-- ── Telling ──
+
+-- It is read each time, so that it can be another one.
+local function read_secret(path)
+  local file <close>, message = io.open(path)
+  local secret = file and file:read "l"
+  if not secret then return nil, message or ("no secret was found in " .. path) end
+  local key = base64.decode((secret:gsub("^whsec_", "")))
+  if not key then return nil, ("the secret in %s is not valid base64"):format(path) end
+  return key
+end
+
+local function signature_of(self, id, time, body)
+  if self.options.webhook_secret == "" then return nil end
+  local key, message = read_secret(self.options.webhook_secret)
+  if not key then return nil, message end
+  local library = assert(native.load "http")
+  return "v1," .. base64.encode(library.hmac("sha256", key, ("%s.%s.%s"):format(id, time, body)))
+end
+
+local function post(url, body, fields)
+  local session <close>, message, code = http.dial(url)
+  if not session then return nil, message, code end
+  return session:request("POST", http.parse_url(url).target, body, fields)
+end
+
+local function send(self, id, what, one)
+  local body = json.encode {
+    type = "finding." .. what, timestamp = os.date("!%Y-%m-%dT%H:%M:%SZ", one.began_ms // 1000),
+    data = {
+      cluster = (self.node:inspect "status" or {}).cluster, level = one.finding.level, node = one.finding.node,
+      finding = one.finding.finding, advice = one.finding.advice, began_ms = one.began_ms,
+      ended_ms = what == "ended" and one.ended_ms or nil,
+    },
+  }
+  local name, time = ("%s-%d-%s"):format(id, one.began_ms, what), tostring(os.time())
+  local signature, wrong = signature_of(self, name, time, body)
+  if wrong then return nil, wrong end
+  local response, message = task.deadline(PATIENCE, post, self.options.webhook, body, {
+    ["Webhook-Id"] = name, ["Webhook-Timestamp"] = time, ["Webhook-Signature"] = signature, Connection = "close",
+  })
+  if not response then return nil, message end
+  if response.status >= 200 and response.status < 300 then return true end
+  return nil, ("the endpoint responded with HTTP status %d"):format(response.status)
+end
+
+-- One finding: first that it began, then that it ended.
+local function tell(self, id, one)
+  if not one.has_begun then
+    local done, message = send(self, id, "began", one)
+    if not done then return nil, message end
+    one.has_begun = true
+    done, message = self.septum:put(id, one)
+    if not done then return nil, message end
+  end
+  if not one.ended_ms then return true end
+  local done, message = send(self, id, "ended", one)
+  if done then done, message = self.septum:del(id) end
+  return done ~= nil or nil, message
+end
+
+local function tell_all(self)
+  if loop.now_ms() < self.rest_until_ms then return end
+  local waiting = {}
+  for id, one in self.septum:scan() do
+    if not one.has_begun or one.ended_ms then waiting[#waiting + 1] = { id, one } end
+  end
+  table.sort(waiting, function(a, b) return a[2].began_ms < b[2].began_ms end)
+  for _, item in ipairs(waiting) do
+    local done, message = tell(self, item[1], item[2])
+    if not done then
+      self.pause_ms = math.min(2 * self.pause_ms, PAUSE_MAX_MS)
+      self.rest_until_ms = loop.now_ms() + self.pause_ms
+      return core.warned("control", ("cannot deliver a health alert to the webhook (will retry): %s"):format(message))
+    end
+    self.pause_ms = 500
+  end
+end
+
+local function watch(self)
+  while true do
+    local found, message = look(self)
+    if found then found, message = note(self, found) end
+    if not found then
+      core.warned("control", "cannot check the cluster's health for the webhook: " .. tostring(message))
+    end
+    tell_all(self)
+    task.sleep(self.options.webhook_every)
+  end
+end
+
+--- What is wrong with the options, before anything begins.
+---@param options table of the module
+---@return true?
+---@return string? message
+---@return string? code
+function M.check(options)
+  if options.webhook == "" then return true end
+  local address, message = http.parse_url(options.webhook)
+  if not address then return nil, "webhook: " .. message, "EINVAL" end
+  local known, why = text.parse_duration(options.webhook_every)
+  if not known then return nil, "webhook_every: " .. why, "EINVAL" end
+  if options.webhook_secret == "" then return true end
+  local key, wrong = read_secret(options.webhook_secret)
+  if not key then return nil, "webhook_secret: " .. wrong, "EINVAL" end
+  return true
+end
+
+--- Stands as a candidate, when there is a webhook. In a task, once the node is ready.
+---@param node myco.node
+---@param options table of the module
+---@return myco.election?
+---@return string? message
+function M.start(node, options)
+  if options.webhook == "" then return nil end
+  local septum, message = node.mycel:septum(SEPTUM, OPTIONS)
+  if not septum then return nil, message end
+  return node.nodosum:campaign(ELECTION, {
+    on_gained = function()
+      watch(setmetatable({
+        node = node, options = options, septum = septum, agreed = {}, pause_ms = 500, rest_until_ms = 0,
+      }, Findings))
+    end,
+  })
+end
+
+return M

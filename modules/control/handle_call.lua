@@ -1,0 +1,225 @@
+-- One call of the API: from the request to what the command is given, and from its result to the answer.
+
+local command <const> = require "mycorrizal.command"
+local core <const> = require "mycorrizal.core"
+local fleets <const> = require "mycorrizal.fleet.daemon_registry"
+local inside <const> = require "mycorrizal.admin.local_client"
+local json <const> = require "mycorrizal.json"
+local list <const> = require "control.pagination"
+local problem <const> = require "control.error_response"
+local version <const> = require "control.etag"
+local watcheds <const> = require "mycorrizal.fleet.live_status"
+
+local M <const> = {}
+
+---@class control.request: myco.http.request
+---@field stays boolean? who asks will ask again
+
+local PAGE <const>, PAGE_MAX <const> = 100, 1000 -- of what has pages of its own
+
+--- What a call takes beside the path: the command's arguments and options by their names.
+---@param call control.call
+---@return table<string, { doc: string, needed: boolean?, list: boolean?, switch: boolean?, choices: string[]?,
+--- lines: boolean? }>
+function M.fields(call)
+  local definition, fields = assert(command.find(call[3])), {}
+  for _, argument in ipairs(definition.args) do
+    if not call[2]:find("[:*]" .. argument[1] .. "%f[^%w_]") then
+      local is_text = argument.file or argument.definition or call.is_text
+      fields[argument[1]] = {
+        doc = is_text and "The file name, a newline, and the file's content." or argument[1],
+        needed = not argument.optional, list = argument.rest and true or nil, choices = argument.values,
+      }
+    end
+  end
+  for name, flag in pairs(definition.flags or {}) do
+    if name ~= "json" and (not call.only or call.only[name]) then
+      fields[name] = fields[name]
+        or { doc = flag[2], switch = not flag[1] or nil, choices = flag.values, lines = flag.lines }
+    end
+  end
+  return fields
+end
+
+-- ── What is asked ──
+
+local function given_in(request)
+  if request.method == "GET" then return request.query end
+  if request.body == "" then return {} end
+  local kind = (request.headers["content-type"] or ""):match("^[^;%s]*")
+  if kind ~= "application/json" then
+    return nil, "the request body must be JSON: send Content-Type: application/json", "EINVAL"
+  end
+  local given, message, code = json.decode(request.body)
+  if type(given) ~= "table" or json.is_array(given) and next(given) then
+    return nil, "the request body is not a JSON object: " .. (message or "expected { … }"), code or "EINVAL"
+  end
+  return given
+end
+
+-- As pulse has it after reading a line: texts, lists of them, and true.
+local function as_word(field, value)
+  if field.switch then
+    if value == true or value == "true" or value == "" then return true end
+    if value == false or value == "false" then return nil end
+    return nil, "must be true or false"
+  elseif field.list then
+    if type(value) ~= "table" then value = { value } end
+    for i, item in ipairs(value) do value[i] = tostring(item) end
+    return value
+  elseif field.lines and type(value) == "table" then
+    local lines = {}
+    for i, item in ipairs(value) do lines[i] = json.encode(item) end
+    return table.concat(lines, "\n")
+  elseif type(value) == "table" then
+    return nil, "must be a single value, not a list or an object"
+  end
+  return tostring(value)
+end
+
+local function unknown(fields, name)
+  local names = {}
+  for known in pairs(fields) do names[#names + 1] = known end
+  table.sort(names)
+  local nearest = core.nearest(names, name)
+  local all = #names > 0 and "valid fields are " .. table.concat(names, ", ")
+  local hint = nearest and ("did you mean %s?"):format(nearest) or all
+  return ("unknown field '%s'%s"):format(name, hint and ": " .. hint or "")
+end
+
+-- "If-Match: …" is --if-version of the command.
+local function read_condition(definition, request, values)
+  if request.method == "GET" then return true end
+  local wanted, message = version.wanted(request.headers)
+  if message then return nil, message, "EINVAL" end
+  if not wanted then return true end
+  if not (definition.flags or {})["if-version"] then
+    return nil, "this resource has no version, so it does not support If-Match or If-None-Match", "EINVAL"
+  end
+  values["if-version"] = wanted
+  return true
+end
+
+-- Arguments and flags of the command.
+---@return table? args
+---@return table|string flags or a message
+---@return string? code
+local function read(call, request)
+  local definition, fields = assert(command.find(call[3])), M.fields(call)
+  local given, why, code = given_in(request)
+  if not given then return nil, why, code end
+  local values = {}
+  for name, value in pairs(request.params) do
+    if name ~= call.one then values[name] = value end
+  end
+  for name, value in pairs(given) do
+    local field = fields[name]
+    if field then
+      local word, message = as_word(field, value)
+      if message then return nil, ("%s %s"):format(name, message), "EINVAL" end
+      values[name] = word
+    elseif not (call.by and list.WORDS[name]) then
+      return nil, unknown(fields, name), "EINVAL"
+    end
+  end
+  if call.most then
+    local most = math.tointeger(tonumber(values[call.most] or PAGE))
+    values[call.most] = most and math.max(1, math.min(most, PAGE_MAX)) or values[call.most]
+  end
+  local fine
+  fine, why, code = read_condition(definition, request, values)
+  if not fine then return nil, why, code end
+  local args = {}
+  for _, argument in ipairs(definition.args) do args[argument[1]], values[argument[1]] = values[argument[1]], nil end
+  local ok, message = command.check(definition, args, values)
+  if not ok then return nil, message --[[@as string]], "EINVAL" end
+  return args, values
+end
+
+-- ── What is answered ──
+
+-- Of a list the row that the path names.
+local function find_one(call, request, rows)
+  for _, row in ipairs(rows) do
+    if row[call.one] == request.params[call.one] then return row end
+  end
+end
+
+local function version_of(value)
+  return type(value) == "table" and math.type(value.version) == "integer" and value.version or nil
+end
+
+-- The daemons of some rows, the first one of each before the second ones: a row that runs on a thousand leaves room.
+local function daemons_of(rows, field)
+  local names, known, at, has_more = {}, {}, 1, true
+  while has_more do
+    has_more = false
+    for _, row in ipairs(rows) do
+      local own <const> = row[field]
+      local name <const> = type(own) == "table" and own[at] or at == 1 and own or nil
+      if name and not known[name] then names[#names + 1], known[name] = name, true end
+      has_more = has_more or name ~= nil
+    end
+    at = at + 1
+  end
+  return names
+end
+
+-- Numbers of daemons that somebody goes on looking at are those of now.
+local function see(node, call, rows)
+  local fleet <const> = fleets.open(node)
+  if fleet then watcheds.of(fleet):see(daemons_of(rows, call.daemons)) end
+end
+
+local function is_paged(call, query)
+  if not call.by or not call.whole then return call.by ~= nil end
+  for name in pairs(list.WORDS) do
+    if query[name] then return true end
+  end
+  return false
+end
+
+local function shown(node, call, request, result)
+  if result.missing then return problem.new("ENOTFOUND", result.missing) end
+  local value = result.value
+  if call.one then value = find_one(call, request, value) end
+  if value == nil then return problem.new("ENOTFOUND", "no resource with this name exists") end
+  if is_paged(call, request.query) then
+    local message, code
+    value, message, code = list.page(value or {}, call.by, request.query)
+    if not value then return problem.new(code, message) end
+  end
+  local has_numbers = call.daemons and not request.query.fields
+  if request.stays and has_numbers then see(node, call, value.items or { value }) end
+  local body = json.encode(value) .. "\n"
+  local headers = { ["Content-Type"] = "application/json", ["Cache-Control"] = "no-store" }
+  local number = version_of(value)
+  if request.method ~= "GET" then
+    headers.ETag = number and ('"%d"'):format(number)
+    return { headers = headers, body = body }
+  end
+  headers.ETag, headers["Cache-Control"] = version.tag(body, number), "no-cache"
+  if request.headers["if-none-match"] == headers.ETag then return { status = 304, headers = headers } end
+  return { headers = headers, body = body }
+end
+
+--- Does a call.
+---@param node myco.node
+---@param who myco.who
+---@param call control.call
+---@param request control.request
+---@return myco.http.answer
+function M.to(node, who, call, request)
+  local args, flags, code = read(call, request)
+  if not args then return problem.new(code, flags --[[@as string]]) end
+  local result, message
+  result, message, code = inside.new(node, who, request.stays):run(
+    assert(command.find(call[3])), args, flags --[[@as table]], call.is_text)
+  if not result then
+    local is_late = code == "ECONFLICT" and flags["if-version"]
+    return problem.new(code, message, is_late and 412 or nil)
+  end
+  return shown(node, call, request, result)
+end
+
+return M

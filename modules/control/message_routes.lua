@@ -1,0 +1,107 @@
+-- Messages as they are: any bytes as data, for programs and for curl.
+--
+--     POST /subjects/orders.7              publishes the body. "Message-Trace: 7f3a" is its header trace; the context
+--                                          of W3C's tracing (traceparent, tracestate) goes along
+--     POST /subjects/price.get?wait=5s     the same, and the answer is the first one of who listens there
+--     GET  /subjects/orders.*              messages as they come (server-sent events), with ?queue=NAME shared
+
+local json <const> = require "mycorrizal.json"
+local pass <const> = require "control.route_authorization"
+local text <const> = require "mycorrizal.text"
+
+local M <const> = {}
+
+local WAIT_MAX <const> = "60s"
+local TRACING <const> = { traceparent = true, tracestate = true }
+
+-- ── Headers ──
+
+local function headers_of(request)
+  local headers = {}
+  for name, value in pairs(request.headers) do
+    local own <const> = TRACING[name] and name or name:match "^message%-(.+)$"
+    if own then headers[own] = value end
+  end
+  return next(headers) and headers or nil
+end
+
+-- Those that HTTP can say.
+local function written(headers)
+  local out <const> = { ["Cache-Control"] = "no-store", ["X-Content-Type-Options"] = "nosniff" }
+  for name, value in pairs(headers or {}) do
+    local is_plain <const> = name:find "^[%w_-]+$" and not value:find "[%z\1-\8\10-\31\127]"
+    if is_plain then out[TRACING[name] and name or "Message-" .. name] = value end
+  end
+  return out
+end
+
+-- ── Publishing ──
+
+local function request_of(node, request, wait)
+  local ms, message, code = text.parse_duration(wait)
+  if not ms then return nil, "wait: " .. message, code end
+  local limit_ms <const> = math.max(1, math.min(ms, text.duration_ms(WAIT_MAX)))
+  local answers
+  answers, message, code = node.cytoplasm:gather(request.params.subject, request.body,
+    { count = 1, timeout = limit_ms / 1000, headers = headers_of(request) })
+  if not answers then return nil, message, code end
+  local data <const>, headers = answers[1].data, written(answers[1].headers)
+  local is_text <const> = type(data) == "string"
+  headers["Content-Type"] = is_text and "application/octet-stream" or "application/json"
+  return { headers = headers, body = is_text and data or json.encode(data) .. "\n" }
+end
+
+local function publish(node, request)
+  local done <const>, message, code = node.cytoplasm:publish(request.params.subject, request.body,
+    { id = request.query.id, headers = headers_of(request) })
+  if not done then return nil, message, code end
+  return {
+    headers = { ["Content-Type"] = "application/json", ["Cache-Control"] = "no-store" },
+    body = json.encode { published = 1, offset = math.tointeger(done) } .. "\n",
+  }
+end
+
+---@param node myco.node
+---@param who myco.who
+---@param request myco.http.request
+---@return myco.http.answer
+function M.take(node, who, request)
+  local wait <const> = request.query.wait
+  return pass.through(node, who, wait and "request" or "pub", { subject = request.params.subject }, function()
+    if wait then return request_of(node, request, wait) end
+    return publish(node, request)
+  end)
+end
+
+-- ── Listening ──
+
+---@param node myco.node
+---@param feeds control.feeds
+---@param who myco.who
+---@param request myco.http.request
+---@return myco.http.answer
+function M.listen(node, feeds, who, request)
+  local subject <const>, queue <const> = request.params.subject, request.query.queue
+  local args <const> = { subject = subject }
+  local function may(name) return pass.check(node, who, name, args) end
+  local hears <const>, takes <const> = may "sub", may "pub"
+  return pass.through(node, who, "sub", args, function()
+    if queue and not takes() then -- what comes here does not come to the others of the group
+      return nil, "joining a queue group requires permission to publish to the subject", "EDENIED"
+    end
+    local feed <const>, message, code = feeds:open(function() return hears() and (not queue or takes()) end)
+    if not feed then return nil, message, code end
+    local subscription <const>, why, which = node.cytoplasm:subscribe(subject, function(msg)
+      feed:put(nil, { subject = msg.subject, data = msg.data, headers = msg.headers, id = msg.id })
+    end, { queue = queue, on_gap = function(missed) feed:put("missed", { missed = missed }) end })
+    if not subscription then
+      feed:finish()
+      return nil, why, which
+    end
+    node.cytoplasm:flush()
+    feed:put("ready", { subject = subject })
+    return feed:answer(function() subscription:close() end)
+  end)
+end
+
+return M

@@ -1,0 +1,95 @@
+-- GET /streams/NAME/follow?from=end: messages that a stream keeps, and those to come (server-sent events). An id says
+-- where each partition is, so who was cut off goes on behind the last message, at any control node:
+--
+--     id: 12,7        the next ones are 12 of partition 0 and 7 of partition 1
+
+local pass <const> = require "control.route_authorization"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+local WAIT <const> = "20s"
+local PAUSE_S <const> = 0.5 -- while nobody leads a partition
+
+-- { 12, 7 } of "12,7"; nil: it is none.
+local function read_id(id, count)
+  local places <const> = {}
+  for number in id:gmatch "[^,]+" do places[#places + 1] = math.tointeger(tonumber(number)) end
+  return #places == count and places or nil
+end
+
+-- Where to begin, for each partition.
+local function places_of(request, parts)
+  local last <const>, from, places = request.headers["last-event-id"], request.query.from or "end", {}
+  if last and last ~= "" then
+    places = read_id(last, #parts)
+    if not places then
+      return nil, "Last-Event-ID is not a valid message ID for this stream: " .. last:sub(1, 64), "EINVAL"
+    end
+    return places
+  end
+  local offset <const> = math.tointeger(tonumber(from))
+  if from ~= "start" and from ~= "end" and not offset then
+    return nil, "the parameter 'from' must be start, end or an offset", "EINVAL"
+  end
+  for _, part in ipairs(parts) do
+    places[part.partition + 1] = offset or from == "end" and part.last + 1 or part.first
+  end
+  return places
+end
+
+local function shown(msg)
+  return {
+    subject = msg.subject, data = msg.data, headers = msg.headers, key = msg.key, id = msg.id,
+    partition = msg.partition, offset = msg.offset, time_ms = msg.time_ms,
+  }
+end
+
+local AWAY <const> = { EUNAVAILABLE = true, ETIMEDOUT = true, EFULL = true }
+
+-- One partition, until nobody hears it any more, or it can't be read.
+local function read_on(stream, number, places, feed)
+  while true do
+    local page <const>, message, code = stream:read { partition = number - 1, from = places[number], wait = WAIT }
+    if not page and not AWAY[code] then
+      feed:put("end", { message = message, code = code })
+      return feed:finish()
+    end
+    if not page then task.sleep(PAUSE_S) end
+    for _, msg in ipairs(page or {}) do
+      local is_heard <const> = feed:put(nil, shown(msg), function()
+        places[number] = msg.offset + 1 -- now: what an id counts was told
+        return table.concat(places, ",")
+      end)
+      if not is_heard then return end
+    end
+    if page then places[number] = page.next end
+  end
+end
+
+---@param node myco.node
+---@param feeds control.feeds
+---@param who myco.who
+---@param request myco.http.request
+---@return myco.http.answer
+function M.answer(node, feeds, who, request)
+  local args <const> = { stream = request.params.stream }
+  return pass.through(node, who, "replay", args, function()
+    local stream <const>, message, code = node.cytoplasm:stream(args.stream)
+    if not stream then return nil, message, code end
+    local parts <const>, why, which = stream:look()
+    if not parts then return nil, why, which end
+    local places <const>, wrong, number = places_of(request, parts)
+    if not places then return nil, wrong, number end
+    local feed <const>, refusal, reason = feeds:open(pass.check(node, who, "replay", args))
+    if not feed then return nil, refusal, reason end
+    feed:put("ready", { stream = args.stream }, table.concat(places, ","))
+    local readers <const> = {}
+    for i = 1, #parts do readers[i] = task.start(read_on, stream, i, places, feed) end
+    return feed:answer(function()
+      for _, reader in ipairs(readers) do reader:cancel() end
+    end)
+  end)
+end
+
+return M

@@ -1,0 +1,71 @@
+-- GET /workflows/NAME/tap: some of the records that pass a workflow, and once a second how far each step is
+-- (server-sent events without a name, and "numbers"). A client that reads too slowly misses some.
+
+local command <const> = require "mycorrizal.command"
+local inside <const> = require "mycorrizal.admin.local_client"
+local json <const> = require "mycorrizal.json"
+local problem <const> = require "control.error_response"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+local WAITING_MAX <const> = 64 -- events
+
+---@class control.tap
+---@field private events string[] that the client has not got yet
+---@field private wake fun()?
+---@field private running myco.task
+local Tap <const> = {}
+Tap.__index = Tap
+
+function Tap:put(item)
+  if #self.events == WAITING_MAX then table.remove(self.events, 1) end
+  self.events[#self.events + 1] = ("%sdata: %s\n\n"):format(
+    item.numbers and "event: numbers\n" or "", json.encode(item.numbers or item))
+  if self.wake then self.wake() end
+end
+
+-- What there is to send; nil once nothing more comes.
+function Tap:take()
+  while not self.events[1] do
+    if self.running.status ~= "running" then return nil end
+    task.await(function(callback)
+      self.wake = callback
+      return true
+    end)
+  end
+  local events = self.events
+  self.events = {}
+  return table.concat(events)
+end
+
+---@param node myco.node
+---@param who myco.who
+---@param request myco.http.request
+---@return myco.http.answer
+function M.answer(node, who, request)
+  local self = setmetatable({ events = {} }, Tap)
+  local flags = { numbers = true, step = request.query.step, daemon = request.query.daemon }
+  self.running = task.spawn(function()
+    return inside.new(node, who):run(assert(command.find "workflow tap"), { name = request.params.name }, flags, false,
+      function(item) self:put(item) end)
+  end)
+  self.running.on_end[1] = function()
+    if self.wake then self.wake() end
+  end
+  local first = self:take()
+  if not first then
+    local result, message, code = self.running:join()
+    return problem.new(result and "ENOTFOUND" or code, result and result.missing or message)
+  end
+  return {
+    headers = { ["Content-Type"] = "text/event-stream", ["Cache-Control"] = "no-store" },
+    body = function(send)
+      local events = first
+      while events and send(events) do events = self:take() end
+      self.running:cancel()
+    end,
+  }
+end
+
+return M

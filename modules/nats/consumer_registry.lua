@@ -1,0 +1,239 @@
+-- The consumers that this node serves, and what it knows of all others: it follows their notes. How far one has come is
+-- written there once a second; the note of one that is not durable expires unless that is done.
+
+local Group <const> = require "nats.durable_consumer"
+local Serving <const> = require "nats.consumer_delivery"
+local loop <const> = require "mycorrizal.io.loop"
+local refusal <const> = require "nats.api_errors"
+local value <const> = require "mycorrizal.value"
+local wire <const> = require "nats.wire"
+
+local finally <const>, must <const> = refusal.finally, refusal.must
+
+local GRACE_MS <const> = 2000 -- beyond inactive_threshold: notes are not written at once
+
+---@class nats.served
+---@field private jetstream nats.jetstream
+---@field private notes table<string, table> all, as last heard, by key
+---@field private pushed table<string, table<string, true>> keys of consumers, by their deliver_subject
+---@field private servings table<string, nats.serving> by key
+---@field private unconnected table<string, true> keys of push consumers that could not be looked at
+---@field private changed table<string, true> keys, while all are being read
+---@field private is_reading true?
+---@field private watch myco.watch?
+local Served <const> = {}
+Served.__index = Served
+
+--- How long the note of a consumer lives.
+---@param config table
+---@return string|false
+function Served.ttl_of(config)
+  return config.inactive_threshold and wire.duration(wire.ms(config.inactive_threshold) + GRACE_MS) or false
+end
+
+--- What serves it here, if anything does.
+---@param key string
+---@return nats.serving?
+function Served:peek(key) return self.servings[key] end
+
+--- The same, begun if need be.
+---@param source nats.stream|nats.bucket
+---@param name string
+---@return nats.serving
+function Served:get(source, name)
+  local key <const> = source.key .. name
+  local consumer <const> = not self.servings[key] and must(self.jetstream.catalog:notes():get(key))
+  if consumer and not self.servings[key] then self.servings[key] = Serving.new(self.jetstream, source, consumer) end
+  return self.servings[key] or refusal.raise "no_consumer"
+end
+
+--- How many consumers the septum with this id has.
+---@param id integer
+---@return integer
+function Served:count(id)
+  local count, pattern <const> = 0, ("^%d/."):format(id)
+  for key in pairs(self.notes) do count = count + (key:find(pattern) and 1 or 0) end
+  return count
+end
+
+local function close(self, key, status)
+  local serving <const> = self.servings[key]
+  self.servings[key] = nil
+  if serving then serving:close(status) end
+end
+
+-- ── Push consumers, and who listens ──
+
+local function listeners_of(self, subject)
+  local listeners <const> = self.jetstream.server:listeners(subject)
+  for _, listener in ipairs(listeners) do
+    listener.subject, listener.who = subject, self.jetstream.who_of(listener.user, listener.since)
+  end
+  return listeners
+end
+
+local function connect(self, key)
+  local noted <const> = self.notes[key]
+  if not noted or not self.servings[key] and not listeners_of(self, noted.config.deliver_subject)[1] then return end
+  local source <const> = self.jetstream.catalog:recall(noted.stream)
+  if not source or source.key .. noted.config.name ~= key then return end
+  local serving <const> = self:get(source, noted.config.name)
+  local subject <const> = serving.consumer.config.deliver_subject
+  if not subject then return end
+  serving.takers:set(listeners_of(self, subject))
+  serving:wake()
+end
+
+-- What can't be had now is tried again: the client only waits.
+local function connect_soon(self, key)
+  self.jetstream:start(function()
+    local refused <const> = refusal.catch(connect, self, key)
+    self.unconnected[key] = refused and refused.cause and true or nil
+  end)
+end
+
+--- A client has subscribed.
+---@param subject string
+function Served:subscribed(subject)
+  if not self.pushed[subject] then return end
+  for key in pairs(self.pushed[subject]) do connect_soon(self, key) end
+end
+
+-- ── Notes ──
+
+local function subject_of(note) return note and note.made and note.config.deliver_subject end
+
+local function index(self, key, before, now)
+  if before then self.pushed[before][key] = nil end
+  if before and not next(self.pushed[before]) then self.pushed[before] = nil end
+  if not now then return end
+  self.pushed[now] = self.pushed[now] or {}
+  self.pushed[now][key] = true
+end
+
+--- A note was written, or is gone.
+---@param key string
+---@param note table?
+function Served:heard(key, note)
+  local before <const>, serving <const> = self.notes[key], self.servings[key]
+  if note and before and note.made and note.made == before.made and note.edition < before.edition then return end
+  self.notes[key] = note
+  if key:find "/$" then return self.jetstream.catalog:forget(key) end
+  index(self, key, subject_of(before), subject_of(note))
+  if serving and note and note.made == serving.consumer.made then
+    serving:follow(note)
+  elseif serving and (not before or before.made == serving.consumer.made) then
+    close(self, key, "409 Consumer Deleted")
+  end
+  local is_same <const> = before and note and before.made == note.made and before.edition == note.edition
+  if subject_of(note) and not is_same then connect_soon(self, key) end
+end
+
+local function forget_group(self, key, consumer)
+  local source <const> = self.jetstream.catalog:recall(consumer.stream) --[[@as nats.stream?]]
+  if not source or source.key .. consumer.config.name ~= key then return end
+  if not must(self.jetstream.catalog:notes():get(key)) then Group.forget(source, consumer.config.name) end
+end
+
+local function unfollow(self)
+  if self.watch then self.watch:close() end
+  self.watch = nil
+end
+
+local function on_change(self, event)
+  if not event.key then return unfollow(self) end -- changes were missed: all is read anew
+  local before <const> = self.notes[event.key]
+  self.changed[event.key] = self.is_reading
+  self:heard(event.key, event.value)
+  if event.kind == "expire" and before and before.is_group then
+    self.jetstream:try(forget_group, self, event.key, before)
+  end
+end
+
+-- What the watch says while they are read is newer.
+local function follow(self)
+  local septum <const>, found <const>, cursor = self.jetstream.catalog:notes(), {}, nil
+  local _ <close> = finally(function(raised)
+    if raised then unfollow(self) end
+    self.changed, self.is_reading = {}, nil
+  end)
+  self.is_reading = true
+  self.watch = must(septum:watch("", function(event) on_change(self, event) end))
+  repeat
+    local page
+    page, cursor = must(septum:page("", cursor))
+    for i = 1, #page, 3 do found[page[i]] = value.decode(page[i + 1]) end
+  until cursor == ""
+  for key in pairs(self.notes) do found[key] = found[key] or false end
+  for key, note in pairs(found) do
+    if not self.changed[key] then self:heard(key, note or nil) end
+  end
+end
+
+-- ── Now and then ──
+
+local function save(self, key, serving)
+  local own <const>, sequence <const>, offset <const> = serving.consumer, serving.consumer.sequence, serving:reached()
+  local _ <close> = finally(function() serving.is_saving = false end)
+  local noted <const> = must(self.jetstream.catalog:notes():update(key, function(note)
+    if not note or note.made ~= own.made then return nil end
+    if sequence >= note.sequence then note.sequence, note.offset = sequence, math.max(offset, note.offset) end
+    return note
+  end, { ttl = Served.ttl_of(own.config) }))
+  serving.saved_ms, serving.is_unsaved = loop.now_ms(), own.sequence ~= sequence
+  local is_gone <const> = not noted or noted.made ~= own.made
+  if is_gone and self.servings[key] == serving then close(self, key, "409 Consumer Deleted") end
+end
+
+local function look_after(self, key, serving)
+  local threshold <const> = serving.consumer.config.inactive_threshold
+  serving.takers:tidy()
+  if serving.takers:count() > 0 then serving:wake() end
+  local is_due <const> = threshold and serving.used_ms > serving.saved_ms
+    and loop.now_ms() >= serving.saved_ms + wire.ms(threshold) / 3
+  if serving.is_saving then return end
+  if serving.is_unsaved or is_due then
+    serving.is_saving = true
+    self.jetstream:try(save, self, key, serving)
+  elseif serving:rests() and not (threshold and serving.used_ms > serving.saved_ms) then
+    close(self, key)
+  end
+end
+
+--- Once a second.
+function Served:tick()
+  for key, serving in pairs(self.servings) do look_after(self, key, serving) end
+  for key in pairs(self.unconnected) do connect_soon(self, key) end
+  if not self.watch then follow(self) end
+end
+
+local function orphans_among(self, keys)
+  local there <const>, orphans <const> = {}, {}
+  local septa <const> = must(self.jetstream.node:inspect "septum_names")
+  for _, record in ipairs(septa) do there[("%d/"):format(record.id)] = true end
+  for key in pairs(keys) do orphans[key] = not there[key:match "^%d+/"] or nil end
+  return orphans
+end
+
+--- Removes the notes of streams and buckets that were deleted.
+function Served:tidy()
+  local orphans <const> = orphans_among(self, self.notes)
+  if not next(orphans) then return end
+  must(self.jetstream.node.nodosum:sync())
+  for key in pairs(orphans_among(self, orphans)) do must(self.jetstream.catalog:notes():del(key)) end
+end
+
+function Served:close()
+  unfollow(self)
+  for key in pairs(self.servings) do close(self, key) end
+end
+
+---@param jetstream nats.jetstream
+---@return nats.served
+function Served.new(jetstream)
+  return setmetatable({
+    jetstream = jetstream, notes = {}, pushed = {}, servings = {}, unconnected = {}, changed = {},
+  }, Served)
+end
+
+return Served

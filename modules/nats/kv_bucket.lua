@@ -1,0 +1,323 @@
+-- A septum of one hypha as JetStream sees it: a key-value bucket. Keys and values are its own, revisions its versions.
+
+local past <const> = require "nats.kv_history"
+local refusal <const> = require "nats.api_errors"
+local wire <const> = require "nats.wire"
+
+local must <const>, raise <const> = refusal.must, refusal.raise
+
+local ATTEMPTS_MAX <const> = 100
+local MEASURED_MAX <const> = 4096 -- keys that are read to say how large it is
+
+---@class nats.bucket: nats.source
+---@field septum myco.septum
+---@field prefix string of its subjects
+---@field has_past boolean
+local Bucket <const> = {
+  PLAIN = { max_msgs_per_subject = 1, discard = "new", allow_direct = true, allow_rollup_hdrs = true },
+}
+Bucket.__index = Bucket
+
+-- ── Its configuration ──
+
+--- Our options for a configuration, beside those that streams have, too.
+---@param config table
+---@return table
+function Bucket.options_for(config)
+  local subject <const> = ("$KV.%s.>"):format(config.name:sub(4))
+  if #config.subjects ~= 1 or config.subjects[1] ~= subject or config.retention ~= "limits" then
+    raise("stream_config", "a key-value bucket must have the single subject %s and the retention policy 'limits'",
+      subject)
+  end
+  if config.max_msgs_per_subject < 1 then raise("stream_config", "max_msgs_per_subject must be from 1 to 64") end
+  if config.max_msgs > 0 then raise("stream_config", "max_msgs is not supported in key-value buckets") end
+  if config.discard == "old" and config.max_bytes > 0 then
+    raise("stream_config", "discard 'old' is not supported in key-value buckets with max_bytes: use discard 'new'")
+  end
+  return {}
+end
+
+--- The other way round, into `config`.
+---@param options table<string, string>
+---@param config table
+function Bucket.describe(options, config) config.storage = options.kind == "cache" and "memory" or config.storage end
+
+---@param source nats.source
+---@return nats.bucket
+function Bucket.open(source)
+  local self <const> = setmetatable(source, Bucket) --[[@as nats.bucket]]
+  self.septum = must(source.node.mycel:septum(source.own))
+  self.prefix, self.has_past = ("$KV.%s."):format(source.own), source.config.max_msgs_per_subject > 1
+  return self
+end
+
+-- ── Reading ──
+
+local MARKS <const> = {
+  DEL = wire.with(nil, "KV-Operation", "DEL"), PURGE = wire.with(nil, "KV-Operation", "PURGE", "Nats-Rollup", "sub"),
+}
+
+---@param key string
+---@param item nats.item
+---@return nats.entry
+function Bucket:entry_of(key, item)
+  return {
+    subject = self.prefix .. key, data = item.data, offset = item.offset, time_ms = item.time_ms or wire.NO_TIME,
+    headers = MARKS[item.mark],
+  }
+end
+
+--- Whether who has these filters gets this key. One that makes no subject nobody gets.
+---@param filters string[]
+---@param key string
+---@return boolean
+function Bucket:shows(filters, key)
+  local subject <const> = self.prefix .. key
+  return wire.is_subject(subject) and wire.wants(filters, subject)
+end
+
+--- What all keys of the septum begin with that count for these filters.
+---@param filters string[]
+---@return string
+function Bucket:beginning(filters)
+  if self.has_past or #filters ~= 1 or filters[1]:sub(1, #self.prefix) ~= self.prefix then return "" end
+  return filters[1]:match("^[^*>]*", #self.prefix + 1)
+end
+
+--- Reads what the septum has into `items`, by key; unless something newer is there.
+---@param items table<string, nats.item>
+---@param filters string[]
+---@param how { keys_only: boolean?, most: integer? }?
+---@return boolean is_whole
+function Bucket:scan(items, filters, how)
+  local options <const>, most <const> = { keys_only = how and how.keys_only and not self.has_past }, how and how.most
+  local cursor, count = nil, 0
+  repeat
+    local page, types, _
+    page, cursor, _, types = must(self.septum:page(self:beginning(filters), cursor, options))
+    for i = 1, #page, 3 do
+      local key <const>, offset <const> = page[i], page[i + 2]
+      local is_newest <const> = not items[key] or items[key].offset < offset
+      if is_newest and not (types and types[key]) then items[key] = { data = page[i + 1] or "", offset = offset } end
+    end
+    count = count + #page // 3
+  until cursor == "" or most and count >= most
+  return cursor == ""
+end
+
+local function is_earlier(one, other) return one.offset < other.offset end
+local function unless_gone(item) return item and not item.mark and item or nil end
+
+--- Of such items those above a version, in their order.
+---@param items table<string, nats.item>
+---@param filters string[]
+---@param after integer
+---@param only_last boolean? of each key
+---@return nats.entry[]
+function Bucket:entries(items, filters, after, only_last)
+  local entries <const>, seen <const> = {}, {}
+  for found in pairs(items) do
+    local key <const> = self.has_past and past.owner_of(found) or found
+    if not seen[key] and self:shows(filters, key) then
+      local before <const> = self.has_past and unless_gone(items[past.key_for(key)]) or nil
+      local history <const> = past.history(unless_gone(items[key]), before, self.config)
+      for i = only_last and math.max(#history, 1) or 1, #history do
+        if history[i].offset > after then entries[#entries + 1] = self:entry_of(key, history[i]) end
+      end
+    end
+    seen[key] = true
+  end
+  table.sort(entries, is_earlier)
+  return entries
+end
+
+--- The same of what it has now.
+---@param filters string[]
+---@param after integer
+---@param how { keys_only: boolean?, only_last: boolean? }?
+---@return nats.entry[]
+function Bucket:list(filters, after, how)
+  local items <const> = {}
+  self:scan(items, filters, { keys_only = how and how.keys_only })
+  return self:entries(items, filters, after, how and how.only_last)
+end
+
+local function item_of(self, key)
+  local data <const>, offset <const> = must(self.septum:get_bytes(key))
+  return data and { data = data, offset = offset }
+end
+
+-- The past first: a value that is newer than it is still the last.
+local function history_of(self, key)
+  local before <const> = self.has_past and item_of(self, past.key_for(key)) or nil
+  local present <const> = item_of(self, key)
+  return past.history(present, before, self.config), present, before
+end
+
+local function key_of(self, subject)
+  return subject:sub(1, #self.prefix) == self.prefix and wire.is_subject(subject) and subject:sub(#self.prefix + 1)
+end
+
+-- No index says whose revision it is: the keys are looked through.
+local function find(self, filters, from)
+  local found <const> = self:list(filters, from - 1, { keys_only = true })[1]
+  if not found or self.has_past then return found end
+  local key <const> = key_of(self, found.subject)
+  local item <const> = item_of(self, key)
+  return item and item.offset == found.offset and self:entry_of(key, item) or nil
+end
+
+--- One entry, by seq, last_by_subj or next_by_subj.
+---@param query table
+---@return nats.entry?
+function Bucket:get(query)
+  local key <const> = query.last_by_subj and key_of(self, query.last_by_subj)
+  if key then
+    local last <const> = table.remove((history_of(self, key)))
+    return last and self:entry_of(key, last)
+  end
+  if query.last_by_subj then return table.remove(self:list({ query.last_by_subj }, 0)) end
+  local found <const> = find(self, { query.next_by_subj }, query.seq or 1)
+  return found and (query.next_by_subj or found.offset == query.seq) and found or nil
+end
+
+local function version_of(self)
+  local watch <close> = must(self.septum:watch(past.key_for "\0", function() end))
+  return must(watch:version())
+end
+
+---@return table
+function Bucket:state()
+  local items <const>, bytes, read = {}, 0, 0
+  local is_whole <const> = self:scan(items, {}, { most = MEASURED_MAX })
+  local entries <const> = self:entries(items, {}, 0)
+  for _, entry in ipairs(entries) do bytes = bytes + #entry.subject + #entry.data end
+  for _ in pairs(items) do read = read + 1 end
+  local times <const> = is_whole and 1 or must(self.septum:count()) / math.max(read, 1)
+  return {
+    messages = math.floor(#entries * times + 0.5), bytes = math.floor(bytes * times),
+    first_seq = not is_whole and 1 or entries[1] and entries[1].offset or 0, first_ts = wire.time(0),
+    last_seq = version_of(self), last_ts = wire.time(0),
+  }
+end
+
+--- The version behind which a consumer begins.
+---@param config table
+---@param filters string[]
+---@return integer
+function Bucket:before(config, filters)
+  local policy <const> = config.deliver_policy
+  if config.ack_policy ~= "none" then raise("consumer_config", "ack_policy must be 'none' in key-value buckets") end
+  if policy == "by_start_time" then raise("consumer_config", "by_start_time is not supported in key-value buckets") end
+  if policy == "all" or policy == "last_per_subject" then return 0 end
+  local last <const> = policy == "last" and table.remove(self:list(filters, 0, { keys_only = true }))
+  if last then return last.offset - 1 end
+  return math.min(version_of(self), (config.opt_start_seq or math.maxinteger) - 1)
+end
+
+-- ── Writing ──
+
+local function as_it_is(item) return item and { if_version = item.offset } or { if_absent = true } end
+
+local function refuse_revision(history)
+  raise("wrong_last", "%d", history[1] and history[#history].offset or 0)
+end
+
+local function write_plain(self, key, data, mark, expected)
+  local options <const> = expected and as_it_is(expected > 0 and { offset = expected } or nil)
+  local version, message, code
+  if mark then
+    version, message, code = self.septum:commit { { "del", key, options } }
+  else
+    version, message, code = self.septum:put_bytes(key, data, options)
+  end
+  if code == "ECONFLICT" or code == "EEXISTS" or code == "ENOTFOUND" then refuse_revision((history_of(self, key))) end
+  return must(version, message, code)
+end
+
+local function write_with_past(self, key, data, mark, expected)
+  for _ = 1, ATTEMPTS_MAX do
+    local history <const>, present <const>, before <const> = history_of(self, key)
+    if expected and expected ~= (history[1] and history[#history].offset or 0) then refuse_revision(history) end
+    local options <const> = as_it_is(present)
+    options.raw = true
+    local version <const>, message <const>, code <const> = self.septum:commit {
+      { "put", past.key_for(key), past.after(history, mark, self.config), as_it_is(before) },
+      mark and { "del", key, options } or { "put", key, data, options },
+    }
+    if code ~= "ECONFLICT" then return must(version, message, code) end
+  end
+  raise("unavailable", "concurrent writes changed the key during each of %d attempts: retry later", ATTEMPTS_MAX)
+end
+
+local UNDERSTOOD <const> = {
+  ["KV-Operation"] = true, ["Nats-Rollup"] = true, ["Nats-Expected-Stream"] = true,
+  ["Nats-Expected-Last-Subject-Sequence"] = true, traceparent = true, tracestate = true,
+}
+
+local function read_headers(self, bytes)
+  local headers <const> = wire.read_headers(bytes)
+  for name in pairs(headers) do
+    if not UNDERSTOOD[name] then
+      raise("bad_request", "the header %.80s is not supported in key-value buckets", name)
+    end
+  end
+  local mark <const>, expected <const> = headers["KV-Operation"], headers["Nats-Expected-Last-Subject-Sequence"]
+  local revision <const> = expected and expected:find "^%d+$" and math.tointeger(tonumber(expected))
+  if mark and not MARKS[mark] then raise("bad_request", "KV-Operation must be DEL or PURGE") end
+  if headers["Nats-Rollup"] ~= (mark == "PURGE" and "sub" or nil) then
+    raise("bad_request", "the header Nats-Rollup is allowed only with KV-Operation PURGE, and its value must be 'sub'")
+  end
+  if expected and not revision then raise("bad_request", "Nats-Expected-Last-Subject-Sequence must be a number") end
+  if (headers["Nats-Expected-Stream"] or self.name) ~= self.name then raise "other_stream" end
+  return mark, revision
+end
+
+--- A put, a delete or a purge, as the headers say: its revision.
+---@param subject string
+---@param headers string
+---@param data string
+---@return integer
+function Bucket:write(subject, headers, data)
+  local key <const>, most <const> = key_of(self, subject), self.config.max_msg_size
+  if not key then
+    raise("bad_request", "a key must not contain wildcards, and its subject must not exceed 255 bytes")
+  end
+  if most > 0 and #data > most then raise "too_large" end
+  return (self.has_past and write_with_past or write_plain)(self, key, data, read_headers(self, headers))
+end
+
+-- ── Taking out ──
+
+-- All but the last `keep` of its entries; nothing when somebody has written meanwhile.
+local function cut(self, key, keep)
+  local history <const>, present <const>, before <const> = history_of(self, key)
+  if #history <= keep then return 0 end
+  if keep > 0 then
+    raise("bad_request", "cannot purge only part of a key's history: omit 'keep' to purge the whole key")
+  end
+  local changes <const> = { { "del", key, as_it_is(present) } }
+  if self.has_past then changes[2] = { "del", past.key_for(key), as_it_is(before) } end
+  local version <const>, message <const>, code <const> = self.septum:commit(changes)
+  return code ~= "ECONFLICT" and must(version, message, code) and #history or 0
+end
+
+--- How many entries went.
+---@param request table seq, keep, filter
+---@return integer
+function Bucket:purge(request)
+  local key <const>, count = request.filter and key_of(self, request.filter), 0
+  if request.seq then raise("bad_request", "purging by 'seq' is not supported in key-value buckets") end
+  if key then return cut(self, key, request.keep or 0) end
+  if request.keep then raise("bad_request", "in a key-value bucket, 'keep' requires a filter for a single key") end
+  for _, entry in ipairs(self:list({ request.filter }, 0, { keys_only = true, only_last = true })) do
+    count = count + cut(self, key_of(self, entry.subject), 0)
+  end
+  return count
+end
+
+function Bucket.drop() raise("not_deleted", "cannot delete a single revision: delete or purge the key instead") end
+
+function Bucket:delete() must(self.node.mycel:delete_septum(self.own)) end
+
+return Bucket

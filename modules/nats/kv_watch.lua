@@ -1,0 +1,153 @@
+-- What a consumer of a bucket gets: what is there, in the order of its revisions, and then each change.
+--
+-- One that has begun goes on from the changes that the hypha remembers. When these are gone it gets what is newer than
+-- its last revision, as at its beginning.
+
+local loop <const> = require "mycorrizal.io.loop"
+local past <const> = require "nats.kv_history"
+local refusal <const> = require "nats.api_errors"
+local task <const> = require "mycorrizal.task"
+
+local finally <const>, must <const> = refusal.finally, refusal.must
+
+local WAITING_MAX <const> = 1024 -- changes that wait here; more do at the primary
+local CATCH_UP_MS <const> = 5000
+
+---@class nats.changes: nats.feed
+---@field private bucket nats.bucket
+---@field private filters string[]
+---@field private only_last boolean
+---@field private offset integer all up to it is in the queue, or was
+---@field private queue nats.entry[]
+---@field private first integer
+---@field private last integer
+---@field private items table<string, nats.item>? while what is there is being read
+---@field private watch myco.watch?
+---@field private is_lost boolean
+---@field private sleepers table<table, fun()>
+local Changes <const> = {}
+Changes.__index = Changes
+
+local function sleep(self, ms)
+  local waiting <const> = {}
+  local _ <close> = finally(function()
+    self.sleepers[waiting] = nil
+    if waiting.stop then waiting.stop() end
+  end)
+  task.await(function(callback)
+    self.sleepers[waiting], waiting.stop = callback, loop.after(ms, callback)
+    return true
+  end)
+end
+
+local function wake_all(self)
+  for _, wake in pairs(self.sleepers) do wake() end
+end
+
+local function push(self, entry)
+  self.last = self.last + 1
+  self.queue[self.last] = entry
+end
+
+-- ── Changes ──
+
+-- Where a key has a past, that says first how it was deleted.
+local function tell(self, key, item)
+  local owner <const> = self.bucket.has_past and past.owner_of(key)
+  if owner then key, item = owner, past.mark_of(not item.mark and item or nil) end
+  if not item or not self.bucket:shows(self.filters, key) then return end
+  if self.told_key == key and self.told_offset == item.offset then return end
+  self.told_key, self.told_offset = key, item.offset
+  push(self, self.bucket:entry_of(key, item))
+end
+
+local function on_change(self, event)
+  if event.kind == "resync" or event.kind == "end" then self.is_lost = true end
+  if self.is_lost then return wake_all(self) end
+  local item <const> = {
+    data = event.value or "", offset = event.version, time_ms = event.time_ms,
+    mark = event.kind ~= "put" and "DEL" or nil, -- also of what became a hash, list or set
+  }
+  local known <const> = self.items and self.items[event.key]
+  if not self.items then
+    if event.kind ~= "edit" then tell(self, event.key, item) end
+  elseif not known or known.offset < item.offset then
+    self.items[event.key] = item
+  end
+  if event.rest > 0 then return end
+  self.offset = item.offset
+  wake_all(self)
+  while self.watch and self.last - self.first >= WAITING_MAX do sleep(self, 1000) end
+end
+
+local function follow(self)
+  self.is_lost = false
+  self.watch = must(self.bucket.septum:watch(self.bucket:beginning(self.filters), function(event)
+    on_change(self, event)
+  end, { after = not self.items and self.offset or nil, bytes = true }))
+end
+
+-- ── What is there ──
+
+-- The scan takes its time: with the changes up to the newest that it saw, it is the bucket of one moment.
+local function catch_up(self)
+  local newest, until_ms <const> = 0, loop.now_ms() + CATCH_UP_MS
+  for _, item in pairs(self.items) do newest = math.max(newest, item.offset) end
+  while self.offset < newest and not self.is_lost and loop.now_ms() < until_ms do sleep(self, 100) end
+  if self.offset < newest or self.is_lost then
+    refusal.raise("unavailable", "the bucket is changing faster than the consumer can read it")
+  end
+end
+
+local function read_all(self)
+  local after <const> = self.offset
+  local _ <close> = finally(function(raised)
+    if raised then self.is_lost, self.offset = true, after end
+    self.items = nil
+  end)
+  self:close()
+  self.items = {}
+  follow(self)
+  self.offset = math.max(self.offset, (must(self.watch:version())))
+  self.bucket:scan(self.items, self.filters)
+  catch_up(self)
+  for _, entry in ipairs(self.bucket:entries(self.items, self.filters, after, self.only_last)) do push(self, entry) end
+end
+
+-- ── A feed ──
+
+function Changes:take(count, wait_ms)
+  if not self.watch and not self.is_lost then follow(self) end
+  if self.first > self.last and wait_ms > 0 and not self.is_lost then sleep(self, wait_ms) end
+  if self.first > self.last and self.is_lost then read_all(self) end
+  local entries <const> = {}
+  while #entries < count and self.first <= self.last do
+    local entry <const> = self.queue[self.first]
+    entry.pending = self.last - self.first
+    entries[#entries + 1], self.queue[self.first], self.first = entry, nil, self.first + 1
+  end
+  wake_all(self)
+  return entries
+end
+
+--- A version up to which all was taken.
+---@return integer?
+function Changes:reached() return self.first > self.last and not self.items and self.offset or nil end
+
+function Changes:close()
+  if self.watch then self.watch:close() end
+  self.watch = nil
+  wake_all(self)
+end
+
+---@param bucket nats.bucket
+---@param consumer nats.consumer
+---@return nats.changes
+function Changes.open(bucket, consumer)
+  return setmetatable({
+    bucket = bucket, filters = consumer.filters, only_last = consumer.config.deliver_policy == "last_per_subject",
+    offset = consumer.offset, is_lost = consumer.offset == 0, queue = {}, first = 1, last = 0, sleepers = {},
+  }, Changes)
+end
+
+return Changes

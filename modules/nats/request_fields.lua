@@ -1,0 +1,160 @@
+-- The fields of JetStream's requests: what each may be, and what it is when nothing is said. One that is not listed is
+-- refused by its name, unless it says nothing: clients send all that they know of, as zeros.
+
+local json <const> = require "mycorrizal.json"
+local refusal <const> = require "nats.api_errors"
+local text <const> = require "mycorrizal.text"
+local wire <const> = require "nats.wire"
+
+local M <const> = {}
+
+local SECOND <const> = 1000000000
+local TIMER_MAX <const> = 30 * 86400 * SECOND
+
+---@class nats.field
+---@field fits fun(value: any): any
+---@field is string for people
+---@field default any
+
+local function integer(least, most, default)
+  local function fits(value) return math.type(value) == "integer" and value >= least and value <= most end
+  local is <const> = most == math.maxinteger and ("an integer of at least %d"):format(least)
+    or ("an integer from %d to %d"):format(least, most)
+  return { fits = fits, is = is, default = default }
+end
+
+-- The first is the default.
+local function one_of(...)
+  local choices <const> = { ... }
+  local function fits(value)
+    for _, choice in ipairs(choices) do
+      if value == choice then return true end
+    end
+  end
+  return { fits = fits, is = table.concat(choices, " or "), default = choices[1] }
+end
+
+local function are_subjects(list)
+  if type(list) ~= "table" or not json.is_array(list) then return false end
+  for _, subject in ipairs(list) do
+    if not wire.is_subject(subject, true) then return false end
+  end
+  return true
+end
+
+local function are_texts(map)
+  if type(map) ~= "table" then return false end
+  for name, value in pairs(map) do
+    if type(name) ~= "string" or type(value) ~= "string" then return false end
+  end
+  return #json.encode(map) <= 16384
+end
+
+--- Whether a stream or a consumer may be called so.
+---@param name any
+---@return boolean
+function M.is_name(name) return type(name) == "string" and #name <= 63 and name:find '^[^%c%s.*>/\\"]+$' ~= nil end
+
+local FLAG <const> = { fits = function(value) return value == true end, is = "true or false" }
+local NAME <const> = { fits = M.is_name, is = 'at most 63 characters, without spaces and any of . * > / \\ "' }
+local TEXT <const> = {
+  fits = function(value) return type(value) == "string" and #value <= 4096 end, is = "a string of at most 4 KiB",
+}
+local TIME <const> = {
+  fits = function(value) return type(value) == "string" and text.read_time(value) end, is = "an RFC 3339 timestamp",
+}
+local SUBJECT <const> = { fits = wire.is_subject, is = "a subject without wildcards" }
+local PATTERN <const> = { fits = function(value) return wire.is_subject(value, true) end, is = "a subject" }
+local PATTERNS <const> = { fits = are_subjects, is = "a list of subjects" }
+local METADATA <const> = { fits = are_texts, is = "an object with string values, of at most 16 KiB" }
+local COUNT <const> = integer(1, math.maxinteger)
+local LIMIT <const> = integer(-1, math.maxinteger, -1)
+local TIMER <const> = integer(1, TIMER_MAX)
+
+M.STREAM = {
+  name = NAME, description = TEXT, metadata = METADATA, subjects = PATTERNS,
+  retention = one_of("limits", "interest", "workqueue"), discard = one_of("old", "new"),
+  storage = one_of("file", "memory"), compression = one_of "none", num_replicas = integer(1, 5, 1),
+  max_consumers = LIMIT, max_msgs = LIMIT, max_bytes = LIMIT, max_msg_size = LIMIT,
+  max_msgs_per_subject = integer(-1, 64, -1), max_age = integer(1, math.maxinteger, 0),
+  duplicate_window = integer(1, math.maxinteger, 120 * SECOND),
+  deny_delete = FLAG, deny_purge = FLAG, allow_direct = FLAG, allow_rollup_hdrs = FLAG,
+}
+
+M.CONSUMER = {
+  name = NAME, durable_name = NAME, description = TEXT, metadata = METADATA,
+  deliver_policy = one_of("all", "last", "new", "by_start_sequence", "by_start_time", "last_per_subject"),
+  opt_start_seq = COUNT, opt_start_time = TIME, filter_subject = PATTERN, filter_subjects = PATTERNS,
+  ack_policy = one_of("none", "explicit", "all"), ack_wait = integer(1, TIMER_MAX, 30 * SECOND),
+  max_deliver = integer(-1, 65534, -1), max_ack_pending = integer(-1, math.maxinteger, 1000),
+  replay_policy = one_of "instant", headers_only = FLAG, inactive_threshold = TIMER,
+  max_waiting = integer(1, 65536), max_batch = COUNT, max_expires = COUNT, max_bytes = COUNT,
+  deliver_subject = SUBJECT, deliver_group = TEXT, flow_control = FLAG,
+  idle_heartbeat = integer(SECOND // 10, TIMER_MAX), num_replicas = integer(1, 5, 0), mem_storage = FLAG,
+}
+
+M.CREATE = {
+  stream_name = NAME, action = one_of("either", "create", "update"),
+  config = { fits = function(value) return type(value) == "table" end, is = "an object" },
+}
+M.PULL = {
+  batch = integer(1, math.maxinteger, 1), max_bytes = COUNT, no_wait = FLAG, expires = TIMER,
+  idle_heartbeat = integer(SECOND // 10, TIMER_MAX),
+}
+M.LIST = { offset = integer(1, 1 << 31, 0), subject = PATTERN }
+M.INFO = { offset = COUNT, deleted_details = FLAG }
+M.PURGE = { seq = COUNT, keep = COUNT, filter = PATTERN }
+M.GET = { seq = COUNT, last_by_subj = PATTERN, next_by_subj = PATTERN }
+M.DELETE = { seq = COUNT, no_erase = FLAG }
+M.NAK = { delay = TIMER }
+
+local function says_nothing(value)
+  if type(value) ~= "table" then return value == false or value == 0 or value == "" end
+  for _, inner in pairs(value) do
+    if not says_nothing(inner) then return false end
+  end
+  return true
+end
+
+--- What was given, with defaults.
+---@param fields table<string, nats.field>
+---@param given table
+---@param kind string of the refusal
+---@return table
+function M.check(fields, given, kind)
+  local checked <const> = {}
+  for name, field in pairs(fields) do checked[name] = field.default end
+  for name, value in pairs(given) do
+    local field <const> = fields[name]
+    if not says_nothing(value) then
+      if not field then refusal.raise(kind, "%.80s is not supported", name) end
+      if not field.fits(value) then refusal.raise(kind, "%s must be %s", name, field.is) end
+      checked[name] = value
+    end
+  end
+  return checked
+end
+
+--- The same of JSON; no bytes say nothing.
+---@param fields table<string, nats.field>
+---@param bytes string
+---@param kind string? of the refusal
+---@return table
+function M.read(fields, bytes, kind)
+  local given <const>, message <const> = json.decode(bytes:find "%S" and bytes or "{}")
+  if type(given) ~= "table" then refusal.raise("bad_json", "%s", message or "expected a JSON object") end
+  return M.check(fields, given, kind or "bad_request")
+end
+
+--- The first of these names in which two differ.
+---@param one table
+---@param other table
+---@param names string[]
+---@return string?
+function M.differing(one, other, names)
+  for _, name in ipairs(names) do
+    if json.encode(one[name]) ~= json.encode(other[name]) then return name end
+  end
+end
+
+return M

@@ -1,0 +1,231 @@
+-- JetStream's requests about streams, of which key-value buckets are a kind.
+
+local Bucket <const> = require "nats.kv_bucket"
+local Catalog <const> = require "nats.catalog"
+local Stream <const> = require "nats.stream"
+local base64 <const> = require "mycorrizal.base64"
+local consumers <const> = require "nats.consumer_api"
+local fields <const> = require "nats.request_fields"
+local json <const> = require "mycorrizal.json"
+local listing <const> = require "mycorrizal.shard_listing"
+local loop <const> = require "mycorrizal.io.loop"
+local refusal <const> = require "nats.api_errors"
+local wire <const> = require "nats.wire"
+
+local must <const>, raise <const> = refusal.must, refusal.raise
+
+local M <const> = {}
+
+local LISTED_MAX <const> = 256
+local OURS <const> = { "max_age", "max_msgs", "max_bytes" } -- what one shows that was made by another way
+
+-- ── Looking ──
+
+local function info_of(request, source, wants_deleted)
+  local state <const>, note <const> = source:state(), source.note or {}
+  state.consumer_count = #consumers.names_of(request.jetstream.catalog, source)
+  state.deleted = wants_deleted and state.deleted or nil
+  return { config = source.config, created = wire.time(note.created_ms or 0), state = state }
+end
+
+function M.info(request)
+  return info_of(request, request.source, fields.read(fields.INFO, request.data).deleted_details)
+end
+
+-- Those that the client may read, by name.
+local function visible(request, subject)
+  local node <const>, found <const> = request.jetstream.node, {}
+  must(node.nodosum:sync())
+  for _, record in ipairs(must(listing.inspect(node, "septa"))) do
+    local name <const> = record.hyphae == 1 and Catalog.name_of(record)
+    if name and request:may("read", name) and (not subject or wire.meets(Catalog.subjects_of(record), subject)) then
+      found[#found + 1] = { name = name, record = record }
+    end
+  end
+  table.sort(found, function(one, other) return one.name < other.name end)
+  return found
+end
+
+local function page_of(request, most, show)
+  local asked <const>, shown <const> = fields.read(fields.LIST, request.data), {}
+  local found <const> = visible(request, asked.subject)
+  for i = asked.offset + 1, math.min(asked.offset + most, #found) do shown[#shown + 1] = show(found[i]) end
+  return { total = #found, offset = asked.offset, limit = most, streams = shown }
+end
+
+function M.names(request) return page_of(request, 4 * LISTED_MAX, function(found) return found.name end) end
+
+function M.list(request)
+  local catalog <const> = request.jetstream.catalog
+  return page_of(request, LISTED_MAX, function(found) return info_of(request, catalog:open(found.record)) end)
+end
+
+--- Clients ask this to see whether there is JetStream. Bytes are those of the primaries at this node.
+function M.account(request)
+  local found <const>, bytes, count = visible(request), 0, 0
+  for _, one in ipairs(found) do
+    bytes, count = bytes + one.record.here.bytes, count + request.jetstream.served:count(one.record.id)
+  end
+  return {
+    memory = 0, storage = bytes, streams = #found, consumers = count, api = request.jetstream.counts,
+    limits = { max_memory = -1, max_storage = -1, max_streams = -1, max_consumers = -1, max_ack_pending = -1 },
+  }
+end
+
+-- ── Making and changing ──
+
+local function config_of(request)
+  local config <const> = fields.read(fields.STREAM, request.data, "stream_config")
+  if (config.name or request.name) ~= request.name then raise "other_name" end
+  if not fields.is_name(request.name) or Catalog.own(request.name):find "^_" then
+    raise("stream_config", "the stream name must be %s, and must not begin with _", fields.STREAM.name.is)
+  end
+  config.name, config.subjects = request.name, config.subjects or { request.name }
+  return config
+end
+
+-- Who asks for one copy gets two: so it goes on when a node dies.
+local function options_for(config, is_bucket)
+  local options <const> = (is_bucket and Bucket or Stream).options_for(config)
+  options.ttl, options.replicas = wire.duration(wire.ms(config.max_age)), math.max(config.num_replicas - 1, 1)
+  options.size, options.entries = math.max(config.max_bytes, 0), math.max(config.max_msgs, 0)
+  return options
+end
+
+-- Who has a stream keep a subject reads what is published there.
+local function check_subjects(request, config)
+  local had <const> = {}
+  for _, subject in ipairs(request.source and request.source.config.subjects or {}) do had[subject] = true end
+  for _, subject in ipairs(config.subjects) do
+    if not had[subject] then request:need("read", subject, "cytoplasm") end
+  end
+  for _, record in ipairs(must(request.jetstream.node:inspect "septum_names")) do
+    for subject in (record.name ~= config.name and record.subjects or ""):gmatch "%S+" do
+      if wire.meets(config.subjects, subject) then raise "overlap" end
+    end
+  end
+end
+
+local function make(request, config, options, is_bucket)
+  local node <const> = request.jetstream.node
+  local made, message, code
+  if is_bucket then
+    options.kind, options.hyphae = "durable", 1
+    made, message, code = node.mycel:septum(config.name:sub(4), options)
+  else
+    options.subjects = config.subjects
+    made, message, code = node.cytoplasm:stream(config.name, options)
+  end
+  if code == "EEXISTS" then raise("name_in_use", "%s", message) end
+  must(made, message, code)
+end
+
+local function write_note(request, config, is_update)
+  local catalog <const> = request.jetstream.catalog
+  local source <const> = catalog:find(config.name) or raise "no_stream"
+  must(catalog:notes():update(source.key, function(note)
+    if note and note.config and not is_update then return nil end
+    note = note or {}
+    note.config, note.version = config, source.record.version
+    note.created_ms = note.created_ms or math.floor(loop.wall_ms())
+    return note
+  end))
+  return catalog:open(source.record)
+end
+
+-- One without a note was made by another way, or is being made by another client now.
+local function is_as_asked(source, config)
+  if source.note and source.note.config then return json.encode(source.config) == json.encode(config) end
+  local subjects <const> = source.config.subjects
+  return not fields.differing(source.config, config, OURS)
+    and (source.config.retention == "limits") == (config.retention == "limits")
+    and (source.system == "mycel" or source.config.discard == config.discard)
+    and (not subjects[1] or json.encode(subjects) == json.encode(config.subjects))
+end
+
+function M.create(request)
+  local config <const>, is_bucket <const> = config_of(request), request.system == "mycel"
+  local options <const> = options_for(config, is_bucket)
+  if request.source and not is_as_asked(request.source, config) then raise "name_in_use" end
+  if not is_bucket then check_subjects(request, config) end
+  make(request, config, options, is_bucket)
+  local source <const> = write_note(request, config, false)
+  if not is_as_asked(source, config) then raise "name_in_use" end
+  return info_of(request, source)
+end
+
+function M.update(request)
+  local config <const>, source <const> = config_of(request), request.source
+  local node <const>, options <const> = source.node, options_for(config, source.system == "mycel")
+  local fixed <const> = fields.differing(source.config, config, { "retention", "storage" })
+    or source.config.deny_delete and not config.deny_delete and "deny_delete"
+    or source.config.deny_purge and not config.deny_purge and "deny_purge"
+    or source.has_past and config.max_msgs_per_subject == 1 and "max_msgs_per_subject (from a higher value to 1)"
+  if fixed then raise("stream_config", "%s cannot be updated", fixed) end
+  if source.system == "cytoplasm" then
+    check_subjects(request, config)
+    must(node.cytoplasm:stream(source.own, { subjects = config.subjects }))
+  end
+  must(node.mycel:alter(source.own, options))
+  return info_of(request, write_note(request, config, true))
+end
+
+function M.delete(request)
+  local catalog <const>, source <const> = request.jetstream.catalog, request.source
+  source:delete()
+  catalog:forget(source.key)
+  for _, name in ipairs(consumers.names_of(catalog, source)) do must(catalog:notes():del(source.key .. name)) end
+  must(catalog:notes():del(source.key))
+  return { success = true }
+end
+
+-- ── Messages ──
+
+function M.purge(request)
+  local asked <const> = fields.read(fields.PURGE, request.data)
+  if request.source.config.deny_purge then raise "not_purged" end
+  if asked.seq and asked.keep then raise("bad_request", "seq and keep cannot be used together") end
+  return { success = true, purged = request.source:purge(asked) }
+end
+
+function M.drop(request)
+  local offset <const> = fields.read(fields.DELETE, request.data).seq or raise("bad_request", "seq is missing")
+  if request.source.config.deny_delete then raise "not_deleted" end
+  request.source:drop(offset, request.jetstream.catalog:notes())
+  return { success = true }
+end
+
+local function entry_for(request, query)
+  if (query.last_by_subj ~= nil) == ((query.seq or query.next_by_subj) ~= nil) then
+    raise("bad_request", "specify either last_by_subj, or seq and/or next_by_subj")
+  end
+  return request.source:get(query) or raise "no_message"
+end
+
+function M.get(request)
+  local entry <const> = entry_for(request, fields.read(fields.GET, request.data))
+  return {
+    message = {
+      subject = entry.subject, seq = entry.offset, time = wire.time(entry.time_ms),
+      hdrs = entry.headers and base64.encode(entry.headers),
+      data = entry.data ~= "" and base64.encode(entry.data) or nil,
+    },
+  }
+end
+
+--- The message itself is the answer; the rest of the request's subject may say whose last one.
+function M.get_direct(request, ...)
+  local query <const> = ... and fields.check(fields.GET, { last_by_subj = table.concat({ ... }, ".") }, "bad_request")
+    or fields.read(fields.GET, request.data)
+  local entry <const> = entry_for(request, query)
+  request:answer(entry.data, wire.with(entry.headers, "Nats-Stream", request.name, "Nats-Subject", entry.subject,
+    "Nats-Sequence", entry.offset, "Nats-Time-Stamp", wire.time(entry.time_ms)))
+end
+
+--- On $KV.BUCKET.KEY.
+function M.put(request)
+  local revision <const> = request.source:write(request.subject, request.headers, request.data)
+  request:answer(('{"stream":"%s","seq":%d}'):format(request.name, revision))
+end
+
+return M

@@ -1,0 +1,118 @@
+-- The two septa in which scripts and functions lie, for all databases: runtime/core/redis/shelf.h tells how.
+
+local core <const> = require "mycorrizal.core"
+local listing <const> = require "mycorrizal.shard_listing"
+local reply <const> = require "redis.reply"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = { SCRIPTS = "_redis-scripts", FUNCTIONS = "_redis-functions" }
+
+local OPTIONS <const> = {
+  [M.SCRIPTS] = "kind=cache hyphae=1 size=64MiB eviction=lru",
+  [M.FUNCTIONS] = "kind=durable hyphae=1",
+}
+
+--- What the node refused, for a client.
+---@param message string?
+---@param code string?
+---@return string
+function M.failure(message, code)
+  local words <const> = { EUNAVAILABLE = "LOADING ", EUNKNOWN = "ERR outcome unknown: ", ENOSPC = "OOM " }
+  -- The default message of EUNKNOWN already begins with "outcome unknown".
+  return reply.error((words[code] or "ERR ") .. tostring(message):gsub("^outcome unknown: ", ""))
+end
+
+--- A shelf, which is made when it is not there.
+---@param self redis.server
+---@param name string
+---@return myco.septum?
+---@return string? error for the client
+function M.open(self, name)
+  local septum, message, code = self.node.mycel:septum(name)
+  if code == "ENOTFOUND" then septum, message, code = self.node.mycel:septum(name, OPTIONS[name]) end
+  return septum, not septum and M.failure(message, code) or nil
+end
+
+--- Has the primary of a septum run one command. What it replies, or the error why it did not.
+---@param septum any
+---@param writes boolean
+---@param words string[]
+---@return string
+function M.run(septum, writes, words)
+  local replied <const>, message, code = task.await(core.redis_run, septum.handle, reply.strings(words), not writes, 0)
+  return replied or M.failure(message, code)
+end
+
+--- nil when the client may change a shelf; else the error for it.
+---@param self redis.server
+---@param client table
+---@param name string
+---@return string?
+function M.refusal(self, client, name)
+  local who <const> = { name = client.user, since = client.since ~= 0 and client.since or nil, from = "redis" }
+  if self.node.access:may(who, "mycel", "write", name) then return nil end
+  return reply.error(("NOPERM this command affects all databases, and requires the permission "
+    .. "mycel:write:%s"):format(name))
+end
+
+-- Also of another door, or of another node.
+local function may_be_database(self, septum)
+  local options = {}
+  for _, option in ipairs(septum.options or {}) do options[option.option] = tostring(option.value) end
+  for _, name in ipairs(self.septa) do
+    if name == septum.name then options.types = "yes" end
+  end
+  return options.hyphae == "1" and options.types == "yes"
+end
+
+--- Tells the primaries of all databases that a shelf was changed. One that does not answer is replaced by one that
+--- doubts all it knew, or looks again by itself.
+---@param self redis.server
+function M.changed(self)
+  for _, there in ipairs(listing.inspect(self.node, "septa") or {}) do
+    local septum <const> = may_be_database(self, there) and self.node.mycel:septum(there.name)
+    local replied <const> = septum and M.run(septum, false, { "doubt" })
+    if replied and replied:find "^%-" then
+      core.note("redis",
+        ("cannot notify database %s that the scripts changed: %s"):format(there.name, replied:sub(2, -3)))
+    end
+  end
+end
+
+---@alias redis.subcommands table<string, { min: integer?, max: integer?, doc: string, answer: function }>
+
+--- A command of subcommands, with HELP. min, max: arguments behind the name of one.
+---@param command string
+---@param subcommands redis.subcommands
+---@return function
+function M.command(command, subcommands)
+  local lines = {}
+  for name, subcommand in pairs(subcommands) do lines[#lines + 1] = reply.text(name:upper() .. subcommand.doc) end
+  table.sort(lines)
+  table.insert(lines, 1, reply.text(command:upper() .. " <subcommand> [<arg> ...]. Subcommands are:"))
+  local help <const> = { max = 0, answer = function() return reply.array(lines) end }
+  return function(self, client, name, ...)
+    local subcommand <const>, count = name:lower() == "help" and help or subcommands[name:lower()], select("#", ...)
+    if not subcommand then
+      return reply.error(("ERR unknown subcommand '%s'. Try %s HELP."):format(name:sub(1, 128), command:upper()))
+    end
+    if count < (subcommand.min or 0) or count > (subcommand.max or count) then
+      return reply.error(("ERR wrong number of arguments for '%s|%s' command"):format(command, name:lower()))
+    end
+    return subcommand.answer(self, client, ...)
+  end
+end
+
+--- Whether that is what FLUSH takes: both ways are the same here.
+---@param how string?
+---@return boolean
+function M.is_flush(how) return not how or how:lower() == "sync" or how:lower() == "async" end
+
+--- KILL of both commands: no client is heard while a script runs, which ends by its limit.
+M.KILL = {
+  max = 0,
+  doc = ": Always reply NOTBUSY. The node stops long-running scripts automatically.",
+  answer = function() return reply.error "NOTBUSY No scripts in execution right now." end,
+}
+
+return M

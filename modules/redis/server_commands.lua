@@ -1,0 +1,145 @@
+-- Commands that concern the server, or who its clients are. What reads and writes keys, and all that comes often, is in
+-- C. Each gets the server, the client as it is now, and the arguments, and returns the bytes of its reply.
+
+local categories <const> = require "redis.acl_categories"
+local clients <const> = require "redis.client_command"
+local cluster <const> = require "redis.cluster"
+local describe <const> = require "redis.command_info"
+local events <const> = require "redis.keyspace_events"
+local facts <const> = require "redis.info_and_config"
+local loop <const> = require "mycorrizal.io.loop"
+local reply <const> = require "redis.reply"
+local scripts <const> = require "redis.scripts"
+
+local OK <const> = reply.text "OK"
+
+local M <const> = {}
+for name, command in pairs(cluster.commands) do M[name] = command end
+for name, command in pairs(scripts.commands) do M[name] = command end
+
+local function unknown(command, what)
+  return reply.error(("ERR unknown subcommand '%s' of %s"):format(what:sub(1, 64), command))
+end
+
+-- ── Who it is ──
+
+function M.auth(self, client, first, second, more)
+  if more then return reply.error "ERR syntax error" end
+  local done <const>, message = self.who:login(client.id, second and first, second or first)
+  return done and OK or reply.error(message)
+end
+
+local UNKNOWN_CLIENT <const> = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO "
+  .. "<proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version "
+  .. "at the same time"
+
+-- AUTH user secret, SETNAME name: what stands behind the version. An error, or nothing.
+local function greet(self, client, words)
+  local at, name = 1, nil
+  while words[at] do
+    local word <const> = words[at]:lower()
+    if word == "auth" and words[at + 2] then
+      local done <const>, message = self.who:login(client.id, words[at + 1], words[at + 2])
+      if not done then return reply.error(message) end
+      at = at + 3
+    elseif word == "setname" and words[at + 1] then
+      name, at = words[at + 1], at + 2
+    else
+      return reply.error(("ERR Syntax error in HELLO option '%s'"):format(words[at]:sub(1, 64)))
+    end
+  end
+  local now <const> = self.server:clients(client.id)
+  if self.node.access:is_secured() and not (now and now.user) then return reply.error(UNKNOWN_CLIENT) end
+  local named <const> = name and clients.setname(self, client, name)
+  if named ~= OK then return named end
+end
+
+function M.hello(self, client, version, ...)
+  local protocol <const> = version and math.tointeger(tonumber(version)) or client.protocol
+  if version and not math.tointeger(tonumber(version)) then
+    return reply.error "ERR Protocol version is not an integer or out of range"
+  end
+  if protocol ~= 2 and protocol ~= 3 then return reply.error "NOPROTO unsupported protocol version" end
+  local refused <const> = greet(self, client, { ... })
+  if refused then return refused end
+  self.server:protocol(client.id, protocol)
+  return reply.map(protocol, {
+    reply.bytes "server", reply.bytes "redis", reply.bytes "version", reply.bytes(facts.VERSION),
+    reply.bytes "proto", reply.integer(protocol), reply.bytes "id", reply.integer(client.id),
+    reply.bytes "mode", reply.bytes(self.doors and "cluster" or "standalone"),
+    reply.bytes "role", reply.bytes "master", reply.bytes "modules", reply.array {},
+  })
+end
+
+function M.client(self, client, what, ...)
+  local answer <const> = clients[what:lower()]
+  return answer and answer(self, client, ...) or unknown("CLIENT", what)
+end
+
+-- ── What there is ──
+
+function M.info(self, _, ...) return reply.bytes(facts.info(self, { ... })) end
+
+function M.config(self, client, what, ...)
+  if what:lower() == "get" and ... then return facts.config(self, client.protocol, { ... }) end
+  if what:lower() ~= "set" then return unknown("CONFIG", what) end
+  local name <const>, value <const>, more <const> = ...
+  if not value or more or name:lower() ~= "notify-keyspace-events" then
+    return reply.error("ERR CONFIG SET supports only notify-keyspace-events: change other settings in the node's "
+      .. "configuration")
+  end
+  if client.writes == 0 then return reply.error "NOPERM CONFIG SET requires permission to write to a database" end
+  local done <const>, message = events.choose(self, value)
+  return done and OK or reply.error("ERR " .. message)
+end
+
+function M.command(self, client, what, ...)
+  return describe.answer(self, client.protocol, what and what:lower(), ...)
+end
+
+function M.module(_, _, what)
+  return what:lower() == "list" and reply.array {} or unknown("MODULE", what)
+end
+
+-- What was acknowledged is at all copies that are in sync: there is nothing to wait for.
+function M.wait(self, client, copies, timeout)
+  if not math.tointeger(tonumber(copies)) or not math.tointeger(tonumber(timeout)) then
+    return reply.error "ERR value is not an integer or out of range"
+  end
+  return reply.integer((select(2, self.server:place(client.database))))
+end
+
+function M.time()
+  local ms <const> = loop.wall_ms() // 1
+  return reply.strings { ("%d"):format(ms // 1000), ("%d"):format(ms % 1000 * 1000) }
+end
+
+-- ── ACL ── users and their rights are the node's: `pulse user` changes them
+
+local acl <const> = {}
+
+function acl.whoami(_, client) return reply.bytes(client.user or "default") end
+
+function acl.users(self, client)
+  local names = {}
+  for name in pairs(self.node.access:list "user") do names[#names + 1] = name end
+  table.sort(names)
+  if not self.node.access:is_secured() then names = { "default" } end
+  return self.who:may(client,
+    "read") and reply.strings(names) or reply.error("NOPERM listing users requires the permission hypha:read:clients")
+end
+
+function acl.cat(self, _, category, more)
+  if more then return reply.error "ERR wrong number of arguments for 'acl|cat' command" end
+  if not category then return reply.strings(categories.NAMES) end
+  local names <const> = categories.members(self.names, category)
+  return names and reply.strings(names) or reply.error(("ERR Unknown category '%s'"):format(category:sub(1, 128)))
+end
+
+function M.acl(self, client, what, ...)
+  local answer <const> = acl[what:lower()]
+  if answer then return answer(self, client, ...) end
+  return reply.error "ERR unsupported ACL subcommand: manage users and permissions with `pulse user` and `pulse role`"
+end
+
+return M

@@ -20,7 +20,7 @@ if(MYCO_MODULES OR MYCO_TESTS)
   pkg_check_modules(MYCO_EXPAT REQUIRED IMPORTED_TARGET expat)
 endif()
 if(MYCO_MODULES)
-  pkg_check_modules(MYCO_LUA51 QUIET lua5.1) # only of modules/redis/engine
+  pkg_check_modules(MYCO_LUA51 QUIET lua5.1) # only of modules/redis/scripting
   if(MYCO_LUA51_FOUND)
     find_library(MYCO_LUA51_ARCHIVE liblua5.1.a HINTS ${MYCO_LUA51_LIBRARY_DIRS})
   endif()

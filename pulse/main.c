@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "bridge/bridge.h"
-#include "line.h"
+#include "line_editor.h"
 #include "sandbox/lua_path.h"
 
 int main(int argc, char **argv)

@@ -9,7 +9,7 @@ local value <const> = require "mycorrizal.value"
 
 local check <const> = known("watch", { "from", "after", "bytes" })
 
--- The token of a septum of one hypha (core/ask/watch.c): its form, the septum, 1, an epoch, a version.
+-- The token of a septum of one hypha (core/client/watch.c): its form, the septum, 1, an epoch, a version.
 local TOKEN <const>, ANY_EPOCH <const> = "<I1i8I4i8i8", -1
 
 --- A change or notification that a watch passes to its handler.

@@ -5,7 +5,7 @@
 
 local M <const> = {}
 
-local HEAD <const>, PART <const> = "<BI8I4", "<I8I8" -- as runtime/core/ask/watch.c writes it
+local HEAD <const>, PART <const> = "<BI8I4", "<I8I8" -- as runtime/core/client/watch.c writes it
 local HEAD_SIZE <const>, PART_SIZE <const> = 13, 16
 local VERSION <const>, PARTS_MAX <const> = 1, 1 << 16
 

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
-#include "http/answer.h"
+#include "http/response.h"
 
 #define PIECE_SIZE (32 * 1024) /* written at once */
 #define UNSENT_LOW (64 * 1024) /* then who answers goes on */

@@ -1,15 +1,15 @@
 /* One connection: requests in, answers out, one after the other. It knows no sockets: what it is told comes from
  * thread.c, which also does what the functions named http_socket_… ask for. All of it on the server's thread.
  *
- *     HEAD ─> BODY ─> ANSWER ─> HEAD …           or  ─> TALK   a WebSocket: see talk.c
+ *     HEAD ─> BODY ─> ANSWER ─> HEAD …           or  ─> TALK   a WebSocket: see websocket.c
  *       └───────┴───────┴─────> LINGER   what still comes is read for a moment: else the system would answer it with a
  *                                        reset, and the answer could be lost
  */
 #ifndef MYCO_HTTP_CONNECTION_H
 #define MYCO_HTTP_CONNECTION_H
 
-#include "http/frames.h"
 #include "http/server.h"
+#include "http/websocket_frames.h"
 
 struct http_connection {
     struct http_server *server;           /* NULL: it is none yet */

@@ -12,8 +12,8 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include "http/body.h"
-#include "http/head.h"
+#include "http/request_body.h"
+#include "http/request_head.h"
 
 struct http_server;
 struct http_connection;

@@ -9,10 +9,10 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "http/answer.h"
-#include "http/frames.h"
 #include "http/listeners.h"
+#include "http/response.h"
 #include "http/server.h"
+#include "http/websocket_frames.h"
 
 #define DESK        "mycorrizal.http.desk"
 #define EXCHANGE    "mycorrizal.http.exchange"

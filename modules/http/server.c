@@ -14,7 +14,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "http/answer.h"
+#include "http/response.h"
 #include "http/server_private.h"
 
 #define BACKLOG   1024

@@ -4,8 +4,8 @@
 
 #include <libwebsockets.h>
 
-#include "http/certificate.h"
 #include "http/connection.h"
+#include "listener/certificate.h"
 
 struct http_server {
     atomic_uint holders;

@@ -300,7 +300,7 @@ function JetStream:close()
   for started in pairs(self.tasks) do started:cancel() end
 end
 
--- Puts and gets of a bucket without a history pass no Lua, as long as it is known as it is: keys.c.
+-- Puts and gets of a bucket without a history pass no Lua, as long as it is known as it is: kv_get_put.c.
 local function note_bucket(self, name, source)
   local own <const>, system <const> = Catalog.own(name)
   if not self.server or system ~= "mycel" then return end

@@ -5,8 +5,8 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "door/files.h"
 #include "http/listeners.h"
+#include "listener/file_limit.h"
 #include "nats/nats.h"
 #include "stream/subjects.h"
 
@@ -380,7 +380,7 @@ static int done(lua_State *L)
     return 0;
 }
 
-/* begun(id): all its requests were, so that the next one may be begun by keys.c */
+/* begun(id): all its requests were, so that the next one may be begun by kv_get_put.c */
 static int note_begun(lua_State *L)
 {
     struct nats_client *client = find_client(L);
@@ -388,7 +388,7 @@ static int note_begun(lua_State *L)
     return 0;
 }
 
-/* bucket(name, septum or nil, bytes of its largest value): one whose puts and gets keys.c serves */
+/* bucket(name, septum or nil, bytes of its largest value): one whose puts and gets kv_get_put.c serves */
 static int note_bucket(lua_State *L)
 {
     nats_note_bucket(check_server(L), luaL_checkstring(L, 2), lua_touserdata(L, 3),

@@ -1,9 +1,9 @@
 /* A server that speaks NATS' protocol: its subjects, queue groups, replies and headers are those of Cytoplasm, so a
  * message goes to whoever subscribes, here or on another node, by whatever way.
  *
- *     door → talk.c ── PUB ──→ the bus ──→ deliver.c → door
- *               ├── PUB that a stream keeps ──→ keep.c
- *               ├── PUB that puts or gets a key ──→ keys.c
+ *     door → protocol.c ── PUB ──→ the bus ──→ deliver.c → door
+ *               ├── PUB that a stream keeps ──→ jetstream_publish.c
+ *               ├── PUB that puts or gets a key ──→ kv_get_put.c
  *               ├── PUB on $JS.… and $KV.… ──→ jetstream.lua
  *               └── CONNECT, rights ──→ init.lua
  */
@@ -12,7 +12,7 @@
 
 #include "base/map.h"
 #include "bridge/nats.h"
-#include "door/door.h"
+#include "listener/listener.h"
 
 enum {
     NATS_LINE_MAX = 4096,
@@ -64,7 +64,7 @@ struct nats_server {
     struct myco_buf info;          /* JSON without its end */
     struct myco_buf headers;       /* of the message that is being published, ours */
     struct myco_buf block;         /* of the one that is being delivered, theirs */
-    struct myco_map buckets;       /* that keys.c serves, by the hash of their names */
+    struct myco_map buckets;       /* that kv_get_put.c serves, by the hash of their names */
     uint64_t mark;                 /* of this server: who wants no echo */
     bool secured;                  /* clients have to say who they are */
     bool serves_all;               /* while they have not to: those of other machines, too */
@@ -116,7 +116,7 @@ void nats_inform(
     struct nats_server *server, struct myco_slice info); /* all clients, when it changed */
 void nats_greet(struct nats_client *client);
 
-/* ── talk.c ── */
+/* ── protocol.c ── */
 
 size_t nats_received(struct door_client *client, const uint8_t *bytes, size_t size);
 struct nats_admission {
@@ -148,7 +148,7 @@ void nats_deny(
 void nats_begin(struct nats_client *client, size_t size, bool waits);
 void nats_done(struct nats_client *client, size_t size);
 
-/* ── keep.c ── */
+/* ── jetstream_publish.c ── */
 
 /* headers: those of msg, as NATS writes them. */
 void nats_keep(struct nats_client *client, const char *stream, const struct myco_msg *msg,
@@ -157,9 +157,9 @@ void nats_keep(struct nats_client *client, const char *stream, const struct myco
 void nats_acknowledge(struct nats_client *client, struct myco_slice reply, const char *stream,
     const struct myco_result *result);
 
-/* ── keys.c ── */
+/* ── kv_get_put.c ── */
 
-/* septum NULL: it is none for keys.c any more. */
+/* septum NULL: it is none for kv_get_put.c any more. */
 void nats_note_bucket(
     struct nats_server *server, const char *name, struct myco_septum *septum, size_t value_max);
 void nats_forget_buckets(struct nats_server *server);
@@ -183,7 +183,7 @@ void nats_unsubscribe_all(struct nats_client *client);
 /* Rights have changed: what it may not hear any more ends. */
 void nats_judge(struct nats_client *client, bool may_all);
 
-/* ── stall.c ── */
+/* ── slow_subscriber.c ── */
 
 /* It got a message: whoever published that here waits, if need be. */
 void nats_stall(struct nats_client *subscriber);

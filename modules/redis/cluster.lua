@@ -1,5 +1,5 @@
 -- The door that speaks as a Redis Cluster: its shards, the nodes that have one, and what clients ask of them. Each
--- command is as those of server_commands.lua; slots.c routes the others.
+-- command is as those of server_commands.lua; cluster_slots.c routes the others.
 
 local databases <const> = require "redis.databases"
 local reply <const> = require "redis.reply"

@@ -5,7 +5,7 @@ local reply <const> = require "redis.reply"
 
 local M <const> = {}
 
--- As in names.h.
+-- As in command_table.h.
 local READ <const>, WRITE <const>, FAST <const>, GROWS <const>, EARLY <const> = 1, 2, 4, 8, 64
 local WAITS <const>, NO_SCRIPT <const> = 128, 256
 

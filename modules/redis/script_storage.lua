@@ -1,4 +1,4 @@
--- The two septa in which scripts and functions lie, for all databases: runtime/core/redis/shelf.h tells how.
+-- The two septa in which scripts and functions lie, for all databases: runtime/core/redis/script_cache.h tells how.
 
 local core <const> = require "mycorrizal.core"
 local listing <const> = require "mycorrizal.shard_listing"

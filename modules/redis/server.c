@@ -6,7 +6,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "door/files.h"
+#include "listener/file_limit.h"
 
 #define BACKLOG 511
 #define LOOK_MS 1000

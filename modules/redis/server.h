@@ -1,14 +1,14 @@
 /* A server that speaks Redis' protocol, on the loop of its node: no other thread sees any of it.
  *
- *     socket → connection.c → talk.c ─→ runs of commands, to the primary of their database (run.c of
- *        ↑      (door/tls.c)     │       the node's core), short ones together (bundle.c)
+ *     socket → connection.c → protocol.c ─→ runs of commands, to the primary of their database (run.c of
+ *        ↑      (listener/tls.c)     │       the node's core), short ones together (request_batching.c)
  *        └──────── replies ──────┴─→ what concerns the connection alone: here, or by a function of Lua
  *
  * A connection has one thing under way, so replies are in order. While it waits for one, or while
  * its client does not take what was sent, nothing more of it is read than fits into its buffer.
  *
- * What clients hear without asking comes from the cluster's messages (pubsub.c, events.c), or from
- * a watch of their database (feed.c, for waits.c and tracking.c); roll.h says who wants what. */
+ * What clients hear without asking comes from the cluster's messages (pubsub.c, keyspace_events.c), or from
+ * a watch of their database (key_change_feed.c, for blocking_commands.c and client_tracking.c); subscriber_lists.h says who wants what. */
 #ifndef MYCO_MODULES_REDIS_SERVER_H
 #define MYCO_MODULES_REDIS_SERVER_H
 
@@ -17,10 +17,10 @@
 #include "base/list.h"
 #include "base/resp.h"
 #include "bridge/redis.h"
-#include "core/redis/names.h"
-#include "door/tls.h"
-#include "redis/crowd.h"
-#include "redis/roll.h"
+#include "core/redis/command_table.h"
+#include "listener/tls.h"
+#include "redis/batch_delay.h"
+#include "redis/subscriber_lists.h"
 
 #define REDIS_DATABASES_MAX 64
 #define REDIS_COMMAND_MAX   (12u * 1024 * 1024) /* bytes of all arguments of one command */
@@ -50,8 +50,9 @@ struct redis_options {
     const char *certificate, *key, *clients; /* files in PEM, or NULL */
     unsigned connections_max;
     unsigned database_count;
-    bool is_cluster;      /* it speaks as a Redis Cluster, and its databases are shards: slots.c */
-    bool gathers;         /* the commands of a crowd: crowd.h */
+    bool
+        is_cluster; /* it speaks as a Redis Cluster, and its databases are shards: cluster_slots.c */
+    bool gathers;   /* the commands of a crowd: batch_delay.h */
     unsigned value_max;   /* bytes */
     unsigned timeout_ms;  /* that a command waits for a primary */
     unsigned patience_ms; /* for a client to take its replies */
@@ -82,7 +83,7 @@ struct redis_server {
     uv_timer_t look;     /* after clients that take nothing, and feeds that nobody uses */
     uv_timer_t patience; /* of the next one of those that wait */
     uint64_t patience_ms;
-    uv_idle_t turn;    /* the next one of the loop: later.c */
+    uv_idle_t turn;    /* the next one of the loop: deferred_work.c */
     uv_check_t sends;  /* behind the reads of this one: there, too */
     uv_prepare_t lull; /* before it waits for the next ones: likewise */
     struct redis_crowd crowd;
@@ -117,7 +118,7 @@ struct redis_server {
 
 enum redis_end { REDIS_OPEN, REDIS_ENDING, REDIS_CLOSED }; /* ending: once all was sent */
 
-/* What was queued since MULTI, and what is watched: queue.c. */
+/* What was queued since MULTI, and what is watched: multi_exec.c. */
 struct redis_queue {
     bool open, spoiled, writes;
     bool has_slot; /* of a cluster: all its keys have `slot` */
@@ -129,7 +130,7 @@ struct redis_queue {
     uint32_t watched_count;
 };
 
-/* A command that takes many runs: walk.c. */
+/* A command that takes many runs: keys_and_flush.c. */
 struct redis_walk {
     enum redis_command command;
     uint64_t databases; /* that it goes over, a bit each */
@@ -140,7 +141,7 @@ struct redis_walk {
     struct myco_buf pattern;
 };
 
-/* A command that waits: waits.c. */
+/* A command that waits: blocking_commands.c. */
 struct redis_wait {
     struct myco_list link;   /* server->waiting */
     struct myco_buf command; /* empty: there is none */
@@ -162,7 +163,7 @@ enum redis_tracks {
     REDIS_TRACKS_PREFIXES
 };
 
-/* What a client caches: tracking.c. */
+/* What a client caches: client_tracking.c. */
 struct redis_tracking {
     enum redis_tracks mode;
     bool is_exception; /* CLIENT CACHING was said for the next command */
@@ -257,7 +258,7 @@ void redis_buffer_give(struct redis_server *server, struct myco_buf *buf); /* it
 void redis_buffer_take(struct redis_server *server, struct myco_buf *buf); /* if it has no memory */
 void redis_connection_free(struct redis_connection *connection); /* closed, and nothing under way */
 
-/* ── talk.c ── */
+/* ── protocol.c ── */
 
 /* Does what it can of what came. */
 void redis_talk(struct redis_connection *connection);
@@ -278,7 +279,7 @@ void redis_ask(struct redis_connection *connection, unsigned database, bool make
 /* May its client run this command in that database? No: it hears why. */
 bool redis_may(struct redis_connection *connection, enum redis_command command);
 
-/* ── bundle.c ── */
+/* ── request_batching.c ── */
 
 /* Its run goes with those of others once all sockets were read, and `answered` hears of it. false:
  * it has to go alone. */
@@ -291,7 +292,7 @@ void redis_bundles_send(struct redis_server *server);
 /* Does nothing while a piece is on its way or waits to be sent. */
 void redis_large_reply_fetch_next(struct redis_connection *connection);
 
-/* ── gets.c ── */
+/* ── get_fast_path.c ── */
 
 /* Answers GETs that `in` begins with, if there are several: how many, and their bytes. */
 size_t redis_gets(struct redis_connection *connection, size_t *answered);
@@ -320,7 +321,7 @@ bool redis_commands_next(struct redis_commands *commands);     /* false: there a
 void redis_commands_free(struct redis_commands *commands);
 size_t redis_count_commands(struct myco_slice bytes);
 
-/* ── later.c ── */
+/* ── deferred_work.c ── */
 
 void redis_later(struct redis_connection *connection, unsigned due);
 void redis_send_soon(struct redis_connection *connection); /* once all sockets were read */
@@ -329,20 +330,20 @@ void redis_send_soon(struct redis_connection *connection); /* once all sockets w
 struct myco_buf *redis_push(struct redis_connection *connection, const char *word, size_t count);
 void redis_pushes_release(struct redis_connection *connection); /* nothing is under way now */
 
-/* ── queue.c ── transactions */
+/* ── multi_exec.c ── transactions */
 
 /* Queues it, or answers what ends or begins one. false: the command has nothing to do with them. */
 bool redis_queue_take(struct redis_connection *connection, enum redis_command command,
     const struct myco_slice *arguments, uint32_t count, struct myco_slice bytes);
 void redis_queue_clear(struct redis_queue *queue); /* also what is watched */
 
-/* ── walk.c ── KEYS, FLUSHDB, FLUSHALL */
+/* ── keys_and_flush.c ── KEYS, FLUSHDB, FLUSHALL */
 
 void redis_walk_start(struct redis_connection *connection, enum redis_command command,
     const struct myco_slice *arguments, uint32_t count);
 void redis_walk_go_on(struct redis_connection *connection);
 
-/* ── slots.c ── */
+/* ── cluster_slots.c ── */
 
 #define REDIS_SLOTS 16384
 unsigned redis_slot_of(struct myco_slice key);
@@ -365,7 +366,7 @@ static inline bool redis_is_of_node(
                command == REDIS_DO_flushdb);
 }
 
-/* ── feed.c ── */
+/* ── key_change_feed.c ── */
 
 void redis_feed_use(struct redis_server *server, unsigned database);
 void redis_feed_leave(struct redis_server *server, unsigned database);
@@ -374,7 +375,7 @@ bool redis_feeds_look(struct redis_server *server); /* ends those not used; true
 /* Its septum is gone: who needs it next opens it anew. */
 void redis_database_forget(struct redis_server *server, unsigned database);
 
-/* ── waits.c ── */
+/* ── blocking_commands.c ── */
 
 bool redis_waits(enum redis_command command, const struct myco_slice *arguments, uint32_t count);
 void redis_wait_start(struct redis_connection *connection, enum redis_command command,
@@ -386,7 +387,7 @@ void redis_wait_forget(struct redis_connection *connection); /* the client is go
 void redis_waits_changed(struct redis_server *server, unsigned database, struct myco_slice key);
 void redis_waits_missed(struct redis_server *server, unsigned database); /* any may have changed */
 
-/* ── tracking.c ── */
+/* ── client_tracking.c ── */
 
 void redis_tracking_start(
     struct redis_connection *connection, enum redis_tracks mode, uint64_t redirect);
@@ -409,7 +410,7 @@ void redis_pubsub_forget(struct redis_connection *connection);
 void redis_deliver(struct redis_server *server, struct myco_slice channel,
     struct myco_slice message, unsigned database);
 
-/* ── events.c ── */
+/* ── keyspace_events.c ── */
 
 /* classes: letters as of notify-keyspace-events, without A. 0, or why the node can't listen. */
 int redis_events_choose(struct redis_server *server, const char *classes);

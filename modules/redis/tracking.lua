@@ -1,5 +1,5 @@
--- What a client says of its cache: CLIENT TRACKING and its kin, each as a command of server_commands.lua. tracking.c
--- does it.
+-- What a client says of its cache: CLIENT TRACKING and its kin, each as a command of server_commands.lua.
+-- client_tracking.c does it.
 
 local databases <const> = require "redis.databases"
 local reply <const> = require "redis.reply"

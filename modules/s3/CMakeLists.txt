@@ -1,3 +1,3 @@
 myco_module(s3
-  SOURCES open.c module.c url.c credentials.c lender.c curl.c store.c call.c upload.c sign.c xml.c
+  SOURCES open.c module.c url.c credentials.c temporary_credentials.c curl.c store.c request.c multipart_upload.c signature_v4.c xml.c
   LIBS PkgConfig::MYCO_UV PkgConfig::MYCO_CURL PkgConfig::MYCO_EXPAT OpenSSL::Crypto)

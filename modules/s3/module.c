@@ -1,9 +1,9 @@
 /* The module: S3 over HTTPS by libcurl. */
 #include "base/mem.h"
 #include "s3/curl.h"
-#include "s3/lender.h"
-#include "s3/speaker.h"
+#include "s3/driver.h"
 #include "s3/store.h"
+#include "s3/temporary_credentials.h"
 
 static int check(const struct myco_s3_url *url, struct myco_err *err)
 {

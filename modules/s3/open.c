@@ -3,7 +3,7 @@
 
 #include "base/mem.h"
 #include "object/module.h"
-#include "s3/speaker.h"
+#include "s3/driver.h"
 
 struct opened {
     struct myco_s3_url url;

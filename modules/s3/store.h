@@ -11,7 +11,7 @@
 
 #include "object/object.h"
 #include "s3/http.h"
-#include "s3/sign.h"
+#include "s3/signature_v4.h"
 
 /* Puts above it go in parts of it, unless if-absent. */
 #define MYCO_S3_PART_SIZE (8u * 1024 * 1024)

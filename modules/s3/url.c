@@ -4,7 +4,7 @@
 
 #include "base/mem.h"
 #include "base/option.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "s3/url.h"
 
 #define S3(field) MYCO_OPTION_AT(struct myco_s3_url, field)

@@ -3,7 +3,7 @@
 #define MYCO_S3_URL_H
 
 #include "base/err.h"
-#include "s3/sign.h"
+#include "s3/signature_v4.h"
 
 #define MYCO_S3_LISTED_MAX 1000000u /* objects of one listing */
 #define MYCO_S3_PAGES_MAX  10000u /* of one listing: a store may answer with empty ones for ever */

@@ -1,5 +1,5 @@
 /* The module: open(kind), "xz" or "bzip2", gives what core.unpack_next() takes. */
-#include "bridge/bind/unpack.h"
+#include "bridge/bind/decompress.h"
 
 #include "mycorrizal.h"
 #include "unpack.h"

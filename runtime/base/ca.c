@@ -11,7 +11,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 
 #define DAY_S   UINT64_C(86400)
 #define EARLY_S (15 * 60) /* clocks of other machines may be behind */

@@ -16,7 +16,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "base/zone.h"
+#include "base/time_zone.h"
 
 #define MYCO_CRON_ZONE_MAX 63
 

@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 
 #define FAULTS_MAX 32
 

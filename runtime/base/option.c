@@ -6,7 +6,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 
 #define VALUE_SIZE_MAX 4096
 

@@ -5,7 +5,7 @@
 
 #include "base/assert.h"
 #include "base/option.h"
-#include "base/wrap.h"
+#include "base/word_wrap.h"
 
 #define NAME_SIZE_MAX  48
 #define VALUE_SIZE_MAX 4096

@@ -3,7 +3,7 @@
 
 #include "base/assert.h"
 #include "base/option.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 
 static uint64_t number_of(const struct myco_option *option, const void *object)
 {

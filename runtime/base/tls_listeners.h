@@ -5,7 +5,7 @@
 #define MYCO_BASE_TLS_LISTENERS_H
 
 #include "base/list.h"
-#include "base/secure.h"
+#include "base/tls_session.h"
 
 /* A C module is linked with its own copy of this code. The host stores its list in the Lua registry
  * under this name, and the module passes it to myco_tls_listeners_share() when it is loaded. */

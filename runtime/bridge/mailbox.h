@@ -23,7 +23,7 @@ int myco__mailbox_open(struct myco__state *state, struct myco_err *err);
 /* With its state, whose loop runs on until the handle is closed. */
 void myco__mailbox_close(struct myco__mailbox *mailbox);
 
-/* For call.c. A call has its own hold on the mailbox, from begin to end. */
+/* For callbacks.c. A call has its own hold on the mailbox, from begin to end. */
 void myco__mailbox_begin(struct myco__mailbox *mailbox);
 void myco__mailbox_end(struct myco__mailbox *mailbox);
 bool myco__mailbox_is_elsewhere(

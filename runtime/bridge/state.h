@@ -33,7 +33,7 @@ struct myco__state {
     struct myco_list nodes;        /* that Lua opened and did not close yet */
     struct myco_list held;         /* what nodes do for it: see bind.h */
     struct myco__mailbox *mailbox; /* NULL: all its nodes are on its own loop */
-    struct {                       /* the task that is being watched, see guard.c */
+    struct {                       /* the task that is being watched, see time_slice.c */
         lua_State *task;
         uint64_t slice_end_ns, abort_at_ns;
         uint64_t stuck_at_ns; /* of the thread's own time: a busy machine is not its fault */
@@ -47,7 +47,7 @@ int myco__state_open(struct myco__state *state, uv_loop_t *loop, const char *lua
 /* The same for the state of another program, an interpreter that requires us: its luv and its loop,
  * its allocator, its path. It is closed with that Lua state. May raise. */
 void myco__state_adopt(lua_State *L, const char *lua_path);
-/* Adds the names that modules of the layer had before they got a room: see lua_names.c. */
+/* Adds the names that modules of the layer had before they got a room: see module_aliases.c. */
 void myco__offer_names(lua_State *L);
 /* Starts closing every luv handle; how many handles, requests and nodes are still there: 0
  * means that it may be closed. */
@@ -64,7 +64,7 @@ void myco__state_report(struct myco__state *state, const char *sentence);
 int myco__state_enter(
     struct myco__state *state, lua_CFunction work, void *data, struct myco_err *err);
 
-/* ── A Lua function that C will call: exactly once, or until it is dropped (call.c) ── */
+/* ── A Lua function that C will call: exactly once, or until it is dropped (callbacks.c) ── */
 
 struct myco__call {
     struct myco_list link;
@@ -94,7 +94,7 @@ void myco__call_finish(struct myco__call *call, myco__push_cb push, const void *
 int myco__push_failure(lua_State *L, int code, const char *message);
 int myco__push_err(lua_State *L, const struct myco_err *err);
 
-/* guard.c: guard(coroutine, slice_ms, abort_ms): before each resume of a task that may run away;
+/* time_slice.c: guard(coroutine, slice_ms, abort_ms): before each resume of a task that may run away;
  * guard(): after it. */
 int myco__lua_guard(lua_State *L);
 

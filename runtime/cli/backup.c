@@ -18,7 +18,7 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "cli/backup_missing.h"
 #include "cli/backup_segments.h"
 #include "cli/run.h"

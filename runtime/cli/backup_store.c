@@ -8,7 +8,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "node/store_keys.h"
-#include "object/marker.h"
+#include "object/cluster_marker.h"
 
 struct answer {
     bool done;

@@ -5,7 +5,7 @@
 #include <uv.h>
 
 #include "env/uv_env.h"
-#include "node/store.h"
+#include "node/object_store.h"
 #include "object/chain.h"
 
 struct backup_store {

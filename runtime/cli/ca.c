@@ -13,7 +13,7 @@
 #include <time.h>
 
 #include "cli/renew.h"
-#include "node/secrets.h"
+#include "node/secret_files.h"
 
 #define NEXT_KEY "ca.next.key"
 

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/wrap.h"
+#include "base/word_wrap.h"
 
 bool myco_command_is_help(const char *word)
 {

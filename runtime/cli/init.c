@@ -13,13 +13,13 @@
 #include <unistd.h>
 
 #include "base/ca.h"
+#include "base/encryption.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/seal.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "cli/keygen.h"
 #include "net/enrol.h"
-#include "node/secrets.h"
+#include "node/secret_files.h"
 
 #define ENROL_MS  5000
 #define AGAIN_MS  100

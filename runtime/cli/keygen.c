@@ -7,7 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/seal.h"
+#include "base/encryption.h"
 
 int myco_keygen_print(const char *secret, struct myco_err *err)
 {

@@ -1,7 +1,7 @@
 /* `new connector`: writes a folder that one's own connector begins with. */
 #include "cli/new.h"
 
-#include "cli/program.h"
+#include "cli/lua_commands.h"
 
 static const struct myco_option no_options[] = {{0}};
 

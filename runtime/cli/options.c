@@ -4,8 +4,8 @@
 #include <string.h>
 
 #include "base/addr.h"
-#include "core/look/chronicle.h"
-#include "node/address.h"
+#include "core/inspect/event_log.h"
+#include "node/advertised_address.h"
 #include "node/join.h"
 
 #define NODE(field) MYCO_OPTION_AT(struct myco_run_options, node.field)

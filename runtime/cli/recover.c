@@ -17,7 +17,7 @@
 #include "base/err.h"
 #include "base/json.h"
 #include "base/mem.h"
-#include "cli/recover_reach.h"
+#include "cli/recover_probe.h"
 #include "core/core.h"
 #include "env/uv_disk.h"
 #include "env/uv_env.h"

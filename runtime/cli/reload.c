@@ -5,10 +5,10 @@
 #include <string.h>
 
 #include "cli/init.h"
-#include "cli/notify.h"
+#include "cli/systemd_notify.h"
 #include "node/call.h"
 #include "node/reload.h"
-#include "node/secrets.h"
+#include "node/secret_files.h"
 
 #define NAMES_MAX 256
 

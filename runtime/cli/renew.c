@@ -7,12 +7,12 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/encryption.h"
 #include "base/mem.h"
-#include "base/seal.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "cli/init.h"
 #include "net/enrol.h"
-#include "node/secrets.h"
+#include "node/secret_files.h"
 
 #define DAY_S UINT64_C(86400)
 

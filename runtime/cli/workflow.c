@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "bridge/bridge.h"
-#include "cli/program.h"
+#include "cli/lua_commands.h"
 
 struct workflow_options {
     char *data, *from, *config, *control, *control_ca, *token_file, *connect, *note;

@@ -1,22 +1,22 @@
 /* The life of a core: opened from what lies on disk, started among others, and freed. Its own parts
  * (log, state, lease, gossip, connections, messages) are of the layers below; all else is in rooms,
- * which hear from here what happens (room.h). */
+ * which hear from here what happens (subsystem.h). */
 #include <string.h>
 
 #include "base/err.h"
-#include "base/text.h"
-#include "core/ask/ask.h"
+#include "base/parse_units.h"
 #include "core/bus/messages.h"
-#include "core/duty/duty.h"
-#include "core/hypha/compare.h"
-#include "core/hypha/copies.h"
+#include "core/client/client_internal.h"
+#include "core/election/election.h"
 #include "core/internal.h"
+#include "core/member/idle_sleep.h"
 #include "core/member/latency.h"
 #include "core/member/member.h"
-#include "core/member/nap.h"
-#include "core/room.h"
-#include "core/serve/reads.h"
-#include "env/turn.h"
+#include "core/serve/direct_reads.h"
+#include "core/shards/compare.h"
+#include "core/shards/replicas.h"
+#include "core/subsystem.h"
+#include "env/time_slice.h"
 
 #define REST_TICKS 3  /* of four */
 #define FREE_POLLS 32 /* At most this many per event-loop iteration. */

@@ -9,10 +9,10 @@
 #ifndef MYCO_CORE_CORE_H
 #define MYCO_CORE_CORE_H
 
-#include "consensus/council/bootstrap.h"
-#include "consensus/council/commands.h"
-#include "consensus/council/council.h"
-#include "consensus/council/lease.h"
+#include "consensus/leader/bootstrap.h"
+#include "consensus/leader/commands.h"
+#include "consensus/leader/leader.h"
+#include "consensus/leader/lease.h"
 #include "consensus/raft/log.h"
 #include "consensus/state/policy.h"
 #include "consensus/state/state.h"
@@ -22,8 +22,8 @@
 #include "env/transport.h"
 #include "gossip/swim.h"
 #include "object/object.h"
-#include "store/hypha.h"
 #include "store/journal.h"
+#include "store/shard.h"
 #include "stream/bus.h"
 
 #define MYCO_JOINS_MAX MYCO_SWIM_JOINS_MAX
@@ -153,7 +153,7 @@ enum myco_request {
 };
 #define MYCO_REQUEST_LAST   MYCO_REQUEST_COMMIT
 #define MYCO_REQUEST_STREAM ((enum myco_request)66)  /* feature streams: core/stream/stream.h */
-#define MYCO_REQUEST_TRACE  ((enum myco_request)106) /* feature trace: look/trace.h */
+#define MYCO_REQUEST_TRACE  ((enum myco_request)106) /* feature trace: inspect/trace.h */
 
 /* Creates or finds; answered with the septum's id in result->version. */
 void myco_core_septum(struct myco_core *core, const char *name, const char *spec,

@@ -12,16 +12,16 @@
 #define CORE_TICK_MS 50
 
 /* What rooms hand each other; the room that owns it says what it is. */
-struct core_hypha;  /* hypha/copies.h */
+struct core_hypha;  /* shards/replicas.h */
 struct core_token;  /* serve/serve.h */
-struct core_batch;  /* serve/many.c */
+struct core_batch;  /* serve/batch.c */
 struct core_parked; /* serve/watch.c */
-struct core_op;     /* ask/op.h */
+struct core_op;     /* client/op.h */
 struct core_asked;  /* stream/stream.h */
 
 struct core_peer {
     uint64_t generation, features; /* as it said in the handshake */
-    bool leaves;                   /* it is asked nothing more (member/farewell.c) */
+    bool leaves;                   /* it is asked nothing more (member/leave_flush.c) */
     bool answered; /* and whatever it had been asked is answered; or, while we leave: it asks
                       nothing more */
 };
@@ -70,7 +70,7 @@ struct myco_core {
     struct myco_timer tick, freeing;
     struct myco_deferred refresh;
     bool refresh_due, joined, ready, leaving, failed;
-    bool stirred, drowsy, napping; /* member/nap.h */
+    bool stirred, drowsy, napping; /* member/idle_sleep.h */
     uint8_t rest;                  /* ticks that are left out: nothing is under way here */
     bool disk_full;                /* what was appended lately is not durable for want of space */
     uint8_t applying;              /* kind of the command that is being applied; 0: none */
@@ -94,12 +94,12 @@ uint64_t core_member_features(struct myco_core *core, const struct myco_member_r
 /* As that life of it said in its handshake; 0: it is not up. */
 uint64_t core_peer_features(uint64_t node, uint64_t generation, void *core);
 
-/* incoming.c */
+/* message_dispatch.c */
 struct myco_transport_events core_peer_events(struct myco_core *core);
 /* The connection is no more: what was under way on it has to end now. */
 void core_peer_lost(struct myco_core *core, uint64_t peer);
 
-/* state.c: what the log says */
+/* apply_log.c: what the log says */
 struct myco_state_events core_state_events(struct myco_core *core);
 struct myco_rlog_events core_log_events(struct myco_core *core);
 

@@ -24,9 +24,9 @@
 #include "base/assert.h"
 #include "base/list.h"
 #include "base/mem.h"
-#include "env/crew.h"
-#include "env/folder.h"
+#include "env/file_ops.h"
 #include "env/stall_meter.h"
+#include "env/thread_pool.h"
 
 #define RESERVE_SIZE (UINT64_C(1) << 20)
 

@@ -20,7 +20,7 @@
 #endif
 
 #include "base/assert.h"
-#include "base/forks.h"
+#include "base/close_on_fork.h"
 #include "base/mem.h"
 #include "env/quick_clock.h"
 

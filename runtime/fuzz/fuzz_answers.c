@@ -7,8 +7,8 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "core/ask/ask.h"
-#include "core/later/timed.h"
+#include "core/client/client_internal.h"
+#include "core/schedule/timed.h"
 #include "core/stream/stream.h"
 
 enum { KEPT, CHANGES, JOB, KINDS };

@@ -8,8 +8,8 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "core/ask/many.h"
-#include "core/serve/change.h"
+#include "core/client/batch.h"
+#include "core/serve/key_update.h"
 
 #define VALUE_SIZE_MAX 300
 

@@ -6,7 +6,7 @@
 
 #include "base/hash.h"
 #include "fuzz.h"
-#include "store/chunk.h"
+#include "store/btree.h"
 #include "store/table_internal.h"
 
 struct seen {

@@ -2,7 +2,7 @@
  * and that value is JSON. */
 #include "fuzz.h"
 #include "record/expr.h"
-#include "record/ref.h"
+#include "record/field_ref.h"
 #include "records.h"
 
 static const char record[] =

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "fuzz.h"
-#include "http/frames.h"
+#include "http/websocket_frames.h"
 
 #define MESSAGE_MAX 300
 

@@ -4,7 +4,7 @@
 
 #include "base/mem.h"
 #include "fuzz.h"
-#include "http/body.h"
+#include "http/request_body.h"
 
 struct request {
     int status; /* of a refusal; 0: it was read, or is not whole */

@@ -9,7 +9,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "store/hypha_internal.h"
+#include "store/shard_internal.h"
 
 #define STEPS_MAX 200
 #define TOKENS    256

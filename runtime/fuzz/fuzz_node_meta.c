@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/buf.h"
-#include "consensus/council/bootstrap.h"
+#include "consensus/leader/bootstrap.h"
 #include "fuzz.h"
 
 static bool same(struct myco_slice a, struct myco_slice b)

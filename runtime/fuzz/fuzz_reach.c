@@ -4,7 +4,7 @@
 
 #include "base/assert.h"
 #include "consensus/state/policy_docs.h"
-#include "core/look/reach.h"
+#include "core/inspect/trace_subscriptions.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t size)
 {

@@ -9,9 +9,9 @@
 
 #include "base/assert.h"
 #include "base/err.h"
-#include "core/ask/many.h"
-#include "core/later/timed.h"
-#include "core/serve/change.h"
+#include "core/client/batch.h"
+#include "core/schedule/timed.h"
+#include "core/serve/key_update.h"
 #include "core/serve/serve.h"
 #include "core/stream/stream.h"
 #include "env/sim/sim.h"

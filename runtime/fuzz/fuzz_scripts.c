@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "base/resp.h"
-#include "core/redis/engine.h"
+#include "core/redis/script_engine.h"
 #include "fuzz.h"
 
 #define BROKEN "a promise is broken"

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "fuzz.h"
-#include "record/sniff.h"
+#include "record/detect.h"
 #include "records.h"
 
 static void find_out(const uint8_t *bytes, size_t size, size_t piece, struct myco_buf *out)

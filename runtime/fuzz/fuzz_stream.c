@@ -8,7 +8,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "stream/group.h"
+#include "stream/consumer_group.h"
 #include "stream/segment.h"
 
 enum { ENTRY, SEGMENT, OBJECT, GROUP, OPTIONS, KINDS };

@@ -7,7 +7,7 @@
 #include "base/addr.h"
 #include "base/json.h"
 #include "base/option.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "fuzz.h"
 
 struct spec {

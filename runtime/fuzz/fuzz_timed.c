@@ -9,7 +9,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
-#include "stream/agenda.h"
+#include "stream/timed_index.h"
 
 static const struct myco_zone *no_zone(const char *name, struct myco_err *err, void *data)
 {

@@ -2,7 +2,7 @@
 #include <assert.h>
 
 #include "fuzz.h"
-#include "record/unpack.h"
+#include "record/decompress.h"
 
 #define PIECE 4096
 

@@ -5,8 +5,8 @@
 #include <assert.h>
 #include <string.h>
 
+#include "record/json_string.h"
 #include "record/parser.h"
-#include "record/text.h"
 #include "record/writer.h"
 
 static inline void feed(struct rec_batch *batch, const uint8_t *bytes, size_t size)

@@ -21,7 +21,7 @@
 #define MYCO_GOSSIP_KEYRING_H
 
 #include "base/buf.h"
-#include "base/seal.h"
+#include "base/encryption.h"
 
 #define MYCO_KEYS_MAX        8
 #define MYCO_SEALED_EXTRA    53   /* bytes that a seal adds to a datagram */

@@ -4,7 +4,7 @@
  *   members.c    who is known; what beats what; events
  *   suspicion.c  a suspect's clock, its accusers, its death
  *   probe.c      pings, pings through others, the local health that stretches both
- *   queue.c      news that rides along, fewest transmissions first
+ *   broadcast_queue.c      news that rides along, fewest transmissions first
  *   sync.c       whole lists: joining, repairing, finding the dead again
  *   codec.c      bytes
  *
@@ -244,7 +244,7 @@ void myco__probe_next(struct myco_swim *swim, uint64_t now_ms); /* whose turn it
 void myco__probe_shift(struct myco_swim *swim, uint64_t by_ms);
 void myco__health_add(struct myco_swim *swim, int points);
 
-/* ── queue.c ────────────────────────────────────────────────────────────────────────────────── */
+/* ── broadcast_queue.c ────────────────────────────────────────────────────────────────────────────────── */
 
 void myco__queue_add(struct myco_swim *swim, struct myco__member *member);
 void myco__queue_remove(struct myco_swim *swim, struct myco__member *member);

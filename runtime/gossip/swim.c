@@ -2,7 +2,7 @@
  *
  * The happy path: a node asks the addresses it was told to join for their list (sync.c), believes
  * it (members.c), and from then on probes one member after the other (probe.c), while what changes
- * rides along on the probes (queue.c).
+ * rides along on the probes (broadcast_queue.c).
  *
  * What can go wrong, and where it is answered:
  *   a datagram is garbage, foreign, cut off     counted and dropped, whole (receive, codec.c)
@@ -24,7 +24,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 
 #define FORGET_MS      (24 * 3600 * 1000ull)
 #define FORGET_TICK_MS 60000

@@ -14,9 +14,9 @@
 #include <sys/socket.h>
 
 #include "base/assert.h"
+#include "base/close_on_fork.h"
 #include "base/err.h"
 #include "base/fault.h"
-#include "base/forks.h"
 #include "base/mem.h"
 #include "base/os.h"
 #include "net/net_private.h"

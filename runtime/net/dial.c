@@ -5,8 +5,8 @@
  * not come back together. One timer serves all peers. */
 #include <sys/socket.h>
 
+#include "base/close_on_fork.h"
 #include "base/err.h"
-#include "base/forks.h"
 #include "net/net_private.h"
 
 #define BACKLOG 128

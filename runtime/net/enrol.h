@@ -1,4 +1,4 @@
-/* The guest's side of enrolment (guard.c): a certificate for a token. Blocks, so it is for programs
+/* The guest's side of enrolment (admission.c): a certificate for a token. Blocks, so it is for programs
  * that have not begun to run a node. */
 #ifndef MYCO_NET_ENROL_H
 #define MYCO_NET_ENROL_H

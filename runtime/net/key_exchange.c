@@ -7,8 +7,8 @@
  *          <- KEYS_REPLY     ---  the node checks the peer in the same way, and disconnects
  *
  * A peer of an older version skips the request, and the connection times out. */
-#include "base/seal.h"
-#include "base/text.h"
+#include "base/encryption.h"
+#include "base/parse_units.h"
 #include "net/net_private.h"
 
 void myco_net_request_keys(struct myco_net *net, const struct myco_addr *addr)

@@ -6,7 +6,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "net/net_private.h"
 
 static struct myco_net *net_of(struct myco_transport *transport)

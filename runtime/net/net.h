@@ -87,7 +87,8 @@ struct myco_net_options {
     unsigned tls_records_max; /* encrypted by one key; 0: 4 million */
     struct myco_log *log;     /* may be NULL */
     struct myco_metrics *metrics;
-    struct myco_lines *lines; /* by which other threads send (net/lines.h); NULL: they can't */
+    struct myco_lines
+        *lines; /* by which other threads send (net/direct_send.h); NULL: they can't */
 };
 
 /* Binds and listens; *net is given: close it. `bound` (may be NULL) is the address with its port.

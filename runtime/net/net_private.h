@@ -21,7 +21,7 @@ _Static_assert(MYCO_MESSAGE_SIZE_MAX == MYCO_FRAME_MESSAGE_MAX, "the limit is th
 #define MYCO__NEVER          UINT64_MAX
 #define MYCO__NO_REFUSAL     MYCO_NET_REFUSED_COUNT
 
-struct myco__out; /* bytes in a lane, see lane.c */
+struct myco__out; /* bytes in a lane, see send_queue.c */
 struct myco__tls;
 struct myco__line;
 
@@ -164,7 +164,7 @@ void myco__conn_lost(struct myco__conn *conn, enum myco_down_reason reason);
 /* refuse.c: saying why not. */
 void myco__conn_refuse(struct myco__conn *conn, enum myco_net_refusal why, const char *detail);
 
-/* lane.c: what waits to be sent. */
+/* send_queue.c: what waits to be sent. */
 void myco__lanes_init(struct myco__conn *conn);
 void myco__lanes_free(struct myco__conn *conn);
 int myco__lane_put(
@@ -186,7 +186,7 @@ void myco__packs_free(struct myco_net *net);
 void myco__conn_dirty(struct myco__conn *conn);
 void myco__flush_all(struct myco_net *net);
 
-/* line.c: what other threads write. Each does nothing for a connection without a line. */
+/* direct_send.c: what other threads write. Each does nothing for a connection without a line. */
 void myco__line_open(struct myco__conn *conn);
 void myco__line_close(struct myco__conn *conn);
 void myco__line_hold(struct myco__conn *conn); /* before the loop gathers, and writes */
@@ -197,7 +197,7 @@ bool myco__line_tick(struct myco__conn *conn);               /* was anything wri
 /* net.c */
 void myco__net_conn_freed(struct myco_net *net);
 
-/* guard.c: certificates that change, and guests who want one. */
+/* admission.c: certificates that change, and guests who want one. */
 int myco__certificates_open(struct myco_net *net, const char *folder, struct myco_err *err);
 void myco__certificates_tick(struct myco_net *net);
 bool myco__conn_is_trusted(const struct myco__conn *conn, const char *name);

@@ -21,7 +21,7 @@
  */
 #include <inttypes.h>
 
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "net/net_private.h"
 
 struct myco__peer *myco__peer_get(struct myco_net *net, uint64_t id)

@@ -1,6 +1,6 @@
 /* Refusing a connection: one line for people, one count for metrics, one word for the other
  * side. */
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "net/net_private.h"
 
 #define WARN_EVERY_MS 1000 /* for each kind of refusal of incoming connections */

@@ -19,7 +19,7 @@
 #include "base/ca.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "net/net_private.h"
 
 #define CIPHER_SIZE_MAX (64 * 1024) /* taken from OpenSSL for one write */

@@ -83,7 +83,7 @@ void node_waiter_free(struct node_waiter *waiter);
 /* Loop, before the first get: what this node leads of it may be read by other threads from then on.
  */
 void node_let_read(struct myco_septum *septum);
-/* myco_get() of what this thread can't read here: asks who leads it, see api/far.c. */
+/* myco_get() of what this thread can't read here: asks who leads it, see api/remote_get.c. */
 int node_get_far(struct myco_septum *septum, struct myco_slice key, struct myco_value *value,
     struct myco_err *err);
 /* Of the core: an answer to such a get came; `peer` (0: every one) answers no more. */

@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "base/text.h"
-#include "node/known.h"
+#include "base/parse_units.h"
+#include "node/known_members.h"
 #include "node/node.h"
 
 #define EVERY_MS       30000 /* between two lookups of a name … */

@@ -9,7 +9,7 @@
  *                                        as ?every=30s&…, with %XX for what would be misread
  *
  * What is asked is the addresses that were given, then what the sources found last, and where the
- * members were when this node was last among them (known.h): at most MYCO_JOINS_MAX, this node's own
+ * members were when this node was last among them (known_members.h): at most MYCO_JOINS_MAX, this node's own
  * not among them. */
 #ifndef MYCO_NODE_JOIN_H
 #define MYCO_NODE_JOIN_H

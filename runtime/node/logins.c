@@ -3,9 +3,9 @@
 
 #include <string.h>
 
+#include "base/encryption.h"
 #include "base/list.h"
 #include "base/mem.h"
-#include "base/seal.h"
 
 #define WAITING_MAX 16
 #define SECRET_MAX  256

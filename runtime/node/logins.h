@@ -3,7 +3,7 @@
 #ifndef MYCO_NODE_LOGINS_H
 #define MYCO_NODE_LOGINS_H
 
-#include "core/duty/access.h"
+#include "core/election/access.h"
 #include "node/node.h"
 
 struct node_logins;

@@ -1,19 +1,19 @@
 /* The life of a node: made from its options, opened on a loop thread of its own or on the host's,
- * closed and freed. Its parts are in parts.c. */
+ * closed and freed. Its parts are in startup_order.c. */
 #include <sched.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "base/close_on_fork.h"
 #include "base/err.h"
-#include "base/forks.h"
 #include "base/mem.h"
+#include "base/parse_units.h"
 #include "base/sigpipe.h"
-#include "base/text.h"
-#include "node/close_watch.h"
-#include "node/guests.h"
 #include "node/join.h"
 #include "node/logins.h"
 #include "node/node.h"
+#include "node/shutdown_watchdog.h"
+#include "node/token_enrolment.h"
 
 /* ── forks ── */
 

@@ -11,15 +11,15 @@
 #include "base/log_ring.h"
 #include "bridge/bridge.h"
 #include "core/core.h"
-#include "core/serve/reads.h"
+#include "core/serve/direct_reads.h"
 #include "env/uv_disk.h"
 #include "env/uv_env.h"
 #include "mycorrizal.h"
 #include "mycorrizal_uv.h"
-#include "net/lines.h"
+#include "net/direct_send.h"
 #include "net/net.h"
+#include "node/object_store.h"
 #include "node/security.h"
-#include "node/store.h"
 #include "sandbox/policies.h"
 
 /* Something for the loop to do. Runs once; frees itself. `closed`: the node does it no more, end it
@@ -61,7 +61,7 @@ struct node_function {
 
 #define NODE_LINES 64
 
-/* Messages on their way to the loop, see api/posted.c. */
+/* Messages on their way to the loop, see api/publish_queue.c. */
 struct node_batches {
     size_t waiting, lines[NODE_LINES]; /* atomic; bytes of those that wait for room, by subject */
     pthread_mutex_t mutex;
@@ -72,7 +72,7 @@ struct node_batches {
 void node_batches_init(struct node_batches *batches);
 void node_batches_free(struct node_batches *batches);
 
-/* Gets that other nodes answer and callers asked themselves, see api/far.c. */
+/* Gets that other nodes answer and callers asked themselves, see api/remote_get.c. */
 struct node_far {
     pthread_mutex_t mutex;
     struct myco_list asking;
@@ -91,11 +91,11 @@ struct myco {
     struct myco_options options;
     char *name, *cluster, *listen, *advertise, *admin, *join, *data, *store, *labels, *tls, *key,
         *store_key, *lua_path, *config;
-    char *folder;                /* `data`, absolute; others may be told */
-    char *anew;                  /* in place of `data`, while that is damaged; see data.h */
-    struct myco_disk *damaged;   /* … and that one */
-    uint64_t home;               /* the only cluster that it may join then; 0: any */
-    struct myco_addr advertised; /* What peers connect to; see address.h. */
+    char *folder;              /* `data`, absolute; others may be told */
+    char *anew;                /* in place of `data`, while that is damaged; see data_directory.h */
+    struct myco_disk *damaged; /* … and that one */
+    uint64_t home;             /* the only cluster that it may join then; 0: any */
+    struct myco_addr advertised; /* What peers connect to; see advertised_address.h. */
     char listen_text[MYCO_ADDR_TEXT_MAX], admin_text[MYCO_ADDR_TEXT_MAX], socket_path[108];
 
     struct myco_log log;      /* writes into `recent` */
@@ -123,7 +123,7 @@ struct myco {
     struct node_security security;
     struct node_logins *logins; /* secrets that are being hashed */
     struct node_join *joining;  /* where others are looked for; see join.h */
-    uint64_t known_hash;        /* of the file `members`; see known.h */
+    uint64_t known_hash;        /* of the file `members`; see known_members.h */
     bool known_saving;          /* A write of that file is in flight. */
     char *join_sources;         /* what of `join` is for Lua to look up */
     struct myco_timer turn;     /* of closing */
@@ -174,7 +174,7 @@ static inline uint32_t node_value_max(const struct myco *node) /* bytes */
 
 /* As myco_open(), for a process that is nothing but this node: it will be back, and may vote. */
 int node_open_alone(struct myco **node, const struct myco_options *options, struct myco_err *err);
-/* parts.c. What was opened is to be closed also when opening failed. */
+/* startup_order.c. What was opened is to be closed also when opening failed. */
 int node_parts_open(struct myco *node, struct myco_err *err);
 void node_parts_close(struct myco *node);
 void node_parts_stop(struct myco *node); /* lets workflows end, then begins to close */

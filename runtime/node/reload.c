@@ -3,9 +3,9 @@
 
 #include <string.h>
 
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "base/tls_listeners.h"
-#include "core/member/keys.h"
+#include "core/member/gossip_keys.h"
 #include "core/member/labels.h"
 
 static void set_log_level(struct myco *node, int level)

@@ -10,10 +10,10 @@
 #include <unistd.h>
 
 #include "core/internal.h"
-#include "core/member/keys.h"
+#include "core/member/gossip_keys.h"
 #include "core/member/member.h"
-#include "node/guests.h"
-#include "node/secrets.h"
+#include "node/secret_files.h"
+#include "node/token_enrolment.h"
 #include "wire/frame.h"
 
 #define DAY_S        UINT64_C(86400)

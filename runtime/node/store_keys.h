@@ -4,7 +4,7 @@
 #define MYCO_NODE_STORE_KEYS_H
 
 #include "base/log.h"
-#include "object/sealed.h"
+#include "object/encryption.h"
 
 /* One key a line, as `mycorrizal keygen` prints them; a line `plain`: what is not sealed is read,
  * too. In a variable commas and spaces are as good as lines. EINVAL, ENOTFOUND, ETOOBIG, EEXISTS,

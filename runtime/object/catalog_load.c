@@ -4,7 +4,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "object/catalog.h"
 
 struct load {

@@ -9,7 +9,7 @@
  * with data in it has ended. Manifests that a sweep deletes still count in that sweep, so a
  * manifest always disappears before its objects. All ages are measured by the store's clock. */
 #include "base/mem.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "object/chain_private.h"
 
 #define FAILURES_MAX     8 /* A sweep stops after this many refused deletes. */

@@ -5,7 +5,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "object/chain_private.h"
 
 #define NUMBER_MAX (1ull << 48) /* of an incarnation; what is above is not ours */

@@ -8,8 +8,8 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "record/encoding.h"
-#include "record/scan.h"
-#include "record/text.h"
+#include "record/json_string.h"
+#include "record/simd_scan.h"
 
 #define SIZE_MAX_DEFAULT (64u * 1024 * 1024)
 

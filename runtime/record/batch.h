@@ -11,7 +11,7 @@
 #ifndef MYCO_RECORD_BATCH_H
 #define MYCO_RECORD_BATCH_H
 
-#include "record/keys.h"
+#include "record/field_names.h"
 
 enum rec_type {
     REC_GONE, /* the field was removed, or a later one has the same key */

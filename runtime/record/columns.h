@@ -3,8 +3,8 @@
 #ifndef MYCO_RECORD_COLUMNS_H
 #define MYCO_RECORD_COLUMNS_H
 
+#include "record/field_ref.h"
 #include "record/option.h"
-#include "record/ref.h"
 #include "record/value.h"
 
 struct rec_columns {

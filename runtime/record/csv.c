@@ -10,11 +10,11 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "record/csv.h"
-#include "record/mask.h"
+#include "record/json_string.h"
+#include "record/locale_values.h"
 #include "record/option.h"
 #include "record/parser.h"
-#include "record/reading.h"
-#include "record/text.h"
+#include "record/simd_mask.h"
 
 struct column {
     uint16_t id;

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "record/text.h"
+#include "record/json_string.h"
 
 #define PAGES                                                                                      \
     "windows-1252", "windows-1250", "windows-1251", "windows-1253", "windows-1254",                \

@@ -8,7 +8,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "record/pages.h"
+#include "record/code_pages.h"
 
 enum rec_encoding {
     REC_UTF8,
@@ -16,7 +16,7 @@ enum rec_encoding {
     REC_UTF16_BE,
     REC_ASCII,        /* so far: the first other letter tells which of the others it is */
     REC_WINDOWS_1252, /* Latin-1, too: where they differ that has control characters */
-    /* … and the others of one byte for each letter, as pages.h has them */
+    /* … and the others of one byte for each letter, as code_pages.h has them */
     REC_ENCODINGS = REC_WINDOWS_1252 + REC_PAGES,
     REC_CR_ENDS = 32 /* added to one of them: lines end with CR alone, and get LF */
 };

@@ -11,7 +11,7 @@
 #define MYCO_RECORD_EXPR_H
 
 #include "base/err.h"
-#include "record/flock.h"
+#include "record/row_group.h"
 
 struct rec_expr;
 

@@ -3,10 +3,10 @@
 
 #include "base/option.h"
 #include "record/expr_tree.h"
-#include "record/hide.h"
-#include "record/inner.h"
-#include "record/letters.h"
+#include "record/nested_json.h"
 #include "record/number.h"
+#include "record/redact.h"
+#include "record/utf8.h"
 
 static uint16_t second(const struct rec_expr *expr, const struct rec_node *node)
 {

@@ -4,7 +4,7 @@
 #define MYCO_RECORD_EXPR_TREE_H
 
 #include "record/expr.h"
-#include "record/ref.h"
+#include "record/field_ref.h"
 #include "record/regex.h"
 #include "record/value.h"
 

@@ -4,8 +4,8 @@
 
 #include <stdio.h>
 
-#include "record/scan.h"
-#include "record/text.h"
+#include "record/json_string.h"
+#include "record/simd_scan.h"
 
 static const uint8_t *wrong(struct rec_json *json, const uint8_t *at, const char *expected)
 {

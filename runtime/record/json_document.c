@@ -8,9 +8,9 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "record/json.h"
+#include "record/json_string.h"
 #include "record/option.h"
 #include "record/parser.h"
-#include "record/text.h"
 
 enum { LEVELS_MAX = 64, BESIDE = UINT32_MAX };
 

@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "record/json_string.h"
 #include "record/parser.h"
-#include "record/text.h"
 
 /* ── Readers ── */
 

@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "record/datetime.h"
 #include "record/line.h"
-#include "record/moment.h"
 
 enum {
     HOST, /* of several on one server, which stands first then */

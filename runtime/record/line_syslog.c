@@ -7,9 +7,9 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "record/datetime.h"
+#include "record/json_string.h"
 #include "record/line.h"
-#include "record/moment.h"
-#include "record/text.h"
 
 enum { PRIORITY, FACILITY, SEVERITY, TIME, HOST, APP, PID, MSGID, DATA, MESSAGE, FIELDS };
 static const char *const names[FIELDS] = {

@@ -3,9 +3,9 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "record/field_ref.h"
 #include "record/json.h"
 #include "record/parse.h"
-#include "record/ref.h"
 #include "record/value.h"
 
 struct form {

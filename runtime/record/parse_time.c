@@ -1,6 +1,6 @@
 /* A text that is a time, by a pattern or as ISO 8601 has it. */
 #include "base/mem.h"
-#include "record/moment.h"
+#include "record/datetime.h"
 #include "record/parse.h"
 #include "record/value.h"
 

@@ -3,12 +3,12 @@
 #include <string.h>
 #include <strings.h>
 
-#include "record/letters.h"
-#include "record/moment.h"
+#include "record/datetime.h"
 #include "record/number.h"
 #include "record/steps.h"
+#include "record/utf8.h"
 #include "record/value.h"
-#include "record/values.h"
+#include "record/value_steps.h"
 
 struct cast {
     struct rec_changer changer;

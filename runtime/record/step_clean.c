@@ -3,10 +3,10 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "record/letters.h"
 #include "record/steps.h"
+#include "record/utf8.h"
 #include "record/value.h"
-#include "record/values.h"
+#include "record/value_steps.h"
 
 enum empty { EMPTY_KEPT, EMPTY_NULL, EMPTY_GONE };
 

@@ -1,8 +1,8 @@
 /* compute: gives fields the values of expressions, all of them over the record as it was. */
 #include "base/mem.h"
 #include "record/expr.h"
+#include "record/field_ref.h"
 #include "record/option.h"
-#include "record/ref.h"
 #include "record/steps.h"
 
 struct formula {

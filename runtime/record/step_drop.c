@@ -1,7 +1,7 @@
 /* drop: takes fields out of records, also out of the maps in them. */
 #include "base/mem.h"
+#include "record/field_ref.h"
 #include "record/option.h"
-#include "record/ref.h"
 #include "record/steps.h"
 
 struct drop {

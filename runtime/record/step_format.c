@@ -8,10 +8,10 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "record/moment.h"
+#include "record/datetime.h"
+#include "record/field_ref.h"
 #include "record/number.h"
 #include "record/option.h"
-#include "record/ref.h"
 #include "record/steps.h"
 #include "record/value.h"
 

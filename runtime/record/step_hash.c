@@ -3,7 +3,7 @@
 #include "base/digest.h"
 #include "record/steps.h"
 #include "record/value.h"
-#include "record/values.h"
+#include "record/value_steps.h"
 
 struct hash {
     struct rec_changer changer;

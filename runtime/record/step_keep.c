@@ -1,7 +1,7 @@
 /* keep: of each record only the fields that are named. */
 #include "base/mem.h"
+#include "record/field_ref.h"
 #include "record/option.h"
-#include "record/ref.h"
 #include "record/steps.h"
 
 enum { KEPT = 128 }; /* a cell's flag, while a loose row is gone through */

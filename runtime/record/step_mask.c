@@ -1,7 +1,7 @@
 /* mask: hides in texts what points to people, wherever it stands in them; or the whole value. */
-#include "record/hide.h"
+#include "record/redact.h"
 #include "record/steps.h"
-#include "record/values.h"
+#include "record/value_steps.h"
 
 struct mask {
     struct rec_changer changer;

@@ -11,7 +11,7 @@
 #include "base/mem.h"
 #include "record/steps.h"
 #include "record/value.h"
-#include "record/values.h"
+#include "record/value_steps.h"
 #include "record/writer.h"
 
 struct parse {

@@ -6,8 +6,8 @@
 
 #include "base/mem.h"
 #include "record/expr.h"
+#include "record/field_ref.h"
 #include "record/option.h"
-#include "record/ref.h"
 #include "record/steps.h"
 
 struct route {

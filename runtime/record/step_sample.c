@@ -2,9 +2,9 @@
  * chosen as before. */
 #include "base/hash.h"
 #include "base/mem.h"
+#include "record/field_ref.h"
 #include "record/option.h"
 #include "record/origin.h"
-#include "record/ref.h"
 #include "record/steps.h"
 #include "record/value.h"
 

@@ -1,7 +1,7 @@
 /* set: gives fields a fixed value. */
 #include "base/mem.h"
+#include "record/field_ref.h"
 #include "record/option.h"
-#include "record/ref.h"
 #include "record/steps.h"
 #include "record/value.h"
 

@@ -3,9 +3,9 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "record/inner.h"
+#include "record/field_ref.h"
+#include "record/nested_json.h"
 #include "record/option.h"
-#include "record/ref.h"
 #include "record/steps.h"
 #include "record/value.h"
 

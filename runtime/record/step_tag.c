@@ -3,8 +3,8 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "record/field_ref.h"
 #include "record/option.h"
-#include "record/ref.h"
 #include "record/steps.h"
 #include "record/value.h"
 

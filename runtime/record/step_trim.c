@@ -1,8 +1,8 @@
 /* trim: takes the white space off both ends of texts. */
-#include "record/letters.h"
 #include "record/steps.h"
+#include "record/utf8.h"
 #include "record/value.h"
-#include "record/values.h"
+#include "record/value_steps.h"
 
 static void trim(struct rec_changer *changer, struct rec_batch *batch, struct rec_row *row,
     size_t index, struct rec_cell *value)

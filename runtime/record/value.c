@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "record/moment.h"
+#include "record/datetime.h"
 #include "record/number.h"
 
 struct rec_cell rec_cell_unescape(struct rec_batch *batch, struct rec_cell value)

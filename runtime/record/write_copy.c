@@ -4,7 +4,7 @@
 
 #include "base/mem.h"
 #include "record/columns.h"
-#include "record/room.h"
+#include "record/output_cursor.h"
 #include "record/value.h"
 #include "record/writer.h"
 

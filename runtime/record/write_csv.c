@@ -4,7 +4,7 @@
 
 #include "base/mem.h"
 #include "record/columns.h"
-#include "record/text.h"
+#include "record/json_string.h"
 #include "record/value.h"
 #include "record/writer.h"
 

@@ -1,9 +1,9 @@
 /* Records as JSON lines: neighbours that nobody touched leave as one copy of the raw line. */
 #include "base/err.h"
 #include "base/mem.h"
-#include "record/flock.h"
-#include "record/room.h"
-#include "record/text.h"
+#include "record/json_string.h"
+#include "record/output_cursor.h"
+#include "record/row_group.h"
 #include "record/writer.h"
 
 /* Text that JSON can't take as it is, by functions that know only the buffer. */

@@ -14,7 +14,7 @@
  * Payloads of the overlay's own:
  *      OPEN    u64 the sender's number of the session, u64 the receiver's (0: not known yet),
  *              u64 generation, u64 features
- *      ACK     u64 received so far, for each lane (units of flow.c)
+ *      ACK     u64 received so far, for each lane (units of flow_control.c)
  *      BREAK   u64 node that was not reached, u32 tag, u8 why (enum myco_route_drop)
  *      PART    u64 the sender's number of the session that follows, u64 the receiver's (0: not
  *              known yet); over the connection that ends

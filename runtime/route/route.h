@@ -2,7 +2,7 @@
  * the topology keeps one, and else over one to three others that pass its messages on. What is
  * above sees no difference: link() says "I want to talk to this peer", on_up that it can be
  * reached, on_down that what was sent last may be lost. When the topology gives a pair another way,
- * nobody above hears of it, and nothing is lost (move.c). A step machine between two transports:
+ * nobody above hears of it, and nothing is lost (path_switch.c). A step machine between two transports:
  * the one below (net/ or the simulator's), and the one that myco_route_transport() gives. Loop
  * thread only.
  *
@@ -24,7 +24,7 @@ struct myco_route_options {
     uint64_t self, generation;
     uint64_t features;        /* of this node, told to those who are reached over hubs */
     uint64_t relay_feature;   /* the bit of them that says: understands RELAY */
-    uint64_t moves_feature;   /* … that says: changes its way without a loss (move.c) */
+    uint64_t moves_feature;   /* … that says: changes its way without a loss (path_switch.c) */
     uint32_t first_links_max; /* of those linked before the first myco_route_set(), no more are
                                  dialled until then; 0: all */
     /* May be NULL. What is known of a peer without asking it (by gossip): the life that it is in,
@@ -33,7 +33,7 @@ struct myco_route_options {
     bool (*knows)(uint64_t peer, uint64_t *generation, uint64_t *features, void *data);
     /* May be NULL. The connection with a peer ended, and the peer is reached over hubs now: the
      * place for what only neighbours should talk about, and for what other threads wrote to the
-     * connection (net/lines.h), which may be lost. */
+     * connection (net/direct_send.h), which may be lost. */
     void (*moved)(uint64_t peer, void *data);
     void *data;
 };

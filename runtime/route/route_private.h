@@ -3,8 +3,8 @@
  *   route.c     the public face: birth, the transport's calls, what comes from below
  *   links.c     the topology: which connections are kept, and the next hop to a node
  *   session.c   sessions with those who are reached over hubs: opening, breaking, their clock
- *   move.c      from a connection to a session and back, without a loss
- *   flow.c      what goes through a session: sending, receiving, acknowledging
+ *   path_switch.c      from a connection to a session and back, without a loss
+ *   flow_control.c      what goes through a session: sending, receiving, acknowledging
  *   forward.c   messages of others, passed on
  *   relay.c     bytes */
 #ifndef MYCO_ROUTE_PRIVATE_H
@@ -177,7 +177,7 @@ void myco__waiting_free(struct myco__waiting *waiting);
 /* What waits goes now. */
 void myco__session_send_waiting(struct myco_route *route, struct myco__peer *peer);
 
-/* move.c */
+/* path_switch.c */
 /* Is what the core sends for the connection? */
 bool myco__is_direct(const struct myco__peer *peer);
 /* Has what is sent to wait? */
@@ -202,7 +202,7 @@ void myco__move_session_down(struct myco_route *route, struct myco__peer *peer);
 void myco__move_stop(struct myco__peer *peer);
 void myco__move_tick(struct myco_route *route, uint64_t now_ms);
 
-/* flow.c */
+/* flow_control.c */
 #define MYCO__MESSAGE_UNITS 64
 #define MYCO__FLOW_SIZE_MAX /* of a message, with one destination */                               \
     (MYCO_MESSAGE_SIZE_MAX - MYCO__RELAY_DEST_SIZE - MYCO__RELAY_END_SIZE)

@@ -1,12 +1,12 @@
 /* Those who read and write a durable septum: two on each node, each with one operation at a time.
- * What they saw is judged at the end (judge.c); what can be checked at once, is: one version
+ * What they saw is judged at the end (linearizability.c); what can be checked at once, is: one version
  * has one value, and no read or write answers with a version below one that was known before. */
 #include <stdio.h>
 #include <string.h>
 
 #include "base/hash.h"
 #include "base/mem.h"
-#include "core/serve/reads.h"
+#include "core/serve/direct_reads.h"
 #include "sim/world.h"
 
 #define KEYS         24

@@ -1,6 +1,6 @@
 /* Redis transactions that edit, rename and copy collections and patch a large string. Each
  * transaction leaves a list and its copy with the same length, which every later one checks. The
- * comparison of replicas (check.c) finds a primary whose in-place result differs from the logged edits. */
+ * comparison of replicas (invariants.c) finds a primary whose in-place result differs from the logged edits. */
 #include <stdio.h>
 #include <string.h>
 

@@ -8,8 +8,8 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "core/hypha/copies.h"
-#include "core/serve/change.h"
+#include "core/serve/key_update.h"
+#include "core/shards/replicas.h"
 #include "sim/world.h"
 #include "store/container.h"
 

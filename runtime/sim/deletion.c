@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "core/ask/ask.h"
-#include "core/hypha/copies.h"
+#include "core/client/client_internal.h"
+#include "core/shards/replicas.h"
 #include "sim/world.h"
 
 #define NAME       "gone"

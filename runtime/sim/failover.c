@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "core/duty/duty.h"
+#include "core/election/election.h"
 #include "sim/world.h"
 
 #define ASK_MS    2    /* between two attempts */

@@ -2,7 +2,7 @@
  *
  * With --latency, scenarios run one after the other while all other actors work. After each step,
  * every shard of a septum must take a write within a deadline. With --latency or --all-faults, disks
- * also hang and the lease changes at random among the other faults. check.c verifies throughout that
+ * also hang and the lease changes at random among the other faults. invariants.c verifies throughout that
  * no two nodes hold the same thing at once. */
 #include <stdio.h>
 

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/err.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "consensus/state/policy_docs.h"
 #include "sandbox/lua_path.h"
 #include "sandbox/source.h"

@@ -1,10 +1,10 @@
 /* `mycorrizal sim --restarts`: one damaged disk loses nothing while another replica is intact.
  *
- * Clients write unique keys (kept.c). In each round one node is killed, alone or with the others, and
+ * Clients write unique keys (unique_writes.c). In each round one node is killed, alone or with the others, and
  * its disk is damaged before it starts again. These invariants are checked:
  *
  *   - Every acknowledged key can be read after the round.
- *   - No primary serves with less than was committed (check.c).
+ *   - No primary serves with less than was committed (invariants.c).
  *   - A stream never assigns an offset twice, although its newest message is deleted in each round.
  *   - The cluster becomes fully replicated again without an operator.
  *
@@ -13,8 +13,8 @@
 #include <string.h>
 
 #include "core/stream/stream.h"
-#include "env/sim/damage.h"
-#include "sim/kept.h"
+#include "env/sim/disk_damage.h"
+#include "sim/unique_writes.h"
 
 #define ROUNDS     9
 #define TIMEOUT_MS 10000

@@ -10,7 +10,7 @@ void sim_scale_in_start(struct sim_world *world, uint64_t ms);
 /* After healing: waits until the drains are complete, and then undoes them. */
 void sim_scale_in_finish(struct sim_world *world);
 
-/* acts.c reports the start and the end of every leave. */
+/* operator_actions.c reports the start and the end of every leave. */
 void sim_scale_in_leaving(struct sim_node *node);
 void sim_scale_in_left(struct sim_node *node);
 

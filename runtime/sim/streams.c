@@ -12,8 +12,8 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
-#include "core/hypha/copies.h"
 #include "core/serve/serve.h"
+#include "core/shards/replicas.h"
 #include "core/stream/stream.h"
 #include "sim/world.h"
 

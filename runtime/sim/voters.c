@@ -67,7 +67,7 @@ static bool dispensable(const struct myco_core *leader, uint64_t id)
 {
     for (uint32_t s = 0; s < leader->state->septum_count; s++) {
         const struct myco_septum_record *septum = leader->state->septa[s];
-        if (septum->options.copies == 1) continue; /* loss.c: meant to be lost */
+        if (septum->options.copies == 1) continue; /* accept_loss.c: meant to be lost */
         for (uint32_t h = 0; h < septum->options.hyphae; h++)
             if (septum->options.kind == MYCO_SEPTUM_DURABLE &&
                 septum->hyphae[h].set.in_sync_count < 2 &&

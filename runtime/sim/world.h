@@ -4,33 +4,33 @@
  *   sim.c        the command's options, its seeds one after the other
  *   run.c        one run: a cluster forms, works, suffers, heals, rests, is lost and restored
  *   actors.c     who takes part in it, as one table
- *   disks.c      disks that are slow, full, broken or rotten
+ *   disk_faults.c      disks that are slow, full, broken or rotten
  *   latency.c    slow and hung disks, long round trips, and changes of the lease
- *   check.c      invariants of consensus, elections and hyphae, in true time
- *   clients.c    those who read and write a durable septum; judge.c judges what they saw
+ *   invariants.c      invariants of consensus, elections and hyphae, in true time
+ *   clients.c    those who read and write a durable septum; linearizability.c judges what they saw
  *   policy.c     policies of the user's, and what they do
- *   acts.c       operators: planned leaves, changes of policies
+ *   operator_actions.c       operators: planned leaves, changes of policies
  *   scale_in.c   nodes that leave together or are drained, and data that they strand
  *   cache.c      those who use a cache; events.c those who publish, listen and campaign
  *   containers.c those who use hashes and lists, by their elements
  *   collections.c Redis transactions that edit, rename and copy collections
- *   nearby.c     those who read from copies and near caches what they wrote
+ *   near_cache.c     those who read from copies and near caches what they wrote
  *   deletion.c   those who delete a septum while others write to it, and make it anew
- *   buffer.c     those who append batches, and let go what they have read
+ *   stream_buffer.c     those who append batches, and let go what they have read
  *   fence.c      those who write with the epoch of what they lead, or led
- *   chronicle.c  those who follow what the nodes tell of the cluster
+ *   event_log.c  those who follow what the nodes tell of the cluster
  *   voters.c     who votes; a voter that is lost for good, and replaced
- *   loss.c       what only that voter had, and an operator who accepts that it is lost
+ *   accept_loss.c       what only that voter had, and an operator who accepts that it is lost
  *   upgrade.c    nodes of the version before, upgraded while all goes on
- *   starved.c    one host that is late, which nobody may take for dead
+ *   cpu_starvation.c    one host that is late, which nobody may take for dead
  *   locks.c      those who lock, and who meet at a barrier
  *   timed/       schedules, delayed messages and jobs, whose primaries are killed
- *   kept.c       those who put keys that must never be lost: for object.c, and
- *   moves.c      large tables, whose source, target or leader dies while they are copied
+ *   unique_writes.c       those who put keys that must never be lost: for object_durability.c, and
+ *   shard_transfers.c      large tables, whose source, target or leader dies while they are copied
  *   restarts.c   journals that are truncated, deleted or rolled back while nodes restart
- *   store.c      the manifests, and what a restore must bring back
- *   stores.c     nodes with another store, stray clusters, and losses that the store covers
- *   vanish.c     objects that vanish from the store, and must be uploaded again
+ *   manifests.c      the manifests, and what a restore must bring back
+ *   store_mistakes.c     nodes with another store, stray clusters, and losses that the store covers
+ *   lost_objects.c     objects that vanish from the store, and must be uploaded again
  *   failover.c   how long a dead leader or primary is missed
  *   scale/       what many nodes cost while they idle, and how they come back all at once */
 #ifndef MYCO_SIM_WORLD_H
@@ -57,7 +57,7 @@ struct sim_node {
     struct myco_policies *policies;
     struct myco_identity identity;
     unsigned starts;
-    uint64_t leases_lost; /* before it was starved: starved.c */
+    uint64_t leases_lost; /* before it was starved: cpu_starvation.c */
     bool failed;          /* it said that it takes no part any more */
     bool older;           /* runs the version before features, until it is upgraded */
     bool damaged;         /* a bit of its disk was inverted: it may refuse to start */
@@ -80,7 +80,7 @@ struct sim_options {
     unsigned fsync_ms, rtt_ms; /* from the start; 0: fast */
     bool latency;              /* the scenarios of latency.c come before the other faults */
     bool faults, disk_faults, all_faults, restore, trace, store, quiet, object, timed, moves;
-    bool stores; /* Runs stores.c, which needs one extra host. */
+    bool stores; /* Runs store_mistakes.c, which needs one extra host. */
     bool restarts;
     bool reshard;
     const char *lua_path; /* for policies; NULL: the built-in rules */
@@ -124,7 +124,7 @@ struct sim_world {
     bool starving;
     bool closing;         /* what happens now is no violation */
     bool wiping;          /* all nodes are down at once, and lose their disks */
-    char intact_from[64]; /* Manifests with lower keys were damaged on purpose: vanish.c */
+    char intact_from[64]; /* Manifests with lower keys were damaged on purpose: lost_objects.c */
     char violation[512];  /* "" as long as all is well */
 };
 
@@ -196,10 +196,10 @@ struct myco_policy_port sim_scale_policies_port(struct sim_scale_policies *share
 /* failover.c */
 int sim_failover(const struct sim_options *options);
 
-/* object.c: acknowledgements at level object, and the loss of everything at any instant */
+/* object_durability.c: acknowledgements at level object, and the loss of everything at any instant */
 void sim_object_run_seed(const struct sim_options *options, struct sim_outcome *outcome);
 
-/* stores.c. The outsider is the node on the extra host. */
+/* store_mistakes.c. The outsider is the node on the extra host. */
 void sim_stores_run_seed(const struct sim_options *options, struct sim_outcome *outcome);
 void sim_outsider_start(struct sim_world *world);
 void sim_outsider_crash(struct sim_world *world);
@@ -207,7 +207,7 @@ void sim_outsider_crash(struct sim_world *world);
 /* timed/timed.c: options->kills failovers */
 void sim_timed_run_seed(const struct sim_options *options, struct sim_outcome *outcome);
 
-/* moves.c: options->kills moves, each with a death */
+/* shard_transfers.c: options->kills moves, each with a death */
 void sim_moves_run_seed(const struct sim_options *options, struct sim_outcome *outcome);
 
 /* restarts.c */
@@ -224,7 +224,7 @@ void sim_scale_busy_json(const struct sim_busy *busy);
 /* scale/scale.c: 1 when a goal is missed */
 int sim_scale(const struct sim_options *options);
 
-/* check.c */
+/* invariants.c */
 struct sim_check *sim_check_new(struct sim_world *world);
 void sim_check_free(struct sim_check *check);
 void sim_check_event(struct sim_node *node, const char *what, uint64_t a, uint64_t b,
@@ -239,14 +239,14 @@ bool sim_copies_told(const struct sim_world *world);
 void sim_check_copies(struct sim_world *world);
 struct myco_core *sim_leader(struct sim_world *world); /* established, of the highest term; NULL */
 
-/* clients.c, judge.c */
+/* clients.c, linearizability.c */
 enum sim_what {
     SIM_GET,
     SIM_PUT,
     SIM_DEL,
     SIM_ADD, /* put if absent */
     SIM_CAS,
-    SIM_SWAP, /* of changes.c */
+    SIM_SWAP, /* of key_updates.c */
     SIM_INCR,
     SIM_APPEND
 };
@@ -277,7 +277,7 @@ static inline bool sim_is_loose(const struct sim_world *world)
     return world->options.all_faults && world->options.seed % 2 == 1;
 }
 
-/* acts.c */
+/* operator_actions.c */
 void sim_acts_start(struct sim_world *world, uint64_t ms);
 void sim_acts_leave(struct sim_node *node); /* The node starts again after its leave. */
 void sim_acts_stop(struct sim_world *world);
@@ -291,7 +291,7 @@ bool sim_events_heard(struct sim_world *world);
 /* fence.c */
 void sim_fence_node_down(struct sim_node *node);
 
-/* chronicle.c */
+/* event_log.c */
 void sim_chronicle_verify(struct sim_world *world); /* at rest */
 /* locks.c */
 void sim_locks_stop(struct sim_world *world);
@@ -305,7 +305,7 @@ void sim_streams_trace(struct sim_node *node, const char *what, uint64_t stream,
     uint64_t group);                              /* "given" … */
 void sim_streams_verify(struct sim_world *world); /* of all that was acknowledged */
 
-/* disks.c */
+/* disk_faults.c */
 void sim_disks_start(struct sim_world *world, uint64_t until_ms);
 void sim_disks_heal(struct sim_world *world);
 /* Whether `core` knows at least three voters, and all of its Raft servers are running. */
@@ -323,7 +323,7 @@ bool sim_voters_suffers(const struct sim_options *options);
 /* One for good; it comes back as a new member. */
 void sim_voters_lose(struct sim_world *world, struct sim_loss *loss);
 
-/* loss.c */
+/* accept_loss.c */
 struct sim_loss *sim_loss_prepare(struct sim_world *world); /* before anybody is lost */
 void sim_loss_happened(struct sim_world *world, struct sim_loss *loss, uint64_t victim);
 void sim_loss_accept(struct sim_world *world, struct sim_loss *loss); /* and frees */
@@ -335,14 +335,14 @@ void sim_upgrade_finish(struct sim_world *world); /* what is old by now, one aft
 bool sim_upgraded(struct sim_world *world);       /* all features are active everywhere */
 void sim_upgrade_check(struct sim_world *world);
 
-/* starved.c */
+/* cpu_starvation.c */
 void sim_starved_start(struct sim_world *world);
 void sim_starved_stop(struct sim_world *world);
 
-/* vanish.c */
+/* lost_objects.c */
 void sim_vanish(struct sim_world *world);
 
-/* store.c */
+/* manifests.c */
 void sim_store_check(struct sim_world *world); /* every manifest that is kept, and what it names */
 bool sim_store_complete(struct sim_world *world);  /* all that is committed is in the newest one */
 size_t sim_store_orphans(struct sim_world *world); /* what no manifest names is gone, in time */

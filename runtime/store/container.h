@@ -1,5 +1,5 @@
 /* Containers: values of keys that are made of elements. A shared container never changes; an
- * edit gives a new version that shares nearly all of its memory (store/chunk.h). A container with a
+ * edit gives a new version that shares nearly all of its memory (store/btree.h). A container with a
  * single reference is edited in place. A small one is a single allocation.
  *
  *     hash     fields with values     as they came while all fit into one chunk, then by their hash

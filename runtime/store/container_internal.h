@@ -2,7 +2,7 @@
 #ifndef MYCO_STORE_CONTAINER_INTERNAL_H
 #define MYCO_STORE_CONTAINER_INTERNAL_H
 
-#include "store/chunk.h"
+#include "store/btree.h"
 
 enum myco__edit { /* for ever */
     MYCO__EDIT_PUT = 1,

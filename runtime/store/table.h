@@ -79,7 +79,7 @@ bool myco_table_expires(const struct myco_table *table); /* writer; whether any 
 
 /* ── Reading on any thread ── takes no lock that the writer can hold. What is found in a visit is
  * lent until its end: nothing is freed meanwhile, so keep it short. Visits don't nest. How to look
- * for a key in one: store/table_look.h. */
+ * for a key in one: store/table_lookup.h. */
 struct myco_visitor;
 struct myco_visitor *myco_domain_enter(struct myco_domain *domain);
 void myco_domain_leave(struct myco_visitor *visitor);

@@ -1,5 +1,5 @@
 /* What the files of the table share: entries, buckets, the memory they come from and the readers
- * that memory waits for. Who builds on whom: table_slab.c ← domain.c ← table_index.c ← table.c,
+ * that memory waits for. Who builds on whom: table_slab.c ← table_reclaim.c ← table_index.c ← table.c,
  * table_scan.c. */
 #ifndef MYCO_STORE_TABLE_INTERNAL_H
 #define MYCO_STORE_TABLE_INTERNAL_H
@@ -7,7 +7,7 @@
 #include <pthread.h>
 
 #include "base/list.h"
-#include "store/table_look.h"
+#include "store/table_lookup.h"
 
 /* ── Memory: table_slab.c ───────────────────────────────────────────────────────────────────────
  * One writer only, which is why it needs no lock: readers never allocate here, and what they may
@@ -67,7 +67,7 @@ void myco__lines_free(struct myco__slabs *slabs, void *memory, size_t size);
 /* Of lines that will be freed: gives the pages of MYCO__SLAB_SIZE bytes of them back already. */
 void myco__lines_forget(struct myco__slabs *slabs, void *memory);
 
-/* ── Readers and retirement: domain.c ────────────────────────────────────────────────────────── */
+/* ── Readers and retirement: table_reclaim.c ────────────────────────────────────────────────────────── */
 
 struct myco__entry;
 struct myco__bucket;
@@ -87,7 +87,7 @@ void myco__domain_retire_table(struct myco_domain *domain, struct myco_table *ta
 void myco__domain_settle(struct myco_domain *domain);
 
 /* ── Entries: table.c ──────────────────────────────────────────────────────────────────────────
- * What they and the index look like: table_look.h. */
+ * What they and the index look like: table_lookup.h. */
 
 static inline bool myco__expired(uint64_t expires_ms, uint64_t now_ms)
 {
@@ -96,7 +96,7 @@ static inline bool myco__expired(uint64_t expires_ms, uint64_t now_ms)
 /* contained: the value is a pointer to a container. */
 struct myco__entry *myco__entry_new(struct myco__slabs *slabs, struct myco_slice key,
     struct myco_slice value, bool contained, uint64_t version, uint64_t expires_ms, bool hinted);
-/* table_hint.c: the new entry of a key; former may be NULL. */
+/* table_usage.c: the new entry of a key; former may be NULL. */
 void myco__hint_begin(
     struct myco_table *table, struct myco__entry *entry, const struct myco__entry *former);
 

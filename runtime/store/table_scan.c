@@ -2,7 +2,7 @@
 #include "store/table_scan.h"
 
 #include "base/mem.h"
-#include "store/chunk.h"
+#include "store/btree.h"
 #include "store/table_internal.h"
 
 /* ── All ─────────────────────────────────────────────────────────────────────────────────────── */

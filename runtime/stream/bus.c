@@ -7,10 +7,10 @@
  * Delivery is at most once. What is not delivered, and who hears of it:
  *   a subscriber that blocks has no room    the publisher: EFULL; nobody got it
  *   64 MiB wait for local subscribers       the same
- *   another one's queue is full             the subscriber (slow.c)
- *   a node takes nothing any more           its subscribers, once it does again (credit.c)
+ *   another one's queue is full             the subscriber (slow_subscribers.c)
+ *   a node takes nothing any more           its subscribers, once it does again (flow_control.c)
  *   a connection breaks                     nobody; what was on it is lost, its interest forgotten
- *                                           (who publishes with an id is told: once.c)
+ *                                           (who publishes with an id is told: exactly_once.c)
  *   a peer has not heard of a subscription  nobody: see myco_bus_flush
  *
  * Requests: the answer goes to a subject that the asker subscribed to. Let a node subscribe once to

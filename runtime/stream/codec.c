@@ -32,7 +32,7 @@
  *
  *   MARK (lane data) and CREDIT (lane control), only to those with the feature credit
  *   +---------+-------+-----------------+------------------------+
- *   | pattern | queue | position        | MARK: missed u64       |   see credit.c
+ *   | pattern | queue | position        | MARK: missed u64       |   see flow_control.c
  *   | text    | text  | u64             | CREDIT: load u32,      |
  *   |         |       |                 |         flags u8       |
  *   +---------+-------+-----------------+------------------------+

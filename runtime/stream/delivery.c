@@ -1,4 +1,4 @@
-/* Handing messages to local subscribers: those without a window; see slow.c for the others.
+/* Handing messages to local subscribers: those without a window; see slow_subscribers.c for the others.
  *
  * A message published here waits for a later turn of the loop, in order, with the subscribers that
  * it had when it was published, and not more than 64 MiB of such messages wait. One that came from

@@ -7,7 +7,7 @@
  * A message crosses each connection once: it carries the names of the groups whose receiver is to
  * be found there, and whether plain subscribers want it too.
  *
- * First all are chosen, and it is looked whether they have room (credit.c, slow.c): if somebody
+ * First all are chosen, and it is looked whether they have room (flow_control.c, slow_subscribers.c): if somebody
  * must be waited for, nobody gets it, and the publisher is told (EFULL). Then it is sent. When a
  * peer's lane is full all the same, its groups go to another candidate, in a message of their own
  * where that one had the first already; what is lost for good its subscribers are told. */

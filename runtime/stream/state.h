@@ -5,15 +5,15 @@
  *   peers.c      telling peers our interest, hearing theirs, flush
  *   publish.c    choosing who gets a message, and sending it
  *   delivery.c   handing messages to local subscribers
- *   slow.c       subscriptions that take their time: what waits for them, what is dropped
- *   broken.c     what was lost with a connection
- *   credit.c     how much may be under way to a peer's subscribers, and how busy they are
+ *   slow_subscribers.c       subscriptions that take their time: what waits for them, what is dropped
+ *   lost_messages.c     what was lost with a connection
+ *   flow_control.c     how much may be under way to a peer's subscribers, and how busy they are
  *   fences.c     the newest epochs that were seen, and what is older
- *   once.c       messages with an id: heard once, and confirmed
+ *   exactly_once.c       messages with an id: heard once, and confirmed
  *   headers.c    headers of messages
  *   message.c    copying a message
  *   codec.c      bytes
- *   subjects.c, trie.c   see subjects.h
+ *   subjects.c, subject_trie.c   see subjects.h
  */
 #ifndef MYCO_STREAM_STATE_H
 #define MYCO_STREAM_STATE_H
@@ -58,7 +58,7 @@ struct myco__group {
     char name[];
 };
 
-/* Of a peer's interest: positions in bytes, see credit.c. */
+/* Of a peer's interest: positions in bytes, see flow_control.c. */
 struct myco__credit {
     uint64_t sent, marked, taken;
     uint64_t count, marked_count, answered_count; /* messages sent; at the last marks */
@@ -91,7 +91,7 @@ struct myco__interest {
     char pattern[];
 };
 
-struct myco__tally; /* broken.c */
+struct myco__tally; /* lost_messages.c */
 
 struct myco__peer {
     uint64_t id, up_order;
@@ -119,7 +119,7 @@ struct myco_bus_sub {
     size_t refs; /* itself while open, and each delivery under way */
     bool closed;
 
-    /* slow.c */
+    /* slow_subscribers.c */
     bool ended, patient, blocked;
     unsigned window, handling;
     enum myco_slow slow, told; /* as it wants; as the policy told when it was `asked` */
@@ -201,7 +201,7 @@ struct myco_bus {
     struct myco_list queue; /* of struct myco__delivery */
     size_t queue_bytes;
     struct myco_deferred deliver;
-    struct myco_list turns; /* subscriptions with something to do, slow.c */
+    struct myco_list turns; /* subscriptions with something to do, slow_subscribers.c */
     struct myco_deferred turn;
     uint64_t policy_turn; /* rises when the policy slow_subscriber changed */
     uint64_t cost_turn;   /* rises when costs changed */
@@ -211,7 +211,7 @@ struct myco_bus {
     struct myco_trie *away;    /* what nodes wanted that are not connected */
     struct myco_timer away_timer;
 
-    struct myco_list missed; /* interests of peers that are owed a word, credit.c */
+    struct myco_list missed; /* interests of peers that are owed a word, flow_control.c */
     struct myco_timer missed_timer, grace;
     struct myco_deferred room;
 
@@ -219,7 +219,7 @@ struct myco_bus {
     struct myco_list fences_used;
     size_t fences_count;
 
-    struct myco_map ids; /* once.c: hashes that were seen */
+    struct myco_map ids; /* exactly_once.c: hashes that were seen */
     uint64_t *ids_ring, ids_next;
     struct myco_list confirms;
 
@@ -285,7 +285,7 @@ void myco__sub_unref(struct myco_bus_sub *sub);
 /* Takes it out of its interest: it gets no more messages. bus.c */
 void myco__sub_detach(struct myco_bus *bus, struct myco_bus_sub *sub);
 
-/* ── slow.c ─────────────────────────────────────────────────────────────────────────────────── */
+/* ── slow_subscribers.c ─────────────────────────────────────────────────────────────────────────────────── */
 
 void myco__slow_init(struct myco_bus_sub *sub, const struct myco_sub_options *options);
 void myco__slow_drop(struct myco_bus *bus, struct myco_bus_sub *sub); /* what waits for it */
@@ -297,7 +297,7 @@ bool myco__slow_now(struct myco_bus *bus, struct myco_bus_sub *sub, const struct
 /* Of any: tells it that it missed something. */
 void myco__slow_missed(struct myco_bus *bus, struct myco_bus_sub *sub, uint64_t missed);
 
-/* ── credit.c ───────────────────────────────────────────────────────────────────────────────── */
+/* ── flow_control.c ───────────────────────────────────────────────────────────────────────────────── */
 
 enum myco__room {
     MYCO__ROOM,
@@ -319,7 +319,7 @@ void myco__credit_begin(struct myco_bus *bus, struct myco__interest *wish);
 void myco__credit_init(struct myco_bus *bus);
 void myco__credit_free(struct myco_bus *bus);
 
-/* ── broken.c ───────────────────────────────────────────────────────────────────────────────── */
+/* ── lost_messages.c ───────────────────────────────────────────────────────────────────────────────── */
 
 void myco__tally_sent(struct myco__peer *peer); /* a message, to it */
 void myco__tally_heard(struct myco_bus *bus, uint64_t from);
@@ -341,7 +341,7 @@ bool myco__fence_passes(struct myco_bus *bus, const struct myco_msg *msg);
 void myco__bus_fences_init(struct myco_bus *bus);
 void myco__bus_fences_free(struct myco_bus *bus);
 
-/* ── once.c ─────────────────────────────────────────────────────────────────────────────────── */
+/* ── exactly_once.c ─────────────────────────────────────────────────────────────────────────────────── */
 
 int myco__once_check(const struct myco_msg *msg, struct myco_err *err); /* EINVAL */
 /* Leaves in bus->chosen those who have not had the message yet, and takes it that they get it now.

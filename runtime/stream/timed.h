@@ -14,7 +14,7 @@
 #define MYCO_STREAM_TIMED_H
 
 #include "base/buf.h"
-#include "base/zone.h"
+#include "base/time_zone.h"
 
 #define MYCO_TIMED_KEY_MAX  170
 #define MYCO_TIMED_TEXT_MAX 255 /* of a reason, a note, a line of cron */
@@ -61,7 +61,7 @@ enum myco_timed_verb {
     MYCO_TIMED_TOUCH,
     MYCO_TIMED_DONE,
     MYCO_TIMED_FAIL,
-    MYCO_TIMED_LIST, /* asks only, as the next: see core/later/timed.c */
+    MYCO_TIMED_LIST, /* asks only, as the next: see core/schedule/timed.c */
     MYCO_TIMED_QUEUES,
     MYCO_TIMED_RELEASE /* The job waits again, and the attempt is not counted. */
 };

@@ -2,11 +2,11 @@
 #include <uv.h>
 
 #include "bench.h"
-#include "env/turn.h"
+#include "env/time_slice.h"
 #include "env/uv_disk.h"
 #include "env/uv_env.h"
-#include "store/hypha.h"
 #include "store/journal.h"
+#include "store/shard.h"
 
 #define ROUNDS    5
 #define WRITES    20 /* in each turn */

@@ -3,7 +3,7 @@
 --
 --     small files │ head of the sheet │ rows │ rows │ … │ end of the sheet │ directory
 --
--- Rows come from the writer "sheet" (runtime/record/write_sheet.c).
+-- Rows come from the writer "sheet" (runtime/record/write_xlsx.c).
 
 local core <const> = require "mycorrizal.core"
 local zip <const> = require "mycorrizal.io.zip_writer"
@@ -19,7 +19,7 @@ local OFFICE <const> = "http://schemas.openxmlformats.org/officeDocument/2006/re
 local PACKAGE <const> = "http://schemas.openxmlformats.org/package/2006/"
 local TYPE <const> = "application/vnd.openxmlformats-officedocument.spreadsheetml."
 
--- In the order of `enum style` in write_sheet.c: plain, header, whole numbers, dates, times, …
+-- In the order of `enum style` in write_xlsx.c: plain, header, whole numbers, dates, times, …
 local FORMATS <const> = {
   0, 0, 1, "yyyy-mm-dd", "hh:mm:ss", "hh:mm:ss.000", "yyyy-mm-dd hh:mm:ss", "yyyy-mm-dd hh:mm:ss.000",
 }

@@ -8,7 +8,7 @@
 
 #include "base/mem.h"
 #include "connectors/kafka/kafka.h"
-#include "connectors/worker.h"
+#include "connectors/worker_thread.h"
 
 #define SLICE_MS 200 /* after so long a call of the library looks whether it is still wanted */
 #define TROUBLE_MS                                                                                 \

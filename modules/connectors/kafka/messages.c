@@ -2,10 +2,10 @@
 #include <string.h>
 
 #include "connectors/batch.h"
-#include "connectors/kafka/bound.h"
-#include "record/inner.h"
-#include "record/moment.h"
-#include "record/text.h"
+#include "connectors/kafka/lua_client.h"
+#include "record/datetime.h"
+#include "record/json_string.h"
+#include "record/nested_json.h"
 #include "record/writer.h"
 
 static struct myco_slice slice_of(const char *text)

@@ -3,7 +3,7 @@
 #include <fcntl.h>
 #include <string.h>
 
-#include "connectors/kafka/bound.h"
+#include "connectors/kafka/lua_client.h"
 
 MYCO_API int luaopen_kafka(lua_State *L);
 

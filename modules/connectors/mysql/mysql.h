@@ -4,7 +4,7 @@
 #define MYCO_CONNECTORS_MYSQL_H
 
 #include "connectors/batch.h"
-#include "connectors/rows.h"
+#include "connectors/sql/rows.h"
 
 /* How a value is written, and what a column of that type can't hold. */
 enum my_kind {

@@ -8,7 +8,7 @@
 
 #include "base/mem.h"
 #include "connectors/mysql/mysql.h"
-#include "connectors/worker.h"
+#include "connectors/worker_thread.h"
 
 #define CONNECT_S   10   /* to reach the server */
 #define PATIENCE_MS 1000 /* for a thread that ends */

@@ -61,7 +61,7 @@ function M.quote(name)
   return (database and sessions.name(database) .. "." or "") .. sessions.name(rest)
 end
 
--- What a type keeps, as value.c has it.
+-- What a type keeps, as encode_value.c has it.
 local function kind_of(type, whole, length, precision, scale)
   if INTEGERS[type] then return "integer", INTEGERS[type] * (whole:find "unsigned" and -1 or 1) end
   if type == "bit" then return "integer", -((precision + 7) // 8) end

@@ -1,5 +1,6 @@
 -- The first copy of a table, piece by piece by its key, while its changes flow. No snapshot lives longer than a piece,
--- so the server can clean up meanwhile. What happens to a piece among the changes is in postgres/changes_piece.c.
+-- so the server can clean up meanwhile. What happens to a piece among the changes is in
+-- postgres/changes_initial_copy.c.
 --
 --     part "copy public.orders"     {offset = 3000, key = {"3000"}} … {offset = 4711, done = true}
 

@@ -42,7 +42,7 @@ void change_table_free(struct change_table *table);
 /* Pushes what a Relation message says: {oid =, name =, full =, columns = {{name =, type =, key =}, …}} */
 void change_table_describe(lua_State *L, struct message message);
 
-/* Rows of a table as one snapshot had them, until the stream is there. See changes_piece.c. */
+/* Rows of a table as one snapshot had them, until the stream is there. See changes_initial_copy.c. */
 struct piece {
     struct pg_result *rows; /* NULL: there is none */
     struct change_table *table;

@@ -7,8 +7,8 @@
 
 #include "base/mem.h"
 #include "changes.h"
-#include "record/moment.h"
-#include "record/text.h"
+#include "record/datetime.h"
+#include "record/json_string.h"
 #include "record/writer.h"
 
 /* ── Texts that all rows of a batch share ── */

@@ -3,7 +3,7 @@
 #ifndef MYCO_CONNECTORS_POSTGRES_H
 #define MYCO_CONNECTORS_POSTGRES_H
 
-#include "connectors/rows.h"
+#include "connectors/sql/rows.h"
 
 /* How a value is written, and what a column of that type can't hold. */
 enum pg_kind {

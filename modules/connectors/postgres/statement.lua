@@ -91,7 +91,7 @@ function finish.move(session, group, from, to)
     same_key(target, "old"), NUMBER, from, to, NUMBER, from))
 end
 
--- Of rows with the same key the last one; changes were looked through for that (connectors/effect.c).
+-- Of rows with the same key the last one; changes were looked through for that (connectors/sql/merge_changes.c).
 function finish.put(session, group, from, to)
   local target, columns, overriding = group.part.target, names(session, group), ""
   if #target.keys == 0 then return "" end

@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "line.h"
 #include "mycorrizal.h"
+#include "request_thread.h"
 
 #define LINE         "mycorrizal.s3.line"
 #define BODY         "mycorrizal.s3.body"

@@ -9,7 +9,7 @@
 #define MYCO_CONNECTORS_SQLITE_H
 
 #include "connectors/batch.h"
-#include "connectors/rows.h"
+#include "connectors/sql/rows.h"
 
 /* What a column turns values into: the affinity that SQLite finds in its type. */
 enum sq_kind { SQ_TEXT, SQ_INTEGER, SQ_REAL, SQ_NUMERIC, SQ_BLOB };

@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "base/digest.h"
-#include "base/seal.h"
+#include "base/encryption.h"
 #include "bridge/bind/bind.h"
 
 /* The name, and of a token when it was signed, by Unix time. */

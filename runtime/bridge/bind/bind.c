@@ -5,12 +5,12 @@
 #include <inttypes.h>
 #include <unistd.h>
 
-#include "base/forks.h"
+#include "base/close_on_fork.h"
 #include "base/hash.h"
-#include "base/libraries.h"
+#include "base/loaded_libraries.h"
 #include "base/mem.h"
 #include "base/option.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "base/tls_listeners.h"
 
 #define NAMES_MAX 255

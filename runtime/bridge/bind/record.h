@@ -78,12 +78,12 @@ void myco__define_bulk(lua_State *L);
 /* bind/record_keyed.c: likewise */
 int myco__batch_keyed(lua_State *L);
 
-/* bind/record_take.c: likewise, for steps outside of the engine */
+/* bind/record_fields.c: likewise, for steps outside of the engine */
 int myco__batch_column(lua_State *L);
 int myco__batch_take(lua_State *L);
 int myco__batch_drop(lua_State *L);
 
-/* bind/record_sniff.c: what an input is. A method of a batch, and the function of the module, pushed. */
+/* bind/record_detect.c: what an input is. A method of a batch, and the function of the module, pushed. */
 int myco__batch_encoding(lua_State *L);
 void myco__define_sniff(lua_State *L);
 

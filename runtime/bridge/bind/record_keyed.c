@@ -4,8 +4,8 @@
 #include "base/err.h"
 #include "bridge/bind/bind.h"
 #include "bridge/bind/record.h"
+#include "record/field_ref.h"
 #include "record/number.h"
-#include "record/ref.h"
 
 enum { KEY_FIELDS_MAX = 64 };
 

@@ -4,10 +4,10 @@
 #include <stdlib.h>
 
 #include "bridge/bind/record.h"
+#include "record/field_ref.h"
 #include "record/float.h"
-#include "record/ref.h"
-#include "record/scan.h"
-#include "record/text.h"
+#include "record/json_string.h"
+#include "record/simd_scan.h"
 #include "sandbox/msgpack.h"
 
 #define EMPTY_MAP "mycorrizal.record.map" /* an empty table that was a map, and is written as one */

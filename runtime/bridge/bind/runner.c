@@ -1,5 +1,5 @@
-/* Runners: threads beside a node on which Lua may take its time (bridge/runner.h). */
-#include "bridge/runner.h"
+/* Runners: threads beside a node on which Lua may take its time (bridge/runner_thread.h). */
+#include "bridge/runner_thread.h"
 
 #include "bridge/bind/bind.h"
 #include "bridge/mailbox.h"

@@ -1,4 +1,4 @@
-/* TLS for connections that Lua has (base/secure.h). */
+/* TLS for connections that Lua has (base/tls_session.h). */
 #include "base/tls_listeners.h"
 #include "bridge/bind/bind.h"
 

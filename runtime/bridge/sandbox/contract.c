@@ -14,10 +14,10 @@
 #include <lauxlib.h>
 
 #include "consensus/state/state.h"
-#include "sandbox/answers.h"
 #include "sandbox/msgpack.h"
 #include "sandbox/sandbox.h"
 #include "sandbox/text.h"
+#include "sandbox/validate_result.h"
 
 static bool known_field(const char *field, int kind)
 {

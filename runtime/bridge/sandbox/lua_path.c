@@ -11,7 +11,7 @@
 #include <unistd.h>
 #include <uv.h>
 
-#include "base/text.h"
+#include "base/parse_units.h"
 
 #define LAYER      "share/mycorrizal/lua"
 #define SUFFIX_MAX 128

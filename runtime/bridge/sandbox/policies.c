@@ -6,7 +6,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "env/cpu_clock.h"
 #include "sandbox/contract.h"
 #include "sandbox/msgpack.h"

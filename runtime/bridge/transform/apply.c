@@ -5,9 +5,9 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "bridge/bind/record.h"
+#include "bridge/transform/record_view.h"
 #include "bridge/transform/transform.h"
-#include "bridge/transform/view.h"
-#include "record/ref.h"
+#include "record/field_ref.h"
 
 struct myco__applied {
     unsigned reads, writes;

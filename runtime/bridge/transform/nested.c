@@ -5,8 +5,8 @@
 #include <lauxlib.h>
 
 #include "bridge/bind/record.h"
-#include "record/inner.h"
-#include "record/ref.h"
+#include "record/field_ref.h"
+#include "record/nested_json.h"
 #include "sandbox/msgpack.h"
 
 /* ── One with its old text ── */

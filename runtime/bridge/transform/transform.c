@@ -8,7 +8,7 @@
 #include "base/err.h"
 #include "base/locale.h"
 #include "bridge/bind/record.h"
-#include "bridge/transform/view.h"
+#include "bridge/transform/record_view.h"
 
 enum {
     VIEW = 4,

@@ -10,8 +10,8 @@
 
 #include <lua.h>
 
-#include "bridge/transform/pool.h"
-#include "bridge/transform/watch.h"
+#include "bridge/transform/memory_pool.h"
+#include "bridge/transform/watchdog.h"
 #include "record/batch.h"
 #include "record/step.h"
 
@@ -48,7 +48,7 @@ int myco__applied_make(struct myco__applied **applied, struct rec_keys *keys,
 void myco__transform_apply(struct myco__transform *transform, int function,
     struct myco__applied *applied, struct rec_batch *batch);
 
-/* transform/move.c: moves the function at `index`. Returns its number, or an error: EINVAL. `moved` is a
+/* transform/copy_functions.c: moves the function at `index`. Returns its number, or an error: EINVAL. `moved` is a
  * table of L that remembers what is there already. Raises in L when it has no memory left. */
 int myco__transform_move(
     struct myco__transform *transform, lua_State *L, int index, int moved, struct myco_err *err);

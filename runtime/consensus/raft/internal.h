@@ -2,22 +2,22 @@
  *
  *     log.c           the public face: open, close, bootstrap, submit, questions
  *     step.c          one event into libraft, its update carried out; timers; who owns what
- *     guard.c         a message from another server, made harmless, then stepped
- *     pump.c          what the owner hears: apply, restore, changed, established, failed
- *     member.c        adding, promoting, removing; an election without waiting
+ *     validate_message.c         a message from another server, made harmless, then stepped
+ *     callbacks.c          what the owner hears: apply, restore, changed, established, failed
+ *     membership_change.c        adding, promoting, removing; an election without waiting
  *     snapshot.c      taking, sending and installing snapshots
- *     notice.c        telling followers at once what is committed
- *     store.c         writing: segments (asynchronous)
+ *     commit_notice.c        telling followers at once what is committed
+ *     log_writer.c         writing: segments (asynchronous)
  *     vote.c          writing term and vote while messages are held back
- *     backoff.c       the election timeout: measured latency and backoff
- *     load.c          reading all of that back (at the start)
+ *     election_timeout.c       the election timeout: measured latency and backoff
+ *     log_reader.c          reading all of that back (at the start)
  *     format.c        the bytes on disk
  *     message.c       the bytes on the wire; entries.c: of the entries in them
  *     config.c        who is in the cluster
  *     cache.c         the entries in memory
  *
  *     tail.c          nodes outside of the group: following what is committed
- *     feed.c          being followed
+ *     tail_server.c          being followed
  *     tail_message.c  the bytes of both
  */
 #ifndef MYCO_CONSENSUS_RAFT_INTERNAL_H
@@ -182,7 +182,7 @@ void myco__rlog_view_write(struct myco_buf *buf, const struct myco__rlog_view *v
 #define MYCO__TAIL_PIECE_SIZE        (256u << 10) /* of a snapshot */
 #define MYCO__TAIL_SNAPSHOT_SIZE_MAX (1u << 30)
 #define MYCO__TAIL_HINTS_MAX         16
-#define MYCO__TAIL_FOLLOWERS_MAX     64 /* of a node that tails; of the group: raft/feed.c */
+#define MYCO__TAIL_FOLLOWERS_MAX     64 /* of a node that tails; of the group: raft/tail_server.c */
 #define MYCO__TAIL_DISTANCE_MAX      32
 #define MYCO__TAIL_NOWHERE           255 /* the distance of a node that is not fed */
 
@@ -212,7 +212,7 @@ int myco__tail_view_read(struct myco_slice payload, struct myco__tail_view *view
 void myco__tail_view_free(struct myco__tail_view *view);
 void myco__tail_view_write(struct myco_buf *buf, const struct myco__tail_view *view);
 
-/* ── Tailing: the state (raft/tail.c, raft/feed.c) ─────────────────────────────────────────── */
+/* ── Tailing: the state (raft/tail.c, raft/tail_server.c) ─────────────────────────────────────────── */
 
 struct myco__tail_follower {
     uint64_t id, next; /* the first entry that it was not sent */
@@ -425,12 +425,12 @@ void myco__rlog_vote_changed(struct myco_rlog *log); /* Starts writing libraft's
 void myco__rlog_vote_hold(struct myco_rlog *log, uint64_t to, bool bulk, struct myco_buf *payload);
 void myco__rlog_vote_close(struct myco_rlog *log);
 
-/* raft/backoff.c */
+/* raft/election_timeout.c */
 void myco__rlog_backoff_settle(struct myco_rlog *log); /* Updates election_ms. */
 /* How much longer than on fast hardware a request for a vote takes, with its response. */
 uint64_t myco__rlog_vote_latency_ms(const struct myco_rlog *log);
 
-/* raft/pump.c */
+/* raft/callbacks.c */
 void myco__rlog_pump_later(struct myco_rlog *log);
 
 /* raft/tail.c: following the log from a neighbour */
@@ -450,7 +450,7 @@ void myco__tail_applied(struct myco_rlog *log, const struct myco__rlog_entry *en
 void myco__tail_stop(struct myco_rlog *log); /* asks for nothing more from the feeder */
 void myco__tail_send(struct myco_rlog *log, uint64_t to, const struct myco__tail_view *view);
 
-/* raft/feed.c: being followed */
+/* raft/tail_server.c: being followed */
 uint8_t myco__feed_distance(const struct myco_rlog *log);
 void myco__feed_ask(struct myco_rlog *log, uint64_t from, const struct myco__tail_view *view);
 void myco__feed_more(struct myco_rlog *log, uint64_t from, const struct myco__tail_view *view);
@@ -458,7 +458,7 @@ void myco__feed_forget(struct myco_rlog *log, uint64_t follower);
 void myco__feed_push(struct myco_rlog *log); /* what is new, to all followers */
 void myco__feed_tick(struct myco_rlog *log, uint64_t now_ms);
 
-/* raft/member.c */
+/* raft/membership_change.c */
 void myco__rlog_member_settle(struct myco_rlog *log);
 bool myco__rlog_handing_over(const struct myco_rlog *log); /* takes nothing new */
 void myco__rlog_died_init(struct myco_rlog *log);
@@ -467,7 +467,7 @@ void myco__rlog_died_init(struct myco_rlog *log);
 uint64_t myco__rlog_now_ms(const struct myco_rlog *log); /* all times in here are of this clock */
 uint64_t myco__rlog_when_ns(const struct myco_rlog *log, uint64_t ms); /* for the env's timers */
 
-/* raft/notice.c */
+/* raft/commit_notice.c */
 void myco__rlog_notice_init(struct myco_rlog *log);
 void myco__rlog_notice_settle(struct myco_rlog *log);
 void myco__rlog_notice_sent(struct myco_rlog *log, uint64_t to, uint64_t commit, uint64_t last);
@@ -487,7 +487,7 @@ uint64_t myco__rlog_snapshot_rejected(struct myco_rlog *log, uint64_t from, uint
 void myco__rlog_install_continue(struct myco_rlog *log);
 void myco__rlog_install_free(struct myco_rlog *log);
 
-/* raft/store.c */
+/* raft/log_writer.c */
 /* The cache, from this index on. */
 void myco__rlog_store_changed(struct myco_rlog *log, uint64_t from);
 /* ENOSPC: true, and what is to be written is tried again in a second. */
@@ -512,7 +512,7 @@ struct myco__rlog_io *myco__rlog_io_new(struct myco_rlog *log,
 void myco__rlog_io_done(int status, void *io);
 void myco__rlog_io_read(int status, struct myco_buf *bytes, void *io);
 
-/* raft/load.c */
+/* raft/log_reader.c */
 /* Fills meta, cache, files and the snapshot's metadata. `state`: the snapshot file's bytes,
  * given. */
 int myco__rlog_load(struct myco_rlog *log, struct myco__rlog_snapshot *snapshot,

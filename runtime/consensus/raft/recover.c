@@ -3,7 +3,7 @@
  *
  *   load → restore, apply all → the owner changes its state → term → snapshot
  *
- * Loading such a folder voids the entries, since the snapshot is past them (raft/load.c). A crash
+ * Loading such a folder voids the entries, since the snapshot is past them (raft/log_reader.c). A crash
  * before the snapshot is there leaves the log as it was, with a higher term. */
 #include "consensus/raft/internal.h"
 

@@ -7,7 +7,7 @@
  *     installing   message → (writes under way end) → put → a new segment that voids the older ones
  *                  → those are deleted → PERSISTED_SNAPSHOT → the owner restores it
  *
- * A crash at any arrow of the last leaves either the former log or the snapshot: raft/load.c. */
+ * A crash at any arrow of the last leaves either the former log or the snapshot: raft/log_reader.c. */
 #include "consensus/raft/internal.h"
 
 #include "env/transport.h"

@@ -25,10 +25,10 @@
  *     ours.
  *   - Commit. CONFIGURATION must follow once a RAFT_CHANGE is committed. One that comes after the
  *     next RAFT_CHANGE arrived is ignored; and of several new entries in one message a RAFT_CHANGE
- *     is booked under the index of the first. So raft/guard.c cuts messages before each
+ *     is booked under the index of the first. So raft/validate_message.c cuts messages before each
  *     RAFT_CHANGE, and settle() sends CONFIGURATION between the parts, ahead of applying.
  *   - PERSISTED_ENTRIES must rise, and must not name entries that were truncated while they were
- *     being written (raft/store.c sees to it).
+ *     being written (raft/log_writer.c sees to it).
  *   - An only voter becomes leader without a new term. After a crash it would be leader of the same
  *     term again, and might give an index that it had sent but not stored to another entry. So it
  *     begins by a vote for itself in the next term: at the start in the meta file, later as a
@@ -39,7 +39,7 @@
  *   - raft_timeout() of a leader can stay in the past (a server that was demoted to spare is never
  *     sent anything again), hence the floor under our timer.
  *   - Assertions are compiled out in Debian: what they would catch from outside is refused in
- *     raft/guard.c. */
+ *     raft/validate_message.c. */
 #include "consensus/raft/internal.h"
 
 #include <stdio.h>

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "consensus/state/internal.h"
 
 /* ── writing ── u8 kind, u64 node, generation, sequence, then the body */

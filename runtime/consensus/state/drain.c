@@ -1,4 +1,4 @@
-/* Two marks on members that are on their way out (council/members.c uses both). An operator sets
+/* Two marks on members that are on their way out (leader/dead_members.c uses both). An operator sets
  * `draining`, which survives restarts of the member and lasts until it is undone. The leader sets
  * `replaced`, which the member's next JOIN clears. */
 #include "consensus/state/internal.h"

@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "base/err.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "consensus/state/internal.h"
 
 bool myco_state_feature(const struct myco_state *state, enum myco_feature feature)

@@ -78,7 +78,7 @@ int myco__apply_reserve(struct myco__apply *apply);
 void myco__offsets_save(const struct myco_state *state, struct myco_buf *out);
 void myco__offsets_load(struct myco_state *state, struct myco_reader *in);
 
-/* state/loss.c */
+/* state/accept_loss.c */
 int myco__apply_loss(struct myco__apply *apply);
 void myco__loss_save(const struct myco_state *state, struct myco_buf *out);
 void myco__loss_load(struct myco_state *state, struct myco_reader *in);
@@ -89,7 +89,7 @@ int myco__apply_septum_restore(struct myco__apply *apply);
 void myco__backup_save(const struct myco_state *state, struct myco_buf *out);
 void myco__backup_load(struct myco_state *state, struct myco_reader *in);
 
-/* state/sets.c */
+/* state/replica_sets.c */
 bool myco__sets_join_targets(const struct myco_state *state, struct myco_hypha_record *hypha);
 int myco__apply_placed(struct myco__apply *apply);
 void myco__placed_save(const struct myco_state *state, struct myco_buf *out);
@@ -131,7 +131,7 @@ void myco__access_load(struct myco_state *state, struct myco_reader *in);
 /* Copied; in the place of the one that has its name. */
 void myco__access_put(struct myco_access *access, const struct myco_access_record *given);
 
-/* state/guards.c */
+/* state/access_backup.c */
 void myco__guards_define(const struct myco_state *state, struct myco_buf *out);
 void myco__guards_begin(struct myco__apply *apply); /* before definitions are read */
 bool myco__guards_restore(struct myco__apply *apply);
@@ -146,7 +146,7 @@ void myco__policies_clear(struct myco_policy_record *record);
 void myco__policies_save(const struct myco_state *state, struct myco_buf *out);
 void myco__policies_load(struct myco_state *state, struct myco_reader *in);
 
-/* state/ring.c */
+/* state/gossip_keys.c */
 int myco__apply_ring(struct myco__apply *apply);
 void myco__state_ring_save(const struct myco_state *state, struct myco_buf *out);
 void myco__state_ring_load(struct myco_state *state, struct myco_reader *in);

@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "consensus/state/internal.h"
 
 /* ── commands ── */

@@ -3,7 +3,7 @@
  * A key's version is an offset in its shard's log, and every copy of that log can be lost. So the
  * consensus state holds a limit for each shard, and no primary assigns an offset above it. A primary
  * that may lack records begins above the previous limit: in every epoch below level DISK, and after
- * an accepted loss. The primary raises the limit before it gets there (core/hypha/reserve.c).
+ * an accepted loss. The primary raises the limit before it gets there (core/shards/reserve.c).
  *
  * A shard that is older than the feature has the limit 0 until its primary reports its offset.
  *
@@ -18,7 +18,7 @@ static uint64_t larger(uint64_t a, uint64_t b)
 
 /* The highest offset that the shard can have used. The reservations of an earlier incarnation may
  * be lost, so each incarnation has its own range. A shard that is loaded from the object store
- * begins there too (core/persist/load.c). */
+ * begins there too (core/backup/load_shard.c). */
 static uint64_t highest_used(const struct myco_state *state, const struct myco_hypha_record *shard)
 {
     bool has_own_range = state->incarnation > 1 || shard->from_store;

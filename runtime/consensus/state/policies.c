@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "consensus/state/internal.h"
 
 /* ── Commands ── */

@@ -71,7 +71,7 @@ struct myco_policy_port {
 };
 
 /* The worlds and answers of those that the core asks today. Members and candidates of placement,
- * election and voters also say `slow`: their loop is late (core/member/lag.c). It changes often:
+ * election and voters also say `slow`: their loop is late (core/member/loop_lag.c). It changes often:
  * placement is not asked again for it.
  *
  *   placement    {septum = "carts", hyphae = 64, copies = 2, members = {{id = "…" (16 hex
@@ -89,7 +89,7 @@ struct myco_policy_port {
  *                role}, …}, leader = "id", voters_max = 5, standbys_max = 2} → {voters = {"id", …},
  *                standbys = {"id", …}}, and dead_voter_ms = 5000 if it likes. The group becomes
  *                that; but who votes stays when the policy would change its answer once it is so.
- *                Members that come and go are not shown (council/visitors.c).
+ *                Members that come and go are not shown (leader/transient_members.c).
  *   topology     {members = {{id, name, labels}, …} sorted by id} → {hubs = {1, 1, 3, …},
  *                standbys = {2, 2, 0, …}}: for each member, by its place in the list, the number
  *                of its hub (its own: it is one) and of the hub that stands by (0: none); or

@@ -1,6 +1,6 @@
 /* Applies the RESHARD command, and stores its state in snapshots. */
 #include "base/mem.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "consensus/state/internal.h"
 
 #define OFFSET_GAP (UINT64_C(1) << 32) /* More offsets than a shard uses during one attempt. */
@@ -127,7 +127,7 @@ static void create_target(struct myco_state *state, struct myco_septum_record *s
     tell(state, target);
 }
 
-/* A higher floor tells a restarted replica that it need not compare its log (core/hypha/compare.c). */
+/* A higher floor tells a restarted replica that it need not compare its log (core/shards/compare.c). */
 static bool has_unverified(const struct myco_state *state, const struct myco_septum_record *septum)
 {
     for (uint32_t h = 0; h < septum->options.hyphae; h++) {

@@ -2,7 +2,7 @@
  *
  * A node that restarts is `unverified`: its disk may hold less than it acknowledged. It logs
  * VERIFIED once each of its in-sync copies has been compared with the others. A primary that finds
- * no complete copy marks its shard as incomplete for its own epoch. See core/hypha/compare.c.
+ * no complete copy marks its shard as incomplete for its own epoch. See core/shards/compare.c.
  *
  *   end of JOIN   u64 start_id, u64 newest epoch in the node's journal
  *   snapshot      u32 count, each: u64 member, u64 start_id, u8 unverified

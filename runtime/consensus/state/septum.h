@@ -11,11 +11,11 @@
 
 #include "base/buf.h"
 #include "base/err.h"
-#include "store/hypha.h"
+#include "store/shard.h"
 
 #define MYCO_HYPHAE_MAX        4096
 #define MYCO_STREAM_MEMORY_MIN (64u * 1024)                          /* of a partition */
-#define MYCO_IDLE_MS_MAX       (UINT64_C(180) * 24 * 60 * 60 * 1000) /* store/table_hint.c */
+#define MYCO_IDLE_MS_MAX       (UINT64_C(180) * 24 * 60 * 60 * 1000) /* store/table_usage.c */
 
 enum myco_septum_kind { MYCO_SEPTUM_CACHE, MYCO_SEPTUM_DURABLE };
 

@@ -7,7 +7,7 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 
 struct myco_state *myco_state_new(const struct myco_state_events *events)
 {

@@ -22,7 +22,7 @@
 #include "consensus/state/reshard.h"
 #include "consensus/state/septum.h"
 #include "consensus/state/sharding.h"
-#include "store/hypha.h"
+#include "store/shard.h"
 #include "wire/feature.h"
 
 #define MYCO_STATE_NAME_MAX              63
@@ -203,7 +203,7 @@ struct myco_state_events {
 };
 
 #define MYCO_RING_SIZE_MAX 8192
-/* The ring of gossip's keys: what it says only the host knows (core/member/keys.c). */
+/* The ring of gossip's keys: what it says only the host knows (core/member/gossip_keys.c). */
 struct myco_ring_record {
     uint64_t version; /* 0: never changed, each node has what its file says */
     struct myco_buf document;
@@ -214,7 +214,7 @@ struct myco_ring_record {
 #define MYCO_ACCESS_NAME_MAX 95
 #define MYCO_ACCESS_UNKNOWN  "unknown" /* there: the store that it came from can't say who may */
 /* One document of who may do what: "user/alice", "role/reader", "token/ID" (a token that was used).
- * What it says only the host knows (core/duty/access.c and the Lua layer). */
+ * What it says only the host knows (core/election/access.c and the Lua layer). */
 struct myco_access_record {
     char name[MYCO_ACCESS_NAME_MAX + 1];
     uint64_t version, expires_s; /* Unix time; 0: never */

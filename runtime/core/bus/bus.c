@@ -2,9 +2,9 @@
  * what it shows. */
 #include "consensus/state/policy_docs.h"
 #include "core/bus/messages.h"
+#include "core/inspect/event_sources_internal.h"
+#include "core/inspect/inspect.h"
 #include "core/internal.h"
-#include "core/look/inspect.h"
-#include "core/look/witness_internal.h"
 #include "core/member/member.h"
 #include "core/serve/serve.h"
 

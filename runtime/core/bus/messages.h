@@ -11,7 +11,7 @@ struct core_messages {
     struct myco_bus_sub *inbox_sub;
     struct myco_map lines; /* subject → messages that wait to be published, publish.c */
     struct myco_timer lines_late;
-    struct myco_map queues; /* queue.c: hash of a name → struct core_queue */
+    struct myco_map queues; /* queue_groups.c: hash of a name → struct core_queue */
     struct myco_deferred queues_due;
     struct core_topics *topics; /* topics.c: being made what the policy says */
     uint64_t topics_at_ms;      /* when it is asked; 0: nothing changed */
@@ -20,7 +20,7 @@ struct core_messages {
     struct myco_timer services_timer;
     uint64_t services_made;
     bool services_asked;           /* their septum is being made */
-    struct myco_map service_turns; /* lookup.c: by hash of an offer's key */
+    struct myco_map service_turns; /* service_lookup.c: by hash of an offer's key */
     struct myco_list service_watches;
 };
 
@@ -28,7 +28,7 @@ struct core_messages {
 
 struct myco_bus *core_bus_new(struct myco_core *core);
 
-/* ── queue.c ── the policy `queue` */
+/* ── queue_groups.c ── the policy `queue` */
 
 void core_queues_changed(struct myco_core *core); /* members, or the policy */
 void core_queues_close(struct myco_core *core);
@@ -46,7 +46,7 @@ void core_publish_open(struct myco_core *core);
 void core_publish_close(struct myco_core *core);
 void core_publish_room(void *core);
 
-/* ── inbox.c ── */
+/* ── request_reply.c ── */
 
 void core_inbox_close(struct myco_core *core);
 void core_inbox_cancel(struct myco_core *core, const void *asker);

@@ -1,6 +1,6 @@
 /* Services: what each node offers, known to all. An offer lies in the septum _services, a cache,
  * for ten seconds, and its node says it again every three: so the registry heals by itself whatever
- * became of its primary, and needs nothing that lasts. How they are found: bus/lookup.c.
+ * became of its primary, and needs nothing that lasts. How they are found: bus/service_lookup.c.
  *
  *     "NAME/ID/N", ID in 16 hex digits = MessagePack {name, node, id, address, version, tags} */
 #include "core/bus/services.h"
@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "consensus/state/policy_docs.h"
 #include "core/bus/messages.h"
 #include "core/internal.h"

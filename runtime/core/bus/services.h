@@ -22,7 +22,7 @@ int core_service_check(
 void core_service_health(struct core_service *service, bool well);
 void core_service_free(struct core_service *service); /* withdraws it */
 
-/* ── bus/lookup.c ── name, tag: "": any. Copied. */
+/* ── bus/service_lookup.c ── name, tag: "": any. Copied. */
 
 void core_lookup_init(struct myco_core *core);
 void core_lookup_close(struct myco_core *core);

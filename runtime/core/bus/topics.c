@@ -2,14 +2,14 @@
  * `cytoplasm` asks it when it begins to lead and when the policy changed, and makes what is agreed
  * on what the answer says: streams that are absent are created, options altered, subjects bound,
  * one command after the other. Each node compiles what is agreed on into its table
- * (core/stream/bound.c): so a publish asks nobody. A stream that the answer does not name stays as
+ * (core/stream/subject_bindings.c): so a publish asks nobody. A stream that the answer does not name stays as
  * it is. */
 #include <string.h>
 
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "consensus/state/policy_docs.h"
 #include "core/bus/messages.h"
-#include "core/duty/duty.h"
+#include "core/election/election.h"
 #include "core/stream/stream.h"
 
 #define AGAIN_MS   5000
@@ -68,7 +68,7 @@ static char *text_of(const msgpack_object *map, const char *key)
     return copy;
 }
 
-/* The answer was checked where it was given (bridge/sandbox/answers.c). */
+/* The answer was checked where it was given (bridge/sandbox/validate_result.c). */
 static void read_answer(const struct myco_buf *answer, struct core_topics *topics)
 {
     msgpack_unpacked doc;

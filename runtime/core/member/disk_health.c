@@ -7,8 +7,8 @@
  *               Now the node hands over what it leads, but only to peers that reported none.
  *
  * So nothing moves when storage that all nodes share stops for a while. */
-#include "core/look/chronicle.h"
-#include "core/look/look.h"
+#include "core/inspect/event_log.h"
+#include "core/inspect/inspect_internal.h"
 #include "core/member/latency.h"
 
 #define STALLED_MS    1200

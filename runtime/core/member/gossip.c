@@ -1,10 +1,10 @@
 /* What this node and gossip have of each other: what it says of itself, who leads as others say, a
  * second way for gossip's messages, and what becomes of connections. */
 #include "base/hash.h"
-#include "core/hypha/copies.h"
 #include "core/internal.h"
 #include "core/member/member.h"
 #include "core/serve/memory.h"
+#include "core/shards/replicas.h"
 
 bool core_gossip_mesh(uint64_t peer, struct myco_slice bytes, void *data)
 {

@@ -1,12 +1,12 @@
 /* Joining: this node asks the leader of its cluster to take it in, until its own log says that it
  * did. Later it asks again when it may have been removed, and could not hear of it. */
 #include "base/err.h"
-#include "base/text.h"
-#include "core/hypha/compare.h"
-#include "core/hypha/copies.h"
+#include "base/parse_units.h"
+#include "core/backup/store_check.h"
 #include "core/internal.h"
 #include "core/member/member.h"
-#include "core/persist/store_check.h"
+#include "core/shards/compare.h"
+#include "core/shards/replicas.h"
 
 #define DOUBT_MS 3000
 

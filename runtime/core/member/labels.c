@@ -4,7 +4,7 @@
 
 #include <string.h>
 
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "core/internal.h"
 #include "core/member/member.h"
 

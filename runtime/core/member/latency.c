@@ -8,8 +8,8 @@
  *     u8 PING or PONG, u64 time of the ping, u32 the sender's rtt_ms, u32 its fsync_ms, u8 flags */
 #include "core/member/latency.h"
 
-#include "core/member/nap.h"
-#include "core/room.h"
+#include "core/member/idle_sleep.h"
+#include "core/subsystem.h"
 
 enum { PING = 1, PONG };
 enum { STALLED = 1, HOLDS = 2 };

@@ -18,14 +18,14 @@
 
 #include "base/err.h"
 #include "base/log.h"
-#include "core/duty/duty.h"
-#include "core/hypha/copies.h"
-#include "core/hypha/moves.h"
+#include "core/backup/backup.h"
+#include "core/election/election.h"
 #include "core/internal.h"
-#include "core/later/attempts.h"
+#include "core/member/idle_sleep.h"
 #include "core/member/member.h"
-#include "core/member/nap.h"
-#include "core/persist/persist.h"
+#include "core/schedule/attempts.h"
+#include "core/shards/replicas.h"
+#include "core/shards/transfers.h"
 
 #define STEP_MS       20
 #define TOGETHER_MS   40 /* Peers that stop within this time are known to before LEAVE is logged. */

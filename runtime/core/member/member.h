@@ -3,11 +3,11 @@
 #define MYCO_CORE_MEMBER_MEMBER_H
 
 #include "core/internal.h"
-#include "core/member/holdings.h"
-#include "core/member/lag.h"
 #include "core/member/leave.h"
+#include "core/member/loop_lag.h"
+#include "core/member/removal_impact.h"
 
-/* The cluster that this node is of, and those of the same name that it met (cluster.c). */
+/* The cluster that this node is of, and those of the same name that it met (cluster_id.c). */
 #define CORE_FOREIGN_MAX 16
 struct core_foreign {
     uint64_t id, node;
@@ -32,7 +32,7 @@ struct core_member {
     struct core_topology *topology;
     struct core_keys *keys;
     bool labels_changed;        /* labels.c: the log may not have the new ones yet */
-    struct core_policy *policy; /* policy.c */
+    struct core_policy *policy; /* policy_failures.c */
     struct core_lag lag;
     bool impaired;               /* Its loop is late, or its disk hangs: others should lead. */
     struct myco_timer lag_probe; /* there only to be late */
@@ -42,12 +42,12 @@ struct core_member {
     uint64_t refused;   /* its port refuses, being told to gossip; 0: none */
     uint64_t transfer_at_ms;
     uint64_t unready_told_ms;
-    struct myco_list ready_waits;            /* ready.c */
+    struct myco_list ready_waits;            /* readiness.c */
     struct myco_err failure;                 /* why this node takes no part any more */
-    struct myco_known known[MYCO_KNOWN_MAX]; /* majority.c */
+    struct myco_known known[MYCO_KNOWN_MAX]; /* missing_voters.c */
     unsigned known_count;
 
-    /* birth.c, join.c */
+    /* cluster_creation.c, join.c */
     struct core_birth *birth; /* of a cluster, under way */
     uint64_t born_at_ms;
     bool born_asked, store_looked_at;
@@ -85,7 +85,7 @@ void core_topology_send_many(const uint64_t *nodes, size_t count, uint8_t type,
 void core_topology_changed(struct myco_core *core); /* members, voters, labels or the policy */
 void core_topology_election(struct myco_core *core, const struct myco_election_record *election);
 
-/* ── birth.c ── */
+/* ── cluster_creation.c ── */
 
 void core_birth_close(struct myco_core *core);
 void core_birth(struct myco_core *core); /* as leader of a cluster that is not born yet */
@@ -97,7 +97,7 @@ void core_join_start(struct myco_core *core);
 void core_join_doubt(struct myco_core *core);  /* is it a member still? */
 void core_join_update(struct myco_core *core); /* submits this node's member record again */
 
-/* ── cluster.c ── the cluster that this node is of, and no other */
+/* ── cluster_id.c ── the cluster that this node is of, and no other */
 
 void core_home_open(struct myco_core *core); /* the log is open */
 void core_home_close(struct myco_core *core);
@@ -107,7 +107,7 @@ bool core_home_admits(const struct myco_member *word, void *core);
 bool core_home_refuses(const struct myco_core *core, uint64_t node); /* known to be foreign */
 void core_pack_discovery(struct myco_core *core, struct msgpack_packer *pack);
 
-/* ── farewell.c ── */
+/* ── leave_flush.c ── */
 
 bool core_may_ask(struct myco_core *core, uint64_t node); /* it is up, and stays */
 void core_farewell_announce(struct myco_core *core); /* Tells the peers that this node stops. */
@@ -116,7 +116,7 @@ bool core_farewell_over(struct myco_core *core);   /* nobody asks this node anyt
 void core_farewell_settle(struct myco_core *core); /* an answer came */
 void core_farewell_receive(struct myco_core *core, uint64_t from, struct myco_slice payload);
 
-/* ── ready.c ── */
+/* ── readiness.c ── */
 
 void core_ready_check(struct myco_core *core);
 /* Writes why the node is not ready, or "" if it is. */
@@ -127,7 +127,7 @@ void core_ready_close(struct myco_core *core);
 bool core_septum_whole(
     struct myco_core *core, const struct myco_septum_record *septum, uint32_t *missing);
 
-/* ── majority.c ── */
+/* ── missing_voters.c ── */
 
 /* NULL: not known from before. */
 const struct myco_known *core_known_before(const struct myco_core *core, uint64_t id);
@@ -144,7 +144,7 @@ void core_gossip_seen(
 bool core_gossip_mesh(uint64_t peer, struct myco_slice bytes, void *core);
 void core_gossip_down(struct myco_core *core, uint64_t peer, enum myco_down_reason reason);
 
-/* ── keys.c ── the ring of gossip's keys */
+/* ── gossip_keys.c ── the ring of gossip's keys */
 
 int core_keys_open(struct myco_core *core, struct myco_err *err);
 void core_keys_close(struct myco_core *core);
@@ -153,7 +153,7 @@ void core_keys_agreed(struct myco_core *core);
 int core_keys_change(
     struct myco_core *core, const char *verb, const char *text, struct myco_err *err);
 
-/* ── lag.c ── */
+/* ── loop_lag.c ── */
 
 void core_lag_probe(void *core);            /* of core->member->lag_probe, from the start */
 void core_lag_tick(struct myco_core *core); /* of core->tick, but at rest */
@@ -163,7 +163,7 @@ bool core_member_slow(struct myco_core *core, uint64_t node); /* as it says, or 
 /* Whether `node` is healthy enough to take over what this node leads. */
 bool core_member_fitter(struct myco_core *core, uint64_t node);
 
-/* ── policy.c ── puts itself before options.policy, so that one that fails is taken back */
+/* ── policy_failures.c ── puts itself before options.policy, so that one that fails is taken back */
 
 void core_policy_open(struct myco_core *core);
 void core_policy_close(struct myco_core *core);

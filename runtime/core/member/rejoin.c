@@ -3,9 +3,9 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "core/inspect/event_log.h"
+#include "core/inspect/inspect_internal.h"
 #include "core/internal.h"
-#include "core/look/chronicle.h"
-#include "core/look/look.h"
 
 /* This node was in sync, as who it was before (the one that bears its name), and nobody else who
  * was lives now. */

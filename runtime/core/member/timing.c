@@ -2,11 +2,11 @@
 #include <stdio.h>
 
 #include "consensus/state/policy_docs.h"
-#include "core/look/chronicle.h"
-#include "core/look/look.h"
-#include "core/look/witness_internal.h"
+#include "core/inspect/event_log.h"
+#include "core/inspect/event_sources_internal.h"
+#include "core/inspect/inspect_internal.h"
+#include "core/member/idle_sleep.h"
 #include "core/member/latency.h"
-#include "core/member/nap.h"
 
 #define LOSS_RECENT_MS 600000
 #define UNLEASED_MS    1000 /* A shorter gap between two leases only delays requests. */

@@ -145,7 +145,7 @@ static uint64_t named(
     return members_by_id[number - 1].id;
 }
 
-/* What bridge/sandbox/answers.c checked. No hubs: a mesh. */
+/* What bridge/sandbox/validate_result.c checked. No hubs: a mesh. */
 static struct myco_route_place *read_places(
     const msgpack_object *answer, const struct seen *list, size_t count, size_t *place_count)
 {

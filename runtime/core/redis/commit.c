@@ -2,10 +2,10 @@
 #include "core/redis/commit.h"
 
 #include "base/mem.h"
-#include "core/hypha/copies.h"
 #include "core/redis/redis.h"
 #include "core/serve/serve.h"
-#include "core/serve/stored.h"
+#include "core/serve/value_compression.h"
+#include "core/shards/replicas.h"
 
 static bool has_large_writes(const struct redis_run *run)
 {

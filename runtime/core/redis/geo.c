@@ -6,7 +6,7 @@
 #include <stdio.h>
 
 #include "base/locale.h"
-#include "core/redis/work.h"
+#include "core/redis/work_budget.h"
 
 #define CELLS     (1u << GEO_STEPS)
 #define TEXT_SIZE 24 /* of a score */

@@ -3,14 +3,14 @@
 #ifndef MYCO_CORE_REDIS_GEO_H
 #define MYCO_CORE_REDIS_GEO_H
 
-#include "core/redis/types.h"
+#include "core/redis/containers.h"
 
 #define GEO_STEPS    26
 #define GEO_EAST     180.0
 #define GEO_NORTH    85.05112878    /* where Mercator's square map ends */
 #define GEO_RADIUS_M 6372797.560856 /* of the earth */
 
-#define GEO_REPLY_WORK 150 /* units of work.h to format a position or a distance */
+#define GEO_REPLY_WORK 150 /* units of work_budget.h to format a position or a distance */
 
 struct geo_point {
     double east, north; /* degrees */

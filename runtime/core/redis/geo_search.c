@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "core/redis/geo.h"
-#include "core/redis/work.h"
+#include "core/redis/work_budget.h"
 
 #define SIDE 4 /* columns, and rows: the cells that are looked into are as large as that takes */
 

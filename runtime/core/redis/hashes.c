@@ -3,9 +3,9 @@
 #include <math.h>
 #include <stdio.h>
 
+#include "core/redis/containers.h"
 #include "core/redis/range_reply.h"
-#include "core/redis/types.h"
-#include "core/redis/work.h"
+#include "core/redis/work_budget.h"
 
 static bool open_hash(struct redis_call *call, const struct myco_container **hash)
 {

@@ -13,7 +13,7 @@
 #include <string.h>
 
 #include "core/redis/string_value.h"
-#include "core/redis/work.h"
+#include "core/redis/work_budget.h"
 
 #define INDEX_BITS  14
 #define REGISTERS   (1u << INDEX_BITS)

@@ -1,8 +1,8 @@
 /* Commands of keys, whatever their values are. */
-#include "core/hypha/copies.h"
 #include "core/internal.h"
-#include "core/redis/types.h"
+#include "core/redis/containers.h"
 #include "core/serve/serve.h"
+#include "core/shards/replicas.h"
 
 static int64_t count_there(struct redis_call *call)
 {

@@ -1,11 +1,11 @@
 /* How the commands of a run read and write keys, and the memory that a run holds until it ends. */
 #include "base/mem.h"
-#include "core/hypha/copies.h"
 #include "core/redis/commit.h"
-#include "core/redis/types.h"
-#include "core/redis/work.h"
+#include "core/redis/containers.h"
+#include "core/redis/work_budget.h"
 #include "core/serve/serve.h"
-#include "core/serve/stored.h"
+#include "core/serve/value_compression.h"
+#include "core/shards/replicas.h"
 
 #define ALIGNMENT 16
 #define SHARED_MAX                                                                                 \

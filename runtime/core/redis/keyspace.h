@@ -2,7 +2,7 @@
 #ifndef MYCO_CORE_REDIS_KEYSPACE_H
 #define MYCO_CORE_REDIS_KEYSPACE_H
 
-#include "store/hypha.h"
+#include "store/shard.h"
 
 struct myco_container;
 struct redis_block;

@@ -4,10 +4,10 @@
 
 #include <inttypes.h>
 
-#include "core/hypha/copies.h"
 #include "core/redis/range_reply.h"
-#include "core/redis/shelf.h"
+#include "core/redis/script_cache.h"
 #include "core/serve/serve.h"
+#include "core/shards/replicas.h"
 #include "store/table_internal.h"
 
 #define PIECE_SIZE  (1024u * 1024)

@@ -1,7 +1,7 @@
 /* LCS: the longest sequence of bytes that two values have in common, with gaps. */
 #include "base/mem.h"
 #include "core/redis/string_value.h"
-#include "core/redis/work.h"
+#include "core/redis/work_budget.h"
 
 #define CELLS_MAX (16u * 1024 * 1024) /* one length times the other: a turn of the loop is short */
 

@@ -1,8 +1,8 @@
 /* Commands of lists. */
 #include "base/list.h"
+#include "core/redis/containers.h"
 #include "core/redis/range_reply.h"
-#include "core/redis/types.h"
-#include "core/redis/work.h"
+#include "core/redis/work_budget.h"
 
 static bool open_list(struct redis_call *call, const struct myco_container **list)
 {

@@ -3,13 +3,13 @@
  * logged before it ends: a cancelled run leaves no trace, and its caller retries. */
 #include "core/redis/long_run.h"
 
-#include "core/hypha/copies.h"
-#include "core/member/nap.h"
+#include "core/member/idle_sleep.h"
 #include "core/redis/redis.h"
-#include "core/redis/shelf.h"
-#include "core/redis/work.h"
+#include "core/redis/script_cache.h"
+#include "core/redis/work_budget.h"
 #include "core/serve/memory.h"
 #include "core/serve/serve.h"
+#include "core/shards/replicas.h"
 #include "env/coroutine.h"
 
 #define SLICE_WORK  200000 /* units: about 2 ms */

@@ -2,7 +2,7 @@
 #include "core/redis/range_reply.h"
 
 #include "core/redis/large_reply.h"
-#include "core/redis/work.h"
+#include "core/redis/work_budget.h"
 
 #define BATCH_COUNT 64 /* elements that a reverse walk reads with one search */
 

@@ -2,7 +2,7 @@
 #ifndef MYCO_CORE_REDIS_RANGE_REPLY_H
 #define MYCO_CORE_REDIS_RANGE_REPLY_H
 
-#include "core/redis/types.h"
+#include "core/redis/containers.h"
 
 enum redis_style {
     REDIS_STYLE_KEYS,   /* the key of each element */

@@ -3,28 +3,28 @@
  * as much as one write.
  *
  * A run that only reads is answered at once, by what is committed. One that may write looks at the
- * latest writes, as changes do (serve/change_serve.c), and is answered once its record is committed;
+ * latest writes, as changes do (serve/key_update_apply.c), and is answered once its record is committed;
  * or, when nothing came to be written, what it looked at. What does not fit into one record is left
  * for the next run, which the one who asked sends. */
 #include "core/redis/run.h"
-#include "core/ask/failures.h"
+#include "core/client/recent_failures.h"
 
 #include <stdio.h>
 
 #include "base/mem.h"
-#include "core/hypha/copies.h"
-#include "core/redis/ahead.h"
 #include "core/redis/commit.h"
+#include "core/redis/containers.h"
 #include "core/redis/large_reply.h"
 #include "core/redis/long_run.h"
+#include "core/redis/notifications.h"
+#include "core/redis/prefetch.h"
 #include "core/redis/redis.h"
-#include "core/redis/tell.h"
-#include "core/redis/types.h"
-#include "core/redis/work.h"
+#include "core/redis/work_budget.h"
 #include "core/serve/serve.h"
-#include "core/serve/stored.h"
+#include "core/serve/value_compression.h"
+#include "core/shards/replicas.h"
 #include "mycorrizal_redis.h"
-#include "store/hypha_time.h"
+#include "store/shard_time.h"
 
 #define ENOUGH_SIZE  (1024u * 1024) /* bytes of replies or of writes: the rest comes next */
 #define ENOUGH_WORDS 2048 /* arguments, likewise: each may be an element, and a turn is short */

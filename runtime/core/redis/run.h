@@ -7,9 +7,9 @@
 #define MYCO_CORE_REDIS_RUN_H
 
 #include "base/resp.h"
-#include "core/redis/draft.h"
+#include "core/redis/command_table.h"
 #include "core/redis/keyspace.h"
-#include "core/redis/names.h"
+#include "core/redis/pending_writes.h"
 
 struct core_hypha;
 struct myco_core;
@@ -30,14 +30,14 @@ struct redis_run {
     bool is_mute;                    /* its client may not publish */
     bool has_events;                 /* somebody listens to what happens to keys */
     uint64_t scripts_ns;             /* that its scripts computed */
-    uint64_t work;                   /* units charged so far: work.h */
+    uint64_t work;                   /* units charged so far: work_budget.h */
     uint64_t work_max;               /* at which it yields, or restarts as a long run */
     struct redis_long_run *long_run; /* NULL: it runs inline */
     bool in_pieces;                  /* its caller can fetch a large reply */
     struct myco_buf reply;
     struct redis_range
         *reply_rest;      /* elements that follow a large reply, not encoded yet; or NULL */
-    struct myco_buf told; /* what is published once it is committed: tell.h */
+    struct myco_buf told; /* what is published once it is committed: notifications.h */
     struct redis_draft draft;
     struct redis_keyspace keyspace;
     /* private */
@@ -74,7 +74,7 @@ bool redis_integer(const struct redis_call *call, uint32_t argument, int64_t *nu
 bool redis_add_fraction(struct redis_call *call, const struct myco_slice *before,
     struct myco_slice more, const char *no_number, struct myco_slice *sum);
 
-/* X-macro of names.h: int redis_do_get(struct redis_call *call); … */
+/* X-macro of command_table.h: int redis_do_get(struct redis_call *call); … */
 typedef void redis_do(struct redis_call *call);
 #define X(name, arity, flags, first, last, step, family, doc) redis_do redis_do_##name;
 REDIS_AT_PRIMARY(X)

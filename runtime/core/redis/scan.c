@@ -3,10 +3,10 @@
  * A cursor is the place that the walk over the table has come to (store/table.h), without the bits
  * that a table of 2^40 buckets does not need: clients in JavaScript make it a number, which has 53
  * bits. What is there from the first call to the last is told at least once. */
-#include "core/hypha/copies.h"
 #include "core/internal.h"
-#include "core/redis/types.h"
-#include "core/redis/work.h"
+#include "core/redis/containers.h"
+#include "core/redis/work_budget.h"
+#include "core/shards/replicas.h"
 
 #define CURSOR_SHIFT 24
 #define COUNT        10    /* keys looked at for one SCAN that does not say how many */

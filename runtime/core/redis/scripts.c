@@ -7,9 +7,9 @@
 #include <string.h>
 
 #include "base/err.h"
-#include "core/hypha/copies.h"
 #include "core/redis/long_run.h"
-#include "core/redis/shelf.h"
+#include "core/redis/script_cache.h"
+#include "core/shards/replicas.h"
 
 #define SCRIPT_MS  5000 /* the default of script_time */
 #define INLINE_MS  10   /* for a script before it becomes a long run */

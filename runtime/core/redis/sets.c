@@ -1,10 +1,10 @@
 /* Commands of sets. */
 #include "base/hash.h"
 #include "base/mem.h"
-#include "core/redis/pick.h"
+#include "core/redis/containers.h"
+#include "core/redis/random_elements.h"
 #include "core/redis/range_reply.h"
-#include "core/redis/types.h"
-#include "core/redis/work.h"
+#include "core/redis/work_budget.h"
 
 static bool open_set(struct redis_call *call, uint32_t argument, const struct myco_container **set)
 {

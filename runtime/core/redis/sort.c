@@ -1,9 +1,9 @@
 /* SORT: the elements of a list, a set or a sorted set, ordered by themselves or by other keys. */
 #include <string.h>
 
+#include "core/redis/containers.h"
 #include "core/redis/string_value.h"
-#include "core/redis/types.h"
-#include "core/redis/work.h"
+#include "core/redis/work_budget.h"
 
 struct item {
     struct myco_slice element, by; /* by.data NULL: there is nothing */

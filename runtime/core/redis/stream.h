@@ -16,8 +16,8 @@
 #ifndef MYCO_CORE_REDIS_STREAM_H
 #define MYCO_CORE_REDIS_STREAM_H
 
-#include "core/redis/types.h"
-#include "core/redis/work.h"
+#include "core/redis/containers.h"
+#include "core/redis/work_budget.h"
 
 /* ── Ids ── */
 

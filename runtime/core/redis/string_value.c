@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "core/internal.h"
-#include "core/redis/work.h"
+#include "core/redis/work_budget.h"
 #include "core/serve/serve.h"
 
 #define BYTES_PER_UNIT 64   /* Bytes copied per unit of work. */

@@ -4,7 +4,7 @@
 #ifndef MYCO_CORE_REDIS_STRING_VALUE_H
 #define MYCO_CORE_REDIS_STRING_VALUE_H
 
-#include "core/redis/types.h"
+#include "core/redis/containers.h"
 
 /* Also true for the entry of a missing key, which reads as an empty string. */
 static inline bool redis_is_string(const struct redis_entry *entry)

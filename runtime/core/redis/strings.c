@@ -7,7 +7,7 @@
 #include "core/internal.h"
 #include "core/redis/expiry.h"
 #include "core/redis/string_value.h"
-#include "core/redis/work.h"
+#include "core/redis/work_budget.h"
 
 #define NUMBER_SIZE_MAX 24
 #define NUMBER_TEXT_MAX (5 * 1024) /* a long double has up to 4,933 digits */

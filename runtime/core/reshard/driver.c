@@ -1,9 +1,9 @@
 /* Does the current step of each resharding for the shards that this node leads, and reports it. */
-#include "core/persist/persist.h"
+#include "core/backup/backup.h"
 #include "core/reshard/reshard.h"
-#include "core/room.h"
-#include "core/serve/reads.h"
+#include "core/serve/direct_reads.h"
 #include "core/serve/serve.h"
+#include "core/subsystem.h"
 
 #define RUN_MS          5
 #define RUN_SIZE        (1024u * 1024) /* Bytes sent in one run. */

@@ -8,7 +8,7 @@
 #define MYCO_CORE_RESHARD_RESHARD_H
 
 #include "consensus/state/policy_docs.h"
-#include "core/hypha/copies.h"
+#include "core/shards/replicas.h"
 
 /* key: u32 old shard, u64 round, u64 log time. value: entries, each with u8 op, u64 version,
  * u64 expires_ms, slice key, slice value. A NOOP is a fence: its name is the key, its epoch the

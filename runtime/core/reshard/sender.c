@@ -3,7 +3,7 @@
  * A walk over the table queues every key, and each committed write queues its key again. A round
  * takes keys from the queue and sends their current state, with one request for each new shard. The
  * next round starts when all requests have succeeded, so the states of a key arrive in order. */
-#include "core/ask/op.h"
+#include "core/client/op.h"
 #include "core/reshard/reshard.h"
 #include "core/serve/serve.h"
 #include "store/container.h"

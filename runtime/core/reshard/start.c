@@ -1,6 +1,6 @@
 /* Starts or cancels a resharding, and shows its progress. */
-#include "base/text.h"
-#include "core/ask/ask.h"
+#include "base/parse_units.h"
+#include "core/client/client_internal.h"
 #include "core/reshard/reshard.h"
 
 struct start {

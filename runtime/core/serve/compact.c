@@ -3,8 +3,8 @@
  * All tables of a node share its slabs, so a round visits every copy: primaries and replicas, active
  * or not. A slab may also hold items that cannot move. Rounds therefore stop when one has moved
  * nothing, and start again only after more slabs have become sparse. */
-#include "core/hypha/copies.h"
 #include "core/serve/maintenance.h"
+#include "core/shards/replicas.h"
 #include "store/table_scan.h"
 
 #define STEP_BUCKETS     2048

@@ -10,10 +10,10 @@
  * The work is done in short steps, one per event-loop iteration. Deletions go in batches, and each
  * batch waits for the commit of the previous one, so that they never fill the shard's write queue.
  * Steps and batches both grow with the write rate. */
-#include "core/hypha/active.h"
 #include "core/redis/redis.h"
 #include "core/serve/maintenance.h"
 #include "core/serve/serve.h"
+#include "core/shards/active.h"
 #include "store/table_scan.h"
 
 #define TICK_BUCKETS_MIN   16

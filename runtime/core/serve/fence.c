@@ -1,15 +1,15 @@
 /* Fences where a primary serves: operations that show an epoch, judged by what the cluster agreed
- * on, then by what the hypha was shown before (store/hypha_fence.c). Messages that show one are
+ * on, then by what the hypha was shown before (store/shard_fence.c). Messages that show one are
  * judged by the bus (stream/fences.c), which asks here what was agreed on. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/err.h"
-#include "base/text.h"
-#include "core/hypha/copies.h"
+#include "base/parse_units.h"
 #include "core/internal.h"
 #include "core/serve/serve.h"
+#include "core/shards/replicas.h"
 
 void core_token_free(struct core_token *token)
 {

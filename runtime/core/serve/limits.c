@@ -12,13 +12,13 @@
 #include <stdio.h>
 
 #include "base/hash.h"
-#include "core/hypha/copies.h"
 #include "core/internal.h"
 #include "core/redis/redis.h"
-#include "core/serve/growth.h"
-#include "core/serve/hot.h"
+#include "core/serve/growth_estimate.h"
+#include "core/serve/hot_keys.h"
 #include "core/serve/serve.h"
-#include "core/serve/stored.h"
+#include "core/serve/value_compression.h"
+#include "core/shards/replicas.h"
 #include "store/container.h"
 
 /* Bounds one stall of the event loop, not the rate: each write evicts for itself, and one that needs

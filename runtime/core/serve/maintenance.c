@@ -1,14 +1,14 @@
 /* The periodic visit to each active shard copy. It runs the copy's background work, and deactivates
- * a copy that has had none for a while (hypha/active.h). */
+ * a copy that has had none for a while (shards/active.h). */
 #include "core/serve/maintenance.h"
 
 #include <stdlib.h>
 
-#include "core/hypha/active.h"
-#include "core/persist/persist.h"
-#include "core/serve/pass.h"
+#include "core/backup/backup.h"
 #include "core/serve/serve.h"
-#include "core/stream/schedule.h"
+#include "core/serve/table_scan.h"
+#include "core/shards/active.h"
+#include "core/stream/maintenance.h"
 
 #define VISIT_TICKS   5    /* Each active copy is visited on one tick in this many. */
 #define LINGER_MS     2000 /* A copy stays active for this long after its last use. */

@@ -34,7 +34,7 @@ struct core_maintenance {
     uint64_t expiring_writes; /* Since the previous step of the sweep. */
     uint64_t swept_buckets;   /* Since the node started. */
     struct core_compaction compaction;
-    struct myco_list passes; /* Requests that read a whole table (pass.h). */
+    struct myco_list passes; /* Requests that read a whole table (table_scan.h). */
     struct myco_deferred pass_step;
     uint32_t pass_count;
     int64_t wall_offset_ms; /* The wall clock minus the monotonic clock. */

@@ -11,9 +11,9 @@
 
 #include <stdio.h>
 
-#include "core/hypha/active.h"
 #include "core/member/member.h"
 #include "core/serve/serve.h"
+#include "core/shards/active.h"
 #include "store/table_slab.h"
 
 /* Percentages of the limit. What lies above FULL is for buffers, replies and recovery. */

@@ -3,18 +3,18 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/hypha/active.h"
-#include "core/later/timed.h"
-#include "core/look/trace.h"
-#include "core/member/nap.h"
-#include "core/persist/persist.h"
+#include "core/backup/backup.h"
+#include "core/inspect/trace.h"
+#include "core/member/idle_sleep.h"
 #include "core/redis/redis.h"
 #include "core/reshard/reshard.h"
-#include "core/serve/change.h"
-#include "core/serve/hot.h"
-#include "core/serve/pass.h"
+#include "core/schedule/timed.h"
+#include "core/serve/hot_keys.h"
+#include "core/serve/key_update.h"
 #include "core/serve/serve.h"
-#include "core/serve/stored.h"
+#include "core/serve/table_scan.h"
+#include "core/serve/value_compression.h"
+#include "core/shards/active.h"
 #include "core/stream/stream.h"
 #include "store/container.h"
 

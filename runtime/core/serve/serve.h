@@ -110,9 +110,9 @@ int core_give_token(struct myco_core *core, struct core_hypha *copy, const struc
 int core_give_group(struct myco_core *core, struct core_hypha *copy,
     const struct myco_write *writes, size_t count, const struct core_token *token);
 
-/* ── change_serve.c ── */
+/* ── key_update_apply.c ── */
 
-/* The same for a change (serve/change.h), of which `change` is the bytes. */
+/* The same for a change (serve/key_update.h), of which `change` is the bytes. */
 int core_serve_change(struct myco_core *core, struct core_hypha *copy, struct myco_slice key,
     struct myco_slice change, const struct myco_fence *fence, const struct core_token *token);
 int core_serve_changed(struct myco_core *core, struct core_hypha *copy,
@@ -125,7 +125,7 @@ void core_reply_free(struct core_reply *reply);
 /* Elements of a container, with what was written in this turn. */
 uint64_t core_latest_count(const struct core_hypha *copy, struct myco_slice key);
 
-/* ── many.c ── */
+/* ── batch.c ── */
 
 /* `changes` as core_changes_write() has them; answered when all are: *given (may be NULL) may be
  * gone when this returns. */
@@ -133,7 +133,7 @@ int core_serve_many(struct myco_core *core, uint64_t septum, struct myco_slice c
     const struct myco_fence *fence, const struct core_token *token, struct core_batch **given);
 void core_batch_forget(struct core_batch *batch); /* its op waits no more */
 
-/* ── commit.c ── */
+/* ── transaction.c ── */
 
 /* `changes` as above, all or nothing. */
 int core_serve_commit(struct myco_core *core, struct core_hypha *copy, struct myco_slice changes,

@@ -8,10 +8,10 @@
  * record; a log that does not, because a cache lost it with its primary, says ECOMPACTED too. */
 #include <string.h>
 
-#include "core/hypha/copies.h"
 #include "core/internal.h"
 #include "core/serve/serve.h"
-#include "core/serve/stored.h"
+#include "core/serve/value_compression.h"
+#include "core/shards/replicas.h"
 #include "store/container.h"
 
 #define PARKED_MAX        65536u

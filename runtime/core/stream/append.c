@@ -6,10 +6,10 @@
  * again, after a lost answer or after weeks, is not above the mark, and left out. */
 #include <string.h>
 
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "consensus/state/policy_docs.h"
-#include "core/hypha/copies.h"
 #include "core/serve/serve.h"
+#include "core/shards/replicas.h"
 #include "core/stream/stream.h"
 
 static const struct myco_fence no_fence = {NULL, 0};

@@ -4,12 +4,12 @@
  * who is asked. */
 #include <stdio.h>
 
-#include "base/text.h"
-#include "core/ask/op.h"
+#include "base/parse_units.h"
+#include "core/client/op.h"
 #include "core/stream/consumer.h"
 #include "core/stream/stream.h"
 
-#define ACK_MS    30000 /* as stream/group.c has it */
+#define ACK_MS    30000 /* as stream/consumer_groups.c has it */
 #define IN_FLIGHT 256
 #define LOOK_MS   500 /* between looks at what was not settled, and at partitions that failed */
 

@@ -1,12 +1,12 @@
 /* Streams as this node asks for them: made, appended to, read. Each request goes to the primary of
- * its partition as an operation (ask/client.c): tried again while it certainly did not happen, and
+ * its partition as an operation (client/client.c): tried again while it certainly did not happen, and
  * with an id even when it may have. */
 #include <stdio.h>
 #include <string.h>
 
-#include "base/text.h"
-#include "core/ask/ask.h"
-#include "core/ask/op.h"
+#include "base/parse_units.h"
+#include "core/client/client_internal.h"
+#include "core/client/op.h"
 #include "core/stream/stream.h"
 #include "stream/subjects.h"
 

@@ -6,22 +6,22 @@
  *     'm' offset     a message (stream/entry.h); offsets are dense: 1, 2, 3, …
  *     'h'            u64: the first offset that is kept, once something was dropped
  *     'e'            u64: the highest offset that was the newest when its message was deleted
- *     'g' name       the state of a consumer group (stream/group.h)
+ *     'g' name       the state of a consumer group (stream/consumer_group.h)
  *     't' offset     a segment: messages that lie in the object store (stream/segment.h)
  *     'p' producer   u64, its mark: the number of its last message here (core/stream/append.c)
  *
- *     part.c       a partition as numbers
- *     recount.c    rebuilds those numbers from the table, in steps
+ *     partition.c       a partition as numbers
+ *     rebuild_index.c    rebuilds those numbers from the table, in steps
  *     append.c     messages appended, once where their producer numbered them
- *     drop.c       how they go
- *     ids.c        ids of messages, so that each is kept once
+ *     retention.c       how they go
+ *     deduplication.c        ids of messages, so that each is kept once
  *     tier.c       old messages moved to the object store; tier_load.c: read from there;
- *                  tier_tidy.c: objects that nobody needs any more
- *     group.c      groups at the primary of a partition: what is written, what is answered
- *     asked.c      requests of streams at a primary: answered now, or parked
+ *                  tier_cleanup.c: objects that nobody needs any more
+ *     consumer_groups.c      groups at the primary of a partition: what is written, what is answered
+ *     requests.c      requests of streams at a primary: answered now, or parked
  *     stream.c     streams as this node asks for them: made, appended to, read, inspected
- *     numbered.c   messages that a producer numbered, sent to their partitions
- *     bound.c      what is published where is kept in which stream
+ *     producer_sequences.c   messages that a producer numbered, sent to their partitions
+ *     subject_bindings.c      what is published where is kept in which stream
  *     consume.c    a consumer of this node: asks all partitions, hands over, settles
  *     fetch.c      one that gets messages only when it asks */
 #ifndef MYCO_CORE_STREAM_STREAM_H
@@ -32,8 +32,8 @@
 #include "base/hash.h"
 #include "core/internal.h"
 #include "core/serve/serve.h"
+#include "stream/consumer_group.h"
 #include "stream/entry.h"
-#include "stream/group.h"
 #include "stream/segment.h"
 
 struct core_streams {
@@ -46,7 +46,7 @@ struct core_streams {
     struct myco_deferred due;
 };
 
-/* ── bound.c ── */
+/* ── subject_bindings.c ── */
 
 void core_bound_changed(struct myco_core *core); /* septa are others */
 void core_bound_close(struct myco_core *core);
@@ -55,13 +55,13 @@ uint64_t core_bound_to(struct myco_core *core, struct myco_slice subject);
 /* Into its stream, then to those who subscribe; false: no stream keeps it, and nothing happened. */
 bool core_keep(struct myco_core *core, struct myco_publishing *publishing);
 
-/* ── part.c ── of a stream's partition; nothing else has them */
+/* ── partition.c ── of a stream's partition; nothing else has them */
 
 void core_part_committed(struct core_hypha *copy, const struct myco_write *write);
 void core_part_tick(struct core_hypha *copy); /* now and then: drops what is too old or too much */
 void core_part_free(struct core_hypha *copy); /* what was counted does not hold any more */
 
-/* ── asked.c ── */
+/* ── requests.c ── */
 
 /* What is asked of a partition, `value` by the verbs below; *given: parked. */
 int core_serve_stream(struct core_hypha *copy, struct myco_slice key, struct myco_slice value,
@@ -173,7 +173,7 @@ struct core_asked {
     bool loading; /* READ: what comes next is on its way from the object store */
 };
 
-/* ── core/stream/part.c ── */
+/* ── core/stream/partition.c ── */
 bool core_is_stream(const struct core_hypha *copy);
 /* Counts what the table holds, once; then it is kept. NULL: no stream, or a large table is still
  * being counted. */
@@ -208,7 +208,7 @@ int core_part_append(struct core_part *part, struct myco_slice key, enum core_ve
 void core_part_mark(const struct core_part *part, struct myco_slice producer, struct myco_buf *out);
 int core_part_unmark(struct core_part *part, struct myco_slice producer, struct core_token *token);
 
-/* ── core/stream/drop.c ── */
+/* ── core/stream/retention.c ── */
 #define CORE_HEAD_KEY "h"
 #define CORE_END_KEY  "e"
 /* Writes that the stream begins at the offset in `head` (u64), which is borrowed. */
@@ -251,7 +251,7 @@ int core_tier_lost(const struct core_part *part, uint64_t offset, struct myco_er
 void core_tier_tick(struct myco_core *core);
 void core_tier_close(struct myco_core *core);
 
-/* ── core/stream/tier_tidy.c ── */
+/* ── core/stream/tier_cleanup.c ── */
 void core_tier_name(struct core_part *part, char name[MYCO_SEGMENT_NAME_SIZE]); /* a new one */
 void core_tier_untidy(struct core_part *part); /* an object may be there that nobody names */
 void core_tier_tidy(struct core_part *part);
@@ -265,7 +265,7 @@ static inline void core_stream_trace(struct myco_core *core, const char *what, c
             myco_hash(group, strlen(group)), core->events.data);
 }
 
-/* ── core/stream/group.c ── */
+/* ── core/stream/consumer_groups.c ── */
 /* Finds it; with `options` it is made when it is absent: settled is all before `begin`. EFULL. */
 int core_group_open(struct core_part *part, const char *name,
     const struct myco_group_options *options, uint64_t begin, struct core_group **group);
@@ -290,7 +290,7 @@ uint32_t core_group_page(
     struct core_group *group, uint64_t member, uint32_t count, struct myco_buf *out);
 void core_group_settle(struct core_group *group, uint64_t member, struct myco_reader *in);
 
-/* ── core/stream/look.c ── */
+/* ── core/stream/inspect.c ── */
 void core_part_look(struct core_part *part, struct myco_buf *out);
 void core_streams_measure(struct myco_core *core);
 void core_stream_look(
@@ -299,7 +299,7 @@ void core_stream_look(
 void core_stream_marks(struct myco_core *core, uint64_t septum, enum core_verb verb,
     const char *producer, unsigned timeout_ms, myco_result_cb cb, void *data);
 
-/* ── core/stream/asked.c ── */
+/* ── core/stream/requests.c ── */
 void core_asked_due(struct core_part *part); /* soon: answers what can be answered */
 void core_tier_due(struct core_part *part);  /* soon: also moves what is old */
 void core_asked_end(struct core_part *part, struct core_group *group); /* NULL: all */
@@ -340,7 +340,7 @@ void core_stream_read(struct myco_core *core, uint64_t septum, uint32_t partitio
     enum myco_from from, uint64_t at, unsigned count, unsigned wait_ms, myco_kept_cb cb,
     void *data);
 
-/* ── core/stream/numbered.c ── */
+/* ── core/stream/producer_sequences.c ── */
 struct core_numbered {
     struct myco_slice producer;
     uint64_t after, upto;
@@ -354,7 +354,7 @@ void core_stream_carry(struct myco_core *core, uint64_t septum, const struct cor
 /* u64 offset, u32 attempt, slice entry; lends. */
 bool core_kept_read(struct myco_reader *in, uint32_t partition, struct myco_kept *kept);
 
-/* ── core/stream/bound.c ── */
+/* ── core/stream/subject_bindings.c ── */
 /* Patterns with spaces between, in place of all that the stream had. EEXISTS: another has some. */
 void core_stream_bind(struct myco_core *core, uint64_t septum, const char *subjects,
     unsigned timeout_ms, myco_result_cb cb, void *data);
@@ -373,7 +373,7 @@ void core_consumer_fetch(
 void core_consumer_close(struct core_consumer *consumer); /* also from its callback */
 void core_consumers_close(struct myco_core *core);
 
-/* ── core/stream/ids.c ── */
+/* ── core/stream/deduplication.c ── */
 void core_ids_free(struct core_ids *ids);
 void core_ids_add(struct core_ids *ids, struct myco_slice id, uint64_t offset, uint64_t time_ms,
     uint64_t seen_ms);

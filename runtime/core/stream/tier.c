@@ -10,16 +10,16 @@
  * the table. So each message is always in one of the two, every copy knows where, and a primary
  * that was replaced can name nothing: its log refuses. How it fails: the store is away: the
  * messages stay, and once twice the memory is used new ones wait. The primary dies between the
- * object and its record: nobody names the object, and core/stream/tier_tidy.c finds it. Retention
+ * object and its record: nobody names the object, and core/stream/tier_cleanup.c finds it. Retention
  * drops whole segments; their objects stay as long as a manifest that is kept may need them. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/hash.h"
-#include "core/hypha/copies.h"
-#include "core/persist/persist.h"
+#include "core/backup/backup.h"
 #include "core/serve/serve.h"
+#include "core/shards/replicas.h"
 #include "core/stream/stream.h"
 
 #define SEGMENT_SIZE_MAX (4u * 1024 * 1024)

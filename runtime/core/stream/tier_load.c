@@ -5,9 +5,9 @@
 
 #include "base/err.h"
 #include "base/hash.h"
-#include "base/text.h"
-#include "core/hypha/copies.h"
-#include "core/persist/persist.h"
+#include "base/parse_units.h"
+#include "core/backup/backup.h"
+#include "core/shards/replicas.h"
 #include "core/stream/stream.h"
 
 #define LOADED_MAX  8

@@ -1,7 +1,7 @@
-/* A simulated disk as one host sees it: env/disk.h over sim/op.c and sim/volume.c. */
+/* A simulated disk as one host sees it: env/disk.h over sim/disk_op.c and sim/volume.c. */
 #include "base/assert.h"
 #include "base/err.h"
-#include "env/folder.h"
+#include "env/file_ops.h"
 #include "env/sim/private.h"
 
 static struct sim_disk *disk_of(struct myco_disk *disk)

@@ -72,7 +72,7 @@ struct sim_trace_line {
     char text[MYCO_SIM_TEXT_MAX];
 };
 
-/* ── Disks (sim/disk.c, sim/op.c, sim/volume.c)
+/* ── Disks (sim/disk.c, sim/disk_op.c, sim/volume.c)
  * ───────────────────────────────────────────────────────── */
 
 struct sim_node;
@@ -261,7 +261,7 @@ void myco__sim_flow_init(struct sim_link *link);
 void myco__sim_flow_drop(struct sim_link *link);    /* what waits, and what is held at a cut */
 void myco__sim_flow_release(struct sim_link *link); /* held bursts go on */
 
-/* sim/op.c */
+/* sim/disk_op.c */
 void myco__sim_disk_init(
     struct sim_disk *disk, struct sim_host *host, struct sim_volume *volume, bool shared);
 void myco__sim_disk_crash(struct sim_disk *disk, enum myco_sim_crash how);
@@ -298,7 +298,7 @@ void myco__sim_node_write_in_vain(
     struct sim_volume *volume, struct sim_node *node, uint64_t offset, struct myco_slice bytes);
 int myco__sim_node_truncate(struct sim_volume *volume, struct sim_node *node, uint64_t size);
 
-/* sim/op.c */
+/* sim/disk_op.c */
 enum sim_op_kind { SIM_OP_WRITE, SIM_OP_PUT, SIM_OP_GET, SIM_OP_LIST, SIM_OP_DEL };
 
 struct sim_file {

@@ -4,14 +4,14 @@
 
 #include "base/assert.h"
 #include "base/ca.h"
+#include "base/encryption.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/seal.h"
-#include "base/text.h"
-#include "core/duty/access.h"
+#include "base/parse_units.h"
+#include "core/election/access.h"
 #include "node/call.h"
-#include "node/guests.h"
 #include "node/logins.h"
+#include "node/token_enrolment.h"
 
 #define DENIED "the credential is invalid, expired or revoked"
 

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "core/persist/store_check.h"
+#include "core/backup/store_check.h"
 #include "node/call.h"
 
 struct request {

@@ -6,7 +6,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "node/call.h"
 
 #define SUBJECT_SIZE (sizeof "_channel.." + MYCO_STATE_NAME_MAX + 16)

@@ -3,8 +3,8 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/text.h"
-#include "core/duty/duty.h"
+#include "base/parse_units.h"
+#include "core/election/election.h"
 #include "node/call.h"
 
 struct myco_lock {

@@ -4,8 +4,8 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/text.h"
-#include "core/duty/unformed.h"
+#include "base/parse_units.h"
+#include "core/election/unformed.h"
 #include "node/call.h"
 #include "node/log.h"
 

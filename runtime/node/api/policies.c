@@ -5,7 +5,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "core/internal.h"
 #include "node/call.h"
 

@@ -1,6 +1,6 @@
 /* The public calls that publish. On the loop's thread a message goes at once. Other threads post
  * it: either it stays where it is, because its owner waits, or it is copied into a batch
- * (api/posted.c). */
+ * (api/publish_queue.c). */
 #include <string.h>
 
 #include "base/err.h"

@@ -1,7 +1,7 @@
 /* The public calls that start and cancel the resharding of a septum. */
 #include "core/reshard/reshard.h"
 
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "node/call.h"
 
 struct resharding {

@@ -3,8 +3,8 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/text.h"
-#include "core/ask/ask.h"
+#include "base/parse_units.h"
+#include "core/client/client_internal.h"
 #include "node/call.h"
 
 struct myco_septum *node_septum(struct myco *node, uint64_t id, const char *name)

@@ -3,7 +3,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/text.h"
+#include "base/parse_units.h"
 #include "core/stream/stream.h"
 #include "mycorrizal_relay.h"
 #include "node/call.h"

@@ -2,7 +2,7 @@
 #ifndef MYCO_SIM_TIMED_TIMED_H
 #define MYCO_SIM_TIMED_TIMED_H
 
-#include "core/later/later.h"
+#include "core/schedule/schedule.h"
 #include "sim/world.h"
 
 /* jobs.c */

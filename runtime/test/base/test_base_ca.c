@@ -6,7 +6,7 @@
 
 #include <string.h>
 
-#include "base/seal.h"
+#include "base/encryption.h"
 #include "tap.h"
 
 #define NOW 1800000000u

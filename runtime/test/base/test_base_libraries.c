@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/digest.h"
-#include "base/libraries.h"
+#include "base/loaded_libraries.h"
 #include "tap.h"
 
 /* Pages of files that lie in the memory of this process. */

@@ -1,5 +1,5 @@
 /* Catches: an option that is read as something else than what was written. */
-#include "base/text.h"
+#include "base/parse_units.h"
 
 #include "base/addr.h"
 #include "base/err.h"

@@ -4,10 +4,10 @@ myco_test(features LAYERS consensus)
 myco_test(state_locks LAYERS consensus)
 myco_test(state_septa LAYERS consensus)
 myco_test(state_candidates LAYERS consensus)
-# Leases over a log that is a fake: lease.c and grants.c alone.
+# Leases over a log that is a fake: leader/lease.c and leader/lease_grants.c alone.
 if(TARGET myco_consensus)
-  myco_test(lease LAYERS env SOURCES ${CMAKE_CURRENT_SOURCE_DIR}/consensus/council/lease.c
-    ${CMAKE_CURRENT_SOURCE_DIR}/consensus/council/grants.c)
+  myco_test(lease LAYERS env SOURCES ${CMAKE_CURRENT_SOURCE_DIR}/consensus/leader/lease.c
+    ${CMAKE_CURRENT_SOURCE_DIR}/consensus/leader/lease_grants.c)
   target_include_directories(test_lease PRIVATE
     $<TARGET_PROPERTY:myco_consensus,INTERFACE_INCLUDE_DIRECTORIES>)
 endif()

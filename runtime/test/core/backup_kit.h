@@ -5,9 +5,9 @@
 #include <stdio.h>
 
 #include "base/hash.h"
-#include "core/persist/upkeep.h"
+#include "core/backup/maintenance.h"
 #include "core_kit.h"
-#include "object/sealed.h"
+#include "object/encryption.h"
 
 #define BACKUP_NODES_MAX 5
 #define MINUTE_MS        UINT64_C(60000)

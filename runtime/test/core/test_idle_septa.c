@@ -1,7 +1,7 @@
 /* Background work on three nodes in the simulator, judged by counters. Idle septa must cost no
  * periodic work, expiry must keep pace with writes, and replicas must return memory. */
-#include "core/hypha/active.h"
-#include "core/later/timed.h"
+#include "core/schedule/timed.h"
+#include "core/shards/active.h"
 #include "core/stream/stream.h"
 #include "core_kit.h"
 #include "store/table_scan.h"

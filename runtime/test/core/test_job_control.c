@@ -1,6 +1,6 @@
 /* Jobs, delayed messages and schedules across stops and restarts, on three simulated nodes. */
-#include "core/later/later.h"
-#include "core/later/timed.h"
+#include "core/schedule/schedule.h"
+#include "core/schedule/timed.h"
 #include "core_kit.h"
 
 #define LIMIT_MS  20000

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/resp.h"
-#include "core/hypha/copies.h"
+#include "core/shards/replicas.h"
 #include "core_kit.h"
 #include "mycorrizal_redis.h"
 

@@ -1,9 +1,9 @@
 /* Background work must keep pace with writes: stream retention, journal snapshots, uploads and the
  * deletion of old stream segments. One node in the simulator, judged by counters. */
 #include "consensus/state/policy_docs.h"
-#include "core/hypha/copies.h"
-#include "core/hypha/moves.h"
-#include "core/persist/persist.h"
+#include "core/backup/backup.h"
+#include "core/shards/replicas.h"
+#include "core/shards/transfers.h"
 #include "core/stream/stream.h"
 #include "core_kit.h"
 

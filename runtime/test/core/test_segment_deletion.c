@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "backup_kit.h"
-#include "core/hypha/copies.h"
+#include "core/shards/replicas.h"
 #include "core/stream/stream.h"
 
 #define LAG_S_MAX    200

@@ -3,9 +3,9 @@
  * cron that never fires, or only once; an upload by the clock that nobody asked for; a manifest with
  * a gap, or with what a former primary has. */
 #include "consensus/state/policy_docs.h"
-#include "core/hypha/copies.h"
-#include "core/persist/persist.h"
+#include "core/backup/backup.h"
 #include "core/serve/serve.h"
+#include "core/shards/replicas.h"
 #include "core_kit.h"
 
 #define QUIET_MS  600000 /* nothing is due, for so long */

@@ -1,9 +1,9 @@
 /* Key versions on three simulated nodes. Catches a version that is assigned again after a shard has
  * lost its log, an offset that was not reserved, and a restarted primary that discards a longer
  * log. */
-#include "core/hypha/copies.h"
+#include "core/shards/replicas.h"
 #include "core_kit.h"
-#include "env/sim/damage.h"
+#include "env/sim/disk_damage.h"
 
 #define WAIT_MS 20000
 

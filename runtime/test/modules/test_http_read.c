@@ -6,10 +6,10 @@
 #include <unistd.h>
 
 #include "base/mem.h"
-#include "http/body.h"
-#include "http/certificate.h"
+#include "http/request_body.h"
 #include "http/route.h"
 #include "http/server.h"
+#include "listener/certificate.h"
 #include "tap.h"
 
 /* ── What the server would do ── */

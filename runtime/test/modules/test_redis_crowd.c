@@ -1,6 +1,6 @@
 /* Catches: a server that lets a few fast clients wait, or sleeps while it is behind; one that goes on
  * sleeping when the crowd is gone, or where sleeps are long. */
-#include "redis/crowd.h"
+#include "redis/batch_delay.h"
 #include "tap.h"
 
 static uint64_t clients[REDIS_CROWD_MIN];

@@ -1,7 +1,7 @@
 /* Catches: a signature that the store will not accept; XML that is misread, or read from an answer
  * that is none. The examples are those of the S3 API reference. */
 #include "base/mem.h"
-#include "s3/sign.h"
+#include "s3/signature_v4.h"
 #include "s3/xml.h"
 #include "tap.h"
 

@@ -6,7 +6,7 @@
 #include <sched.h>
 
 #include "base/fault.h"
-#include "net/lines.h"
+#include "net/direct_send.h"
 #include "net_kit.h"
 
 #define THREADS  3

@@ -11,9 +11,9 @@ endforeach()
 if(TARGET test_node_cli)
   add_dependencies(test_node_cli mycorrizal)
 endif()
-myco_test(chronicle LAYERS node LIBS PkgConfig::MYCO_LUA)
+myco_test(event_log LAYERS node LIBS PkgConfig::MYCO_LUA)
 myco_test(lag LAYERS node)
-myco_test(known LAYERS node LIBS PkgConfig::MYCO_LUA)
+myco_test(known_members LAYERS node LIBS PkgConfig::MYCO_LUA)
 
 # Not tests: the scripts of these names in scripts/bench build and run them. GLib and NATS, to compare with, are fetched by
 # scripts/setup --bench.

@@ -1,6 +1,6 @@
 /* The batch and its keys: fields are found, made, renamed and removed, in shapes and beyond their limits. */
 #include "record/batch.h"
-#include "record/text.h"
+#include "record/json_string.h"
 #include "tap.h"
 
 static struct myco_slice slice(const char *text)

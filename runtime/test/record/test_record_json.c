@@ -5,7 +5,7 @@
 
 #include "base/buf.h"
 #include "record/parser.h"
-#include "record/scan.h"
+#include "record/simd_scan.h"
 #include "record/writer.h"
 #include "tap.h"
 

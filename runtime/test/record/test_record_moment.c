@@ -1,5 +1,5 @@
 /* Dates and times: each day of the calendar there and back, and the spellings that logs have. */
-#include "record/moment.h"
+#include "record/datetime.h"
 #include "tap.h"
 
 static const char *shown(bool read, const struct rec_moment *moment)

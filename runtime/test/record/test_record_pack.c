@@ -1,7 +1,7 @@
 /* Catches: a compressed file that others can't read, that lacks its end, or that depends on how its bytes
  * were cut: written again after a crash, it must be the same object. */
-#include "record/pack.h"
-#include "record/unpack.h"
+#include "record/compress.h"
+#include "record/decompress.h"
 #include "tap.h"
 
 static void pack_all(const char *kind, struct myco_slice text, size_t step, struct myco_buf *out)

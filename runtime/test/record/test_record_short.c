@@ -1,9 +1,9 @@
 /* The short ways give what the whole ones do: JSON whose keys were expected, expressions by sweeps, and steps
  * that take rows like the one before. */
-#include "record/flock.h"
+#include "record/json_string.h"
 #include "record/parser.h"
-#include "record/scan.h"
-#include "record/text.h"
+#include "record/row_group.h"
+#include "record/simd_scan.h"
 #include "record/writer.h"
 #include "tap.h"
 

@@ -1,6 +1,6 @@
 /* Finding out: inputs as people save them, what they are found to be, and what is asked when two readings
  * are possible; the same in one piece and in small ones. */
-#include "record/sniff.h"
+#include "record/detect.h"
 #include "tap.h"
 
 #define TEXT(text)                                                                                 \

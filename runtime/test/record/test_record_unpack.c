@@ -3,7 +3,7 @@
 #include <zlib.h>
 #include <zstd.h>
 
-#include "record/unpack.h"
+#include "record/decompress.h"
 #include "tap.h"
 
 static void pack(const char *kind, const char *text, struct myco_buf *out)

@@ -8,7 +8,7 @@
 #ifndef MYCO_TEST_HYPHA_WORLD_H
 #define MYCO_TEST_HYPHA_WORLD_H
 
-#include "store/hypha_internal.h"
+#include "store/shard_internal.h"
 
 #define WORLD_NODES_MAX 6
 #define WORLD_KEYS      8

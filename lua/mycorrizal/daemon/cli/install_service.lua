@@ -1,5 +1,5 @@
 -- `mycorrizal daemon install` and `uninstall`: a daemon as a service of systemd. Root installs it for the machine,
--- everybody else for themselves. The words come checked from runtime/cli/install.c.
+-- everybody else for themselves. The words come checked from runtime/cli/daemon_install.c.
 
 local client <const> = require "pulse.client"
 local files <const> = require "mycorrizal.io.directory"

@@ -1,0 +1,277 @@
+/* One value as it stands in SQL, for a column of a known type. In its strict mode the server refuses much,
+ * but it still rounds 1.005 for decimal(8,2), takes 2 for the second word of an enum and 26 for the year
+ * 2026. What would not be there as it came is refused here. Backslashes mean nothing: NO_BACKSLASH_ESCAPES. */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "connectors/mysql/mysql.h"
+#include "connectors/sql/exact_number.h"
+#include "record/datetime.h"
+#include "record/json_string.h"
+#include "record/number.h"
+
+#define SHOWN_MAX 40
+
+static int shown(struct myco_slice text)
+{
+    return text.size < SHOWN_MAX ? (int)text.size : SHOWN_MAX;
+}
+
+static const char *rest(struct myco_slice text)
+{
+    return text.size > SHOWN_MAX ? "…" : "";
+}
+
+/* ── Text and bytes ── */
+
+static enum rows_verdict write_text(struct myco_buf *out, struct myco_slice text)
+{
+    const char *from = text.data, *end = from + text.size, *quote;
+    myco_buf_u8(out, '\'');
+    while (from < end && (quote = memchr(from, '\'', (size_t)(end - from))) != NULL) {
+        myco_buf_bytes(out, from, (size_t)(quote - from) + 1);
+        myco_buf_u8(out, '\'');
+        from = quote + 1;
+    }
+    myco_buf_bytes(out, from, (size_t)(end - from));
+    myco_buf_u8(out, '\'');
+    return ROWS_WRITTEN;
+}
+
+static enum rows_verdict write_bytes(struct myco_buf *out, struct myco_slice bytes)
+{
+    static const char digits[] = "0123456789abcdef";
+    const uint8_t *from = bytes.data;
+    myco_buf_bytes(out, "x'", 2);
+    if (myco_buf_reserve(out, 2 * bytes.size)) {
+        for (size_t i = 0; i < bytes.size; i++) {
+            out->data[out->size++] = (uint8_t)digits[from[i] >> 4];
+            out->data[out->size++] = (uint8_t)digits[from[i] & 15];
+        }
+    }
+    myco_buf_u8(out, '\'');
+    return ROWS_WRITTEN;
+}
+
+static enum rows_verdict write_json(
+    struct myco_buf *out, const struct rec_cell *cell, struct myco_slice text)
+{
+    bool is_raw = cell->type == REC_INTEGER || cell->type == REC_DECIMAL || cell->type == REC_MAP ||
+                  cell->type == REC_LIST || cell->flags & REC_UNTYPED;
+    if (is_raw) return write_text(out, text);
+    struct myco_buf quoted = {0};
+    myco_buf_u8(&quoted, '"');
+    rec_escape(&quoted, text);
+    myco_buf_u8(&quoted, '"');
+    write_text(out, myco_buf_as_slice(&quoted));
+    if (quoted.failed) out->failed = true;
+    myco_buf_free(&quoted);
+    return ROWS_WRITTEN;
+}
+
+/* ── Numbers ── */
+
+/* 2^bytes, less one; of one with a sign half of it. */
+static bool is_beyond(const char *whole, int size)
+{
+    int bytes = size < 0 ? -size : size;
+    errno = 0;
+    if (size < 0) {
+        unsigned long long value = strtoull(whole, NULL, 10);
+        return *whole == '-' || errno == ERANGE || (bytes < 8 && value >> 8 * bytes);
+    }
+    return number_is_too_large((struct myco_slice){whole, strlen(whole)}, bytes);
+}
+
+static enum rows_verdict write_integer(
+    struct myco_buf *out, struct myco_slice text, int size, struct myco_buf *reason)
+{
+    char whole[NUMBER_WHOLE_MAX];
+    bool has_fraction = number_scale(text) > 0;
+    size_t length = has_fraction ? 0 : number_whole(text, whole);
+    if (!length && !rec_is_number(text))
+        return write_text(out, text); /* the server says what is wrong with it */
+    if (length && !is_beyond(whole, size)) {
+        myco_buf_bytes(out, whole, length);
+        return ROWS_WRITTEN;
+    }
+    myco_buf_printf(reason, "%.*s%s is %s", shown(text), (const char *)text.data, rest(text),
+        has_fraction ? "not an integer, which the column requires" : "out of range for the column");
+    return ROWS_TOO_WIDE;
+}
+
+/* As a number where it is one to the digit, since a text is compared with keys as if it were a float. */
+static enum rows_verdict write_decimal(
+    struct myco_buf *out, struct myco_slice text, int places, struct myco_buf *reason)
+{
+    int behind = number_scale(text);
+    if (behind > places) {
+        myco_buf_printf(reason, "%.*s%s has %d decimal places, but the column stores only %d",
+            shown(text), (const char *)text.data, rest(text), behind, places);
+        return ROWS_TOO_WIDE;
+    }
+    bool is_plain = rec_is_number(text) && !memchr(text.data, 'e', text.size) &&
+                    !memchr(text.data, 'E', text.size);
+    if (!is_plain) return write_text(out, text);
+    myco_buf_bytes(out, text.data, text.size);
+    return ROWS_WRITTEN;
+}
+
+static enum rows_verdict write_float(
+    struct myco_buf *out, struct myco_slice text, int bytes, struct myco_buf *reason)
+{
+    if (number_floats(text, bytes)) return write_text(out, text);
+    myco_buf_printf(reason, "%.*s%s has more digits than a floating-point column can store",
+        shown(text), (const char *)text.data, rest(text));
+    return ROWS_TOO_WIDE;
+}
+
+static bool is_all_digits(struct myco_slice text)
+{
+    const char *digits = text.data;
+    size_t count = 0;
+    while (count < text.size && digits[count] >= '0' && digits[count] <= '9') count++;
+    return count == text.size && count > 0;
+}
+
+/* ── Times ── */
+
+/* Digits of the fraction that count: zeros at its end do not. */
+static int count_fraction(struct myco_slice text)
+{
+    const char *point = memchr(text.data, '.', text.size),
+               *end = (const char *)text.data + text.size;
+    int count = 0;
+    for (const char *at = point ? point + 1 : end; at < end && *at >= '0' && *at <= '9'; at++)
+        if (*at != '0') count = (int)(at - point);
+    return count;
+}
+
+static bool looks_like(struct myco_slice text, const char *pattern)
+{
+    const char *at = text.data;
+    if (text.size < strlen(pattern)) return false;
+    for (; *pattern; pattern++, at++)
+        if (*pattern == '0' ? *at < '0' || *at > '9' : *at != *pattern) return false;
+    return true;
+}
+
+/* What the server writes, and no calendar has: 0000-00-00, -12:30:00, 838:59:59. It says itself what it
+ * does not take of that. */
+static bool is_of_server(struct myco_slice text, enum my_kind kind)
+{
+    static const char others[] = "0123456789-: .";
+    const char *from = text.data;
+    for (size_t i = 0; i < text.size; i++)
+        if (!strchr(others, from[i]) || !from[i]) return false;
+    if (kind != MY_TIME) return looks_like(text, "0000-00-00");
+    struct myco_slice time = {
+        from + (text.size && *from == '-'), text.size - (text.size && *from == '-')};
+    return looks_like(time, "00:00:00") || looks_like(time, "000:00:00");
+}
+
+static enum rows_verdict write_moment(struct myco_buf *out, struct myco_slice text,
+    const struct rows_column *column, struct myco_buf *reason)
+{
+    struct rec_moment moment;
+    char written[REC_MOMENT_TEXT_MAX];
+    const char *from = text.data;
+    enum my_kind kind = (enum my_kind)column->kind;
+    bool is_known = rec_moment_read(&moment, text) && moment.date == (kind != MY_TIME) &&
+                    !(kind == MY_DATE && moment.time);
+    if (!is_known && !is_of_server(text, kind)) {
+        const char *wanted = kind == MY_DATE   ? "a date such as 2026-12-24"
+                             : kind == MY_TIME ? "a time such as 18:30:00"
+                                               : "a timestamp such as 2026-12-24T18:30:00Z";
+        myco_buf_printf(reason, "'%.*s%s' is not %s", shown(text), from, rest(text), wanted);
+        return ROWS_REFUSED;
+    }
+    if (kind != MY_DATE && count_fraction(text) > column->size) {
+        myco_buf_printf(
+            reason, "%.*s is more precise than the column can store", shown(text), from);
+        return ROWS_REFUSED;
+    }
+    if (!is_known) return write_text(out, text);
+    if (kind != MY_TIMESTAMP && moment.zone && moment.offset != 0) {
+        myco_buf_printf(
+            reason, "%.*s has a time zone, which the column cannot store", shown(text), from);
+        return ROWS_REFUSED;
+    }
+    if (moment.zone) moment = rec_moment_in(moment, 0);
+    moment.zone = false;
+    return write_text(out, (struct myco_slice){written, rec_moment_write(&moment, written)});
+}
+
+/* ── Any ── */
+
+static enum rows_verdict write_boolean(struct myco_buf *out, bool is_true, enum my_kind kind)
+{
+    const char *word = is_true ? "true" : "false";
+    if (kind == MY_TEXT || kind == MY_LONG || kind == MY_JSON || kind == MY_WORD)
+        return write_text(out, (struct myco_slice){word, strlen(word)});
+    myco_buf_u8(out, is_true ? '1' : '0');
+    return ROWS_WRITTEN;
+}
+
+/* Text that is too long is refused before the server does, so that a wider column can take it. */
+static bool is_longer(
+    struct myco_slice text, const struct rows_column *column, struct myco_buf *reason)
+{
+    if (column->kind == MY_TEXT) return rows_is_longer(text, (size_t)column->size, reason);
+    if (!column->size || text.size <= (size_t)column->size) return false;
+    myco_buf_printf(reason, "the value has %zu bytes, but the column allows at most %d", text.size,
+        column->size);
+    return true;
+}
+
+static enum rows_verdict write_value(struct myco_buf *out, struct rec_batch *batch,
+    const struct rec_cell *cell, const struct rows_column *column, struct myco_buf *reason)
+{
+    enum my_kind kind = (enum my_kind)column->kind;
+    if (cell->type == REC_NULL) {
+        myco_buf_bytes(out, "null", 4);
+        return ROWS_WRITTEN;
+    }
+    if (cell->type == REC_TRUE || cell->type == REC_FALSE)
+        return write_boolean(out, cell->type == REC_TRUE, kind);
+    struct myco_slice text = rec_plain(batch, cell);
+    switch (kind) {
+    case MY_INTEGER: return write_integer(out, text, column->size, reason);
+    case MY_DECIMAL: return write_decimal(out, text, column->size, reason);
+    case MY_FLOAT: return write_float(out, text, column->size, reason);
+    case MY_JSON: return write_json(out, cell, text);
+    case MY_BYTES: return write_bytes(out, text);
+    case MY_FIXED:
+        if (text.size >= (size_t)column->size) return write_bytes(out, text);
+        myco_buf_printf(reason, "the value has %zu bytes, and the column would pad it to %d",
+            text.size, column->size);
+        return ROWS_REFUSED;
+    case MY_DATE:
+    case MY_TIME:
+    case MY_DATETIME:
+    case MY_TIMESTAMP: return write_moment(out, text, column, reason);
+    case MY_YEAR:
+        if (!is_all_digits(text) || text.size == 4) return write_text(out, text);
+        myco_buf_printf(reason, "%.*s is not a four-digit year such as 2026", shown(text),
+            (const char *)text.data);
+        return ROWS_REFUSED;
+    case MY_WORD:
+        if (!is_all_digits(text)) return write_text(out, text);
+        myco_buf_printf(reason, "%.*s is not one of the values that the column allows", shown(text),
+            (const char *)text.data);
+        return ROWS_REFUSED;
+    default:
+        if (is_longer(text, column, reason)) return ROWS_TOO_WIDE;
+        return cell->type == REC_BYTES ? write_bytes(out, text) : write_text(out, text);
+    }
+}
+
+static const char *const kinds[] = {"text", "long", "integer", "decimal", "float", "bytes", "fixed",
+    "json", "year", "word", "date", "time", "datetime", "timestamp", NULL};
+
+const struct rows_format my_format = {.type = "mycorrizal.mysql.rows",
+    .kinds = kinds,
+    .between = ",",
+    .end = "",
+    .write = write_value};

@@ -1,0 +1,353 @@
+/* One value as PostgreSQL's COPY text, for a column of a known type. The server takes more than it
+ * keeps: it rounds 1.005 to numeric(8,2), forgets the zone of a timestamp, reads 01/02/2026 in the
+ * way of its settings. What would not be there as it came is refused here. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "connectors/sql/exact_number.h"
+#include "postgres.h"
+#include "record/json_string.h"
+
+/* ── Text ── */
+
+#define EACH(byte) (UINT64_C(0x0101010101010101) * (byte))
+
+/* The next backslash or control character, eight bytes at a time. */
+static const uint8_t *next_special(const uint8_t *at, const uint8_t *end)
+{
+    for (uint64_t word; end - at >= 8; at += 8) {
+        memcpy(&word, at, sizeof word);
+        uint64_t slash = word ^ EACH('\\');
+        uint64_t found = ((slash - EACH(1)) & ~slash) | ((word - EACH(0x20)) & ~word);
+        if (found & EACH(0x80)) break;
+    }
+    while (at < end && *at >= 0x20 && *at != '\\') at++;
+    return at;
+}
+
+static void write_escaped(struct myco_buf *out, struct myco_slice text)
+{
+    static const char letters[256] = {['\\'] = '\\', ['\n'] = 'n', ['\r'] = 'r', ['\t'] = 't'};
+    const uint8_t *from = text.data, *end = from + text.size, *at = next_special(from, end);
+    for (; at < end; at = next_special(at + 1, end)) {
+        if (!letters[*at]) continue;
+        myco_buf_bytes(out, from, (size_t)(at - from));
+        myco_buf_u8(out, '\\');
+        myco_buf_u8(out, (uint8_t)letters[*at]);
+        from = at + 1;
+    }
+    myco_buf_bytes(out, from, (size_t)(end - from));
+}
+
+static enum rows_verdict write_text(
+    struct myco_buf *out, struct myco_slice text, struct myco_buf *reason)
+{
+    if (memchr(text.data, 0, text.size)) {
+        myco_buf_printf(reason,
+            "the value contains a NUL character (\\u0000), which PostgreSQL cannot store in text");
+        return ROWS_REFUSED;
+    }
+    write_escaped(out, text);
+    return ROWS_WRITTEN;
+}
+
+static void write_hex(struct myco_buf *out, struct myco_slice bytes)
+{
+    static const char digits[] = "0123456789abcdef";
+    const uint8_t *from = bytes.data;
+    myco_buf_bytes(out, "\\\\x", 3);
+    for (size_t i = 0; i < bytes.size; i++) {
+        myco_buf_u8(out, (uint8_t)digits[from[i] >> 4]);
+        myco_buf_u8(out, (uint8_t)digits[from[i] & 15]);
+    }
+}
+
+/* ── Numbers ── */
+
+/* 1.0 is 1, and the server would not have it. */
+static enum rows_verdict write_integer(
+    struct myco_buf *out, struct myco_slice text, int bytes, struct myco_buf *reason)
+{
+    const char *type = bytes == 2 ? "smallint" : bytes == 4 ? "integer" : "bigint";
+    int shown = text.size < 40 ? (int)text.size : 40;
+    const char *rest = text.size > 40 ? "…" : "";
+    char whole[NUMBER_WHOLE_MAX];
+    size_t size = number_whole(text, whole);
+    if (number_is_too_large(text, bytes) || number_scale(text) > 0) {
+        myco_buf_printf(reason, "%.*s%s is %s for the type %s", shown, (const char *)text.data,
+            rest, number_scale(text) > 0 ? "not an integer, as required" : "too large", type);
+        return ROWS_TOO_WIDE;
+    }
+    if (!size) return write_text(out, text, reason); /* the server says what is wrong with it */
+    myco_buf_bytes(out, whole, size);
+    return ROWS_WRITTEN;
+}
+
+static bool number_fits(
+    struct myco_slice text, const struct rows_column *column, struct myco_buf *reason)
+{
+    int shown = text.size < 40 ? (int)text.size : 40;
+    const char *rest = text.size > 40 ? "…" : "", *from = text.data;
+    if (column->kind == PG_FLOAT && !number_floats(text, column->size)) {
+        myco_buf_printf(reason, "%.*s%s has more digits than a floating-point column can store",
+            shown, from, rest);
+        return false;
+    }
+    int behind = column->kind == PG_NUMERIC && column->size >= 0 ? number_scale(text) : 0;
+    if (behind > 0 && behind > column->size) {
+        myco_buf_printf(reason, "%.*s%s has %d decimal places, but the column stores only %d",
+            shown, from, rest, behind, column->size);
+        return false;
+    }
+    return true;
+}
+
+/* ── Dates ── */
+
+struct scan {
+    const char *at, *end;
+    bool bad;
+};
+
+static void digits(struct scan *scan, int count)
+{
+    for (; count > 0; count--, scan->at++) {
+        if (scan->at >= scan->end || *scan->at < '0' || *scan->at > '9') {
+            scan->bad = true;
+            return;
+        }
+    }
+}
+
+static bool next_is(struct scan *scan, const char *any)
+{
+    if (scan->bad || scan->at >= scan->end || !strchr(any, *scan->at)) return false;
+    scan->at++;
+    return true;
+}
+
+static void part(struct scan *scan, const char *before, int count)
+{
+    if (!next_is(scan, before)) scan->bad = true;
+    digits(scan, count);
+}
+
+/* The server's own years may have up to seven digits. */
+static void read_date(struct scan *scan)
+{
+    digits(scan, 4);
+    for (int more = 0; more < 3 && next_is(scan, "0123456789"); more++) continue;
+    part(scan, "-", 2);
+    part(scan, "-", 2);
+}
+
+/* How many digits of the fraction count: zeros at its end do not. */
+static int read_time(struct scan *scan)
+{
+    int count = 0;
+    digits(scan, 2);
+    part(scan, ":", 2);
+    if (next_is(scan, ":")) digits(scan, 2);
+    if (!next_is(scan, ".,")) return 0;
+    const char *point = scan->at;
+    digits(scan, 1);
+    while (next_is(scan, "0123456789")) continue;
+    for (const char *at = point; at < scan->at; at++)
+        if (*at != '0') count = (int)(at - point) + 1;
+    return count;
+}
+
+/* Whether there was one that is not UTC. */
+static bool read_zone(struct scan *scan)
+{
+    if (next_is(scan, "Z")) return false;
+    const char *from = scan->at;
+    if (!next_is(scan, "+-")) return false;
+    digits(scan, 2);
+    if (scan->at < scan->end && *scan->at != ' ') {
+        next_is(scan, ":");
+        digits(scan, 2);
+    }
+    return strspn(from, "+-0:") < (size_t)(scan->at - from);
+}
+
+static bool is_word(struct myco_slice text, const char *word)
+{
+    return text.size == strlen(word) && memcmp(text.data, word, text.size) == 0;
+}
+
+/* 2026-12-24T18:30:00Z, as nearly all are. */
+static bool is_usual(struct myco_slice text)
+{
+    static const char usual[] = "0000-00-00T00:00:00Z";
+    const char *from = text.data;
+    if (text.size != sizeof usual - 1) return false;
+    for (size_t i = 0; i < sizeof usual - 1; i++)
+        if (usual[i] == '0' ? from[i] < '0' || from[i] > '9' : from[i] != usual[i]) return false;
+    return true;
+}
+
+static bool time_fits(
+    struct myco_slice text, const struct rows_column *column, struct myco_buf *reason)
+{
+    if (column->kind >= PG_TIMESTAMP && is_usual(text)) return true;
+    struct scan scan = {.at = text.data, .end = (const char *)text.data + text.size};
+    int fraction = 0;
+    bool zone = false;
+    if (column->kind != PG_TIME && (is_word(text, "infinity") || is_word(text, "-infinity")))
+        return true;
+    if (column->kind != PG_TIME) read_date(&scan);
+    if (column->kind == PG_TIME || (column->kind != PG_DATE && next_is(&scan, "T ")))
+        fraction = read_time(&scan);
+    if (column->kind != PG_DATE) zone = read_zone(&scan);
+    if (column->kind != PG_TIME && scan.end - scan.at == 3 && memcmp(scan.at, " BC", 3) == 0)
+        scan.at = scan.end;
+    if (scan.bad || scan.at != scan.end) {
+        const char *wanted = column->kind == PG_DATE   ? "a date such as 2026-12-24"
+                             : column->kind == PG_TIME ? "a time such as 18:30:00"
+                                                       : "a timestamp such as 2026-12-24T18:30:00Z";
+        myco_buf_printf(reason, "'%.*s' is not %s", text.size < 40 ? (int)text.size : 40,
+            (const char *)text.data, wanted);
+        return false;
+    }
+    if (fraction > column->size) {
+        myco_buf_printf(reason, "%.*s is more precise than the column can store", (int)text.size,
+            (const char *)text.data);
+        return false;
+    }
+    if (zone && column->kind != PG_TIMESTAMP_ZONE) {
+        myco_buf_printf(reason, "%.*s has a time zone, which the column cannot store",
+            (int)text.size, (const char *)text.data);
+        return false;
+    }
+    return true;
+}
+
+/* ── JSON, and lists ── */
+
+static void write_json(struct myco_buf *out, const struct rec_cell *cell, struct myco_slice text)
+{
+    bool is_raw = cell->type == REC_INTEGER || cell->type == REC_DECIMAL || cell->type == REC_MAP ||
+                  cell->type == REC_LIST || cell->flags & REC_UNTYPED;
+    if (is_raw) {
+        write_escaped(out, text);
+        return;
+    }
+    struct myco_buf quoted = {0};
+    rec_escape(&quoted, text);
+    myco_buf_u8(out, '"');
+    write_escaped(out, myco_buf_as_slice(&quoted));
+    myco_buf_u8(out, '"');
+    if (quoted.failed) out->failed = true;
+    myco_buf_free(&quoted);
+}
+
+/* Where a string or a map ends. */
+static size_t end_of(const uint8_t *json, size_t at, size_t size)
+{
+    size_t depth = 0;
+    bool in_text = false;
+    do {
+        if (in_text && json[at] == '\\')
+            at++;
+        else if (json[at] == '"')
+            in_text = !in_text;
+        else if (!in_text)
+            depth += json[at] == '{', depth -= json[at] == '}';
+        at++;
+    } while (at < size && (in_text || depth));
+    return at;
+}
+
+/* A string or a map in PostgreSQL's quotes. */
+static void write_element(struct myco_buf *out, struct myco_slice json)
+{
+    struct myco_buf plain = {0}, quoted = {0};
+    const uint8_t *from = json.data;
+    if (*from == '"') {
+        if (myco_buf_reserve(&plain, json.size))
+            plain.size = rec_unescape(plain.data, (struct myco_slice){from + 1, json.size - 2});
+    } else {
+        myco_buf_bytes(&plain, json.data, json.size);
+    }
+    for (size_t i = 0; i < plain.size; i++) {
+        if (plain.data[i] == '"' || plain.data[i] == '\\') myco_buf_u8(&quoted, '\\');
+        myco_buf_u8(&quoted, plain.data[i]);
+    }
+    myco_buf_u8(out, '"');
+    write_escaped(out, myco_buf_as_slice(&quoted));
+    myco_buf_u8(out, '"');
+    if (plain.failed || quoted.failed) out->failed = true;
+    myco_buf_free(&plain);
+    myco_buf_free(&quoted);
+}
+
+/* ["a",null,[1]] as {"a",null,{1}} */
+static void write_array(struct myco_buf *out, struct myco_slice list)
+{
+    const uint8_t *json = list.data;
+    for (size_t at = 0; at < list.size;) {
+        if (json[at] == '"' || json[at] == '{') {
+            size_t end = end_of(json, at, list.size);
+            write_element(out, (struct myco_slice){json + at, end - at});
+            at = end;
+            continue;
+        }
+        uint8_t c = json[at++];
+        if (strchr(" \t\r\n", c)) continue;
+        myco_buf_u8(out, c == '[' ? '{' : c == ']' ? '}' : c);
+    }
+}
+
+/* ── Any ── */
+
+static enum rows_verdict write_value(struct myco_buf *out, struct rec_batch *batch,
+    const struct rec_cell *cell, const struct rows_column *column, struct myco_buf *reason)
+{
+    if (cell->type == REC_NULL) {
+        myco_buf_bytes(out, "\\N", 2);
+        return ROWS_WRITTEN;
+    }
+    if (cell->type == REC_TRUE || cell->type == REC_FALSE) {
+        const char *word = cell->type == REC_TRUE ? "true" : "false";
+        myco_buf_bytes(out, word, strlen(word));
+        return ROWS_WRITTEN;
+    }
+    struct myco_slice text = rec_plain(batch, cell);
+    switch ((enum pg_kind)column->kind) {
+    case PG_INTEGER:
+        if (cell->type != REC_INTEGER || text.size > 2 * (size_t)column->size)
+            return write_integer(out, text, column->size, reason);
+        myco_buf_bytes(out, text.data, text.size);
+        return ROWS_WRITTEN;
+    case PG_NUMERIC:
+    case PG_FLOAT:
+        if (!number_fits(text, column, reason)) return ROWS_TOO_WIDE;
+        break;
+    case PG_DATE:
+    case PG_TIME:
+    case PG_TIMESTAMP:
+    case PG_TIMESTAMP_ZONE:
+        if (!time_fits(text, column, reason)) return ROWS_REFUSED;
+        break;
+    case PG_BYTES: write_hex(out, text); return ROWS_WRITTEN;
+    case PG_JSON: write_json(out, cell, text); return ROWS_WRITTEN;
+    case PG_ARRAY:
+        if (cell->type != REC_LIST) break;
+        write_array(out, text);
+        return ROWS_WRITTEN;
+    default:
+        if (rows_is_longer(text, (size_t)column->size, reason)) return ROWS_TOO_WIDE;
+    }
+    return write_text(out, text, reason);
+}
+
+static const char *const kinds[] = {"text", "integer", "numeric", "float", "bytes", "json", "array",
+    "date", "time", "timestamp", "timestamp_zone", NULL};
+
+const struct rows_format pg_format = {.type = "mycorrizal.postgres.rows",
+    .kinds = kinds,
+    .between = "\t",
+    .end = "\n",
+    .is_numbered = true,
+    .write = write_value};

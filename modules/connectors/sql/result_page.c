@@ -1,0 +1,75 @@
+/* Rows that a database gave, as records. */
+#include "connectors/sql/result_page.h"
+
+#include "record/json_string.h"
+
+void page_learn(struct page_field *fields, uint32_t count, struct rec_keys *keys)
+{
+    uint32_t shape = REC_EMPTY;
+    for (uint32_t i = 0; i < count; i++) {
+        fields[i].id = rec_learn(keys, fields[i].name);
+        fields[i].shape = shape = rec_shape_with(keys, shape, fields[i].id);
+    }
+}
+
+/* A column beyond the limits of names: its key stands beside it. */
+static uint32_t write_name(struct rec_batch *batch, struct myco_slice name)
+{
+    struct myco_buf key = {0};
+    myco_buf_u8(&key, '"');
+    rec_escape(&key, name);
+    myco_buf_u8(&key, '"');
+    uint32_t at = rec_batch_text(batch, key.data, (uint32_t)key.size);
+    if (key.failed) batch->failed = true;
+    myco_buf_free(&key);
+    return at;
+}
+
+void page_add_row(struct rec_batch *batch, const struct page_field *fields, uint32_t count,
+    void (*write)(struct rec_batch *batch, struct rec_cell *cell, const struct page_field *field,
+        struct myco_reader *values),
+    struct myco_reader *values)
+{
+    struct rec_row *row = rec_row_add(batch, 0, 0);
+    for (uint32_t i = 0; row && i < count; i++) {
+        struct rec_cell *cell = rec_cell_add_as(batch, row, fields[i].id, fields[i].shape);
+        if (!cell) return;
+        if (fields[i].id == REC_NO_ID) cell->key = write_name(batch, fields[i].name);
+        cell->flags = REC_MADE;
+        cell->type = REC_NULL;
+        write(batch, cell, &fields[i], values);
+    }
+    if (row && (row->shape == REC_LOOSE || batch->keys->shapes[row->shape].doubled))
+        rec_keep_last(batch, row);
+}
+
+/* ── Values ── */
+
+enum rec_type page_type_of_number(const uint8_t *text, size_t size)
+{
+    if (size == 0 || text[size - 1] < '0' || text[size - 1] > '9') return REC_STRING;
+    for (size_t i = 0; i < size; i++)
+        if (text[i] == '.' || text[i] == 'e') return REC_DECIMAL;
+    return REC_INTEGER;
+}
+
+void page_read_json(uint8_t *text, struct rec_cell *cell)
+{
+    for (uint32_t i = 0; i < cell->size; i++)
+        if (text[i] == '\n' || text[i] == '\r' || text[i] == '\t') text[i] = ' ';
+    while (cell->size && text[0] == ' ') text++, cell->at++, cell->size--;
+    while (cell->size && text[cell->size - 1] == ' ') cell->size--;
+    if (cell->size == 0) return;
+    switch (text[0]) {
+    case '"':
+        cell->at++, cell->size -= 2;
+        cell->flags |= REC_ESCAPED;
+        return;
+    case '[': cell->type = REC_LIST; return;
+    case 't': cell->type = REC_TRUE; return;
+    case 'f': cell->type = REC_FALSE; return;
+    case '{':
+    case 'n': cell->type = REC_MAP; return; /* a null in JSON is another thing than no value */
+    default: cell->type = (uint8_t)page_type_of_number(text, cell->size);
+    }
+}

@@ -1,0 +1,182 @@
+/* Rows of a page as records: the way back of encode_value.c. SQLite knows five kinds of values, whatever a
+ * column was declared as; only the 1 and 0 of a boolean become true and false. */
+#include <math.h>
+#include <string.h>
+
+#include "connectors/sql/result_page.h"
+#include "record/float.h"
+#include "record/json_string.h"
+#include "sqlite.h"
+
+static void read_fields(struct myco_reader columns, struct page_field *fields, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        fields[i].name = myco_read_slice(&columns);
+        fields[i].form = myco_read_u8(&columns); /* whether it is a boolean */
+    }
+}
+
+/* ── Into records ── */
+
+static void write_integer(
+    struct rec_batch *batch, struct rec_cell *cell, int64_t value, bool is_boolean)
+{
+    uint8_t *to;
+    if (is_boolean && (value == 0 || value == 1)) {
+        cell->type = value ? REC_TRUE : REC_FALSE;
+        return;
+    }
+    if (!(to = rec_batch_reserve(batch, REC_FLOAT_TEXT_MAX))) return;
+    cell->type = REC_INTEGER;
+    cell->size = (uint32_t)rec_integer_write(value, (char *)to);
+    cell->at = rec_batch_made(batch, cell->size);
+}
+
+static void write_float(struct rec_batch *batch, struct rec_cell *cell, double value)
+{
+    uint8_t *to;
+    if (!isfinite(value)) {
+        rec_set_text(batch, cell, REC_STRING, myco_str(value > 0 ? "Infinity" : "-Infinity"));
+        return;
+    }
+    if (!(to = rec_batch_reserve(batch, REC_FLOAT_TEXT_MAX))) return;
+    cell->type = REC_DECIMAL;
+    cell->size = (uint32_t)rec_float_write(value, (char *)to);
+    cell->at = rec_batch_made(batch, cell->size);
+}
+
+static double read_float(struct myco_reader *values)
+{
+    uint64_t bits = myco_read_u64(values);
+    double value;
+    memcpy(&value, &bits, sizeof value);
+    return value;
+}
+
+/* Text that is no UTF-8 is given as the bytes that it is. */
+static void write_value(struct rec_batch *batch, struct rec_cell *cell,
+    const struct page_field *field, struct myco_reader *values)
+{
+    uint8_t type = myco_read_u8(values);
+    struct myco_slice text;
+    switch (type) {
+    case SQ_IS_NULL: return;
+    case SQ_IS_INTEGER:
+        write_integer(batch, cell, (int64_t)myco_read_u64(values), field->form != 0);
+        return;
+    case SQ_IS_FLOAT: write_float(batch, cell, read_float(values)); return;
+    default: break;
+    }
+    text = myco_read_slice(values);
+    bool is_text = type == SQ_IS_TEXT && rec_is_utf8(text.data, text.size);
+    rec_set_text(batch, cell, is_text ? REC_STRING : REC_BYTES, text);
+}
+
+/* ── As SQL ── */
+
+static void add_hex(luaL_Buffer *out, struct myco_slice bytes)
+{
+    static const char digits[] = "0123456789abcdef";
+    const uint8_t *at = bytes.data;
+    luaL_addstring(out, "x'");
+    for (size_t i = 0; i < bytes.size; i++) {
+        luaL_addchar(out, digits[at[i] >> 4]);
+        luaL_addchar(out, digits[at[i] & 15]);
+    }
+    luaL_addchar(out, '\'');
+}
+
+static void add_text(luaL_Buffer *out, struct myco_slice text)
+{
+    const char *at = text.data;
+    if (memchr(at, 0, text.size) || !rec_is_utf8(text.data, text.size)) {
+        luaL_addstring(out, "cast(");
+        add_hex(out, text);
+        luaL_addstring(out, " as text)");
+        return;
+    }
+    luaL_addchar(out, '\'');
+    for (size_t i = 0; i < text.size; i++) {
+        if (at[i] == '\'') luaL_addchar(out, '\'');
+        luaL_addchar(out, at[i]);
+    }
+    luaL_addchar(out, '\'');
+}
+
+static void push_literal(lua_State *L, struct myco_reader *values)
+{
+    char number[REC_FLOAT_TEXT_MAX];
+    double value;
+    uint8_t type = myco_read_u8(values);
+    luaL_Buffer out;
+    switch (type) {
+    case SQ_IS_NULL: lua_pushliteral(L, "null"); return;
+    case SQ_IS_INTEGER:
+        lua_pushlstring(L, number, rec_integer_write((int64_t)myco_read_u64(values), number));
+        return;
+    case SQ_IS_FLOAT:
+        value = read_float(values);
+        if (isfinite(value))
+            lua_pushlstring(L, number, rec_float_write(value, number));
+        else
+            lua_pushstring(L, value > 0 ? "9e999" : "-9e999");
+        return;
+    default: break;
+    }
+    luaL_buffinit(L, &out);
+    if (type == SQ_IS_BYTES)
+        add_hex(&out, myco_read_slice(values));
+    else
+        add_text(&out, myco_read_slice(values));
+    luaL_pushresult(&out);
+}
+
+/* Whether the next value is this text. */
+static bool is_next(struct myco_reader values, const char *text)
+{
+    if (myco_read_u8(&values) != SQ_IS_TEXT) return false;
+    struct myco_slice value = myco_read_slice(&values);
+    return value.size == strlen(text) && memcmp(value.data, text, value.size) == 0;
+}
+
+static void skip_value(struct myco_reader *values)
+{
+    uint8_t type = myco_read_u8(values);
+    if (type == SQ_IS_TEXT || type == SQ_IS_BYTES)
+        myco_read_slice(values);
+    else if (type != SQ_IS_NULL)
+        myco_read_u64(values);
+}
+
+int sq_fill(lua_State *L, const struct sq_answer *answer)
+{
+    struct rec_batch *batch = connector_batch(L, 2);
+    lua_Integer apart = luaL_checkinteger(L, 3);
+    luaL_argcheck(L, apart >= 0 && apart <= answer->column_count, 3, "column count out of range");
+    uint32_t count = answer->column_count - (uint32_t)apart;
+    struct page_field *fields = lua_newuserdatauv(L, (count + 1) * sizeof *fields, 0);
+    struct myco_reader values = myco_reader(answer->values.data, answer->values.size);
+    read_fields(myco_reader(answer->columns.data, answer->columns.size), fields, count);
+    page_learn(fields, count, batch->keys);
+    lua_Integer of_gone = luaL_optinteger(L, 4, count);
+    luaL_argcheck(L, of_gone >= 0 && of_gone <= count, 4, "column count out of range");
+    lua_pushinteger(L, answer->row_count);
+    lua_createtable(L, (int)apart, 0);
+    for (uint32_t row = 0; row < answer->row_count; row++) {
+        bool is_last = row + 1 == answer->row_count;
+        uint32_t told = of_gone < count && is_next(values, "delete") ? (uint32_t)of_gone : count;
+        page_add_row(batch, fields, told, write_value, &values);
+        for (uint32_t i = told; i < count; i++) skip_value(&values);
+        if (batch->failed) return luaL_error(L, "the rows exceed the maximum batch size");
+        for (lua_Integer i = 1; i <= apart; i++) {
+            if (!is_last) {
+                skip_value(&values);
+                continue;
+            }
+            push_literal(L, &values);
+            lua_rawseti(L, -2, i);
+        }
+    }
+    lua_pushboolean(L, answer->is_cut);
+    return 3;
+}

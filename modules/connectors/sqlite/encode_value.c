@@ -1,0 +1,109 @@
+/* One value for a column of SQLite. A column has a type, but keeps what it is given, and turns text that
+ * looks like a number into one: "0123" becomes 123, and 0.30000000000000001 becomes 0.3. What would not
+ * be there as it came is refused here. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "connectors/sql/exact_number.h"
+#include "record/number.h"
+#include "sqlite.h"
+
+static enum rows_verdict write_bytes(struct myco_buf *out, uint8_t type, struct myco_slice bytes)
+{
+    myco_buf_u8(out, type);
+    myco_buf_slice(out, bytes);
+    return ROWS_WRITTEN;
+}
+
+static void write_integer(struct myco_buf *out, int64_t value)
+{
+    myco_buf_u8(out, SQ_IS_INTEGER);
+    myco_buf_u64(out, (uint64_t)value);
+}
+
+/* To the digit, or as text where the column leaves that as it is. */
+static enum rows_verdict write_number(
+    struct myco_buf *out, struct myco_slice text, enum sq_kind kind, struct myco_buf *reason)
+{
+    char whole[NUMBER_WHOLE_MAX], digits[96] = {0};
+    if (kind == SQ_TEXT) return write_bytes(out, SQ_IS_TEXT, text);
+    if (kind != SQ_REAL && number_scale(text) <= 0 && !number_is_too_large(text, 8) &&
+        number_whole(text, whole)) {
+        write_integer(out, strtoll(whole, NULL, 10));
+        return ROWS_WRITTEN;
+    }
+    if (text.size < sizeof digits) memcpy(digits, text.data, text.size);
+    bool is_id = kind != SQ_REAL && !strpbrk(digits, ".eE"); /* whole, and beyond 64 bits */
+    if (digits[0] && !is_id && number_floats(text, 8)) {
+        double value = strtod(digits, NULL);
+        if (value - value == 0) { /* not infinite */
+            myco_buf_u8(out, SQ_IS_FLOAT);
+            myco_buf_bytes(out, &value, sizeof value);
+            return ROWS_WRITTEN;
+        }
+    }
+    if (kind == SQ_BLOB) return write_bytes(out, SQ_IS_TEXT, text);
+    myco_buf_printf(reason,
+        "%.*s%s has more digits than SQLite can store in a number; use a TEXT column",
+        text.size < 40 ? (int)text.size : 40, (const char *)text.data, text.size > 40 ? "…" : "");
+    return ROWS_REFUSED;
+}
+
+static bool is_blank(char c)
+{
+    return strchr(" \t\n\v\f\r", c) != NULL;
+}
+
+/* A string that a column of numbers would take for one. */
+static enum rows_verdict write_string(struct myco_buf *out, const struct rec_cell *cell,
+    struct myco_slice text, enum sq_kind kind, struct myco_buf *reason)
+{
+    const char *from = text.data, *end = from + text.size;
+    if (kind == SQ_TEXT || kind == SQ_BLOB) return write_bytes(out, SQ_IS_TEXT, text);
+    while (from < end && is_blank(*from)) from++;
+    while (from < end && is_blank(end[-1])) end--;
+    struct myco_slice number = {from, (size_t)(end - from)};
+    if (!rec_is_number(number)) return write_bytes(out, SQ_IS_TEXT, text);
+    const char *first = *from == '-' ? from + 1 : from;
+    bool is_plain = number.size == text.size && *first != '+' &&
+                    !(first[0] == '0' && first + 1 < end && first[1] >= '0' && first[1] <= '9');
+    if (is_plain || cell->flags & REC_UNTYPED) return write_number(out, number, kind, reason);
+    myco_buf_printf(reason,
+        "'%.*s' would be altered if it were stored as a number; use a TEXT column",
+        text.size < 40 ? (int)text.size : 40, (const char *)text.data);
+    return ROWS_REFUSED;
+}
+
+static enum rows_verdict write_value(struct myco_buf *out, struct rec_batch *batch,
+    const struct rec_cell *cell, const struct rows_column *column, struct myco_buf *reason)
+{
+    enum sq_kind kind = (enum sq_kind)column->kind;
+    if (cell->type == REC_NULL) {
+        myco_buf_u8(out, SQ_IS_NULL);
+        return ROWS_WRITTEN;
+    }
+    if (cell->type == REC_TRUE || cell->type == REC_FALSE) {
+        const char *word = cell->type == REC_TRUE ? "true" : "false";
+        if (kind == SQ_TEXT)
+            return write_bytes(out, SQ_IS_TEXT, (struct myco_slice){word, strlen(word)});
+        write_integer(out, cell->type == REC_TRUE);
+        return ROWS_WRITTEN;
+    }
+    struct myco_slice text = rec_plain(batch, cell);
+    switch (cell->type) {
+    case REC_INTEGER:
+    case REC_DECIMAL: return write_number(out, text, kind, reason);
+    case REC_BYTES: return write_bytes(out, SQ_IS_BYTES, text);
+    case REC_STRING: return write_string(out, cell, text, kind, reason);
+    default: return write_bytes(out, SQ_IS_TEXT, text);
+    }
+}
+
+static const char *const kinds[] = {"text", "integer", "real", "numeric", "blob", NULL};
+
+const struct rows_format sq_format = {.type = "mycorrizal.sqlite.rows",
+    .kinds = kinds,
+    .between = "",
+    .end = "",
+    .is_ordered = true,
+    .write = write_value};

@@ -1,0 +1,284 @@
+/* Reading the head of a request. */
+#include "http/request_head.h"
+
+#include <string.h>
+#include <strings.h>
+
+static bool refuse(struct http_refusal *refusal, int status, const char *reason)
+{
+    *refusal = (struct http_refusal){status, reason};
+    return false;
+}
+
+/* ── Where it ends ── */
+
+size_t http_head_end(
+    const uint8_t *bytes, size_t size, size_t *looked, struct http_refusal *refusal)
+{
+    if (size && (bytes[0] < 'A' || bytes[0] > 'Z')) {
+        refuse(refusal, 400,
+            bytes[0] == 0x16
+                ? "received a TLS handshake on a plain HTTP port: use http:// instead of https://"
+                : "the request is not valid HTTP");
+        return 0;
+    }
+    size_t at = *looked;
+    const uint8_t *end;
+    while ((end = memchr(bytes + at, '\n', size - at))) {
+        size_t line_end = (size_t)(end - bytes);
+        if (!line_end || bytes[line_end - 1] != '\r') {
+            refuse(refusal, 400, "the request line and headers must end with CRLF");
+            return 0;
+        }
+        at = line_end + 1;
+        if (line_end >= 3 && bytes[line_end - 2] == '\n') return at;
+    }
+    *looked = at; /* the line that has not come whole is short, or refused for its length */
+    return 0;
+}
+
+/* ── Lines ── */
+
+struct reader {
+    char *at, *end;
+};
+
+static struct myco_slice next_line(struct reader *text)
+{
+    char *end = memchr(text->at, '\r', (size_t)(text->end - text->at));
+    struct myco_slice line = {text->at, (size_t)(end - text->at)};
+    text->at = end + 2;
+    return line;
+}
+
+/* Up to a character, which is passed over; data is NULL when it is not there. */
+static struct myco_slice take(struct myco_slice *text, char stop)
+{
+    const char *begin = text->data, *end = memchr(begin, stop, text->size);
+    if (!end) return (struct myco_slice){NULL, 0};
+    struct myco_slice taken = {begin, (size_t)(end - begin)};
+    text->data = end + 1;
+    text->size -= taken.size + 1;
+    return taken;
+}
+
+static struct myco_slice trim(struct myco_slice text)
+{
+    const char *begin = text.data, *end = begin + text.size;
+    while (begin < end && (*begin == ' ' || *begin == '\t')) begin++;
+    while (end > begin && (end[-1] == ' ' || end[-1] == '\t')) end--;
+    return (struct myco_slice){begin, (size_t)(end - begin)};
+}
+
+static bool is(struct myco_slice text, const char *word)
+{
+    return text.size == strlen(word) && strncasecmp(text.data, word, text.size) == 0;
+}
+
+/* Letters of names: "token" in RFC 9110. */
+static bool is_token(struct myco_slice text)
+{
+    const char *bytes = text.data;
+    for (size_t i = 0; i < text.size; i++) {
+        char c = bytes[i];
+        bool is_letter = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9');
+        if (!is_letter && (!c || !strchr("!#$%&'*+-.^_`|~", c))) return false;
+    }
+    return text.size > 0;
+}
+
+/* No control characters but tabs. */
+static bool is_text(struct myco_slice text)
+{
+    const uint8_t *bytes = text.data;
+    for (size_t i = 0; i < text.size; i++) {
+        if ((bytes[i] < ' ' && bytes[i] != '\t') || bytes[i] == 0x7f) return false;
+    }
+    return true;
+}
+
+/* ── The first line: GET /path?query HTTP/1.1 ── */
+
+/* What comes from a proxy may begin with "http://HOST". */
+static void drop_origin(struct myco_slice *target)
+{
+    const char *text = target->data;
+    size_t scheme = target->size > 7 && strncasecmp(text, "http://", 7) == 0    ? 7
+                    : target->size > 8 && strncasecmp(text, "https://", 8) == 0 ? 8
+                                                                                : 0;
+    const char *path = scheme ? memchr(text + scheme, '/', target->size - scheme) : NULL;
+    if (!path) return;
+    target->size -= (size_t)(path - text);
+    target->data = path;
+}
+
+static bool read_target(struct http_head *head, struct myco_slice target)
+{
+    const char *text = target.data;
+    for (size_t i = 0; i < target.size; i++) {
+        if ((uint8_t)text[i] <= ' ' || (uint8_t)text[i] >= 0x7f) return false;
+    }
+    drop_origin(&target);
+    head->path = take(&target, '?');
+    if (head->path.data)
+        head->query = target;
+    else
+        head->path = target;
+    return head->path.size && (*(const char *)head->path.data == '/' || is(head->path, "*"));
+}
+
+static bool read_first(struct http_head *head, struct myco_slice line, struct http_refusal *refusal)
+{
+    head->method = take(&line, ' ');
+    struct myco_slice target = take(&line, ' ');
+    if (!head->method.data || !target.data || !is_token(head->method))
+        return refuse(refusal, 400, "the request line must have the form METHOD PATH HTTP/1.1");
+    if (line.size != 8 || memcmp(line.data, "HTTP/1.", 7) != 0)
+        return refuse(refusal, 505, "unsupported HTTP version: use HTTP/1.1");
+    head->is_old = ((const char *)line.data)[7] == '0';
+    head->keeps = !head->is_old;
+    if (!read_target(head, target)) return refuse(refusal, 400, "the request path is invalid");
+    return true;
+}
+
+/* ── Fields ── */
+
+static bool add_field(struct http_head *head, struct myco_slice line, struct http_refusal *refusal)
+{
+    struct http_field field = {.name = take(&line, ':')};
+    if (!field.name.data || !is_token(field.name))
+        return refuse(refusal, 400, "each header must have the form NAME: VALUE");
+    field.value = trim(line);
+    if (!is_text(field.value))
+        return refuse(refusal, 400, "a header value contains control characters");
+    if (head->field_count == HTTP_FIELDS_MAX)
+        return refuse(refusal, 431, "the request has more than 100 headers");
+    char *name = (char *)field.name.data; /* the caller's text */
+    for (size_t i = 0; i < field.name.size; i++) {
+        if (name[i] >= 'A' && name[i] <= 'Z') name[i] = (char)(name[i] + 'a' - 'A');
+    }
+    head->fields[head->field_count++] = field;
+    return true;
+}
+
+static bool read_length(uint64_t *length, struct myco_slice value)
+{
+    const char *digits = value.data;
+    if (!value.size || value.size > 18) return false;
+    *length = 0;
+    for (size_t i = 0; i < value.size; i++) {
+        if (digits[i] < '0' || digits[i] > '9') return false;
+        *length = *length * 10 + (uint64_t)(digits[i] - '0');
+    }
+    return true;
+}
+
+static void read_connection(struct http_head *head, struct myco_slice value)
+{
+    while (value.size) {
+        struct myco_slice word = take(&value, ',');
+        if (!word.data) word = value, value.size = 0;
+        if (is(trim(word), "close")) head->keeps = false;
+        if (is(trim(word), "keep-alive")) head->keeps = true;
+    }
+}
+
+struct seen {
+    int host, length, encoding;
+};
+
+/* What fields say about the message itself. */
+static bool heed(struct http_head *head, const struct http_field *field, struct seen *seen,
+    struct http_refusal *refusal)
+{
+    if (is(field->name, "host")) seen->host++;
+    if (is(field->name, "connection")) read_connection(head, field->value);
+    if (is(field->name, "content-length")) {
+        if (seen->length++ || !read_length(&head->length, field->value))
+            return refuse(
+                refusal, 400, "Content-Length is not a number, or appears more than once");
+    }
+    if (is(field->name, "transfer-encoding")) {
+        if (seen->encoding++ || !is(field->value, "chunked"))
+            return refuse(refusal, 501, "unsupported Transfer-Encoding: only chunked is supported");
+        head->is_chunked = true;
+    }
+    if (is(field->name, "expect")) {
+        if (!is(field->value, "100-continue"))
+            return refuse(
+                refusal, 417, "unsupported Expect header: only 100-continue is supported");
+        head->waits = true;
+    }
+    return true;
+}
+
+bool http_head_read(struct http_head *head, char *text, size_t size, struct http_refusal *refusal)
+{
+    struct reader reader = {text, text + size};
+    struct seen seen = {0};
+    memset(head, 0, offsetof(struct http_head, fields));
+    if (!read_first(head, next_line(&reader), refusal)) return false;
+    for (struct myco_slice line; (line = next_line(&reader)).size > 0;) {
+        if (!add_field(head, line, refusal)) return false;
+        if (!heed(head, &head->fields[head->field_count - 1], &seen, refusal)) return false;
+    }
+    if (seen.host > 1 || (!seen.host && !head->is_old))
+        return refuse(refusal, 400, "the request must have exactly one Host header");
+    if (head->is_chunked && (seen.length || head->is_old))
+        return refuse(
+            refusal, 400, "chunked encoding cannot be combined with Content-Length or HTTP/1.0");
+    return true;
+}
+
+struct myco_slice http_head_field(const struct http_head *head, const char *name)
+{
+    for (size_t i = 0; i < head->field_count; i++) {
+        if (is(head->fields[i].name, name)) return head->fields[i].value;
+    }
+    return (struct myco_slice){NULL, 0};
+}
+
+/* ── Answers ── */
+
+const char *http_status_text(int status)
+{
+    switch (status) {
+    case 101: return "Switching Protocols";
+    case 200: return "OK";
+    case 201: return "Created";
+    case 202: return "Accepted";
+    case 204: return "No Content";
+    case 206: return "Partial Content";
+    case 301: return "Moved Permanently";
+    case 302: return "Found";
+    case 303: return "See Other";
+    case 304: return "Not Modified";
+    case 307: return "Temporary Redirect";
+    case 308: return "Permanent Redirect";
+    case 400: return "Bad Request";
+    case 401: return "Unauthorized";
+    case 403: return "Forbidden";
+    case 404: return "Not Found";
+    case 405: return "Method Not Allowed";
+    case 406: return "Not Acceptable";
+    case 408: return "Request Timeout";
+    case 409: return "Conflict";
+    case 410: return "Gone";
+    case 412: return "Precondition Failed";
+    case 413: return "Content Too Large";
+    case 415: return "Unsupported Media Type";
+    case 417: return "Expectation Failed";
+    case 422: return "Unprocessable Content";
+    case 426: return "Upgrade Required";
+    case 428: return "Precondition Required";
+    case 429: return "Too Many Requests";
+    case 431: return "Request Header Fields Too Large";
+    case 500: return "Internal Server Error";
+    case 501: return "Not Implemented";
+    case 502: return "Bad Gateway";
+    case 503: return "Service Unavailable";
+    case 504: return "Gateway Timeout";
+    case 505: return "HTTP Version Not Supported";
+    default: return status < 400 ? "OK" : "Error";
+    }
+}

@@ -1,0 +1,110 @@
+/* What connections do in the next turn of the loop. So a callback of the node, or a walk over a
+ * line, never runs commands or closes a socket; and many messages for one client are one write. */
+#include <time.h>
+
+#include "redis/server.h"
+
+static void run(struct redis_connection *connection)
+{
+    unsigned due = connection->due;
+    connection->due = 0;
+    if (due & REDIS_DUE_CLOSE) {
+        redis_connection_close(connection);
+        return;
+    }
+    if (due & REDIS_DUE_WALK) redis_walk_go_on(connection);
+    if (due & REDIS_DUE_WAIT) redis_wait_go_on(connection);
+    redis_talk_freely(connection); /* which sends what there is */
+}
+
+static void on_turn(uv_idle_t *turn)
+{
+    struct redis_server *server = turn->data;
+    struct myco_list now, *link;
+    myco_list_init(&now);
+    uv_idle_stop(turn);
+    while ((link = myco_list_pop(&server->due))) myco_list_append(&now, link);
+    while ((link = myco_list_pop(&now)))
+        run(MYCO_CONTAINER(link, struct redis_connection, due_link));
+}
+
+void redis_later(struct redis_connection *connection, unsigned due)
+{
+    struct redis_server *server = connection->server;
+    if (server->closing || uv_is_closing((uv_handle_t *)&connection->socket)) return;
+    if (!connection->due) myco_list_append(&server->due, &connection->due_link);
+    connection->due |= due;
+    uv_idle_start(&server->turn, on_turn);
+}
+
+/* ── replies ── are written once all that came in this turn was read: a client that is woken by the
+ * first one does not take the processor from the others. */
+
+/* Once the loop has nothing else to do: see batch_delay.h. A signal only makes it shorter. */
+static void on_lull(uv_prepare_t *lull)
+{
+    struct redis_server *server = lull->data;
+    if (uv_backend_timeout(server->loop) == 0) return;
+    uv_prepare_stop(lull);
+    uint64_t from_ns = uv_hrtime();
+    nanosleep(&(struct timespec){.tv_nsec = REDIS_CROWD_SLEEP_NS}, NULL);
+    redis_crowd_slept(&server->crowd, uv_hrtime() - from_ns, uv_now(server->loop));
+    server->counts.gathered++;
+}
+
+static void on_all_read(uv_check_t *sends)
+{
+    struct redis_server *server = sends->data;
+    struct myco_list *link;
+    unsigned count = 0;
+    uv_check_stop(sends);
+    redis_bundles_send(server);
+    for (; (link = myco_list_pop(&server->unsent)); count++)
+        redis_connection_send(MYCO_CONTAINER(link, struct redis_connection, unsent_link));
+    if (server->options.gathers && !server->closing &&
+        redis_crowd_gathers(&server->crowd, count, uv_now(server->loop)))
+        uv_prepare_start(&server->lull, on_lull);
+    else
+        uv_prepare_stop(&server->lull);
+}
+
+void redis_send_soon(struct redis_connection *connection)
+{
+    struct redis_server *server = connection->server;
+    if (!myco_list_empty(&connection->unsent_link) ||
+        uv_is_closing((uv_handle_t *)&connection->socket))
+        return;
+    redis_crowd_hear(&server->crowd, &connection->heard_ms, uv_now(server->loop));
+    myco_list_append(&server->unsent, &connection->unsent_link);
+    uv_check_start(&server->sends, on_all_read);
+}
+
+/* ── what a client did not ask for ── */
+
+struct myco_buf *redis_push(struct redis_connection *connection, const char *word, size_t count)
+{
+    struct myco_buf *out =
+        connection->asked || connection->large_reply ? &connection->pushes : &connection->out;
+    size_t unread = connection->out.size + connection->pushes.size;
+    if (unread > connection->server->options.unread_max && !(connection->due & REDIS_DUE_CLOSE)) {
+        connection->server->counts.slow++;
+        redis_later(connection, REDIS_DUE_CLOSE);
+    }
+    if (connection->due & REDIS_DUE_CLOSE || connection->end != REDIS_OPEN) return NULL;
+    size_t at = out->size;
+    myco_resp_array(out, 1 + count);
+    if (connection->version == 3 && !out->failed) out->data[at] = '>';
+    myco_resp_bytes(out, myco_str(word));
+    if (!connection->asked) redis_later(connection, REDIS_DUE_TALK);
+    return out;
+}
+
+void redis_pushes_release(struct redis_connection *connection)
+{
+    struct myco_buf *pushes = &connection->pushes;
+    if (!pushes->size && !pushes->failed) return;
+    myco_buf_bytes(&connection->out, pushes->data, pushes->size);
+    connection->out.failed |= pushes->failed;
+    myco_buf_free(pushes);
+    redis_later(connection, REDIS_DUE_TALK);
+}

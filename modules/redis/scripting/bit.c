@@ -1,0 +1,115 @@
+/* The table `bit` of scripts: operations on 32 bits, whose results have a sign. */
+#include <math.h>
+#include <stdio.h>
+
+#include "redis/scripting/engine.h"
+
+static uint32_t check_bits(lua_State *L, int index)
+{
+    double number = luaL_checknumber(L, index);
+    return isfinite(number) ? (uint32_t)(int64_t)fmod(nearbyint(number), 0x1p32) : 0;
+}
+
+static int push_bits(lua_State *L, uint32_t bits)
+{
+    lua_pushnumber(L, (int32_t)bits);
+    return 1;
+}
+
+static int fold(lua_State *L, char how)
+{
+    uint32_t bits = check_bits(L, 1);
+    for (int i = 2; i <= lua_gettop(L); i++) {
+        uint32_t more = check_bits(L, i);
+        bits = how == '&' ? bits & more : how == '|' ? bits | more : bits ^ more;
+    }
+    return push_bits(L, bits);
+}
+
+static int bit_and(lua_State *L)
+{
+    return fold(L, '&');
+}
+
+static int bit_or(lua_State *L)
+{
+    return fold(L, '|');
+}
+
+static int bit_xor(lua_State *L)
+{
+    return fold(L, '^');
+}
+
+static int bit_same(lua_State *L)
+{
+    return push_bits(L, check_bits(L, 1));
+}
+
+static int bit_not(lua_State *L)
+{
+    return push_bits(L, ~check_bits(L, 1));
+}
+
+static int bit_swap(lua_State *L)
+{
+    return push_bits(L, __builtin_bswap32(check_bits(L, 1)));
+}
+
+/* Of the bits, with `beside` to their left or right, 32 that lie so far to that side. */
+static int shift(lua_State *L, bool left, uint32_t bits, uint32_t beside)
+{
+    unsigned count = check_bits(L, 2) % 32;
+    uint64_t both = left ? (uint64_t)bits << 32 | beside : (uint64_t)beside << 32 | bits;
+    return push_bits(L, (uint32_t)(both >> (left ? 32 - count : count)));
+}
+
+static int bit_left(lua_State *L)
+{
+    return shift(L, true, check_bits(L, 1), 0);
+}
+
+static int bit_right(lua_State *L)
+{
+    return shift(L, false, check_bits(L, 1), 0);
+}
+
+static int bit_right_signed(lua_State *L)
+{
+    uint32_t bits = check_bits(L, 1);
+    return shift(L, false, bits, bits >> 31 ? UINT32_MAX : 0);
+}
+
+static int bit_turn_left(lua_State *L)
+{
+    uint32_t bits = check_bits(L, 1);
+    return shift(L, true, bits, bits);
+}
+
+static int bit_turn_right(lua_State *L)
+{
+    uint32_t bits = check_bits(L, 1);
+    return shift(L, false, bits, bits);
+}
+
+/* tohex(bits, digits): a negative number of digits asks for capitals. */
+static int bit_hex(lua_State *L)
+{
+    char text[9];
+    uint32_t bits = check_bits(L, 1);
+    int64_t digits = lua_isnone(L, 2) ? 8 : (int32_t)check_bits(L, 2);
+    snprintf(text, sizeof text, digits < 0 ? "%08X" : "%08x", bits);
+    if (digits < 0) digits = -digits;
+    lua_pushstring(L, text + (digits < 8 ? 8 - digits : 0));
+    return 1;
+}
+
+void engine_open_bit(lua_State *L)
+{
+    static const luaL_Reg functions[] = {{"tobit", bit_same}, {"bnot", bit_not}, {"band", bit_and},
+        {"bor", bit_or}, {"bxor", bit_xor}, {"lshift", bit_left}, {"rshift", bit_right},
+        {"arshift", bit_right_signed}, {"rol", bit_turn_left}, {"ror", bit_turn_right},
+        {"bswap", bit_swap}, {"tohex", bit_hex}, {NULL, NULL}};
+    lua_newtable(L);
+    luaL_register(L, NULL, functions);
+}

@@ -1,0 +1,409 @@
+/* The table `cjson` of scripts: values as JSON, and back, with the texts and the errors that they
+ * know from Redis. */
+#include <ctype.h>
+#include <limits.h>
+#include <math.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#include "redis/scripting/engine.h"
+
+enum { NEVER, AS_IT_IS, AS_NULL }; /* what becomes of NaN and infinity */
+
+/* Letters behind a backslash, and what they stand for. */
+static const char escapes[] = "\"\\/bfnrt", escaped[] = "\"\\/\b\f\n\r\t";
+
+void engine_reset_cjson(struct engine_json *json)
+{
+    *json = (struct engine_json){.sparse_ratio = 2,
+        .sparse_safe = 10,
+        .encode_depth = 1000,
+        .decode_depth = 1000,
+        .precision = 14,
+        .keep_buffer = 1,
+        .decode_invalid = 1};
+}
+
+/* ── encoding ── */
+
+static void refuse(lua_State *L, int index, const char *why)
+{
+    luaL_error(L, "Cannot serialise %s: %s", luaL_typename(L, index), why);
+}
+
+static void write_string(lua_State *L, int index, struct myco_buf *out)
+{
+    size_t size, from = 0;
+    const char *text = lua_tolstring(L, index, &size);
+    myco_buf_u8(out, '"');
+    for (size_t i = 0; i < size; i++) {
+        uint8_t byte = (uint8_t)text[i];
+        if (byte >= ' ' && byte != '"' && byte != '\\' && byte != '/' && byte != 0x7f) continue;
+        const char *known = byte ? strchr(escaped, byte) : NULL;
+        myco_buf_bytes(out, text + from, i - from);
+        myco_buf_bytes(out, known ? "\\" : "\\u00", known ? 1 : 4);
+        if (!known) myco_buf_u8(out, (uint8_t)('0' + byte / 16));
+        myco_buf_u8(
+            out, (uint8_t)(known ? escapes[known - escaped] : "0123456789abcdef"[byte % 16]));
+        engine_check_buf(L, out);
+        from = i + 1;
+    }
+    myco_buf_bytes(out, text + from, size - from);
+    myco_buf_u8(out, '"');
+}
+
+static void write_number(lua_State *L, int index, struct myco_buf *out)
+{
+    const struct engine_json *json = &engine_of(L)->json;
+    double number = lua_tonumber(L, index);
+    if (!isfinite(number) && json->encode_invalid == NEVER)
+        refuse(L, index, "must not be NaN or Inf");
+    if (!isfinite(number) && json->encode_invalid == AS_NULL)
+        myco_buf_bytes(out, "null", 4);
+    else
+        myco_buf_printf(out, "%.*g", json->precision, isnan(number) ? fabs(number) : number);
+}
+
+/* Of the table on top; 0: it is an object. */
+static int array_size(lua_State *L)
+{
+    const struct engine_json *json = &engine_of(L)->json;
+    double highest = 0, count = 0;
+    for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1), count++) {
+        double key = lua_type(L, -2) == LUA_TNUMBER ? lua_tonumber(L, -2) : 0;
+        if (key < 1 || key != floor(key) || key > INT_MAX) {
+            lua_pop(L, 2);
+            return 0;
+        }
+        highest = fmax(key, highest);
+    }
+    bool sparse =
+        json->sparse_ratio && highest > count * json->sparse_ratio && highest > json->sparse_safe;
+    if (sparse && !json->sparse_convert) refuse(L, -1, "excessively sparse array");
+    return sparse ? 0 : (int)highest;
+}
+
+static void write_value(lua_State *L, struct myco_buf *out, int depth);
+
+static void write_object(lua_State *L, struct myco_buf *out, int depth)
+{
+    size_t empty = out->size;
+    for (lua_pushnil(L); lua_next(L, -2);) {
+        if (out->size > empty) myco_buf_u8(out, ',');
+        if (lua_type(L, -2) == LUA_TSTRING) {
+            write_string(L, -2, out);
+        } else if (lua_type(L, -2) == LUA_TNUMBER) {
+            myco_buf_u8(out, '"');
+            write_number(L, -2, out);
+            myco_buf_u8(out, '"');
+        } else {
+            refuse(L, -2, "table key must be a number or string");
+        }
+        myco_buf_u8(out, ':');
+        write_value(L, out, depth);
+    }
+}
+
+static void write_table(lua_State *L, struct myco_buf *out, int depth)
+{
+    if (depth > engine_of(L)->json.encode_depth || !lua_checkstack(L, 4))
+        luaL_error(L, "Cannot serialise, excessive nesting (%d)", depth);
+    int size = array_size(L);
+    myco_buf_u8(out, size ? '[' : '{');
+    if (!size) write_object(L, out, depth);
+    for (int i = 0; i < size; i++) {
+        if (i) myco_buf_u8(out, ',');
+        lua_rawgeti(L, -1, i + 1);
+        write_value(L, out, depth);
+    }
+    myco_buf_u8(out, size ? ']' : '}');
+}
+
+/* Takes the one on top. */
+static void write_value(lua_State *L, struct myco_buf *out, int depth)
+{
+    switch (lua_type(L, -1)) {
+    case LUA_TSTRING: write_string(L, -1, out); break;
+    case LUA_TNUMBER: write_number(L, -1, out); break;
+    case LUA_TTABLE: write_table(L, out, depth + 1); break;
+    case LUA_TBOOLEAN: myco_buf_printf(out, "%s", lua_toboolean(L, -1) ? "true" : "false"); break;
+    case LUA_TNIL:
+    case LUA_TLIGHTUSERDATA: myco_buf_bytes(out, "null", 4); break;
+    default: refuse(L, -1, "type not supported");
+    }
+    lua_pop(L, 1);
+    engine_check_buf(L, out);
+}
+
+static int encode(lua_State *L)
+{
+    luaL_argcheck(L, lua_gettop(L) == 1, 1, "expected 1 argument");
+    write_value(L, engine_scratch(L), 0);
+    return engine_push_scratch(L);
+}
+
+/* ── decoding ── */
+
+/* A token is its first character, but for these. Those that are values lie on the stack. */
+enum { END = 0, STRING = '"', NUMBER = '0', BOOLEAN = 't', NOTHING = 'n', WRONG = '?' };
+
+struct parser {
+    lua_State *L;
+    const char *text, *at; /* a zero is its end */
+    const char *begin;     /* of the token */
+    char token;
+    const char *wrong; /* why it is none */
+};
+
+static int unexpected(const struct parser *parser, const char *wanted)
+{
+    static const char tokens[] = "{}[]\"0tn:,";
+    static const char *const names[] = {"T_OBJ_BEGIN", "T_OBJ_END", "T_ARR_BEGIN", "T_ARR_END",
+        "T_STRING", "T_NUMBER", "T_BOOLEAN", "T_NULL", "T_COLON", "T_COMMA", "T_END"};
+    const char *found =
+        parser->token == WRONG ? parser->wrong : names[strchr(tokens, parser->token) - tokens];
+    return luaL_error(parser->L, "Expected %s but found %s at character %d", wanted, found,
+        (int)(parser->begin - parser->text) + 1);
+}
+
+static char wrong(struct parser *parser, const char *why)
+{
+    parser->begin = parser->at;
+    parser->wrong = why;
+    return WRONG;
+}
+
+/* Of \uXXXX; -1: it is none. */
+static int read_unit(const char *at)
+{
+    char digits[5] = {0};
+    if (at[0] != '\\' || at[1] != 'u') return -1;
+    for (int i = 0; i < 4; i++) {
+        if (!isxdigit((unsigned char)at[2 + i])) return -1;
+        digits[i] = at[2 + i];
+    }
+    return (int)strtol(digits, NULL, 16);
+}
+
+/* As UTF-8; beyond 0xffff a character has two units. */
+static bool read_character(struct parser *parser, struct myco_buf *out)
+{
+    static const uint8_t leads[] = {0, 0xc0, 0xe0, 0xf0};
+    int code = read_unit(parser->at);
+    bool paired = code >= 0xd800 && code < 0xe000;
+    int low = paired ? read_unit(parser->at + 6) : 0;
+    if (code < 0 || (paired && (code >= 0xdc00 || low < 0xdc00 || low >= 0xe000))) return false;
+    if (paired) code = 0x10000 + ((code & 0x3ff) << 10 | (low & 0x3ff));
+    int more = (code >= 0x80) + (code >= 0x800) + (code >= 0x10000);
+    myco_buf_u8(out, (uint8_t)(leads[more] | code >> 6 * more));
+    while (more--) myco_buf_u8(out, (uint8_t)(0x80 | (code >> 6 * more & 0x3f)));
+    parser->at += paired ? 12 : 6;
+    return true;
+}
+
+static char read_string(struct parser *parser)
+{
+    struct myco_buf *out = engine_scratch(parser->L);
+    for (parser->at++;;) {
+        size_t plain = strcspn(parser->at, "\"\\");
+        myco_buf_bytes(out, parser->at, plain);
+        parser->at += plain;
+        if (!*parser->at) return wrong(parser, "unexpected end of string");
+        if (*parser->at == '"') break;
+        const char *known = parser->at[1] ? strchr(escapes, parser->at[1]) : NULL;
+        if (known) {
+            myco_buf_u8(out, (uint8_t)escaped[known - escapes]);
+            parser->at += 2;
+        } else if (parser->at[1] != 'u') {
+            return wrong(parser, "invalid escape code");
+        } else if (!read_character(parser, out)) {
+            return wrong(parser, "invalid unicode escape code");
+        }
+    }
+    parser->at++;
+    engine_push_scratch(parser->L);
+    return STRING;
+}
+
+/* What C takes for a number, and JSON does not: +1, 01, 0x1, inf, nan. */
+static bool is_loose(const char *at)
+{
+    if (*at == '+') return true;
+    at += *at == '-';
+    if (*at == '0') return isdigit((unsigned char)at[1]) || at[1] == 'x' || at[1] == 'X';
+    return strncasecmp(at, "inf", 3) == 0 || strncasecmp(at, "nan", 3) == 0;
+}
+
+static char read_number(struct parser *parser)
+{
+    char *end;
+    bool loose = is_loose(parser->at);
+    bool begins = *parser->at == '-' || isdigit((unsigned char)*parser->at);
+    bool may = loose ? engine_of(parser->L)->json.decode_invalid : begins;
+    double number = strtod(parser->at, &end);
+    if (!may || end == parser->at)
+        return wrong(parser, begins || may ? "invalid number" : "invalid token");
+    parser->at = end;
+    lua_pushnumber(parser->L, number);
+    return NUMBER;
+}
+
+static bool takes(struct parser *parser, const char *word)
+{
+    bool there = strncmp(parser->at, word, strlen(word)) == 0;
+    if (there) parser->at += strlen(word);
+    return there;
+}
+
+static char next_token(struct parser *parser)
+{
+    parser->begin = parser->at += strspn(parser->at, " \t\n\r");
+    char token = *parser->at;
+    if (strchr("{}[]:,", token)) {
+        parser->at += token != END;
+    } else if (token == '"') {
+        token = read_string(parser);
+    } else if (takes(parser, "true") || takes(parser, "false")) {
+        lua_pushboolean(parser->L, token == 't');
+        token = BOOLEAN;
+    } else if (takes(parser, "null")) {
+        lua_pushlightuserdata(parser->L, NULL);
+    } else {
+        token = read_number(parser);
+    }
+    return parser->token = token;
+}
+
+static void finish_value(struct parser *parser, int depth);
+
+static void read_table(struct parser *parser, int depth, bool keyed)
+{
+    lua_State *L = parser->L;
+    char last = keyed ? '}' : ']';
+    if (depth > engine_of(L)->json.decode_depth || !lua_checkstack(L, 4))
+        luaL_error(L, "Found too many nested data structures (%d) at character %d", depth,
+            (int)(parser->at - parser->text));
+    lua_newtable(L);
+    if (next_token(parser) == last) return;
+    for (int i = 1;; i++, next_token(parser)) {
+        if (keyed && parser->token != STRING) unexpected(parser, "object key string");
+        if (keyed && next_token(parser) != ':') unexpected(parser, "colon");
+        if (keyed) next_token(parser);
+        finish_value(parser, depth);
+        if (keyed)
+            lua_rawset(L, -3);
+        else
+            lua_rawseti(L, -2, i);
+        if (next_token(parser) == last) return;
+        if (parser->token != ',')
+            unexpected(parser, keyed ? "comma or object end" : "comma or array end");
+    }
+}
+
+/* … whose first token was read. */
+static void finish_value(struct parser *parser, int depth)
+{
+    char token = parser->token;
+    if (token == '{' || token == '[')
+        read_table(parser, depth + 1, token == '{');
+    else if (token != STRING && token != NUMBER && token != BOOLEAN && token != NOTHING)
+        unexpected(parser, "value");
+}
+
+static int decode(lua_State *L)
+{
+    size_t size;
+    luaL_argcheck(L, lua_gettop(L) == 1, 1, "expected 1 argument");
+    const char *text = luaL_checklstring(L, 1, &size);
+    struct parser parser = {.L = L, .text = text, .at = text};
+    if (size >= 2 && (!text[0] || !text[1]))
+        return luaL_error(L, "JSON parser does not support UTF-16 or UTF-32");
+    next_token(&parser);
+    finish_value(&parser, 0);
+    return next_token(&parser) == END ? 1 : unexpected(&parser, "the end");
+}
+
+/* ── settings ── each takes a new value, or none, and returns what it is now */
+
+static struct engine_json *settings(lua_State *L, int count)
+{
+    luaL_argcheck(L, lua_gettop(L) <= count, count + 1, "found too many arguments");
+    lua_settop(L, count);
+    return &engine_of(L)->json;
+}
+
+static int set_number(lua_State *L, int index, int *setting, int min, int max)
+{
+    int number = luaL_optint(L, index, *setting);
+    if (number < min || number > max)
+        luaL_argerror(L, 1, lua_pushfstring(L, "expected integer between %d and %d", min, max));
+    lua_pushinteger(L, *setting = number);
+    return 1;
+}
+
+static int set_switch(lua_State *L, int *setting, const char *third)
+{
+    const char *const names[] = {"off", "on", third, NULL};
+    if (!lua_isnil(L, 1))
+        *setting = lua_isboolean(L, 1) ? lua_toboolean(L, 1) : luaL_checkoption(L, 1, NULL, names);
+    if (*setting > 1)
+        lua_pushstring(L, third);
+    else
+        lua_pushboolean(L, *setting);
+    return 1;
+}
+
+static int encode_sparse_array(lua_State *L)
+{
+    struct engine_json *json = settings(L, 3);
+    set_switch(L, &json->sparse_convert, NULL);
+    set_number(L, 2, &json->sparse_ratio, 0, INT_MAX);
+    set_number(L, 3, &json->sparse_safe, 0, INT_MAX);
+    return 3;
+}
+
+static int encode_max_depth(lua_State *L)
+{
+    return set_number(L, 1, &settings(L, 1)->encode_depth, 1, INT_MAX);
+}
+
+static int decode_max_depth(lua_State *L)
+{
+    return set_number(L, 1, &settings(L, 1)->decode_depth, 1, INT_MAX);
+}
+
+static int encode_number_precision(lua_State *L)
+{
+    return set_number(L, 1, &settings(L, 1)->precision, 1, 14);
+}
+
+static int encode_keep_buffer(lua_State *L)
+{
+    return set_switch(L, &settings(L, 1)->keep_buffer, NULL);
+}
+
+static int encode_invalid_numbers(lua_State *L)
+{
+    return set_switch(L, &settings(L, 1)->encode_invalid, "null");
+}
+
+static int decode_invalid_numbers(lua_State *L)
+{
+    return set_switch(L, &settings(L, 1)->decode_invalid, NULL);
+}
+
+void engine_open_cjson(lua_State *L)
+{
+    static const luaL_Reg functions[] = {{"encode", encode}, {"decode", decode},
+        {"encode_sparse_array", encode_sparse_array}, {"encode_max_depth", encode_max_depth},
+        {"decode_max_depth", decode_max_depth},
+        {"encode_number_precision", encode_number_precision},
+        {"encode_keep_buffer", encode_keep_buffer},
+        {"encode_invalid_numbers", encode_invalid_numbers},
+        {"decode_invalid_numbers", decode_invalid_numbers}, {NULL, NULL}};
+    lua_newtable(L);
+    luaL_register(L, NULL, functions);
+    lua_pushlightuserdata(L, NULL);
+    lua_setfield(L, -2, "null");
+}

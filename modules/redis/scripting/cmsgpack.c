@@ -1,0 +1,239 @@
+/* The table `cmsgpack` of scripts: values as MessagePack, and back. */
+#include <limits.h>
+#include <math.h>
+
+#include "redis/scripting/engine.h"
+
+#define PACK_DEPTH   16 /* tables below are nil: so one that holds itself has an end */
+#define UNPACK_DEPTH 1000
+
+union bits {
+    uint64_t wide;
+    uint32_t narrow;
+    double as_double;
+    float as_float;
+};
+
+/* ── packing ── */
+
+static void write_head(struct myco_buf *out, unsigned mark, uint64_t number, unsigned size)
+{
+    myco_buf_u8(out, (uint8_t)mark);
+    while (size--) myco_buf_u8(out, (uint8_t)(number >> 8 * size));
+}
+
+static void write_number(struct myco_buf *out, double number)
+{
+    int64_t whole = engine_whole(number);
+    unsigned width = 0; /* 2^width bytes */
+    if ((double)whole != number) {
+        if ((double)(float)number == number)
+            write_head(out, 0xca, (union bits){.as_float = (float)number}.narrow, 4);
+        else
+            write_head(out, 0xcb, (union bits){.as_double = number}.wide, 8);
+    } else if (whole >= -32 && whole < 128) {
+        myco_buf_u8(out, (uint8_t)whole);
+    } else {
+        uint64_t bits = whole < 0 ? ~(uint64_t)whole << 1 : (uint64_t)whole;
+        while (width < 3 && bits >> (8 << width)) width++;
+        write_head(out, (whole < 0 ? 0xd0 : 0xcc) + width, (uint64_t)whole, 1u << width);
+    }
+}
+
+/* In the mark `fixed` if it is below `few`; else behind `wide` in 2 bytes, or the next mark in 4. */
+static void write_count(
+    struct myco_buf *out, size_t count, size_t few, unsigned fixed, unsigned wide)
+{
+    if (count < few)
+        write_head(out, fixed | (unsigned)count, 0, 0);
+    else
+        write_head(out, wide + (count > UINT16_MAX), count, count > UINT16_MAX ? 4 : 2);
+}
+
+static void write_string(lua_State *L, struct myco_buf *out)
+{
+    size_t size;
+    const char *text = lua_tolstring(L, -1, &size);
+    if (size >= 32 && size <= UINT8_MAX)
+        write_head(out, 0xd9, size, 1);
+    else
+        write_count(out, size, 32, 0xa0, 0xda);
+    myco_buf_bytes(out, text, size);
+}
+
+static void write_value(lua_State *L, struct myco_buf *out, int depth);
+
+/* One whose keys are 1 to n is an array. */
+static void write_table(lua_State *L, struct myco_buf *out, int depth)
+{
+    size_t count = 0;
+    double highest = 0;
+    luaL_checkstack(L, 4, "in function cmsgpack.pack");
+    for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1), count++) {
+        double key = lua_type(L, -2) == LUA_TNUMBER ? lua_tonumber(L, -2) : 0;
+        highest = key >= 1 && key == floor(key) ? fmax(key, highest) : INFINITY;
+    }
+    if (highest == (double)count) {
+        write_count(out, count, 16, 0x90, 0xdc);
+        for (int i = 1; (size_t)i <= count; i++) {
+            lua_rawgeti(L, -1, i);
+            write_value(L, out, depth + 1);
+        }
+        return;
+    }
+    write_count(out, count, 16, 0x80, 0xde);
+    for (lua_pushnil(L); lua_next(L, -2);) {
+        lua_pushvalue(L, -2);
+        write_value(L, out, depth + 1);
+        write_value(L, out, depth + 1);
+    }
+}
+
+/* Takes the one on top. */
+static void write_value(lua_State *L, struct myco_buf *out, int depth)
+{
+    int type = lua_type(L, -1);
+    if (type == LUA_TSTRING)
+        write_string(L, out);
+    else if (type == LUA_TNUMBER)
+        write_number(out, lua_tonumber(L, -1));
+    else if (type == LUA_TTABLE && depth < PACK_DEPTH)
+        write_table(L, out, depth);
+    else
+        myco_buf_u8(out, type == LUA_TBOOLEAN ? (uint8_t)(0xc2 + lua_toboolean(L, -1)) : 0xc0);
+    lua_pop(L, 1);
+    engine_check_buf(L, out);
+}
+
+static int pack(lua_State *L)
+{
+    int count = lua_gettop(L);
+    struct myco_buf *out = engine_scratch(L);
+    luaL_argcheck(L, count, 0, "MessagePack pack needs input.");
+    for (int i = 1; i <= count; i++) {
+        lua_pushvalue(L, i);
+        write_value(L, out, 0);
+    }
+    return engine_push_scratch(L);
+}
+
+/* ── unpacking ── */
+
+static const uint8_t *read_bytes(lua_State *L, struct myco_reader *in, size_t size)
+{
+    struct myco_slice bytes = myco_read_bytes(in, size);
+    if (in->bad) luaL_error(L, "Missing bytes in input.");
+    return bytes.data;
+}
+
+static uint64_t read_number(lua_State *L, struct myco_reader *in, unsigned size)
+{
+    const uint8_t *bytes = read_bytes(L, in, size);
+    uint64_t number = 0;
+    for (unsigned i = 0; i < size; i++) number = number << 8 | bytes[i];
+    return number;
+}
+
+static void push_string(lua_State *L, struct myco_reader *in, uint64_t size)
+{
+    lua_pushlstring(L, (const char *)read_bytes(L, in, size), size);
+}
+
+static void push_value(lua_State *L, struct myco_reader *in, int depth);
+
+static void push_table(lua_State *L, struct myco_reader *in, uint64_t count, bool keyed, int depth)
+{
+    if (depth >= UNPACK_DEPTH) luaL_error(L, "Input is nested too deeply.");
+    lua_newtable(L);
+    for (uint64_t i = 1; i <= count; i++) {
+        if (keyed)
+            push_value(L, in, depth + 1);
+        else
+            lua_pushnumber(L, (lua_Number)i);
+        push_value(L, in, depth + 1);
+        lua_rawset(L, -3);
+    }
+}
+
+static double read_numeric(lua_State *L, struct myco_reader *in, unsigned mark)
+{
+    unsigned size = 1u << (mark & 3);
+    uint64_t bits = read_number(L, in, size);
+    if (mark == 0xca) return (union bits){.narrow = (uint32_t)bits}.as_float;
+    if (mark == 0xcb) return (union bits){.wide = bits}.as_double;
+    if (mark < 0xd0) return (double)bits;
+    if (mark == 0xd3) return (double)(int64_t)bits;
+    return mark == 0xd0 ? (int8_t)bits : mark == 0xd1 ? (int16_t)bits : (int32_t)bits;
+}
+
+static void push_value(lua_State *L, struct myco_reader *in, int depth)
+{
+    unsigned mark = *read_bytes(L, in, 1);
+    luaL_checkstack(
+        L, 3, "too many return values at once; use unpack_one or unpack_limit instead.");
+    if (mark < 0x80 || mark >= 0xe0)
+        lua_pushnumber(L, (int8_t)mark);
+    else if (mark < 0xa0)
+        push_table(L, in, mark & 15, mark < 0x90, depth);
+    else if (mark < 0xc0)
+        push_string(L, in, mark & 31);
+    else if (mark == 0xc0)
+        lua_pushnil(L);
+    else if (mark == 0xc2 || mark == 0xc3)
+        lua_pushboolean(L, mark == 0xc3);
+    else if (mark >= 0xc4 && mark <= 0xc6)
+        push_string(L, in, read_number(L, in, 1u << (mark - 0xc4)));
+    else if (mark >= 0xca && mark <= 0xd3)
+        lua_pushnumber(L, read_numeric(L, in, mark));
+    else if (mark >= 0xd9 && mark <= 0xdb)
+        push_string(L, in, read_number(L, in, 1u << (mark - 0xd9)));
+    else if (mark >= 0xdc)
+        push_table(L, in, read_number(L, in, mark & 1 ? 4 : 2), mark >= 0xde, depth);
+    else
+        luaL_error(L, "Bad data format in input.");
+}
+
+/* So many values from `offset` on, and before them where it goes on; -1: at the end. Without
+ * either: all values, and nothing else. */
+static int unpack_some(lua_State *L, int limit, int offset)
+{
+    size_t size;
+    const char *bytes = luaL_checklstring(L, 1, &size);
+    bool all = !limit && !offset;
+    if (limit < 0 || offset < 0)
+        return luaL_error(
+            L, "Invalid request to unpack with offset of %d and limit of %d.", offset, limit);
+    if ((size_t)offset > size)
+        return luaL_error(L, "Start offset %d greater than input length %d.", offset, (int)size);
+    struct myco_reader in = myco_reader(bytes + offset, size - (size_t)offset);
+    lua_settop(L, 1);
+    for (int i = 0; myco_read_left(&in) && (all || i < limit); i++) push_value(L, &in, 0);
+    if (!all) {
+        lua_pushnumber(L, myco_read_left(&in) ? (lua_Number)(size - myco_read_left(&in)) : -1);
+        lua_insert(L, 2);
+    }
+    return lua_gettop(L) - 1;
+}
+
+static int unpack(lua_State *L)
+{
+    return unpack_some(L, 0, 0);
+}
+
+static int unpack_one(lua_State *L)
+{
+    return unpack_some(L, 1, luaL_optint(L, 2, 0));
+}
+
+static int unpack_limit(lua_State *L)
+{
+    return unpack_some(L, luaL_checkint(L, 2), luaL_optint(L, 3, 0));
+}
+
+void engine_open_cmsgpack(lua_State *L)
+{
+    static const luaL_Reg functions[] = {{"pack", pack}, {"unpack", unpack},
+        {"unpack_one", unpack_one}, {"unpack_limit", unpack_limit}, {NULL, NULL}};
+    lua_newtable(L);
+    luaL_register(L, NULL, functions);
+}

@@ -1,0 +1,258 @@
+/* The jobs of the engine: each is one protected call of Lua, whose outcome is a reply. */
+#include "redis/scripting/engine.h"
+
+#include <string.h>
+
+#include "base/locale.h"
+#include "base/mem.h"
+
+#define KEPT_MAX (64u * 1024) /* bytes of a buffer that stay for the next job */
+
+/* ── errors ── */
+
+/* Makes { err =, source =, line = } of what was raised. */
+static int on_error(lua_State *L)
+{
+    lua_Debug where;
+    bool found = lua_getstack(L, 1, &where) && lua_getinfo(L, "Sl", &where);
+    if (found && *where.what == 'C')
+        found = lua_getstack(L, 2, &where) && lua_getinfo(L, "Sl", &where);
+    lua_createtable(L, 0, 3);
+    if (!lua_istable(L, 1)) {
+        const char *text = lua_isstring(L, 1)    ? lua_tostring(L, 1)
+                           : lua_isboolean(L, 1) ? (lua_toboolean(L, 1) ? "true" : "false")
+                                                 : luaL_typename(L, 1);
+        lua_pushfstring(L, "ERR %s", text);
+    } else if (engine_field(L, 1, "err") != LUA_TSTRING) {
+        lua_pop(L, 1);
+        lua_pushliteral(L, "ERR unknown error");
+    }
+    lua_setfield(L, -2, "err");
+    if (!found) return 1;
+    lua_pushstring(L, where.source);
+    lua_setfield(L, -2, "source");
+    lua_pushinteger(L, where.currentline);
+    lua_setfield(L, -2, "line");
+    return 1;
+}
+
+/* What lies on top is what on_error() made; or text, when not even that could be called. */
+static void write_error(lua_State *L, const char *before, const char *script)
+{
+    struct myco_buf *out = &engine_of(L)->answer;
+    int error = lua_gettop(L);
+    myco_buf_clear(out);
+    myco_buf_printf(out, "-%s", before);
+    if (!lua_istable(L, error)) {
+        engine_write_line(out, *before ? "" : "ERR ");
+        engine_write_line(out, lua_isstring(L, error) ? lua_tostring(L, error) : "unknown error");
+    } else if (engine_field(L, error, "err") == LUA_TSTRING) {
+        engine_write_line(out, lua_tostring(L, -1));
+        if (script && engine_field(L, error, "source") == LUA_TSTRING) {
+            myco_buf_printf(out, " script: %s, on ", script);
+            engine_write_line(out, lua_tostring(L, -1));
+            engine_field(L, error, "line");
+            myco_buf_printf(out, ":%d.", (int)lua_tointeger(L, -1));
+        }
+    }
+    myco_buf_bytes(out, "\r\n", 2);
+}
+
+/* ── jobs ── they tell that they failed by the argument of lua_cpcall() */
+
+static int fail(lua_State *L, const char *before, const char *script)
+{
+    write_error(L, before, script);
+    *(bool *)lua_touserdata(L, 1) = true;
+    return 0;
+}
+
+/* Pushes the function; or false, and why not. What is compiled already is never taken. */
+static bool compile_source(lua_State *L, const char *name)
+{
+    struct myco_slice source = engine_of(L)->job->source;
+    if (!source.size || *(const char *)source.data != LUA_SIGNATURE[0])
+        return luaL_loadbuffer(L, source.data, source.size, name) == 0;
+    lua_pushfstring(L, "%s:1: unexpected symbol near 'char(27)'", name + 1);
+    return false;
+}
+
+/* The function lies below its arguments. */
+static bool call(lua_State *L, int count)
+{
+    struct redis_engine *engine = engine_of(L);
+    int function = lua_gettop(L) - count;
+    lua_rawgeti(L, LUA_REGISTRYINDEX, engine->on_error);
+    lua_insert(L, function);
+    bool done = lua_pcall(L, count, 1, function) == 0;
+    engine_check(L);
+    return done;
+}
+
+static int compile_script(lua_State *L)
+{
+    if (!compile_source(L, "@user_script"))
+        return fail(L, "ERR Error compiling script (new function): ", NULL);
+    engine_of(L)->job->handle = luaL_ref(L, LUA_REGISTRYINDEX);
+    return 0;
+}
+
+static int load_library(lua_State *L)
+{
+    struct redis_engine *engine = engine_of(L);
+    engine_show(L, engine->loading);
+    lua_newtable(L);
+    lua_pushvalue(L, -1);
+    lua_rawseti(L, LUA_REGISTRYINDEX, engine->library);
+    if (!compile_source(L, "@user_function"))
+        return fail(L, "ERR Error compiling function: ", NULL);
+    engine->loads = true;
+    if (!call(L, 0)) return fail(L, "ERR Error registering functions: ", NULL);
+    lua_pushvalue(L, 2);
+    engine->job->handle = luaL_ref(L, LUA_REGISTRYINDEX);
+    return 0;
+}
+
+static void push_list(lua_State *L, const struct myco_slice *texts, uint32_t count)
+{
+    lua_createtable(L, (int)count, 0);
+    for (uint32_t i = 0; i < count; i++) {
+        lua_pushlstring(L, texts[i].data, texts[i].size);
+        lua_rawseti(L, -2, (int)i + 1);
+    }
+}
+
+/* Takes two values. */
+static void set_keys_and_arguments(lua_State *L)
+{
+    lua_rawgeti(L, LUA_REGISTRYINDEX, engine_of(L)->all);
+    lua_insert(L, -3);
+    lua_setfield(L, -3, "ARGV");
+    lua_setfield(L, -2, "KEYS");
+    lua_pop(L, 1);
+}
+
+static int run_handle(lua_State *L)
+{
+    struct redis_engine *engine = engine_of(L);
+    const struct redis_job *job = engine->job;
+    engine_show(L, engine->all);
+    lua_rawgeti(L, LUA_REGISTRYINDEX, job->handle);
+    bool is_function = lua_istable(L, -1);
+    if (is_function) {
+        lua_getfield(L, -1, job->name);
+    } else {
+        lua_pushvalue(L, LUA_GLOBALSINDEX); /* it may have given itself others the last time */
+        lua_setfenv(L, -2);
+    }
+    push_list(L, job->arguments, job->key_count);
+    push_list(L, job->arguments + job->key_count, job->count - job->key_count);
+    if (!is_function) set_keys_and_arguments(L);
+    if (call(L, is_function ? 2 : 0))
+        engine_pop_reply(L, &engine->answer);
+    else
+        fail(L, "", job->name);
+    lua_pushnil(L);
+    lua_pushnil(L);
+    set_keys_and_arguments(L);
+    return 0;
+}
+
+static int forget_handle(lua_State *L)
+{
+    luaL_unref(L, LUA_REGISTRYINDEX, engine_of(L)->job->handle);
+    return 0;
+}
+
+static void tidy(struct myco_buf *buf)
+{
+    size_t size_max = buf->size_max;
+    if (buf->capacity > KEPT_MAX) myco_buf_free(buf);
+    myco_buf_clear(buf);
+    buf->size_max = size_max;
+}
+
+static enum redis_outcome work(
+    struct redis_engine *engine, struct redis_job *job, lua_CFunction how)
+{
+    bool failed = false;
+    locale_t hosts = myco_locale_plain();
+    tidy(&engine->answer);
+    engine->version = 2;
+    engine_reset_cjson(&engine->json);
+    lua_rawgeti(engine->L, LUA_REGISTRYINDEX, engine->globals);
+    lua_replace(engine->L, LUA_GLOBALSINDEX);
+    engine_begin(engine, job);
+    bool broke = lua_cpcall(engine->L, how, &failed) != 0;
+    if (!engine->ended && (broke || engine->answer.failed)) engine->ended = REDIS_TOO_LARGE;
+    job->spent_ns = engine_spent_ns(engine);
+    engine->job = NULL;
+    engine->loads = false;
+    lua_settop(engine->L, 0);
+    job->answer = myco_buf_as_slice(&engine->answer);
+    tidy(&engine->scratch);
+    uselocale(hosts);
+    return engine->ended ? engine->ended : failed ? REDIS_FAILED : REDIS_DONE;
+}
+
+static enum redis_outcome compile(struct redis_engine *engine, struct redis_job *job)
+{
+    return work(engine, job, compile_script);
+}
+
+static enum redis_outcome load(struct redis_engine *engine, struct redis_job *job)
+{
+    return work(engine, job, load_library);
+}
+
+static enum redis_outcome run(struct redis_engine *engine, struct redis_job *job)
+{
+    return work(engine, job, run_handle);
+}
+
+static enum redis_outcome forget(struct redis_engine *engine, struct redis_job *job)
+{
+    return work(engine, job, forget_handle);
+}
+
+/* ── its life ── */
+
+static int furnish(lua_State *L)
+{
+    struct redis_engine *engine = engine_of(L);
+    lua_pushcfunction(L, on_error);
+    engine->on_error = luaL_ref(L, LUA_REGISTRYINDEX);
+    lua_newtable(L);
+    engine->library = luaL_ref(L, LUA_REGISTRYINDEX);
+    engine_open_sandbox(L);
+    return 0;
+}
+
+static void close_engine(struct redis_engine *engine)
+{
+    if (engine->L) lua_close(engine->L);
+    myco_buf_free(&engine->scratch);
+    myco_buf_free(&engine->answer);
+    myco_free(engine);
+}
+
+static struct redis_engine *open_engine(size_t size_max, uint64_t seed)
+{
+    struct redis_engine *engine = myco_alloc(sizeof *engine);
+    engine->size_max = engine->scratch.size_max = size_max;
+    engine->answer.size_max = size_max;
+    memcpy(engine->dice, &seed, sizeof engine->dice);
+    engine->L = lua_newstate(engine_allocate, engine);
+    if (engine->L && lua_cpcall(engine->L, furnish, NULL) == 0) return engine;
+    close_engine(engine);
+    return NULL;
+}
+
+MYCO_API extern const struct redis_engine_calls myco_redis_engine;
+const struct redis_engine_calls myco_redis_engine = {.version = REDIS_ENGINE_VERSION,
+    .open = open_engine,
+    .close = close_engine,
+    .compile = compile,
+    .load = load,
+    .run = run,
+    .forget = forget};

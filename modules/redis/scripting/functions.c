@@ -1,0 +1,114 @@
+/* redis.register_function(): what a library does while it is loaded. */
+#include <string.h>
+#include <strings.h>
+
+#include "redis/scripting/engine.h"
+
+#define OURS     "redis.register_function"
+#define NAME_HAS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_"
+
+enum { NAME = 1, CALLBACK, DESCRIPTION, NAMED }; /* places on the stack */
+
+/* Of the list on top. */
+static unsigned read_flags(lua_State *L)
+{
+    static const char *const names[] = {REDIS_SCRIPT_FLAGS, NULL};
+    unsigned flags = 0;
+    if (!lua_istable(L, -1))
+        engine_raise(L, "flags argument to " OURS " must be a table representing function flags");
+    for (int i = 1; lua_rawgeti(L, -1, i), !lua_isnil(L, -1); i++) {
+        const char *name = lua_isstring(L, -1) ? lua_tostring(L, -1) : "";
+        unsigned bit = 0;
+        while (names[bit] && strcasecmp(names[bit], name) != 0) bit++;
+        if (!names[bit]) engine_raise(L, "unknown flag given");
+        flags |= 1u << bit;
+        lua_pop(L, 1);
+    }
+    lua_pop(L, 1);
+    return flags;
+}
+
+/* Moves the value on top to its place. */
+static void take(lua_State *L, int place, bool fits, const char *otherwise)
+{
+    if (!fits) engine_raise(L, otherwise);
+    lua_replace(L, place);
+}
+
+/* { function_name =, callback =, description =, flags = }: returns the flags. */
+static unsigned read_named(lua_State *L)
+{
+    unsigned flags = 0;
+    if (!lua_istable(L, 1))
+        engine_raise(L, "calling " OURS " with a single argument is only applicable to Lua table "
+                        "(representing named arguments).");
+    lua_settop(L, NAMED);
+    lua_pushvalue(L, 1);
+    lua_replace(L, NAMED);
+    lua_pushnil(L);
+    lua_replace(L, NAME);
+    for (lua_pushnil(L); lua_next(L, NAMED);) {
+        if (!lua_isstring(L, -2))
+            engine_raise(L, "named argument key given to " OURS " is not a string");
+        const char *key = lua_type(L, -2) == LUA_TSTRING ? lua_tostring(L, -2) : "";
+        if (strcasecmp(key, "function_name") == 0) {
+            take(L, NAME, lua_isstring(L, -1),
+                "function_name argument given to " OURS " must be a string");
+        } else if (strcasecmp(key, "description") == 0) {
+            take(L, DESCRIPTION, lua_isstring(L, -1),
+                "description argument given to " OURS " must be a string");
+        } else if (strcasecmp(key, "callback") == 0) {
+            take(L, CALLBACK, lua_isfunction(L, -1),
+                "callback argument given to " OURS " must be a function");
+        } else if (strcasecmp(key, "flags") == 0) {
+            flags = read_flags(L);
+            lua_pop(L, 1);
+        } else {
+            engine_raise(L, "unknown argument given to " OURS);
+        }
+    }
+    if (lua_isnil(L, NAME)) engine_raise(L, OURS " must get a function name argument");
+    if (lua_isnil(L, CALLBACK)) engine_raise(L, OURS " must get a callback argument");
+    return flags;
+}
+
+/* In the library on top; upper and lower case are the same. */
+static bool is_registered(lua_State *L, const char *name)
+{
+    for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1)) {
+        if (strcasecmp(lua_tostring(L, -2), name) != 0) continue;
+        lua_pop(L, 2);
+        return true;
+    }
+    return false;
+}
+
+int engine_register_function(lua_State *L)
+{
+    struct redis_engine *engine = engine_of(L);
+    struct myco_slice name, description = {NULL, 0};
+    int count = lua_gettop(L);
+    if (!engine->loads) return engine_raise(L, OURS " can only be called on FUNCTION LOAD command");
+    if (count < 1 || count > 2) return engine_raise(L, "wrong number of arguments to " OURS);
+    unsigned flags = count == 1 ? read_named(L) : 0;
+    lua_settop(L, DESCRIPTION);
+    if (!lua_isstring(L, NAME))
+        return engine_raise(L, "first argument to " OURS " must be a string");
+    if (!lua_isfunction(L, CALLBACK))
+        return engine_raise(L, "second argument to " OURS " must be a function");
+    name.data = lua_tolstring(L, NAME, &name.size);
+    description.data = lua_tolstring(L, DESCRIPTION, &description.size);
+    if (!name.size || strspn(name.data, NAME_HAS) != name.size)
+        return engine_raise(L, "Library names can only contain letters, numbers, or underscores(_) "
+                               "and must be at least one character long");
+    lua_rawgeti(L, LUA_REGISTRYINDEX, engine->library);
+    if (is_registered(L, name.data))
+        return engine_raise(L, "Function already exists in the library");
+    lua_pushvalue(L, CALLBACK);
+    lua_setfield(L, -2, name.data);
+    myco_buf_slice(&engine->answer, name);
+    myco_buf_u8(&engine->answer, (uint8_t)flags);
+    myco_buf_u8(&engine->answer, description.data != NULL);
+    myco_buf_slice(&engine->answer, description);
+    return 0;
+}

@@ -1,0 +1,224 @@
+/* The table `redis` of scripts. */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/digest.h"
+#include "redis/scripting/engine.h"
+
+#define VERSION        "7.2.4"
+#define VERSION_NUMBER 0x070204
+#define FEW            16
+
+/* ── errors ── */
+
+/* { err = "CODE text" }: a text of one word has no code yet. */
+static int push_error(lua_State *L, const char *text)
+{
+    size_t size = strlen(text);
+    while (size && (text[size - 1] == '\r' || text[size - 1] == '\n')) size--;
+    lua_createtable(L, 0, 1);
+    lua_pushstring(L, memchr(text, ' ', size) ? "" : "ERR ");
+    lua_pushlstring(L, text, size);
+    lua_concat(L, 2);
+    lua_setfield(L, -2, "err");
+    return 1;
+}
+
+static int push_refusal(lua_State *L, const char *message)
+{
+    return push_error(L, lua_pushfstring(L, "ERR %s", message));
+}
+
+int engine_raise(lua_State *L, const char *message)
+{
+    push_refusal(L, message);
+    return lua_error(L);
+}
+
+/* ── commands ── */
+
+/* Numbers with all of their digits: Lua would write fourteen. */
+static bool read_argument(lua_State *L, int index, struct myco_slice *argument)
+{
+    if (lua_type(L, index) == LUA_TNUMBER) {
+        char room[32];
+        struct myco_slice text = engine_number_text(lua_tonumber(L, index), room);
+        lua_pushlstring(L, text.data, text.size);
+        lua_replace(L, index);
+    }
+    argument->data = lua_tolstring(L, index, &argument->size);
+    return argument->data != NULL;
+}
+
+/* Pushes its reply. false: that is an error. */
+static bool command(lua_State *L)
+{
+    struct redis_engine *engine = engine_of(L);
+    struct redis_script_host *host = engine->job->host;
+    int count = lua_gettop(L);
+    struct myco_slice few[FEW];
+    struct myco_slice *arguments =
+        count > FEW ? lua_newuserdata(L, (size_t)count * sizeof *few) : few;
+    const char *wrong =
+        count ? NULL : "Please specify at least one argument for this redis lib call";
+    for (int i = 0; i < count && !wrong; i++)
+        if (!read_argument(L, i + 1, &arguments[i]))
+            wrong = "Lua redis lib command arguments must be strings or integers";
+    if (wrong) {
+        push_refusal(L, wrong);
+        return false;
+    }
+    struct myco_slice reply = {NULL, 0};
+    if (!host->call(host, engine->version, (uint32_t)count, arguments, &reply))
+        engine_end(L, REDIS_TOO_LARGE);
+    struct myco_reader in = myco_reader(reply.data, reply.size);
+    lua_settop(L, 0); /* the arguments may have filled the stack */
+    engine_push_reply(L, &in);
+    return !reply.size || *(const char *)reply.data != '-';
+}
+
+static int redis_call(lua_State *L)
+{
+    return command(L) ? 1 : lua_error(L);
+}
+
+static int redis_pcall(lua_State *L)
+{
+    command(L);
+    return 1;
+}
+
+static int redis_acl_check_cmd(lua_State *L)
+{
+    struct redis_script_host *host = engine_of(L)->job->host;
+    struct myco_slice name;
+    if (!lua_gettop(L))
+        return engine_raise(L, "Please specify at least one argument for this redis lib call");
+    int may = read_argument(L, 1, &name) ? host->may(host, name) : -1;
+    if (may < 0) return engine_raise(L, "Invalid command passed to redis.acl_check_cmd()");
+    lua_pushboolean(L, may);
+    return 1;
+}
+
+static int redis_setresp(lua_State *L)
+{
+    if (lua_gettop(L) != 1) return engine_raise(L, "redis.setresp() requires one argument.");
+    lua_Integer version = lua_tointeger(L, 1);
+    if (version != 2 && version != 3) return engine_raise(L, "RESP version must be 2 or 3.");
+    engine_of(L)->version = (unsigned)version;
+    return 0;
+}
+
+/* ── replies ── */
+
+static int redis_error_reply(lua_State *L)
+{
+    if (lua_gettop(L) != 1 || lua_type(L, 1) != LUA_TSTRING)
+        return push_refusal(L, "wrong number or type of arguments");
+    const char *text = lua_tostring(L, 1);
+    return push_error(L, text + (*text == '-'));
+}
+
+static int redis_status_reply(lua_State *L)
+{
+    if (lua_gettop(L) != 1 || lua_type(L, 1) != LUA_TSTRING)
+        return push_refusal(L, "wrong number or type of arguments");
+    lua_createtable(L, 0, 1);
+    lua_insert(L, 1);
+    lua_setfield(L, 1, "ok");
+    return 1;
+}
+
+/* ── others ── */
+
+static int redis_sha1hex(lua_State *L)
+{
+    struct myco_slice text = {NULL, 0};
+    uint8_t digest[MYCO_SHA1_SIZE];
+    char digits[2 * MYCO_SHA1_SIZE + 1];
+    if (lua_gettop(L) != 1) return engine_raise(L, "wrong number of arguments");
+    text.data = lua_tolstring(L, 1, &text.size);
+    myco_sha1(text, digest);
+    for (size_t i = 0; i < sizeof digest; i++) snprintf(digits + 2 * i, 3, "%02x", digest[i]);
+    lua_pushstring(L, digits);
+    return 1;
+}
+
+static int redis_log(lua_State *L)
+{
+    struct redis_script_host *host = engine_of(L)->job->host;
+    int count = lua_gettop(L);
+    if (count < 2) return engine_raise(L, "redis.log() requires two arguments or more.");
+    if (!lua_isnumber(L, 1)) return engine_raise(L, "First argument must be a number (log level).");
+    lua_Integer level = lua_tointeger(L, 1);
+    if (level < 0 || level > 3) return engine_raise(L, "Invalid debug level.");
+    struct myco_buf *line = engine_scratch(L);
+    for (int i = 2; i <= count; i++) {
+        size_t size;
+        const char *text = lua_tolstring(L, i, &size);
+        if (text && i > 2) myco_buf_u8(line, ' ');
+        if (text) myco_buf_bytes(line, text, size);
+    }
+    engine_check_buf(L, line);
+    host->log(host, (int)level, myco_buf_as_slice(line));
+    return 0;
+}
+
+/* Copies get what a script wrote, all of it, and never the script. */
+static int redis_replicate_commands(lua_State *L)
+{
+    lua_pushboolean(L, true);
+    return 1;
+}
+
+static int redis_set_repl(lua_State *L)
+{
+    if (lua_gettop(L) != 1) return engine_raise(L, "redis.set_repl() requires one argument.");
+    if (lua_tointeger(L, 1) & ~3)
+        return engine_raise(
+            L, "Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.");
+    return 0;
+}
+
+/* As in Redis while no debugger looks on. */
+static int redis_breakpoint(lua_State *L)
+{
+    lua_pushboolean(L, false);
+    return 1;
+}
+
+static int redis_debug(lua_State *L)
+{
+    (void)L;
+    return 0;
+}
+
+static void set_number(lua_State *L, const char *name, int number)
+{
+    lua_pushinteger(L, number);
+    lua_setfield(L, -2, name);
+}
+
+void engine_open_redis(lua_State *L, bool loading)
+{
+    static const char *const levels[] = {"LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE", "LOG_WARNING"};
+    static const char *const copies[] = {"REPL_NONE", "REPL_AOF", "REPL_REPLICA", "REPL_ALL"};
+    static const luaL_Reg of_libraries[] = {
+        {"register_function", engine_register_function}, {"log", redis_log}, {NULL, NULL}};
+    static const luaL_Reg of_scripts[] = {{"call", redis_call}, {"pcall", redis_pcall},
+        {"acl_check_cmd", redis_acl_check_cmd}, {"setresp", redis_setresp},
+        {"error_reply", redis_error_reply}, {"status_reply", redis_status_reply},
+        {"sha1hex", redis_sha1hex}, {"log", redis_log},
+        {"replicate_commands", redis_replicate_commands}, {"set_repl", redis_set_repl},
+        {"breakpoint", redis_breakpoint}, {"debug", redis_debug}, {NULL, NULL}};
+    lua_newtable(L);
+    luaL_register(L, NULL, loading ? of_libraries : of_scripts);
+    for (int i = 0; i < 4; i++) {
+        set_number(L, levels[i], i);
+        if (!loading) set_number(L, copies[i], i);
+    }
+    if (!loading) set_number(L, "REPL_SLAVE", 2);
+    set_number(L, "REDIS_VERSION_NUM", VERSION_NUMBER);
+    lua_pushliteral(L, VERSION);
+    lua_setfield(L, -2, "REDIS_VERSION");
+}

@@ -1,0 +1,237 @@
+/* Replies as values of Lua, and back, by the rules that Redis has for its scripts. */
+#include <inttypes.h>
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/resp.h"
+#include "redis/scripting/engine.h"
+
+int64_t engine_whole(double number)
+{
+    return fabs(number) < 0x1p63 ? (int64_t)number : INT64_MIN;
+}
+
+struct myco_slice engine_number_text(double number, char text[32])
+{
+    if (isnan(number)) return myco_str("nan");
+    bool whole = fabs(number) <= 0x1p62 && number == floor(number);
+    int size = whole ? snprintf(text, 32, "%" PRId64, (int64_t)number) : 0;
+    for (int digits = 15; !whole && digits <= 17; digits++) {
+        size = snprintf(text, 32, "%.*g", digits, number);
+        if (strtod(text, NULL) == number) break;
+    }
+    return myco_bytes(text, (size_t)size);
+}
+
+int engine_field(lua_State *L, int table, const char *name)
+{
+    lua_pushstring(L, name);
+    lua_rawget(L, table);
+    return lua_type(L, -1);
+}
+
+/* ── to Lua ── they are our own, and so well formed */
+
+/* Up to its \r, which stays behind it. */
+static struct myco_slice read_line(struct myco_reader *in)
+{
+    const uint8_t *end = memchr(in->at, '\r', myco_read_left(in));
+    struct myco_slice line = myco_read_bytes(in, end ? (size_t)(end - in->at) : 0);
+    myco_read_bytes(in, 2);
+    return line;
+}
+
+/* { name = what lies on top } in its place. */
+static void wrap(lua_State *L, const char *name)
+{
+    lua_createtable(L, 0, 1);
+    lua_insert(L, -2);
+    lua_setfield(L, -2, name);
+}
+
+/* "txt:" stands before what is verbatim. */
+static void push_bytes(lua_State *L, struct myco_reader *in, size_t size, bool verbatim)
+{
+    struct myco_slice bytes = myco_read_bytes(in, size);
+    myco_read_bytes(in, 2);
+    if (!verbatim || bytes.size < 4) {
+        lua_pushlstring(L, bytes.data, bytes.size);
+        return;
+    }
+    lua_pushlstring(L, (const char *)bytes.data + 4, bytes.size - 4);
+    wrap(L, "string");
+    lua_pushlstring(L, bytes.data, 3);
+    lua_setfield(L, -2, "format");
+    wrap(L, "verbatim_string");
+}
+
+static void push_many(lua_State *L, struct myco_reader *in, char sign, int count)
+{
+    lua_createtable(L, sign == '*' ? count : 0, sign == '*' ? 0 : count);
+    for (int i = 1; i <= count; i++) {
+        if (sign == '*')
+            lua_pushinteger(L, i);
+        else
+            engine_push_reply(L, in);
+        if (sign == '~')
+            lua_pushboolean(L, true);
+        else
+            engine_push_reply(L, in);
+        lua_rawset(L, -3);
+        if (i % 8 == 0) engine_check(L); /* a string that Lua already has allocates nothing */
+    }
+    if (sign != '*') wrap(L, sign == '~' ? "set" : "map");
+}
+
+void engine_push_reply(lua_State *L, struct myco_reader *in)
+{
+    int64_t number = 0;
+    char sign = (char)myco_read_u8(in);
+    struct myco_slice line = in->bad ? myco_str("") : read_line(in);
+    luaL_checkstack(L, 4, "the reply is nested too deeply");
+    bool counts = sign && strchr(":$=*~%", sign) && myco_resp_number(line, &number);
+    if (sign == '+' || sign == '-' || sign == '(') {
+        lua_pushlstring(L, line.data, line.size);
+        wrap(L, sign == '+' ? "ok" : sign == '-' ? "err" : "big_number");
+    } else if (sign == ',') {
+        lua_pushnumber(L, strtod(line.data, NULL));
+        wrap(L, "double");
+    } else if (sign == '#') {
+        lua_pushboolean(L, *(const char *)line.data == 't');
+    } else if (!counts) {
+        lua_pushnil(L);
+    } else if (sign == ':') {
+        lua_pushnumber(L, (lua_Number)number);
+    } else if (number < 0) {
+        lua_pushboolean(L, false);
+    } else if (sign == '$' || sign == '=') {
+        push_bytes(L, in, (size_t)number, sign == '=');
+    } else {
+        push_many(L, in, sign, (int)number);
+    }
+}
+
+/* ── from Lua ── */
+
+void engine_write_line(struct myco_buf *out, const char *text)
+{
+    size_t from = out->size;
+    myco_buf_bytes(out, text, strlen(text));
+    for (size_t i = from; i < out->size; i++)
+        if (out->data[i] == '\r' || out->data[i] == '\n') out->data[i] = ' ';
+}
+
+static void write_line(struct myco_buf *out, const char *before, const char *text)
+{
+    myco_buf_bytes(out, before, strlen(before));
+    engine_write_line(out, text);
+    myco_buf_bytes(out, "\r\n", 2);
+}
+
+/* Pushes the field if it is of that type. */
+static bool has(lua_State *L, int table, const char *name, int type)
+{
+    bool fits = engine_field(L, table, name) == type;
+    if (!fits) lua_pop(L, 1);
+    return fits;
+}
+
+/* Of the table on top: a map, or the set of its keys. */
+static void write_keys(lua_State *L, struct myco_buf *out, bool valued)
+{
+    unsigned version = engine_of(L)->job->version;
+    size_t count = 0;
+    for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1)) count++;
+    (valued ? myco_resp_map : myco_resp_set)(out, count, version);
+    for (lua_pushnil(L); lua_next(L, -2);) {
+        lua_pushvalue(L, -2);
+        engine_pop_reply(L, out);
+        if (valued)
+            engine_pop_reply(L, out);
+        else
+            lua_pop(L, 1);
+    }
+}
+
+/* Up to its first nil. */
+static void write_list(lua_State *L, struct myco_buf *out, int table)
+{
+    int count = 0;
+    for (; lua_rawgeti(L, table, count + 1), !lua_isnil(L, -1); lua_pop(L, 1)) count++;
+    lua_pop(L, 1);
+    myco_resp_array(out, (size_t)count);
+    for (int i = 1; i <= count; i++) {
+        lua_rawgeti(L, table, i);
+        engine_pop_reply(L, out);
+    }
+}
+
+/* Format and text lie on top. */
+static void write_verbatim(lua_State *L, struct myco_buf *out, unsigned version)
+{
+    struct myco_slice text;
+    text.data = lua_tolstring(L, -1, &text.size);
+    if (version == 2) {
+        myco_resp_bytes(out, text);
+        return;
+    }
+    myco_buf_printf(out, "=%zu\r\n%-3.3s:", text.size + 4, lua_tostring(L, -2));
+    myco_buf_bytes(out, text.data, text.size);
+    myco_buf_bytes(out, "\r\n", 2);
+}
+
+static void write_table(lua_State *L, struct myco_buf *out, unsigned version)
+{
+    int table = lua_gettop(L);
+    char room[32];
+    if (has(L, table, "err", LUA_TSTRING)) {
+        write_line(out, "-", lua_tostring(L, -1));
+    } else if (has(L, table, "ok", LUA_TSTRING)) {
+        write_line(out, "+", lua_tostring(L, -1));
+    } else if (has(L, table, "double", LUA_TNUMBER)) {
+        myco_resp_double(out, engine_number_text(lua_tonumber(L, -1), room), version);
+    } else if (has(L, table, "big_number", LUA_TSTRING)) {
+        snprintf(room, sizeof room, "$%zu\r\n", strlen(lua_tostring(L, -1)));
+        write_line(out, version == 3 ? "(" : room, lua_tostring(L, -1));
+    } else if (has(L, table, "verbatim_string", LUA_TTABLE) &&
+               has(L, table + 1, "format", LUA_TSTRING) &&
+               has(L, table + 1, "string", LUA_TSTRING)) {
+        write_verbatim(L, out, version);
+    } else if (has(L, table, "map", LUA_TTABLE)) {
+        write_keys(L, out, true);
+    } else if (has(L, table, "set", LUA_TTABLE)) {
+        write_keys(L, out, false);
+    } else {
+        write_list(L, out, table);
+    }
+    lua_settop(L, table);
+}
+
+void engine_pop_reply(lua_State *L, struct myco_buf *out)
+{
+    const struct redis_engine *engine = engine_of(L);
+    unsigned version = engine->job->version;
+    int type = lua_type(L, -1);
+    bool truth = lua_toboolean(L, -1);
+    struct myco_slice text;
+    if (!lua_checkstack(L, 8)) {
+        myco_resp_error(out, "ERR reached lua stack limit");
+    } else if (type == LUA_TSTRING) {
+        text.data = lua_tolstring(L, -1, &text.size);
+        myco_resp_bytes(out, text);
+    } else if (type == LUA_TNUMBER) {
+        myco_resp_integer(out, engine_whole(lua_tonumber(L, -1)));
+    } else if (type == LUA_TTABLE) {
+        write_table(L, out, version);
+    } else if (type == LUA_TBOOLEAN && engine->version == 3 && version == 3) {
+        write_line(out, "#", truth ? "t" : "f");
+    } else if (type == LUA_TBOOLEAN && (truth || engine->version == 3)) {
+        myco_resp_integer(out, truth);
+    } else {
+        myco_resp_null(out, version);
+    }
+    lua_pop(L, 1);
+    engine_check_buf(L, out);
+}

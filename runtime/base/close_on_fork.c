@@ -1,0 +1,47 @@
+/* Which files are a node's, by what they are: a number alone may be another file's by now. */
+#include "base/close_on_fork.h"
+
+#include <fcntl.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/hash.h"
+#include "base/os.h"
+
+#define FILES_MAX 65536 /* numbers from there on are kept */
+
+static uint64_t owned[FILES_MAX]; /* atomic; 0: none. Memory only as far as there are files */
+static int most;                  /* atomic */
+
+static uint64_t identity(int fd)
+{
+    struct stat file;
+    if (fstat(fd, &file) != 0) return 0;
+    return myco_hash_mix((uint64_t)file.st_dev + 1, (uint64_t)file.st_ino) | 1;
+}
+
+void myco_fd_own(int fd)
+{
+    if (fd < 0 || fd >= FILES_MAX) return;
+    int before = __atomic_load_n(&most, __ATOMIC_RELAXED);
+    __atomic_store_n(&owned[fd], identity(fd), __ATOMIC_RELAXED);
+    while (fd > before && !__atomic_compare_exchange_n(
+                              &most, &before, fd, false, __ATOMIC_RELAXED, __ATOMIC_RELAXED))
+        continue;
+}
+
+/* Only calls that a signal handler may make. */
+void myco_fds_let_go(void)
+{
+    int silent = -1;
+    for (int fd = 0; fd <= most; fd++) {
+        if (owned[fd] == 0 || identity(fd) != owned[fd]) continue;
+        if (silent < 0) silent = myco_os_socket(AF_UNIX, SOCK_DGRAM);
+        if (silent < 0 || dup2(silent, fd) < 0 || fcntl(fd, F_SETFD, FD_CLOEXEC) < 0) close(fd);
+        owned[fd] = 0;
+    }
+    if (silent >= 0) close(silent);
+}

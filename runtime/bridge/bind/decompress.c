@@ -1,0 +1,95 @@
+/* Compressed files for Lua (record/compress.h, record/decompress.h). */
+#include "bridge/bind/decompress.h"
+
+#include "bridge/bind/bind.h"
+#include "record/compress.h"
+
+#define PACK "myco.pack"
+
+/* unpack_open(kind): "gzip" or "zstd" */
+static int unpack_open(lua_State *L)
+{
+    const char *kind = myco__check_text(L, 1);
+    struct myco_err err = {0};
+    return rec_unpack_new(myco__push_unpack(L), kind, &err) == 0 ? 1 : myco__push_err(L, &err);
+}
+
+/* unpack_next(unpack, packed, from, size): up to `size` bytes, where the packed ones go on, and whether the
+ * file may end there. */
+static int unpack_next(lua_State *L)
+{
+    struct rec_unpack **unpack = luaL_checkudata(L, 1, MYCO_LUA_UNPACK);
+    struct myco_slice packed = myco__check_slice(L, 2);
+    lua_Integer from = luaL_checkinteger(L, 3), size = luaL_checkinteger(L, 4);
+    struct myco_buf out = {0};
+    struct myco_err err = {0};
+    size_t taken = 0;
+    luaL_argcheck(L, *unpack != NULL, 1, "the object is closed");
+    luaL_argcheck(
+        L, from >= 1 && (size_t)from <= packed.size + 1, 3, "the position is out of range");
+    luaL_argcheck(L, size > 0 && size <= INT32_MAX, 4, "the size is out of range");
+    packed = myco_bytes((const char *)packed.data + from - 1, packed.size - (size_t)from + 1);
+    int rc = rec_unpack_next(*unpack, packed, &taken, (size_t)size, &out, &err);
+    if (rc == 0) {
+        lua_pushlstring(L, out.size ? (const char *)out.data : "", out.size);
+        lua_pushinteger(L, from + (lua_Integer)taken);
+        lua_pushboolean(L, rec_unpack_is_whole(*unpack));
+    }
+    myco_buf_free(&out);
+    return rc == 0 ? 3 : myco__push_err(L, &err);
+}
+
+/* unpack_close(unpack): at once, since Lua does not know how much memory it has. */
+static int unpack_close(lua_State *L)
+{
+    return myco__unpack_gc(L);
+}
+
+static int pack_gc(lua_State *L)
+{
+    struct rec_pack **pack = luaL_checkudata(L, 1, PACK);
+    if (*pack) rec_pack_free(*pack);
+    *pack = NULL;
+    return 0;
+}
+
+/* pack_open(kind): "gzip", "zstd" or "deflate" */
+static int pack_open(lua_State *L)
+{
+    const char *kind = myco__check_text(L, 1);
+    struct rec_pack **pack = lua_newuserdatauv(L, sizeof(struct rec_pack *), 0);
+    struct myco_err err = {0};
+    *pack = NULL;
+    if (luaL_newmetatable(L, PACK)) {
+        lua_pushcfunction(L, pack_gc);
+        lua_setfield(L, -2, "__gc");
+    }
+    lua_setmetatable(L, -2);
+    return rec_pack_new(pack, kind, &err) == 0 ? 1 : myco__push_err(L, &err);
+}
+
+/* pack_next(pack, bytes, is_end): what is ready of the compressed file. */
+static int pack_next(lua_State *L)
+{
+    struct rec_pack **pack = luaL_checkudata(L, 1, PACK);
+    struct myco_slice bytes = myco__check_slice(L, 2);
+    struct myco_buf out = {0};
+    struct myco_err err = {0};
+    luaL_argcheck(L, *pack != NULL, 1, "the object is closed");
+    int rc = rec_pack_next(*pack, bytes, lua_toboolean(L, 3), &out, &err);
+    if (rc == 0) lua_pushlstring(L, out.size ? (const char *)out.data : "", out.size);
+    myco_buf_free(&out);
+    return rc == 0 ? 1 : myco__push_err(L, &err);
+}
+
+/* pack_crc(before, bytes): the checksum of an archive's files, from 0 on. */
+static int pack_crc(lua_State *L)
+{
+    uint32_t before = (uint32_t)luaL_checkinteger(L, 1);
+    lua_pushinteger(L, rec_pack_crc(before, myco__check_slice(L, 2)));
+    return 1;
+}
+
+const luaL_Reg myco__bind_unpack[] = {{"unpack_open", unpack_open}, {"unpack_close", unpack_close},
+    {"unpack_next", unpack_next}, {"pack_open", pack_open}, {"pack_next", pack_next},
+    {"pack_crc", pack_crc}, {NULL, NULL}};

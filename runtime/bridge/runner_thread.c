@@ -1,0 +1,231 @@
+/* The thread of a runner: opens its state, loads its script, and turns its loop until the script has
+ * finished. */
+#include "bridge/runner_thread.h"
+
+#include <lauxlib.h>
+#include <pthread.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "base/sigpipe.h"
+#include "bridge/bind/bind.h"
+#include "bridge/mailbox.h"
+#include "sandbox/msgpack.h"
+
+struct myco__runner {
+    struct myco__runner_options options; /* its texts are ours */
+    pthread_t thread;
+    unsigned holds; /* atomic: of who opened it, and of the thread */
+    uv_loop_t loop;
+    struct myco__state state;
+    int handler; /* reference of what the script returned */
+    bool finished;
+
+    pthread_mutex_t mutex; /* guards what follows */
+    pthread_cond_t changed;
+    bool started;
+    struct myco_err err;
+    struct myco__call *handle; /* what takes messages; NULL: it has ended */
+};
+
+static void let_go(struct myco__runner *runner)
+{
+    if (__atomic_sub_fetch(&runner->holds, 1, __ATOMIC_ACQ_REL) > 0) return;
+    myco_let_go(runner->options.node);
+    myco_free((char *)(uintptr_t)runner->options.path);
+    myco_free((char *)(uintptr_t)runner->options.cpath);
+    myco_free((char *)(uintptr_t)runner->options.script);
+    pthread_mutex_destroy(&runner->mutex);
+    pthread_cond_destroy(&runner->changed);
+    myco_free(runner);
+}
+
+/* ── Messages ── */
+
+int myco__push_packed(lua_State *L, const void *slice)
+{
+    const char *why;
+    if (myco__msgpack_push(L, *(const struct myco_slice *)slice, &why) == 0)
+        return luaL_error(
+            L, "cannot decode a message between the node and the workflow thread: %s", why);
+    return 1;
+}
+
+static int push_nothing(lua_State *L, const void *payload)
+{
+    (void)L, (void)payload;
+    return 0;
+}
+
+void myco__runner_tell(struct myco__runner *runner, struct myco_slice value)
+{
+    pthread_mutex_lock(&runner->mutex);
+    if (runner->handle) myco__call_deliver(runner->handle, myco__push_packed, &value);
+    pthread_mutex_unlock(&runner->mutex);
+}
+
+/* ── In its state ── */
+
+static struct myco__runner *runner_of(lua_State *L)
+{
+    return lua_touserdata(L, lua_upvalueindex(1));
+}
+
+static int script_tell(lua_State *L) /* tell(message) */
+{
+    const char *why;
+    struct myco_buf *packed = myco__new_buf(L);
+    if (!myco__msgpack_pack(L, 1, packed, &why))
+        return luaL_error(
+            L, "cannot encode a message between the node and the workflow thread: %s", why);
+    struct myco_slice value = myco_buf_as_slice(packed);
+    myco__call_deliver(runner_of(L)->options.told, myco__push_packed, &value);
+    return 0;
+}
+
+static int script_finish(lua_State *L) /* finish() */
+{
+    struct myco__runner *runner = runner_of(L);
+    runner->finished = true;
+    uv_stop(&runner->loop);
+    return 0;
+}
+
+static int on_message(lua_State *L)
+{
+    lua_rawgeti(L, LUA_REGISTRYINDEX, runner_of(L)->handler);
+    lua_insert(L, 1);
+    lua_call(L, lua_gettop(L) - 1, 0);
+    return 0;
+}
+
+static void push_function(lua_State *L, struct myco__runner *runner, lua_CFunction function)
+{
+    lua_pushlightuserdata(L, runner);
+    lua_pushcclosure(L, function, 1);
+}
+
+static int work_prepare(lua_State *L)
+{
+    struct myco__runner *runner = lua_touserdata(L, 1);
+    lua_getglobal(L, "package");
+    lua_pushstring(L, runner->options.path);
+    lua_setfield(L, -2, "path");
+    lua_pushstring(L, runner->options.cpath);
+    lua_setfield(L, -2, "cpath");
+    push_function(L, runner, on_message);
+    runner->handle = myco__call_new(L, -1);
+    return 0;
+}
+
+static int work_load(lua_State *L)
+{
+    struct myco__runner *runner = lua_touserdata(L, 1);
+    lua_getglobal(L, "require");
+    lua_pushstring(L, runner->options.script);
+    lua_call(L, 1, 1);
+    myco__push_node(L, runner->options.node);
+    push_function(L, runner, script_tell);
+    push_function(L, runner, script_finish);
+    lua_call(L, 3, 1);
+    luaL_checktype(L, -1, LUA_TFUNCTION);
+    runner->handler = luaL_ref(L, LUA_REGISTRYINDEX);
+    return 0;
+}
+
+/* ── Its thread ── */
+
+static int open_state(struct myco__runner *runner, struct myco_err *err)
+{
+    int rc = uv_loop_init(&runner->loop);
+    if (rc)
+        return myco_err(
+            err, MYCO_EIO, "cannot create the event loop for workflows: %s", uv_strerror(rc));
+    rc = myco__state_open(&runner->state, &runner->loop, "", runner->options.log, err);
+    if (rc) {
+        uv_loop_close(&runner->loop);
+        return rc;
+    }
+    rc = myco__mailbox_open(&runner->state, err);
+    if (rc == 0) rc = myco__state_enter(&runner->state, work_prepare, runner, err);
+    if (rc) myco__state_end(&runner->state);
+    return rc;
+}
+
+static void report_start(struct myco__runner *runner, const struct myco_err *err)
+{
+    pthread_mutex_lock(&runner->mutex);
+    runner->err = *err;
+    runner->started = true;
+    pthread_cond_signal(&runner->changed);
+    pthread_mutex_unlock(&runner->mutex);
+}
+
+static void take_no_more(struct myco__runner *runner)
+{
+    pthread_mutex_lock(&runner->mutex);
+    struct myco__call *handle = runner->handle;
+    runner->handle = NULL;
+    pthread_mutex_unlock(&runner->mutex);
+    myco__call_drop(handle);
+}
+
+static void *run(void *data)
+{
+    struct myco__runner *runner = data;
+    struct myco_err err = {0};
+    myco_sigpipe_block();
+    int rc = open_state(runner, &err);
+    report_start(runner, &err);
+    if (rc) {
+        let_go(runner);
+        return NULL;
+    }
+    if (myco__state_enter(&runner->state, work_load, runner, NULL)) runner->finished = true;
+    while (!runner->finished) uv_run(&runner->loop, UV_RUN_DEFAULT);
+    take_no_more(runner);
+    myco__state_end(&runner->state);
+    myco__call_finish(runner->options.told, push_nothing, NULL);
+    let_go(runner);
+    return NULL;
+}
+
+int myco__runner_open(
+    const struct myco__runner_options *options, struct myco__runner **out, struct myco_err *err)
+{
+    struct myco__runner *runner = myco_alloc(sizeof *runner);
+    *runner = (struct myco__runner){.options = *options, .holds = 2};
+    runner->options.path = myco_strdup(options->path);
+    runner->options.cpath = myco_strdup(options->cpath);
+    runner->options.script = myco_strdup(options->script);
+    myco_keep(options->node);
+    pthread_mutex_init(&runner->mutex, NULL);
+    pthread_cond_init(&runner->changed, NULL);
+    int rc = pthread_create(&runner->thread, NULL, run, runner);
+    if (rc) {
+        runner->holds = 1;
+        myco_err_sys(err, rc, "cannot start the thread for workflows");
+    } else {
+        pthread_mutex_lock(&runner->mutex);
+        while (!runner->started) pthread_cond_wait(&runner->changed, &runner->mutex);
+        pthread_mutex_unlock(&runner->mutex);
+        rc = runner->err.code;
+        if (rc) *err = runner->err, pthread_join(runner->thread, NULL);
+    }
+    if (rc == 0) {
+        *out = runner;
+        return 0;
+    }
+    myco__call_drop(options->told);
+    let_go(runner);
+    return err->code;
+}
+
+void myco__runner_close(struct myco__runner *runner, bool ended)
+{
+    if (ended)
+        pthread_join(runner->thread, NULL);
+    else
+        pthread_detach(runner->thread);
+    let_go(runner);
+}

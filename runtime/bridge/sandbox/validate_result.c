@@ -1,0 +1,493 @@
+/* Checks of policies' answers, one function for each kind that is asked today (see
+ * consensus/state/policy.h). */
+#include "sandbox/validate_result.h"
+
+#include <lauxlib.h>
+#include <string.h>
+
+#include "base/cron.h"
+#include "consensus/state/state.h"
+#include "sandbox/msgpack.h"
+#include "sandbox/text.h"
+#include "stream/subjects.h"
+
+static lua_Integer world_integer(lua_State *L, int world, const char *field, lua_Integer fallback)
+{
+    lua_getfield(L, world, field);
+    int is_integer;
+    lua_Integer value = lua_tointegerx(L, -1, &is_integer);
+    if (!is_integer && (fallback < 0 || !lua_isnil(L, -1)))
+        luaL_error(L, "the policy's input field '%s' is not an integer", field);
+    lua_pop(L, 1);
+    return is_integer ? value : fallback;
+}
+
+/* Pushes the set of ids that the world's list holds, and returns how many there are. */
+static size_t push_ids(lua_State *L, int world, const char *field)
+{
+    lua_newtable(L);
+    if (lua_getfield(L, world, field) != LUA_TTABLE)
+        luaL_error(L, "the policy's input has no list '%s'", field);
+    size_t count = lua_rawlen(L, -1);
+    for (size_t i = 1; i <= count; i++) {
+        lua_geti(L, -1, (lua_Integer)i);
+        if (!lua_istable(L, -1) || lua_getfield(L, -1, "id") != LUA_TSTRING)
+            luaL_error(L, "an item of the input list '%s' has no id", field);
+        lua_pushboolean(L, 1);
+        lua_rawset(L, -5);
+        lua_pop(L, 1);
+    }
+    lua_pop(L, 1);
+    return count;
+}
+
+/* How many items the list at the top has: keys 1 … n and nothing else. */
+static size_t list_size(lua_State *L, const char *what)
+{
+    if (!lua_istable(L, -1)) luaL_error(L, "%s is a %s, not a list", what, luaL_typename(L, -1));
+    size_t count = lua_rawlen(L, -1), found = 0;
+    for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1)) found++;
+    if (found != count) luaL_error(L, "%s is not a list: it has gaps or non-integer keys", what);
+    return count;
+}
+
+/* The list at the top holds distinct ids of the set at `known`; each is added to the set at
+ * `seen`. */
+static void check_ids(lua_State *L, size_t count, int known, int seen, const char *what)
+{
+    for (size_t i = 1; i <= count; i++) {
+        if (lua_geti(L, -1, (lua_Integer)i) != LUA_TSTRING)
+            luaL_error(L, "%s contains a %s, not an id", what, luaL_typename(L, -1));
+        lua_pushvalue(L, -1);
+        if (lua_rawget(L, known) == LUA_TNIL)
+            luaL_error(
+                L, "%s names '%s', which is not in the policy's input", what, lua_tostring(L, -2));
+        lua_pop(L, 1);
+        lua_pushvalue(L, -1);
+        if (lua_rawget(L, seen) != LUA_TNIL)
+            luaL_error(L, "%s names '%s' twice", what, lua_tostring(L, -2));
+        lua_pop(L, 1);
+        lua_pushboolean(L, 1);
+        lua_rawset(L, seen);
+    }
+}
+
+static void check_placement(lua_State *L, int world, int answer)
+{
+    lua_Integer hyphae = world_integer(L, world, "hyphae", -1),
+                copies = world_integer(L, world, "copies", 1);
+    size_t members = push_ids(L, world, "members");
+    int known = lua_gettop(L);
+    lua_pushvalue(L, answer);
+    size_t count = list_size(L, "the result");
+    if ((lua_Integer)count != hyphae)
+        luaL_error(L, "the policy returned placements for %d hyphae instead of %d", (int)count,
+            (int)hyphae);
+    for (lua_Integer h = 1; h <= hyphae; h++) {
+        const char *what = lua_pushfstring(L, "hypha %d", (int)h);
+        lua_newtable(L);
+        int seen = lua_gettop(L);
+        lua_geti(L, answer, h);
+        size_t holders = list_size(L, what);
+        if (holders == 0 && members > 0) luaL_error(L, "%s is not assigned to any node", what);
+        if ((lua_Integer)holders > copies)
+            luaL_error(L, "%s is assigned to %d nodes, but the maximum is %d", what, (int)holders,
+                (int)copies);
+        check_ids(L, holders, known, seen, what);
+        lua_settop(L, known + 1);
+    }
+}
+
+static void check_election(lua_State *L, int world, int answer)
+{
+    size_t candidates = push_ids(L, world, "candidates");
+    if (lua_isnil(L, answer) && candidates == 0) return;
+    if (lua_type(L, answer) != LUA_TSTRING)
+        luaL_error(
+            L, "the policy returned a %s, not the id of a candidate", luaL_typename(L, answer));
+    lua_pushvalue(L, answer);
+    if (lua_rawget(L, -2) == LUA_TNIL)
+        luaL_error(
+            L, "the policy returned '%s', which is not a candidate", lua_tostring(L, answer));
+}
+
+static void check_voter_list(lua_State *L, int answer, const char *field, int known, int seen,
+    size_t least, lua_Integer most)
+{
+    lua_settop(L, seen);
+    lua_getfield(L, answer, field);
+    size_t count = list_size(L, field);
+    if (count < least) luaL_error(L, "%s is empty", field);
+    if ((lua_Integer)count > most)
+        luaL_error(L, "%s has %d ids, but the maximum is %d", field, (int)count, (int)most);
+    check_ids(L, count, known, seen, field);
+}
+
+static void check_range(
+    lua_State *L, int answer, const char *field, lua_Integer low, lua_Integer high)
+{
+    lua_getfield(L, answer, field);
+    if (!lua_isinteger(L, -1))
+        luaL_error(L, "%s is a %s, not an integer", field, luaL_typename(L, -1));
+    lua_Integer value = lua_tointeger(L, -1);
+    if (value < low || value > high)
+        luaL_error(L, "%s is %I, but must be from %I to %I", field, value, low, high);
+    lua_pop(L, 1);
+}
+
+static void check_voters(lua_State *L, int world, int answer)
+{
+    lua_Integer voters_max = world_integer(L, world, "voters_max", 5),
+                standbys_max = world_integer(L, world, "standbys_max", 2);
+    size_t members = push_ids(L, world, "members");
+    int known = lua_gettop(L);
+    lua_newtable(L); /* one set for both: nobody is voter and stand-by */
+    if (!lua_istable(L, answer))
+        luaL_error(L, "the result is a %s, not {voters, standbys}", luaL_typename(L, answer));
+    check_voter_list(L, answer, "voters", known, known + 1, members > 0, voters_max);
+    check_voter_list(L, answer, "standbys", known, known + 1, 0, standbys_max);
+    lua_getfield(L, answer, "dead_voter_ms");
+    bool given = !lua_isnil(L, -1);
+    lua_pop(L, 1);
+    if (given) check_range(L, answer, "dead_voter_ms", 1000, 60 * 60 * 1000);
+}
+
+#define DAY_MS (24 * 60 * 60 * 1000LL)
+
+static bool check_optional(
+    lua_State *L, int answer, const char *field, lua_Integer low, lua_Integer high)
+{
+    lua_getfield(L, answer, field);
+    bool given = !lua_isnil(L, -1);
+    lua_pop(L, 1);
+    if (given) check_range(L, answer, field, low, high);
+    return given;
+}
+
+/* What makes an upload due besides the clock. */
+static bool check_persistence_also(lua_State *L, int answer)
+{
+    bool bytes = check_optional(L, answer, "bytes", 1, 1LL << 40);
+    bool writes = check_optional(L, answer, "writes", 1, 1LL << 40);
+    lua_getfield(L, answer, "cron");
+    bool cron = !lua_isnil(L, -1);
+    struct myco_cron parsed;
+    struct myco_err err = {0};
+    if (cron && lua_type(L, -1) != LUA_TSTRING)
+        luaL_error(L, "cron is a %s, not a string", luaL_typename(L, -1));
+    if (cron && myco_cron_parse(&parsed, myco__text(L, -1), &err)) luaL_error(L, "%s", err.message);
+    lua_pop(L, 1);
+    return bytes || writes || cron;
+}
+
+#define THINNING_STEPS_MAX 8
+
+static void check_thinning(lua_State *L, int answer)
+{
+    lua_Integer after_ms = -1;
+    if (lua_getfield(L, answer, "thin") == LUA_TNIL) return;
+    size_t count = list_size(L, "thin");
+    if (count > THINNING_STEPS_MAX)
+        luaL_error(L, "'thin' has %d steps, but the maximum is %d", (int)count, THINNING_STEPS_MAX);
+    for (size_t i = 1; i <= count; i++) {
+        if (lua_geti(L, -1, (lua_Integer)i) != LUA_TTABLE)
+            luaL_error(L, "step %d of 'thin' is not {after_ms, every_ms}", (int)i);
+        check_range(L, lua_gettop(L), "after_ms", 0, 3650 * DAY_MS);
+        check_range(L, lua_gettop(L), "every_ms", 1000, 3650 * DAY_MS);
+        lua_getfield(L, -1, "after_ms");
+        if (lua_tointeger(L, -1) <= after_ms)
+            luaL_error(L, "the steps of 'thin' are not in ascending order of after_ms");
+        after_ms = lua_tointeger(L, -1);
+        lua_pop(L, 2);
+    }
+}
+
+static void check_persistence(lua_State *L, int world, int answer)
+{
+    (void)world;
+    if (!lua_istable(L, answer))
+        luaL_error(L, "the result is a %s, not a table", luaL_typename(L, answer));
+    bool other = check_persistence_also(L, answer);
+    lua_getfield(L, answer, "every_ms");
+    bool every = !other || !lua_isnil(L, -1);
+    lua_pop(L, 1);
+    if (every) check_range(L, answer, "every_ms", 100, DAY_MS);
+    check_range(L, answer, "snapshot_segments", 1, 1000000);
+    check_range(L, answer, "retain_ms", 0, 3650 * DAY_MS);
+    check_thinning(L, answer);
+}
+
+/* The list `field` of the answer names a member by its number for each member; where it may, by 0
+ * none. */
+static void check_numbers(
+    lua_State *L, int answer, const char *field, lua_Integer members, lua_Integer least)
+{
+    lua_getfield(L, answer, field);
+    if ((lua_Integer)list_size(L, field) != members)
+        luaL_error(
+            L, "%s has %d items for %d members", field, (int)lua_rawlen(L, -1), (int)members);
+    for (lua_Integer i = 1; i <= members; i++) {
+        int is_integer;
+        lua_geti(L, -1, i);
+        lua_Integer number = lua_tointegerx(L, -1, &is_integer);
+        if (!is_integer || number < least || number > members)
+            luaL_error(L, "%s: item %d is not a valid member number", field, (int)i);
+        lua_pop(L, 1);
+    }
+}
+
+/* Every hub is its own hub, and who stands by is not the hub itself. */
+static void check_stars(lua_State *L, int answer, lua_Integer members)
+{
+    lua_getfield(L, answer, "hubs");
+    lua_getfield(L, answer, "standbys");
+    for (lua_Integer i = 1; i <= members; i++) {
+        lua_geti(L, -2, i);
+        lua_Integer hub = lua_tointeger(L, -1);
+        lua_geti(L, -3, hub);
+        lua_geti(L, -3, i);
+        if (lua_tointeger(L, -2) != hub)
+            luaL_error(L,
+                "member %d cannot be the hub of member %d, because it connects through another hub "
+                "itself",
+                (int)hub, (int)i);
+        if (lua_tointeger(L, -1) == hub)
+            luaL_error(
+                L, "member %d is both the hub and the standby hub of member %d", (int)hub, (int)i);
+        lua_pop(L, 3);
+    }
+}
+
+static void check_topology(lua_State *L, int world, int answer)
+{
+    lua_Integer members = (lua_Integer)push_ids(L, world, "members");
+    if (!lua_istable(L, answer))
+        luaL_error(L, "the result is a %s, not {hubs, standbys} or {mesh = true}",
+            luaL_typename(L, answer));
+    lua_getfield(L, answer, "mesh");
+    if (lua_toboolean(L, -1)) return;
+    check_numbers(L, answer, "hubs", members, 1);
+    check_numbers(L, answer, "standbys", members, 0);
+    check_stars(L, answer, members);
+}
+
+static void check_balance(lua_State *L, int world, int answer)
+{
+    if (!lua_istable(L, answer))
+        luaL_error(L, "the result is a %s, not a table", luaL_typename(L, answer));
+    check_range(L, answer, "at_once", 1, 1000);
+    check_range(L, answer, "bytes_per_s", 64 * 1024, 1LL << 40);
+    check_optional(L, answer, "share", 1, 100);
+    if (lua_getfield(L, answer, "order") == LUA_TNIL) return;
+    size_t count = list_size(L, "order");
+    lua_getfield(L, world, "septa");
+    if (count > lua_rawlen(L, -1))
+        luaL_error(L, "the policy's 'order' lists more septa than the cluster has");
+    for (size_t i = 1; i <= count; i++)
+        if (lua_geti(L, -2, (lua_Integer)i) != LUA_TSTRING)
+            luaL_error(L, "'order' contains a %s, not the name of a septum", luaL_typename(L, -1));
+        else
+            lua_pop(L, 1);
+}
+
+static void check_eviction(lua_State *L, int world, int answer)
+{
+    static const char *const algorithms[] = {"lfu", "lru", "none"};
+    (void)world;
+    if (!lua_istable(L, answer))
+        luaL_error(L, "the result is a %s, not a table", luaL_typename(L, answer));
+    bool known = false;
+    lua_getfield(L, answer, "algorithm");
+    for (int i = 0; i < 3 && lua_type(L, -1) == LUA_TSTRING; i++)
+        known = known || strcmp(myco__text(L, -1), algorithms[i]) == 0;
+    if (!known) luaL_error(L, "algorithm must be lfu, lru or none");
+    lua_pop(L, 1);
+    check_optional(L, answer, "samples", 1, 64);
+    check_optional(L, answer, "decay_s", 0, 24 * 60 * 60);
+}
+
+/* What can't be written as a document is refused where it is. */
+static void check_processor(lua_State *L, int world, int answer)
+{
+    (void)L, (void)world, (void)answer;
+}
+
+static void check_slow_subscriber(lua_State *L, int world, int answer)
+{
+    static const char *const words[] = {"block", "drop_oldest", "drop_newest", "disconnect", NULL};
+    (void)world;
+    if (lua_type(L, answer) != LUA_TSTRING)
+        luaL_error(L, "the result is a %s, not a string", luaL_typename(L, answer));
+    for (int i = 0; words[i]; i++)
+        if (strcmp(words[i], myco__text(L, answer)) == 0) return;
+    luaL_error(L, "the result '%s' is not one of block, drop_oldest, drop_newest, disconnect",
+        lua_tostring(L, answer));
+}
+
+/* The text `field` of the table at the top; a missing one is "" where it may. */
+static const char *text_field(lua_State *L, const char *field, bool may_miss)
+{
+    int type = lua_getfield(L, -1, field);
+    if (type != LUA_TSTRING && !(may_miss && type == LUA_TNIL))
+        luaL_error(L, "%s is a %s, not a string", field, luaL_typename(L, -1));
+    const char *text = type == LUA_TNIL ? "" : myco__text(L, -1);
+    lua_pop(L, 1); /* the table still has it */
+    return text;
+}
+
+/* A stream as myco_stream() and myco_stream_subjects_async() take it. */
+static void check_topic(lua_State *L, int number)
+{
+    struct myco_septum_options options;
+    struct myco_slice pattern;
+    struct myco_err err = {0};
+    if (!lua_istable(L, -1))
+        luaL_error(L, "stream %d is a %s, not a table", number, luaL_typename(L, -1));
+    const char *name = text_field(L, "name", false), *subjects = text_field(L, "subjects", true);
+    lua_pushfstring(L, "kind=durable stream=yes %s", text_field(L, "options", true));
+    if (!myco__state_name_ok(name))
+        luaL_error(L, "stream %d: the name must be 1 to 63 printable characters", number);
+    if (myco_septum_options_parse(&options, lua_tostring(L, -1), &err))
+        luaL_error(L, "stream '%s': %s", name, err.message);
+    if (strlen(subjects) > MYCO_SUBJECTS_MAX)
+        luaL_error(L, "stream '%s': the list of subjects is longer than %d bytes", name,
+            MYCO_SUBJECTS_MAX);
+    for (const char *at = subjects; myco_subjects_next(&at, &pattern);)
+        if (myco_subject_check(pattern, true, &err))
+            luaL_error(L, "stream '%s': %s", name, err.message);
+    lua_pop(L, 1);
+}
+
+#define TOPICS_MAX 256
+
+static void check_topics(lua_State *L, int world, int answer)
+{
+    (void)world;
+    if (!lua_istable(L, answer))
+        luaL_error(L, "the result is a %s, not {streams = {…}}", luaL_typename(L, answer));
+    lua_getfield(L, answer, "streams");
+    size_t count = list_size(L, "streams");
+    if (count > TOPICS_MAX) luaL_error(L, "the result has more than %d streams", TOPICS_MAX);
+    for (size_t i = 1; i <= count; i++) {
+        lua_geti(L, -1, (lua_Integer)i);
+        check_topic(L, (int)i);
+        lua_pop(L, 1);
+    }
+}
+
+/* Weights of members, by id. */
+static void check_queue(lua_State *L, int world, int answer)
+{
+    push_ids(L, world, "members");
+    if (!lua_istable(L, answer))
+        luaL_error(
+            L, "the result is a %s, not a table of weights by member id", luaL_typename(L, answer));
+    for (lua_pushnil(L); lua_next(L, answer); lua_pop(L, 1)) {
+        int is_integer;
+        lua_Integer weight = lua_tointegerx(L, -1, &is_integer);
+        if (lua_type(L, -2) != LUA_TSTRING)
+            luaL_error(L, "the keys of the result must be member ids");
+        if (!is_integer || weight < 0 || weight > 1000)
+            luaL_error(
+                L, "the weight of '%s' must be an integer from 0 to 1000", lua_tostring(L, -2));
+        lua_pushvalue(L, -2);
+        if (lua_rawget(L, -4) == LUA_TNIL)
+            luaL_error(L, "the result names '%s', which is not a member", lua_tostring(L, -3));
+        lua_pop(L, 1);
+    }
+}
+
+#define RIGHTS_MAX 1024
+
+/* A list of rights, SYSTEM:METHOD:NAME: what they mean says lua/mycorrizal/access.lua. */
+static void check_authz(lua_State *L, int world, int answer)
+{
+    (void)world;
+    lua_pushvalue(L, answer);
+    size_t count = list_size(L, "the result");
+    if (count > RIGHTS_MAX) luaL_error(L, "the result has more than %d permissions", RIGHTS_MAX);
+    for (size_t i = 1; i <= count; i++) {
+        lua_geti(L, -1, (lua_Integer)i);
+        const char *right = lua_type(L, -1) == LUA_TSTRING ? myco__text(L, -1) : "";
+        const char *method = strchr(right, ':'), *name = method ? strchr(method + 1, ':') : NULL;
+        if (!name || name[1] == '\0')
+            luaL_error(
+                L, "permission %d is not SYSTEM:METHOD:NAME, such as mycel:read:carts", (int)i);
+        lua_pop(L, 1);
+    }
+}
+
+/* The id of a daemon, or nobody. */
+static void check_assignment(lua_State *L, int world, int answer)
+{
+    push_ids(L, world, "daemons");
+    if (lua_isnil(L, answer)) return;
+    if (lua_type(L, answer) != LUA_TSTRING)
+        luaL_error(L, "the result is a %s, not the id of a daemon", luaL_typename(L, answer));
+    lua_pushvalue(L, answer);
+    if (lua_rawget(L, -2) == LUA_TNIL)
+        luaL_error(L, "the result names '%s', which is not in the policy's input",
+            lua_tostring(L, answer));
+}
+
+static void check_rollout(lua_State *L, int world, int answer)
+{
+    (void)world;
+    if (!lua_istable(L, answer))
+        luaL_error(L, "the result is a %s, not {next = \"wait\"}", luaL_typename(L, answer));
+    lua_pushvalue(L, answer);
+    const char *next = text_field(L, "next", false);
+    const char *reason = text_field(L, "reason", true);
+    if (strcmp(next, "wait") != 0 && strcmp(next, "on") != 0 && strcmp(next, "back") != 0)
+        luaL_error(L, "'next' must be 'wait', 'on' or 'back'");
+    if (strcmp(next, "back") == 0 && !*reason) luaL_error(L, "next = \"back\" requires a reason");
+}
+
+static void check_sharding(lua_State *L, int world, int answer)
+{
+    struct myco_buf result = {0}, table = {0};
+    struct myco_err err = {0};
+    const char *why;
+    lua_Integer shards = world_integer(L, world, "hyphae", -1);
+    if (shards < 1 || shards > MYCO_HYPHAE_MAX)
+        luaL_error(L, "the input field 'hyphae' must be from 1 to %d", MYCO_HYPHAE_MAX);
+    int rc = myco__msgpack_pack(L, answer, &result, &why)
+                 ? myco_sharding_compile(myco_buf_as_slice(&result), (uint32_t)shards, &table, &err)
+                 : myco_err(&err, MYCO_EPOLICY, "the result cannot be encoded: %s", why);
+    myco_buf_free(&result);
+    myco_buf_free(&table);
+    if (rc) luaL_error(L, "%s", err.message);
+}
+
+typedef void (*check_cb)(lua_State *L, int world, int answer);
+
+static const check_cb checks[MYCO_POLICY_KIND_COUNT] = {
+    [MYCO_POLICY_PLACEMENT] = check_placement,
+    [MYCO_POLICY_ELECTION] = check_election,
+    [MYCO_POLICY_VOTERS] = check_voters,
+    [MYCO_POLICY_PERSISTENCE] = check_persistence,
+    [MYCO_POLICY_TOPOLOGY] = check_topology,
+    [MYCO_POLICY_BALANCE] = check_balance,
+    [MYCO_POLICY_SLOW_SUBSCRIBER] = check_slow_subscriber,
+    [MYCO_POLICY_EVICTION] = check_eviction,
+    [MYCO_POLICY_TOPICS] = check_topics,
+    [MYCO_POLICY_QUEUE] = check_queue,
+    [MYCO_POLICY_AUTHZ] = check_authz,
+    [MYCO_POLICY_PROCESSOR] = check_processor,
+    [MYCO_POLICY_ASSIGNMENT] = check_assignment,
+    [MYCO_POLICY_ROLLOUT] = check_rollout,
+    [MYCO_POLICY_SHARDING] = check_sharding,
+};
+
+bool myco__answer_known(int kind)
+{
+    return kind >= 0 && kind < MYCO_POLICY_KIND_COUNT && checks[kind];
+}
+
+void myco__answer_check(lua_State *L, int kind, int world, int answer)
+{
+    int top = lua_gettop(L);
+    luaL_checkstack(L, 20, "answer");
+    checks[kind](L, lua_absindex(L, world), lua_absindex(L, answer));
+    lua_settop(L, top);
+}

@@ -1,0 +1,70 @@
+#include "cli/daemon_install.h"
+
+#include "cli/lua_commands.h"
+
+struct install_options {
+    char *control, *token, *control_ca, *name, *user;
+    bool print;
+};
+
+#define AT(field) MYCO_OPTION_AT(struct install_options, field)
+
+static int run(const struct myco_command *command, int argc, char **argv, struct myco_err *err)
+{
+    struct install_options options = {0};
+    struct myco_option_set given = {{0}};
+    struct myco_program_call call = {
+        .script = "daemon/cli/install_service.lua", .options = &options, .given = &given};
+    int rc = myco_command_read(command, &options, argc, argv, &given, err);
+    if (rc == 0) rc = myco_program_call(command, &call, err);
+    myco_options_release(command->options, &options);
+    return rc;
+}
+
+static const struct myco_option install_options[] = {
+    {"control", MYCO_OPTION_LIST, AT(control), .hint = "URL,…",
+        .doc = "URL of the control plane, https://HOST[:PORT]: one or more nodes that run the "
+               "control module",
+        .needed = true},
+    {"token", MYCO_OPTION_TEXT, AT(token), .hint = "TOKEN",
+        .doc = "token from `pulse daemon invite`; - reads it from standard input", .needed = true},
+    {"control_ca", MYCO_OPTION_TEXT, AT(control_ca), .hint = "FILE",
+        .doc = "CA certificates with which to verify the control plane",
+        .shown = "the system's CA certificates"},
+    {"name", MYCO_OPTION_TEXT, AT(name), .hint = "NAME",
+        .doc = "name of this daemon, unique within the control plane", .shown = "the host name"},
+    {"user", MYCO_OPTION_TEXT, AT(user), .hint = "USER",
+        .doc = "system user that runs the daemon; created if it does not exist",
+        .shown = "mycorrizal, or the current user if you are not root"},
+    {"print", MYCO_OPTION_BOOL, AT(print), .doc = "print the files instead of installing them"},
+    {0}};
+
+static int install_command(int argc, char **argv, struct myco_err *err)
+{
+    return run(&myco_daemon_install_command, argc, argv, err);
+}
+
+const struct myco_command myco_daemon_install_command = {.name = "daemon install",
+    .usage = "--control URL --token TOKEN [OPTION…]",
+    .summary = "install a daemon as a systemd service",
+    .doc = "Writes a configuration file and a systemd unit for a daemon, starts the service, and "
+           "enables it at boot. Workflows can access the connections that the configuration file "
+           "declares.",
+    .options = install_options,
+    .run = install_command};
+
+static const struct myco_option no_options[] = {{0}};
+
+static int uninstall_command(int argc, char **argv, struct myco_err *err)
+{
+    return run(&myco_daemon_uninstall_command, argc, argv, err);
+}
+
+const struct myco_command myco_daemon_uninstall_command = {.name = "daemon uninstall",
+    .usage = "",
+    .summary = "remove the daemon's service, and list leftover data",
+    .doc = "Stops the service that `daemon install` created and removes its systemd unit. Lists "
+           "what remains on this machine and elsewhere, such as data and replication slots, and "
+           "how to remove it.",
+    .options = no_options,
+    .run = uninstall_command};

@@ -1,0 +1,38 @@
+#include "cli/lua_commands.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "bridge/bridge.h"
+#include "sandbox/lua_path.h"
+
+#define WORDS_MAX 32
+
+static char *option_word(const struct myco_option *option, const void *options)
+{
+    struct myco_buf text = {0};
+    myco_buf_printf(&text, "%s=", option->name);
+    myco_option_text(option, options, &text);
+    myco_buf_u8(&text, '\0');
+    return (char *)text.data;
+}
+
+int myco_program_call(
+    const struct myco_command *command, const struct myco_program_call *call, struct myco_err *err)
+{
+    char lua_path[MYCO_LUA_PATH_MAX], script[MYCO_LUA_PATH_MAX + 64];
+    char *words[WORDS_MAX];
+    int count = 0;
+    if (myco_lua_path(NULL, lua_path, err) < 0) return myco_complain(err);
+    snprintf(script, sizeof script, "%s/mycorrizal/%s", lua_path, call->script);
+    words[count++] = myco_strdup(strrchr(command->name, ' ') + 1);
+    if (call->argument) words[count++] = myco_strdup(call->argument);
+    for (size_t i = 0; command->options[i].name; i++)
+        if (myco_option_in(call->given, i))
+            words[count++] = option_word(&command->options[i], call->options);
+    if (call->more) words[count++] = myco_strdup(call->more);
+    int status = myco_bridge_main(lua_path, script, count, words);
+    while (count > 0) myco_free(words[--count]);
+    return status;
+}

@@ -1,0 +1,43 @@
+/* One datagram for each state, to a Unix socket with a path, or with an abstract name ("@…"). */
+#include "cli/systemd_notify.h"
+
+#include <errno.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include "base/os.h"
+
+static int send_to(const char *path, const char *state)
+{
+    struct sockaddr_un address = {.sun_family = AF_UNIX};
+    size_t size = strlen(path);
+    if (size == 0 || size >= sizeof address.sun_path) return ENAMETOOLONG;
+    memcpy(address.sun_path, path, size);
+    if (path[0] == '@') address.sun_path[0] = '\0';
+    int fd = myco_os_socket(AF_UNIX, SOCK_DGRAM);
+    if (fd < 0) return errno;
+    struct iovec text = {(void *)(uintptr_t)state, strlen(state)};
+    struct msghdr message = {.msg_name = &address,
+        .msg_namelen = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + size),
+        .msg_iov = &text,
+        .msg_iovlen = 1};
+    ssize_t sent = myco_os_send(fd, &message);
+    int error = sent < 0 ? errno : 0;
+    close(fd);
+    return error;
+}
+
+void myco_notify(const char *state)
+{
+    const char *path = getenv("NOTIFY_SOCKET");
+    int error = path ? send_to(path, state) : 0;
+    if (error)
+        fprintf(stderr, "mycorrizal: cannot notify systemd at NOTIFY_SOCKET=%s: %s\n", path,
+            strerror(error));
+}

@@ -1,0 +1,176 @@
+/* What the consensus leader does for the cluster: names itself leader of `nodosum`, grants
+ * elections, replaces primaries of the dead, places hyphae, chooses voters. It looks at the
+ * replicated state and at who is alive, asks the policies, and proposes commands; it acts only
+ * while established (its term's barrier is committed), and only when its former proposals are
+ * applied. Everything it proposes is a compare-and-set, so that a second council can do no harm. */
+#ifndef MYCO_CONSENSUS_COUNCIL_COUNCIL_H
+#define MYCO_CONSENSUS_COUNCIL_COUNCIL_H
+
+#include "consensus/leader/lease.h"
+#include "consensus/raft/log.h"
+#include "consensus/state/state.h"
+#include "gossip/swim.h"
+
+struct myco_council;
+struct msgpack_unpacked;
+struct myco_council_options {
+    struct myco_env *env;
+    struct myco_rlog *log;
+    struct myco_state *state;
+    struct myco_swim *swim;
+    struct myco_lease *lease;
+    struct myco_policy_port policy;
+    uint64_t self, generation;
+    const bool *slow;             /* is our own loop late; NULL: never. Of others gossip says so */
+    const uint32_t *lease_rtt_ms; /* the longest round trip that a renewal takes; NULL: 0 */
+    unsigned unresponsive_ms; /* a live node that renews no lease for so long loses what it holds;
+                                 0: 3,000 */
+    unsigned forget_ms;       /* a server that is dead for so long leaves the group; 0: 30,000 */
+    unsigned dead_voter_ms;   /* a voter already so soon, when a stand-by can take its place or
+                                 their number is even; the policy's answer goes before it;
+                                 0: 5,000 */
+    unsigned opening_ms;      /* what this node took to load what it holds: others may, too */
+    unsigned calm_ms;         /* a voter that lives gives its vote up when the same others have been
+                                 wanted for so long; 0: 5,000 */
+    /* What a peer announced in the handshake, in that generation; 0: not known. NULL: never. */
+    uint64_t (*peer_features)(uint64_t node, uint64_t generation, void *data);
+    void *data;
+};
+
+struct myco_council *myco_council_new(const struct myco_council_options *options);
+void myco_council_free(struct myco_council *council);
+void myco_council_poke(struct myco_council *council); /* something changed: look soon */
+void myco_council_applied(struct myco_council *council, const struct myco_command_head *head);
+
+/* As leader: may this command be logged now, beyond what the state says? 0; EBUSY; EUNAVAILABLE:
+ * ask again. */
+int myco_council_admits(
+    const struct myco_council *council, struct myco_slice command, struct myco_err *err);
+
+/* As leader: logs LEAVE in the place of a dead member, whose lease is over: a command that all
+ * versions know. It may join again. ENOTLEADER, EBUSY (it is alive, or its lease is not over), or
+ * what the log says; 0: on its way. */
+int myco_council_leave_for(struct myco_council *council, uint64_t id, struct myco_err *err);
+
+/* leader/transient_members.c, on any node: whether a member comes and goes, and so is given no vote. Asked
+ * of many, it is told whether enough stay. */
+bool myco_council_enough_stay(const struct myco_council *council);
+bool myco_council_visits(const struct myco_council *council, uint64_t id, bool enough_stay);
+
+/* For the files of the council. */
+struct myco_council_member {
+    const struct myco_member_record *record;
+    bool present; /* registered, alive or suspect, and of the registered generation */
+    bool visits;  /* leader/transient_members.c */
+    bool stores;  /* Shards may be placed on it: it is present, and not draining. */
+};
+/* Who holds something is to renew its lease from then on. */
+struct myco_council_holder {
+    uint64_t since_ns;   /* 0: holds nothing */
+    uint64_t shunned_ns; /* was silent: until then others are preferred */
+    bool now;
+};
+/* What a node, in one generation, holds. */
+struct myco_council_held {
+    uint64_t node, generation;
+    uint32_t elections, locks;
+    bool gone; /* as of this round */
+};
+/* Who shall vote, and then who shall stand by: what the group is to become. */
+struct myco_council_group {
+    struct myco_log_server servers[MYCO_RLOG_SERVERS_MAX];
+    size_t count, voters;
+    uint64_t dead_voter_ms; /* as the policy says; 0: it does not */
+    uint64_t asked_hash;    /* of what the policy was asked about; 0: it is to be asked anew */
+    uint64_t again_ms;      /* when it is asked anew in any case; 0: never */
+    uint64_t since_ms;      /* the same are to vote since then */
+};
+/* Facts about all shards, cached between changes (shard_summary.c). */
+struct myco_council_summary {
+    bool valid;
+    bool unplaced;             /* A shard lacks targets or a primary. */
+    bool surplus;              /* A shard has a replica on a node that is not a target. */
+    uint64_t options_hash;     /* Changes when a septum is altered. */
+    struct myco_map primaries; /* One struct myco_holder per node that is a primary. */
+};
+struct myco_council {
+    struct myco_council_options options;
+    struct myco_timer timer, over; /* over: the lease of one that died ends */
+    unsigned calm_rounds;          /* since something changed */
+    uint64_t term, outstanding, outstanding_ns;
+    uint64_t placed_hash, septa_placed; /* of what the placement policy was last asked about */
+    uint64_t reign_began_ms;
+    uint64_t lease_needed_ms;   /* when the adaptive lease last matched the network */
+    uint64_t lease_proposed_ms; /* 0: no change of the lease is in flight */
+    struct myco_council_summary summary;
+    uint64_t shard_scans; /* Passes over all shards since the node started. */
+    struct myco_map held; /* (node, generation) → struct myco_council_held */
+    uint64_t seen_elections, seen_locks, elections_view;
+    uint32_t free_elections;
+    uint64_t judged_changes;
+    uint32_t pass_at;           /* live holders up to here were judged since something changed */
+    bool settled;               /* nothing is to be done until something changes */
+    struct myco_buf granted;    /* in this round: the node of each grant, u64 */
+    struct myco_map dead_since; /* raft id → uint64_t * ms */
+    struct myco_map
+        successors; /* Dead member → the new member that took its place (dead_members.c). */
+    struct myco_map holders;             /* node → struct myco_council_holder */
+    struct myco_council_member *members; /* registered and not left, sorted by id */
+    size_t member_count;
+    uint64_t members_hash; /* of those that are there, and their labels */
+    bool deserted;         /* only visitors are there: no vote changes hands */
+    struct myco_council_group wanted;
+    uint64_t voters_hash, voters_ns; /* who votes; when this reign saw that change, or 0 */
+};
+bool myco__council_present(const struct myco_council *council, uint64_t id);
+/* The reign is so young that members of a cluster that is being born may be about to join. */
+bool myco__council_gathers(const struct myco_council *council);
+/* What it holds may be taken. */
+bool myco__council_gone(const struct myco_council *council, uint64_t id, uint64_t generation);
+/* And nobody doubts it. */
+bool myco__council_lives(const struct myco_council *council, uint64_t id);
+bool myco__council_replaced(const struct myco_council *council, uint64_t id);
+bool myco__council_slow(const struct myco_council *council, uint64_t id); /* its loop is late */
+/* Others are preferred: it is slow, or was given something and stayed silent. */
+bool myco__council_shunned(const struct myco_council *council, uint64_t id);
+void myco__council_shun(struct myco_council *council, uint64_t id);
+/* leader/shard_summary.c */
+void myco__council_summarize(struct myco_council *council);
+void myco__council_summary_applied(struct myco_council *council, uint8_t kind);
+void myco__council_summary_free(struct myco_council *council);
+/* leader/lease_adaptation.c: proposes a lease that fits the network. */
+void myco__council_adapt_lease(struct myco_council *council);
+/* leader/holder_index.c */
+bool myco__council_book(struct myco_council *council);
+void myco__council_book_free(struct myco_council *council);
+bool myco__council_book_gone(struct myco_council *council);
+bool myco__council_holder_gone(
+    const struct myco_council *council, const struct myco_election_record *election);
+uint32_t myco__council_leads(const struct myco_council *council, uint64_t id);
+bool myco__council_locks(struct myco_council *council);
+/* leader/voter_selection.c: asks who shall vote, if anything changed. */
+void myco__council_voters(
+    struct myco_council *council, const struct myco_log_server *servers, size_t count);
+enum myco_role myco__role_in(const struct myco_log_server *servers, size_t count, uint64_t id);
+bool myco__council_tails(const struct myco_council *council); /* who is not in the group can */
+unsigned myco__council_standbys_max(const struct myco_council *council);
+/* leader/transient_members.c: in this round */
+void myco__council_visitors(struct myco_council *council);
+/* leader/dead_members.c */
+void myco__council_exclude_draining(struct myco_council *council); /* in this round */
+void myco__council_joined(struct myco_council *council, const struct myco_command_head *join);
+void myco__council_successors_free(struct myco_council *council);
+/* Takes. */
+void myco__council_propose(struct myco_council *council, uint8_t kind, struct myco_buf *body);
+/* Asks a policy; false: it gave no answer, and that was said. */
+bool myco__council_ask(struct myco_council *council, int kind, struct myco_buf *world,
+    struct msgpack_unpacked *doc, struct myco_buf *answer);
+/* Each returns whether it proposed something. */
+bool myco__council_elect(struct myco_council *council);
+bool myco__council_sets(struct myco_council *council);
+bool myco__council_place(struct myco_council *council);
+bool myco__council_group(struct myco_council *council);
+bool myco__council_features(struct myco_council *council);
+bool myco__council_bury(struct myco_council *council);
+
+#endif

@@ -1,0 +1,300 @@
+/* Node leases: the holder's renewals and the voters' answers. (The leader's side: lease_grants.c.) */
+#include "consensus/leader/lease_internal.h"
+
+#include "base/mem.h"
+#include "env/quick_clock.h"
+
+#define PAUSE_NS   10000000
+#define GRACE_NS   2000000
+#define RENEW_PART 4 /* of the lease: so old is a renewal when the next one is due; */
+#define VOTER_PART 8 /* … of a voter, whose renewals go with its answers to heartbeats */
+
+static void tick(void *data);
+
+struct myco_lease *myco_lease_new(
+    struct myco_env *env, uint64_t self, const struct myco_lease_events *events)
+{
+    struct myco_lease *lease = myco_alloc(sizeof *lease);
+    lease->env = env;
+    lease->self = self;
+    lease->events = *events;
+    lease->started_ns = lease->other_ns = lease->answered_ns = myco_now_ns(env);
+    lease->serial =
+        myco_random_u64(env) >> 1; /* a grant may be for a renewal from before a restart */
+    myco_timer_init(&lease->timer, env, tick, lease);
+    myco_timer_init(&lease->end, env, tick, lease);
+    myco__grants_init(lease);
+    return lease;
+}
+
+void myco_lease_free(struct myco_lease *lease)
+{
+    if (!lease) return;
+    myco_timer_stop(&lease->timer);
+    myco_timer_stop(&lease->end);
+    myco__grants_free(lease);
+    myco_free(lease);
+}
+
+static void send_buf(struct myco_lease *lease, uint64_t to, struct myco_buf *out)
+{
+    if (to == lease->self) {
+        myco_lease_receive(lease, to, myco_buf_as_slice(out));
+        myco_buf_free(out);
+    } else {
+        lease->events.send(to, out, lease->events.data);
+    }
+}
+
+static void write_words(struct myco_buf *out, uint8_t what, uint64_t a, uint64_t b, uint64_t c)
+{
+    myco_buf_u8(out, what);
+    myco_buf_u64(out, a);
+    myco_buf_u64(out, b);
+    myco_buf_u64(out, c);
+}
+
+void myco__lease_send(
+    struct myco_lease *lease, uint64_t to, uint8_t what, uint64_t a, uint64_t b, uint64_t c)
+{
+    struct myco_buf out = {0};
+    write_words(&out, what, a, b, c);
+    send_buf(lease, to, &out);
+}
+
+/* ── voter ── */
+
+/* Who led before had its own lease from its own rounds, or one that a leader before it granted. */
+static void begin_term(struct myco_lease *lease, uint64_t term, uint64_t leader)
+{
+    lease->former = lease->asker;
+    lease->former_ns = lease->own_ns > lease->other_ns ? lease->own_ns : lease->other_ns;
+    lease->other_ns = lease->answered_ns;
+    lease->answered_term = term;
+    lease->asker = leader;
+    lease->own_ns = 0;
+}
+
+static void answer_round(
+    struct myco_lease *lease, uint64_t from, uint64_t term, uint64_t round, uint64_t own_ms)
+{
+    if (!lease->log || term != myco_rlog_term(lease->log)) return;
+    /* A response promises to ignore earlier leaders, also after a restart. */
+    if (!myco_rlog_term_durable(lease->log)) return;
+    uint64_t now = myco_now_ns(lease->env), own_ns = own_ms * 1000000;
+    if (term != lease->answered_term) begin_term(lease, term, from);
+    lease->answered_ns = now;
+    uint64_t whole_ns = lease->lease_ns < OWN_FROM_NS ? lease->lease_ns : OWN_FROM_NS;
+    uint64_t short_ns = own_ms && own_ns < whole_ns ? whole_ns - own_ns : 0;
+    if (now - short_ns > lease->own_ns) lease->own_ns = now - short_ns;
+    struct myco_buf out = {0};
+    write_words(&out, ROUND_OK, term, round, (now - lease->other_ns) / 1000000);
+    if (own_ms) {
+        myco_buf_u64(&out, lease->former);
+        myco_buf_u64(&out, (now - lease->former_ns) / 1000000);
+    }
+    send_buf(lease, from, &out);
+}
+
+/* ── holder ── */
+
+static void extend(struct myco_lease *lease, uint64_t deadline)
+{
+    if (deadline <= lease->deadline_ns) return;
+    lease->deadline_ns = deadline;
+    if (lease->events.extended) lease->events.extended(deadline, lease->events.data);
+    myco_timer_start_at(&lease->end, deadline);
+    bool was = lease->valid;
+    lease->valid = myco_now_ns(lease->env) < deadline;
+    if (lease->valid && !was) lease->events.gained(lease->events.data);
+}
+
+/* While a lease is valid nothing can have been taken; after a gap, what was must be known first. */
+static void take_grant(
+    struct myco_lease *lease, uint64_t serial, uint64_t index, uint64_t length_ms)
+{
+    if (serial > lease->serial || serial + 8 <= lease->serial || !lease->holding) return;
+    uint64_t length_ns = length_ms ? length_ms * 1000000 : lease->lease_ns;
+    uint64_t deadline = lease->sent_ns[serial % 8] + length_ns;
+    if (myco_lease_valid(lease) || myco_rlog_applied_index(lease->log) >= index) {
+        extend(lease, deadline);
+        return;
+    }
+    /* With slow disks, each new grant may name entries that are not committed yet. Replacing the
+     * waiting grant each time would keep a busy cluster's holder waiting permanently. */
+    uint64_t useful_ns = myco_now_ns(lease->env) + length_ns / 4;
+    if (lease->waiting_deadline_ns > useful_ns && index > lease->waiting_index) return;
+    lease->waiting_deadline_ns = deadline;
+    lease->waiting_index = index;
+}
+
+static void renew(struct myco_lease *lease);
+
+/* A new leader's first entry is applied: it grants from now on, and what the old one was asked for
+ * may never come. */
+void myco_lease_applied(struct myco_lease *lease)
+{
+    if (lease->holding && lease->asked != myco_rlog_leader(lease->log)) renew(lease);
+    if (!lease->waiting_deadline_ns || myco_rlog_applied_index(lease->log) < lease->waiting_index)
+        return;
+    uint64_t deadline = lease->waiting_deadline_ns;
+    lease->waiting_deadline_ns = 0;
+    if (lease->holding) extend(lease, deadline);
+}
+
+static void renew(struct myco_lease *lease)
+{
+    uint64_t leader = myco_rlog_leader(lease->log);
+    if (!leader) return;
+    lease->asked = leader;
+    lease->serial++;
+    lease->sent_ns[lease->serial % 8] = myco_now_ns(lease->env);
+    myco__lease_send(lease, leader, RENEW, lease->serial, 0, 0);
+}
+
+void myco_lease_prepare(struct myco_lease *lease)
+{
+    if (!myco__grants_leading(lease)) return;
+    lease->calm_at_ns = myco_now_ns(lease->env) + lease->calm_ns;
+    if (lease->holding) renew(lease);
+}
+
+/* This process did not run when the lease ended; a grant that extends it may lie in the socket,
+ * which is read after the timers. It is waited for, once and for a moment: until then the lease is
+ * not valid, and nothing is served. */
+static bool was_paused(struct myco_lease *lease, uint64_t now, bool away)
+{
+    bool late = away || now - lease->deadline_ns > PAUSE_NS;
+    lease->graced = late && !lease->graced;
+    if (lease->graced) myco_timer_start_at(&lease->end, now + GRACE_NS);
+    return lease->graced;
+}
+
+/* Once more than half of the lease is over, renewals were lost, or their leader is slow. */
+static bool is_due(const struct myco_lease *lease, uint64_t now)
+{
+    uint64_t last = lease->sent_ns[lease->serial % 8];
+    return now + lease->lease_ns / 2 > lease->deadline_ns ||
+           now >= last + lease->lease_ns /
+                             (myco__lease_votes(lease, lease->self) ? VOTER_PART : RENEW_PART);
+}
+
+static void lose(struct myco_lease *lease)
+{
+    bool was = lease->valid;
+    lease->valid = false;
+    if (!was || !lease->holding) return;
+    MYCO_METRIC_ADD(lease->env->metrics, LEASE_LOST, 1);
+    lease->events.lost(lease->events.data);
+}
+
+static void forget_deadline(struct myco_lease *lease)
+{
+    __atomic_store_n(&lease->deadline_ns, 0, __ATOMIC_RELEASE);
+    myco_timer_stop(&lease->end);
+}
+
+/* Grants under way were asked for before: their serials are made too old. */
+void myco_lease_drop(struct myco_lease *lease)
+{
+    lease->serial += 8;
+    lease->waiting_deadline_ns = 0;
+    forget_deadline(lease);
+    if (lease->events.extended) lease->events.extended(0, lease->events.data);
+    lose(lease);
+    if (lease->holding && lease->log) renew(lease);
+}
+
+/* Six times in a lease: is it over; every other time: renew (or each time, see is_due()). */
+static void tick(void *data)
+{
+    struct myco_lease *lease = data;
+    uint64_t now = myco_now_ns(lease->env);
+    bool away = now - lease->ticked_ns > lease->lease_ns / 4;
+    if (away) lease->hurry_ns = now + lease->lease_ns;
+    lease->ticked_ns = now;
+    if (lease->valid && now >= lease->deadline_ns && was_paused(lease, now, away)) return;
+    if (lease->valid && now >= lease->deadline_ns) lose(lease);
+    myco__grants_owed(lease);
+    myco_lease_applied(lease);
+    if (lease->holding && is_due(lease, now)) renew(lease);
+    myco__grants_tick(lease, now, away);
+}
+
+uint64_t myco_lease_deadline_ns(const struct myco_lease *lease)
+{
+    return lease->deadline_ns;
+}
+
+void myco_lease_clock(struct myco_lease *lease, const struct myco_quick_clock *clock)
+{
+    lease->clock = clock;
+}
+
+bool myco_lease_valid(struct myco_lease *lease)
+{
+    if (!lease->valid) return false;
+    uint64_t now = lease->clock ? myco_quick_clock_ns(lease->clock, lease->env->ops, lease->env)
+                                : myco_now_ns(lease->env);
+    return now < lease->deadline_ns;
+}
+
+/* Nobody renewed while nothing was held. What is left of the lease would run out in the middle of
+ * what is held from now on, and count as lost. */
+static void begin_anew(struct myco_lease *lease)
+{
+    uint64_t age_ns = myco_now_ns(lease->env) - lease->sent_ns[lease->serial % 8];
+    if (age_ns < lease->lease_ns / RENEW_PART) return;
+    lease->valid = false;
+    forget_deadline(lease);
+}
+
+void myco_lease_hold(struct myco_lease *lease, bool holding)
+{
+    if (holding == lease->holding) return;
+    lease->holding = holding;
+    if (holding) begin_anew(lease);
+    if (holding && lease->log) tick(lease);
+}
+
+/* After a change, the running lease may end before the next tick of the new length, so the tick and
+ * with it the renewal are due immediately. */
+void myco_lease_start(
+    struct myco_lease *lease, struct myco_rlog *log, uint32_t lease_ms, uint32_t bound_ms)
+{
+    uint64_t lease_ns = (uint64_t)lease_ms * 1000000, was_ns = lease->lease_ns;
+    uint64_t every_ms = lease_ms >= TICK ? lease_ms / TICK : 1;
+    lease->log = log;
+    lease->bound_ns = (uint64_t)bound_ms * 1000000;
+    if (lease_ns == was_ns) return;
+    if (lease_ns < was_ns) myco__grants_shorten(lease);
+    lease->lease_ns = lease_ns;
+    lease->ticked_ns = was_ns ? myco_now_ns(lease->env) : 0;
+    MYCO_METRIC_SET(lease->env->metrics, LEASE_MS, lease_ms);
+    if (was_ns)
+        myco_timer_tick_now(&lease->timer, every_ms);
+    else
+        myco_timer_tick(&lease->timer, every_ms);
+}
+
+void myco_lease_receive(struct myco_lease *lease, uint64_t from, struct myco_slice payload)
+{
+    struct myco_reader in = myco_reader(payload.data, payload.size);
+    uint8_t what = myco_read_u8(&in);
+    uint64_t a = myco_read_u64(&in);
+    uint64_t b = myco_read_u64(&in), c = myco_read_u64(&in);
+    struct answer answer = {.from = from, .age_ms = c};
+    if (what == ROUND_OK && myco_read_left(&in)) {
+        answer.former = myco_read_u64(&in);
+        answer.former_age_ms = myco_read_u64(&in);
+    }
+    if (!myco_read_done(&in) || !lease->log) return;
+    if (what == RENEW)
+        myco__grants_renewal(lease, from, a);
+    else if (what == ROUND)
+        answer_round(lease, from, a, b, c);
+    else if (what == ROUND_OK)
+        myco__grants_answer(lease, a, b, &answer);
+    else if (what == GRANT)
+        take_grant(lease, a, b, c);
+}

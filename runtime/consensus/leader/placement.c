@@ -1,0 +1,296 @@
+/* Placement of hyphae: asked of the policy when members, septa or the policy changed. */
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/mem.h"
+#include "consensus/leader/leader.h"
+#include "consensus/state/policy_docs.h"
+
+#define JOINS_MS     2000 /* so long a member that started again may take to say so in the log */
+#define ROUND_SHARDS 1024 /* A round asks the policy about this many placed shards at most. */
+
+static void pack_members(msgpack_packer *pack, const struct myco_council *council)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < council->member_count; i++) count += council->members[i].stores;
+    msgpack_pack_array(pack, count);
+    for (size_t i = 0; i < council->member_count; i++) {
+        if (!council->members[i].stores) continue;
+        const struct myco_member_record *record = council->members[i].record;
+        msgpack_pack_map(pack, 5);
+        myco_pack_key_bool(pack, "slow", myco__council_slow(council, record->id));
+        myco_pack_str(pack, "id");
+        myco_pack_id(pack, record->id);
+        myco_pack_key_str(pack, "name", record->name);
+        myco_pack_str(pack, "labels");
+        myco_pack_labels(pack, myco_member_labels(record));
+        myco_pack_str(pack, "weight");
+        msgpack_pack_double(pack, 1.0);
+    }
+}
+
+static void pack_placement_world(struct myco_buf *out, const struct myco_council *council,
+    const struct myco_septum_record *septum)
+{
+    msgpack_packer pack;
+    myco_pack_init(&pack, out);
+    char label[MYCO_LABELS_MAX + 1];
+    myco_septum_spread(&septum->options, label, sizeof label);
+    msgpack_pack_map(&pack, *label ? 6 : 5);
+    if (*label) myco_pack_key_str(&pack, "spread", label);
+    myco_pack_key_str(&pack, "septum", septum->name);
+    myco_pack_key_u64(&pack, "hyphae", septum->options.hyphae);
+    myco_pack_key_u64(&pack, "copies", septum->options.copies);
+    myco_pack_str(&pack, "members");
+    pack_members(&pack, council);
+    myco_pack_str(&pack, "current");
+    msgpack_pack_array(&pack, septum->options.hyphae);
+    for (uint32_t h = 0; h < septum->options.hyphae; h++) {
+        const struct myco_hypha_record *hypha = &septum->hyphae[h];
+        msgpack_pack_array(&pack, hypha->target_count);
+        for (uint8_t i = 0; i < hypha->target_count; i++) myco_pack_id(&pack, hypha->targets[i]);
+    }
+}
+
+/* The value of a label: "zone=a,rack=7". Lent. */
+static struct myco_slice label_of(const struct myco_member_record *member, const char *name)
+{
+    size_t size = strlen(name);
+    for (const char *at = myco_member_labels(member); *at;) {
+        size_t length = strcspn(at, ",");
+        if (length > size && at[size] == '=' && memcmp(at, name, size) == 0)
+            return myco_bytes(at + size + 1, length - size - 1);
+        at += length + (at[length] == ',');
+    }
+    return myco_bytes("", 0);
+}
+
+/* Another holder has the same value of the label. */
+static bool is_alike(const struct myco_council *council, const struct myco_member_record *member,
+    const uint64_t *targets, uint8_t count, const char *label)
+{
+    if (!*label) return false;
+    struct myco_slice own = label_of(member, label);
+    for (uint8_t i = 0; i < count; i++) {
+        struct myco_slice other =
+            label_of(myco_state_member(council->options.state, targets[i]), label);
+        if (own.size == other.size && memcmp(own.data, other.data, own.size) == 0) return true;
+    }
+    return false;
+}
+
+/* Without a policy that answers: rendezvous hashing over the members that are there. */
+static uint8_t rendezvous(const struct myco_council *council,
+    const struct myco_septum_record *septum, uint32_t hypha, uint64_t *targets)
+{
+    uint8_t count = 0;
+    char label[MYCO_LABELS_MAX + 1];
+    myco_septum_spread(&septum->options, label, sizeof label);
+    while (count < septum->options.copies) {
+        uint64_t best = 0, best_score = 0;
+        bool best_alike = true;
+        for (size_t i = 0; i < council->member_count; i++) {
+            uint64_t id = council->members[i].record->id;
+            bool taken = !council->members[i].stores;
+            for (uint8_t t = 0; t < count; t++) taken |= targets[t] == id;
+            uint64_t score = myco_hash_mix(myco_hash_mix(septum->id, hypha), id);
+            bool alike = is_alike(council, council->members[i].record, targets, count, label);
+            if (taken || (best && (alike != best_alike ? alike : score <= best_score))) continue;
+            best = id;
+            best_score = score;
+            best_alike = alike;
+        }
+        if (!best) break;
+        targets[count++] = best;
+    }
+    return count;
+}
+
+static bool may_store(const struct myco_council *council, uint64_t id)
+{
+    for (size_t i = 0; i < council->member_count; i++)
+        if (council->members[i].record->id == id) return council->members[i].stores;
+    return false;
+}
+
+/* One hypha's answer: distinct members that are there. */
+static uint8_t read_targets(
+    const struct myco_council *council, const msgpack_object *list, uint64_t *targets)
+{
+    if (list->type != MSGPACK_OBJECT_ARRAY || list->via.array.size == 0 ||
+        list->via.array.size > MYCO_COPIES_MAX)
+        return 0;
+    for (uint32_t i = 0; i < list->via.array.size; i++) {
+        if (!myco_doc_id(&list->via.array.ptr[i], &targets[i]) || !may_store(council, targets[i]))
+            return 0;
+        for (uint32_t j = 0; j < i; j++)
+            if (targets[j] == targets[i]) return 0;
+    }
+    return (uint8_t)list->via.array.size;
+}
+
+bool myco__council_ask(struct myco_council *council, int kind, struct myco_buf *world,
+    msgpack_unpacked *doc, struct myco_buf *answer)
+{
+    struct myco_err err = {0};
+    const struct myco_policy_port *policy = &council->options.policy;
+    if (!policy->ask) return false;
+    if (policy->ask(kind, myco_buf_as_slice(world), answer, &err, policy->data) == 0 &&
+        msgpack_unpack_next(doc, (const char *)answer->data, answer->size, NULL) ==
+            MSGPACK_UNPACK_SUCCESS)
+        return true;
+    MYCO_METRIC_ADD(council->options.env->metrics, POLICY_REFUSED, 1);
+    MYCO_WARN(council->options.env->log, "policy",
+        "a policy failed; existing assignments are unchanged, and new ones use the built-in rule",
+        "kind=%s reason=\"%s\"", myco_policy_kind_name(kind), err.message);
+    return false;
+}
+
+static bool place_hypha(const struct myco_council *council, const struct myco_septum_record *septum,
+    uint32_t h, const msgpack_object *map, struct myco_buf *body)
+{
+    const struct myco_hypha_record *hypha = &septum->hyphae[h];
+    uint64_t targets[MYCO_COPIES_MAX] = {0};
+    uint8_t count = map ? read_targets(council, &map->via.array.ptr[h], targets) : 0;
+    if (!count) count = rendezvous(council, septum, h, targets);
+    bool same = count == hypha->target_count &&
+                memcmp(targets, hypha->targets, count * sizeof *targets) == 0;
+    bool lost = !hypha->set.primary; /* a cache whose last copy went */
+    if (!count || (same && !lost)) return false;
+    myco_command_place(body, septum->id, h, targets, count);
+    return true;
+}
+
+/* It failed, and is about to be taken back: nothing is moved for the moment in between. */
+static bool will_be_replaced(const struct myco_council *council)
+{
+    const struct myco_state *state = council->options.state;
+    return council->options.policy.ask && myco_state_policy(state, MYCO_POLICY_PLACEMENT) &&
+           myco_state_feature(state, MYCO_FEATURE_POLICY_HISTORY);
+}
+
+static uint32_t place_septum(
+    struct myco_council *council, const struct myco_septum_record *septum, struct myco_buf *body)
+{
+    struct myco_buf world = {0}, answer = {0};
+    msgpack_unpacked doc;
+    msgpack_unpacked_init(&doc);
+    pack_placement_world(&world, council, septum);
+    bool answered = myco__council_ask(council, MYCO_POLICY_PLACEMENT, &world, &doc, &answer);
+    const msgpack_object *map = answered && doc.data.type == MSGPACK_OBJECT_ARRAY &&
+                                        doc.data.via.array.size == septum->options.hyphae
+                                    ? &doc.data
+                                    : NULL;
+    uint32_t moved = 0;
+    bool stays = !answered && will_be_replaced(council);
+    for (uint32_t h = 0; h < septum->options.hyphae; h++)
+        if (!stays || !septum->hyphae[h].target_count || !septum->hyphae[h].set.primary)
+            moved += place_hypha(council, septum, h, map, body);
+    msgpack_unpacked_destroy(&doc);
+    myco_buf_free(&world);
+    myco_buf_free(&answer);
+    return moved;
+}
+
+static uint64_t placement_hash(const struct myco_council *council)
+{
+    const struct myco_policy_version *policy =
+        myco_state_policy(council->options.state, MYCO_POLICY_PLACEMENT);
+    uint64_t hash = myco_hash_mix(council->members_hash, policy ? policy->version : 0);
+    return myco_hash_mix(hash, council->summary.options_hash);
+}
+
+static bool needs_place(const struct myco_septum_record *septum)
+{
+    for (uint32_t h = 0; h < septum->options.hyphae; h++)
+        if (!septum->hyphae[h].target_count || !septum->hyphae[h].set.primary) return true;
+    return false;
+}
+
+/* A new septum begins on all that it is placed on, being empty there; on who is there alone, if the
+ * others are about to join. Then what is acknowledged in its first moment would have one copy. */
+static bool waits_for_members(
+    const struct myco_council *council, const struct myco_septum_record *septum)
+{
+    size_t present = 0;
+    for (size_t i = 0; i < council->member_count; i++) present += council->members[i].present;
+    return !septum->hyphae[0].target_count && present < septum->options.copies &&
+           present < myco_swim_count(council->options.swim, MYCO_MEMBER_ALIVE) &&
+           myco__council_gathers(council);
+}
+
+/* A member that nobody placed yet can't know what it is to hold: it says that it is ready only
+ * after this. */
+static bool tell_placed(struct myco_council *council)
+{
+    struct myco_buf body = {0};
+    if (!myco_state_feature(council->options.state, MYCO_FEATURE_ROLLING)) return false;
+    for (size_t i = 0; i < council->member_count; i++) {
+        const struct myco_member_record *record = council->members[i].record;
+        if (!council->members[i].present || record->placed == record->generation) continue;
+        myco_command_placed(&body, record->id, record->generation);
+    }
+    if (!body.size) return false;
+    myco__council_propose(council, MYCO_COMMAND_PLACED, &body);
+    return true;
+}
+
+/* It started again, and is about to join with what it holds. Or nobody heard of it since this node
+ * started: after a start of all nodes, the first that are a majority meet while others still load,
+ * and they get as long as this node needed for that. */
+static bool is_awaited(const struct myco_council *council, const struct myco_council_member *member)
+{
+    const struct myco_member *known = myco_swim_get(council->options.swim, member->record->id);
+    uint64_t now_ms = myco_now_ms(council->options.env);
+    if (member->present) return false;
+    if (known)
+        return known->state == MYCO_MEMBER_ALIVE && now_ms - known->changed_ms < JOINS_MS &&
+               known->generation > member->record->generation;
+    return myco__council_gathers(council) ||
+           now_ms - council->reign_began_ms < council->options.opening_ms;
+}
+
+/* To place elsewhere what they hold would copy whole tables to and fro. */
+static bool awaits_members(const struct myco_council *council)
+{
+    for (size_t i = 0; i < council->member_count; i++)
+        if (is_awaited(council, &council->members[i])) return true;
+    return false;
+}
+
+/* One septum a round: its command stays small, and a change of members in between is seen. */
+bool myco__council_place(struct myco_council *council)
+{
+    const struct myco_state *state = council->options.state;
+    bool early = awaits_members(council);
+    uint64_t hash = placement_hash(council);
+    if (hash != council->placed_hash) {
+        council->placed_hash = hash;
+        council->septa_placed = 0;
+    }
+    bool all_asked = early || council->septa_placed >= state->septum_count;
+    if (all_asked && !council->summary.unplaced) return !early && tell_placed(council);
+    council->shard_scans++;
+    uint32_t asked_shards = 0;
+    for (uint32_t s = 0; s < state->septum_count; s++) {
+        bool placed = !needs_place(state->septa[s]);
+        if ((early || s < council->septa_placed) && placed) continue;
+        if (asked_shards >= ROUND_SHARDS) {
+            council->calm_rounds = 0; /* The next round continues. */
+            return false;
+        }
+        if (placed) asked_shards += state->septa[s]->options.hyphae;
+        if (waits_for_members(council, state->septa[s])) return false;
+        struct myco_buf body = {0};
+        uint32_t moved = place_septum(council, state->septa[s], &body);
+        if (!early && s >= council->septa_placed) council->septa_placed = s + 1;
+        if (moved) {
+            MYCO_INFO(council->options.env->log, "nodosum", "assigning shards to nodes",
+                "septum=%s count=%u", state->septa[s]->name, moved);
+            myco__council_propose(council, MYCO_COMMAND_PLACE, &body);
+            return true;
+        }
+        myco_buf_free(&body);
+    }
+    return !early && tell_placed(council);
+}

@@ -1,0 +1,68 @@
+/* The object store, as a room (core/subsystem.h). */
+#include "core/subsystem.h"
+
+#include "core/backup/maintenance.h"
+#include "core/shards/active.h"
+
+/* A new leader's manifest may hold less than the previous leader reported. */
+static void tick(struct myco_core *core)
+{
+    core_store_tick(core);
+    uint64_t epoch = core->persist ? core->persist->known_epoch : 0;
+    if (epoch == core->copies->upload_epoch) return;
+    core->copies->upload_epoch = epoch;
+    core_activate_all(core);
+}
+
+static bool rests(struct myco_core *core)
+{
+    const struct core_persist *persist = core->persist;
+    return !persist || !persist->store ||
+           (myco_list_empty(&persist->held) && myco_list_empty(&persist->loads) &&
+               !persist->uploading && !persist->vouched && !persist->plans_stale &&
+               !persist->gather.busy && !persist->upkeep->defer_until_ms &&
+               !persist->upkeep->request_count && !persist->upkeep->job.stage);
+}
+
+static void septum_changed(struct myco_core *core, const struct myco_septum_record *septum)
+{
+    (void)septum;
+    core_persist_changed(core);
+}
+
+static void policy_changed(
+    struct myco_core *core, int kind, const struct myco_policy_version *version)
+{
+    (void)version;
+    if (kind == MYCO_POLICY_PERSISTENCE)
+        core_persist_changed(core);
+    else
+        core_persist_defined(core);
+}
+
+static void election_changed(struct myco_core *core, const struct myco_election_record *election)
+{
+    if (strcmp(election->name, "mycel") == 0) core_store_tick(core);
+}
+
+static void open_room(struct myco_core *core)
+{
+    core_persist_open(core);
+    core_store_open(core);
+}
+
+static void stop_room(struct myco_core *core)
+{
+    core_store_stop(core);
+    core_persist_close(core);
+}
+
+const struct core_room core_persist_room = {.open = open_room,
+    .election = election_changed,
+    .tick = tick,
+    .rests = rests,
+    .septum = septum_changed,
+    .policy = policy_changed,
+    .guards = core_persist_defined,
+    .stop = stop_room,
+    .free = core_store_free};

@@ -1,0 +1,46 @@
+/* Reads the manifests from which shards are loaded. */
+#include "core/backup/manifest_source.h"
+
+#include "core/backup/backup.h"
+#include "core/backup/store_internal.h"
+
+void persist_source_read(
+    struct myco_core *core, uint64_t epoch, uint64_t sequence, myco_chain_cb cb, void *data)
+{
+    struct myco_object *objects = core_persist_store(core);
+    char key[64];
+    if (!epoch) {
+        myco_chain_latest(core->store_check->chain, cb, data);
+        return;
+    }
+    myco_manifest_key(key, epoch, sequence);
+    myco_manifest_load(objects, key, cb, data);
+}
+
+bool persist_manifest_is_ours(const struct myco_core *core, const struct myco_manifest *manifest)
+{
+    const struct myco_state *state = core->state;
+    /* `mycorrizal restore` keeps the cluster's id, but writes in a later incarnation. */
+    return (manifest->cluster == state->cluster && manifest->incarnation <= state->incarnation) ||
+           (manifest->epoch == state->restored_from_epoch &&
+               manifest->sequence == state->restored_from_sequence);
+}
+
+const struct myco_manifest_hypha *persist_manifest_shard(
+    const struct myco_manifest *manifest, uint64_t septum, uint32_t hypha)
+{
+    for (uint32_t i = 0; i < manifest->hypha_count; i++) {
+        const struct myco_manifest_hypha *shard = &manifest->hyphae[i];
+        if (shard->septum == septum && shard->hypha == hypha && shard->section_count) return shard;
+    }
+    return NULL;
+}
+
+bool persist_manifest_awaits(const struct myco_manifest *manifest, uint64_t septum, uint32_t hypha)
+{
+    for (uint32_t i = 0; i < manifest->hypha_count; i++) {
+        const struct myco_manifest_hypha *shard = &manifest->hyphae[i];
+        if (shard->septum == septum && shard->hypha == hypha) return !shard->section_count;
+    }
+    return false;
+}

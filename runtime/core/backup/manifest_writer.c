@@ -1,0 +1,397 @@
+/* The leader of `mycel` and the manifest: takes the chain over, checks what primaries vouch for,
+ * writes, tells. */
+#include <string.h>
+
+#include "core/backup/maintenance.h"
+#include "core/election/election.h"
+#include "object/chain.h"
+#include "stream/segment.h"
+
+#define UNREADABLE_MAX 3    /* After this many takeovers fail on damage, it is skipped. */
+#define AGAIN_MS       1000 /* between attempts to take the chain over, or to write */
+
+static struct myco_manifest_hypha *find(
+    struct myco_manifest *manifest, uint64_t septum, uint32_t hypha)
+{
+    for (uint32_t i = 0; i < manifest->hypha_count; i++)
+        if (manifest->hyphae[i].septum == septum && manifest->hyphae[i].hypha == hypha)
+            return &manifest->hyphae[i];
+    return NULL;
+}
+
+static uint64_t held_to(const struct myco_manifest_hypha *hypha)
+{
+    return hypha && hypha->section_count ? hypha->sections[hypha->section_count - 1].to : 0;
+}
+
+uint64_t persist_stored_epoch(const struct myco_manifest_hypha *hypha)
+{
+    return hypha && hypha->section_count ? hypha->sections[hypha->section_count - 1].epoch : 0;
+}
+
+bool persist_may_shorten(const struct core_persist *persist, uint64_t septum)
+{
+    const struct myco_septum_record *record = myco_state_septum(persist->core->state, septum);
+    return record && record->options.level != MYCO_LEVEL_DISK;
+}
+
+/* ── telling ── */
+
+void persist_leader_tell(struct core_persist *persist, uint64_t to)
+{
+    if (!persist->took_over) return;
+    struct myco_buf out = {0};
+    const struct myco_manifest *manifest = &persist->manifest;
+    myco_buf_u8(&out, PERSIST_UPLOADED);
+    myco_buf_u64(&out, persist->epoch);
+    myco_buf_u32(&out, manifest->hypha_count);
+    for (uint32_t i = 0; i < manifest->hypha_count; i++) {
+        myco_buf_u64(&out, manifest->hyphae[i].septum);
+        myco_buf_u32(&out, manifest->hyphae[i].hypha);
+        myco_buf_u64(&out, held_to(&manifest->hyphae[i]));
+        myco_buf_u32(&out, manifest->hyphae[i].section_count);
+    }
+    persist_rounds_write(persist, &out);
+    if (to) {
+        persist_send(persist, to, &out);
+        return;
+    }
+    persist->upkeep->marks_changed = false;
+    persist_send_all(persist, &out);
+}
+
+/* ── merging what was vouched for ── */
+
+/* How many sections of the hypha precede records that start at `from`. 0 if none ends there. */
+static uint32_t sections_up_to(const struct myco_manifest_hypha *hypha, uint64_t from)
+{
+    uint32_t count = hypha ? hypha->section_count : 0;
+    while (count > 0 && hypha->sections[count - 1].to != from) count--;
+    return count;
+}
+
+static bool acceptable(
+    struct core_persist *persist, uint64_t from, const struct persist_section *section)
+{
+    const struct myco_septum_record *septum =
+        myco_state_septum(persist->core->state, section->septum);
+    if (!septum || section->hypha >= septum->options.hyphae) return false;
+    const struct myco_set *set = &septum->hyphae[section->hypha].set;
+    if (set->primary != from || set->epoch != section->section.epoch) return false;
+    struct myco_manifest_hypha *hypha = find(&persist->manifest, section->septum, section->hypha);
+    uint64_t wanted_from;
+    bool is_wanted = hypha && persist_rewrite_wanted(persist, hypha, &wanted_from) != PERSIST_KEEP;
+    if (section->section.snapshot && section->section.epoch > persist_stored_epoch(hypha) &&
+        held_to(hypha) && persist_may_shorten(persist, section->septum))
+        return true;
+    if (section->section.to < held_to(hypha) + !is_wanted) return false;
+    if (section->section.snapshot || section->section.from == held_to(hypha)) return true;
+    return sections_up_to(hypha, section->section.from) > 0;
+}
+
+static uint32_t add_object(struct myco_manifest *manifest, const struct persist_vouch *vouch)
+{
+    manifest->objects =
+        myco_realloc(manifest->objects, (manifest->object_count + 1) * sizeof *manifest->objects);
+    manifest->objects[manifest->object_count] =
+        (struct myco_manifest_object){myco_strdup(vouch->key), vouch->size};
+    return manifest->object_count++;
+}
+
+static void add_section(
+    struct myco_manifest *manifest, const struct persist_section *section, uint32_t object)
+{
+    struct myco_manifest_hypha *hypha = find(manifest, section->septum, section->hypha);
+    if (!hypha) {
+        manifest->hyphae =
+            myco_realloc(manifest->hyphae, (manifest->hypha_count + 1) * sizeof *manifest->hyphae);
+        hypha = &manifest->hyphae[manifest->hypha_count++];
+        *hypha = (struct myco_manifest_hypha){.septum = section->septum, .hypha = section->hypha};
+    }
+    hypha->section_count =
+        section->section.snapshot ? 0 : sections_up_to(hypha, section->section.from);
+    hypha->sections =
+        myco_realloc(hypha->sections, (hypha->section_count + 1) * sizeof *hypha->sections);
+    hypha->sections[hypha->section_count] = section->section;
+    hypha->sections[hypha->section_count++].object = object;
+}
+
+/* Septa that were deleted: what they had goes after the same time as all that is replaced. */
+static void drop_deleted(struct core_persist *persist)
+{
+    struct myco_manifest *manifest = &persist->manifest;
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < manifest->hypha_count; i++) {
+        if (myco_state_septum_gone(persist->core->state, manifest->hyphae[i].septum))
+            myco_free(manifest->hyphae[i].sections);
+        else
+            manifest->hyphae[kept++] = manifest->hyphae[i];
+    }
+    manifest->hypha_count = kept;
+}
+
+/* ── segments of streams that nobody names (core/stream/tier_cleanup.c) ── */
+
+#define UNNAMED_SIZE_MAX (1024 * 1024) /* more are told of again */
+
+void persist_leader_unnamed(struct core_persist *persist, struct myco_reader *in)
+{
+    char key[MYCO_SEGMENT_NAME_SIZE];
+    if (!persist->took_over || myco_chain_history(persist->chain).is_full) return;
+    for (uint32_t n = myco_read_u32(in); n > 0; n--) {
+        myco_read_str(in, key, sizeof key);
+        if (in->bad || persist->unnamed.size >= UNNAMED_SIZE_MAX) return;
+        if (strncmp(key, "t/", 2) != 0 || myco_chain_dropped(persist->chain, key)) continue;
+        myco_buf_str(&persist->unnamed, key);
+        persist->dirty = true;
+    }
+}
+
+static void drop_unnamed(struct core_persist *persist)
+{
+    struct myco_manifest *manifest = &persist->manifest;
+    struct myco_reader in = myco_reader(persist->unnamed.data, persist->unnamed.size);
+    while (myco_read_left(&in)) {
+        manifest->dropped = myco_realloc(
+            manifest->dropped, (manifest->dropped_count + 1) * sizeof *manifest->dropped);
+        manifest->dropped[manifest->dropped_count++] =
+            myco_read_strdup(&in, MYCO_SEGMENT_NAME_SIZE);
+        persist->upkeep->dropped_segments++;
+    }
+    myco_buf_clear(&persist->unnamed);
+}
+
+static void refuse(struct core_persist *persist, uint64_t to, uint64_t serial)
+{
+    struct myco_buf out = {0};
+    myco_buf_u8(&out, PERSIST_REFUSED);
+    myco_buf_u64(&out, serial);
+    persist_send(persist, to, &out);
+}
+
+static bool held_already(struct core_persist *persist, const struct persist_vouch *vouch)
+{
+    for (uint32_t i = 0; i < persist->manifest.object_count; i++)
+        if (strcmp(persist->manifest.objects[i].key, vouch->key) == 0) return true;
+    return false;
+}
+
+/* The manifest in flight must not change. What a node vouches for anew replaces what it said
+ * before; when there is no place it is said again in a second. */
+static void enqueue(struct core_persist *persist, uint64_t from, struct persist_vouch *vouch)
+{
+    uint32_t at = 0;
+    while (at < persist->queued && persist->queue[at].from != from) at++;
+    if (at == PERSIST_QUEUE_MAX) return;
+    if (at == persist->queued)
+        persist->queued++;
+    else
+        persist_vouch_free(&persist->queue[at].vouch);
+    persist->queue[at] = (struct persist_queued){from, *vouch};
+    memset(vouch, 0, sizeof *vouch);
+}
+
+static void merge(struct core_persist *persist, uint64_t from, const struct persist_vouch *vouch)
+{
+    bool all = vouch->count > 0 && !myco_chain_dropped(persist->chain, vouch->key);
+    for (uint32_t i = 0; i < vouch->count; i++)
+        all &= acceptable(persist, from, &vouch->sections[i]);
+    if (!all) {
+        refuse(persist, from, vouch->serial);
+        return;
+    }
+    persist_round_join(persist, from, vouch, true);
+    uint32_t object = add_object(&persist->manifest, vouch);
+    for (uint32_t i = 0; i < vouch->count; i++)
+        add_section(&persist->manifest, &vouch->sections[i], object);
+    persist->dirty = true;
+}
+
+static void merge_queue(struct core_persist *persist)
+{
+    for (uint32_t i = 0; i < persist->queued; i++) {
+        struct persist_queued *queued = &persist->queue[i];
+        if (!held_already(persist, &queued->vouch)) merge(persist, queued->from, &queued->vouch);
+        persist_vouch_free(&queued->vouch);
+    }
+    persist->queued = 0;
+}
+
+void persist_leader_vouched(
+    struct core_persist *persist, uint64_t from, struct persist_vouch *vouch)
+{
+    if (!persist->took_over) return; /* it is said again */
+    if (held_already(persist, vouch)) {
+        persist_round_join(persist, from, vouch, false);
+        if (!persist->writing && !persist->dirty) persist_leader_tell(persist, from);
+        return;
+    }
+    if (persist->writing) {
+        enqueue(persist, from, vouch);
+        return;
+    }
+    merge(persist, from, vouch);
+    persist_leader_tick(persist);
+}
+
+/* ── the chain ── */
+
+void persist_leader_stop(struct core_persist *persist)
+{
+    struct myco_chain *chain = persist->chain;
+    for (uint32_t i = 0; i < persist->queued; i++) persist_vouch_free(&persist->queue[i].vouch);
+    persist->queued = 0;
+    myco_buf_free(&persist->unnamed);
+    persist->chain = NULL;
+    persist->epoch = 0;
+    persist->taking_over = persist->took_over = persist->writing = persist->fenced = false;
+    myco_manifest_free(&persist->manifest);
+    persist_job_stop(persist);
+    persist_rounds_stop(persist);
+    if (chain) myco_chain_free(chain);
+}
+
+/* The backup starts again after a claim. Each shard is listed without sections until it is uploaded,
+ * so that readers can tell an incomplete restore point from one with empty shards. Even an empty
+ * shard is uploaded, because every epoch starts with a record. */
+static void await_all_shards(struct myco_manifest *manifest, const struct myco_state *state)
+{
+    for (uint32_t s = 0; s < state->septum_count; s++) {
+        const struct myco_septum_record *septum = state->septa[s];
+        if (septum->options.kind != MYCO_SEPTUM_DURABLE) continue;
+        manifest->hyphae = myco_realloc(manifest->hyphae,
+            (manifest->hypha_count + septum->options.hyphae) * sizeof *manifest->hyphae);
+        for (uint32_t h = 0; h < septum->options.hyphae; h++)
+            manifest->hyphae[manifest->hypha_count++] =
+                (struct myco_manifest_hypha){.septum = septum->id, .hypha = h};
+    }
+}
+
+static void taken_over(int status, const char *message, struct myco_manifest *manifest, void *data)
+{
+    struct core_persist *persist = data;
+    struct myco_core *core = persist->core;
+    if (status == MYCO_ECANCELED) return;
+    persist->taking_over = false;
+    persist->take_over_at_ms = myco_now_ms(core->env);
+    if (status) {
+        persist->fenced = status == MYCO_EFENCED;
+        if (status == MYCO_ECORRUPT && ++persist->upkeep->unreadable_takeovers == UNREADABLE_MAX)
+            myco_chain_salvage(persist->chain);
+        if (persist->fenced)
+            MYCO_WARN(core->env->log, "mycel",
+                "backups have stopped: the object store belongs to a newer cluster", "error=\"%s\"",
+                message);
+        else
+            persist_failed(
+                persist, "cannot take over writing the backup manifests; retrying", message);
+        return;
+    }
+    myco_manifest_free(&persist->manifest);
+    if (manifest && core_store_discards(core, manifest)) {
+        myco_chain_keep(persist->chain, "t/"); /* Our streams may still name these segments. */
+        await_all_shards(&persist->manifest, core->state);
+    } else if (manifest) {
+        persist->manifest = *manifest;
+        memset(manifest, 0, sizeof *manifest);
+    } else if (core->state->store.claimed) {
+        await_all_shards(&persist->manifest, core->state);
+    }
+    for (uint32_t i = 0; i < persist->manifest.dropped_count; i++)
+        myco_free(persist->manifest.dropped[i]);
+    persist->manifest.dropped_count = 0; /* the chain carries them on until they are deleted */
+    persist->took_over = persist->dirty = true;
+    MYCO_INFO(core->env->log, "mycel", "this node now coordinates backups", "epoch=%llx hyphae=%u",
+        (unsigned long long)persist->epoch, persist->manifest.hypha_count);
+}
+
+static void written(int status, const char *message, void *data)
+{
+    struct core_persist *persist = data;
+    struct myco_core *core = persist->core;
+    if (status == MYCO_ECANCELED) return;
+    persist->writing = false;
+    if (status == 0) {
+        MYCO_METRIC_ADD(core->env->metrics, MANIFESTS, 1);
+        for (uint32_t i = 0; i < persist->manifest.dropped_count; i++)
+            myco_free(persist->manifest.dropped[i]);
+        persist->manifest.dropped_count = 0;
+        persist_succeeded(persist);
+        core_store_wrote(core, true);
+        persist_round_committed(persist);
+        persist_leader_tell(persist, 0);
+        merge_queue(persist);
+        if (persist->dirty) persist_leader_tick(persist);
+        return;
+    }
+    if (status != MYCO_EFENCED)
+        persist_failed(persist, "cannot write the backup manifest; retrying", message);
+    persist->dirty = true;
+    persist->write_again_ms = myco_now_ms(core->env) + AGAIN_MS;
+    if (status != MYCO_EFENCED) return;
+    persist->fenced = true;
+    persist->took_over = false;
+    MYCO_WARN(core->env->log, "mycel",
+        "this node stopped coordinating backups: another leader took over the manifests",
+        "error=\"%s\"", message);
+}
+
+static bool has_resharded(const struct myco_septum_record *septum, void *data)
+{
+    const struct myco_manifest *manifest = data;
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < manifest->hypha_count; i++)
+        count += manifest->hyphae[i].septum == septum->id &&
+                 held_to(&manifest->hyphae[i]) >= septum->first_offset;
+    return count == septum->options.hyphae;
+}
+
+static void write_manifest(struct core_persist *persist)
+{
+    struct myco_core *core = persist->core;
+    struct myco_manifest *manifest = &persist->manifest;
+    persist->upkeep->writing_since_ms = myco_now_ms(core->env);
+    drop_deleted(persist);
+    myco_manifest_drop_unused(manifest);
+    drop_unnamed(persist);
+    myco_buf_clear(&manifest->definitions);
+    myco_state_backup_definitions(core->state, &manifest->definitions, has_resharded, manifest);
+    manifest->cluster = core->state->cluster;
+    manifest->incarnation = core->state->incarnation;
+    persist->dirty = false;
+    persist->writing = true;
+    myco_chain_write(persist->chain, manifest, written, persist);
+}
+
+void persist_leader_tick(struct core_persist *persist)
+{
+    struct myco_core *core = persist->core;
+    uint64_t epoch = 0, now = myco_now_ms(core->env);
+    if (!core_duty_held(core, "mycel", &epoch)) {
+        /* A lease that ran out for a moment does not end the reign: the chain itself is fenced. */
+        const struct myco_election_record *election = myco_state_election(core->state, "mycel");
+        if (persist->epoch && (!election || election->holder != core->identity.id ||
+                                  election->epoch != persist->epoch))
+            persist_leader_stop(persist);
+        return;
+    }
+    if (persist->epoch && persist->epoch != epoch) persist_leader_stop(persist);
+    if (!persist->epoch) {
+        persist->epoch = epoch;
+        persist->chain = myco_chain_new(persist->store);
+    }
+    if (persist->fenced || persist->taking_over || persist->writing) return;
+    if (!core_store_usable(core)) return;
+    if (!persist->took_over) {
+        if (persist->take_over_at_ms && now - persist->take_over_at_ms < AGAIN_MS) return;
+        if (!core_store_allows_writer(core, epoch)) return;
+        persist->taking_over = true;
+        myco_chain_take_over(persist->chain, persist->epoch, taken_over, persist);
+        return;
+    }
+    persist_history_update(persist);
+    persist_rounds_tick(persist);
+    if (persist->dirty && !persist->writing && now >= persist->write_again_ms &&
+        !persist_round_waits(persist))
+        write_manifest(persist);
+}

@@ -1,0 +1,173 @@
+/* Acknowledgements that wait for the object store: writes of septa with level=object.
+ *
+ * Such a write is committed as at level disk; what its writer is told waits until the manifest
+ * names its record. All that waits on a node shares the next upload, and what comes meanwhile the
+ * one after it; the leader of `mycel` takes what several nodes vouched for into one manifest.
+ *
+ * How it fails. The store is away: what waits longer than HELD_MS, plus an allowance
+ * for the measured latency of the store, ends EUNKNOWN and says why (it is
+ * on the disks, and comes into the store when that is back); new writes are refused with
+ * EUNAVAILABLE before anything happened, as soon as the store has been away for PERSIST_AWAY_MS.
+ * The copy is not primary in the same epoch any more: EUNKNOWN. A planned handover waits for
+ * these writes first (shards/primary_handover.c). */
+#include <stdio.h>
+
+#include "core/backup/backup.h"
+#include "core/serve/serve.h"
+#include "core/shards/replicas.h"
+#include "store/shard_compare.h"
+
+#define HELD_MAX 65536
+#define HELD_MS  4000 /* below the default deadline of a call, so that the reason arrives */
+
+struct persist_held {
+    struct myco_list link;
+    uint64_t stream, septum, epoch, offset, number, since_ms;
+    uint32_t hypha;
+};
+
+/* ── is the store there? ── */
+
+bool persist_uploads_blocked(struct core_persist *persist, char *why, size_t size)
+{
+    uint64_t now = myco_now_ms(persist->core->env);
+    if (!persist->store) {
+        snprintf(why, size, "the primary has no object store: start it with --store");
+        return true;
+    }
+    if (persist->failing_since_ms && now - persist->failing_since_ms >= PERSIST_AWAY_MS) {
+        snprintf(why, size, "the object store has been unreachable for %llu s: %.90s",
+            (unsigned long long)(now - persist->failing_since_ms) / 1000, persist->failure);
+        return true;
+    }
+    if (core_store_problem(persist->core, why, size)) return true;
+    if (persist->vouched && now - persist->vouched_since_ms >=
+                                PERSIST_AWAY_MS + core_persist_allowance_ms(persist->core)) {
+        snprintf(why, size,
+            "the node that coordinates backups has not confirmed an upload for %llu s",
+            (unsigned long long)(now - persist->vouched_since_ms) / 1000);
+        return true;
+    }
+    return false;
+}
+
+int core_object_ready(
+    struct myco_core *core, const struct myco_septum_record *septum, char *why, size_t size)
+{
+    if (!septum->options.object) return 0;
+    if (persist_uploads_blocked(core->persist, why, size)) return MYCO_EUNAVAILABLE;
+    if (core->persist->held_count < HELD_MAX) return 0;
+    snprintf(why, size, "%d writes are waiting for the object store", HELD_MAX);
+    return MYCO_EFULL;
+}
+
+/* ── waiting ── */
+
+/* Whether the backup has the record at `offset` of the log that this node led in `epoch`. A higher
+ * offset proves nothing if the backup ends in another history. `copy` is NULL if that epoch is over.
+ * A leader of an older release does not report the backup's epoch. */
+static bool is_backed_up(const struct persist_uploaded *known, const struct core_hypha *copy,
+    uint64_t epoch, uint64_t offset)
+{
+    if (!known || known->to < offset) return offset == 0;
+    if (!known->epoch || known->epoch == epoch) return true;
+    return copy && myco_hypha_epoch_at(copy->hypha, known->to) == known->epoch;
+}
+
+static const struct persist_uploaded *backup_of(
+    struct core_persist *persist, uint64_t septum, uint32_t hypha)
+{
+    return myco_map_get(&persist->uploaded, persist_hypha_key(septum, hypha));
+}
+
+bool core_object_hold(struct core_hypha *copy, uint64_t number, uint64_t offset)
+{
+    struct myco_core *core = copy->core;
+    struct core_persist *persist = core->persist;
+    const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
+    const struct core_token *token = myco_map_get(&core->serve->tokens, number);
+    if (!persist) return septum && septum->options.object; /* closing: nobody is told */
+    if (!septum || !septum->options.object || !token || !token->answered) return false;
+    uint64_t epoch = myco_hypha_set(copy->hypha)->epoch;
+    if (is_backed_up(backup_of(persist, copy->septum, copy->index), copy, epoch, offset))
+        return false;
+    struct persist_held *held = myco_alloc(sizeof *held);
+    *held = (struct persist_held){.stream = copy->stream,
+        .septum = copy->septum,
+        .hypha = copy->index,
+        .epoch = epoch,
+        .offset = offset,
+        .number = number,
+        .since_ms = myco_now_ms(core->env)};
+    myco_list_append(&persist->held, &held->link);
+    persist->held_count++;
+    MYCO_METRIC_SET(core->env->metrics, STORE_HELD, persist->held_count);
+    persist_soon(persist);
+    return true;
+}
+
+bool core_object_awaited(const struct core_hypha *copy)
+{
+    struct core_persist *persist = copy->core->persist;
+    char why[160];
+    if (!persist) return false;
+    MYCO_LIST_EACH (item, &persist->held)
+        if (MYCO_CONTAINER(item, struct persist_held, link)->stream == copy->stream)
+            return !persist_uploads_blocked(persist, why, sizeof why);
+    return false;
+}
+
+static void release(
+    struct core_persist *persist, struct persist_held *held, int status, const char *why)
+{
+    struct myco_core *core = persist->core;
+    uint64_t number = held->number, offset = held->offset;
+    myco_list_remove(&held->link);
+    myco_free(held);
+    persist->held_count--;
+    MYCO_METRIC_SET(core->env->metrics, STORE_HELD, persist->held_count);
+    core_serve_complete_with(core, number, status, status ? 0 : offset, why);
+}
+
+static bool still_primary(struct myco_core *core, const struct persist_held *held)
+{
+    const struct core_hypha *copy = myco_map_get(&core->copies->all, held->stream);
+    if (!copy) return false;
+    const struct myco_set *set = myco_hypha_set(copy->hypha);
+    return set->epoch == held->epoch && set->primary == core->identity.id;
+}
+
+/* Answers may ask anew, at once: what is added meanwhile is at the end, and met in the same walk.
+ */
+void persist_held_check(struct core_persist *persist)
+{
+    struct myco_core *core = persist->core;
+    uint64_t now = myco_now_ms(core->env);
+    char reason[160], why[240];
+    MYCO_LIST_EACH (item, &persist->held) {
+        struct persist_held *held = MYCO_CONTAINER(item, struct persist_held, link);
+        const struct core_hypha *copy =
+            still_primary(core, held) ? myco_map_get(&core->copies->all, held->stream) : NULL;
+        if (is_backed_up(
+                backup_of(persist, held->septum, held->hypha), copy, held->epoch, held->offset)) {
+            release(persist, held, 0, NULL);
+        } else if (!copy) {
+            release(persist, held, MYCO_EUNKNOWN,
+                "the primary changed before the write reached the object store");
+        } else if (now - held->since_ms >= HELD_MS + core_persist_allowance_ms(core)) {
+            if (!persist_uploads_blocked(persist, reason, sizeof reason))
+                snprintf(reason, sizeof reason, "the object store is slow");
+            snprintf(why, sizeof why, "the write is on disk, but not in the object store yet: %s",
+                reason);
+            release(persist, held, MYCO_EUNKNOWN, why);
+        }
+    }
+}
+
+void persist_held_close(struct core_persist *persist)
+{
+    struct myco_list *item;
+    while ((item = myco_list_pop(&persist->held)))
+        myco_free(MYCO_CONTAINER(item, struct persist_held, link));
+    persist->held_count = 0;
+}

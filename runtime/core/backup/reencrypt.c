@@ -1,0 +1,89 @@
+/* Completes a key rotation: every object that has an older encryption key is rewritten in place with
+ * the current one. Its contents and name stay the same, so the whole history remains restorable. */
+#include "base/err.h"
+#include "core/backup/maintenance.h"
+
+#define AT_ONCE 4
+
+struct request {
+    struct persist_reseal *reseal;
+    char key[128];
+};
+
+static void request_more(struct persist_reseal *reseal);
+
+static bool is_in_newest(const struct core_persist *persist, const char *key)
+{
+    for (uint32_t i = 0; i < persist->manifest.object_count; i++)
+        if (strcmp(persist->manifest.objects[i].key, key) == 0) return true;
+    return false;
+}
+
+/* An object that none of the keys can decrypt is lost already, so it does not stop the rotation. */
+static void on_resealed(int status, const char *message, void *data)
+{
+    struct request *request = data;
+    struct persist_reseal *reseal = request->reseal;
+    reseal->waiting--;
+    reseal->rewritten += status == 0;
+    if (status == MYCO_ECORRUPT)
+        reseal->unreadable++;
+    else if (status && status != MYCO_EEXISTS && status != MYCO_ENOTFOUND)
+        myco_err(&reseal->err, status, "re-encrypt %.80s: %.150s", request->key, message);
+    else if (status == 0 && is_in_newest(reseal->persist, request->key))
+        myco_err(&reseal->err, MYCO_ECONFLICT,
+            "a node just uploaded %.80s with an old key: make the new key the first one in "
+            "--store-key, restart every node, then repeat the command",
+            request->key);
+    myco_free(request);
+    request_more(reseal);
+}
+
+static void request_more(struct persist_reseal *reseal)
+{
+    struct core_persist *persist = reseal->persist;
+    if (!persist_leads(persist) && !reseal->err.code)
+        myco_err(&reseal->err, MYCO_ENOTLEADER, "another node took over coordinating backups");
+    while (!reseal->err.code && reseal->waiting < AT_ONCE && reseal->at < reseal->keys.size) {
+        struct request *request = myco_alloc(sizeof *request);
+        struct myco_reader in =
+            myco_reader(reseal->keys.data + reseal->at, reseal->keys.size - reseal->at);
+        request->reseal = reseal;
+        myco_read_str(&in, request->key, sizeof request->key);
+        reseal->at = reseal->keys.size - myco_read_left(&in);
+        reseal->waiting++;
+        persist->store->ops->reseal(persist->store, request->key, on_resealed, request);
+    }
+    if (reseal->waiting) return;
+    myco_buf_free(&reseal->keys);
+    reseal->is_running = false;
+}
+
+/* Other keys are not ours, or are rewritten regularly anyway. */
+static bool is_immutable(const char *key)
+{
+    bool is_claim = strncmp(key, "cluster/", 8) == 0 && !key[8 + strspn(key + 8, "0123456789")];
+    return strlen(key) < sizeof(((struct request *)0)->key) &&
+           (is_claim || strcmp(key, "probe") == 0 || (strchr("dmt", key[0]) && key[1] == '/'));
+}
+
+static void on_listed(
+    int status, const char *message, const struct myco_object_info *infos, size_t count, void *data)
+{
+    struct persist_reseal *reseal = data;
+    if (status) myco_err(&reseal->err, status, "list the object store: %.200s", message);
+    for (size_t i = 0; i < count; i++)
+        if (is_immutable(infos[i].key)) myco_buf_str(&reseal->keys, infos[i].key);
+    if (reseal->keys.failed)
+        myco_err(&reseal->err, MYCO_ENOMEM, "not enough memory to list the object store");
+    request_more(reseal);
+}
+
+void persist_reseal_start(struct core_persist *persist)
+{
+    struct persist_reseal *reseal = &persist->upkeep->reseal;
+    *reseal = (struct persist_reseal){.persist = persist};
+    if (!persist->store->ops->reseal) return;
+    reseal->is_running = true;
+    persist->store->ops->list(persist->store, "", on_listed, reseal);
+}

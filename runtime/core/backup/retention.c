@@ -1,0 +1,93 @@
+/* Compiles the plans of all septa into the chain's retention and thinning settings. This runs when
+ * a septum or the policy changes, so no Lua runs per manifest or per object. */
+#include "core/backup/maintenance.h"
+
+#define MINUTE_MS UINT64_C(60000)
+/* Format 1 lists every dropped object in every manifest. Until all nodes are upgraded, a thinned
+ * history is therefore limited to the previous default. */
+#define FORMAT_1_RETAIN_MS (10 * MINUTE_MS)
+
+static uint64_t clamp(uint64_t value, uint64_t low, uint64_t high)
+{
+    return value < low ? low : value > high ? high : value;
+}
+
+static uint64_t retention_of(const struct core_persist *persist, const struct persist_plan *plan)
+{
+    uint64_t before_ms = myco_chain_retention(persist->chain, plan->septum);
+    if (plan->is_fallback && before_ms > plan->retain_ms) return before_ms;
+    if (plan->step_count && !myco_chain_is_incremental(persist->chain))
+        return clamp(plan->retain_ms, 0, FORMAT_1_RETAIN_MS);
+    return plan->retain_ms;
+}
+
+/* The shortest interval that any septum wants at this age. UINT64_MAX if none is kept that long. */
+static uint64_t interval_at(const struct core_persist *persist, uint64_t age_ms)
+{
+    uint64_t shortest_ms = UINT64_MAX;
+    for (uint32_t i = 0; i < persist->plan_count; i++) {
+        const struct persist_plan *plan = &persist->plans[i];
+        uint64_t every_ms = 0;
+        for (uint32_t s = 0; s < plan->step_count && plan->steps[s].after_ms <= age_ms; s++)
+            every_ms = plan->steps[s].every_ms;
+        if (age_ms < plan->retain_ms && every_ms < shortest_ms) shortest_ms = every_ms;
+    }
+    return shortest_ms;
+}
+
+/* The next greater age at which any plan changes. UINT64_MAX if there is none. */
+static uint64_t next_change(const struct core_persist *persist, uint64_t age_ms)
+{
+    uint64_t next_ms = UINT64_MAX;
+    for (uint32_t i = 0; i < persist->plan_count; i++) {
+        const struct persist_plan *plan = &persist->plans[i];
+        for (uint32_t s = 0; s <= plan->step_count; s++) {
+            uint64_t at_ms = s < plan->step_count ? plan->steps[s].after_ms : plan->retain_ms;
+            if (at_ms > age_ms && at_ms < next_ms) next_ms = at_ms;
+        }
+    }
+    return next_ms;
+}
+
+/* Returns the shortest interval of the schedule. */
+static uint64_t set_thinning(struct core_persist *persist)
+{
+    struct myco_thinning *steps = NULL;
+    size_t count = 0;
+    uint64_t shortest_ms = UINT64_MAX, every_ms;
+    for (uint64_t age_ms = 0; (every_ms = interval_at(persist, age_ms)) != UINT64_MAX;
+         age_ms = next_change(persist, age_ms)) {
+        steps = myco_realloc(steps, (count + 1) * sizeof *steps);
+        steps[count++] = (struct myco_thinning){age_ms, every_ms};
+        if (every_ms && every_ms < shortest_ms) shortest_ms = every_ms;
+    }
+    myco_chain_set_thinning(persist->chain, steps, count);
+    myco_free(steps);
+    return shortest_ms;
+}
+
+void persist_history_update(struct core_persist *persist)
+{
+    struct persist_upkeep *upkeep = persist->upkeep;
+    uint64_t shortest_ms = UINT64_MAX, longest_ms = 0;
+    if (!myco_chain_is_incremental(persist->chain) &&
+        myco_state_feature(persist->core->state, MYCO_FEATURE_BACKUP_HISTORY)) {
+        myco_chain_set_incremental(persist->chain);
+        upkeep->history_is_set = false;
+    }
+    if (upkeep->history_is_set || persist->plans_stale) return;
+    upkeep->history_is_set = true;
+    for (uint32_t i = 0; i < persist->plan_count; i++) {
+        uint64_t retain_ms = retention_of(persist, &persist->plans[i]);
+        persist->dirty |=
+            retain_ms != myco_chain_retention(persist->chain, persist->plans[i].septum);
+        myco_chain_set_retention(persist->chain, persist->plans[i].septum, retain_ms);
+        if (retain_ms < shortest_ms) shortest_ms = retain_ms;
+        if (retain_ms > longest_ms) longest_ms = retain_ms;
+    }
+    /* Only checkpoints survive thinning, and deltas expire together with their checkpoint. */
+    uint64_t every_ms = set_thinning(persist);
+    if (persist->plan_count && longest_ms < every_ms) every_ms = longest_ms;
+    upkeep->checkpoint_every_ms = clamp(every_ms, 5000, 10 * MINUTE_MS);
+    upkeep->expiry_every_ms = clamp(shortest_ms / 2, 5000, 60 * MINUTE_MS);
+}

@@ -1,0 +1,133 @@
+/* Replaces objects of the backup with new uploads.
+ *
+ * The leader marks the objects that it wants gone. Every UPLOADED message lists the hyphae with
+ * sections in marked objects, and the offset from which each must be uploaded again. The list is
+ * derived from the manifest each time, so lost messages and new primaries need no special case. A
+ * mark ends when the manifest no longer names its object. */
+#include "base/hash.h"
+#include "core/backup/maintenance.h"
+
+struct mark {
+    enum persist_reason reason;
+    bool is_named;
+};
+
+static uint64_t key_hash(const char *key)
+{
+    return myco_hash(key, strlen(key));
+}
+
+/* ── Marks ── */
+
+static void mark(struct persist_upkeep *upkeep, const char *key, enum persist_reason reason)
+{
+    struct mark *mark = myco_map_get(&upkeep->marks, key_hash(key));
+    if (!mark) myco_map_put(&upkeep->marks, key_hash(key), mark = myco_alloc(sizeof *mark));
+    if (reason <= mark->reason) return;
+    if (mark->reason) upkeep->marked[mark->reason]--;
+    upkeep->marked[mark->reason = reason]++;
+    upkeep->marks_changed = true;
+}
+
+bool persist_rewrite_mark(struct core_persist *persist, const char *key, enum persist_reason reason)
+{
+    for (uint32_t i = 0; i < persist->manifest.object_count; i++) {
+        if (strcmp(persist->manifest.objects[i].key, key) != 0) continue;
+        mark(persist->upkeep, key, reason);
+        return true;
+    }
+    return false;
+}
+
+void persist_rewrite_mark_all(struct core_persist *persist, enum persist_reason reason)
+{
+    for (uint32_t i = 0; i < persist->manifest.object_count; i++) {
+        const struct myco_manifest_object *object = &persist->manifest.objects[i];
+        if (reason != PERSIST_COMPACT || object->size < PERSIST_SMALL_SIZE)
+            mark(persist->upkeep, object->key, reason);
+    }
+}
+
+void persist_rewrite_tidy(struct core_persist *persist, enum persist_reason given_up)
+{
+    struct persist_upkeep *upkeep = persist->upkeep;
+    struct mark *mark;
+    uint64_t hash;
+    for (uint32_t i = 0; upkeep->marks.count && i < persist->manifest.object_count; i++)
+        if ((mark = myco_map_get(&upkeep->marks, key_hash(persist->manifest.objects[i].key))))
+            mark->is_named = true;
+    for (uint32_t at = 0; (mark = myco_map_next(&upkeep->marks, &at, &hash));) {
+        if (mark->is_named && mark->reason > given_up) {
+            mark->is_named = false;
+            continue;
+        }
+        upkeep->marks_changed |= mark->is_named;
+        upkeep->marked[mark->reason]--;
+        myco_free(myco_map_del(&upkeep->marks, hash));
+    }
+    if (!upkeep->marks.count) myco_map_free(&upkeep->marks);
+}
+
+/* ── What the primaries must upload ── */
+
+/* Compaction covers only the last sections, so it never uploads a large section again. */
+enum persist_reason persist_rewrite_wanted(
+    const struct core_persist *persist, const struct myco_manifest_hypha *hypha, uint64_t *from)
+{
+    const struct persist_upkeep *upkeep = persist->upkeep;
+    bool only_compacts = upkeep->marked[PERSIST_COMPACT] == upkeep->marks.count, is_tail = true;
+    enum persist_reason strongest = PERSIST_KEEP;
+    for (uint32_t i = hypha->section_count; i-- > 0 && (is_tail || !only_compacts);) {
+        const struct myco_section *section = &hypha->sections[i];
+        const struct mark *mark =
+            myco_map_get(&upkeep->marks, key_hash(persist->manifest.objects[section->object].key));
+        is_tail &= mark != NULL;
+        if (!mark || (mark->reason == PERSIST_COMPACT && (!is_tail || strongest > mark->reason)))
+            continue;
+        if (mark->reason > strongest) strongest = mark->reason;
+        *from = section->snapshot ? 0 : section->from;
+    }
+    return strongest;
+}
+
+uint32_t persist_rewrite_count(const struct core_persist *persist)
+{
+    uint32_t count = 0;
+    uint64_t from;
+    for (uint32_t i = 0; persist->upkeep->marks.count && i < persist->manifest.hypha_count; i++)
+        count +=
+            persist_rewrite_wanted(persist, &persist->manifest.hyphae[i], &from) != PERSIST_KEEP;
+    return count;
+}
+
+/* Until the end of the message: u64 septum, u32 hypha, u64 from, u8 required. */
+void persist_rewrite_write(const struct core_persist *persist, struct myco_buf *out)
+{
+    for (uint32_t i = 0; persist->upkeep->marks.count && i < persist->manifest.hypha_count; i++) {
+        const struct myco_manifest_hypha *hypha = &persist->manifest.hyphae[i];
+        uint64_t from;
+        enum persist_reason reason = persist_rewrite_wanted(persist, hypha, &from);
+        if (reason == PERSIST_KEEP) continue;
+        myco_buf_u64(out, hypha->septum);
+        myco_buf_u32(out, hypha->hypha);
+        myco_buf_u64(out, from);
+        myco_buf_u8(out, reason != PERSIST_COMPACT);
+    }
+}
+
+void persist_rewrite_read(struct core_persist *persist, struct myco_reader *in)
+{
+    uint64_t hurried = 0;
+    while (myco_read_left(in) && !in->bad) {
+        uint64_t septum = myco_read_u64(in);
+        uint32_t hypha = myco_read_u32(in);
+        uint64_t from = myco_read_u64(in);
+        bool is_required = myco_read_u8(in);
+        struct persist_uploaded *known =
+            myco_map_get(&persist->uploaded, persist_hypha_key(septum, hypha));
+        if (!known || in->bad) continue;
+        known->rewrite = is_required ? PERSIST_REWRITE_REQUIRED : PERSIST_REWRITE_IF_CHEAP;
+        known->rewrite_from = from;
+        if (is_required && septum != hurried) persist_plans_hurry(persist, hurried = septum);
+    }
+}

@@ -1,0 +1,141 @@
+/* An operator's commands that change which store belongs to the cluster.
+ *
+ * A claim reserves a new incarnation in this node's store, writes the marker, and logs both. The
+ * manifest writer then fences whoever wrote there before, and all data is uploaded again. If a claim
+ * fails half way, it can simply be repeated. */
+#include "base/err.h"
+#include "core/backup/backup.h"
+#include "core/backup/store_internal.h"
+
+struct store_claim {
+    struct core_store *store;
+    uint64_t incarnation;
+    unsigned timeout_ms;
+    myco_result_cb cb;
+    void *data;
+};
+
+static void reply(myco_result_cb cb, void *data, int status, const char *message)
+{
+    cb(&(struct myco_result){.status = status, .message = message}, data);
+}
+
+static void finish(struct store_claim *claim, int status, const char *message)
+{
+    struct myco_err err = {0};
+    if (status) myco_err(&err, status, "cannot claim the object store: %.200s", message);
+    claim->store->claiming = false;
+    reply(claim->cb, claim->data, status, err.message);
+    myco_free(claim);
+}
+
+static void on_logged(const struct myco_result *result, void *data)
+{
+    struct store_claim *claim = data;
+    if (result->status == 0) store_confirm(claim->store);
+    finish(claim, result->status, result->message);
+}
+
+static void on_marker(int status, const char *message, void *data)
+{
+    struct store_claim *claim = data;
+    struct myco_buf body = {0};
+    if (status) {
+        finish(claim, status, message);
+        return;
+    }
+    myco_command_store(&body, MYCO_STORE_CLAIM, claim->incarnation);
+    myco_core_submit(
+        claim->store->core, MYCO_COMMAND_STORE, &body, claim->timeout_ms, on_logged, claim);
+}
+
+static void on_claimed(int status, const char *message, struct myco_manifest *manifest, void *data)
+{
+    struct store_claim *claim = data;
+    struct myco_core *core = claim->store->core;
+    struct myco_buf bytes = {0};
+    char key[64];
+    if (status == MYCO_EWRONGCLUSTER) message = "it belongs to a cluster with another name";
+    if (status) {
+        finish(claim, status, message);
+    } else if (manifest->incarnation <= core->state->incarnation) {
+        /* An empty store starts counting at 1. */
+        myco_chain_claim(claim->store->chain, core->identity.cluster, on_claimed, claim);
+    } else {
+        claim->incarnation = manifest->incarnation;
+        myco_marker_key(key, claim->incarnation, core->state->cluster);
+        myco_marker_encode(false, &bytes);
+        myco_object_put_buf(core_persist_store(core), key, &bytes, 0, on_marker, claim);
+    }
+}
+
+static bool has_running_replica(struct myco_core *core, const struct myco_hypha_record *shard)
+{
+    if (myco_shard_incomplete(shard)) return false;
+    for (uint8_t i = 0; i < shard->set.in_sync_count; i++) {
+        uint64_t node = shard->set.in_sync[i].node;
+        const struct myco_member *seen = myco_swim_get(core->swim, node);
+        if (node == core->identity.id || (seen && seen->state <= MYCO_MEMBER_SUSPECT)) return true;
+    }
+    return shard->set.in_sync_count == 0; /* It is not placed yet, so it has no data. */
+}
+
+static int check_shards(struct myco_core *core, struct myco_err *err)
+{
+    for (uint32_t s = 0; s < core->state->septum_count; s++) {
+        const struct myco_septum_record *septum = core->state->septa[s];
+        if (septum->options.kind != MYCO_SEPTUM_DURABLE) continue;
+        for (uint32_t h = 0; h < septum->options.hyphae; h++)
+            if (!has_running_replica(core, &septum->hyphae[h]))
+                return myco_err(err, MYCO_EUNAVAILABLE,
+                    "shard %u of septum %.64s has no running in-sync replica to upload it: start "
+                    "its nodes, or run pulse hypha accept-loss",
+                    h, septum->name);
+    }
+    return 0;
+}
+
+static int check_claim(struct myco_core *core, struct myco_err *err)
+{
+    /* A claim starts an empty manifest, which would drop the backup of a shard that is loading. */
+    const char *loading = persist_loading_septum(core);
+    if (!core_persist_store(core))
+        return myco_err(err, MYCO_EINVAL, "this node has no object store: start it with --store");
+    if (!core->joined)
+        return myco_err(err, MYCO_EUNAVAILABLE, "this node has not joined a cluster yet");
+    if (!myco_state_feature(core->state, MYCO_FEATURE_STORE_IDENTITY))
+        return myco_err(err, MYCO_EVERSION, "a member runs an older version: see pulse features");
+    if (core->store_check->claiming)
+        return myco_err(err, MYCO_EBUSY, "another claim is in progress");
+    if (loading)
+        return myco_err(err, MYCO_EBUSY,
+            "septum %s is still being loaded from the store: wait, or see pulse doctor", loading);
+    return check_shards(core, err);
+}
+
+void core_store_claim(struct myco_core *core, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    struct myco_err err = {0};
+    if (check_claim(core, &err)) {
+        myco_err_wrap(&err, "cannot claim the object store");
+        reply(cb, data, err.code, err.message);
+        return;
+    }
+    struct store_claim *claim = myco_alloc(sizeof *claim);
+    core->store_check->claiming = true;
+    *claim = (struct store_claim){
+        .store = core->store_check, .timeout_ms = timeout_ms, .cb = cb, .data = data};
+    myco_chain_claim(claim->store->chain, core->identity.cluster, on_claimed, claim);
+}
+
+void core_store_release(struct myco_core *core, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    struct myco_buf body = {0};
+    myco_command_store(&body, MYCO_STORE_RELEASE, 0);
+    myco_core_submit(core, MYCO_COMMAND_STORE, &body, timeout_ms, cb, data);
+}
+
+bool core_store_discards(const struct myco_core *core, const struct myco_manifest *manifest)
+{
+    return manifest->epoch < MYCO_EPOCH(core->state->store.claimed, 0);
+}

@@ -1,0 +1,136 @@
+/* The manifest writer shows in the store that its cluster is alive. A new manifest is such a sign,
+ * so a busy cluster sends almost no extra requests. An idle cluster rewrites its marker, which also
+ * reveals a store that has become unreachable or read-only. */
+#include "core/backup/backup.h"
+#include "core/backup/store_internal.h"
+
+/* Just above the default upload interval, and well below QUIET_MS in store_vacancy.c. */
+#define HEARTBEAT_MS 5500
+#define REFRESH_MS   (5 * 60 * 1000) /* A busy cluster rewrites its marker this often. */
+#define STOP_MS      2000            /* The longest delay of a shutdown for the last marker. */
+
+static void write_marker(struct core_store *store);
+
+static void finish_flush(void *data)
+{
+    struct store_heartbeat *heartbeat = &((struct core_store *)data)->heartbeat;
+    void (*flushed)(void *data) = heartbeat->flushed;
+    myco_timer_stop(&heartbeat->deadline);
+    heartbeat->flushed = NULL;
+    if (flushed) flushed(heartbeat->flushed_data);
+}
+
+static void on_last_marker(int status, const char *message, void *data)
+{
+    struct core_store *store = data;
+    if (store->stopped) return;
+    if (status) store_failed(store, &store->writes, message);
+    finish_flush(store);
+}
+
+static void on_marker(int status, const char *message, void *data)
+{
+    struct core_store *store = data;
+    struct store_heartbeat *heartbeat = &store->heartbeat;
+    if (store->stopped) return;
+    uint64_t now_ms = myco_now_ms(store->core->env);
+    heartbeat->writing = false;
+    if (status) {
+        store_failed(store, &store->writes, message);
+        heartbeat->retry_ms = now_ms + STORE_RETRY_MS;
+        heartbeat->epoch = 0;
+    } else {
+        store_succeeded(store, &store->writes);
+        heartbeat->written_ms = heartbeat->sign_ms = heartbeat->began_ms;
+    }
+    if (heartbeat->stopping)
+        write_marker(store);
+    else
+        core_store_tick(store->core);
+}
+
+static void write_marker(struct core_store *store)
+{
+    struct myco_core *core = store->core;
+    struct store_heartbeat *heartbeat = &store->heartbeat;
+    struct myco_buf bytes = {0};
+    char key[64];
+    heartbeat->writing = true;
+    heartbeat->began_ms = myco_now_ms(core->env);
+    heartbeat->incarnation = core->state->incarnation;
+    myco_marker_key(key, core->state->incarnation, core->state->cluster);
+    myco_marker_encode(heartbeat->stopping, &bytes);
+    const struct myco_manifest *newest =
+        core->persist->took_over ? myco_chain_committed(core->persist->chain) : NULL;
+    if (newest)
+        myco_marker_add_position(
+            (struct myco_chain_position){newest->epoch, newest->sequence}, &bytes);
+    myco_object_put_buf(core_persist_store(core), key, &bytes, 0,
+        heartbeat->stopping ? on_last_marker : on_marker, store);
+}
+
+/* The marker is in the store, so from now on every node can be required to find it. */
+static void bind_store(struct core_store *store, uint64_t now_ms)
+{
+    struct myco_core *core = store->core;
+    struct myco_buf body = {0};
+    if (core->state->store.bound || core->state->store.released ||
+        now_ms < store->heartbeat.bind_ms ||
+        !myco_state_feature(core->state, MYCO_FEATURE_STORE_IDENTITY))
+        return;
+    store->heartbeat.bind_ms = now_ms + STORE_RETRY_MS;
+    myco_command_store(&body, MYCO_STORE_BIND, store->heartbeat.incarnation);
+    myco_commands_submit(core->commands, MYCO_COMMAND_STORE, &body, STORE_RETRY_MS, NULL, NULL);
+}
+
+void store_heartbeat_tick(struct core_store *store)
+{
+    struct myco_core *core = store->core;
+    struct store_heartbeat *heartbeat = &store->heartbeat;
+    uint64_t now_ms = myco_now_ms(core->env);
+    if (!store_is_writer(core) || !core_store_usable(core)) {
+        store->writes.since_ms = 0;
+        return;
+    }
+    if (heartbeat->writing || heartbeat->stopping || now_ms < heartbeat->retry_ms) return;
+    uint64_t epoch = store_writer(core)->epoch;
+    if (heartbeat->epoch == epoch && now_ms < heartbeat->sign_ms + HEARTBEAT_MS &&
+        now_ms < heartbeat->written_ms + REFRESH_MS) {
+        bind_store(store, now_ms);
+        return;
+    }
+    heartbeat->epoch = epoch;
+    write_marker(store);
+}
+
+void core_store_refresh(struct myco_core *core)
+{
+    core->store_check->heartbeat.epoch = 0;
+}
+
+static void on_uploads_flushed(void *data)
+{
+    struct core_store *store = data;
+    struct myco_core *core = store->core;
+    if (!store_enabled(core) || !store_is_writer(core) || !core_store_usable(core) ||
+        !store_facts_for(core, core->identity.id).alone) {
+        finish_flush(store);
+        return;
+    }
+    store->heartbeat.stopping = true;
+    myco_timer_start(&store->heartbeat.deadline, STOP_MS, 0);
+    if (!store->heartbeat.writing) write_marker(store);
+}
+
+void core_store_flush(struct myco_core *core, void (*done)(void *data), void *data)
+{
+    struct core_store *store = core->store_check;
+    store->heartbeat.flushed = done;
+    store->heartbeat.flushed_data = data;
+    core_persist_flush(core, on_uploads_flushed, store);
+}
+
+void store_heartbeat_open(struct core_store *store)
+{
+    myco_timer_init(&store->heartbeat.deadline, store->core->env, finish_flush, store);
+}

@@ -1,0 +1,243 @@
+/* A data directory can be replaced by an older copy of itself. If that happens to every replica of a
+ * shard, only the backup still shows it. So a restarted node reads the newest manifest once, and fails
+ * if the manifest has committed records, septa or epochs that its cluster does not know.
+ *
+ * A restarted primary waits for that read, unless a verified replica makes it unnecessary. If the
+ * store is unreachable, the shard serves and is checked later. Until then the node uploads nothing,
+ * acknowledges no write at level=object, and writes no manifest.
+ *
+ * `mycorrizal recover` starts a new incarnation from a node that may have been down for a while. Its
+ * shards that end before their backup wait for an operator instead, who can load them from there. */
+#include "core/backup/backup.h"
+#include "core/backup/maintenance.h"
+#include "core/backup/manifest_source.h"
+#include "core/backup/store_internal.h"
+#include "core/member/idle_sleep.h"
+#include "core/shards/compare.h"
+#include "store/journal_audit.h"
+
+#define WAIT_MS                                                                                    \
+    5000 /* After the join, a primary waits this long for a store that does not reply. */
+
+static void fail(struct myco_core *core)
+{
+    core_fail(core, MYCO_EDENIED,
+        "this node's data directory is older than the cluster's backup: move the directory away "
+        "and start the node empty. If the other nodes were rolled back too, do the same on all of "
+        "them to restore from the backup");
+}
+
+static void fail_for_shard(const struct core_hypha *copy)
+{
+    struct myco_core *core = copy->core;
+    if (core->failed) return;
+    MYCO_ERROR(core->env->log, "mycel",
+        "a shard's backup contains writes that none of its replicas has", "septum=%s hypha=%u",
+        myco_state_septum(core->state, copy->septum)->name, copy->index);
+    fail(core);
+}
+
+static struct store_shard *shard_of(
+    struct store_rollback *rollback, uint64_t septum, uint32_t index)
+{
+    uint64_t key = persist_hypha_key(septum, index);
+    struct store_shard *shard = myco_map_get(&rollback->shards, key);
+    if (!shard) myco_map_put(&rollback->shards, key, shard = myco_alloc(sizeof *shard));
+    return shard;
+}
+
+static void remember(struct store_rollback *rollback, const struct myco_manifest *manifest)
+{
+    rollback->cluster = manifest->cluster;
+    rollback->incarnation = manifest->incarnation;
+    rollback->epoch = manifest->epoch;
+    for (uint32_t i = 0; i < manifest->hypha_count; i++) {
+        const struct myco_manifest_hypha *stored = &manifest->hyphae[i];
+        if (!stored->section_count) continue;
+        const struct myco_section *last = &stored->sections[stored->section_count - 1];
+        struct store_shard *shard = shard_of(rollback, stored->septum, stored->hypha);
+        shard->epoch = last->epoch;
+        shard->offset = last->to;
+        /* Sections of earlier incarnations may belong to septa that a recovery gave up. */
+        if (last->epoch >= MYCO_EPOCH(manifest->incarnation, 0) &&
+            stored->septum > rollback->septum)
+            rollback->septum = stored->septum;
+    }
+}
+
+static void report_unknown_septa(struct myco_core *core, const struct myco_manifest *manifest)
+{
+    uint32_t count = 0;
+    if (manifest->cluster != core->state->cluster ||
+        manifest->incarnation >= core->state->incarnation || core_store_discards(core, manifest))
+        return;
+    for (uint32_t i = 0; i < manifest->hypha_count; i++)
+        count += myco_state_septum_gone(core->state, manifest->hyphae[i].septum);
+    if (count)
+        MYCO_WARN(core->env->log, "mycel",
+            "the backup made before `mycorrizal recover` contains septa that this cluster does not "
+            "have. If you need them, run `pulse restore --septum` with a time before the recovery",
+            "shards=%u", count);
+}
+
+/* A manifest that is damaged or has another key offers nothing to compare. Its writer reports it. */
+static void on_manifest(int status, const char *message, struct myco_manifest *manifest, void *data)
+{
+    struct core_store *store = data;
+    struct store_rollback *rollback = &store->rollback;
+    if (store->stopped) return;
+    rollback->reading = false;
+    bool lacks_key = status == MYCO_EDENIED && store_confirmed(store);
+    if (status && status != MYCO_ECORRUPT && !lacks_key) {
+        store_failed(store, &rollback->reads, message);
+        rollback->retry_ms = myco_now_ms(store->core->env) + STORE_RETRY_MS;
+        return;
+    }
+    store_succeeded(store, &rollback->reads);
+    if (manifest) {
+        remember(rollback, manifest);
+        report_unknown_septa(store->core, manifest);
+    }
+    rollback->is_read = true;
+    core_store_tick(store->core);
+}
+
+static bool is_needed(const struct myco_core *core)
+{
+    return core->options.store && core->identity.generation > 1 && store_enabled(core);
+}
+
+static bool is_own_backup(const struct myco_core *core)
+{
+    const struct store_rollback *rollback = &core->store_check->rollback;
+    return rollback->cluster == core->state->cluster &&
+           rollback->incarnation == core->state->incarnation;
+}
+
+/* The shard's backup if it dates from before a recovery, and the copy should contain it. A claim, a
+ * restore and an accepted loss each start a history that replaces the stored one. */
+static const struct store_shard *backup_before_recovery(const struct core_hypha *copy)
+{
+    const struct myco_state *state = copy->core->state;
+    const struct store_rollback *rollback = &copy->core->store_check->rollback;
+    const struct store_shard *shard =
+        myco_map_get(&rollback->shards, persist_hypha_key(copy->septum, copy->index));
+    if (!shard || !shard->epoch || copy->frozen || copy->loading_epoch) return NULL;
+    if (rollback->cluster != state->cluster || rollback->incarnation > state->incarnation ||
+        shard->epoch >= MYCO_EPOCH(state->incarnation, 0))
+        return NULL;
+    bool claimed = rollback->epoch < MYCO_EPOCH(state->store.claimed, 0);
+    bool restored =
+        myco_hypha_offset(copy->hypha) > (shard->offset | UINT32_MAX); /* See load_shard.c. */
+    return claimed || restored || shard->offset < myco_hypha_set(copy->hypha)->floor ? NULL : shard;
+}
+
+bool core_store_is_newer(const struct core_hypha *copy)
+{
+    const struct store_shard *shard = backup_before_recovery(copy);
+    uint64_t epoch = myco_hypha_epoch(copy->hypha);
+    if (!shard) return false;
+    if (epoch != shard->epoch) return epoch < shard->epoch;
+    return myco_hypha_offset(copy->hypha) < shard->offset;
+}
+
+/* Also true if the copy has served since the recovery, so that its log ends in a later epoch. */
+static bool lacks_backup_before_recovery(const struct core_hypha *copy)
+{
+    const struct store_shard *shard = backup_before_recovery(copy);
+    if (!shard || persist_may_shorten(copy->core->persist, copy->septum)) return false;
+    uint64_t epoch = myco_hypha_epoch_at(copy->hypha, shard->offset);
+    return epoch ? epoch != shard->epoch : myco_hypha_offset(copy->hypha) < shard->offset;
+}
+
+static bool is_behind_backup(const struct core_hypha *copy)
+{
+    struct myco_core *core = copy->core;
+    const struct store_shard *shard = myco_map_get(
+        &core->store_check->rollback.shards, persist_hypha_key(copy->septum, copy->index));
+    if (!shard || !is_own_backup(core) || copy->frozen || copy->loading_epoch) return false;
+    /* This node has uploaded nothing yet, so a section of its epoch means that epochs repeat. */
+    if (shard->unchecked_epoch && shard->unchecked_epoch == shard->epoch) return true;
+    return myco_hypha_lacks(copy->hypha, (struct myco_log_position){shard->epoch, shard->offset});
+}
+
+bool core_store_allows_serving(struct core_hypha *copy, bool replica_is_offline)
+{
+    struct myco_core *core = copy->core;
+    struct store_rollback *rollback = &core->store_check->rollback;
+    if (!is_needed(core)) return true;
+    if (!rollback->is_read) {
+        uint64_t waited_ms = myco_now_ms(core->env) - core->copies->compare->joined_ms;
+        if (!rollback->reads.since_ms && waited_ms < WAIT_MS) return false;
+        struct store_shard *shard = shard_of(rollback, copy->septum, copy->index);
+        if (!shard->unchecked_epoch) shard->unchecked_epoch = myco_hypha_set(copy->hypha)->epoch;
+        return true;
+    }
+    if (!is_behind_backup(copy) && !lacks_backup_before_recovery(copy)) return true;
+    /* The offline replica may have the records. Without a lease, a successor may have written them. */
+    if (!replica_is_offline && core_nap_leased(core)) fail_for_shard(copy);
+    return false;
+}
+
+/* Checks the shards that began to serve before the manifest was read. */
+static void check_serving(struct core_store *store)
+{
+    struct myco_core *core = store->core;
+    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
+        if (!myco_hypha_serving(copy->hypha)) continue;
+        if (!is_behind_backup(copy) && !lacks_backup_before_recovery(copy)) continue;
+        if (!core_nap_leased(core)) return;
+        /* Within one incarnation, new records can hide the gap from the next start. */
+        if (is_behind_backup(copy)) core_compare_distrust_journal(core);
+        fail_for_shard(copy);
+        return;
+    }
+    MYCO_MAP_EACH (struct store_shard, shard, &store->rollback.shards) shard->unchecked_epoch = 0;
+    store->rollback.is_checked = true;
+}
+
+void store_rollback_tick(struct core_store *store)
+{
+    struct store_rollback *rollback = &store->rollback;
+    if (!is_needed(store->core) || rollback->is_checked || rollback->reading) return;
+    if (rollback->is_read) {
+        check_serving(store);
+    } else if (myco_now_ms(store->core->env) >= rollback->retry_ms) {
+        rollback->reading = true;
+        persist_source_read(store->core, 0, 0, on_manifest, store);
+    }
+}
+
+bool core_store_compared(const struct myco_core *core)
+{
+    return !is_needed(core) || core->store_check->rollback.is_checked;
+}
+
+/* Whether a primary on this node may be about to find that it was rolled back. */
+static bool awaits_comparison(struct myco_core *core)
+{
+    if (myco_now_ms(core->env) - core->copies->compare->joined_ms > CORE_COMPARE_WAIT_MS ||
+        myco_journal_incomplete(core->journal))
+        return false;
+    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all)
+        if (myco_hypha_suspended(copy->hypha) && is_behind_backup(copy)) return true;
+    return false;
+}
+
+bool core_store_allows_writer(struct myco_core *core, uint64_t epoch)
+{
+    const struct store_rollback *rollback = &core->store_check->rollback;
+    if (!is_needed(core)) return true;
+    if (core->failed || !rollback->is_checked) return false;
+    if (!is_own_backup(core)) return true;
+    if (rollback->epoch < epoch && rollback->septum < core->state->next_septum)
+        return !awaits_comparison(core);
+    fail(core);
+    return false;
+}
+
+void store_rollback_free(struct core_store *store)
+{
+    MYCO_MAP_EACH (struct store_shard, shard, &store->rollback.shards) myco_free(shard);
+    myco_map_free(&store->rollback.shards);
+}

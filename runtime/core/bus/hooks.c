@@ -1,0 +1,58 @@
+/* Messages, as a room (core/subsystem.h). */
+#include "core/subsystem.h"
+
+#include "core/bus/messages.h"
+#include "core/bus/services.h"
+#include "core/client/client_internal.h"
+#include "core/internal.h"
+
+static void open(struct myco_core *core)
+{
+    core->messages = myco_alloc(sizeof *core->messages);
+    core->messages->next_inbox = core->identity.generation << 40; /* as core->ask->next_request */
+    core_publish_open(core);
+    core_services_open(core);
+}
+
+static void member_changed(
+    struct myco_core *core, const struct myco_member *now, const struct myco_member *was)
+{
+    (void)now, (void)was;
+    core_services_member(core);
+}
+
+static void policy_changed(
+    struct myco_core *core, int kind, const struct myco_policy_version *version)
+{
+    (void)version;
+    if (kind == MYCO_POLICY_SLOW_SUBSCRIBER) myco_bus_policy_changed(core->bus);
+    if (kind == MYCO_POLICY_TOPICS) core_topics_changed(core);
+    if (kind == MYCO_POLICY_QUEUE) core_queues_changed(core);
+}
+
+static void stop(struct myco_core *core)
+{
+    core_queues_close(core);
+    core_services_close(core);
+}
+
+static void close(struct myco_core *core)
+{
+    core_inbox_close(core);
+    core_publish_close(core);
+}
+
+static void free_all(struct myco_core *core)
+{
+    myco_free(core->messages);
+}
+
+const struct core_room core_bus_room = {.open = open,
+    .tick = core_topics_tick,
+    .member = member_changed,
+    .members = core_queues_changed,
+    .election = core_topics_election,
+    .policy = policy_changed,
+    .stop = stop,
+    .close = close,
+    .free = free_all};

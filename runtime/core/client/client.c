@@ -1,0 +1,572 @@
+/* Operations asked on this node: routed to the primary of their hypha, tried again while they
+ * certainly did not happen, until they are answered or their deadline passes. A write whose primary
+ * went away after it was sent ends EUNKNOWN. */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "core/backup/backup.h"
+#include "core/bus/messages.h"
+#include "core/client/batch.h"
+#include "core/client/client_internal.h"
+#include "core/client/near_cache.h"
+#include "core/client/op.h"
+#include "core/client/read_through.h"
+#include "core/inspect/trace.h"
+#include "core/member/idle_sleep.h"
+#include "core/member/member.h"
+#include "core/redis/redis.h"
+#include "core/reshard/reshard.h"
+#include "core/schedule/timed.h"
+#include "core/serve/direct_reads.h"
+#include "core/serve/key_update.h"
+#include "core/serve/serve.h"
+#include "core/serve/value_compression.h"
+#include "core/stream/stream.h"
+
+#define RETRY_MS 10    /* between attempts of what waits */
+#define BUSY_MS  10000 /* that a Redis command waits behind a long run, at least */
+#define OPS_MAX  65536
+
+static void tell(void *data)
+{
+    struct core_op *op = data;
+    myco_list_remove(&op->link);
+    op->cb(&op->result, op->data);
+    myco_buf_free(&op->key);
+    myco_buf_free(&op->value);
+    myco_buf_free(&op->kept);
+    myco_buf_free(&op->plain);
+    myco_free((char *)op->put.fence.name);
+    myco_free(op);
+}
+
+/* What this node wrote, or may have written. */
+static void tell_near(const struct core_op *op)
+{
+    struct myco_change *changes = NULL;
+    uint32_t count = 0;
+    if (op->what == MYCO_REQUEST_COMMIT)
+        changes = core_changes_read(myco_buf_as_slice(&op->value), MYCO_GROUP_MAX, &count);
+    for (uint32_t i = 0; changes && i < count; i++)
+        core_near_written(op->core, op->septum, changes[i].key);
+    if (op->keyed) core_near_written(op->core, op->septum, myco_buf_as_slice(&op->key));
+    myco_free(changes);
+}
+
+/* Of keys: of a stream, or of what is kept for later, the versions are positions. */
+static bool tells_version(const struct core_op *op)
+{
+    return op->where == CORE_OP_SENT &&
+           (op->what == MYCO_REQUEST_GET || op->what == MYCO_REQUEST_PUT ||
+               op->what == MYCO_REQUEST_DEL || op->what == MYCO_REQUEST_CHANGE ||
+               op->what == MYCO_REQUEST_COMMIT);
+}
+
+void core_op_finish(struct core_op *op, const struct myco_result *result)
+{
+    core_failures_note(op, result);
+    if (tells_version(op)) core_near_told(op->core, op->septum, op->hypha, result);
+    if (op->near_seen) core_near_answered(op, result);
+    if (!myco_list_empty(&op->core->ask->near) && core_op_writes(op)) tell_near(op);
+    if (op->request) myco_map_del(&op->core->ask->requests, op->request);
+    struct core_token *token = op->token ? myco_map_get(&op->core->serve->tokens, op->token) : NULL;
+    if (token) token->answered = NULL; /* the hypha still does it: nobody waits any more */
+    if (op->batch) core_batch_forget(op->batch);
+    op->batch = NULL;
+    if (op->parked) core_watch_forget(op->parked);
+    if (op->asked) core_asked_forget(op->asked);
+    op->parked = NULL;
+    op->asked = NULL;
+    op->request = op->token = 0;
+    op->result = *result;
+    if (!op->held) {
+        tell(op);
+        return;
+    }
+    myco_buf_bytes(&op->kept, result->value.data, result->value.size);
+    op->result.value = myco_buf_as_slice(&op->kept);
+    snprintf(op->message, sizeof op->message, "%s", result->message ? result->message : "");
+    op->result.message = op->message;
+    myco_defer(op->core->env, &op->later, tell, op);
+}
+
+void core_op_fail(struct core_op *op, int status, const char *message)
+{
+    struct myco_result result = {.status = status, .message = message};
+    core_op_finish(op, &result);
+}
+
+/* While something waits, every 10 ms; else when the next deadline passes. */
+static void retry_soon(struct myco_core *core)
+{
+    if (core->ask->retrying && myco_timer_active(&core->ask->retry)) return;
+    core->ask->retrying = true;
+    myco_timer_start(&core->ask->retry, RETRY_MS, RETRY_MS);
+}
+
+void core_op_wait(struct core_op *op)
+{
+    retry_soon(op->core);
+    if (op->where != CORE_OP_WAITING && op->lost) op->lost(op->data);
+    if (op->request) myco_map_del(&op->core->ask->requests, op->request);
+    op->request = op->token = op->sent_to = 0;
+    op->where = CORE_OP_WAITING;
+}
+
+/* Statuses that say that it did not happen, and may at another node or a little later. */
+bool core_op_again(int status)
+{
+    return status == MYCO_EUNAVAILABLE || status == MYCO_ENOTLEADER || status == MYCO_EFULL ||
+           status == MYCO_ENOTCONN;
+}
+
+/* It bears an id by which the primary knows it. */
+static bool repeat(struct core_op *op, int status)
+{
+    if (!op->repeats || status != MYCO_EUNKNOWN) return false;
+    op->doubted = true;
+    core_op_wait(op);
+    return true;
+}
+
+static void extend_deadline(struct core_op *op, uint64_t ms)
+{
+    uint64_t deadline_ns = myco_now_ns(op->core->env) + ms * 1000000;
+    if (op->deadline_ns && op->deadline_ns < deadline_ns) op->deadline_ns = deadline_ns;
+}
+
+/* Returns whether the result only reports a long Redis run: this operation's, or one ahead of it. */
+static bool awaits_long_run(struct core_op *op, const struct myco_result *result)
+{
+    op->is_busy = false;
+    if (op->what != MYCO_REQUEST_REDIS || result->status != MYCO_EBUSY) return false;
+    if (result->count == REDIS_IN_PROGRESS) {
+        extend_deadline(op, op->core->options.timeout_ms);
+        return true;
+    }
+    if (!op->was_busy) extend_deadline(op, BUSY_MS);
+    op->was_busy = op->is_busy = true;
+    if (op->is_last_try && op->deadline_ns) op->deadline_ns = 1;
+    core_op_wait(op);
+    return true;
+}
+
+void core_op_replied(struct core_op *op, const struct myco_result *result)
+{
+    if (awaits_long_run(op, result)) return;
+    if (repeat(op, result->status)) return;
+    if (core_op_again(result->status)) {
+        core_op_wait(op);
+        return;
+    }
+    struct myco_result said = *result;
+    if (!said.message || !*said.message)
+        said.message = said.status ? myco_strerror(said.status) : "";
+    core_op_finish(op, &said);
+}
+
+void core_op_answered(struct core_op *op, int status, const char *message, uint64_t version)
+{
+    struct myco_result result = {.status = status, .message = message, .version = version};
+    core_op_replied(op, &result);
+}
+
+/* ── answers ── */
+
+/* What a primary says to a get: the value comes as it is stored. */
+void core_op_got(struct core_op *op, const struct myco_result *result)
+{
+    const struct myco_septum_record *septum = myco_state_septum(op->core->state, op->septum);
+    struct myco_result plain = *result;
+    int rc = 0;
+    if (septum && !result->status)
+        rc = core_load_value(&septum->options, result->value, &op->plain, &plain.value);
+    if (rc)
+        core_op_fail(op, rc, rc == MYCO_ECORRUPT ? core_stored_damaged : myco_strerror(rc));
+    else
+        core_op_finish(op, &plain);
+}
+
+static void nobody(const struct myco_result *result, void *data)
+{
+    (void)result, (void)data;
+}
+
+/* It ends on a later turn: a walk over all operations may be under way. */
+void core_op_cancel(struct core_op *op)
+{
+    op->cb = nobody;
+    op->lost = NULL;
+    op->deadline_ns = 0;
+    retry_soon(op->core);
+}
+
+void myco_core_cancel(struct myco_core *core, const void *asker)
+{
+    MYCO_LIST_EACH (item, &core->ask->waiting) {
+        struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
+        if (op->asker != asker) continue;
+        op->cancelled = true;
+        op->deadline_ns = 0;
+        retry_soon(core);
+    }
+    core_inbox_cancel(core, asker);
+    core_loaders_cancel(core, asker);
+}
+
+/* ── there ── */
+
+static void there(struct core_op *op, uint64_t primary)
+{
+    struct myco_core *core = op->core;
+    struct myco_buf out = {0};
+    op->request = ++core->ask->next_request;
+    core_request_write(&out, op);
+    if (core->transport->ops->send(
+            core->transport, primary, MYCO_LANE_DATA, MYCO_MESSAGE_REQUEST, &out)) {
+        op->request = 0;
+        return;
+    }
+    op->where = CORE_OP_SENT;
+    op->sent_to = primary;
+    if (op->what == MYCO_REQUEST_TRACE) core_trace_sent(op);
+    myco_map_put(&core->ask->requests, op->request, op);
+}
+
+static bool answered_near(struct core_op *op)
+{
+    struct myco_result result = {.message = ""};
+    if (!core_near_get(op, &result)) return false;
+    op->near_seen = 0;
+    core_op_finish(op, &result);
+    return true;
+}
+
+/* Once, however often it is tried. */
+static bool store_value(struct core_op *op, const struct myco_septum_options *options)
+{
+    struct myco_buf room = {0};
+    struct myco_slice stored;
+    if (op->what != MYCO_REQUEST_PUT || op->is_stored || !options->compressed) return true;
+    int rc = core_store_value(options, myco_buf_as_slice(&op->value), &room, &stored);
+    op->is_stored = true;
+    myco_buf_move(&op->value, &room);
+    if (rc) core_op_fail(op, rc, myco_strerror(rc));
+    return rc == 0;
+}
+
+/* An operation on a key follows its key to the new shards. An operation on a given shard fails with
+ * ECOMPACTED, and this returns false. Only a watch can still read an old shard, while that exists. */
+static bool follow_resharding(struct core_op *op)
+{
+    const struct myco_state *state = op->core->state;
+    const struct myco_septum_record *current = myco_state_septum_current(state, op->origin);
+    if (!current || current->id == op->septum || op->what == MYCO_REQUEST_IMPORT) return true;
+    if (op->what == MYCO_REQUEST_WATCH && myco_state_septum(state, op->septum)) return true;
+    if (!op->keyed) {
+        core_op_fail(op, MYCO_ECOMPACTED, "the septum was resharded during the operation: retry");
+        return false;
+    }
+    op->septum = current->id;
+    op->hypha = myco_hypha_of(current, myco_buf_as_slice(&op->key));
+    op->near_seen = 0;
+    return true;
+}
+
+static void attempt(struct core_op *op)
+{
+    struct myco_core *core = op->core;
+    if (!core->joined) return; /* it may not know what the cluster has, yet */
+    if (op->what == MYCO_REQUEST_TIMED && !core_timed_attempt(op)) return;
+    if (op->origin && !follow_resharding(op)) return;
+    const struct myco_septum_record *septum = myco_state_septum(core->state, op->septum);
+    if (!septum) {
+        if (myco_state_septum_gone(core->state, op->septum))
+            core_op_fail(op, MYCO_ECLOSED, "the septum was deleted: open it again");
+        else
+            core_op_fail(op, MYCO_EINVAL, "no such septum");
+        return;
+    }
+    if (septum->options.stream && core_op_writes(op) && op->what != MYCO_REQUEST_STREAM &&
+        op->what != MYCO_REQUEST_TRACE) {
+        core_op_fail(op, MYCO_ENOTSUP, "key-value operations are not supported on a stream");
+        return;
+    }
+    if (core_op_lacks_feature(op)) return; /* features become active soon after the birth */
+    char why[160];
+    int rc =
+        op->put.fence.name ? core_fence_check(core, &op->put.fence, septum, why, sizeof why) : 0;
+    /* features become active soon after the birth, and what was agreed on is heard in a moment */
+    if (rc == MYCO_EVERSION || rc == MYCO_EUNAVAILABLE) return;
+    if (rc) {
+        core_op_fail(op, rc, why);
+        return;
+    }
+    if (!store_value(op, &septum->options)) return;
+    if (op->keyed) op->hypha = myco_hypha_of(septum, myco_buf_as_slice(&op->key));
+    const struct myco_hypha_record *hypha = &septum->hyphae[op->hypha];
+    uint64_t primary = hypha->set.primary;
+    if (!primary || hypha->from_store) return;
+    if (core_op_writes(op) && hypha->set.in_sync_count < septum->options.min_in_sync) return;
+    if (op->what == MYCO_REQUEST_GET) core_gate_led(core, septum, op->hypha, primary);
+    if (primary == core->identity.id)
+        core_op_here(op);
+    else if (core_may_ask(core, primary) && !(op->what == MYCO_REQUEST_GET && answered_near(op)))
+        there(op, primary);
+}
+
+/* ── again, and too late ── */
+
+static bool waits_for_store(struct core_op *op)
+{
+    const struct myco_septum_record *septum = myco_state_septum(op->core->state, op->septum);
+    uint64_t allowance_ms = core_persist_allowance_ms(op->core);
+    if (!op->has_default_timeout || !op->deadline_ns || op->where == CORE_OP_WAITING || !septum ||
+        !septum->options.object || !core_op_writes(op) || allowance_ms <= op->extended_ms)
+        return false;
+    op->deadline_ns += (allowance_ms - op->extended_ms) * 1000000;
+    op->extended_ms = allowance_ms;
+    return true;
+}
+
+static void late(struct core_op *op)
+{
+    char message[160];
+    if (waits_for_store(op)) return;
+    if (op->is_busy && op->deadline_ns && op->where == CORE_OP_WAITING) {
+        core_op_fail(op, MYCO_EBUSY, "the database is busy running a script or a long command");
+        return;
+    }
+    if (op->is_busy && op->deadline_ns) { /* a retry is in flight: its answer decides */
+        op->is_busy = false;
+        op->deadline_ns = myco_now_ns(op->core->env) + UINT64_C(1000000000);
+        op->is_last_try = true;
+        return;
+    }
+    int status = core_op_why(op, message, sizeof message);
+    core_op_fail(op, status, message);
+}
+
+/* When all were sent, there is nothing to do before the next deadline: a watch may wait for long.
+ */
+static void wake_next(struct myco_core *core, uint64_t now)
+{
+    uint64_t next_ns = UINT64_MAX;
+    MYCO_LIST_EACH (item, &core->ask->waiting) {
+        struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
+        if (op->later.cb && op->result.message) continue;
+        if (op->where == CORE_OP_WAITING) return;
+        if (op->deadline_ns < next_ns) next_ns = op->deadline_ns;
+    }
+    core->ask->retrying = false;
+    myco_timer_stop(&core->ask->retry);
+    if (next_ns == UINT64_MAX) return;
+    uint64_t left_ms = next_ns > now ? (next_ns - now) / 1000000 : 0;
+    myco_timer_start(&core->ask->retry, left_ms + 1, RETRY_MS);
+}
+
+void core_ops_retry(struct myco_core *core)
+{
+    uint64_t now = myco_now_ns(core->env);
+    MYCO_LIST_EACH (item, &core->ask->waiting) {
+        struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
+        if (op->later.cb && op->result.message) continue; /* answered, and about to be told */
+        if (now >= op->deadline_ns)
+            late(op);
+        else if (op->where == CORE_OP_WAITING)
+            attempt(op);
+    }
+    wake_next(core, now);
+}
+
+bool core_ops_write_to(struct myco_core *core, uint64_t node)
+{
+    MYCO_LIST_EACH (item, &core->ask->waiting) {
+        const struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
+        if (op->where == CORE_OP_SENT && op->sent_to == node && core_op_writes(op)) return true;
+    }
+    return false;
+}
+
+void core_ops_peer_down(struct myco_core *core, uint64_t node)
+{
+    if (core->events.on_lost) core->events.on_lost(node, core->events.data);
+    MYCO_LIST_EACH (item, &core->ask->waiting) {
+        struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
+        if (op->where != CORE_OP_SENT || op->sent_to != node) continue;
+        if (repeat(op, MYCO_EUNKNOWN)) continue;
+        if (core_op_writes(op))
+            core_op_fail(op, MYCO_EUNKNOWN,
+                "the connection to the primary was lost; the write may have been applied");
+        else
+            core_op_wait(op);
+    }
+}
+
+void core_ops_close(struct myco_core *core)
+{
+    if (core->events.on_lost) core->events.on_lost(0, core->events.data);
+    MYCO_LIST_EACH (item, &core->ask->waiting) {
+        struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
+        myco_defer_cancel(&op->later);
+        op->held = 0;
+        if (op->result.message)
+            tell(op);
+        else
+            core_op_fail(op,
+                op->where != CORE_OP_WAITING && core_op_writes(op) ? MYCO_EUNKNOWN : MYCO_ECLOSED,
+                "the node is closing");
+    }
+    myco_map_free(&core->ask->requests);
+    MYCO_MAP_EACH (struct core_token, token, &core->serve->tokens)
+        if (token->op) token->answered = NULL;
+}
+
+/* ── answers ── u64 request, u32 status, u64 version, u64 expires_in_ms, u64 count, str message,
+ * slice value */
+
+void core_ops_response(struct myco_core *core, uint64_t from, struct myco_slice payload)
+{
+    struct myco_reader in = myco_reader(payload.data, payload.size);
+    uint64_t request = myco_read_u64(&in);
+    struct core_op *op = myco_map_get(&core->ask->requests, request);
+    struct myco_result result = {.status = (int)myco_read_u32(&in)};
+    result.version = myco_read_u64(&in);
+    result.expires_in_ms = myco_read_u64(&in);
+    result.count = myco_read_u64(&in);
+    char message[160];
+    myco_read_str(&in, message, sizeof message);
+    result.value = myco_read_slice(&in);
+    result.message = message;
+    if (!in.bad && request & MYCO_REQUEST_FAR && core->events.on_replied)
+        core->events.on_replied(from, request, &result, core->events.data);
+    if (in.bad || !op || op->sent_to != from) return;
+    if (awaits_long_run(op, &result) || repeat(op, result.status)) return;
+    if (core_op_again(result.status)) {
+        bool generic = strcmp(message, myco_strerror(result.status)) == 0;
+        snprintf(op->message, sizeof op->message, "%s", generic ? "" : message);
+        core_op_wait(op);
+    } else {
+        (op->what == MYCO_REQUEST_GET ? core_op_got : core_op_finish)(op, &result);
+    }
+    const struct core_peer *peer = myco_map_get(&core->up, from);
+    if (peer && peer->leaves) core_farewell_settle(core);
+}
+
+/* ── asking ── */
+
+struct core_op *core_op_new(struct myco_core *core, enum myco_request what, uint64_t septum,
+    unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    struct core_op *op = myco_alloc(sizeof *op);
+    op->core = core;
+    op->what = what;
+    op->septum = septum;
+    const struct myco_septum_record *record = myco_state_septum(core->state, septum);
+    op->origin = record ? record->origin : septum;
+    op->cb = cb;
+    op->data = data;
+    op->asker = data;
+    op->has_default_timeout = !timeout_ms;
+    op->deadline_ns = myco_now_ns(core->env) +
+                      (uint64_t)(timeout_ms ? timeout_ms : core->options.timeout_ms) * 1000000;
+    myco_list_append(&core->ask->waiting, &op->link);
+    core_stir(core);
+    retry_soon(core);
+    return op;
+}
+
+void core_op_start(struct core_op *op)
+{
+    op->held++;
+    if (op->core->ask->requests.count >= OPS_MAX)
+        core_op_fail(
+            op, MYCO_EFULL, "too many operations are in progress on this node; retry later");
+    else if (op->key.failed || op->value.failed)
+        core_op_fail(op, MYCO_ENOMEM, myco_strerror(MYCO_ENOMEM));
+    else if (op->core->leaving && !op->core->member->left)
+        core_op_fail(op, MYCO_ECLOSED, "the node is closing");
+    else
+        attempt(op);
+    op->held--;
+}
+
+void core_op_refuse(struct core_op *op, int status, const char *message)
+{
+    op->held++;
+    core_op_fail(op, status, message);
+    op->held--;
+}
+
+/* Copied: it goes with the operation. */
+void core_op_fence(struct core_op *op, const struct myco_fence *fence)
+{
+    op->put.fence = *fence;
+    if (fence->name) op->put.fence.name = myco_strdup(fence->name);
+}
+
+static void start_keyed(struct core_op *op, struct myco_slice key)
+{
+    op->keyed = true;
+    myco_buf_bytes(&op->key, key.data, key.size);
+    core_op_start(op);
+}
+
+void myco_core_get(struct myco_core *core, uint64_t septum, struct myco_slice key,
+    unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    start_keyed(core_op_new(core, MYCO_REQUEST_GET, septum, timeout_ms, cb, data), key);
+}
+
+void myco_core_read(struct myco_core *core, uint64_t septum, struct myco_slice key,
+    const struct myco_read_options *options, myco_result_cb cb, void *data)
+{
+    struct core_op *op = core_op_new(core, MYCO_REQUEST_GET, septum, options->timeout_ms, cb, data);
+    core_op_fence(op, &options->fence);
+    op->version_min = options->version_min;
+    start_keyed(op, key);
+}
+
+void myco_core_put(struct myco_core *core, uint64_t septum, struct myco_slice key,
+    struct myco_slice value, const struct myco_put_options *options, myco_result_cb cb, void *data)
+{
+    myco_core_put_stored(core, septum, key, value, false, options, cb, data);
+}
+
+bool myco_core_compresses(const struct myco_core *core, uint64_t septum)
+{
+    const struct myco_septum_record *record = myco_state_septum_current(core->state, septum);
+    return record && record->options.compressed;
+}
+
+void myco_core_put_stored(struct myco_core *core, uint64_t septum, struct myco_slice key,
+    struct myco_slice value, bool is_stored, const struct myco_put_options *options,
+    myco_result_cb cb, void *data)
+{
+    struct core_op *op =
+        core_op_new(core, MYCO_REQUEST_PUT, septum, options ? options->timeout_ms : 0, cb, data);
+    op->is_stored = is_stored;
+    if (options) op->put = *options, core_op_fence(op, &options->fence);
+    myco_buf_bytes(&op->value, value.data, value.size);
+    start_keyed(op, key);
+}
+
+void myco_core_del(struct myco_core *core, uint64_t septum, struct myco_slice key,
+    const struct myco_put_options *options, myco_result_cb cb, void *data)
+{
+    struct core_op *op =
+        core_op_new(core, MYCO_REQUEST_DEL, septum, options ? options->timeout_ms : 0, cb, data);
+    if (options) op->put = *options, core_op_fence(op, &options->fence);
+    start_keyed(op, key);
+}
+
+void myco_core_change(struct myco_core *core, uint64_t septum, const struct myco_change *change,
+    unsigned timeout_ms, const struct myco_fence *fence, myco_result_cb cb, void *data)
+{
+    struct core_op *op = core_op_new(core, MYCO_REQUEST_CHANGE, septum, timeout_ms, cb, data);
+    if (fence) core_op_fence(op, fence);
+    op->needs = core_change_needs(change);
+    core_change_write(change, &op->value);
+    start_keyed(op, change->key);
+}

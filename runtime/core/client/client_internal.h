@@ -1,0 +1,56 @@
+/* Operations asked on this node, and what is built on them. */
+#ifndef MYCO_CORE_ASK_ASK_H
+#define MYCO_CORE_ASK_ASK_H
+
+#include "core/client/recent_failures.h"
+#include "core/internal.h"
+
+struct core_ask {
+    struct myco_list waiting; /* all operations that are not told yet */
+    struct myco_map requests; /* request → struct core_op, sent to a node */
+    uint64_t next_request;
+    struct myco_timer retry;
+    bool retrying;               /* it runs for what waits, not only for deadlines */
+    struct myco_list watches;    /* of this node */
+    struct myco_list near;       /* near_cache.c */
+    struct myco_list loaders;    /* read_through.c */
+    struct myco_list behinds;    /* write_behind.c */
+    struct myco_list searches;   /* septa.c: septa that are being created or looked for */
+    struct myco_map differences; /* septa.c: which were told */
+    struct core_failures failures;
+};
+
+/* ── septa.c ── */
+
+/* Creates or finds; answered with the septum's id in result->version. spec NULL: it has to exist.
+ * What it has in `defaults` is asked for when it is made, and no difference when it is there. */
+void core_septum_open(struct myco_core *core, const char *name, const char *defaults,
+    const char *spec, unsigned timeout_ms, myco_result_cb cb, void *data);
+/* Deletes it for all, with what is in it. EINVAL: it is a stream and `stream` is false, or the other
+ * way round; or it is the runtime's own. */
+void core_septum_delete(struct myco_core *core, const char *name, bool stream, unsigned timeout_ms,
+    myco_result_cb cb, void *data);
+/* Evaluates the sharding policy for such a septum, and appends the encoded table to `table`. */
+int core_sharding_ask(struct myco_core *core, const char *name,
+    const struct myco_septum_options *options, struct myco_buf *table, struct myco_err *err);
+void core_septa_close(struct myco_core *core);
+
+/* ── client.c ── */
+
+void core_ops_close(struct myco_core *core);
+void core_ops_retry(struct myco_core *core);
+void core_ops_peer_down(struct myco_core *core, uint64_t node);
+bool core_ops_write_to(struct myco_core *core, uint64_t node); /* one waits for its answer */
+void core_ops_response(struct myco_core *core, uint64_t from, struct myco_slice payload);
+
+/* ── watch.c ── */
+
+/* From its next question on the changes come without their values. */
+void core_watch_keys_only(struct core_watch *watch);
+void core_watches_close(struct myco_core *core);
+/* What an answer to MYCO_REQUEST_WATCH says; the array is given: myco_free(), its slices are lent.
+ * NULL: malformed. */
+struct myco_change_event *core_watch_read(
+    struct myco_slice answer, uint64_t *epoch, uint64_t *offset, uint32_t *count);
+
+#endif

@@ -1,0 +1,76 @@
+/* Operations asked on this node, as a room (core/subsystem.h). */
+#include "core/subsystem.h"
+
+#include "core/client/client_internal.h"
+#include "core/client/near_cache.h"
+#include "core/client/read_through.h"
+#include "core/client/write_behind.h"
+#include "core/internal.h"
+
+static void retry(void *data)
+{
+    core_ops_retry(data);
+}
+
+static void open(struct myco_core *core)
+{
+    core->ask = myco_alloc(sizeof *core->ask);
+    myco_list_init(&core->ask->waiting);
+    myco_list_init(&core->ask->watches);
+    myco_list_init(&core->ask->near);
+    myco_list_init(&core->ask->loaders);
+    myco_list_init(&core->ask->behinds);
+    myco_list_init(&core->ask->searches);
+    myco_timer_init(&core->ask->retry, core->env, retry, core);
+    /* What was asked before a restart may be answered after it: no number comes twice. */
+    core->ask->next_request = core->identity.generation << 40;
+}
+
+static void lease_changed(struct myco_core *core, bool valid)
+{
+    (void)valid;
+    core_ops_retry(core);
+}
+
+static bool rests(struct myco_core *core)
+{
+    return myco_list_empty(&core->ask->waiting) && myco_list_empty(&core->ask->near);
+}
+
+static void septum_changed(struct myco_core *core, const struct myco_septum_record *septum)
+{
+    core_near_drop(core, septum->id);
+}
+
+/* Who asks by operations ends before these do. */
+static void stop(struct myco_core *core)
+{
+    core_behinds_stop(core);
+    core_watches_close(core);
+    core_near_close(core);
+    core_loaders_close(core);
+    core_septa_close(core);
+    core_ops_close(core);
+}
+
+static void close(struct myco_core *core)
+{
+    myco_timer_stop(&core->ask->retry);
+    core_behinds_close(core);
+}
+
+static void free_all(struct myco_core *core)
+{
+    myco_map_free(&core->ask->differences);
+    myco_free(core->ask);
+}
+
+const struct core_room core_ask_room = {.open = open,
+    .tick = core_near_tick,
+    .rests = rests,
+    .peer_down = core_ops_peer_down,
+    .lease = lease_changed,
+    .septum = septum_changed,
+    .stop = stop,
+    .close = close,
+    .free = free_all};

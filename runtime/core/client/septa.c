@@ -1,0 +1,377 @@
+/* Septa as this node asks for them: created, found, altered. */
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/parse_units.h"
+#include "consensus/state/policy_docs.h"
+#include "core/client/client_internal.h"
+#include "core/inspect/event_sources.h"
+#include "core/member/member.h"
+
+#define ALTER_ATTEMPTS_MAX 8 /* others may change options meanwhile */
+
+/* ── a septum: created or found ── one that is not known here may be on its way through the log: it
+ * is looked for again once all that was agreed before is applied here. So is one that was created:
+ * its command may have been applied as part of a snapshot. What the cluster can't do yet is asked
+ * for again: it switches its features on soon after its birth */
+
+#define FEATURE_MS      50 /* between attempts */
+#define DIFFERENCES_MAX 256
+
+struct search {
+    struct myco_core *core;
+    struct myco_list link; /* core->ask->searches */
+    struct myco_timer timer;
+    uint64_t until_ms;
+    char name[MYCO_STATE_NAME_MAX + 1];
+    char *spec;        /* NULL: it has to exist */
+    const char *given; /* the part of it that the caller wrote */
+    struct myco_septum_options options;
+    bool deletes, stream; /* it, if it is a stream or not */
+    uint64_t found;       /* which one; 0: none yet */
+    myco_result_cb cb;
+    void *data;
+};
+
+static void end_search(struct search *search, const struct myco_result *result)
+{
+    myco_timer_stop(&search->timer);
+    myco_list_remove(&search->link);
+    search->cb(result, search->data);
+    myco_free(search->spec);
+    myco_free(search);
+}
+
+/* Each difference once, however often the septum is opened. */
+static void tell_difference(struct myco_core *core, const char *name, const char *text)
+{
+    struct myco_map *told = &core->ask->differences;
+    uint64_t key = myco_hash(text, strlen(text)) ^ myco_hash(name, strlen(name));
+    if (name[0] == '_' || myco_map_get(told, key)) return;
+    if (told->count >= DIFFERENCES_MAX) myco_map_free(told);
+    myco_map_put(told, key, core);
+    witness_difference(core, name, text);
+}
+
+/* It was there: with other options than were asked for, perhaps. Weaker ones are no agreement. */
+static void compare(struct search *search, const struct myco_septum_record *septum,
+    struct myco_result *found, struct myco_err *err)
+{
+    struct myco_buf said = {0};
+    struct myco_septum_options there = septum->options;
+    /* Programs keep opening a resharded septum with the shard count that they created it with. */
+    if (septum->layout) there.hyphae = search->options.hyphae;
+    bool is_weaker = myco_septum_options_differ(&there, &search->options, search->given, &said);
+    myco_buf_u8(&said, 0);
+    const char *text = said.failed ? "different options" : (const char *)said.data;
+    if (is_weaker) {
+        found->status =
+            myco_err(err, MYCO_EEXISTS, "%s already exists with %s", search->name, text);
+        found->message = err->message;
+    } else if (*text) {
+        tell_difference(search->core, search->name, text);
+    }
+    myco_buf_free(&said);
+}
+
+static void ask(void *data);
+
+/* false: that may not be deleted, and it was said. */
+static bool may_delete(struct search *search, const struct myco_septum_record *septum)
+{
+    struct myco_err err = {0};
+    if (search->name[0] == '_')
+        myco_err(&err, MYCO_EINVAL, "%s is reserved for the cluster's internal use", search->name);
+    else if (!septum)
+        myco_err(&err, MYCO_ENOTFOUND, "there is no %s %s", search->stream ? "stream" : "septum",
+            search->name);
+    else if (septum->options.stream != search->stream)
+        myco_err(&err, MYCO_EINVAL, "%s is %s", search->name,
+            search->stream ? "a septum, not a stream"
+                           : "a stream, and must be deleted as a stream");
+    else
+        return true;
+    struct myco_result refused = {.status = err.code, .message = err.message};
+    end_search(search, &refused);
+    return false;
+}
+
+/* First it was looked for, up to all that was agreed before; then it was deleted. */
+static void deleted(struct search *search, const struct myco_result *result)
+{
+    const struct myco_septum_record *septum =
+        myco_state_septum_named(search->core->state, search->name);
+    if (result->status || search->found) {
+        end_search(search, result);
+    } else if (may_delete(search, septum)) {
+        search->found = septum->origin;
+        ask(search);
+    }
+}
+
+static void look_again(const struct myco_result *result, void *data)
+{
+    struct search *search = data;
+    struct myco_result found = *result;
+    struct myco_err err = {0};
+    const struct myco_septum_record *septum =
+        myco_state_septum_named(search->core->state, search->name);
+    bool is_early =
+        result->status == MYCO_EVERSION || (search->spec && result->status == MYCO_ECONFLICT);
+    if (is_early && myco_now_ms(search->core->env) < search->until_ms) {
+        myco_timer_start(&search->timer, FEATURE_MS, 0);
+        return;
+    }
+    if (search->deletes) {
+        deleted(search, result);
+        return;
+    }
+    if (septum && !result->status) found.version = septum->origin;
+    if (!septum && !result->status) {
+        found.status = myco_err(&err, MYCO_ENOTFOUND, "there is no septum %s", search->name);
+        found.message = err.message;
+    }
+    if (septum && search->spec && (!result->status || result->status == MYCO_EEXISTS))
+        compare(search, septum, &found, &err);
+    end_search(search, &found);
+}
+
+int core_sharding_ask(struct myco_core *core, const char *name,
+    const struct myco_septum_options *options, struct myco_buf *table, struct myco_err *err)
+{
+    struct myco_buf world = {0}, result = {0};
+    msgpack_packer pack;
+    if (!myco_state_sharding_policy(core->state, name, options)) return 0;
+    myco_pack_init(&pack, &world);
+    msgpack_pack_map(&pack, 3);
+    myco_pack_key_str(&pack, "septum", name);
+    myco_pack_key_str(&pack, "kind", options->kind == MYCO_SEPTUM_DURABLE ? "durable" : "cache");
+    myco_pack_key_u64(&pack, "hyphae", options->hyphae);
+    int rc = myco_core_ask_policy(core, "sharding", myco_buf_as_slice(&world), &result, err);
+    if (!rc) rc = myco_sharding_compile(myco_buf_as_slice(&result), options->hyphae, table, err);
+    myco_buf_free(&world);
+    myco_buf_free(&result);
+    return rc ? myco_err_wrap(err, "the sharding policy failed") : 0;
+}
+
+/* Returns false if the policy failed, which ends the search. */
+static bool write_sharded(struct search *search, uint64_t policy_version, struct myco_buf *body)
+{
+    struct myco_buf table = {0};
+    struct myco_err err = {0};
+    int rc = core_sharding_ask(search->core, search->name, &search->options, &table, &err);
+    if (rc) {
+        end_search(search, &(struct myco_result){.status = rc, .message = err.message});
+    } else {
+        myco_command_septum_make(body, search->name, &search->options);
+        myco_command_septum_sharded(body, policy_version, myco_buf_as_slice(&table));
+    }
+    myco_buf_free(&table);
+    return rc == 0;
+}
+
+static void ask(void *data)
+{
+    struct search *search = data;
+    struct myco_core *core = search->core;
+    struct myco_buf body = {0};
+    uint64_t now = myco_now_ms(core->env);
+    uint8_t kind = MYCO_COMMAND_BARRIER;
+    bool creates = search->spec && !myco_state_septum_named(core->state, search->name);
+    const struct myco_policy_version *sharding =
+        creates ? myco_state_sharding_policy(core->state, search->name, &search->options) : NULL;
+    if (sharding) {
+        kind = MYCO_COMMAND_SEPTUM_SHARDED;
+        if (!write_sharded(search, sharding->version, &body)) return;
+    } else if (search->found) {
+        kind = MYCO_COMMAND_SEPTUM_DELETE;
+        myco_command_septum_delete(&body, search->found);
+    } else if (search->spec && myco_septum_options_plain(&search->options)) {
+        kind = MYCO_COMMAND_SEPTUM;
+        myco_command_septum(&body, search->name, &search->options);
+    } else if (search->spec) {
+        kind = MYCO_COMMAND_SEPTUM_MAKE;
+        myco_command_septum_make(&body, search->name, &search->options);
+    }
+    unsigned left_ms = search->until_ms > now ? (unsigned)(search->until_ms - now) : 1;
+    myco_core_submit(core, kind, &body, left_ms, look_again, search);
+}
+
+/* The others wait for a command, and end with it. */
+void core_septa_close(struct myco_core *core)
+{
+    struct myco_result closed = {.status = MYCO_ECLOSED, .message = "the node is closing"};
+    MYCO_LIST_EACH (item, &core->ask->searches) {
+        struct search *search = MYCO_CONTAINER(item, struct search, link);
+        if (myco_timer_active(&search->timer)) end_search(search, &closed);
+    }
+}
+
+static int read_spec(const struct myco_core *core, struct myco_septum_options *options,
+    const char *spec, struct myco_err *err)
+{
+    int rc = myco_septum_options_parse(options, spec, err);
+    if (rc || core->options.store) return rc;
+    if (options->object)
+        return myco_err(err, MYCO_EINVAL,
+            "level=object requires an object store: start the nodes with --store");
+    if (options->memory_max)
+        return myco_err(err, MYCO_EINVAL,
+            "the stream option 'memory' requires an object store: start the nodes with --store");
+    return 0;
+}
+
+static struct search *new_search(
+    struct myco_core *core, const char *name, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    struct search *search = myco_alloc(sizeof *search);
+    *search = (struct search){.core = core, .cb = cb, .data = data};
+    myco_list_append(&core->ask->searches, &search->link);
+    myco_timer_init(&search->timer, core->env, ask, search);
+    myco_text_copy(search->name, sizeof search->name, name);
+    search->until_ms =
+        myco_now_ms(core->env) + (timeout_ms ? timeout_ms : core->options.timeout_ms);
+    return search;
+}
+
+void core_septum_open(struct myco_core *core, const char *name, const char *defaults,
+    const char *spec, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    struct myco_err err = {0};
+    struct myco_result result = {.message = ""};
+    const struct myco_septum_record *septum =
+        spec ? NULL : myco_state_septum_named(core->state, name);
+    struct search *search = new_search(core, name, timeout_ms, cb, data);
+    if (spec) {
+        size_t before = strlen(defaults), size = strlen(spec);
+        search->spec = myco_alloc(before + size + 1);
+        memcpy(search->spec, defaults, before);
+        memcpy(search->spec + before, spec, size + 1);
+        search->given = search->spec + before;
+        result.status = read_spec(core, &search->options, search->spec, &err);
+        if (result.status) result.message = err.message;
+    }
+    if (!result.status && strlen(name) > MYCO_STATE_NAME_MAX) {
+        result.status = myco_err(&err, spec ? MYCO_EINVAL : MYCO_ENOTFOUND,
+            "a septum name must be 1 to 63 printable characters without spaces or '/'");
+        result.message = err.message;
+    }
+    if (septum) result.version = septum->origin;
+    if (septum || result.status)
+        end_search(search, &result);
+    else
+        ask(search);
+}
+
+void core_septum_delete(struct myco_core *core, const char *name, bool stream, unsigned timeout_ms,
+    myco_result_cb cb, void *data)
+{
+    struct search *search = new_search(core, name, timeout_ms, cb, data);
+    search->deletes = true;
+    search->stream = stream;
+    ask(search);
+}
+
+void myco_core_septum(struct myco_core *core, const char *name, const char *spec,
+    unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    core_septum_open(core, name, "", spec, timeout_ms, cb, data);
+}
+
+/* ── altered ── what is asked for is put on top of what is known here, and logged as a
+ * compare-and-set; when another was faster, on top of what that one made of it, unless who asks has
+ * seen other options */
+
+struct alter {
+    struct myco_core *core;
+    char name[MYCO_STATE_NAME_MAX + 1];
+    uint64_t version;
+    char *spec;
+    unsigned timeout_ms, attempts;
+    myco_result_cb cb;
+    void *data;
+};
+
+static void alter_ends(struct alter *alter, const struct myco_result *result)
+{
+    alter->cb(result, alter->data);
+    myco_free(alter->spec);
+    myco_free(alter);
+}
+
+static void alter_try(struct alter *alter);
+
+static void altered(const struct myco_result *result, void *data)
+{
+    struct alter *alter = data;
+    if (result->status == MYCO_ECONFLICT && alter->attempts < ALTER_ATTEMPTS_MAX)
+        alter_try(alter);
+    else
+        alter_ends(alter, result);
+}
+
+static void alter_known(const struct myco_result *result, void *data)
+{
+    struct alter *alter = data;
+    if (result->status)
+        alter_ends(alter, result);
+    else
+        alter_try(alter);
+}
+
+static void alter_try(struct alter *alter)
+{
+    struct myco_core *core = alter->core;
+    const struct myco_septum_record *septum = myco_state_septum_named(core->state, alter->name);
+    struct myco_err err = {0};
+    struct myco_result result = {.message = ""};
+    alter->attempts++;
+    if (!septum) {
+        result.status = myco_err(&err, MYCO_ENOTFOUND, "there is no septum %s", alter->name);
+        result.message = err.message;
+        alter_ends(alter, &result);
+        return;
+    }
+    if (alter->version != MYCO_CORE_ANY_VERSION && alter->version != septum->version) {
+        result.status = myco_err(&err, MYCO_ECONFLICT,
+            "the options of %s were changed concurrently: read them again and retry", alter->name);
+        result.message = err.message;
+        alter_ends(alter, &result);
+        return;
+    }
+    struct myco_septum_options options = septum->options;
+    if (myco_septum_options_alter(&options, alter->spec, &err)) {
+        result.status = err.code, result.message = err.message;
+        alter_ends(alter, &result);
+        return;
+    }
+    if (options.memory_max && !core->options.store) {
+        result.status = MYCO_EINVAL;
+        result.message =
+            "the stream option 'memory' requires an object store: start the nodes with --store";
+        alter_ends(alter, &result);
+        return;
+    }
+    struct myco_buf body = {0};
+    myco_command_septum_alter(&body, alter->name, septum->version, &options);
+    myco_core_submit(core, MYCO_COMMAND_SEPTUM_ALTER, &body, alter->timeout_ms, altered, alter);
+}
+
+void myco_core_septum_alter(struct myco_core *core, const char *name, uint64_t version,
+    const char *spec, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    struct alter *alter = myco_alloc(sizeof *alter);
+    *alter = (struct alter){.core = core,
+        .version = version,
+        .spec = myco_strdup(spec),
+        .timeout_ms = timeout_ms,
+        .cb = cb,
+        .data = data};
+    myco_text_copy(alter->name, sizeof alter->name, name);
+    if (version == MYCO_CORE_ANY_VERSION) {
+        myco_core_septum(core, name, NULL, timeout_ms, alter_known, alter);
+        return;
+    }
+    struct myco_buf body = {0}; /* what was seen elsewhere may not be known here yet */
+    myco_core_submit(core, MYCO_COMMAND_BARRIER, &body, timeout_ms, alter_known, alter);
+}

@@ -1,0 +1,478 @@
+/* Write-behind: committed changes of a septum, handed to the host in batches, on the one node that
+ * leads the election for it.
+ *
+ *     RESTS ─▶ BEGINS ─position, watch─▶ GATHERS ─▶ WRITES (the host) ─▶ KEEPS the position ─┐
+ *                                           ▲ └ missed some ─▶ SCANS ─▶ WRITES ─▶ … ─▶ KEEPS ─┤
+ *                                           └─────────────────────────────────────────────────┘
+ *
+ * What fails on the way begins again from the last position, which is written under the fence of
+ * the duty: who lost it keeps none. A host that fails gets the same batch again. When the duty is
+ * lost all of it is let go, but what is under way: that is freed when it comes back. */
+#include "core/client/write_behind.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/err.h"
+#include "base/hash.h"
+#include "core/client/client_internal.h"
+#include "core/internal.h"
+
+#define POSITIONS      "write-behind"
+#define POSITIONS_SPEC "kind=durable hyphae=1"
+#define ELECTION       "write-behind." /* SEPTUM.NAME */
+#define RETRY_MS       200
+#define RETRY_MS_MAX   30000
+#define COUNT_MAX      1000 /* the defaults */
+#define WAIT_MS        1000
+#define BYTES_MAX      (4 * 1024 * 1024)
+
+struct core_behind {
+    struct myco_list link; /* core->ask->behinds */
+    bool closed;           /* it goes with the last of `duties` */
+    struct myco_core *core;
+    uint64_t septum;
+    char election[MYCO_STATE_NAME_MAX + 1];
+    struct myco_behind_options options; /* prefix: of `prefix` */
+    struct myco_buf prefix;
+    myco_batch_cb cb;
+    void *data;
+    struct myco_campaign *campaign;
+    struct myco_list duties; /* oldest first; some may be over, with a batch at the host */
+    struct duty *duty;       /* the present one, or NULL */
+};
+
+struct changes {
+    struct myco_change_event *items; /* the bytes of each lie at key.data */
+    size_t count, capacity, bytes;
+};
+
+/* This node leads. */
+struct duty {
+    struct myco_batch given; /* what the host gets */
+    struct myco_list link;   /* behind->duties */
+    struct core_behind *behind;
+    uint64_t epoch;
+    enum { RESTS, BEGINS, GATHERS, WRITES, SCANS, KEEPS } stage;
+    bool under_way; /* an operation, or a batch with the host, comes back */
+    bool over;      /* nobody wants it any more */
+    uint64_t positions;
+    struct core_watch *watch;
+    bool missed, broken; /* what the watch said */
+    struct changes queue, batch;
+    struct myco_buf token, cursor;
+    unsigned pause_ms;
+    struct myco_timer timer;
+};
+
+static const char *key_of(const struct core_behind *behind)
+{
+    return behind->election + strlen(ELECTION);
+}
+
+/* ── changes ── */
+
+static void free_changes(struct changes *changes)
+{
+    for (size_t i = 0; i < changes->count; i++) myco_free((void *)changes->items[i].key.data);
+    myco_free(changes->items);
+    *changes = (struct changes){0};
+}
+
+static void add(struct changes *changes, const struct myco_change_event *event)
+{
+    size_t key = event->key.size, value = event->value.size;
+    if (changes->count == changes->capacity) {
+        changes->capacity = changes->capacity ? 2 * changes->capacity : 64;
+        changes->items = myco_realloc(changes->items, changes->capacity * sizeof changes->items[0]);
+    }
+    char *bytes = myco_alloc(key + value);
+    memcpy(bytes, event->key.data, key);
+    if (value) memcpy(bytes + key, event->value.data, value);
+    struct myco_change_event *added = &changes->items[changes->count++];
+    *added = *event;
+    added->key = myco_bytes(bytes, key);
+    added->value = myco_bytes(bytes + key, value);
+    changes->bytes += key + value;
+}
+
+static bool same_key(const struct myco_change_event *a, const struct myco_change_event *b)
+{
+    return a->key.size == b->key.size && memcmp(a->key.data, b->key.data, a->key.size) == 0;
+}
+
+/* The other system is to be what the septum is: older changes of a key go. */
+static void keep_newest(struct changes *changes)
+{
+    struct myco_map newest = {0};
+    struct myco_change_event *items = changes->items;
+    size_t kept = changes->count;
+    for (size_t i = changes->count; i-- > 0;) {
+        uint64_t hash = myco_hash(items[i].key.data, items[i].key.size);
+        const struct myco_change_event *newer = myco_map_get(&newest, hash);
+        if (newer && same_key(newer, &items[i])) {
+            myco_free((void *)items[i].key.data);
+            continue;
+        }
+        items[--kept] = items[i];
+        if (!newer) myco_map_put(&newest, hash, &items[kept]);
+    }
+    changes->count -= kept;
+    memmove(items, items + kept, changes->count * sizeof *items);
+    myco_map_free(&newest);
+}
+
+/* ── ends ── */
+
+static void free_if_over(struct core_behind *behind)
+{
+    if (!behind->closed || !myco_list_empty(&behind->duties)) return;
+    myco_list_remove(&behind->link);
+    myco_buf_free(&behind->prefix);
+    myco_free(behind);
+}
+
+static void free_duty(struct duty *duty)
+{
+    myco_list_remove(&duty->link);
+    free_changes(&duty->queue);
+    free_changes(&duty->batch);
+    myco_buf_free(&duty->token);
+    myco_buf_free(&duty->cursor);
+    free_if_over(duty->behind);
+    myco_free(duty);
+}
+
+static void stop_watching(struct duty *duty)
+{
+    if (duty->watch) myco_core_unwatch(duty->watch);
+    duty->watch = NULL;
+    duty->missed = duty->broken = false;
+}
+
+static void end_duty(struct duty *duty)
+{
+    duty->over = true;
+    duty->behind->duty = NULL;
+    myco_timer_stop(&duty->timer);
+    stop_watching(duty);
+    if (!duty->under_way) free_duty(duty);
+}
+
+/* What was under way is there. false: nobody wants it any more. */
+static bool came_back(struct duty *duty)
+{
+    bool wanted = !duty->over;
+    duty->under_way = false;
+    if (!wanted) free_duty(duty);
+    return wanted;
+}
+
+static void begin_again(struct duty *duty, const char *why)
+{
+    MYCO_WARN(duty->behind->core->env->log, "mycel", "restarting write-behind",
+        "name=%s reason=\"%s\"", key_of(duty->behind), why);
+    stop_watching(duty);
+    free_changes(&duty->queue);
+    free_changes(&duty->batch);
+    myco_buf_clear(&duty->cursor); /* what was missed is scanned from its beginning again */
+    duty->stage = RESTS;
+    myco_timer_start(&duty->timer, RETRY_MS, 0);
+}
+
+/* ── from the watch ── */
+
+/* What is there is handed over soon: at once when that is enough, else after the time for more.
+ * That changes were missed in one hypha may be true of others: one scan is for all that say so
+ * soon. */
+static bool wait_for_more(struct duty *duty)
+{
+    const struct myco_behind_options *options = &duty->behind->options;
+    bool enough =
+        duty->broken || duty->queue.count >= options->count_max || duty->queue.bytes >= BYTES_MAX;
+    if (enough)
+        myco_timer_start(&duty->timer, 0, 0);
+    else if ((duty->queue.count || duty->missed) && !myco_timer_active(&duty->timer))
+        myco_timer_start(&duty->timer, options->wait_ms, 0);
+    return !enough;
+}
+
+static void gather(struct duty *duty)
+{
+    duty->stage = GATHERS;
+    if (wait_for_more(duty)) myco_core_watch_resume(duty->watch);
+}
+
+/* ── where it is ── the token after all that was handed over */
+
+static struct myco_fence fence_of(const struct duty *duty)
+{
+    return (struct myco_fence){duty->behind->election, duty->epoch};
+}
+
+static void take_token(struct duty *duty)
+{
+    myco_buf_clear(&duty->token);
+    myco_core_watch_token(duty->watch, &duty->token);
+}
+
+static void kept(const struct myco_result *result, void *data)
+{
+    struct duty *duty = data;
+    if (!came_back(duty)) return;
+    if (result->status)
+        begin_again(duty, result->message);
+    else
+        gather(duty);
+}
+
+static void keep(struct duty *duty)
+{
+    struct myco_put_options options = {.fence = fence_of(duty)};
+    if (duty->token.failed) {
+        begin_again(duty, myco_strerror(MYCO_ENOMEM));
+        return;
+    }
+    duty->stage = KEEPS;
+    duty->under_way = true;
+    myco_core_put(duty->behind->core, duty->positions, myco_str(key_of(duty->behind)),
+        myco_buf_as_slice(&duty->token), &options, kept, duty);
+}
+
+/* ── to the host ── */
+
+static void hand_over(struct duty *duty)
+{
+    struct core_behind *behind = duty->behind;
+    duty->stage = WRITES;
+    duty->under_way = true;
+    duty->given.changes = duty->batch.items;
+    duty->given.count = duty->batch.count;
+    behind->cb(&duty->given, behind->data);
+}
+
+static void scanned(const struct myco_page *page, void *data)
+{
+    struct duty *duty = data;
+    if (!came_back(duty)) return;
+    if (page->status) {
+        begin_again(duty, page->message);
+        return;
+    }
+    for (size_t i = 0; i < page->count; i++) {
+        const struct myco_scan_item *item = &page->items[i];
+        struct myco_change_event event = {.kind = page->types[i] ? MYCO_WATCH_EDIT : MYCO_WATCH_PUT,
+            .key = item->key,
+            .value = item->value,
+            .version = item->version};
+        add(&duty->batch, &event);
+    }
+    myco_buf_clear(&duty->cursor);
+    myco_buf_bytes(&duty->cursor, page->cursor.data, page->cursor.size);
+    hand_over(duty);
+}
+
+static void scan(struct duty *duty)
+{
+    struct core_behind *behind = duty->behind;
+    duty->stage = SCANS;
+    duty->under_way = true;
+    myco_core_scan(behind->core, behind->septum, behind->options.prefix,
+        myco_buf_as_slice(&duty->cursor), behind->options.count_max, false, 0, scanned, duty);
+}
+
+static void deliver(struct duty *duty)
+{
+    if (duty->broken) {
+        begin_again(duty, "the watch was closed");
+        return;
+    }
+    take_token(duty);
+    duty->given.resync = duty->missed;
+    if (duty->missed) {
+        duty->missed = false;
+        free_changes(&duty->queue); /* the scan has them */
+        scan(duty);
+    } else {
+        duty->batch = duty->queue;
+        duty->queue = (struct changes){0};
+        keep_newest(&duty->batch);
+        hand_over(duty);
+    }
+}
+
+void core_batch_answer(struct myco_batch *batch, int status, const char *message)
+{
+    struct duty *duty = MYCO_CONTAINER(batch, struct duty, given);
+    if (!came_back(duty)) return;
+    if (status) {
+        MYCO_WARN(duty->behind->core->env->log, "mycel",
+            "write-behind failed to write a batch and will retry",
+            "name=%s changes=%zu after_ms=%u reason=\"%s\"", key_of(duty->behind), batch->count,
+            duty->pause_ms, message);
+        myco_timer_start(&duty->timer, duty->pause_ms, 0);
+        duty->pause_ms = duty->pause_ms * 2 < RETRY_MS_MAX ? duty->pause_ms * 2 : RETRY_MS_MAX;
+        return;
+    }
+    duty->pause_ms = RETRY_MS;
+    duty->given.resync = false;
+    free_changes(&duty->batch);
+    if (duty->cursor.size)
+        scan(duty);
+    else
+        keep(duty);
+}
+
+/* ── beginning ── */
+
+/* Without a position it begins once all hyphae have said where they are, and keeps that at once: so
+ * nothing from then on is lost with this node. */
+static bool on_page(const struct myco_watch_page *page, void *data)
+{
+    struct duty *duty = data;
+    bool ended = page->status && page->status != MYCO_ECOMPACTED;
+    if (duty->stage == BEGINS && !ended) {
+        if (!page->ready) return true;
+        take_token(duty);
+        keep(duty);
+        return false;
+    }
+    duty->broken |= ended;
+    duty->missed |= page->status == MYCO_ECOMPACTED;
+    for (size_t i = 0; i < page->count; i++) add(&duty->queue, &page->events[i]);
+    if (duty->stage == BEGINS) duty->stage = GATHERS;
+    return duty->stage == GATHERS && wait_for_more(duty);
+}
+
+static void found(const struct myco_result *result, void *data)
+{
+    struct duty *duty = data;
+    struct core_behind *behind = duty->behind;
+    struct myco_err err = {0};
+    if (!came_back(duty)) return;
+    if (result->status && result->status != MYCO_ENOTFOUND) {
+        begin_again(duty, result->message);
+        return;
+    }
+    duty->watch = myco_core_watch(
+        behind->core, behind->septum, behind->options.prefix, result->value, on_page, duty, &err);
+    if (!duty->watch)
+        begin_again(duty, err.message);
+    else if (!result->status)
+        gather(duty);
+}
+
+static void positions_opened(const struct myco_result *result, void *data)
+{
+    struct duty *duty = data;
+    struct myco_read_options options = {.fence = fence_of(duty)};
+    if (!came_back(duty)) return;
+    if (result->status) {
+        begin_again(duty, result->message);
+        return;
+    }
+    duty->positions = result->version;
+    duty->under_way = true;
+    myco_core_read(
+        duty->behind->core, duty->positions, myco_str(key_of(duty->behind)), &options, found, duty);
+}
+
+static void on_timer(void *data)
+{
+    struct duty *duty = data;
+    bool alone = duty->behind->duties.next == &duty->link;
+    if (duty->stage == GATHERS) {
+        deliver(duty);
+    } else if (duty->stage == WRITES) {
+        hand_over(duty);
+    } else if (alone) {
+        duty->stage = BEGINS;
+        duty->under_way = true;
+        myco_core_septum(duty->behind->core, POSITIONS, POSITIONS_SPEC, 0, positions_opened, duty);
+    } else { /* the host is still at a batch of an earlier duty */
+        myco_timer_start(&duty->timer, RETRY_MS, 0);
+    }
+}
+
+static void on_duty(const struct myco_duty *said, void *data)
+{
+    struct core_behind *behind = data;
+    if (behind->duty && (!said->held || said->epoch != behind->duty->epoch)) end_duty(behind->duty);
+    if (!said->held || behind->duty) return;
+    struct duty *duty = myco_alloc(sizeof *duty);
+    duty->behind = behind;
+    duty->epoch = said->epoch;
+    duty->pause_ms = RETRY_MS;
+    behind->duty = duty;
+    myco_list_append(&behind->duties, &duty->link);
+    myco_timer_init(&duty->timer, behind->core->env, on_timer, duty);
+    myco_timer_start(&duty->timer, 0, 0);
+}
+
+/* ── for the host ── */
+
+int core_behind_check(const char *septum, const char *name,
+    const struct myco_behind_options *options, struct myco_err *err)
+{
+    size_t size = strlen(ELECTION) + strlen(septum) + 1 + strlen(name);
+    if (size > MYCO_STATE_NAME_MAX || !*name || !myco__state_name_ok(name))
+        return myco_err(err, MYCO_EINVAL,
+            "write-behind: '" ELECTION "%s.%.80s' is not a valid election name: use at most %d "
+            "printable characters without spaces or '/'",
+            septum, name, MYCO_STATE_NAME_MAX);
+    if (options && options->prefix.size > MYCO_KEY_SIZE_MAX)
+        return myco_err(
+            err, MYCO_EINVAL, "write-behind %s: the prefix exceeds the maximum key size", name);
+    return 0;
+}
+
+struct core_behind *core_behind_new(struct myco_core *core, uint64_t septum_id, const char *septum,
+    const char *name, const struct myco_behind_options *options, myco_batch_cb cb, void *data)
+{
+    struct core_behind *behind = myco_alloc(sizeof *behind);
+    behind->core = core;
+    behind->septum = septum_id;
+    snprintf(behind->election, sizeof behind->election, ELECTION "%s.%s", septum, name);
+    if (options) behind->options = *options;
+    if (!behind->options.count_max) behind->options.count_max = COUNT_MAX;
+    if (!behind->options.wait_ms) behind->options.wait_ms = WAIT_MS;
+    myco_buf_bytes(&behind->prefix, behind->options.prefix.data, behind->options.prefix.size);
+    behind->options.prefix = myco_buf_as_slice(&behind->prefix);
+    behind->cb = cb;
+    behind->data = data;
+    myco_list_init(&behind->duties);
+    myco_list_append(&core->ask->behinds, &behind->link);
+    behind->campaign = myco_core_campaign(core, behind->election, on_duty, behind);
+    return behind;
+}
+
+void core_behind_free(struct core_behind *behind)
+{
+    myco_core_resign(behind->campaign);
+    if (behind->duty) end_duty(behind->duty);
+    behind->closed = true;
+    free_if_over(behind);
+}
+
+/* ── closing ── */
+
+void core_behinds_stop(struct myco_core *core)
+{
+    MYCO_LIST_EACH (link, &core->ask->behinds) {
+        struct core_behind *behind = MYCO_CONTAINER(link, struct core_behind, link);
+        if (behind->duty) end_duty(behind->duty);
+    }
+}
+
+/* The host answers no more. */
+void core_behinds_close(struct myco_core *core)
+{
+    MYCO_LIST_EACH (link, &core->ask->behinds) {
+        struct core_behind *behind = MYCO_CONTAINER(link, struct core_behind, link);
+        struct myco_list *duties = &behind->duties;
+        behind->closed = false;
+        while (!myco_list_empty(duties)) free_duty(MYCO_CONTAINER(duties->next, struct duty, link));
+        behind->closed = true;
+        free_if_over(behind);
+    }
+}

@@ -1,0 +1,193 @@
+/* What an operator asks of the whole cluster: to know what is agreed on, to drain a member, and to
+ * remove one permanently. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/err.h"
+#include "core/internal.h"
+#include "core/member/removal_impact.h"
+
+/* A barrier in the log: when it is applied here, so is all that was agreed on before the call. */
+void myco_core_sync(struct myco_core *core, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    struct myco_buf body = {0};
+    myco_core_submit(core, MYCO_COMMAND_BARRIER, &body, timeout_ms, cb, data);
+}
+
+static void refuse(int status, const char *message, myco_result_cb cb, void *data)
+{
+    struct myco_result result = {.status = status, .message = message};
+    cb(&result, data);
+}
+
+/* By id (16 digits), or by name. Of several with one name, a running one is preferred if `running`
+ * is set, and otherwise one that is down. */
+static const struct myco_member_record *find_member(
+    struct myco_core *core, const char *text, bool running)
+{
+    char *end;
+    uint64_t id = strtoull(text, &end, 16);
+    const struct myco_member_record *found =
+        strlen(text) == 16 && !*end ? myco_state_member(core->state, id) : NULL;
+    MYCO_MAP_EACH (struct myco_member_record, member, &core->state->members) {
+        if (strcmp(member->name, text) != 0 || myco_state_removed(core->state, member->id))
+            continue;
+        if (!found || core_member_running(core, member->id) == running) found = member;
+    }
+    return found;
+}
+
+/* While removal is not active, because this very member is of an older version, the leader says
+ * LEAVE in its place, which all versions know. It may come back: upgraded, once features are
+ * active. */
+static void leave_for(struct myco_core *core, const struct myco_member_record *record,
+    unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    struct myco_err err = {0};
+    int rc = myco_council_leave_for(core->council, record->id, &err);
+    if (rc == 0) {
+        myco_core_sync(core, timeout_ms, cb, data);
+        return;
+    }
+    char message[320];
+    uint64_t leader = myco_commands_leader(core->commands);
+    const struct myco_member_record *leads = leader ? myco_state_member(core->state, leader) : NULL;
+    snprintf(message, sizeof message,
+        rc == MYCO_ENOTLEADER ? "remove: a member runs an older version, so this command must run "
+                                "on the consensus leader: connect to %s"
+                              : "remove: %s",
+        rc == MYCO_ENOTLEADER ? leads ? leads->name : "the leader once one is elected"
+                              : err.message);
+    refuse(rc, message, cb, data);
+}
+
+static void submit_removal(struct myco_core *core, const struct myco_member_record *record,
+    unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    struct myco_buf body = {0};
+    if (!myco_state_feature(core->state, MYCO_FEATURE_REMOVAL) && core->council) {
+        leave_for(core, record, timeout_ms, cb, data);
+        return;
+    }
+    myco_command_remove(&body, record->id);
+    myco_core_submit(core, MYCO_COMMAND_REMOVE, &body, timeout_ms, cb, data);
+}
+
+struct removal {
+    struct myco_core *core;
+    uint64_t id, deadline_ms;
+    myco_result_cb cb;
+    void *data;
+};
+
+/* Runs after a barrier, because a lagging node could miss that the member became the last holder. */
+static void remove_unless_needed(const struct myco_result *result, void *data)
+{
+    struct removal removal = *(struct removal *)data;
+    struct myco_core *core = removal.core;
+    const char *septum = "";
+    char message[256];
+    myco_free(data);
+    if (result->status == MYCO_EUNKNOWN) { /* That describes the barrier, not the removal. */
+        refuse(MYCO_ETIMEDOUT, "remove: the consensus leader did not answer in time", removal.cb,
+            removal.data);
+        return;
+    }
+    if (result->status) {
+        removal.cb(result, removal.data);
+        return;
+    }
+    const struct myco_member_record *record = myco_state_member(core->state, removal.id);
+    uint32_t last = core_last_copies(core, removal.id, &septum);
+    uint64_t now_ms = myco_now_ms(core->env);
+    if (!last) {
+        uint64_t left_ms = removal.deadline_ms > now_ms ? removal.deadline_ms - now_ms : 1;
+        submit_removal(core, record, (unsigned)left_ms, removal.cb, removal.data);
+        return;
+    }
+    snprintf(message, sizeof message,
+        "remove: %.40s holds the last copy of %u shards (including some of septum %.40s). Start it "
+        "and drain it first, or pass --force to discard that data",
+        record->name, last, septum);
+    refuse(MYCO_EBUSY, message, removal.cb, removal.data);
+}
+
+/* A live voter that vanished at once could cost the quorum; one that is stopped gives its vote away
+ * before. */
+void myco_core_remove(struct myco_core *core, const char *member, bool force, unsigned timeout_ms,
+    myco_result_cb cb, void *data)
+{
+    char message[160];
+    const struct myco_member_record *record = find_member(core, member, false);
+    if (!record) {
+        snprintf(message, sizeof message, "remove: there is no member '%.64s'", member);
+        refuse(MYCO_ENOTFOUND, message, cb, data);
+        return;
+    }
+    if (!force && core_member_running(core, record->id)) {
+        snprintf(message, sizeof message,
+            "remove: %s is running: stop it first, so that it hands over its data", record->name);
+        refuse(MYCO_EBUSY, message, cb, data);
+        return;
+    }
+    if (force) {
+        submit_removal(core, record, timeout_ms, cb, data);
+        return;
+    }
+    if (!timeout_ms) timeout_ms = core->options.timeout_ms;
+    struct removal removal = {core, record->id, myco_now_ms(core->env) + timeout_ms, cb, data};
+    myco_core_sync(core, timeout_ms, remove_unless_needed, myco_memdup(&removal, sizeof removal));
+}
+
+/* ── Draining ── */
+
+/* The other members must be able to take over the data and the vote, and to keep accepting writes. */
+static int check_drain(
+    struct myco_core *core, const struct myco_member_record *record, struct myco_err *err)
+{
+    bool enough_stay = myco_council_enough_stay(core->council);
+    bool vote_can_move = myco_council_visits(core->council, record->id, enough_stay);
+    unsigned others = 0;
+    if (record->left || !core_member_running(core, record->id))
+        return myco_err(
+            err, MYCO_EUNAVAILABLE, "drain: %s is not running. Start it first", record->name);
+    MYCO_MAP_EACH (struct myco_member_record, other, &core->state->members) {
+        if (other == record || other->left || other->draining ||
+            !core_member_running(core, other->id))
+            continue;
+        others++;
+        vote_can_move |= !myco_council_visits(core->council, other->id, enough_stay);
+    }
+    if (!others || !vote_can_move)
+        return myco_err(err, MYCO_EBUSY,
+            "drain: no other node can take over the %s of %s. Add a node first",
+            others ? "vote" : "data", record->name);
+    for (uint32_t i = 0; i < core->state->septum_count; i++) {
+        const struct myco_septum_record *septum = core->state->septa[i];
+        if (septum->options.min_in_sync > others)
+            return myco_err(err, MYCO_EBUSY,
+                "drain: %s needs %u nodes to accept writes, and %u would remain without %s. Add a "
+                "node first, or lower min_in_sync",
+                septum->name, (unsigned)septum->options.min_in_sync, others, record->name);
+    }
+    return 0;
+}
+
+void myco_core_drain(struct myco_core *core, const char *member, bool undo, unsigned timeout_ms,
+    myco_result_cb cb, void *data)
+{
+    struct myco_err err = {0};
+    struct myco_buf body = {0};
+    const struct myco_member_record *record = find_member(core, member, true);
+    if (!record)
+        myco_err(&err, MYCO_ENOTFOUND, "drain: there is no member '%.64s'", member);
+    else if (!undo)
+        check_drain(core, record, &err);
+    if (!record || err.code) {
+        refuse(err.code, err.message, cb, data);
+        return;
+    }
+    myco_command_drain(&body, record->id, !undo);
+    myco_core_submit(core, MYCO_COMMAND_DRAIN, &body, timeout_ms, cb, data);
+}

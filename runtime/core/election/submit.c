@@ -1,0 +1,44 @@
+/* Commands to the cluster as operations: one callback, with a status and a sentence for people. */
+#include "base/parse_units.h"
+#include "core/election/unformed.h"
+#include "core/internal.h"
+
+struct submitted {
+    myco_result_cb cb;
+    void *data;
+};
+
+/* A second copy of what we sent: it was done. */
+static void applied(const struct myco_command_result *result, void *data)
+{
+    struct submitted *submitted = data;
+    int status = result->repeated ? 0 : result->status;
+    const char *message = !status ? "" : *result->message ? result->message : myco_strerror(status);
+    struct myco_result told = {.status = status, .message = message, .version = result->value};
+    if (submitted->cb) submitted->cb(&told, submitted->data);
+    myco_free(submitted);
+}
+
+void myco_core_submit(struct myco_core *core, uint8_t kind, struct myco_buf *body,
+    unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    if (!timeout_ms) timeout_ms = core->options.timeout_ms;
+    if (kind != MYCO_COMMAND_JOIN && kind != MYCO_COMMAND_LEAVE && core_unformed(core, NULL)) {
+        core_unformed_submit(core, kind, body, timeout_ms, cb, data);
+        return;
+    }
+    struct submitted *submitted = myco_alloc(sizeof *submitted);
+    submitted->cb = cb;
+    submitted->data = data;
+    int rc = myco_commands_submit(core->commands, kind, body, timeout_ms, applied, submitted);
+    if (rc == 0) return;
+    struct myco_command_result full = {
+        .status = rc, .message = "too many cluster commands are in progress; retry later"};
+    if (rc == MYCO_EVERSION)
+        myco_text_copy(full.message, sizeof full.message,
+            core->state->cluster ? "the cluster does not support this yet: it was just formed, or "
+                                   "a member runs an older version; see pulse features"
+                                 : "the cluster has not formed yet: its initial nodes have not "
+                                   "found each other; see pulse doctor");
+    applied(&full, submitted);
+}

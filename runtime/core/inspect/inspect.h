@@ -1,0 +1,24 @@
+/* Documents of myco_core_inspect() that have a file of their own. Each packs one value. */
+#ifndef MYCO_CORE_LOOK_INSPECT_H
+#define MYCO_CORE_LOOK_INSPECT_H
+
+#include "consensus/state/policy_docs.h"
+#include "core/internal.h"
+
+/* inspect/inspect_consensus.c */
+void inspect_voters(struct myco_core *core, msgpack_packer *pack);
+void inspect_holdings(struct myco_core *core, msgpack_packer *pack);
+void inspect_events(struct myco_core *core, msgpack_packer *pack);
+/* inspect/inspect_health.c */
+void inspect_health(struct myco_core *core, msgpack_packer *pack);
+/* inspect/inspect_locks.c */
+void inspect_locks(struct myco_core *core, msgpack_packer *pack);
+/* inspect/inspect_topology.c */
+void inspect_topology(struct myco_core *core, msgpack_packer *pack);
+/* bus/bus.c */
+void inspect_subscriptions(struct myco_core *core, msgpack_packer *pack);
+/* inspect/inspect_features.c */
+void inspect_features(struct myco_core *core, msgpack_packer *pack);
+void inspect_feature_names(msgpack_packer *pack, uint64_t features); /* an array */
+
+#endif

@@ -1,0 +1,111 @@
+/* The topic `health`: which shards this node cannot use, and which operations failed recently. */
+#include "core/client/client_internal.h"
+#include "core/inspect/event_sources_internal.h"
+#include "core/inspect/inspect.h"
+#include "core/member/idle_sleep.h"
+#include "core/shards/replicas.h"
+
+/* Why operations on a shard would fail now, in the order in which an operation meets them. */
+enum obstacle {
+    NO_PRIMARY,
+    PRIMARY_UNREACHABLE,
+    LOADING,
+    NOT_SERVING,
+    TOO_FEW_IN_SYNC,
+    OBSTACLES,
+    NO_OBSTACLE = OBSTACLES
+};
+
+static const char *const obstacle_names[OBSTACLES] = {
+    "no_primary", "primary_unreachable", "loading", "not_serving", "too_few_in_sync"};
+
+struct obstructed {
+    uint32_t shards;
+    uint64_t primary; /* of the first of them */
+};
+
+static bool serves(struct myco_core *core, const struct core_hypha *copy)
+{
+    return copy && !copy->loading_epoch && myco_hypha_serving(copy->hypha) && core_nap_leased(core);
+}
+
+static enum obstacle obstacle_of(
+    struct myco_core *core, const struct myco_septum_record *septum, uint32_t index)
+{
+    const struct myco_hypha_record *shard = &septum->hyphae[index];
+    bool is_local = shard->set.primary == core->identity.id;
+    if (!shard->set.primary) return NO_PRIMARY;
+    if (!is_local && !core_is_up(core, shard->set.primary)) return PRIMARY_UNREACHABLE;
+    if (shard->from_store) return LOADING;
+    if (is_local && !serves(core, core_hypha_find(core, septum->id, index))) return NOT_SERVING;
+    return shard->set.in_sync_count < septum->options.min_in_sync ? TOO_FEW_IN_SYNC : NO_OBSTACLE;
+}
+
+/* Fills one entry for each obstacle, and returns how many obstacles occur. */
+static uint32_t find_obstacles(
+    struct myco_core *core, const struct myco_septum_record *septum, struct obstructed *found)
+{
+    uint32_t kinds = 0;
+    for (uint32_t i = 0; i < septum->options.hyphae; i++) {
+        enum obstacle obstacle = obstacle_of(core, septum, i);
+        if (obstacle == NO_OBSTACLE || found[obstacle].shards++) continue;
+        found[obstacle].primary = septum->hyphae[i].set.primary;
+        kinds++;
+    }
+    return kinds;
+}
+
+static void pack_obstacles(
+    struct myco_core *core, const struct myco_septum_record *septum, msgpack_packer *pack)
+{
+    struct obstructed found[OBSTACLES] = {0};
+    find_obstacles(core, septum, found);
+    for (int i = 0; i < OBSTACLES; i++) {
+        if (!found[i].shards) continue;
+        msgpack_pack_map(pack, 5);
+        myco_pack_str(pack, "primary_id");
+        myco_pack_id(pack, found[i].primary);
+        myco_pack_key_str(pack, "septum", septum->name);
+        myco_pack_key_str(pack, "reason", obstacle_names[i]);
+        myco_pack_key_u64(pack, "shards", found[i].shards);
+        myco_pack_key_str(
+            pack, "primary", found[i].primary ? witness_name(core, found[i].primary) : "");
+    }
+}
+
+static void pack_unavailable(struct myco_core *core, msgpack_packer *pack)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < core->state->septum_count; i++) {
+        struct obstructed found[OBSTACLES] = {0};
+        count += find_obstacles(core, core->state->septa[i], found);
+    }
+    msgpack_pack_array(pack, count);
+    for (uint32_t i = 0; count && i < core->state->septum_count; i++)
+        pack_obstacles(core, core->state->septa[i], pack);
+}
+
+static void pack_failures(struct myco_core *core, msgpack_packer *pack)
+{
+    const struct core_failures *failures = core_failures_current(core);
+    msgpack_pack_array(pack, failures->count);
+    for (uint32_t i = 0; i < failures->count; i++) {
+        const struct core_failure *entry = &failures->entries[i];
+        msgpack_pack_map(pack, 6);
+        myco_pack_key_str(pack, "septum", myco_state_septum(core->state, entry->septum)->name);
+        myco_pack_key_u64(pack, "hypha", entry->shard);
+        myco_pack_key_bool(pack, "write", entry->is_write);
+        myco_pack_key_str(pack, "code", myco_errname(entry->status));
+        myco_pack_key_str(pack, "message", entry->message);
+        myco_pack_key_u64(pack, "age_ms", myco_now_ms(core->env) - entry->time_ms);
+    }
+}
+
+void inspect_health(struct myco_core *core, msgpack_packer *pack)
+{
+    msgpack_pack_map(pack, 2);
+    myco_pack_str(pack, "unavailable");
+    pack_unavailable(core, pack);
+    myco_pack_str(pack, "failures");
+    pack_failures(core, pack);
+}

@@ -1,0 +1,15 @@
+/* What people see of a node: documents, events, traces. The inside of the room. */
+#ifndef MYCO_CORE_LOOK_LOOK_H
+#define MYCO_CORE_LOOK_LOOK_H
+
+#include "core/internal.h"
+
+struct core_look {
+    struct myco_chronicle *chronicle;
+    struct core_witness *witness;
+    struct myco_list traces,
+        reaches; /* trace.c, trace_subscriptions.c: empty unless somebody traces */
+    uint64_t next_trace;
+};
+
+#endif

@@ -1,0 +1,14 @@
+/* What a node says of its subscriptions, to who traces a message (inspect/trace_subscriptions.c). */
+#ifndef MYCO_CORE_LOOK_REACH_H
+#define MYCO_CORE_LOOK_REACH_H
+
+#include <msgpack.h>
+
+#include "mycorrizal.h"
+
+/* Whether that are so many, well-formed. */
+bool core_reach_check(struct myco_slice entries, uint32_t count);
+/* As documents, once they were checked. */
+void core_reach_pack(msgpack_packer *pack, struct myco_slice entries, uint32_t count);
+
+#endif

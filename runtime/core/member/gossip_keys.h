@@ -1,0 +1,19 @@
+/* The gossip keys of a core: their document, and how a node that lacks the current keys gets them. */
+#ifndef MYCO_CORE_MEMBER_KEYS_H
+#define MYCO_CORE_MEMBER_KEYS_H
+
+#include "consensus/state/policy_docs.h"
+#include "core/member/gossip_key_file.h"
+
+struct myco_core;
+void core_keys_pack(struct myco_core *core, msgpack_packer *pack); /* topic `keys` */
+void core_keys_tick(struct myco_core *core);
+/* Whether this node has joined its cluster and knows the leader, so that its keys work. */
+bool core_keys_settled(const struct myco_core *core);
+/* This node's keys (lent). *current: the cluster is known to use them. */
+const struct myco_keys *core_keys_get(const struct myco_core *core, bool *current);
+/* Adds keys from a trusted source. They are tried until the log shows which keys are in use.
+ * `current`: the source knows that the cluster uses them. Returns whether a key was new. */
+bool core_keys_learn(struct myco_core *core, const struct myco_keys *keys, bool current);
+
+#endif

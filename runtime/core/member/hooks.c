@@ -1,0 +1,81 @@
+/* Who this node is, of which cluster, and linked with whom, as a room (core/subsystem.h). */
+#include "core/subsystem.h"
+
+#include "core/internal.h"
+#include "core/member/gossip_keys.h"
+#include "core/member/labels.h"
+#include "core/member/member.h"
+
+static void open(struct myco_core *core)
+{
+    core->member = myco_alloc(sizeof *core->member);
+    core->member->clean = true;
+    myco_list_init(&core->member->ready_waits);
+    core_policy_open(core);
+    core_topology_open(core);
+    myco_timer_init(&core->member->lag_probe, core->env, core_lag_probe, core);
+    core_join_open(core);
+    core_leave_open(core);
+}
+
+static void members_changed(struct myco_core *core)
+{
+    core->member->holdings.stale = true;
+    core_topology_changed(core);
+}
+
+static void member_changed(
+    struct myco_core *core, const struct myco_member *now, const struct myco_member *was)
+{
+    (void)now, (void)was;
+    members_changed(core);
+}
+
+static void policy_changed(
+    struct myco_core *core, int kind, const struct myco_policy_version *version)
+{
+    (void)version;
+    if (kind == MYCO_POLICY_TOPOLOGY) core_topology_changed(core);
+}
+
+static void features_changed(struct myco_core *core, uint64_t active)
+{
+    (void)active;
+    core_topology_changed(core);
+}
+
+static void ticked(struct myco_core *core)
+{
+    core_keys_tick(core);
+    core_labels_tick(core);
+}
+
+static void stop(struct myco_core *core)
+{
+    myco_timer_stop(&core->member->lag_probe);
+    myco_timer_stop(&core->member->joining);
+    core_birth_close(core); /* before the object store */
+    core_leave_close(core);
+    core_ready_close(core);
+}
+
+static void free_all(struct myco_core *core)
+{
+    core_leave_free(core);
+    core_keys_close(core);
+    core_topology_close(core);
+    core_home_close(core);
+    core_policy_close(core);
+    myco_free(core->member);
+}
+
+const struct core_room core_member_room = {.open = open,
+    .tick = core_holdings_tick,
+    .ticked = ticked,
+    .member = member_changed,
+    .members = members_changed,
+    .election = core_topology_election,
+    .policy = policy_changed,
+    .features = features_changed,
+    .stop = stop,
+    .free = free_all};

@@ -1,0 +1,199 @@
+/* How late this node's loop is, and what follows: what a slow node leads goes to others.
+ *
+ *   late       by more than a quarter of the lease
+ *   slow       more than one tick in a hundred was late in the last 10 s, and at least three
+ *   well again 15 s without a late one; four times as long after each relapse within an hour
+ *
+ * A slow node says so in gossip. The council then prefers others for elections, and asks it to give
+ * up those that it has; it itself hands over its primaries, and the consensus group, to nodes that
+ * are not slow. Votes and copies stay. When all are slow nothing moves: somebody has to lead. */
+#include <string.h>
+
+#include "core/election/election.h"
+#include "core/inspect/event_log.h"
+#include "core/inspect/inspect_internal.h"
+#include "core/internal.h"
+#include "core/member/latency.h"
+#include "core/member/member.h"
+#include "core/shards/replicas.h"
+
+#define LATE_TICKS_MIN 3
+#define PROBE_MS_MAX   100 /* while something was late in the window … */
+#define WELL_MS_MAX    500 /* … and else, as each is a wake of its own */
+#define UNEASY_PART    8   /* of the lease: late enough for myco_lease_late() */
+#define TRANSFER_MS    500 /* between two attempts to give the consensus group away */
+#define GROUP_LAST_MS                                                                              \
+    2000 /* it is kept so long while anything else is held: see may_give_group() */
+
+#define TOP (MYCO_LAG_SAMPLES / 100 + 2) /* the 99th percentile is among so many of the largest */
+
+static void keep_largest(uint32_t top[TOP], uint32_t value)
+{
+    for (int i = 0; i < TOP; i++) {
+        uint32_t was = top[i];
+        if (value <= was) continue;
+        top[i] = value;
+        value = was;
+    }
+}
+
+/* One that is starved for long comes and goes; each return would hand it what it can't hold. That
+ * it is in time once it holds nothing says little. */
+static void note_change(struct core_lag *lag, uint64_t now_ms)
+{
+    if (!lag->slow) {
+        lag->well_at_ms = now_ms;
+        return;
+    }
+    bool relapse = lag->well_at_ms && now_ms - lag->well_at_ms < MYCO_LAG_RELAPSE_MS;
+    lag->relapses = !relapse                                ? 0
+                    : lag->relapses < MYCO_LAG_RELAPSES_MAX ? lag->relapses + 1
+                                                            : MYCO_LAG_RELAPSES_MAX;
+    lag->slow_at_ms = now_ms;
+}
+
+bool core_lag_sample(struct core_lag *lag, uint64_t now_ms, uint64_t lag_ms, uint32_t limit_ms)
+{
+    uint32_t top[TOP] = {0}, count = 0, late = 0;
+    size_t at = lag->next++ % MYCO_LAG_SAMPLES;
+    lag->samples[at].at_ms = now_ms + 1; /* 0: none */
+    lag->samples[at].lag_ms = lag_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)lag_ms;
+    for (size_t i = 0; i < MYCO_LAG_SAMPLES; i++) {
+        if (!lag->samples[i].at_ms || lag->samples[i].at_ms + MYCO_LAG_WINDOW_MS <= now_ms)
+            continue;
+        keep_largest(top, lag->samples[i].lag_ms);
+        count++;
+        late += lag->samples[i].lag_ms > limit_ms;
+    }
+    lag->max_ms = top[0];
+    lag->p99_ms = top[count - 1 - (count - 1) * 99 / 100];
+    if (lag_ms > limit_ms) lag->late_at_ms = now_ms;
+    bool was = lag->slow;
+    if (late >= LATE_TICKS_MIN && late * 100 > count) lag->slow = true;
+    uint64_t calm_ms = (uint64_t)MYCO_LAG_CALM_MS << 2 * lag->relapses;
+    if (lag->slow && now_ms - lag->late_at_ms >= calm_ms) lag->slow = false;
+    if (lag->slow != was) note_change(lag, now_ms);
+    return was != lag->slow;
+}
+
+/* ── what follows ── */
+
+bool core_member_slow(struct myco_core *core, uint64_t node)
+{
+    struct myco_node_meta meta;
+    if (node == core->identity.id) return core->member->impaired;
+    const struct myco_member *member = myco_swim_get(core->swim, node);
+    return member && myco_node_meta_read(member, &meta) && meta.slow;
+}
+
+/* A late loop is still better than a disk that hangs. */
+bool core_member_fitter(struct myco_core *core, uint64_t node)
+{
+    if (core_peer_stalled(core, node)) return false;
+    return core_disk_hangs(core) || !core_member_slow(core, node);
+}
+
+static bool is_well(struct myco_core *core, uint64_t node)
+{
+    const struct myco_member *member = myco_swim_get(core->swim, node);
+    return node != core->identity.id && member && member->state == MYCO_MEMBER_ALIVE &&
+           core_is_up(core, node) && core_member_fitter(core, node);
+}
+
+/* The group goes last. Its leader hands over the rest by words to itself, and renews its own lease
+ * without asking anybody; once another leads, each word takes two turns of a loop that is late, and
+ * the lease may run out before the last primary went. */
+static bool may_give_group(struct myco_core *core, uint64_t now_ms)
+{
+    if (!myco_rlog_is_leader(core->log) || now_ms < core->member->transfer_at_ms) return false;
+    if (core->env->disk_hung) return true;
+    const struct myco_election_record *own = myco_state_election(core->state, "nodosum");
+    uint32_t duties = core_duties_held(core);
+    if (own && own->holder == core->identity.id && duties > 0) duties--; /* goes with the group */
+    bool holds = core_hyphae_primary_count(core) + duties > 0;
+    return !holds || now_ms - core->member->lag.slow_at_ms >= GROUP_LAST_MS;
+}
+
+static void give_group_away(struct myco_core *core, uint64_t now_ms)
+{
+    if (!may_give_group(core, now_ms)) return;
+    struct myco_log_server servers[64];
+    size_t count = myco_rlog_servers(core->log, servers, 64);
+    core->member->transfer_at_ms = now_ms + TRANSFER_MS;
+    for (size_t i = 0; i < count; i++) {
+        if (servers[i].role != MYCO_ROLE_VOTER || !is_well(core, servers[i].id)) continue;
+        if (core->env->disk_hung) myco_lease_prepare(core->lease);
+        if (myco_rlog_transfer(core->log, servers[i].id) == 0) return;
+    }
+}
+
+/* Slow, and somebody who is well can stand for the consensus group in this node's place. */
+static bool is_patient(struct myco_core *core)
+{
+    struct myco_log_server servers[64];
+    size_t count = core->member->impaired ? myco_rlog_servers(core->log, servers, 64) : 0;
+    uint64_t leader = myco_rlog_leader(core->log);
+    for (size_t i = 0; i < count; i++)
+        if (servers[i].role == MYCO_ROLE_VOTER && servers[i].id != leader &&
+            is_well(core, servers[i].id))
+            return true;
+    return false;
+}
+
+static void say(struct myco_core *core)
+{
+    struct chronicle_note note = chronicle_note(
+        core->member->lag.slow ? MYCO_EVENT_NODE_SLOW : MYCO_EVENT_NODE_RECOVERED, core->name);
+    chronicle_number(&note, "p99_ms", core->member->lag.p99_ms);
+    chronicle_number(&note, "max_ms", core->member->lag.max_ms);
+    chronicle_number(&note, "limit_ms", core->state->lease_ms / 4);
+    if (core->member->lag.slow)
+        chronicle_tell(core->look->chronicle, &note,
+            "this node's event loop lags by %u ms (p99): other nodes take over its leaderships "
+            "until it recovers",
+            core->member->lag.p99_ms);
+    else
+        chronicle_tell(
+            core->look->chronicle, &note, "this node's event-loop lag is back to normal");
+}
+
+static uint32_t uneasy_ms(const struct myco_core *core)
+{
+    uint32_t lease_ms = core->state->lease_ms ? core->state->lease_ms : core->options.lease_ms;
+    return lease_ms / UNEASY_PART;
+}
+
+bool core_lag_uneasy(const struct myco_core *core)
+{
+    uint32_t limit_ms = uneasy_ms(core);
+    return core->member->lag.max_ms > limit_ms || core->env->late_ns / 1000000 > limit_ms;
+}
+
+/* A quota stops a process at regular times, and timers that repeat fall into step with it: due
+ * again shortly before it runs, so that the loop seems to be in time. This one has no rhythm. */
+void core_lag_probe(void *data)
+{
+    struct myco_core *core = data;
+    unsigned most_ms = core->member->lag.max_ms > uneasy_ms(core) ? PROBE_MS_MAX : WELL_MS_MAX;
+    myco_timer_start(&core->member->lag_probe, 1 + myco_random_below(core->env, most_ms), 0);
+}
+
+/* The latest timer since the last tick, see core_lag_probe(). */
+void core_lag_tick(struct myco_core *core)
+{
+    uint64_t now_ms = myco_now_ms(core->env), lag_ms = myco_env_late_ns(core->env) / 1000000;
+    uint32_t lease_ms = core->state->lease_ms ? core->state->lease_ms : core->options.lease_ms;
+    if (lag_ms > uneasy_ms(core)) myco_lease_late(core->lease);
+    if (core_lag_sample(&core->member->lag, now_ms, lag_ms, lease_ms / 4)) say(core);
+    bool impaired = core->member->lag.slow || core->env->disk_hung;
+    if (impaired != core->member->impaired) {
+        core->member->impaired = impaired;
+        core_refresh_soon(core); /* tells gossip */
+        if (core->council) myco_council_poke(core->council);
+    }
+    myco_rlog_set_patient(core->log, is_patient(core));
+    MYCO_METRIC_SET(core->env->metrics, LOOP_LAG_P99, core->member->lag.p99_ms);
+    MYCO_METRIC_SET(core->env->metrics, LOOP_LAG_MAX, core->member->lag.max_ms);
+    MYCO_METRIC_SET(core->env->metrics, SLOW, core->member->lag.slow);
+    if (impaired && core->joined && !core->leaving) give_group_away(core, now_ms);
+}

@@ -1,0 +1,78 @@
+/* Whom this node waits for while the consensus group has no leader: the voters that are away, by
+ * their names and addresses. After a start the log is not applied before a majority is there, and
+ * so does not say who they are; then the host does, which remembers it from before. */
+#include <stdio.h>
+
+#include "core/inspect/event_sources_internal.h"
+#include "core/internal.h"
+#include "core/member/member.h"
+
+#define NAMED_MAX 5
+
+void myco_core_known(struct myco_core *core, const struct myco_known *known, unsigned count)
+{
+    core->member->known_count = count < MYCO_KNOWN_MAX ? count : MYCO_KNOWN_MAX;
+    for (unsigned i = 0; i < core->member->known_count; i++) core->member->known[i] = known[i];
+}
+
+const struct myco_known *core_known_before(const struct myco_core *core, uint64_t id)
+{
+    for (unsigned i = 0; i < core->member->known_count; i++)
+        if (core->member->known[i].id == id) return &core->member->known[i];
+    return NULL;
+}
+
+bool core_member_addr(const struct myco_core *core, uint64_t id, struct myco_addr *addr)
+{
+    const struct myco_member_record *record = myco_state_member(core->state, id);
+    const struct myco_member *member = core->swim ? myco_swim_get(core->swim, id) : NULL;
+    const struct myco_known *known = core_known_before(core, id);
+    const struct myco_addr *found = member   ? &member->addr
+                                    : record ? &record->addr
+                                    : known  ? &known->addr
+                                             : NULL;
+    if (found) *addr = *found;
+    return found && found->port;
+}
+
+static bool is_here(struct myco_core *core, uint64_t id)
+{
+    const struct myco_member *member = myco_swim_get(core->swim, id);
+    return id == core->identity.id || (member && member->state <= MYCO_MEMBER_SUSPECT);
+}
+
+static void add(struct myco_buf *names, const struct myco_core *core, uint64_t id)
+{
+    struct myco_addr addr;
+    char text[MYCO_ADDR_TEXT_MAX];
+    const char *comma = names->size ? ", " : "";
+    if (core_member_addr(core, id, &addr))
+        myco_buf_printf(
+            names, "%s%s (%s)", comma, witness_name(core, id), myco_addr_text(&addr, text));
+    else
+        myco_buf_printf(names, "%s%016llx", comma, (unsigned long long)id);
+}
+
+bool core_voters_missing(struct myco_core *core, char *text, size_t size)
+{
+    struct myco_log_server servers[MYCO_RLOG_SERVERS_MAX];
+    struct myco_buf names = {0};
+    unsigned voters = 0, here = 0;
+    if (!core->swim || myco_rlog_leader(core->log)) return false;
+    size_t count = myco_rlog_servers(core->log, servers, MYCO_RLOG_SERVERS_MAX);
+    for (size_t i = 0; i < count; i++) {
+        if (servers[i].role != MYCO_ROLE_VOTER) continue;
+        voters++;
+        if (is_here(core, servers[i].id))
+            here++;
+        else if (voters - here <= NAMED_MAX)
+            add(&names, core, servers[i].id);
+    }
+    myco_buf_u8(&names, 0);
+    bool missing = here <= voters / 2 && voters && !names.failed;
+    if (missing)
+        snprintf(text, size, "%u of %u voters %s reachable, and a quorum needs %u: start %s", here,
+            voters, here == 1 ? "is" : "are", voters / 2 + 1, (const char *)names.data);
+    myco_buf_free(&names);
+    return missing;
+}

@@ -1,0 +1,123 @@
+/* What comes from peers: connections that begin and end, and messages, each for its subsystem. */
+#include "core/backup/backup.h"
+#include "core/client/client_internal.h"
+#include "core/inspect/event_sources.h"
+#include "core/inspect/trace.h"
+#include "core/internal.h"
+#include "core/member/idle_sleep.h"
+#include "core/member/latency.h"
+#include "core/member/member.h"
+#include "core/serve/serve.h"
+#include "core/shards/compare.h"
+#include "core/shards/replicas.h"
+#include "core/subsystem.h"
+
+void core_peer_lost(struct myco_core *core, uint64_t peer)
+{
+    if (!core_is_up(core, peer)) return;
+    myco_free(myco_map_del(&core->up, peer));
+    myco_rlog_tail_peer_down(core->log, peer);
+    myco_bus_peer_down(core->bus, peer);
+    CORE_TELL(peer_down, core, peer);
+}
+
+static void on_up(uint64_t peer, uint64_t generation, uint64_t features, void *data)
+{
+    struct myco_core *core = data;
+    if (core_home_refuses(core, peer)) return;
+    struct core_peer *slot = myco_map_get(&core->up, peer);
+    if (!slot) myco_map_put(&core->up, peer, slot = myco_alloc(sizeof *slot));
+    *slot = (struct core_peer){.generation = generation, .features = features};
+    myco_bus_peer_up(core->bus, peer);
+    CORE_TELL(peer_up, core, peer, generation);
+    myco_swim_connected(core->swim, peer, generation);
+    core_refresh_soon(core);
+}
+
+static void on_down(uint64_t peer, bool was_up, enum myco_down_reason reason, void *data)
+{
+    struct myco_core *core = data;
+    if (was_up) core_peer_lost(core, peer);
+    core_gossip_down(core, peer, reason);
+}
+
+/* All but what keeps a cluster at rest together. */
+static bool stirs(uint8_t type)
+{
+    return type != MYCO_MESSAGE_RAFT && type != MYCO_MESSAGE_LEASE && type != MYCO_MESSAGE_GOSSIP &&
+           type != MYCO_MESSAGE_LATENCY;
+}
+
+static void on_message(uint64_t peer, uint8_t type, struct myco_slice payload, void *data)
+{
+    struct myco_core *core = data;
+    if (core_home_refuses(core, peer)) return;
+    /* Of a group that was recovered without it, it may believe in the old one; it may ask to join,
+     * to be told. */
+    bool precedes_join = type == MYCO_MESSAGE_SUBMIT || type == MYCO_MESSAGE_STORE;
+    if (!precedes_join && myco_state_removed(core->state, peer)) return;
+    if (stirs(type)) core_stir(core);
+    switch (type) {
+    case MYCO_MESSAGE_RAFT:
+    case MYCO_MESSAGE_RAFT_BULK:
+        witness_heard(core, peer);
+        myco_swim_heard(core->swim, peer);
+        myco_rlog_receive(core->log, peer, payload);
+        return;
+    case MYCO_MESSAGE_TAIL:
+    case MYCO_MESSAGE_TAIL_BULK: myco_rlog_tail_receive(core->log, peer, payload); return;
+    case MYCO_MESSAGE_PLEDGE: myco_bootstrap_receive(core->bootstrap, peer, payload); return;
+    case MYCO_MESSAGE_SUBMIT:
+    case MYCO_MESSAGE_SUBMIT_REFUSED:
+        myco_commands_receive(core->commands, peer, type, payload);
+        return;
+    case MYCO_MESSAGE_LEASE:
+        if (!core_nap_receive(core, peer, payload)) myco_lease_receive(core->lease, peer, payload);
+        return;
+    case MYCO_MESSAGE_LATENCY: core_latency_receive(core, peer, payload); return;
+    case MYCO_MESSAGE_HYPHA:
+    case MYCO_MESSAGE_HYPHA_BULK: core_hyphae_receive(core, peer, payload); return;
+    case MYCO_MESSAGE_REQUEST:
+        if (!core_nap_keeps(core, peer, payload)) core_serve_request(core, peer, payload);
+        return;
+    case MYCO_MESSAGE_RESPONSE: core_ops_response(core, peer, payload); return;
+    case MYCO_MESSAGE_INTEREST:
+    case MYCO_MESSAGE_PUBLISH:
+    case MYCO_MESSAGE_PUBLISH_ONCE:
+    case MYCO_MESSAGE_HEARD:
+    case MYCO_MESSAGE_PUBLISH_FENCED:
+    case MYCO_MESSAGE_PUBLISH_HEADED:
+    case MYCO_MESSAGE_NO_RESPONDERS:
+    case MYCO_MESSAGE_MARK:
+    case MYCO_MESSAGE_TALLY:
+    case MYCO_MESSAGE_CREDIT: myco_bus_receive(core->bus, peer, type, payload); return;
+    case MYCO_MESSAGE_GOSSIP: myco_swim_receive_mesh(core->swim, peer, payload); return;
+    case MYCO_MESSAGE_FAREWELL: core_farewell_receive(core, peer, payload); return;
+    case MYCO_MESSAGE_COPIES: core_loss_receive(core, peer, payload); return;
+    case MYCO_MESSAGE_COMPARE: core_compare_receive(core, peer, payload); return;
+    case MYCO_MESSAGE_TRACE: core_trace_receive(core, peer, payload); return;
+    case MYCO_MESSAGE_STORE: core_store_receive(core, peer, payload); return;
+    case MYCO_MESSAGE_PERSIST: core_persist_receive(core, peer, payload); return;
+    default: MYCO_METRIC_ADD(core->env->metrics, FRAMES_REFUSED, 1);
+    }
+}
+
+static void on_drain(uint64_t peer, enum myco_lane lane, void *data)
+{
+    (void)lane;
+    core_hyphae_drained(data, peer);
+}
+
+struct myco_transport_events core_peer_events(struct myco_core *core)
+{
+    return (struct myco_transport_events){.on_up = on_up,
+        .on_down = on_down,
+        .on_message = on_message,
+        .on_drain = on_drain,
+        .data = core};
+}
+
+struct myco_transport_events myco_core_transport_events(struct myco_core *core)
+{
+    return myco_route_events(core->route);
+}

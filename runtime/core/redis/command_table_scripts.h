@@ -1,0 +1,29 @@
+/* Commands of scripts, as command_table.h has them. */
+#ifndef MYCO_CORE_REDIS_NAMES_SCRIPTS_H
+#define MYCO_CORE_REDIS_NAMES_SCRIPTS_H
+
+/* The primary runs these. */
+#define REDIS_SCRIPTS(X)                                                                           \
+    X(eval, -3, REDIS_WRITE | REDIS_NO_SCRIPT, 0, 0, 0, scripting, "Runs a script")                \
+    X(eval_ro, -3, REDIS_READ | REDIS_NO_SCRIPT, 0, 0, 0, scripting, "Runs a read-only script")    \
+    X(evalsha, -3, REDIS_WRITE | REDIS_NO_SCRIPT, 0, 0, 0, scripting,                              \
+        "Runs a script by its SHA1 digest")                                                        \
+    X(evalsha_ro, -3, REDIS_READ | REDIS_NO_SCRIPT, 0, 0, 0, scripting,                            \
+        "Runs a read-only script by its SHA1 digest")                                              \
+    X(fcall, -3, REDIS_WRITE | REDIS_NO_SCRIPT, 0, 0, 0, scripting, "Runs a function")             \
+    X(fcall_ro, -3, REDIS_READ | REDIS_NO_SCRIPT, 0, 0, 0, scripting, "Runs a read-only function") \
+    /* shelve SOURCE: keeps a script by its SHA1, which it returns */                              \
+    X(shelve, 2, REDIS_WRITE | REDIS_HIDDEN, 0, 0, 0, scripting, "")                               \
+    /* library CODE: the functions that it registers, as script_engine.h has them */               \
+    X(library, 2, REDIS_READ | REDIS_HIDDEN, 0, 0, 0, scripting, "")                               \
+    /* doubt: scripts or functions were changed */                                                 \
+    X(doubt, 1, REDIS_READ | REDIS_HIDDEN, 0, 0, 0, scripting, "")
+
+/* The node of the client answers these. */
+#define REDIS_SCRIPT_TALK(X)                                                                       \
+    X(function, -2, REDIS_READ | REDIS_NO_SCRIPT, 0, 0, 0, scripting,                              \
+        "Loads, lists and deletes libraries of functions")                                         \
+    X(script, -2, REDIS_READ | REDIS_NO_SCRIPT, 0, 0, 0, scripting,                                \
+        "Loads, checks and flushes cached scripts")
+
+#endif

@@ -1,0 +1,210 @@
+/* Messages that a primary publishes for Redis' clients. Events are told by the primary, so that
+ * those of a database come in the order of its log; and only while somebody listens. */
+#include "core/redis/notifications.h"
+
+#include <string.h>
+
+#include "base/mem.h"
+#include "core/redis/channels.h"
+#include "core/redis/containers.h"
+#include "core/redis/redis.h"
+#include "core/redis/work_budget.h"
+#include "core/serve/serve.h"
+#include "core/shards/replicas.h"
+
+/* ── publishing ── */
+
+struct telling {
+    struct myco_publishing publishing;
+    char bytes[];
+};
+
+/* Messages come at most once: the bus counts those that found no room in time. */
+static void on_told(struct myco_publishing *publishing, int status, const char *message)
+{
+    (void)status, (void)message;
+    myco_free(MYCO_CONTAINER(publishing, struct telling, publishing));
+}
+
+void core_redis_tell(struct myco_core *core, struct myco_slice told)
+{
+    if (!told.size) return;
+    struct myco_reader in = myco_reader(told.data, told.size);
+    while (myco_read_left(&in)) {
+        struct myco_slice subject = myco_read_slice(&in), data = myco_read_slice(&in);
+        struct myco_msg msg = {.subject = subject, .data = data};
+        struct telling *telling = myco_alloc(sizeof *telling + myco_msg_size(&msg));
+        myco_msg_copy(&telling->publishing.msg, &msg, telling->bytes);
+        telling->publishing.done = on_told;
+        myco_core_publish_wait(core, &telling->publishing);
+    }
+}
+
+static void publish(struct redis_call *call, bool of_shard)
+{
+    struct redis_run *run = call->run;
+    struct myco_slice channel = call->arguments[1], message = call->arguments[2];
+    char text[REDIS_SUBJECT_SIZE];
+    if (run->is_mute) {
+        myco_resp_error(call->out, "NOPERM this user may not publish");
+        return;
+    }
+    struct myco_slice subject = redis_subject_of(channel, of_shard, text);
+    myco_buf_slice(&run->told, subject);
+    myco_buf_u32(&run->told, (uint32_t)(sizeof(uint32_t) + channel.size + message.size));
+    myco_buf_slice(&run->told, channel);
+    myco_buf_bytes(&run->told, message.data, message.size);
+    myco_resp_integer(call->out, (int64_t)myco_bus_wanted(run->core->bus, subject));
+}
+
+void redis_do_publish(struct redis_call *call)
+{
+    publish(call, false);
+}
+
+void redis_do_spublish(struct redis_call *call)
+{
+    publish(call, true);
+}
+
+/* ── events ── */
+
+bool core_redis_has_events(const struct myco_core *core, const struct myco_septum_record *septum)
+{
+    return septum->options.hyphae == 1 && !septum->options.stream &&
+           myco_bus_wanted(core->bus, myco_str(REDIS_KEY_EVENTS));
+}
+
+static void add_event(struct myco_buf *told, const struct myco_septum_record *septum, char class,
+    const char *event, struct myco_slice key)
+{
+    size_t size = 2 * sizeof(uint32_t) + strlen(septum->name) + 1 + strlen(event) + key.size;
+    myco_buf_str(told, REDIS_KEY_EVENTS);
+    myco_buf_u32(told, (uint32_t)size);
+    myco_buf_str(told, septum->name);
+    myco_buf_u8(told, (uint8_t) class);
+    myco_buf_str(told, event);
+    myco_buf_bytes(told, key.data, key.size);
+}
+
+int core_redis_drop(struct myco_core *core, struct core_hypha *copy, const struct myco_write *del)
+{
+    const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
+    struct core_token token = {0}; /* nobody waits */
+    if (septum && septum->options.types && core_redis_has_events(core, septum)) {
+        token.reply = myco_alloc(sizeof *token.reply);
+        add_event(&token.reply->told, septum, del->expires_ms ? 'x' : 'e',
+            del->expires_ms ? "expired" : "evicted", del->key);
+        if (token.reply->told.failed) myco_buf_free(&token.reply->told);
+    }
+    int rc = core_give_token(core, copy, del, &token);
+    if (rc) core_reply_free(token.reply);
+    return rc;
+}
+
+/* Commands whose event has another name than they have. */
+static const struct event {
+    const char *command;
+    char class;
+    const char *first, *others; /* of its first key; and of the others, if that differs */
+} events[] = {{"decr", '$', "incrby"}, {"decrby", '$', "incrby"}, {"incr", '$', "incrby"},
+    {"getset", '$', "set"}, {"mset", '$', "set"}, {"msetnx", '$', "set"}, {"psetex", '$', "set"},
+    {"setex", '$', "set"}, {"setnx", '$', "set"}, {"bitfield", '$', "setbit"},
+    {"bitop", '$', "set"}, {"pfmerge", '$', "pfadd"}, {"expireat", 'g', "expire"},
+    {"pexpire", 'g', "expire"}, {"pexpireat", 'g', "expire"}, {"getex", 'g', "expire"},
+    {"copy", 'g', "copy_to"}, {"rename", 'g', "rename_from", "rename_to"},
+    {"renamenx", 'g', "rename_from", "rename_to"}, {"hmset", 'h', "hset"}, {"hsetnx", 'h', "hset"},
+    {"lpushx", 'l', "lpush"}, {"rpushx", 'l', "rpush"}, {"rpoplpush", 'l', "rpop", "lpush"},
+    {"sort", 'l', "sortstore"}, {"smove", 's', "srem", "sadd"}, {"zincrby", 'z', "zincr"},
+    {"geoadd", 'z', "zadd"}};
+
+static char class_of(const char *family)
+{
+    static const char *const classes[] = {"$string", "$bitmap", "$hyperloglog", "hhash", "llist",
+        "sset", "zsorted_set", "zgeo", "tstream"};
+    for (size_t i = 0; i < sizeof classes / sizeof *classes; i++)
+        if (strcmp(classes[i] + 1, family) == 0) return classes[i][0];
+    return 'g';
+}
+
+static bool says(const struct redis_call *call, uint32_t from, const char *word)
+{
+    for (uint32_t i = from; i < call->count; i++)
+        if (redis_is_word(call->arguments[i], word)) return true;
+    return false;
+}
+
+/* first NULL: it has none. */
+static struct event event_of(const struct redis_call *call)
+{
+    static const char *const silent[] = {
+        "clear", "flushdb", "xack", "xautoclaim", "xclaim", "xreadgroup"};
+    static const char *const groups[] = {"xgroup-create", "xgroup-createconsumer",
+        "xgroup-delconsumer", "xgroup-destroy", "xgroup-setid"};
+    const struct redis_name *name = &redis_names[call->command];
+    struct event event = {name->name, class_of(name->family), name->name};
+    for (size_t i = 0; i < sizeof events / sizeof *events; i++)
+        if (strcmp(events[i].command, name->name) == 0) event = events[i];
+    for (size_t i = 0; i < sizeof silent / sizeof *silent; i++)
+        if (strcmp(silent[i], name->name) == 0) event.first = NULL;
+    if (strcmp(name->name, "xgroup") == 0) {
+        for (size_t i = 0; i < sizeof groups / sizeof *groups; i++)
+            if (redis_is_word(call->arguments[1], groups[i] + strlen("xgroup-")))
+                event.first = groups[i];
+    } else if (strcmp(name->name, "lmpop") == 0) {
+        event.first = says(call, 3, "left") ? "lpop" : "rpop";
+    } else if (strcmp(name->name, "zmpop") == 0) {
+        event.first = says(call, 3, "min") ? "zpopmin" : "zpopmax";
+    } else if (call->command == REDIS_DO_lmove) {
+        event.first = redis_is_word(call->arguments[3], "left") ? "lpop" : "rpop";
+        event.others = redis_is_word(call->arguments[4], "left") ? "lpush" : "rpush";
+    } else if (call->command == REDIS_DO_getex && says(call, 2, "persist")) {
+        event.first = "persist";
+    }
+    return event;
+}
+
+static bool sets_expiry(const struct redis_call *call, const struct myco_write *write)
+{
+    bool said = call->command == REDIS_DO_set && call->count > 4 && !says(call, 3, "keepttl");
+    return write->expires_ms &&
+           (said || call->command == REDIS_DO_setex || call->command == REDIS_DO_psetex);
+}
+
+static void tell_write(const struct redis_call *call, const struct event *event, const char *name,
+    const struct myco_write *write)
+{
+    struct redis_run *run = call->run;
+    bool renames = event->class == 'g' && event->others;
+    bool deletes = write->op == MYCO_OP_DEL && !renames;
+    if (!deletes) add_event(&run->told, run->septum, event->class, name, write->key);
+    if (deletes || (write->op == MYCO_OP_EDIT && !redis_drafted(run, write)))
+        add_event(&run->told, run->septum, 'g', "del", write->key);
+    else if (sets_expiry(call, write))
+        add_event(&run->told, run->septum, 'g', "expire", write->key);
+}
+
+/* Of its first key, or of all others. */
+static void tell_writes(const struct redis_call *call, const struct event *event, bool of_first)
+{
+    const struct myco_write *write, *before = NULL;
+    const char *name = of_first || !event->others ? event->first : event->others;
+    struct myco_slice first = call->arguments[1];
+    for (uint32_t at = 0; (write = redis_draft_next(&call->run->draft, &at)); before = write) {
+        if (!redis_work_bytes(call->run, 10, write->key.size)) return;
+        bool is_first =
+            write->key.size == first.size && memcmp(write->key.data, first.data, first.size) == 0;
+        if (is_first == of_first && write != before) tell_write(call, event, name, write);
+    }
+}
+
+void redis_tell_events(const struct redis_call *call)
+{
+    uint32_t at = 0;
+    if (!redis_draft_next(&call->run->draft, &at)) return;
+    struct event event = event_of(call);
+    if (!event.first) return;
+    bool arrives_first = event.class == 'l'; /* as Redis tells a move */
+    tell_writes(call, &event, !arrives_first);
+    tell_writes(call, &event, arrives_first);
+}

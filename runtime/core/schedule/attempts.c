@@ -1,0 +1,207 @@
+/* Open job attempts of this node, and their return at a clean stop. */
+#include "core/schedule/attempts.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "core/schedule/schedule.h"
+#include "core/schedule/timed.h"
+
+#define RETURN_MS 2000
+#define SWEEP_MIN 64
+
+struct attempt {
+    uint64_t fence;
+    uint64_t expires_ms; /* The queue ends the attempt by itself no later than about this time. */
+    unsigned timeout_ms;
+    unsigned results; /* DONE, FAIL and RELEASE operations in flight. */
+    bool returned;    /* The stopping node has tried to return it. */
+    char queue[MYCO_STATE_NAME_MAX + 1], id[MYCO_LATER_ID_MAX + 1];
+};
+
+struct core_attempts {
+    struct myco_map open; /* Hash of the job's key → struct attempt. */
+    size_t sweep_at;      /* Expired attempts are dropped when there are this many. */
+    unsigned in_flight;   /* Tracked operations. */
+    struct myco_timer step, deadline;
+    void (*done)(void *core); /* Set while attempts are being returned. */
+};
+
+struct operation {
+    struct myco_core *core;
+    enum myco_later_verb verb;
+    uint64_t job, fence;
+    myco_result_cb cb;
+    void *data;
+};
+
+/* ── Tracking ── */
+
+static struct attempt *attempt_of(const struct operation *operation)
+{
+    struct attempt *attempt = myco_map_get(&operation->core->later->attempts->open, operation->job);
+    return attempt && attempt->fence == operation->fence ? attempt : NULL;
+}
+
+/* A host may take jobs and never report on them. */
+static void drop_expired(struct core_attempts *attempts, uint64_t now_ms)
+{
+    struct myco_map live = {0};
+    uint32_t cursor = 0;
+    uint64_t job;
+    for (struct attempt *attempt; (attempt = myco_map_next(&attempts->open, &cursor, &job));) {
+        if (attempt->expires_ms < now_ms)
+            myco_free(attempt);
+        else
+            myco_map_put(&live, job, attempt);
+    }
+    myco_map_free(&attempts->open);
+    attempts->open = live;
+    attempts->sweep_at = 2 * (size_t)live.count + SWEEP_MIN;
+}
+
+static void record_taken(struct myco_core *core, struct myco_slice answer)
+{
+    struct core_attempts *attempts = core->later->attempts;
+    struct myco_reader in = myco_reader(answer.data, answer.size);
+    struct myco_slice key = myco_read_slice(&in), queue = myco_timed_queue(key);
+    struct myco_job job;
+    uint64_t now_ms = myco_now_ms(core->env);
+    if (!myco_job_read(answer, &job)) return;
+    if (attempts->open.count >= attempts->sweep_at) drop_expired(attempts, now_ms);
+    struct attempt *attempt = myco_alloc(sizeof *attempt);
+    attempt->fence = job.fence;
+    attempt->timeout_ms = job.timeout_ms;
+    attempt->expires_ms = now_ms + job.timeout_ms;
+    snprintf(
+        attempt->queue, sizeof attempt->queue, "%.*s", (int)queue.size, (const char *)queue.data);
+    snprintf(attempt->id, sizeof attempt->id, "%.*s", (int)job.id.size, (const char *)job.id.data);
+    myco_free(myco_map_put(&attempts->open, myco_hash(key.data, key.size), attempt));
+}
+
+static void record_reported(const struct operation *operation, int status)
+{
+    struct attempt *attempt = attempt_of(operation);
+    bool is_result = operation->verb != MYCO_LATER_PROGRESS;
+    if (!attempt) return;
+    if (status == MYCO_EFENCED || status == MYCO_ENOTFOUND || (is_result && status == 0)) {
+        myco_map_del(&operation->core->later->attempts->open, operation->job);
+        myco_free(attempt);
+    } else if (is_result) {
+        attempt->results--;
+    } else {
+        attempt->expires_ms = myco_now_ms(operation->core->env) + attempt->timeout_ms;
+    }
+}
+
+static void on_result(const struct myco_result *result, void *data)
+{
+    struct operation *operation = data;
+    struct core_attempts *attempts = operation->core->later->attempts;
+    if (operation->verb != MYCO_LATER_TAKE)
+        record_reported(operation, result->status);
+    else if (result->status == 0)
+        record_taken(operation->core, result->value);
+    attempts->in_flight--;
+    if (attempts->done) myco_timer_start(&attempts->step, 0, 0);
+    operation->cb(result, operation->data);
+    myco_free(operation);
+}
+
+void core_attempts_track(struct myco_core *core, const struct myco_later *later, const char *key,
+    myco_result_cb *cb, void **data)
+{
+    struct operation *operation = myco_alloc(sizeof *operation);
+    *operation = (struct operation){.core = core,
+        .verb = later->verb,
+        .job = myco_hash(key, strlen(key)),
+        .fence = later->fence,
+        .cb = *cb,
+        .data = *data};
+    struct attempt *attempt = attempt_of(operation);
+    if (attempt && later->verb != MYCO_LATER_PROGRESS) attempt->results++;
+    core->later->attempts->in_flight++;
+    *cb = on_result;
+    *data = operation;
+}
+
+/* ── Returning ── */
+
+static void finish(void *data)
+{
+    struct myco_core *core = data;
+    struct core_attempts *attempts = core->later->attempts;
+    void (*done)(void *) = attempts->done;
+    core_attempts_close(core);
+    if (attempts->open.count)
+        MYCO_WARN(core->env->log, "cytoplasm",
+            "could not return running jobs to their queues, so their attempts will time out",
+            "jobs=%u", (unsigned)attempts->open.count);
+    done(core);
+}
+
+static void on_returned(const struct myco_result *result, void *data)
+{
+    (void)result, (void)data; /* An attempt that was not returned stays open: see finish(). */
+}
+
+/* Older nodes cannot release an attempt. Failing it uses it up, but so would its timeout. */
+static void return_attempt(struct myco_core *core, struct attempt *attempt)
+{
+    bool can_release = myco_state_feature(core->state, MYCO_FEATURE_JOB_CONTROL);
+    struct myco_later later = {.size = sizeof later,
+        .verb = can_release ? MYCO_LATER_RELEASE : MYCO_LATER_FAIL,
+        .queue = attempt->queue,
+        .id = attempt->id,
+        .fence = attempt->fence,
+        .delay_ms = 1,
+        .text = "the worker's node stopped",
+        .timeout_ms = RETURN_MS};
+    attempt->returned = true;
+    myco_core_later(core, &later, on_returned, NULL);
+}
+
+/* An attempt whose result is in flight is returned only if that operation fails. */
+static void step(void *data)
+{
+    struct myco_core *core = data;
+    struct core_attempts *attempts = core->later->attempts;
+    MYCO_MAP_EACH (struct attempt, attempt, &attempts->open)
+        if (!attempt->returned && !attempt->results) return_attempt(core, attempt);
+    if (!attempts->in_flight) finish(core);
+}
+
+void core_attempts_return(struct myco_core *core, void (*done)(void *core))
+{
+    struct core_attempts *attempts = core->later->attempts;
+    attempts->done = done;
+    myco_timer_start(&attempts->deadline, RETURN_MS, 0);
+    step(core);
+}
+
+/* ── Life cycle ── */
+
+void core_attempts_open(struct myco_core *core)
+{
+    struct core_attempts *attempts = core->later->attempts = myco_alloc(sizeof *attempts);
+    attempts->sweep_at = SWEEP_MIN;
+    myco_timer_init(&attempts->step, core->env, step, core);
+    myco_timer_init(&attempts->deadline, core->env, finish, core);
+}
+
+void core_attempts_close(struct myco_core *core)
+{
+    struct core_attempts *attempts = core->later->attempts;
+    attempts->done = NULL;
+    myco_timer_stop(&attempts->step);
+    myco_timer_stop(&attempts->deadline);
+}
+
+void core_attempts_free(struct myco_core *core)
+{
+    struct core_attempts *attempts = core->later->attempts;
+    MYCO_MAP_EACH (struct attempt, attempt, &attempts->open) myco_free(attempt);
+    myco_map_free(&attempts->open);
+    myco_free(attempts);
+}

@@ -1,0 +1,167 @@
+/* What one hypha keeps for later, shown: MessagePack maps, one after the other. */
+#include <msgpack.h>
+#include <string.h>
+
+#include "consensus/state/policy_docs.h"
+#include "core/schedule/timed.h"
+#include "core/serve/serve.h"
+#include "core/serve/table_scan.h"
+#include "core/shards/replicas.h"
+
+#define SHOWN_DATA_MAX 4096 /* what is larger is not shown */
+#define AHEAD_MS_MIN   1000 /* clocks that differ by less say the same */
+
+struct page {
+    msgpack_packer pack;
+    const struct myco_state *state;
+    uint8_t states;
+    uint32_t count, limit;
+    uint64_t ahead_ms; /* the log's time, of the wall clock, which people go by */
+};
+
+static const char *const job_states[] = {"waiting", "running", "dead"};
+static const char *const missed[] = {"once", "skip", "all"};
+
+static void pack_text(msgpack_packer *pack, const char *key, struct myco_slice text)
+{
+    myco_pack_str(pack, key);
+    myco_pack_slice(pack, text);
+}
+
+static void pack_data(msgpack_packer *pack, struct myco_slice data)
+{
+    myco_pack_key_u64(pack, "size", data.size);
+    myco_pack_str(pack, "data");
+    if (data.size > SHOWN_DATA_MAX) {
+        msgpack_pack_nil(pack);
+        return;
+    }
+    msgpack_pack_bin(pack, data.size);
+    msgpack_pack_bin_body(pack, data.data, data.size);
+}
+
+static void pack_time(struct page *page, const char *key, uint64_t ms)
+{
+    myco_pack_key_u64(&page->pack, key, ms > page->ahead_ms ? ms - page->ahead_ms : 0);
+}
+
+static void pack_cron(struct page *page, const struct myco_timed *timed)
+{
+    msgpack_packer *pack = &page->pack;
+    pack_text(pack, "subject", timed->subject);
+    if (timed->pushes) pack_text(pack, "queue", core_timed_schedule_queue(timed));
+    pack_text(pack, "line", timed->line);
+    myco_pack_key_str(pack, "missed", missed[timed->missed]);
+    myco_pack_key_bool(pack, "paused", timed->paused);
+    pack_time(page, "last_ms", timed->last_ms);
+    myco_pack_key_u64(pack, "fired", timed->fired);
+    myco_pack_key_u64(pack, "skipped", timed->skipped);
+}
+
+static void pack_job(
+    msgpack_packer *pack, const struct myco_timed *timed, const struct myco_state *state)
+{
+    const struct myco_member_record *member =
+        timed->node ? myco_state_member(state, timed->node) : NULL;
+    myco_pack_key_str(pack, "state", job_states[timed->state]);
+    myco_pack_str(pack, "priority");
+    msgpack_pack_int32(pack, timed->priority);
+    myco_pack_key_u64(pack, "attempts", timed->attempts);
+    myco_pack_key_u64(pack, "retries", timed->retries);
+    myco_pack_key_u64(pack, "progress", timed->progress);
+    pack_text(pack, "note", timed->note);
+    myco_pack_key_str(pack, "node", member ? member->name : "");
+}
+
+/* The key without its kind; of a job, the queue apart. */
+static void pack_names(msgpack_packer *pack, struct myco_slice key)
+{
+    struct myco_slice queue = myco_timed_queue(key);
+    size_t skip = 2 + (queue.size ? queue.size + 1 : 0);
+    if (queue.size) pack_text(pack, "queue", queue);
+    pack_text(pack, "id", myco_bytes((const char *)key.data + skip, key.size - skip));
+}
+
+static bool pack_item(const struct myco_table_item *item, void *data)
+{
+    struct page *page = data;
+    struct myco_timed timed;
+    if (!myco_timed_read(item->value, &timed)) return true;
+    if (timed.kind == MYCO_TIMED_JOB && page->states && !(page->states >> timed.state & 1))
+        return true;
+    if (page->count == page->limit) return false;
+    page->count++;
+    msgpack_pack_map(&page->pack, timed.kind == MYCO_TIMED_DELAYED ? 6
+                                  : timed.kind == MYCO_TIMED_CRON  ? 12u + timed.pushes
+                                                                   : 13);
+    pack_names(&page->pack, item->key);
+    pack_time(page, "due_ms", timed.due_ms);
+    pack_time(page, "made_ms", timed.made_ms);
+    pack_data(&page->pack, timed.data);
+    if (timed.kind == MYCO_TIMED_DELAYED) pack_text(&page->pack, "subject", timed.subject);
+    if (timed.kind == MYCO_TIMED_CRON) pack_cron(page, &timed);
+    if (timed.kind == MYCO_TIMED_JOB) pack_job(&page->pack, &timed, page->state);
+    return true;
+}
+
+static uint64_t ahead_ms(const struct core_hypha *copy)
+{
+    struct myco_env *env = copy->core->env;
+    uint64_t now_ms = core_expiry_now(copy), wall_ms = env->ops->wall_ms(env);
+    return now_ms > wall_ms + AHEAD_MS_MIN ? now_ms - wall_ms : 0;
+}
+
+static bool has_state(const struct myco_table_item *item, uint32_t states)
+{
+    struct myco_timed timed;
+    if (!states) return true;
+    return myco_timed_read(item->value, &timed) &&
+           (timed.kind != MYCO_TIMED_JOB || states >> timed.state & 1);
+}
+
+static void finish_list(const struct core_pass *pass, struct core_hypha *copy,
+    const struct core_pass_query *query, struct core_reply *reply)
+{
+    struct page page = {
+        .state = copy->core->state, .limit = query->limit, .ahead_ms = ahead_ms(copy)};
+    myco_pack_init(&page.pack, &reply->value);
+    core_pass_each(pass, pack_item, &page);
+    reply->count = page.count;
+    if (reply->value.failed) reply->status = MYCO_ENOMEM;
+}
+
+int core_timed_list_in_steps(
+    struct core_hypha *copy, const struct myco_timed_ask *ask, const struct core_token *token)
+{
+    struct core_pass_query query = {.prefix = ask->key,
+        .limit = ask->limit < CORE_TIMED_LIST_MAX ? ask->limit : CORE_TIMED_LIST_MAX,
+        .flags = ask->states,
+        .matches = has_state,
+        .finish = finish_list};
+    return core_pass_start(copy, &query, token);
+}
+
+uint32_t core_timed_list(struct core_hypha *copy, struct myco_agenda *agenda,
+    const struct myco_timed_ask *ask, struct myco_buf *out)
+{
+    struct page page = {.state = copy->core->state,
+        .states = ask->states,
+        .limit = ask->limit,
+        .ahead_ms = ahead_ms(copy)};
+    struct myco_agenda_queue queue;
+    uint32_t cursor = 0;
+    myco_pack_init(&page.pack, out);
+    if (ask->verb == MYCO_TIMED_LIST)
+        myco_table_page(myco_hypha_table(copy->hypha), ask->key, myco_bytes(NULL, 0),
+            ask->states ? SIZE_MAX / 2 : (size_t)ask->limit, core_expiry_now(copy), pack_item,
+            &page);
+    while (ask->verb == MYCO_TIMED_QUEUES && myco_agenda_queue(agenda, &cursor, &queue)) {
+        page.count++;
+        msgpack_pack_map(&page.pack, 4);
+        myco_pack_key_str(&page.pack, "queue", queue.name);
+        myco_pack_key_u64(&page.pack, "waiting", queue.waiting);
+        myco_pack_key_u64(&page.pack, "running", queue.running);
+        myco_pack_key_u64(&page.pack, "dead", queue.dead);
+    }
+    return page.count;
+}

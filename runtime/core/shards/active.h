@@ -1,0 +1,31 @@
+/* The set of active shard copies. Periodic work visits only these, so its cost does not depend on
+ * the number of idle septa.
+ *
+ * A copy is activated by everything that can create work for it: a request, a message, a commit, a
+ * new configuration or its own timer. The maintenance pass (serve/maintenance.c) deactivates it once
+ * nothing is left to do. Code that changes a copy in any other way must activate it first. */
+#ifndef MYCO_CORE_HYPHA_ACTIVE_H
+#define MYCO_CORE_HYPHA_ACTIVE_H
+
+#include "core/shards/replicas.h"
+
+/* The body may activate any copy, and may deactivate the current one. */
+#define CORE_EACH_ACTIVE(copy, core)                                                               \
+    MYCO_LIST_EACH (copy##_link, &(core)->copies->active)                                          \
+        for (struct core_hypha *copy = MYCO_CONTAINER(copy##_link, struct core_hypha, active);     \
+             copy; copy = NULL)
+
+void core_active_add(struct core_hypha *copy);    /* A new copy starts as active. */
+void core_active_resume(struct core_hypha *copy); /* The slow path of core_activate(). */
+
+static inline void core_activate(struct core_hypha *copy)
+{
+    copy->touched = true;
+    if (myco_list_empty(&copy->active)) core_active_resume(copy);
+}
+
+void core_activate_all(struct myco_core *core);
+/* The copy becomes active again after delay_ms at the latest. UINT64_MAX sets no timer. */
+void core_deactivate(struct core_hypha *copy, uint64_t delay_ms);
+
+#endif

@@ -1,0 +1,119 @@
+/* Shows the comparison of copies to operators: metrics, log lines, readiness and the inspect topic
+ * `comparison`, from which pulse doctor makes its findings. */
+#include <stdio.h>
+
+#include "core/inspect/inspect.h"
+#include "core/shards/compare.h"
+
+#define REPORT_AFTER_MS 2000 /* An ordinary comparison is over by then. */
+#define LISTED_MAX      1024 /* Shards in the document. */
+
+static const struct myco_septum_record *septum_of(const struct core_comparison *comparison)
+{
+    return myco_state_septum(comparison->copy->core->state, comparison->copy->septum);
+}
+
+static bool is_incomplete(const struct core_comparison *comparison)
+{
+    const struct myco_septum_record *septum = septum_of(comparison);
+    return septum && myco_shard_incomplete(&septum->hyphae[comparison->copy->index]);
+}
+
+/* This node is the shard's primary, and an operator should know that it does not serve. */
+static bool is_reported(const struct core_comparison *comparison)
+{
+    const struct core_hypha *copy = comparison->copy;
+    if (!myco_hypha_suspended(copy->hypha) || !septum_of(comparison)) return false;
+    uint64_t waited_ms = myco_now_ms(copy->core->env) - copy->primary_since_ms;
+    return is_incomplete(comparison) || waited_ms >= REPORT_AFTER_MS;
+}
+
+void core_compare_measure(struct myco_core *core)
+{
+    struct core_compare *compare = core->copies->compare;
+    uint32_t waiting = 0, incomplete = 0;
+    MYCO_LIST_EACH (link, &compare->pending) {
+        const struct core_comparison *comparison =
+            MYCO_CONTAINER(link, struct core_comparison, link);
+        if (!is_reported(comparison)) continue;
+        incomplete += is_incomplete(comparison);
+        waiting += !is_incomplete(comparison);
+    }
+    if (waiting && !compare->reported_waiting)
+        MYCO_WARN(core->env->log, "mycel",
+            "some shards are unavailable until their replicas have been compared: start the nodes "
+            "that are down. `pulse doctor` names them",
+            "shards=%u", waiting);
+    if (incomplete && !compare->reported_incomplete)
+        MYCO_ERROR(core->env->log, "mycel",
+            "some shards are unavailable because their in-sync replicas lack acknowledged writes: "
+            "restore the data directory, or run `pulse hypha accept-loss`. `pulse doctor` names "
+            "them",
+            "shards=%u", incomplete);
+    compare->reported_waiting = waiting > 0;
+    compare->reported_incomplete = incomplete > 0;
+    MYCO_METRIC_SET(core->env->metrics, SHARDS_COMPARING, waiting);
+    MYCO_METRIC_SET(core->env->metrics, SHARDS_INCOMPLETE, incomplete);
+}
+
+static const char *name_of(const struct myco_core *core, uint64_t node)
+{
+    const struct myco_member_record *member = myco_state_member(core->state, node);
+    return member ? member->name : "?";
+}
+
+static void pack_shard(msgpack_packer *pack, const struct core_comparison *comparison)
+{
+    const struct core_hypha *copy = comparison->copy;
+    const struct myco_set *set = myco_hypha_set(copy->hypha);
+    bool incomplete = is_incomplete(comparison);
+    uint64_t nodes[MYCO_COPIES_MAX] = {comparison->conflict};
+    uint8_t count = comparison->conflict != 0;
+    for (uint8_t i = 0; !comparison->conflict && i < set->in_sync_count; i++)
+        if (incomplete || core_compare_awaits(comparison, set->in_sync[i].node))
+            nodes[count++] = set->in_sync[i].node;
+    msgpack_pack_map(pack, 4);
+    myco_pack_key_str(pack, "septum", septum_of(comparison)->name);
+    myco_pack_key_u64(pack, "hypha", copy->index);
+    myco_pack_key_str(pack, "state",
+        comparison->conflict ? "diverged"
+        : incomplete         ? "incomplete"
+                             : "waiting");
+    myco_pack_str(pack, "nodes");
+    msgpack_pack_array(pack, count);
+    for (uint8_t i = 0; i < count; i++) myco_pack_str(pack, name_of(copy->core, nodes[i]));
+}
+
+void core_compare_pack(struct myco_core *core, msgpack_packer *pack)
+{
+    struct myco_list *pending = &core->copies->compare->pending;
+    uint32_t count = 0;
+    MYCO_LIST_EACH (link, pending)
+        count += is_reported(MYCO_CONTAINER(link, struct core_comparison, link));
+    if (count > LISTED_MAX) count = LISTED_MAX;
+    msgpack_pack_array(pack, count);
+    MYCO_LIST_EACH (link, pending) {
+        const struct core_comparison *comparison =
+            MYCO_CONTAINER(link, struct core_comparison, link);
+        if (count == 0 || !is_reported(comparison)) continue;
+        pack_shard(pack, comparison);
+        count--;
+    }
+}
+
+/* A rolling restart must not stop the next node while this one is unverified. A shard that needs an
+ * operator does not keep the node's other shards out of service. */
+bool core_compare_delays_ready(struct myco_core *core, char *why, size_t size)
+{
+    const struct core_compare *compare = core->copies->compare;
+    uint32_t count = 0;
+    if (myco_now_ms(core->env) - compare->joined_ms > CORE_COMPARE_WAIT_MS) return false;
+    MYCO_LIST_EACH (link, &compare->pending) {
+        const struct core_comparison *comparison =
+            MYCO_CONTAINER(link, struct core_comparison, link);
+        count += comparison->unverified && !is_incomplete(comparison);
+    }
+    if (count)
+        snprintf(why, size, "%u shards have not been compared with their replicas yet", count);
+    return count > 0;
+}

@@ -1,0 +1,143 @@
+/* Primaries that are given to others while both live: because the node leaves, or is slow, or has
+ * no space on its disk, or because the placement wants another.
+ *
+ * Seal the hypha (it takes no writes), wait until nothing is pending, offer it to the next primary,
+ * by a proposal to consensus. Between the offer and its end it does not serve at all: the other
+ * may. A refused offer, or an heir that is gone, lets it go on as before. At level=object, a write
+ * is pending until it is in the object store.
+ *
+ * On a full or hung disk pending writes stay so. The hypha is offered as it is, and this node leaves
+ * its set, so that the next primary need not wait for it: it has all that was acknowledged, as
+ * every member has. What was under way ends as when a primary dies: it may have happened. */
+#include "core/backup/backup.h"
+#include "core/internal.h"
+#include "core/member/latency.h"
+#include "core/member/member.h"
+#include "core/serve/direct_reads.h"
+#include "core/shards/active.h"
+
+#define AGAIN_MS 5 /* between looks at what is sealed */
+#define SEALED_MAX                                                                                 \
+    8 /* hyphae sealed at a time: each waits for one round of consensus, not for all */
+#define SEALED_PART 32  /* or such a part of all, where there are many */
+#define FULL_MAX    512 /* on a full disk, where they take no writes anyway */
+/* So long at least a primary stays, though the first target is another: that one may just have
+ * given it away since it is slow, and gossip is slower than the log. */
+#define STAY_MS 1000
+/* A node with many copies spaces its passes over them. Otherwise a slow node would spend its time
+ * on these passes, and stay slow. Each value is the number of copies per millisecond of pause. */
+#define ACTIVE_PER_MS 256
+#define ALL_PER_MS    16
+
+bool core_given_away(const struct core_hypha *copy)
+{
+    return copy->offered && copy->offered == myco_hypha_set(copy->hypha)->version;
+}
+
+static bool may_inherit(struct myco_core *core, const struct myco_set *set, uint64_t node)
+{
+    const struct myco_member_record *member = myco_state_member(core->state, node);
+    return node != core->identity.id && member && !member->left && myco_set_has(set, node, 0) &&
+           core_is_up(core, node) &&
+           (core->leaving || (core_member_fitter(core, node) && !core_member_full(core, node)));
+}
+
+static uint64_t heir(struct myco_core *core, const struct core_hypha *copy, bool all)
+{
+    const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
+    const struct myco_set *set = myco_hypha_set(copy->hypha);
+    uint64_t self = core->identity.id;
+    if (!septum || copy->loading_epoch || set->primary != self) return 0;
+    const struct myco_hypha_record *record = &septum->hyphae[copy->index];
+    if (record->set.epoch != set->epoch) return 0;
+    /* A new primary would make the resharding start again. */
+    const struct myco_septum_record *current = myco_state_septum_current(core->state, septum->id);
+    if (!all && current->reshard && current->reshard->phase != MYCO_RESHARD_RETIRE) return 0;
+    uint64_t first = record->target_count ? record->targets[0] : 0;
+    if (!all && myco_now_ms(core->env) - copy->primary_since_ms < STAY_MS) return 0;
+    if (first != self && may_inherit(core, set, first)) return first;
+    for (uint8_t i = 0; all && i < set->in_sync_count; i++)
+        if (may_inherit(core, set, set->in_sync[i].node)) return set->in_sync[i].node;
+    return 0;
+}
+
+/* A copy in memory alone needs no disk. */
+static bool must_go(struct myco_core *core, const struct core_hypha *copy, bool all)
+{
+    return all || ((core_space_gone(core) || core_disk_hangs(core)) && core_hypha_journals(copy));
+}
+
+bool core_hypha_has_heir(struct myco_core *core, const struct core_hypha *copy)
+{
+    return heir(core, copy, true) != 0;
+}
+
+/* Applied: what was taken has a newer set by now, and what has not was refused. */
+static void offers_ended(const struct myco_command_result *result, void *data)
+{
+    struct myco_core *core = data;
+    if (result->status == MYCO_ECLOSED) return;
+    core->copies->offering = false;
+    CORE_EACH_ACTIVE (copy, core) copy->offered = 0;
+}
+
+static void offer(struct myco_core *core, struct myco_buf *body)
+{
+    struct myco_command_result full = {.status = MYCO_EFULL};
+    core->copies->offering = true;
+    /* Never given up before it is known: until then neither of the two may be served from here. */
+    if (myco_commands_submit(
+            core->commands, MYCO_COMMAND_SETS, body, UINT32_MAX, offers_ended, core))
+        offers_ended(&full, core);
+}
+
+static void keep(struct core_hypha *copy)
+{
+    if (myco_hypha_sealed(copy->hypha) && !core_given_away(copy)) myco_hypha_unseal(copy->hypha);
+}
+
+/* A primary that is away from its first target is always active. Others move only in an emergency. */
+static void activate_movable(struct myco_core *core, bool all)
+{
+    if (core->copies->inactive_primaries == 0 || core->up.count == 0) return;
+    uint64_t now_ms = myco_now_ms(core->env);
+    if (!core->leaving && now_ms < core->copies->heir_scan_at_ms) return;
+    core->copies->heir_scan_at_ms = now_ms + core->copies->all.count / ALL_PER_MS;
+    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all)
+        if (heir(core, copy, must_go(core, copy, all))) core_activate(copy);
+}
+
+bool core_hyphae_hand_over(struct myco_core *core, bool all)
+{
+    if (!core->joined || myco_commands_pending(core->commands) > 64) return all && core->joined;
+    struct myco_buf body = {0};
+    uint32_t sealed = 0, sealed_max = SEALED_MAX + core->copies->all.count / SEALED_PART;
+    uint32_t visited = 0;
+    bool left = false;
+    if (core->disk_full || core_disk_hangs(core)) sealed_max = FULL_MAX;
+    if (all || core_space_gone(core) || core_disk_hangs(core)) activate_movable(core, all);
+    CORE_EACH_ACTIVE (copy, core) {
+        uint64_t next = heir(core, copy, must_go(core, copy, all));
+        visited++;
+        if (!next || sealed == sealed_max) {
+            left |= next != 0;
+            keep(copy);
+            continue;
+        }
+        sealed++;
+        if (!myco_hypha_sealed(copy->hypha)) myco_hypha_seal(copy->hypha);
+        bool stuck = (core->disk_full || core_disk_hangs(core)) && core_hypha_journals(copy);
+        if (core->copies->offering || !(stuck || myco_hypha_sealed_clean(copy->hypha))) continue;
+        if (!stuck && core_object_awaited(copy)) continue;
+        const struct myco_set *set = myco_hypha_set(copy->hypha);
+        myco_command_set(&body, stuck ? MYCO_SET_REPLACE : MYCO_SET_PRIMARY, copy->septum,
+            copy->index, set->epoch, set->version, next, 0);
+        copy->offered = set->version;
+        core_gate_close(copy);
+    }
+    if (body.size) offer(core, &body);
+    bool leaving = core->member->leave_stage == LEAVE_HAND_OVER;
+    if (sealed || leaving)
+        myco_timer_start(&core->copies->hand_over, AGAIN_MS + visited / ACTIVE_PER_MS, 0);
+    return sealed > 0 || left;
+}

@@ -1,0 +1,32 @@
+/* A primary reserves log offsets in the consensus state before it needs them. See
+ * consensus/state/offsets.c. */
+#include "core/shards/active.h"
+
+#define SUBMIT_MS  5000
+#define SHARDS_MAX 512 /* In one command. */
+
+/* A reservation that failed is still wanted, so the next tick repeats it. */
+static void on_reserved(const struct myco_command_result *result, void *data)
+{
+    struct myco_core *core = data;
+    if (result->status != MYCO_ECLOSED) core->copies->reserving = false;
+}
+
+void core_reserve_offsets(struct myco_core *core)
+{
+    struct myco_buf body = {0};
+    uint32_t count = 0;
+    if (!core->joined || !myco_state_feature(core->state, MYCO_FEATURE_RESERVED_OFFSETS)) return;
+    CORE_EACH_ACTIVE (copy, core) {
+        uint64_t limit = myco_hypha_wanted_limit(copy->hypha);
+        if (!limit) continue;
+        core_activate(copy); /* It must not be deactivated while it waits for its turn. */
+        if (core->copies->reserving || count == SHARDS_MAX) continue;
+        myco_command_reserve(
+            &body, copy->septum, copy->index, myco_hypha_set(copy->hypha)->epoch, limit);
+        count++;
+    }
+    if (count)
+        core->copies->reserving = myco_commands_submit(core->commands, MYCO_COMMAND_RESERVE, &body,
+                                      SUBMIT_MS, on_reserved, core) == 0;
+}

@@ -1,0 +1,285 @@
+/* Moves: whole tables that primaries here send to members that join. A few at a time, so many bytes
+ * a second, and for no more than a share of the loop's time, as the policy `balance` says; in small
+ * pieces, so that whoever reads and writes meanwhile hardly notices.
+ *
+ * A hypha asks before each piece (core_move_room). It gets nothing until it has one of the slots,
+ * then what a timer put into the purse since the last piece. Hyphae that lack copies go before
+ * those that only change their place, then the policy's order of septa counts, then the smaller
+ * one. */
+#include <string.h>
+
+#include "base/err.h"
+#include "consensus/state/policy_docs.h"
+#include "core/internal.h"
+#include "core/serve/memory.h"
+#include "core/shards/replicas.h"
+#include "core/shards/transfers.h"
+
+#define AT_ONCE   4 /* without a policy that answers */
+#define BYTES_S   (32u * 1024 * 1024)
+#define SHARE     2      /* percent of the loop's time */
+#define URGENT    5      /* times that, for a hypha that lacks copies */
+#define SHARE_MAX 50     /* and at most so much */
+#define SLICE_NS  100000 /* so long one turn of the loop works for it, or that part of each ms */
+#define IDLE_MS   5      /* between turns that took no time */
+#define SLICE_MAX (256u * 1024) /* bytes, however quickly they go */
+#define PIECE_MIN (8u * 1024)
+#define SMALL     (32u * 1024) /* a smaller table needs no slot */
+
+struct core_moves {
+    struct myco_core *core;
+    struct myco_timer timer;
+    struct myco_list queue, active; /* struct core_hypha, by `move` */
+    uint32_t active_count, at_once;
+    uint64_t bytes_s, purse, filled_ns;
+    uint32_t share;
+    uint64_t slice, slice_ns;       /* bytes that take about so long: the most in the purse */
+    bool asked;                     /* the policy, since it or the septa changed */
+    uint64_t order[MYCO_SEPTA_MAX]; /* ids of septa, the first first */
+    uint32_t order_count;
+};
+
+/* ── the policy ── {septa = {{name, kind, hyphae, copies}, …}} → {at_once, bytes_per_s, share?,
+ * order?} */
+
+static void pack_world(const struct myco_state *state, struct myco_buf *world)
+{
+    msgpack_packer pack;
+    myco_pack_init(&pack, world);
+    msgpack_pack_map(&pack, 1);
+    myco_pack_str(&pack, "septa");
+    msgpack_pack_array(&pack, state->septum_count);
+    for (uint32_t i = 0; i < state->septum_count; i++) {
+        const struct myco_septum_record *septum = state->septa[i];
+        bool durable = septum->options.kind == MYCO_SEPTUM_DURABLE;
+        msgpack_pack_map(&pack, 4);
+        myco_pack_key_str(&pack, "name", septum->name);
+        myco_pack_key_str(&pack, "kind", durable ? "durable" : "cache");
+        myco_pack_key_u64(&pack, "hyphae", septum->options.hyphae);
+        myco_pack_key_u64(&pack, "copies", septum->options.copies);
+    }
+}
+
+static void read_order(struct core_moves *moves, const msgpack_object *list)
+{
+    char name[MYCO_STATE_NAME_MAX + 1];
+    for (uint32_t i = 0; list && list->type == MSGPACK_OBJECT_ARRAY && i < list->via.array.size;
+         i++) {
+        const msgpack_object *item = &list->via.array.ptr[i];
+        if (item->type != MSGPACK_OBJECT_STR || item->via.str.size >= sizeof name) continue;
+        memcpy(name, item->via.str.ptr, item->via.str.size);
+        name[item->via.str.size] = 0;
+        const struct myco_septum_record *septum = myco_state_septum_named(moves->core->state, name);
+        if (septum && moves->order_count < MYCO_SEPTA_MAX)
+            moves->order[moves->order_count++] = septum->id;
+    }
+}
+
+static void ask(struct core_moves *moves)
+{
+    const struct myco_policy_port *policy = &moves->core->options.policy;
+    struct myco_buf world = {0}, answer = {0};
+    struct myco_err err = {0};
+    msgpack_unpacked doc;
+    moves->asked = true;
+    moves->at_once = AT_ONCE;
+    moves->bytes_s = BYTES_S;
+    moves->share = SHARE;
+    moves->order_count = 0;
+    if (!policy->ask) return;
+    pack_world(moves->core->state, &world);
+    msgpack_unpacked_init(&doc);
+    if (policy->ask(MYCO_POLICY_BALANCE, myco_buf_as_slice(&world), &answer, &err, policy->data) ==
+            0 &&
+        msgpack_unpack_next(&doc, (const char *)answer.data, answer.size, NULL) ==
+            MSGPACK_UNPACK_SUCCESS) {
+        uint64_t number;
+        if (myco_doc_u64(myco_doc_get(&doc.data, "at_once"), &number) && number)
+            moves->at_once = (uint32_t)number;
+        if (myco_doc_u64(myco_doc_get(&doc.data, "bytes_per_s"), &number) && number)
+            moves->bytes_s = number;
+        if (myco_doc_u64(myco_doc_get(&doc.data, "share"), &number) && number)
+            moves->share = (uint32_t)number;
+        read_order(moves, myco_doc_get(&doc.data, "order"));
+    } else {
+        MYCO_WARN(moves->core->env->log, "policy",
+            "the balance policy failed; using the built-in rule", "reason=\"%s\"", err.message);
+    }
+    msgpack_unpacked_destroy(&doc);
+    myco_buf_free(&world);
+    myco_buf_free(&answer);
+}
+
+void core_moves_changed(struct myco_core *core)
+{
+    if (core->copies->moves) core->copies->moves->asked = false;
+}
+
+/* ── which is next ── */
+
+struct rank {
+    bool moves_only; /* it has as many copies as it shall have */
+    uint32_t septum;
+    uint64_t bytes;
+};
+
+static struct rank rank_of(const struct core_moves *moves, const struct core_hypha *copy)
+{
+    const struct myco_septum_record *septum = myco_state_septum(moves->core->state, copy->septum);
+    const struct myco_set *set = myco_hypha_set(copy->hypha);
+    struct rank rank = {.bytes = myco_table_bytes(myco_hypha_table(copy->hypha))};
+    rank.moves_only = septum && set->in_sync_count >= septum->options.copies;
+    while (rank.septum < moves->order_count && moves->order[rank.septum] != copy->septum)
+        rank.septum++;
+    return rank;
+}
+
+static bool goes_before(const struct rank *a, const struct rank *b)
+{
+    if (a->moves_only != b->moves_only) return b->moves_only;
+    if (a->septum != b->septum) return a->septum < b->septum;
+    return a->bytes < b->bytes;
+}
+
+static struct core_hypha *take_next(struct core_moves *moves)
+{
+    struct core_hypha *best = NULL;
+    struct rank best_rank = {0};
+    MYCO_LIST_EACH (item, &moves->queue) {
+        struct core_hypha *copy = MYCO_CONTAINER(item, struct core_hypha, move);
+        if (!myco_hypha_copying(copy->hypha, NULL, 0)) {
+            myco_list_remove(&copy->move); /* it found another way, or nobody wants it any more */
+            continue;
+        }
+        struct rank rank = rank_of(moves, copy);
+        if (best && !goes_before(&rank, &best_rank)) continue;
+        best = copy;
+        best_rank = rank;
+    }
+    return best;
+}
+
+/* ── the pace ── */
+
+static void finish(struct core_moves *moves)
+{
+    MYCO_LIST_EACH (item, &moves->active) {
+        struct core_hypha *copy = MYCO_CONTAINER(item, struct core_hypha, move);
+        if (!myco_hypha_copying(copy->hypha, NULL, 0)) core_move_forget(copy);
+    }
+}
+
+static void fill(struct core_moves *moves)
+{
+    uint64_t now_ns = myco_now_ns(moves->core->env), past_ns = now_ns - moves->filled_ns;
+    if (past_ns > 1000000000) past_ns = 1000000000;
+    moves->purse += moves->bytes_s * (past_ns / 1000) / 1000000;
+    if (moves->purse > moves->slice) moves->purse = moves->slice;
+    moves->filled_ns = now_ns;
+}
+
+/* Items of a hundred bytes take many times as long as such of ten thousand. */
+static void learn(struct core_moves *moves, uint64_t spent, uint64_t took_ns)
+{
+    if (took_ns > moves->slice_ns)
+        moves->slice -= moves->slice / 4;
+    else if (spent >= moves->slice / 2 && took_ns < moves->slice_ns / 2)
+        moves->slice += moves->slice / 4;
+    if (moves->slice < PIECE_MIN) moves->slice = PIECE_MIN;
+    if (moves->slice > SLICE_MAX) moves->slice = SLICE_MAX;
+}
+
+/* Percent of the loop's time. */
+static uint64_t share_of(const struct core_moves *moves)
+{
+    uint64_t urgent = (uint64_t)moves->share * URGENT;
+    if (moves->share >= SHARE_MAX) return moves->share;
+    if (moves->core->leaving) return SHARE_MAX; /* The shutdown waits for these transfers. */
+    MYCO_LIST_EACH (item, &moves->active)
+        if (!rank_of(moves, MYCO_CONTAINER(item, struct core_hypha, move)).moves_only)
+            return urgent < SHARE_MAX ? urgent : SHARE_MAX;
+    return moves->share;
+}
+
+static void give_slot(struct core_moves *moves, struct core_hypha *copy)
+{
+    myco_list_remove(&copy->move);
+    myco_list_append(&moves->active, &copy->move);
+    copy->moving = true;
+    moves->active_count++;
+}
+
+static void pace(void *data)
+{
+    struct core_moves *moves = data;
+    struct core_hypha *copy;
+    uint64_t began_ns = myco_now_ns(moves->core->env);
+    if (!moves->asked) ask(moves);
+    finish(moves);
+    while (moves->active_count < moves->at_once && (copy = take_next(moves)))
+        give_slot(moves, copy);
+    fill(moves);
+    MYCO_METRIC_SET(moves->core->env->metrics, MOVES, moves->active_count);
+    if (myco_list_empty(&moves->active)) {
+        if (myco_list_empty(&moves->queue)) myco_timer_stop(&moves->timer);
+        return;
+    }
+    /* The first in the list is served first, and goes to its end: each gets its share. */
+    struct myco_list *first = moves->active.next;
+    uint64_t purse = moves->purse;
+    MYCO_LIST_EACH (item, &moves->active)
+        myco_hypha_copy_on(MYCO_CONTAINER(item, struct core_hypha, move)->hypha);
+    uint64_t took_ns = myco_now_ns(moves->core->env) - began_ns, share = share_of(moves);
+    moves->slice_ns = share * 10000 > SLICE_NS ? share * 10000 : SLICE_NS;
+    learn(moves, purse - moves->purse, took_ns);
+    uint64_t rest_ms = took_ns ? took_ns * 100 / share / 1000000 + 1 : IDLE_MS;
+    myco_timer_start(&moves->timer, rest_ms, IDLE_MS);
+    if (moves->active.next != first) return;
+    myco_list_remove(first);
+    myco_list_append(&moves->active, first);
+}
+
+size_t core_move_room(void *data)
+{
+    struct core_hypha *copy = data;
+    struct core_moves *moves = copy->core->copies->moves;
+    /* A leaving node copies only the shards that no backup can take over. */
+    if (copy->core->leaving && core_hypha_has_heir(copy->core, copy)) return 0;
+    if (!myco_timer_active(&moves->timer)) myco_timer_start(&moves->timer, 0, IDLE_MS);
+    if (!copy->moving && myco_table_bytes(myco_hypha_table(copy->hypha)) < SMALL)
+        give_slot(moves, copy);
+    if (!copy->moving) {
+        if (myco_list_empty(&copy->move)) myco_list_append(&moves->queue, &copy->move);
+        return 0;
+    }
+    if (moves->purse < PIECE_MIN || core_memory_pauses_copy(copy)) return 0;
+    size_t share = moves->purse / moves->active_count;
+    size_t room = share > PIECE_MIN ? share : PIECE_MIN;
+    moves->purse -= room;
+    MYCO_METRIC_ADD(copy->core->env->metrics, MOVED_BYTES, room);
+    return room;
+}
+
+void core_move_forget(struct core_hypha *copy)
+{
+    if (copy->moving) copy->core->copies->moves->active_count--;
+    copy->moving = false;
+    myco_list_remove(&copy->move);
+}
+
+void core_moves_open(struct myco_core *core)
+{
+    core->copies->moves = myco_alloc(sizeof *core->copies->moves);
+    core->copies->moves->core = core;
+    core->copies->moves->slice = PIECE_MIN;
+    myco_list_init(&core->copies->moves->queue);
+    myco_list_init(&core->copies->moves->active);
+    myco_timer_init(&core->copies->moves->timer, core->env, pace, core->copies->moves);
+}
+
+void core_moves_close(struct myco_core *core)
+{
+    if (core->copies->moves) myco_timer_stop(&core->copies->moves->timer);
+    myco_free(core->copies->moves);
+    core->copies->moves = NULL;
+}

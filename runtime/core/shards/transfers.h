@@ -1,0 +1,25 @@
+/* What goes on in the background of hyphae, a little in each turn of the loop: tables on their way
+ * to members that join (shards/transfers.c), and snapshots for the journal (shards/snapshots.c). */
+#ifndef MYCO_CORE_HYPHA_MOVES_H
+#define MYCO_CORE_HYPHA_MOVES_H
+
+#include <stddef.h>
+
+struct core_hypha;
+struct myco_core;
+
+void core_moves_open(struct myco_core *core);
+void core_moves_close(struct myco_core *core);
+void core_moves_changed(struct myco_core *core); /* the policy, or septa */
+/* The effect copy_room of a hypha. */
+size_t core_move_room(void *copy);
+void core_move_forget(struct core_hypha *copy); /* it needs no slot, or it is gone */
+
+void core_saves_open(struct myco_core *core);
+void core_saves_close(struct myco_core *core);
+/* No snapshot is being written any more: before the journal is closed. */
+void core_saves_stop(struct myco_core *core);
+void core_save(struct core_hypha *copy); /* a snapshot for the journal, soon */
+void core_save_forget(struct core_hypha *copy);
+
+#endif

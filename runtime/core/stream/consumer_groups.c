@@ -1,0 +1,477 @@
+/* Consumer groups at the primary of a partition: the machine of stream/consumer_group.h, its state written
+ * into the partition's own log, its members, its dead.
+ *
+ * At most one state of a group is on its way into the log. What changes meanwhile goes with the
+ * next one: so a thousand acknowledgements cost a few records, not a thousand. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/parse_units.h"
+#include "consensus/state/policy_docs.h"
+#include "core/serve/serve.h"
+#include "core/shards/replicas.h"
+#include "core/stream/stream.h"
+#include "stream/headers.h"
+#include "stream/subjects.h"
+
+#define MEMBER_IDLE_MS 60000 /* one that asked nothing for so long is forgotten */
+#define BURY_MS        5000
+
+struct member {
+    struct myco_list link;
+    uint64_t id, node, met_ms;
+    uint32_t question;     /* answered last, or being answered */
+    struct myco_buf given; /* u64 each: the offsets in its answer */
+};
+
+/* 'g' and its name. */
+static struct myco_slice key_of(const char *name, char key[MYCO_STATE_NAME_MAX + 2])
+{
+    size_t size = strlen(name);
+    key[0] = 'g';
+    memcpy(key + 1, name, size + 1);
+    return myco_bytes(key, size + 1);
+}
+
+/* ── life ── */
+
+static void member_free(struct member *member)
+{
+    myco_list_remove(&member->link);
+    myco_buf_free(&member->given);
+    myco_free(member);
+}
+
+static void group_free(struct core_group *group)
+{
+    core_asked_end(group->part, group);
+    MYCO_LIST_EACH (item, &group->members) member_free(MYCO_CONTAINER(item, struct member, link));
+    group->part->group_count--;
+    myco_list_remove(&group->link);
+    myco_group_free(group->machine);
+    myco_free(group);
+}
+
+void core_groups_close(struct core_part *part)
+{
+    core_asked_end(part, NULL);
+    MYCO_LIST_EACH (item, &part->groups) group_free(MYCO_CONTAINER(item, struct core_group, link));
+}
+
+static uint64_t floor_of(const struct core_group *group)
+{
+    struct myco_group_counts counts;
+    myco_group_count(group->machine, &counts);
+    return counts.floor;
+}
+
+static struct core_group *group_add(
+    struct core_part *part, const char *name, struct myco_group *machine)
+{
+    struct core_group *group = myco_alloc(sizeof *group);
+    group->part = part;
+    group->machine = machine;
+    group->asked_ms = myco_now_ms(part->copy->core->env);
+    myco_text_copy(group->name, sizeof group->name, name);
+    myco_list_init(&group->members);
+    myco_list_append(&part->groups, &group->link);
+    part->group_count++;
+    myco_group_trim(machine, part->first - 1);
+    group->floor = floor_of(group);
+    return group;
+}
+
+static struct core_group *find(const struct core_part *part, const char *name)
+{
+    MYCO_LIST_EACH (item, &part->groups) {
+        struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
+        if (strcmp(group->name, name) == 0) return group;
+    }
+    return NULL;
+}
+
+static struct core_group *load(struct core_part *part, const char *name)
+{
+    char key[MYCO_STATE_NAME_MAX + 2];
+    struct myco_table_item item;
+    if (!myco_hypha_latest(part->copy->hypha, key_of(name, key), &item)) return NULL;
+    struct myco_group *machine = myco_group_read(item.value, myco_now_ms(part->copy->core->env));
+    if (machine) return group_add(part, name, machine);
+    MYCO_ERROR(part->copy->core->env->log, "cytoplasm",
+        "the state of a consumer group is malformed", "group=%s", name);
+    return NULL;
+}
+
+int core_group_open(struct core_part *part, const char *name,
+    const struct myco_group_options *options, uint64_t begin, struct core_group **group)
+{
+    *group = find(part, name);
+    if (!*group) *group = load(part, name);
+    if (!*group && !options) return MYCO_ENOTFOUND;
+    if (!*group && part->group_count >= CORE_GROUPS_MAX) return MYCO_ETOOBIG;
+    if (!*group) *group = group_add(part, name, myco_group_new(begin - 1));
+    if (options) myco_group_set((*group)->machine, options);
+    return 0;
+}
+
+void core_group_named(struct core_part *part, struct myco_slice key, bool there)
+{
+    const char *bytes = key.data;
+    uint64_t hash = myco_hash(key.data, key.size);
+    if (key.size < 2 || key.size > MYCO_STATE_NAME_MAX + 1 || *bytes != 'g') return;
+    char *former = myco_map_del(&part->names, hash);
+    myco_free(former);
+    if (!there) return;
+    char *name = myco_alloc(key.size);
+    memcpy(name, bytes + 1, key.size - 1);
+    myco_map_put(&part->names, hash, name);
+}
+
+void core_groups_load(struct core_part *part)
+{
+    struct core_group *group;
+    MYCO_MAP_EACH (const char, name, &part->names) core_group_open(part, name, NULL, 0, &group);
+}
+
+void core_group_forget(struct core_group *group)
+{
+    char key[MYCO_STATE_NAME_MAX + 2];
+    struct core_part *part = group->part;
+    struct myco_write write = {.op = MYCO_OP_DEL, .key = key_of(group->name, key)};
+    struct core_token token = {0}; /* nobody waits */
+    if (core_give_token(part->copy->core, part->copy, &write, &token) == 0) group_free(group);
+}
+
+uint64_t core_groups_have(const struct core_part *part)
+{
+    uint64_t lowest = UINT64_MAX;
+    MYCO_LIST_EACH (item, &part->groups) {
+        const struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
+        if (group->floor < lowest) lowest = group->floor;
+    }
+    return lowest == UINT64_MAX ? 0 : lowest;
+}
+
+/* ── its state in the log ── */
+
+void core_group_write(struct core_group *group)
+{
+    struct myco_group *machine = group->machine;
+    struct core_part *part = group->part;
+    char key[MYCO_STATE_NAME_MAX + 2];
+    uint64_t changes = myco_group_changes(machine);
+    if (group->writing || changes <= myco_group_kept_changes(machine)) return;
+    struct myco_buf value = {0};
+    myco_group_write(machine, &value);
+    struct myco_write write = {
+        .op = MYCO_OP_PUT, .key = key_of(group->name, key), .value = myco_buf_as_slice(&value)};
+    struct core_token token = {0}; /* nobody waits */
+    group->writing = changes;
+    group->floor_writing = floor_of(group);
+    if (value.failed || core_give_token(part->copy->core, part->copy, &write, &token))
+        group->writing = 0; /* again with the next tick */
+    myco_buf_free(&value);
+}
+
+void core_group_committed(struct core_part *part, const struct myco_write *write)
+{
+    char name[MYCO_STATE_NAME_MAX + 1] = "";
+    size_t size = write->key.size - 1;
+    core_group_named(part, write->key, write->op == MYCO_OP_PUT);
+    if (size >= sizeof name) return;
+    memcpy(name, (const char *)write->key.data + 1, size);
+    struct core_group *group = find(part, name);
+    if (!group || !group->writing || write->op != MYCO_OP_PUT) return;
+    myco_group_kept(group->machine, group->writing);
+    group->floor = group->floor_writing;
+    group->writing = 0;
+    core_asked_due(part);
+}
+
+/* ── members ── */
+
+static struct member *member_of(const struct core_group *group, uint64_t id)
+{
+    MYCO_LIST_EACH (item, &group->members) {
+        struct member *member = MYCO_CONTAINER(item, struct member, link);
+        if (member->id == id) return member;
+    }
+    return NULL;
+}
+
+void core_group_met(struct core_group *group, uint64_t id, uint64_t node)
+{
+    struct member *member = member_of(group, id);
+    if (!member) {
+        member = myco_alloc(sizeof *member);
+        member->id = id;
+        member->node = node;
+        myco_list_append(&group->members, &member->link);
+    }
+    member->met_ms = group->asked_ms = myco_now_ms(group->part->copy->core->env);
+}
+
+void core_group_asked(struct core_group *group, uint64_t id, uint32_t question)
+{
+    struct member *member = member_of(group, id);
+    struct myco_reader in = myco_reader(member->given.data, member->given.size);
+    while (question && question == member->question && myco_read_left(&in))
+        myco_group_return(group->machine, id, myco_read_u64(&in));
+    myco_buf_clear(&member->given);
+    member->question = question;
+}
+
+static void remove_member(struct core_group *group, struct member *member, bool died)
+{
+    myco_group_leave(group->machine, member->id, died, myco_now_ms(group->part->copy->core->env));
+    member_free(member);
+    core_asked_due(group->part);
+}
+
+void core_group_left(struct core_group *group, uint64_t id)
+{
+    struct member *member = member_of(group, id);
+    if (member) remove_member(group, member, false);
+}
+
+static void look_after_members(struct core_group *group)
+{
+    struct myco_core *core = group->part->copy->core;
+    uint64_t now = myco_now_ms(core->env);
+    MYCO_LIST_EACH (item, &group->members) {
+        struct member *member = MYCO_CONTAINER(item, struct member, link);
+        bool gone = member->node != core->identity.id && !core_is_up(core, member->node);
+        if (gone)
+            remove_member(group, member, true);
+        else if (member->met_ms + MEMBER_IDLE_MS <= now)
+            member_free(member); /* it may be at work: what it has is its own for `ack_ms` */
+    }
+}
+
+/* ── pages ── */
+
+struct looking {
+    const struct core_group *group;
+    struct myco_slice bytes; /* of the last one that it looked at */
+};
+
+/* A message may be meant for one group alone: it failed there, and is tried again. */
+static bool is_for(const struct core_group *group, struct myco_slice headers)
+{
+    struct myco_msg msg = {.headers = headers};
+    struct myco_slice name;
+    if (!headers.size || !myco_msg_header(&msg, "For-Group", &name)) return true;
+    return name.size == strlen(group->name) && memcmp(name.data, group->name, name.size) == 0;
+}
+
+static enum myco_group_look look(uint64_t offset, uint64_t *key, void *data)
+{
+    struct looking *looking = data;
+    const struct myco_group_options *options = myco_group_options(looking->group->machine);
+    struct myco_entry entry;
+    enum core_found found = core_part_find(looking->group->part, offset, &looking->bytes, &entry);
+    if (found == CORE_LATER) return MYCO_GROUP_LATER;
+    if (found == CORE_GONE) return MYCO_GROUP_SKIPS;
+    struct myco_slice by = entry.key.size ? entry.key : entry.subject;
+    *key = myco_hash(by.data, by.size);
+    bool wants =
+        is_for(looking->group, entry.headers) &&
+        (!*options->filter || myco_subject_match(myco_str(options->filter), entry.subject));
+    return wants ? MYCO_GROUP_WANTS : MYCO_GROUP_SKIPS;
+}
+
+uint32_t core_group_page(
+    struct core_group *group, uint64_t id, uint32_t count, struct myco_buf *out)
+{
+    struct member *member = member_of(group, id);
+    struct core_hypha *copy = group->part->copy;
+    struct myco_core *core = copy->core;
+    struct looking looking = {.group = group};
+    struct myco_group_world world = {.last = group->part->last,
+        .now_ms = myco_now_ms(core->env),
+        .look = look,
+        .data = &looking};
+    struct myco_group_given given = {0};
+    uint32_t got = 0;
+    if (!myco_group_kept_changes(group->machine)) return 0; /* where it begins is not certain */
+    if (myco_hypha_sealed(copy->hypha)) return 0;           /* the next primary gives them */
+    while (got < count && out->size < CORE_FETCH_SIZE_MAX &&
+           myco_group_take(group->machine, &world, id, &given)) {
+        if (member) myco_buf_u64(&member->given, given.offset);
+        myco_buf_u64(out, given.offset);
+        myco_buf_u32(out, given.attempt);
+        myco_buf_slice(out, looking.bytes);
+        core_stream_trace(core, "given", group->name, copy->septum, copy->index, given.offset);
+        got++;
+    }
+    if (given.more) core_asked_due(group->part);
+    return got;
+}
+
+void core_group_settle(struct core_group *group, uint64_t member, struct myco_reader *in)
+{
+    struct myco_core *core = group->part->copy->core;
+    uint64_t now = myco_now_ms(group->part->copy->core->env);
+    char reason[MYCO_GROUP_REASON_MAX + 1];
+    while (myco_read_left(in) && !in->bad) {
+        uint64_t offset = myco_read_u64(in);
+        uint8_t verdict = myco_read_u8(in);
+        uint32_t after_ms = myco_read_u32(in);
+        myco_read_str(in, reason, sizeof reason);
+        if (in->bad || offset > group->part->last) return;
+        if (verdict == CORE_SETTLE_ACK) {
+            myco_group_settle(group->machine, offset);
+            MYCO_METRIC_ADD(core->env->metrics, STREAM_ACKS, 1);
+        } else if (verdict == CORE_SETTLE_NACK) {
+            myco_group_fail(group->machine, member, offset, after_ms, reason, now);
+        } else if (verdict == CORE_SETTLE_WORKING) {
+            myco_group_renew(group->machine, member, offset, now);
+        } else {
+            myco_group_return(group->machine, member, offset);
+        }
+    }
+}
+
+/* ── the dead ── go to another stream, under an id that keeps them from being there twice */
+
+struct burial {
+    struct myco_core *core;
+    uint64_t septum, offset;
+    uint32_t index;
+    char group[MYCO_STATE_NAME_MAX + 1];
+};
+
+static void buried(const struct myco_result *result, void *data)
+{
+    struct burial *burial = data;
+    struct core_hypha *copy = result->status == MYCO_ECLOSED
+                                  ? NULL
+                                  : core_hypha_find(burial->core, burial->septum, burial->index);
+    struct core_group *group = copy && copy->part ? find(copy->part, burial->group) : NULL;
+    if (group && group->burying == burial->offset) {
+        group->burying = 0;
+        if (result->status == 0) {
+            myco_group_settle(group->machine, burial->offset);
+            core_asked_due(copy->part);
+        }
+    }
+    myco_free(burial);
+}
+
+/* Where it came from and why, behind the headers that it had. */
+static void explain(const struct core_group *group, const char *from, uint64_t offset,
+    uint32_t attempts, const char *reason, struct myco_buf *out)
+{
+    char partition[16], at[24], count[16];
+    snprintf(partition, sizeof partition, "%u", group->part->copy->index);
+    snprintf(at, sizeof at, "%" PRIu64, offset);
+    snprintf(count, sizeof count, "%u", attempts);
+    struct myco_header headers[] = {{myco_str("Dead-Stream"), myco_str(from)},
+        {myco_str("Dead-Partition"), myco_str(partition)}, {myco_str("Dead-Offset"), myco_str(at)},
+        {myco_str("Dead-Group"), myco_str(group->name)},
+        {myco_str("Dead-Attempts"), myco_str(count)}, {myco_str("Dead-Reason"), myco_str(reason)}};
+    size_t before = out->size;
+    myco_headers_write(out, headers, sizeof headers / sizeof *headers, NULL);
+    if (!myco_headers_ok(myco_buf_as_slice(out))) myco_buf_drop_front(out, before); /* too many */
+}
+
+static void bury(struct core_group *group, const struct myco_septum_record *to, uint64_t offset,
+    uint32_t attempts, const char *reason)
+{
+    struct core_hypha *copy = group->part->copy;
+    struct myco_core *core = copy->core;
+    const struct myco_septum_record *from = myco_state_septum(core->state, copy->septum);
+    struct myco_entry entry;
+    enum core_found found = core_part_find(group->part, offset, NULL, &entry);
+    if (found == CORE_GONE) myco_group_settle(group->machine, offset); /* taken out meanwhile */
+    if (!from || found != CORE_FOUND) return;
+    struct burial *burial = myco_alloc(sizeof *burial);
+    *burial = (struct burial){core, copy->septum, offset, copy->index, ""};
+    myco_text_copy(burial->group, sizeof burial->group, group->name);
+    struct myco_buf headers = {0};
+    char id[MYCO_ENTRY_TEXT_MAX + 1];
+    snprintf(id, sizeof id, "%s/%u/%" PRIu64 "/%s", from->name, copy->index, offset, group->name);
+    myco_buf_bytes(&headers, entry.headers.data, entry.headers.size);
+    explain(group, from->name, offset, attempts, reason, &headers);
+    struct core_append ask = {.subject = entry.subject,
+        .key = entry.key,
+        .id = myco_str(id),
+        .headers = myco_buf_as_slice(&headers),
+        .data = entry.data,
+        .timeout_ms = BURY_MS};
+    group->burying = offset;
+    MYCO_METRIC_ADD(core->env->metrics, STREAM_DEAD, 1);
+    core_stream_append(core, to->id, &ask, buried, burial);
+    myco_buf_free(&headers);
+}
+
+static void look_after_dead(struct core_group *group)
+{
+    struct myco_core *core = group->part->copy->core;
+    const char *stream = myco_group_options(group->machine)->dead_letters, *reason;
+    uint64_t offset;
+    uint32_t attempts;
+    while (!group->burying && myco_group_dead(group->machine, 0, &offset, &attempts, &reason)) {
+        const struct myco_septum_record *to =
+            *stream ? myco_state_septum_named(core->state, stream) : NULL;
+        if (*stream && !to) return; /* it is being made */
+        if (to) {
+            bury(group, to, offset, attempts, reason);
+            return;
+        }
+        MYCO_WARN(core->env->log, "cytoplasm",
+            "discarded a message that exhausted its retries: the group has no dead_letters stream",
+            "group=%s offset=%" PRIu64 " attempts=%u reason=\"%s\"", group->name, offset, attempts,
+            reason);
+        MYCO_METRIC_ADD(core->env->metrics, STREAM_DEAD, 1);
+        myco_group_settle(group->machine, offset);
+    }
+}
+
+void core_group_pack_members(struct msgpack_packer *pack, const struct core_group *group)
+{
+    const struct myco_core *core = group->part->copy->core;
+    uint32_t count = 0;
+    MYCO_LIST_EACH (item, &group->members) count++;
+    myco_pack_str(pack, "members");
+    msgpack_pack_array(pack, count);
+    MYCO_LIST_EACH (item, &group->members) {
+        const struct member *member = MYCO_CONTAINER(item, struct member, link);
+        const struct myco_member_record *record = myco_state_member(core->state, member->node);
+        myco_pack_str(pack, record ? record->name : "?");
+    }
+}
+
+/* ── now and then ── */
+
+static bool is_idle(const struct core_group *group)
+{
+    uint32_t idle_ms = myco_group_options(group->machine)->idle_ms;
+    return idle_ms && group->asked_ms + idle_ms <= myco_now_ms(group->part->copy->core->env);
+}
+
+void core_groups_tick(struct core_part *part)
+{
+    struct myco_core *core = part->copy->core;
+    MYCO_LIST_EACH (item, &part->groups) {
+        struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
+        if (is_idle(group)) {
+            core_group_forget(group);
+            continue;
+        }
+        uint64_t lost = myco_group_trim(group->machine, part->first - 1);
+        if (lost) {
+            MYCO_METRIC_ADD(core->env->metrics, STREAM_MISSED, lost);
+            MYCO_WARN(core->env->log, "cytoplasm",
+                "the stream dropped messages before a consumer group acknowledged them",
+                "group=%s count=%" PRIu64, group->name, lost);
+        }
+        look_after_members(group);
+        myco_group_tick(group->machine, myco_now_ms(core->env));
+        look_after_dead(group);
+        core_group_write(group);
+    }
+    core_asked_due(part);
+}

@@ -1,0 +1,54 @@
+/* Streams that last, as a room (core/subsystem.h). */
+#include "core/subsystem.h"
+
+#include "core/stream/maintenance.h"
+
+static void open(struct myco_core *core)
+{
+    core->streams = myco_alloc(sizeof *core->streams);
+    myco_list_init(&core->streams->consumers);
+    myco_list_init(&core->streams->loaded);
+}
+
+static void septum_changed(struct myco_core *core, const struct myco_septum_record *septum)
+{
+    (void)septum;
+    core_bound_changed(core);
+}
+
+static void committed(struct core_hypha *copy, const struct myco_write *write, uint64_t time_ms)
+{
+    (void)time_ms;
+    core_part_committed(copy, write);
+}
+
+static void gone(struct core_hypha *copy)
+{
+    core_part_free(copy);
+    core_part_measure(copy);
+}
+
+static void stop(struct myco_core *core)
+{
+    core_consumers_close(core);
+    core_tier_close(core);
+    core_bound_close(core);
+}
+
+static void close(struct myco_core *core)
+{
+    myco_defer_cancel(&core->streams->due);
+}
+
+static void free_all(struct myco_core *core)
+{
+    myco_free(core->streams);
+}
+
+const struct core_room core_stream_room = {.open = open,
+    .septum = septum_changed,
+    .committed = committed,
+    .gone = gone,
+    .stop = stop,
+    .close = close,
+    .free = free_all};

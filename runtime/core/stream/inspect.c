@@ -1,0 +1,167 @@
+/* What a partition tells about itself and its groups, and what the whole node measures of them. */
+#include <stdio.h>
+
+#include "consensus/state/policy_docs.h"
+#include "core/client/op.h"
+#include "core/shards/replicas.h"
+#include "core/stream/maintenance.h"
+
+static uint64_t lag_of(const struct core_group *group, struct myco_group_counts *counts)
+{
+    myco_group_count(group->machine, counts);
+    return group->part->last - counts->floor - counts->settled;
+}
+
+static void pack_group(msgpack_packer *pack, const struct core_group *group)
+{
+    struct myco_group_counts counts;
+    uint64_t lag = lag_of(group, &counts);
+    msgpack_pack_map(pack, 9);
+    myco_pack_key_str(pack, "name", group->name);
+    myco_pack_key_u64(pack, "floor", counts.floor);
+    myco_pack_key_u64(pack, "lag", lag);
+    myco_pack_key_u64(pack, "given", counts.given);
+    myco_pack_key_u64(pack, "waiting", counts.waiting);
+    myco_pack_key_u64(pack, "held", counts.held);
+    myco_pack_key_u64(pack, "dead", counts.dead);
+    myco_pack_key_u64(pack, "failures", counts.failures);
+    core_group_pack_members(pack, group);
+}
+
+void core_part_look(struct core_part *part, struct myco_buf *out)
+{
+    msgpack_packer pack;
+    struct myco_entry entry = {0};
+    myco_pack_init(&pack, out);
+    msgpack_pack_map(&pack, 9);
+    myco_pack_key_u64(&pack, "partition", part->copy->index);
+    myco_pack_key_u64(&pack, "first", part->first);
+    myco_pack_key_u64(&pack, "last", part->last);
+    myco_pack_key_u64(&pack, "bytes", myco_table_bytes(myco_hypha_table(part->copy->hypha)));
+    myco_pack_key_u64(&pack, "stored", part->stored);
+    myco_pack_key_u64(&pack, "segments", part->segment_count);
+    myco_pack_key_u64(&pack, "asked", part->asked_count);
+    if (part->segment_count)
+        entry.time_ms = part->segments[0].first_ms;
+    else if (part->last >= part->first)
+        core_part_find(part, part->first, NULL, &entry);
+    myco_pack_key_u64(&pack, "first_ms", entry.time_ms);
+    myco_pack_str(&pack, "groups");
+    msgpack_pack_array(&pack, part->group_count);
+    MYCO_LIST_EACH (item, &part->groups)
+        pack_group(&pack, MYCO_CONTAINER(item, struct core_group, link));
+}
+
+static void report_lag(struct core_hypha *copy, uint64_t lag)
+{
+    copy->core->copies->stream_lag += lag - copy->reported_lag;
+    copy->reported_lag = lag;
+}
+
+void core_part_measure(struct core_hypha *copy)
+{
+    uint64_t lag = 0;
+    if (!copy->part) {
+        report_lag(copy, 0);
+        return;
+    }
+    MYCO_LIST_EACH (item, &copy->part->groups) {
+        struct myco_group_counts counts;
+        struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
+        lag += lag_of(group, &counts);
+        MYCO_METRIC_ADD(
+            copy->core->env->metrics, STREAM_FAILURES, counts.failures - group->failures);
+        group->failures = counts.failures;
+    }
+    report_lag(copy, lag);
+}
+
+void core_streams_measure(struct myco_core *core)
+{
+    core_tier_tick(core);
+    MYCO_METRIC_SET(core->env->metrics, STREAM_LAG, core->copies->stream_lag);
+}
+
+/* ── of all partitions ── */
+
+struct looking {
+    uint32_t left, count;
+    int status;
+    char message[160];
+    struct myco_buf *parts;
+    myco_result_cb cb;
+    void *data;
+};
+
+struct looked {
+    struct looking *looking;
+    uint32_t partition;
+};
+
+static void look_ends(struct looking *looking)
+{
+    struct myco_buf out = {0};
+    msgpack_packer pack;
+    struct myco_result result = {.status = looking->status, .message = looking->message};
+    myco_pack_init(&pack, &out);
+    msgpack_pack_array(&pack, looking->count);
+    for (uint32_t i = 0; i < looking->count; i++) {
+        myco_buf_bytes(&out, looking->parts[i].data, looking->parts[i].size);
+        myco_buf_free(&looking->parts[i]);
+    }
+    if (!result.status) result.value = myco_buf_as_slice(&out);
+    looking->cb(&result, looking->data);
+    myco_buf_free(&out);
+    myco_free(looking->parts);
+    myco_free(looking);
+}
+
+static void on_looked(const struct myco_result *result, void *data)
+{
+    struct looked *looked = data;
+    struct looking *looking = looked->looking;
+    if (result->status && !looking->status) {
+        looking->status = result->status;
+        snprintf(looking->message, sizeof looking->message, "%s", result->message);
+    }
+    myco_buf_bytes(&looking->parts[looked->partition], result->value.data, result->value.size);
+    myco_free(looked);
+    if (--looking->left == 0) look_ends(looking);
+}
+
+static void look(struct myco_core *core, uint64_t septum, const struct myco_buf *question,
+    unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    const struct myco_septum_record *record = myco_state_septum(core->state, septum);
+    struct looking *looking = myco_alloc(sizeof *looking);
+    looking->cb = cb;
+    looking->data = data;
+    looking->left = looking->count = record ? record->options.hyphae : 0;
+    looking->parts = myco_alloc((looking->count + 1) * sizeof *looking->parts);
+    for (uint32_t i = 0; i < looking->count; i++) {
+        struct looked *looked = myco_alloc(sizeof *looked);
+        struct myco_buf asked = {0};
+        *looked = (struct looked){looking, i};
+        myco_buf_bytes(&asked, question->data, question->size);
+        core_stream_ask(core, septum, i, &asked, timeout_ms, on_looked, looked)->asker = data;
+    }
+}
+
+void core_stream_look(
+    struct myco_core *core, uint64_t septum, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    struct myco_buf question = {0};
+    myco_buf_u8(&question, CORE_VERB_LOOK);
+    look(core, septum, &question, timeout_ms, cb, data);
+    myco_buf_free(&question);
+}
+
+void core_stream_marks(struct myco_core *core, uint64_t septum, enum core_verb verb,
+    const char *producer, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    struct myco_buf question = {0};
+    myco_buf_u8(&question, verb);
+    myco_buf_str(&question, producer);
+    look(core, septum, &question, timeout_ms, cb, data);
+    myco_buf_free(&question);
+}

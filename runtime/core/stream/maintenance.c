@@ -1,0 +1,84 @@
+/* Computes when an unused stream partition next needs its periodic work. Each duty of
+ * core_part_tick() must have a deadline here, or it will not run on an idle stream. */
+#include "core/stream/maintenance.h"
+
+#include "core/serve/serve.h"
+#include "core/shards/replicas.h"
+
+#define CLEANUP_MS 60000 /* Old message IDs and silent group members are dropped this often. */
+
+static uint64_t sooner(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static uint64_t until(uint64_t due_ms, uint64_t now_ms)
+{
+    return due_ms > now_ms ? due_ms - now_ms : 0;
+}
+
+static uint64_t group_delay_ms(const struct core_group *group, uint64_t now_ms)
+{
+    struct myco_group_counts counts;
+    myco_group_count(group->machine, &counts);
+    if (group->writing || group->burying || counts.given || counts.waiting || counts.held ||
+        counts.dead)
+        return 0;
+    uint32_t idle_ms = myco_group_options(group->machine)->idle_ms;
+    uint64_t delay_ms = myco_list_empty(&group->members) ? UINT64_MAX : CLEANUP_MS;
+    return idle_ms ? sooner(delay_ms, until(group->asked_ms + idle_ms, now_ms)) : delay_ms;
+}
+
+/* The time until the oldest message is too old. */
+static uint64_t retention_delay_ms(const struct core_part *part, uint64_t ttl_ms)
+{
+    struct myco_entry entry;
+    if (!ttl_ms || ttl_ms > UINT64_MAX / 2 || part->first > part->last) return UINT64_MAX;
+    if (part->segment_count)
+        entry.time_ms = part->segments[0].last_ms;
+    else if (core_part_find(part, part->first, NULL, &entry) != CORE_FOUND)
+        return 0;
+    return until(entry.time_ms + ttl_ms, core_expiry_now(part->copy));
+}
+
+static bool storage_has_work(
+    const struct core_part *part, const struct myco_septum_options *options)
+{
+    return part->due || part->tier_due || part->cooling || part->dropping > part->first ||
+           part->hot <= core_tier_cold(part) ||
+           (!myco_septum_refuses(options) && core_part_over(part, options, 0, 0));
+}
+
+static uint64_t primary_delay_ms(
+    const struct core_part *part, const struct myco_septum_options *options)
+{
+    struct myco_core *core = part->copy->core;
+    uint64_t now_ms = myco_now_ms(core->env);
+    bool has_run =
+        myco_lease_valid(core->lease) && part->epoch == myco_hypha_set(part->copy->hypha)->epoch;
+    if (!has_run || storage_has_work(part, options)) return 0;
+    uint64_t delay_ms = retention_delay_ms(part, options->ttl_ms);
+    if (part->tidy_at_ms) delay_ms = sooner(delay_ms, until(part->tidy_at_ms, now_ms));
+    if (part->cool_at_ms > now_ms) delay_ms = sooner(delay_ms, part->cool_at_ms - now_ms);
+    MYCO_LIST_EACH (item, &part->groups) {
+        const struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
+        delay_ms = sooner(delay_ms, group_delay_ms(group, now_ms));
+    }
+    MYCO_LIST_EACH (item, &part->asked) {
+        const struct core_asked *asked = MYCO_CONTAINER(item, struct core_asked, link);
+        if (asked->loading || asked->change) return 0;
+        delay_ms = sooner(delay_ms, until(asked->until_ms, now_ms));
+    }
+    return delay_ms;
+}
+
+uint64_t core_part_delay_ms(const struct core_hypha *copy)
+{
+    const struct core_part *part = copy->part;
+    const struct myco_septum_record *septum = myco_state_septum(copy->core->state, copy->septum);
+    if (!septum || !septum->options.stream) return UINT64_MAX;
+    if (!part || part->recount) return 0;
+    uint64_t delay_ms = part->ids.count ? CLEANUP_MS : UINT64_MAX;
+    if (!myco_hypha_serving(copy->hypha)) return delay_ms;
+    return sooner(delay_ms, primary_delay_ms(part, &septum->options));
+}

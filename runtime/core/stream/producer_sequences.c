@@ -1,0 +1,88 @@
+/* Messages that a producer numbered, on their way into a stream: each partition gets its own of them,
+ * and the number up to which it has all. So the lowest mark of all partitions is where the producer
+ * goes on, however a batch was interrupted. */
+#include <stdio.h>
+
+#include "core/client/op.h"
+#include "core/stream/stream.h"
+
+struct carrying {
+    uint32_t left;
+    int status;
+    char message[160];
+    uint64_t mark; /* the lowest */
+    myco_result_cb cb;
+    void *data;
+};
+
+static void on_carried(const struct myco_result *result, void *data)
+{
+    struct carrying *carrying = data;
+    bool marked = !result->status || result->status == MYCO_ECONFLICT;
+    if (result->status && !carrying->status) {
+        carrying->status = result->status;
+        snprintf(carrying->message, sizeof carrying->message, "%s", result->message);
+    }
+    if (marked && result->version < carrying->mark) carrying->mark = result->version;
+    if (--carrying->left) return;
+    struct myco_result all = {
+        .status = carrying->status, .message = carrying->message, .version = carrying->mark};
+    carrying->cb(&all, carrying->data);
+    myco_free(carrying);
+}
+
+/* What a partition gets. */
+struct share {
+    struct myco_buf messages;
+    uint32_t count;
+};
+
+static void deal(struct myco_core *core, uint64_t septum, struct myco_slice messages,
+    struct share *shares, uint32_t partitions)
+{
+    const struct myco_septum_record *record = myco_state_septum(core->state, septum);
+    struct myco_reader in = myco_reader(messages.data, messages.size);
+    while (partitions && myco_read_left(&in)) {
+        uint64_t number = myco_read_u64(&in);
+        struct core_append message = {.subject = myco_read_slice(&in)};
+        message.key = myco_read_slice(&in);
+        message.headers = myco_read_slice(&in);
+        message.data = myco_read_slice(&in);
+        struct myco_slice key = core_stream_key(core, septum, &message);
+        struct share *share = &shares[record ? myco_hypha_of(record, key) : 0];
+        myco_buf_u64(&share->messages, number);
+        myco_buf_slice(&share->messages, message.subject);
+        myco_buf_slice(&share->messages, key);
+        myco_buf_slice(&share->messages, message.headers);
+        myco_buf_slice(&share->messages, message.data);
+        share->count++;
+    }
+}
+
+void core_stream_carry(struct myco_core *core, uint64_t septum, const struct core_numbered *carried,
+    myco_result_cb cb, void *data)
+{
+    const struct myco_septum_record *record = myco_state_septum(core->state, septum);
+    uint32_t partitions = record ? record->options.hyphae : 1; /* one that says that it is gone */
+    struct share *shares = myco_alloc(partitions * sizeof *shares);
+    struct carrying *carrying = myco_alloc(sizeof *carrying);
+    *carrying = (struct carrying){.left = partitions, .mark = UINT64_MAX, .cb = cb, .data = data};
+    deal(core, septum, carried->data, shares, partitions);
+    for (uint32_t i = 0; i < partitions; i++) {
+        struct core_op *op = core_op_new(
+            core, MYCO_REQUEST_STREAM, septum, carried->timeout_ms, on_carried, carrying);
+        op->hypha = i;
+        op->needs = MYCO_FEATURE_PRODUCERS;
+        op->writes = op->repeats = true; /* what is there already is not kept again */
+        myco_buf_u8(&op->value, CORE_VERB_APPEND_NUMBERED);
+        myco_buf_u64(&op->value, core->identity.id);
+        myco_buf_slice(&op->value, carried->producer);
+        myco_buf_u64(&op->value, carried->after);
+        myco_buf_u64(&op->value, carried->upto);
+        myco_buf_u32(&op->value, shares[i].count);
+        myco_buf_bytes(&op->value, shares[i].messages.data, shares[i].messages.size);
+        myco_buf_free(&shares[i].messages);
+        core_op_start(op);
+    }
+    myco_free(shares);
+}

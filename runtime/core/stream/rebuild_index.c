@@ -1,0 +1,160 @@
+/* See rebuild_index.h. A replica keeps committing during a recount, so each phase follows the commits:
+ * the walk over the table, the search for the lowest remaining offset, and the reading of IDs. */
+#include "core/stream/rebuild_index.h"
+
+#include <stdlib.h>
+
+#include "core/serve/table_scan.h"
+#include "core/shards/replicas.h"
+#include "store/table_scan.h"
+
+#define STEP_READS 4096 /* Buckets or messages per event-loop iteration. */
+
+struct core_recount {
+    struct myco_deferred step;
+    uint64_t cursor;
+    bool walked;
+    uint64_t low, high;
+    uint64_t next_id;   /* The next offset whose ID is read, or 0 before that phase. */
+    uint64_t commits;   /* Since the last step. They add to its budget, so a recount always ends. */
+    uint64_t *segments; /* The first offsets of segments. Some may have been deleted since. */
+    size_t segment_count;
+};
+
+static const struct myco_table *table_of(const struct core_part *part)
+{
+    return myco_hypha_table(part->copy->hypha);
+}
+
+static void note_key(struct core_part *part, struct myco_slice key)
+{
+    struct core_recount *recount = part->recount;
+    uint64_t offset = myco_entry_offset(key);
+    if (offset) {
+        if (!recount->low || offset < recount->low) recount->low = offset;
+        if (offset > recount->high) recount->high = offset;
+    } else if (myco_segment_first(key)) {
+        recount->segments = myco_realloc(
+            recount->segments, (recount->segment_count + 1) * sizeof *recount->segments);
+        recount->segments[recount->segment_count++] = myco_segment_first(key);
+    } else {
+        core_group_named(part, key, true);
+    }
+}
+
+static bool note_item(const struct myco_table_item *item, void *data)
+{
+    note_key(data, item->key);
+    return true;
+}
+
+void core_recount_committed(struct core_part *part, const struct myco_write *write)
+{
+    part->recount->commits++;
+    if (write->op == MYCO_OP_PUT)
+        note_key(part, write->key);
+    else
+        core_group_named(part, write->key, false);
+}
+
+static bool find_message(
+    const struct core_part *part, uint64_t offset, struct myco_table_item *item)
+{
+    uint8_t key[MYCO_ENTRY_KEY_SIZE];
+    myco_entry_key(offset, key);
+    return myco_table_find(table_of(part), myco_bytes(key, sizeof key), item);
+}
+
+/* Each phase returns true once it is complete. */
+
+static bool walk(struct core_part *part, uint64_t budget)
+{
+    struct core_recount *recount = part->recount;
+    for (; !recount->walked && budget; budget--) {
+        recount->cursor = myco_table_walk(table_of(part), recount->cursor, note_item, part);
+        recount->walked = !recount->cursor;
+    }
+    return recount->walked;
+}
+
+static bool skip_deleted(struct core_part *part, uint64_t budget)
+{
+    struct core_recount *recount = part->recount;
+    struct myco_table_item item;
+    for (; recount->low && !find_message(part, recount->low, &item); budget--) {
+        if (!budget) return false;
+        recount->low = recount->low < recount->high ? recount->low + 1 : 0;
+    }
+    return true;
+}
+
+static bool read_ids(struct core_part *part, uint64_t budget)
+{
+    struct core_recount *recount = part->recount;
+    struct myco_table_item item;
+    struct myco_entry entry;
+    if (!recount->next_id) {
+        core_part_set_range(part, recount->low, recount->high);
+        recount->next_id = core_part_ids_from(part);
+    }
+    for (; recount->next_id <= recount->high && budget; budget--, recount->next_id++)
+        if (find_message(part, recount->next_id, &item) && myco_entry_read(item.value, &entry))
+            core_part_know(part, recount->next_id, &entry);
+    return recount->next_id > recount->high;
+}
+
+static int compare_offsets(const void *a, const void *b)
+{
+    uint64_t left = *(const uint64_t *)a, right = *(const uint64_t *)b;
+    return (left > right) - (left < right);
+}
+
+/* In ascending order, each segment is appended without moving the others. */
+static void add_segments(struct core_part *part)
+{
+    struct core_recount *recount = part->recount;
+    uint8_t key[MYCO_SEGMENT_KEY_SIZE];
+    struct myco_table_item item;
+    if (!recount->segment_count) return;
+    qsort(recount->segments, recount->segment_count, sizeof *recount->segments, compare_offsets);
+    for (size_t i = 0; i < recount->segment_count; i++) {
+        myco_segment_key(recount->segments[i], key);
+        if (myco_table_find(table_of(part), myco_bytes(key, sizeof key), &item))
+            core_tier_add(part, item.value);
+    }
+}
+
+static bool advance(struct core_part *part, uint64_t budget)
+{
+    if (!walk(part, budget) || !skip_deleted(part, budget) || !read_ids(part, budget)) return false;
+    add_segments(part);
+    core_part_set_range(part, part->recount->low, part->recount->high);
+    core_recount_stop(part);
+    return true;
+}
+
+static void step(void *data)
+{
+    struct core_part *part = data;
+    uint64_t budget = STEP_READS + part->recount->commits;
+    part->recount->commits = 0;
+    if (!advance(part, budget)) myco_defer(part->copy->core->env, &part->recount->step, step, part);
+}
+
+void core_recount_start(struct core_part *part)
+{
+    part->recount = myco_alloc(sizeof *part->recount);
+    if (core_pass_needed(part->copy))
+        myco_defer(part->copy->core->env, &part->recount->step, step, part);
+    else
+        advance(part, UINT64_MAX);
+}
+
+void core_recount_stop(struct core_part *part)
+{
+    if (!part->recount) return;
+    myco_defer_cancel(&part->recount->step);
+    myco_free(part->recount->segments);
+    myco_free(part->recount);
+    part->recount = NULL;
+}

@@ -1,0 +1,357 @@
+/* What nodes ask the primary of a partition: answered at once, or parked until there is something
+ * to say. Who wants messages asks again when it has room for more: so nothing is queued for a
+ * consumer, and one that is slow stops nobody. */
+#include <string.h>
+
+#include "base/parse_units.h"
+#include "core/client/op.h"
+#include "core/member/idle_sleep.h"
+#include "core/serve/serve.h"
+#include "core/shards/active.h"
+#include "core/stream/stream.h"
+
+#define ASKED_MAX 16384u /* parked at one partition */
+
+/* ── answers ── */
+
+static void end(struct core_asked *asked)
+{
+    myco_list_remove(&asked->link);
+    asked->part->asked_count--;
+    if (asked->group && asked->count) asked->group->waiting--;
+    myco_free(asked);
+}
+
+static void say(struct core_asked *asked, int status, struct myco_slice value)
+{
+    struct myco_result result = {
+        .status = status, .message = status ? myco_strerror(status) : "", .value = value};
+    asked->asker.answered(&asked->asker, &result);
+}
+
+void core_asked_forget(struct core_asked *asked)
+{
+    end(asked);
+}
+
+void core_asked_end(struct core_part *part, struct core_group *group)
+{
+    MYCO_LIST_EACH (item, &part->asked) {
+        struct core_asked *asked = MYCO_CONTAINER(item, struct core_asked, link);
+        if (group && asked->group != group) continue;
+        say(asked, MYCO_EUNAVAILABLE, myco_bytes(NULL, 0));
+        end(asked);
+    }
+}
+
+/* u64 where to go on, then a page */
+static uint32_t read_page(struct core_asked *asked, struct myco_buf *out)
+{
+    struct core_part *part = asked->part;
+    struct myco_buf page = {0};
+    struct myco_entry entry;
+    struct myco_slice bytes;
+    uint32_t got = 0;
+    asked->loading = false;
+    if (asked->at < part->first) asked->at = part->first;
+    for (; got < asked->count && page.size < CORE_FETCH_SIZE_MAX && asked->at <= part->last;
+         asked->at++) {
+        enum core_found found = core_part_find(part, asked->at, &bytes, &entry);
+        asked->loading = found == CORE_LATER;
+        if (asked->loading) break;
+        if (found == CORE_GONE) continue;
+        myco_buf_u64(&page, asked->at);
+        myco_buf_u32(&page, 0);
+        myco_buf_slice(&page, bytes);
+        got++;
+    }
+    myco_buf_u64(out, asked->at);
+    myco_buf_bytes(out, page.data, page.size);
+    if (page.failed) out->failed = true;
+    myco_buf_free(&page);
+    return got;
+}
+
+/* One of several who wait does not get everything. */
+static uint32_t fair_count(const struct core_asked *asked)
+{
+    uint64_t ahead = myco_group_ahead(asked->group->machine, asked->part->last);
+    uint64_t share = ahead / asked->group->waiting + 1;
+    return share < asked->count ? (uint32_t)share : asked->count;
+}
+
+/* A read fails at a lost segment. A group keeps waiting, because the object may be put back. */
+static bool report_loss(struct core_asked *asked)
+{
+    struct myco_err err = {0};
+    if (!asked->loading || !core_tier_lost(asked->part, asked->at, &err)) return false;
+    struct myco_result result = {.status = err.code, .message = err.message};
+    asked->asker.answered(&asked->asker, &result);
+    return true;
+}
+
+static void answer(struct core_asked *asked)
+{
+    struct myco_buf out = {0};
+    uint64_t kept = asked->group ? myco_group_kept_changes(asked->group->machine) : 0;
+    uint64_t now = myco_now_ms(asked->part->copy->core->env);
+    uint32_t got = 0;
+    if (asked->asker.node && !core_is_up(asked->part->copy->core, asked->asker.node)) {
+        end(asked);
+        return;
+    }
+    if (!asked->group)
+        got = read_page(asked, &out);
+    else if (asked->count)
+        got = core_group_page(asked->group, asked->member, fair_count(asked), &out);
+    bool late = asked->until_ms + (asked->loading ? CORE_FETCH_WAIT_MS : 0) <= now;
+    bool committed = asked->change && kept >= asked->change;
+    if (!got && report_loss(asked)) {
+        end(asked);
+    } else if (got || committed || (late && !asked->change)) {
+        int status = out.failed ? MYCO_ENOMEM : asked->loading && !got ? MYCO_EUNAVAILABLE : 0;
+        say(asked, status, myco_buf_as_slice(&out));
+        end(asked);
+    }
+    myco_buf_free(&out);
+}
+
+static void run_due(void *data)
+{
+    struct myco_core *core = data;
+    CORE_EACH_ACTIVE (copy, core) {
+        struct core_part *part = copy->part;
+        struct core_hypha *serves;
+        if (!part || !part->due) continue;
+        part->due = false;
+        core_stir(core);
+        if (core_serve_peek(core, copy->septum, copy->index, &serves)) continue;
+        core_part_lead(part);
+        if (part->retention.due)
+            core_part_retain(part, &myco_state_septum(core->state, copy->septum)->options);
+        if (part->tier_due)
+            core_tier_run(part, &myco_state_septum(core->state, copy->septum)->options);
+        part->tier_due = part->retention.due = false;
+        MYCO_LIST_EACH (item, &part->groups)
+            core_group_write(MYCO_CONTAINER(item, struct core_group, link));
+        MYCO_LIST_EACH (item, &part->asked) answer(MYCO_CONTAINER(item, struct core_asked, link));
+    }
+}
+
+void core_asked_due(struct core_part *part)
+{
+    struct myco_core *core = part->copy->core;
+    bool idle = myco_list_empty(&part->asked) && myco_list_empty(&part->groups);
+    if (part->due || (idle && !part->tier_due && !part->retention.due)) return;
+    part->due = true;
+    if (myco_list_empty(&part->copy->active)) core_activate(part->copy);
+    myco_defer(core->env, &core->streams->due, run_due, core);
+}
+
+void core_tier_due(struct core_part *part)
+{
+    const struct myco_septum_record *septum =
+        myco_state_septum(part->copy->core->state, part->copy->septum);
+    part->tier_due = septum && (septum->options.memory_max || part->segment_count);
+    core_asked_due(part);
+}
+
+/* ── requests ── */
+
+static int park(struct core_part *part, const struct core_token *token, struct core_asked *filled,
+    uint32_t wait_ms, struct core_asked **given)
+{
+    if (part->asked_count >= ASKED_MAX) return MYCO_EFULL;
+    struct core_asked *asked = myco_memdup(filled, sizeof *filled);
+    asked->part = part;
+    asked->asker = *token;
+    asked->until_ms = myco_now_ms(part->copy->core->env) +
+                      (wait_ms < CORE_FETCH_WAIT_MS ? wait_ms : CORE_FETCH_WAIT_MS);
+    myco_list_append(&part->asked, &asked->link);
+    part->asked_count++;
+    if (asked->group && asked->count) asked->group->waiting++;
+    if (given) *given = asked;
+    core_asked_due(part);
+    return 0;
+}
+
+/* Whether the segment in which a search by time has to look is lost. */
+static bool lost_at_time(const struct core_part *part, uint64_t time_ms)
+{
+    struct myco_err err;
+    for (uint32_t i = 0; i < part->segment_count; i++) {
+        const struct myco_segment *segment = &part->segments[i];
+        if (segment->last_ms >= time_ms) return core_tier_lost(part, segment->first, &err) != 0;
+    }
+    return false;
+}
+
+static int serve_read(struct core_part *part, struct myco_reader *in,
+    const struct core_token *token, struct core_asked **given)
+{
+    enum myco_from from = (enum myco_from)myco_read_u8(in);
+    uint64_t at = myco_read_u64(in);
+    uint32_t count = myco_read_u32(in), wait_ms = myco_read_u32(in);
+    struct core_asked asked = {
+        .count = count < CORE_FETCH_COUNT_MAX ? count : CORE_FETCH_COUNT_MAX};
+    if (!myco_read_done(in) || from > MYCO_FROM_TIME || !count) return MYCO_EPROTO;
+    asked.at = core_part_begin(part, from, at);
+    if (!asked.at && lost_at_time(part, at)) return MYCO_ECORRUPT;
+    if (!asked.at) return MYCO_EUNAVAILABLE; /* asked again, until it was read from the store */
+    return park(part, token, &asked, wait_ms, given);
+}
+
+/* It asks again, and so hears no answer to what it asked before. */
+static void forget_former(struct core_group *group, uint64_t member)
+{
+    MYCO_LIST_EACH (item, &group->part->asked) {
+        struct core_asked *asked = MYCO_CONTAINER(item, struct core_asked, link);
+        if (asked->group == group && asked->member == member && asked->count && asked->asker.node)
+            end(asked);
+    }
+}
+
+static int serve_fetch(struct core_part *part, struct myco_reader *in,
+    const struct core_token *token, struct core_asked **given)
+{
+    char name[MYCO_STATE_NAME_MAX + 1];
+    struct myco_group_options options;
+    struct core_asked asked = {0};
+    myco_read_str(in, name, sizeof name);
+    asked.member = myco_read_u64(in);
+    enum myco_from from = (enum myco_from)myco_read_u8(in);
+    uint64_t at = myco_read_u64(in);
+    uint32_t count = myco_read_u32(in), wait_ms = myco_read_u32(in);
+    bool good = myco_group_options_read(in, &options);
+    uint32_t question = myco_read_left(in) ? myco_read_u32(in) : 0; /* not of older nodes */
+    good = good && myco_read_done(in);
+    if (!good || !*name || !asked.member || from > MYCO_FROM_TIME) return MYCO_EPROTO;
+    bool is_new = core_group_open(part, name, NULL, 0, &asked.group) != 0;
+    uint64_t begin = is_new ? core_part_begin(part, from, at) : 1;
+    if (!begin) return MYCO_EUNAVAILABLE;
+    int rc = core_group_open(part, name, &options, begin, &asked.group);
+    if (rc) return rc;
+    core_group_met(
+        asked.group, asked.member, token->node ? token->node : part->copy->core->identity.id);
+    asked.count = count < CORE_FETCH_COUNT_MAX ? count : CORE_FETCH_COUNT_MAX;
+    if (!count) asked.change = myco_group_changes(asked.group->machine);
+    if (count) forget_former(asked.group, asked.member);
+    if (count) core_group_asked(asked.group, asked.member, question);
+    return park(part, token, &asked, wait_ms, given);
+}
+
+static int serve_settle(struct core_part *part, struct myco_reader *in,
+    const struct core_token *token, struct core_asked **given)
+{
+    char name[MYCO_STATE_NAME_MAX + 1];
+    struct core_asked asked = {0};
+    myco_read_str(in, name, sizeof name);
+    uint64_t member = myco_read_u64(in);
+    if (in->bad) return MYCO_EPROTO;
+    int rc = core_group_open(part, name, NULL, 0, &asked.group);
+    if (rc) return rc;
+    core_group_settle(asked.group, member, in);
+    if (in->bad) return MYCO_EPROTO;
+    asked.change = myco_group_changes(asked.group->machine);
+    return park(part, token, &asked, 0, given);
+}
+
+/* A reader without members says how far it is. */
+static int serve_reach(struct core_part *part, struct myco_reader *in,
+    const struct core_token *token, struct core_asked **given)
+{
+    char name[MYCO_STATE_NAME_MAX + 1];
+    struct myco_group_options options = {0};
+    struct core_asked asked = {0};
+    myco_read_str(in, name, sizeof name);
+    uint64_t offset = myco_read_u64(in);
+    if (!myco_read_done(in) || !*name) return MYCO_EPROTO;
+    if (offset > part->last) offset = part->last;
+    int rc = core_group_open(part, name, NULL, 0, &asked.group);
+    if (rc == MYCO_ENOTFOUND) rc = core_group_open(part, name, &options, part->first, &asked.group);
+    if (rc) return rc;
+    myco_group_trim(asked.group->machine, offset);
+    asked.change = myco_group_changes(asked.group->machine);
+    return park(part, token, &asked, 0, given);
+}
+
+static void say_now(struct core_part *part, const struct core_token *token, struct myco_slice value)
+{
+    struct core_asked asked = {.part = part, .asker = *token};
+    say(&asked, 0, value);
+}
+
+/* Else it would be given what comes next, and nobody would hear it. */
+static void end_member(struct core_group *group, uint64_t member)
+{
+    MYCO_LIST_EACH (item, &group->part->asked) {
+        struct core_asked *asked = MYCO_CONTAINER(item, struct core_asked, link);
+        if (asked->group != group || asked->member != member) continue;
+        say(asked, 0, myco_bytes(NULL, 0));
+        end(asked);
+    }
+}
+
+static int serve_leave(
+    struct core_part *part, struct myco_reader *in, const struct core_token *token)
+{
+    char name[MYCO_STATE_NAME_MAX + 1];
+    struct core_group *group;
+    myco_read_str(in, name, sizeof name);
+    uint64_t member = myco_read_u64(in);
+    bool forget = myco_read_u8(in);
+    if (!myco_read_done(in)) return MYCO_EPROTO;
+    int rc = core_group_open(part, name, NULL, 0, &group);
+    if (rc) return rc;
+    end_member(group, member);
+    core_group_left(group, member);
+    if (forget) core_group_forget(group);
+    say_now(part, token, myco_bytes(NULL, 0));
+    return 0;
+}
+
+static int serve_mark(
+    struct core_part *part, enum core_verb verb, struct myco_reader *in, struct core_token *token)
+{
+    struct myco_slice producer = myco_read_slice(in);
+    struct myco_buf out = {0};
+    if (!myco_read_done(in) || !producer.size || producer.size > MYCO_ENTRY_TEXT_MAX)
+        return MYCO_EPROTO;
+    if (verb == CORE_VERB_UNMARK) return core_part_unmark(part, producer, token);
+    core_part_mark(part, producer, &out);
+    say_now(part, token, myco_buf_as_slice(&out));
+    myco_buf_free(&out);
+    return 0;
+}
+
+int core_serve_stream(struct core_hypha *copy, struct myco_slice key, struct myco_slice value,
+    const struct myco_fence *fence, const struct core_token *token, struct core_asked **given)
+{
+    struct core_part *part = core_part_of(copy);
+    struct myco_reader in = myco_reader(value.data, value.size);
+    struct core_token kept = *token;
+    struct myco_buf out = {0};
+    if (!part) return copy->part ? MYCO_EUNAVAILABLE : MYCO_EINVAL; /* still being counted */
+    core_part_lead(part);
+    enum core_verb verb = (enum core_verb)myco_read_u8(&in);
+    switch (verb) {
+    case CORE_VERB_APPEND:
+    case CORE_VERB_APPEND_MANY:
+    case CORE_VERB_APPEND_NUMBERED: return core_part_append(part, key, verb, &in, fence, &kept);
+    case CORE_VERB_READ: return serve_read(part, &in, token, given);
+    case CORE_VERB_FETCH: return serve_fetch(part, &in, token, given);
+    case CORE_VERB_SETTLE: return serve_settle(part, &in, token, given);
+    case CORE_VERB_LEAVE: return serve_leave(part, &in, token);
+    case CORE_VERB_LOOK:
+        core_part_look(part, &out);
+        say_now(part, token, myco_buf_as_slice(&out));
+        myco_buf_free(&out);
+        return 0;
+    case CORE_VERB_MARK:
+    case CORE_VERB_UNMARK: return serve_mark(part, verb, &in, &kept);
+    case CORE_VERB_REACH: return serve_reach(part, &in, token, given);
+    case CORE_VERB_TRIM: return core_part_trim(part, myco_read_u64(&in), &kept);
+    case CORE_VERB_DROP: return core_part_drop(part, myco_read_u64(&in), &kept);
+    default: return MYCO_EPROTO;
+    }
+}

@@ -1,0 +1,119 @@
+/* Which stream keeps what is published on a subject: what was agreed on
+ * (consensus/state/streams.c), compiled into a trie the first time that it is asked after a change.
+ */
+#include <string.h>
+
+#include "base/parse_units.h"
+#include "core/serve/serve.h"
+#include "core/stream/stream.h"
+#include "stream/subjects.h"
+
+void core_bound_changed(struct myco_core *core)
+{
+    core->streams->bound_stale = true;
+}
+
+void core_bound_close(struct myco_core *core)
+{
+    if (core->streams->bound) myco_trie_free(core->streams->bound);
+    core->streams->bound = NULL;
+}
+
+static void compile(struct myco_core *core)
+{
+    core_bound_close(core);
+    core->streams->bound_stale = false;
+    for (uint32_t i = 0; i < core->state->septum_count; i++) {
+        const struct myco_septum_record *septum = core->state->septa[i];
+        const char *at = septum->subjects;
+        struct myco_slice pattern;
+        while (at && myco_subjects_next(&at, &pattern)) {
+            if (!core->streams->bound) core->streams->bound = myco_trie_new();
+            myco_trie_add(core->streams->bound, pattern, (void *)(uintptr_t)septum->id);
+        }
+    }
+}
+
+static void take(void *value, void *data)
+{
+    *(uint64_t *)data = (uintptr_t)value;
+}
+
+/* What nodes say to each other for those who use pulse: nobody else is to read it, later either. */
+static bool is_private(struct myco_slice subject)
+{
+    static const char prefix[] = "_admin.";
+    return subject.size >= sizeof prefix - 1 &&
+           memcmp(subject.data, prefix, sizeof prefix - 1) == 0;
+}
+
+uint64_t core_bound_to(struct myco_core *core, struct myco_slice subject)
+{
+    uint64_t septum = 0;
+    if (core->streams->bound_stale) compile(core);
+    if (core->streams->bound && !is_private(subject))
+        myco_trie_match(core->streams->bound, subject, take, &septum);
+    return septum;
+}
+
+/* ── agreed on ── */
+
+void core_stream_bind(struct myco_core *core, uint64_t septum, const char *subjects,
+    unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    const struct myco_septum_record *record = myco_state_septum(core->state, septum);
+    struct myco_result result = {.message = "", .version = septum};
+    struct myco_buf body = {0};
+    if (!record) {
+        result.status = MYCO_ENOTFOUND;
+        result.message = "no such stream";
+        cb(&result, data);
+    } else if (strcmp(record->subjects ? record->subjects : "", subjects) == 0) {
+        cb(&result, data); /* as each start of a program asks for it */
+    } else {
+        myco_command_subjects(&body, record->name, subjects);
+        myco_core_submit(core, MYCO_COMMAND_SUBJECTS, &body, timeout_ms, cb, data);
+    }
+}
+
+/* ── published ── first it is kept, then those who subscribe hear it: so nobody acts on a message
+ * that is lost. Who does not hear it now can read it */
+
+struct keeping {
+    struct myco_core *core;
+    struct myco_publishing *publishing;
+};
+
+static void kept(const struct myco_result *result, void *data)
+{
+    struct keeping keeping = *(struct keeping *)data;
+    struct myco_publishing *publishing = keeping.publishing;
+    myco_free(data);
+    publishing->offset = result->version;
+    publishing->partition = (uint32_t)result->count;
+    if (result->status == 0) myco_core_publish(keeping.core, &publishing->msg, NULL, NULL);
+    publishing->done(publishing, result->status, result->message);
+}
+
+bool core_keep(struct myco_core *core, struct myco_publishing *publishing)
+{
+    const struct myco_msg *msg = &publishing->msg;
+    uint64_t stream = core_bound_to(core, msg->subject);
+    if (!stream) return false;
+    if (msg->fence.name && core_fence_newer(core, &msg->fence)) {
+        char message[160];
+        core_fence_refusal(core, &msg->fence, MYCO_EFENCED, message, sizeof message);
+        publishing->done(publishing, MYCO_EFENCED, message);
+        return true;
+    }
+    struct keeping *keeping = myco_alloc(sizeof *keeping);
+    *keeping = (struct keeping){core, publishing};
+    struct core_append append = {.subject = msg->subject,
+        .id = myco_str(msg->id),
+        .headers = msg->headers,
+        .data = msg->data};
+    /* while a member would not check it, what this node knows is all that it is judged by */
+    if (myco_state_feature(core->state, MYCO_FEATURE_STREAM_FENCES)) append.fence = msg->fence;
+    core_stream_append(core, stream, &append, kept, keeping);
+    return true;
+}

@@ -1,0 +1,80 @@
+/* See disk_damage.h. */
+#include "env/sim/disk_damage.h"
+
+#include "base/assert.h"
+#include "env/sim/private.h"
+
+struct myco_sim_backup {
+    struct sim_volume volume;
+};
+
+static struct sim_volume *volume_of(struct myco_disk *disk)
+{
+    return MYCO_CONTAINER(disk, struct sim_disk, base)->volume;
+}
+
+static struct sim_volume *offline_volume_of(struct myco_disk *disk)
+{
+    MYCO_ASSERT(!MYCO_CONTAINER(disk, struct sim_disk, base)->host->up);
+    return volume_of(disk);
+}
+
+static bool is_selected(const struct sim_node *file, const char *prefix)
+{
+    return strncmp(file->path, prefix, strlen(prefix)) == 0;
+}
+
+static void copy_files(struct sim_volume *to, const struct sim_volume *from, const char *prefix)
+{
+    for (size_t i = 0; i < from->count; i++) {
+        const struct sim_node *file = from->nodes[i];
+        if (!is_selected(file, prefix)) continue;
+        struct sim_node *copy = myco__sim_node_make(to, file->path);
+        copy->modified_ms = file->modified_ms;
+        int status = myco__sim_node_write(to, copy, 0, myco_bytes(file->data, file->size), true);
+        MYCO_ASSERT(status == 0);
+    }
+}
+
+struct myco_sim_backup *myco_sim_disk_backup(struct myco_disk *disk)
+{
+    struct myco_sim_backup *backup = myco_alloc(sizeof *backup);
+    copy_files(&backup->volume, volume_of(disk), "");
+    return backup;
+}
+
+void myco_sim_backup_free(struct myco_sim_backup *backup)
+{
+    myco__sim_volume_close(&backup->volume);
+    myco_free(backup);
+}
+
+void myco_sim_disk_delete(struct myco_disk *disk, const char *prefix)
+{
+    struct sim_volume *volume = offline_volume_of(disk);
+    for (size_t i = volume->count; i > 0; i--)
+        if (is_selected(volume->nodes[i - 1], prefix))
+            myco__sim_node_unlink(volume, volume->nodes[i - 1]->path);
+}
+
+void myco_sim_disk_roll_back(
+    struct myco_disk *disk, const struct myco_sim_backup *backup, const char *prefix)
+{
+    myco_sim_disk_delete(disk, prefix);
+    copy_files(volume_of(disk), &backup->volume, prefix);
+}
+
+uint64_t myco_sim_disk_used(struct myco_disk *disk, const char *path)
+{
+    const struct sim_node *file = myco__sim_node_get(volume_of(disk), path);
+    uint64_t size = file->size;
+    while (size > 0 && file->data[size - 1] == 0) size--;
+    return size;
+}
+
+void myco_sim_disk_truncate(struct myco_disk *disk, const char *path, uint64_t size)
+{
+    struct sim_volume *volume = offline_volume_of(disk);
+    int status = myco__sim_node_truncate(volume, myco__sim_node_get(volume, path), size);
+    MYCO_ASSERT(status == 0);
+}

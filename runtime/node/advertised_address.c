@@ -1,0 +1,233 @@
+/* The address that a node tells its peers to connect to. It is, in this order:
+ *
+ *   - the option `advertise`; a DNS name is resolved once, at startup
+ *   - the listen address, unless that is a wildcard
+ *   - the local address from which a numeric address of the option `join` is routed
+ *   - the only address of this machine apart from loopback, or loopback if there is none
+ *
+ * If several addresses remain, the node does not start: a wrong guess would split the cluster. */
+#include "node/advertised_address.h"
+
+#include <netdb.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "base/os.h"
+#include "node/node.h"
+
+#define HOST_MAX       253
+#define HOST_CHARS     "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_"
+#define CANDIDATES_MAX 4 /* More are neither needed to decide nor listed in the error. */
+
+static bool is_wildcard(const struct myco_addr *addr)
+{
+    static const uint8_t any[16];
+    return memcmp(addr->ip, any, sizeof any) == 0;
+}
+
+static bool is_loopback(const struct myco_addr *addr)
+{
+    static const uint8_t loopback6[16] = {[15] = 1};
+    return addr->family == 4 ? addr->ip[0] == 127 : memcmp(addr->ip, loopback6, 16) == 0;
+}
+
+static bool is_link_local(const struct myco_addr *addr)
+{
+    if (addr->family == 4) return addr->ip[0] == 169 && addr->ip[1] == 254;
+    return addr->ip[0] == 0xfe && (addr->ip[1] & 0xc0) == 0x80;
+}
+
+static bool same_ip(struct myco_addr a, struct myco_addr b)
+{
+    a.port = b.port;
+    return myco_addr_equal(&a, &b);
+}
+
+/* A socket on [::] accepts IPv4, too. */
+static bool accepts(const struct myco_addr *listen, const struct myco_addr *addr)
+{
+    return listen->family == addr->family || (listen->family == 6 && is_wildcard(listen));
+}
+
+/* ── The option `advertise` ── */
+
+/* `host` becomes "" for a numeric address. For a name, only addr->port is meaningful. */
+static int parse_advertise(
+    const char *text, char host[HOST_MAX + 1], struct myco_addr *addr, struct myco_err *err)
+{
+    size_t size = strspn(text, HOST_CHARS);
+    *host = 0;
+    if (myco_addr_parse(addr, text, NULL) == 0) return 0;
+    bool is_name = size <= HOST_MAX && size > strspn(text, "0123456789.") && text[size] == ':';
+    if (!is_name || myco_addr_parse(addr, text + size, NULL))
+        return myco_err(err, MYCO_EINVAL,
+            "address \"%.80s\" is not HOST:PORT, where HOST is a DNS name, an IPv4 address or an "
+            "IPv6 address in [ ]",
+            text);
+    memcpy(host, text, size);
+    host[size] = 0;
+    return 0;
+}
+
+int node_advertise_check(const char *text, struct myco_err *err)
+{
+    char host[HOST_MAX + 1];
+    struct myco_addr addr;
+    return parse_advertise(text, host, &addr, err);
+}
+
+/* Ranks the addresses of a name. 0: the listening socket cannot be reached by it. */
+static int suitability(const struct myco_addr *listen, const struct myco_addr *addr)
+{
+    if (!accepts(listen, addr)) return 0;
+    if (same_ip(*listen, *addr)) return 4;
+    if (is_loopback(addr) || is_link_local(addr)) return 1;
+    return listen->family == addr->family ? 3 : 2;
+}
+
+static int resolve(const char *host, const struct myco_addr *listen, struct myco_addr *chosen,
+    struct myco_err *err)
+{
+    struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *found;
+    int best = 0, rc = getaddrinfo(host, NULL, &hints, &found);
+    if (rc)
+        return myco_err(err, MYCO_EUNAVAILABLE,
+            "cannot resolve %s: %s; check the name, or pass an IP address", host, gai_strerror(rc));
+    for (const struct addrinfo *at = found; at; at = at->ai_next) {
+        struct myco_addr addr;
+        if (!myco_addr_from_sockaddr(&addr, at->ai_addr) || suitability(listen, &addr) <= best)
+            continue;
+        best = suitability(listen, &addr);
+        addr.port = chosen->port;
+        *chosen = addr;
+    }
+    freeaddrinfo(found);
+    if (best) return 0;
+    return myco_err(err, MYCO_EINVAL,
+        "%s has no IPv%u address, which --listen needs; listen on [::], or use another name", host,
+        listen->family);
+}
+
+static int use_advertise(struct myco *node, const struct myco_addr *listen, struct myco_err *err)
+{
+    char host[HOST_MAX + 1], text[MYCO_ADDR_TEXT_MAX];
+    struct myco_addr *addr = &node->advertised;
+    int rc = parse_advertise(node->advertise, host, addr, err);
+    if (rc == 0 && *host) rc = resolve(host, listen, addr, err);
+    if (rc) return myco_err_wrap(err, "advertise");
+    if (is_wildcard(addr))
+        return myco_err(err, MYCO_EINVAL,
+            "cannot advertise %s: other nodes cannot connect to this address; specify one at which "
+            "they can reach this node",
+            node->advertise);
+    if (*host && is_loopback(addr) && !is_loopback(listen))
+        MYCO_WARN(&node->log, "hypha",
+            "--advertise resolves to a loopback address, which other machines cannot reach; check "
+            "/etc/hosts",
+            "name=%s addr=%s", host, myco_addr_text(addr, text));
+    return 0;
+}
+
+/* ── A wildcard listen address ── */
+
+/* Connecting a UDP socket only looks up the route. Nothing is sent. */
+static bool source_toward(const struct myco_addr *peer, struct myco_addr *source)
+{
+    struct sockaddr_storage address;
+    socklen_t size = (socklen_t)myco_addr_to_sockaddr(peer, &address), capacity = sizeof address;
+    int fd = myco_os_socket(address.ss_family, SOCK_DGRAM);
+    if (fd < 0) return false;
+    bool routed = connect(fd, (struct sockaddr *)&address, size) == 0 &&
+                  getsockname(fd, (struct sockaddr *)&address, &capacity) == 0;
+    close(fd);
+    return routed && myco_addr_from_sockaddr(source, &address);
+}
+
+static bool route_to_seeds(const char *join, const struct myco_addr *listen, struct myco_addr *addr)
+{
+    for (const char *at = join ? join : ""; *at; at += strspn(at, ", ")) {
+        char text[MYCO_ADDR_TEXT_MAX] = "";
+        struct myco_addr seed;
+        size_t size = strcspn(at, ", ");
+        if (size < sizeof text) memcpy(text, at, size);
+        at += size;
+        if (myco_addr_parse(&seed, text, NULL) || !accepts(listen, &seed)) continue;
+        if (source_toward(&seed, addr) && !is_loopback(addr)) return true;
+    }
+    return false;
+}
+
+struct candidates {
+    struct myco_addr all[CANDIDATES_MAX];
+    unsigned count;
+};
+
+static void add_candidate(struct candidates *found, const struct myco_addr *addr)
+{
+    for (unsigned i = 0; i < found->count; i++)
+        if (same_ip(found->all[i], *addr)) return;
+    if (found->count < CANDIDATES_MAX) found->all[found->count++] = *addr;
+}
+
+static int find_candidates(uint8_t family, struct candidates *found, struct myco_err *err)
+{
+    uv_interface_address_t *interfaces;
+    int count, rc = uv_interface_addresses(&interfaces, &count);
+    if (rc)
+        return myco_err(err, MYCO_EIO,
+            "cannot list the addresses of this machine (%s); pass --advertise HOST:PORT",
+            uv_strerror(rc));
+    for (int i = 0; i < count; i++) {
+        struct myco_addr addr;
+        if (myco_addr_from_sockaddr(&addr, &interfaces[i].address) && addr.family == family &&
+            !is_loopback(&addr) && !is_link_local(&addr))
+            add_candidate(found, &addr);
+    }
+    uv_free_interface_addresses(interfaces, count);
+    return 0;
+}
+
+static int refuse_ambiguous(struct candidates *found, uint16_t port, struct myco_err *err)
+{
+    char list[CANDIDATES_MAX * (MYCO_ADDR_TEXT_MAX + 2)], text[MYCO_ADDR_TEXT_MAX];
+    size_t size = 0;
+    for (unsigned i = 0; i < found->count; i++) {
+        found->all[i].port = port;
+        size += (size_t)snprintf(list + size, sizeof list - size, "%s%s", i ? ", " : "",
+            myco_addr_text(&found->all[i], text));
+    }
+    return myco_err(err, MYCO_EINVAL,
+        "this machine has several addresses; pass --advertise with the one that other nodes can "
+        "reach, such as %s",
+        list);
+}
+
+static int pick_interface(
+    const struct myco_addr *listen, struct myco_addr *addr, struct myco_err *err)
+{
+    struct candidates found = {0};
+    int rc = find_candidates(listen->family, &found, err);
+    if (rc == 0 && !found.count && listen->family == 6) rc = find_candidates(4, &found, err);
+    if (rc) return rc;
+    if (found.count > 1) return refuse_ambiguous(&found, listen->port, err);
+    if (!found.count) return myco_addr_parse(addr, "127.0.0.1:0", err);
+    *addr = found.all[0];
+    return 0;
+}
+
+int node_address_choose(struct myco *node, const struct myco_addr *listen, struct myco_err *err)
+{
+    char text[MYCO_ADDR_TEXT_MAX];
+    struct myco_addr *addr = &node->advertised;
+    if (node->advertise) return use_advertise(node, listen, err);
+    *addr = *listen;
+    if (!is_wildcard(listen)) return 0;
+    if (!route_to_seeds(node->join, listen, addr) && pick_interface(listen, addr, err))
+        return myco_err_wrap(err, "listen %s", node->listen);
+    addr->port = listen->port;
+    MYCO_INFO(&node->log, "hypha",
+        "automatically chose the address that peers connect to; to override it, pass --advertise",
+        "addr=%s", myco_addr_text(addr, text));
+    return 0;
+}

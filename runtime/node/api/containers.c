@@ -1,0 +1,207 @@
+/* The public calls for hashes, lists, sets and sorted sets: changes whose values are edits, or
+ * questions, and answers that are elements (core/serve/containers.c). */
+#include <math.h>
+
+#include "base/mem.h"
+#include "core/serve/key_update.h"
+#include "node/call.h"
+#include "store/container.h"
+
+/* Takes what was written, for the caller. */
+static int give(struct myco_buf *written, struct myco_value *bytes)
+{
+    int rc =
+        written->failed ? MYCO_ENOMEM : myco_value_give(bytes, myco_buf_as_slice(written), 0, 0);
+    myco_buf_free(written);
+    return rc;
+}
+
+/* ── Edits ── */
+
+static void write_edit(struct myco_buf *out, enum myco_type type, const struct myco_edit *edit)
+{
+    uint8_t score[MYCO_SCORE_SIZE];
+    struct myco__element element = {edit->element.key, edit->element.value};
+    if (type == MYCO_TYPE_SORTED && edit->kind == MYCO_EDIT_PUT) {
+        myco_score_bytes(edit->element.score, score);
+        element.value = myco_bytes(score, sizeof score);
+    }
+    switch (edit->kind) {
+    case MYCO_EDIT_PUT: myco_edit_put(out, &element); break;
+    case MYCO_EDIT_DROP: myco_edit_drop(out, element.key); break;
+    case MYCO_EDIT_INSERT: myco_edit_insert(out, edit->place, element.value); break;
+    case MYCO_EDIT_SET: myco_edit_set(out, edit->place, element.value); break;
+    case MYCO_EDIT_REMOVE: myco_edit_remove(out, edit->place, edit->count); break;
+    case MYCO_EDIT_CLEAR: myco_edit_clear(out); break;
+    }
+}
+
+int myco_edits_pack(enum myco_type type, const struct myco_edit *edits, size_t count,
+    struct myco_value *bytes, struct myco_err *err)
+{
+    struct myco_buf written = {0};
+    myco_edits_begin(&written, type);
+    for (size_t i = 0; i < count; i++) {
+        size_t before = written.size;
+        write_edit(&written, type, &edits[i]);
+        if (written.size > before || written.failed) continue;
+        myco_buf_free(&written);
+        return myco_err(err, MYCO_EINVAL, "edit %zu of %zu: unknown kind of edit", i + 1, count);
+    }
+    if (!written.failed && !myco_edits_right(myco_buf_as_slice(&written))) {
+        const char *name = myco_type_name(type);
+        myco_buf_free(&written);
+        return myco_err(err, MYCO_EINVAL, "not all of the %zu edits are valid for a %s", count,
+            name && type != MYCO_TYPE_STRING ? name : "container");
+    }
+    int rc = give(&written, bytes);
+    return rc ? myco_err(err, rc, "%s", myco_strerror(rc)) : 0;
+}
+
+/* ── Questions ── */
+
+int myco_query_pack(const struct myco_query *query, struct myco_value *bytes, struct myco_err *err)
+{
+    static const struct myco_query first = {0};
+    struct myco_buf out = {0};
+    uint8_t score[MYCO_SCORE_SIZE];
+    if (!query) query = &first;
+    if (query->scored && (isnan(query->low) || isnan(query->high)))
+        return myco_err(err, MYCO_EINVAL, "the score is not a number");
+    if (query->keys) {
+        myco_buf_u8(&out, CORE_QUESTION_KEYS);
+        for (size_t i = 0; i < query->key_count; i++)
+            myco_element_write(&out, &(struct myco__element){.key = query->keys[i]});
+    } else {
+        myco_buf_u8(&out, query->scored ? CORE_QUESTION_SCORES : CORE_QUESTION_PLACES);
+        if (query->scored) {
+            myco_score_bytes(query->low, score);
+            myco_buf_bytes(&out, score, sizeof score);
+            myco_score_bytes(query->high, score);
+            myco_buf_bytes(&out, score, sizeof score);
+        }
+        myco_place_write(&out, query->from);
+        myco_number_write(&out, query->max);
+    }
+    int rc = give(&out, bytes);
+    return rc ? myco_err(err, rc, "%s", myco_strerror(rc)) : 0;
+}
+
+/* ── Answers ── */
+
+/* The bytes lie behind the elements that show them. */
+static int read_elements(struct myco_reader in, size_t count, struct myco_elements *elements)
+{
+    size_t size = myco_read_left(&in);
+    struct myco_element *items = myco_try_alloc(count * sizeof *items + size + 1);
+    if (!items) return MYCO_ENOMEM;
+    uint8_t *bytes = memcpy(items + count, in.at, size);
+    in = myco_reader(bytes, size);
+    for (size_t i = 0; i < count; i++) {
+        struct myco__element element;
+        myco_element_read(&in, &element);
+        items[i] = (struct myco_element){element.key, element.value, 0};
+        if (elements->type != MYCO_TYPE_SORTED) continue;
+        items[i].score = myco_score_of(element.value);
+        items[i].value.size = 0;
+    }
+    elements->items = elements->owner = items;
+    elements->count = count;
+    return 0;
+}
+
+int myco_elements_unpack(
+    struct myco_slice value, uint64_t total, struct myco_elements *elements, uint64_t *before)
+{
+    struct myco_reader in = myco_reader(value.data, value.size);
+    *elements = (struct myco_elements){.type = (enum myco_type)myco_read_u8(&in), .total = total};
+    elements->place = myco_number_read(&in);
+    uint64_t former = myco_number_read(&in);
+    if (before) *before = former;
+    struct myco_reader ahead = in;
+    struct myco__element element;
+    size_t count = 0;
+    while (myco_read_left(&ahead) > 0 && myco_element_read(&ahead, &element)) {
+        if (elements->type == MYCO_TYPE_SORTED && element.value.size != MYCO_SCORE_SIZE)
+            return MYCO_EPROTO;
+        count++;
+    }
+    if (in.bad || myco_read_left(&ahead) > 0) return MYCO_EPROTO;
+    return read_elements(in, count, elements);
+}
+
+void myco_elements_release(struct myco_elements *elements)
+{
+    myco_free(elements->owner);
+    *elements = (struct myco_elements){0};
+}
+
+/* ── Entries of streams ── */
+
+bool myco_element_id(const struct myco_element *element, uint64_t id[2])
+{
+    const uint8_t *key = element->key.data;
+    if (element->key.size != 1 + MYCO_STREAM_ID_SIZE || key[0] != MYCO_STREAM_ENTRY) return false;
+    id[0] = id[1] = 0;
+    for (unsigned i = 0; i < MYCO_STREAM_ID_SIZE; i++) id[i / 8] = id[i / 8] << 8 | key[1 + i];
+    return true;
+}
+
+bool myco_element_field(struct myco_slice *rest, struct myco_element *field)
+{
+    struct myco_reader in = myco_reader(rest->data, rest->size);
+    struct myco__element element;
+    if (!myco_element_read(&in, &element)) return false;
+    *field = (struct myco_element){element.key, element.value, 0};
+    *rest = myco_bytes(in.at, myco_read_left(&in));
+    return true;
+}
+
+/* ── Waiting ── */
+
+/* Takes the value of the change. */
+static int ask(struct myco_septum *septum, struct myco_slice key, enum myco_change_kind kind,
+    struct myco_value *value, const struct myco_change_options *options,
+    struct myco_elements *elements, struct myco_edited *edited, struct myco_err *err)
+{
+    struct myco_changed changed = {0};
+    struct myco_change change = {
+        .kind = kind, .key = key, .value = myco_bytes(value->data, value->size)};
+    int rc = myco_change(septum, &change, options, &changed, err);
+    myco_value_release(value);
+    if (rc) return rc;
+    uint64_t before;
+    struct myco_slice answer = myco_bytes(changed.value.data, changed.value.size);
+    rc = myco_elements_unpack(answer, changed.count, elements, &before);
+    if (rc == 0 && edited) {
+        edited->version = changed.value.version;
+        edited->before = before;
+        edited->total = changed.count;
+    }
+    myco_value_release(&changed.value);
+    return rc ? myco_err(err, rc, "cannot decode the reply: %s", myco_strerror(rc)) : 0;
+}
+
+int myco_edit(struct myco_septum *septum, struct myco_slice key, enum myco_type type,
+    const struct myco_edit *edits, size_t count, const struct myco_change_options *options,
+    struct myco_edited *edited, struct myco_err *err)
+{
+    struct myco_value bytes = {0};
+    struct myco_elements taken = {0};
+    int rc = myco_edits_pack(type, edits, count, &bytes, err);
+    if (rc == 0) rc = ask(septum, key, MYCO_CHANGE_EDIT, &bytes, options, &taken, edited, err);
+    if (rc) return rc;
+    if (edited)
+        edited->taken = taken;
+    else
+        myco_elements_release(&taken);
+    return 0;
+}
+
+int myco_elements(struct myco_septum *septum, struct myco_slice key, const struct myco_query *query,
+    const struct myco_change_options *options, struct myco_elements *elements, struct myco_err *err)
+{
+    struct myco_value bytes = {0};
+    int rc = myco_query_pack(query, &bytes, err);
+    return rc ? rc : ask(septum, key, MYCO_CHANGE_ELEMENTS, &bytes, options, elements, NULL, err);
+}

@@ -1,0 +1,87 @@
+/* The public calls that look at leaderships of others, and hand one over. */
+#include <string.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "base/parse_units.h"
+#include "node/call.h"
+
+struct myco_observer {
+    struct node_handle handle;
+    struct myco_core_observer *observer;
+    const char *pattern; /* while it is made */
+    myco_leadership_cb cb;
+    void *data;
+};
+
+static int do_observe(struct myco *node, void *arg)
+{
+    struct myco_observer *observer = arg;
+    observer->observer =
+        myco_core_observe(node->core, observer->pattern, observer->cb, observer->data);
+    return 0;
+}
+
+int myco_observe(struct myco *node, const char *pattern, myco_leadership_cb cb, void *data,
+    struct myco_observer **observer_out, struct myco_err *err)
+{
+    if (!pattern || !myco__state_name_ok(pattern))
+        return myco_err(err, MYCO_EINVAL,
+            "observe: '%.80s' is not an election name, or a prefix followed by *",
+            pattern ? pattern : "");
+    struct myco_observer *observer = myco_alloc(sizeof *observer);
+    observer->pattern = pattern;
+    observer->cb = cb;
+    observer->data = data;
+    int rc = node_call(node, do_observe, observer);
+    if (rc) {
+        myco_free(observer);
+        return myco_err(err, rc, "observe %s: %s", pattern, myco_strerror(rc));
+    }
+    node_handle_keep(&observer->handle, node);
+    *observer_out = observer;
+    return 0;
+}
+
+static int do_unobserve(struct myco *node, void *arg)
+{
+    struct myco_observer *observer = arg;
+    (void)node;
+    myco_core_unobserve(observer->observer);
+    return 0;
+}
+
+void myco_unobserve(struct myco_observer *observer, void (*done)(void *data), void *data)
+{
+    if (!observer) return;
+    node_end(observer->handle.node, do_unobserve, observer);
+    node_handle_free(&observer->handle);
+    if (done) done(data);
+}
+
+/* ── transfer ── */
+
+struct transferring {
+    struct node_ask ask;
+    char name[MYCO_STATE_NAME_MAX + 1], to[MYCO_STATE_NAME_MAX + 1];
+    unsigned timeout_ms;
+};
+
+static void begin_transfer(struct myco *node, struct node_ask *ask)
+{
+    const struct transferring *asked = MYCO_CONTAINER(ask, struct transferring, ask);
+    myco_core_transfer(node->core, asked->name, asked->to, asked->timeout_ms, ask->cb, ask->data);
+}
+
+int myco_transfer_async(struct myco *node, const char *name, const char *to, unsigned timeout_ms,
+    myco_result_cb cb, void *data)
+{
+    if (!name || !to || !myco__state_name_ok(name) || strlen(to) > MYCO_STATE_NAME_MAX)
+        return node_refuse(MYCO_EINVAL, "the election name or the node name is invalid");
+    struct transferring *asked = myco_alloc(sizeof *asked);
+    *asked = (struct transferring){
+        .ask = {.begin = begin_transfer, .cb = cb, .data = data}, .timeout_ms = timeout_ms};
+    myco_text_copy(asked->name, sizeof asked->name, name);
+    myco_text_copy(asked->to, sizeof asked->to, to);
+    return node_ask(node, &asked->ask);
+}

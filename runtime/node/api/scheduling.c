@@ -1,0 +1,69 @@
+/* The public calls for what is kept for later: texts are copied, and go to the loop. */
+#include <string.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "core/schedule/schedule.h"
+#include "node/call.h"
+
+struct keeping {
+    struct node_ask ask;
+    struct myco_later later; /* its texts and data are owned */
+    struct myco_err refused; /* code 0: it was not */
+};
+
+static const char **text_at(struct myco_later *later, unsigned at)
+{
+    const char **texts[] = {&later->queue, &later->id, &later->subject, &later->line, &later->text,
+        &later->shown.name, NULL};
+    return texts[at];
+}
+
+static void release_later(struct node_ask *ask)
+{
+    struct keeping *asked = MYCO_CONTAINER(ask, struct keeping, ask);
+    for (unsigned i = 0; text_at(&asked->later, i); i++)
+        myco_free((char *)*text_at(&asked->later, i));
+    myco_free((void *)asked->later.data.data);
+}
+
+static void begin_later(struct myco *node, struct node_ask *ask)
+{
+    const struct keeping *asked = MYCO_CONTAINER(ask, struct keeping, ask);
+    struct myco_result refused = {.status = asked->refused.code, .message = asked->refused.message};
+    if (refused.status)
+        ask->cb(&refused, ask->data);
+    else
+        myco_core_later(node->core, &asked->later, ask->cb, ask->data);
+}
+
+int myco_later_async(
+    struct myco *node, const struct myco_later *later, myco_result_cb cb, void *data)
+{
+    struct keeping *asked = myco_alloc(sizeof *asked);
+    asked->ask =
+        (struct node_ask){.begin = begin_later, .release = release_later, .cb = cb, .data = data};
+    struct myco_later wanted;
+    if (!NODE_GIVEN(wanted, myco_later, later, &asked->refused) &&
+        !core_later_check(&wanted, &asked->refused)) {
+        asked->later = wanted;
+        asked->later.data.data =
+            later->data.size ? myco_memdup(later->data.data, later->data.size) : NULL;
+        for (unsigned i = 0; text_at(&asked->later, i); i++) {
+            const char **text = text_at(&asked->later, i);
+            if (*text) *text = myco_strdup(*text);
+        }
+    }
+    return node_ask(node, &asked->ask);
+}
+
+int myco_later(struct myco *node, const struct myco_later *later, struct myco_value *answer,
+    struct myco_err *err)
+{
+    struct node_waiter waiter;
+    int rc = node_refuse_on_loop(node, err);
+    if (rc) return rc;
+    node_waiter_init(&waiter, node, err, answer);
+    return node_waiter_wait(
+        &waiter, myco_later_async(node, later, node_waiter_wake, &waiter), "later");
+}

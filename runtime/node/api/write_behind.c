@@ -1,0 +1,100 @@
+/* The public calls for write-behind. */
+#include <string.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "base/parse_units.h"
+#include "core/client/write_behind.h"
+#include "node/call.h"
+
+struct myco_behind {
+    struct node_handle handle;
+    struct core_behind *behind; /* on the loop */
+    struct myco_septum *septum;
+    const char *name; /* these only while it begins */
+    const struct myco_behind_options *options;
+    myco_batch_cb cb;
+    void *data;
+};
+
+static void on_batch(struct myco_batch *batch, void *data)
+{
+    struct myco_behind *behind = data;
+    batch->owner = behind->handle.node;
+    behind->cb(batch, behind->data);
+}
+
+static int do_begin(struct myco *node, void *arg)
+{
+    struct myco_behind *behind = arg;
+    behind->behind = core_behind_new(node->core, behind->septum->id, behind->septum->name,
+        behind->name, behind->options, on_batch, behind);
+    node_handle_keep(&behind->handle, node);
+    return 0;
+}
+
+int myco_write_behind(struct myco_septum *septum, const char *name,
+    const struct myco_behind_options *given, myco_batch_cb cb, void *data,
+    struct myco_behind **behind_out, struct myco_err *err)
+{
+    struct myco_behind_options options;
+    int rc = NODE_GIVEN(options, myco_behind_options, given, err);
+    if (!rc) rc = core_behind_check(septum->name, name, &options, err);
+    if (rc) return rc;
+    struct myco_behind *behind = myco_alloc(sizeof *behind);
+    *behind = (struct myco_behind){
+        .septum = septum, .name = name, .options = &options, .cb = cb, .data = data};
+    rc = node_call(septum->node, do_begin, behind);
+    if (rc) {
+        myco_free(behind);
+        return myco_err(err, rc, "write-behind %s: %s", name, myco_strerror(rc));
+    }
+    *behind_out = behind;
+    return 0;
+}
+
+static int do_close(struct myco *node, void *arg)
+{
+    struct myco_behind *behind = arg;
+    (void)node;
+    core_behind_free(behind->behind);
+    return 0;
+}
+
+void myco_behind_close(struct myco_behind *behind, void (*done)(void *data), void *data)
+{
+    if (!behind) return;
+    node_end(behind->handle.node, do_close, behind);
+    node_handle_free(&behind->handle);
+    if (done) done(data);
+}
+
+/* ── answering ── */
+
+struct written_post {
+    struct node_post post;
+    struct myco_batch *batch;
+    int status;
+    char message[160];
+};
+
+/* Of a node that is closed the batch is gone. */
+static void run_written(struct myco *node, struct node_post *post, bool closed)
+{
+    struct written_post *written = MYCO_CONTAINER(post, struct written_post, post);
+    (void)node;
+    if (!closed) core_batch_answer(written->batch, written->status, written->message);
+    myco_free(written);
+}
+
+/* Posted, also when called on the loop: a batch is not answered before its callback returned. */
+void myco_written(struct myco_batch *batch, int status, const char *message)
+{
+    struct written_post *written = myco_alloc(sizeof *written);
+    written->post = (struct node_post){.run = run_written, .late = true};
+    written->batch = batch;
+    written->status = status;
+    myco_text_copy(
+        written->message, sizeof written->message, message ? message : myco_strerror(status));
+    if (node_post(batch->owner, &written->post)) myco_free(written);
+}

@@ -1,0 +1,84 @@
+#include "node/known_members.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/mem.h"
+#include "base/parse_units.h"
+#include "core/internal.h"
+#include "node/node.h"
+
+#define FILE_NAME "members"
+
+#define LINE_SIZE (MYCO_ADDR_TEXT_MAX + 16 + MYCO_NAME_SIZE_MAX + 3)
+
+/* An address alone will do: nodes have also written such lines. */
+static bool read_line(const char *line, struct myco_known *known)
+{
+    char addr[64] = "", name[64] = "";
+    *known = (struct myco_known){0};
+    if (sscanf(line, "%63s %" SCNx64 " %63s", addr, &known->id, name) < 1) return false;
+    myco_text_copy(known->name, sizeof known->name, name);
+    return myco_addr_parse(&known->addr, addr, NULL) == 0 && known->addr.port != 0;
+}
+
+unsigned node_known_read(const struct myco *node, struct myco_known known[MYCO_KNOWN_MAX])
+{
+    const struct myco_disk_ops *ops = node->disk->ops;
+    char text[MYCO_KNOWN_MAX * LINE_SIZE + 1];
+    struct myco_file *file;
+    size_t size = 0;
+    unsigned count = 0;
+    if (ops->open(node->disk, FILE_NAME, 0, &file, NULL)) return 0;
+    if (ops->read(file, 0, text, sizeof text - 1, &size)) size = 0;
+    ops->close(file);
+    text[size] = 0;
+    char *rest = text;
+    for (char *line; count < MYCO_KNOWN_MAX && (line = strsep(&rest, "\n"));)
+        count += read_line(line, &known[count]);
+    return count;
+}
+
+/* Also who is suspected: that changes from one second to the next while a node is slow. */
+static bool is_live(const struct myco_core *core, const struct myco_member_record *record)
+{
+    const struct myco_member *member = myco_swim_get(core->swim, record->id);
+    return record->id != core->identity.id && !record->left && member &&
+           (member->state == MYCO_MEMBER_ALIVE || member->state == MYCO_MEMBER_SUSPECT);
+}
+
+/* The disk calls back before it closes, so the node is still there. */
+static void saved(int status, void *data)
+{
+    struct myco *node = data;
+    node->known_saving = false;
+    if (status) node->known_hash = 0; /* The next call tries again. */
+}
+
+void node_known_save(struct myco *node)
+{
+    const struct myco_core *core = node->core;
+    struct myco_buf text = {0};
+    char addr[MYCO_ADDR_TEXT_MAX];
+    unsigned count = 0;
+    if (!core->swim) return; /* it could not be started */
+    for (int votes = 1; votes >= 0; votes--) {
+        MYCO_MAP_EACH (struct myco_member_record, record, &core->state->members) {
+            if (count == MYCO_KNOWN_MAX) break;
+            bool voter = myco_rlog_role(core->log, record->id) == MYCO_ROLE_VOTER;
+            if (voter != votes || !is_live(core, record)) continue;
+            myco_buf_printf(&text, "%s %016" PRIx64 " %s\n", myco_addr_text(&record->addr, addr),
+                record->id, record->name);
+            count++;
+        }
+    }
+    uint64_t hash = myco_hash(text.data, text.size);
+    if (count && !text.failed && hash != node->known_hash && !node->known_saving) {
+        node->known_hash = hash;
+        node->known_saving = true;
+        node->disk->ops->put(node->disk, FILE_NAME, myco_buf_as_slice(&text), 0, saved, node);
+    }
+    myco_buf_free(&text);
+}

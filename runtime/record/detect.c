@@ -1,0 +1,473 @@
+/* The order of finding out: the first bytes tell encoding and format; a table's rows are then read by the
+ * parser itself, and studied until nothing is open. */
+#include "record/detect.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "record/detect_columns.h"
+#include "record/detect_format.h"
+#include "record/detect_table.h"
+#include "record/json_string.h"
+#include "record/parser.h"
+
+#define HEAD_SIZE     (64u * 1024)
+#define HEAD_SIZE_MAX (8u * 1024 * 1024) /* of a table whose first row is long */
+
+enum stage { HEAD, ROWS, DONE };
+
+struct rec_sniff {
+    struct rec_sniff_input input;
+    enum stage stage;
+    int code; /* of what went wrong; err says it */
+    struct myco_err err;
+    struct myco_buf head;
+    int encoding;
+    uint64_t rows;
+    struct rec_keys keys;
+    struct rec_batch batch;
+    struct rec_table table;
+    struct rec_parser *parser; /* of the table */
+    struct rec_study study;
+    const char *format;
+    uint64_t begin, lines;
+    struct rec_option *options; /* that were found; their keys and values are owned */
+    size_t option_count;
+    struct rec_found found;
+    bool is_told;
+};
+
+/* ── Options ── */
+
+static const char *given(const struct rec_sniff *sniff, const char *name, char text[64])
+{
+    size_t cursor = 0;
+    const struct rec_option *option = rec_options_next(sniff->input.given, name, &cursor);
+    if (!option) return NULL;
+    snprintf(text, 64, "%.*s", (int)option->value.size, (const char *)option->value.data);
+    return text;
+}
+
+static int choose(const struct rec_sniff *sniff, const char *name, const char *const *choices,
+    int *choice, struct myco_err *err)
+{
+    char text[64], all[96] = "";
+    const char *value = given(sniff, name, text);
+    *choice = -1;
+    if (!value) return 0;
+    for (int i = 0; choices[i]; i++) {
+        if (strcmp(choices[i], value) == 0) *choice = i;
+        size_t size = strlen(all);
+        snprintf(all + size, sizeof all - size, "%s%s", i ? ", " : "", choices[i]);
+    }
+    if (*choice >= 0) return 0;
+    return myco_err(
+        err, MYCO_EINVAL, "%s = \"%s\" is not valid; valid values: %s", name, value, all);
+}
+
+static enum rec_reading dates_of(const char *name)
+{
+    return !name ? REC_AS_WRITTEN : strcmp(name, "dmy") == 0 ? REC_DAY_FIRST : REC_MONTH_FIRST;
+}
+
+static enum rec_reading decimal_of(const char *name)
+{
+    return !name ? REC_AS_WRITTEN : *name == ',' ? REC_DECIMAL_COMMA : REC_DECIMAL_POINT;
+}
+
+static int read_style(struct rec_sniff *sniff, struct myco_err *err)
+{
+    char text[64];
+    struct rec_csv_style *style = &sniff->table.style;
+    const char *separator = given(sniff, "separator", text);
+    if (separator) style->separator = (uint8_t)*separator;
+    if (separator && (strlen(separator) != 1 || strchr("\r\n\"", *separator)))
+        return myco_err(err, MYCO_EINVAL, "separator must be one character, such as ;");
+    const char *quote = given(sniff, "quote", text);
+    style->quote = quote ? (uint8_t)*quote : '"';
+    const char *escape = given(sniff, "escape", text);
+    style->escape = escape ? (uint8_t)*escape : 0;
+    size_t cursor = 0;
+    const struct rec_option *column;
+    while ((column = rec_options_next(sniff->input.given, "columns", &cursor)))
+        myco_buf_slice(&sniff->table.names, column->value);
+    return 0;
+}
+
+static int read_given(struct rec_sniff *sniff, struct myco_err *err)
+{
+    static const char *const headers[] = {"true", "false", NULL};
+    static const char *const orders[] = {"dmy", "mdy", "text", NULL};
+    static const char *const signs[] = {".", ",", NULL};
+    char text[64];
+    int choice, result;
+    const char *encoding = given(sniff, "encoding", text);
+    sniff->encoding = encoding ? rec_encoding_find(encoding) : -1;
+    if (encoding && sniff->encoding < 0)
+        return myco_err(err, MYCO_EINVAL, "unknown encoding '%s'; supported encodings: %s",
+            encoding, rec_encoding_names());
+    if ((result = choose(sniff, "header", headers, &choice, err))) return result;
+    sniff->table.header = choice < 0    ? REC_HEADER_FIND
+                          : choice == 0 ? REC_HEADER_IS_THERE
+                                        : REC_HEADER_NONE;
+    if ((result = choose(sniff, "dates", orders, &choice, err))) return result;
+    sniff->study.keeps_dates = choice == 2;
+    sniff->study.dates = choice < 0 || choice == 2 ? REC_AS_WRITTEN : dates_of(orders[choice]);
+    if ((result = choose(sniff, "decimal", signs, &choice, err))) return result;
+    sniff->study.decimal = choice < 0 ? REC_AS_WRITTEN : decimal_of(signs[choice]);
+    sniff->study.dates_before = dates_of(sniff->input.dates);
+    sniff->study.decimal_before = decimal_of(sniff->input.decimal);
+    return read_style(sniff, err);
+}
+
+int rec_sniff_new(
+    struct rec_sniff **made, const struct rec_sniff_input *input, struct myco_err *err)
+{
+    struct rec_sniff *sniff = myco_alloc(sizeof *sniff);
+    sniff->input = *input;
+    int result = rec_keys_init(&sniff->keys);
+    rec_batch_init(&sniff->batch, &sniff->keys, 0);
+    result =
+        result ? myco_err(err, result, "out of memory for field names") : read_given(sniff, err);
+    if (result < 0)
+        rec_sniff_free(sniff);
+    else
+        *made = sniff;
+    return result;
+}
+
+void rec_sniff_free(struct rec_sniff *sniff)
+{
+    for (size_t i = 0; i < sniff->option_count; i++) {
+        myco_free((void *)sniff->options[i].key.data);
+        myco_free((void *)sniff->options[i].value.data);
+    }
+    myco_free(sniff->options);
+    if (sniff->parser) sniff->parser->free(sniff->parser);
+    rec_study_free(&sniff->study);
+    myco_buf_free(&sniff->table.names);
+    myco_buf_free(&sniff->head);
+    rec_batch_free(&sniff->batch);
+    rec_keys_free(&sniff->keys);
+    myco_free(sniff);
+}
+
+/* ── What is found, as options ── */
+
+static void add_option(
+    struct rec_sniff *sniff, const char *name, const char *key, struct myco_slice value)
+{
+    sniff->options =
+        myco_realloc(sniff->options, (sniff->option_count + 1) * sizeof *sniff->options);
+    sniff->options[sniff->option_count++] = (struct rec_option){.name = name,
+        .key = {myco_memdup(key, strlen(key) + 1), strlen(key)},
+        .value = {myco_memdup(value.data, value.size), value.size}};
+}
+
+static void add_text(struct rec_sniff *sniff, const char *name, const char *key, const char *value)
+{
+    add_option(sniff, name, key, (struct myco_slice){value, strlen(value)});
+}
+
+static void add_style(struct rec_sniff *sniff)
+{
+    const struct rec_csv_style *style = &sniff->table.style;
+    add_option(sniff, "separator", "", (struct myco_slice){&style->separator, 1});
+    if (style->quote != '"')
+        add_option(sniff, "quote", "", (struct myco_slice){&style->quote, style->quote != 0});
+    if (style->escape) add_option(sniff, "escape", "", (struct myco_slice){&style->escape, 1});
+    if (style->trims) add_text(sniff, "trim", "", "true");
+    if (style->quotes_all) add_text(sniff, "quotes_all", "", "true");
+    struct myco_reader reader = myco_reader(sniff->table.names.data, sniff->table.names.size);
+    while (myco_read_left(&reader)) add_option(sniff, "columns", "", myco_read_slice(&reader));
+}
+
+/* ── The head ── */
+
+/* Old Macs end lines with CR alone. A text in quotes may have others. */
+static bool has_cr_ends(struct myco_slice text)
+{
+    const uint8_t *at = text.data, *end = at + text.size;
+    bool within = false, found = false;
+    for (; at < end; at++) {
+        within ^= *at == '"';
+        if (within) continue;
+        if (*at == '\n') return false;
+        if (*at != '\r') continue;
+        if (at + 1 == end) break; /* perhaps LF follows */
+        if (at[1] == '\n') return false;
+        found = true;
+    }
+    return found;
+}
+
+static bool fill(struct rec_sniff *sniff, const uint8_t *bytes, size_t size)
+{
+    uint8_t *room = rec_batch_room(&sniff->batch, (uint32_t)size);
+    if (!room) return false;
+    if (size) memcpy(room, bytes, size);
+    rec_batch_filled(&sniff->batch, (uint32_t)size);
+    return true;
+}
+
+static int decode_head(struct rec_sniff *sniff, bool is_end)
+{
+    const struct myco_buf *head = &sniff->head;
+    unsigned mark = 0;
+    int guess = rec_encoding_guess(head->data, head->size, is_end, &mark);
+    if (sniff->encoding < 0 || mark) {
+        if (guess < 0)
+            return myco_err(&sniff->err, MYCO_EINVAL,
+                "the encoding is neither UTF-8 nor Windows-1252; set `encoding` to one of %s",
+                rec_encoding_names());
+        bool is_ascii = !mark && rec_ascii_size(head->data, head->size) == head->size;
+        sniff->encoding = is_ascii ? REC_ASCII : guess;
+    }
+    for (int pass = 0; pass < 2; pass++) {
+        sniff->batch.encoding = (uint8_t)sniff->encoding;
+        rec_batch_seek(&sniff->batch, mark, 0);
+        if (!fill(sniff, head->data + mark, head->size - mark))
+            return myco_err(&sniff->err, MYCO_ENOMEM, "out of memory while reading the first rows");
+        if (!has_cr_ends((struct myco_slice){sniff->batch.data, sniff->batch.input})) break;
+        if (sniff->encoding == REC_ASCII) sniff->encoding = REC_UTF8;
+        sniff->encoding |= REC_CR_ENDS;
+    }
+    return 0;
+}
+
+/* "csv", or that of another parser. */
+static const char *find_format(struct rec_sniff *sniff, struct myco_slice text, bool is_end)
+{
+    char asked[64];
+    const char *format = given(sniff, "format", asked), *kind = NULL, *found;
+    if (!format && rec_options_count(sniff->input.given, "pattern")) return "pattern";
+    if (format && strcmp(format, "tsv") != 0) {
+        const struct rec_format *known = rec_format_find(format);
+        return known ? known->name : NULL;
+    }
+    if (!format && sniff->input.name) kind = rec_kind_of_name(sniff->input.name);
+    if (format || (kind && strcmp(kind, "tsv") == 0)) {
+        if (!sniff->table.style.separator && (format || memchr(text.data, '\t', text.size)))
+            sniff->table.style.separator = '\t';
+        return "csv";
+    }
+    if (kind && (strcmp(kind, "csv") == 0 || strcmp(kind, "jsonl") == 0)) return kind;
+    if ((found = rec_kind_of_json(text))) return found;
+    if (kind && strcmp(kind, "json") == 0) return kind;
+    if ((found = rec_kind_of_log(text, is_end))) return found;
+    return kind ? "lines" : NULL;
+}
+
+/* 1: a table; 0: no whole row yet. */
+static int find_table(struct rec_sniff *sniff, struct myco_slice text, bool is_end)
+{
+    int result = rec_table_find(&sniff->table, text, is_end, &sniff->err);
+    if (result <= 0) return result;
+    sniff->begin = rec_batch_origin(&sniff->batch, sniff->table.begin);
+    sniff->lines = rec_line_number(&sniff->batch, sniff->table.begin) - 1;
+    return 1;
+}
+
+static int begin_rows(struct rec_sniff *sniff)
+{
+    add_style(sniff);
+    int result = rec_format_csv.make(
+        &sniff->parser, &sniff->keys, sniff->options, sniff->option_count, &sniff->err);
+    if (result < 0) return result;
+    sniff->study.separator = sniff->table.style.separator;
+    if (rec_study_init(&sniff->study, sniff->table.width) < 0)
+        return myco_err(&sniff->err, MYCO_ENOMEM, "out of memory while analysing the columns");
+    sniff->batch.used = sniff->table.begin;
+    rec_batch_turn(&sniff->batch);
+    sniff->stage = ROWS;
+    return 1;
+}
+
+/* 1: goes on with rows; 0: all is known, or there is nothing; 2: wants more. */
+static int look_at_head(struct rec_sniff *sniff, bool is_end)
+{
+    if (!sniff->head.size) return 0;
+    int result = decode_head(sniff, is_end);
+    if (result < 0) return result;
+    struct myco_slice text = {sniff->batch.data, sniff->batch.input};
+    char asked[64];
+    const char *format = find_format(sniff, text, is_end);
+    if (!format && given(sniff, "format", asked))
+        return myco_err(&sniff->err, MYCO_EINVAL, "unknown format '%s'", asked);
+    sniff->begin = sniff->batch.begin;
+    bool is_table = format && strcmp(format, "csv") == 0;
+    if (is_table || !format) {
+        result = find_table(sniff, text, is_end);
+        if (result < 0) return result;
+        if (result == 0 && is_table) return is_end ? 0 : 2;
+        is_table |= result && sniff->table.is_sure;
+    }
+    sniff->format = is_table ? "csv" : format ? format : "lines";
+    bool is_json = strncmp(sniff->format, "json", 4) == 0;
+    if (is_json && sniff->encoding == REC_ASCII) sniff->encoding = REC_UTF8; /* it must be */
+    if (is_table) return begin_rows(sniff);
+    sniff->begin = sniff->batch.begin;
+    sniff->lines = 0;
+    return 0;
+}
+
+/* ── Rows ── */
+
+static int read_rows(struct rec_sniff *sniff, bool is_end)
+{
+    int result = sniff->parser->parse(sniff->parser, &sniff->batch, is_end, &sniff->err);
+    if (result < 0) return result;
+    if (sniff->batch.failed) return myco_err(&sniff->err, MYCO_ENOMEM, "a row is too long");
+    sniff->rows += sniff->batch.row_count;
+    rec_study_rows(&sniff->study, &sniff->batch);
+    rec_batch_turn(&sniff->batch);
+    return 0;
+}
+
+static int feed(struct rec_sniff *sniff, struct myco_slice bytes, bool is_end)
+{
+    if (sniff->stage == HEAD) {
+        myco_buf_bytes(&sniff->head, bytes.data, bytes.size);
+        if (sniff->head.failed)
+            return myco_err(&sniff->err, MYCO_ENOMEM, "out of memory while detecting the format");
+        if (!is_end && sniff->head.size < HEAD_SIZE) return 1;
+        int result = look_at_head(sniff, is_end);
+        if (result == 2 && sniff->head.size < HEAD_SIZE_MAX) return 1;
+        if (result == 2)
+            return myco_err(&sniff->err, MYCO_EINVAL, "the first row exceeds the limit of 8 MiB");
+        if (result <= 0) return result;
+        myco_buf_free(&sniff->head);
+    } else {
+        if (!fill(sniff, bytes.data, bytes.size))
+            return myco_err(&sniff->err, MYCO_ENOMEM, "a row is too long");
+    }
+    int result = read_rows(sniff, is_end);
+    if (result < 0 || is_end || sniff->input.once) return result;
+    return !sniff->rows || rec_study_is_open(&sniff->study);
+}
+
+bool rec_sniff_feed(struct rec_sniff *sniff, struct myco_slice bytes, bool is_end)
+{
+    if (sniff->stage == DONE) return false;
+    int result = feed(sniff, bytes, is_end);
+    if (result > 0) return true;
+    sniff->code = result;
+    sniff->stage = DONE;
+    return false;
+}
+
+/* ── The end ── */
+
+static void say(struct rec_found *found, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+static void say(struct rec_found *found, const char *format, ...)
+{
+    size_t size = strlen(found->says);
+    va_list args;
+    va_start(args, format);
+    vsnprintf(found->says + size, sizeof found->says - size, format, args);
+    va_end(args);
+}
+
+static void say_encoding(struct rec_found *found, int encoding)
+{
+    char name[REC_NAME_OF_ENCODING_MAX];
+    rec_encoding_name(encoding & ~REC_CR_ENDS, name);
+    bool is_page = (encoding & ~REC_CR_ENDS) >= REC_WINDOWS_1252;
+    for (char *at = name; *at && !is_page; at++)
+        if (*at >= 'a' && *at <= 'z') *at = (char)(*at - 32);
+    say(found, "%s", name);
+    if (encoding & REC_CR_ENDS) say(found, ", lines end with CR");
+}
+
+static void say_table(struct rec_found *found, const struct rec_table *table)
+{
+    if (table->style.separator == '\t')
+        say(found, ", separator tab");
+    else
+        say(found, ", separator %c", table->style.separator);
+    if (table->header_line)
+        say(found, ", header in row %u", table->header_line);
+    else
+        say(found, ", no header");
+}
+
+static void say_readings(struct rec_found *found, const bool there[REC_READINGS])
+{
+    static const char *const words[REC_READINGS] = {[REC_DAY_FIRST] = "dates day first",
+        [REC_MONTH_FIRST] = "dates month first",
+        [REC_DECIMAL_COMMA] = "decimal comma",
+        [REC_DECIMAL_POINT] = "comma as thousands separator"};
+    for (int i = REC_DAY_FIRST; i < REC_READINGS; i++)
+        if (there[i]) say(found, ", %s", words[i]);
+    found->dates = there[REC_DAY_FIRST] == there[REC_MONTH_FIRST] ? NULL
+                   : there[REC_DAY_FIRST]                         ? "dmy"
+                                                                  : "mdy";
+    found->decimal = there[REC_DECIMAL_COMMA] == there[REC_DECIMAL_POINT] ? NULL
+                     : there[REC_DECIMAL_COMMA]                           ? ","
+                                                                          : ".";
+}
+
+static int add_readings(struct rec_sniff *sniff, struct rec_found *found, struct myco_err *err)
+{
+    bool there[REC_READINGS] = {false};
+    enum rec_reading *readings = myco_alloc((sniff->study.width + 1) * sizeof *readings);
+    int result = rec_study_decide(&sniff->study, readings, &sniff->table.names, err);
+    for (uint32_t i = 0; i < sniff->study.width && result == 0; i++) {
+        char column[16];
+        if (readings[i] == REC_AS_WRITTEN) continue;
+        there[readings[i]] = true;
+        snprintf(column, sizeof column, "%u", i + 1);
+        add_text(sniff, "read", column, rec_reading_name(readings[i]));
+    }
+    if (result == 0) say_readings(found, there);
+    if (result == 0 && rec_study_keeps_commas(&sniff->study, readings))
+        say(found,
+            ", numbers with commas kept as strings (set decimal = \".\" or \",\" to parse them)");
+    myco_free(readings);
+    return result;
+}
+
+/* Options that are for a parser go on to it. */
+static void pass_options(struct rec_sniff *sniff)
+{
+    for (size_t i = 0; i < sniff->input.given.count; i++) {
+        const struct rec_option *option = &sniff->input.given.at[i];
+        char key[64];
+        if (strcmp(option->name, "format") == 0 || strcmp(option->name, "encoding") == 0) continue;
+        snprintf(key, sizeof key, "%.*s", (int)option->key.size, (const char *)option->key.data);
+        add_option(sniff, option->name, key, option->value);
+    }
+}
+
+static int tell(struct rec_sniff *sniff, struct myco_err *err)
+{
+    struct rec_found *found = &sniff->found;
+    if (sniff->code < 0 || !sniff->format) return sniff->code;
+    if (sniff->parser && !sniff->rows) return 0; /* a header alone says nothing of its columns */
+    if (sniff->parser) sniff->encoding = sniff->batch.encoding; /* a later row may have shown it */
+    found->format = sniff->format;
+    found->begin = sniff->begin;
+    found->lines = sniff->lines;
+    rec_encoding_name(sniff->encoding, found->encoding);
+    say_encoding(found, sniff->encoding);
+    int result = 0;
+    if (sniff->parser) {
+        say_table(found, &sniff->table);
+        result = add_readings(sniff, found, err);
+    } else {
+        say(found, ", %s", sniff->format);
+        pass_options(sniff);
+    }
+    found->options = (struct rec_options){sniff->options, sniff->option_count};
+    return result;
+}
+
+int rec_sniff_found(struct rec_sniff *sniff, struct rec_found *found, struct myco_err *err)
+{
+    if (!sniff->is_told) sniff->code = tell(sniff, &sniff->err);
+    sniff->is_told = true;
+    *found = sniff->found;
+    return sniff->code < 0 ? myco_err(err, sniff->code, "%s", sniff->err.message) : 0;
+}

@@ -1,0 +1,279 @@
+/* What hints say together about a column, and columns about each other: one file has one writer. */
+#include "record/detect_columns.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/mem.h"
+
+int rec_study_init(struct rec_study *study, uint32_t width)
+{
+    size_t size = (width + 1) * sizeof *study->columns;
+    study->columns = myco_try_alloc(size);
+    if (!study->columns) return MYCO_ENOMEM;
+    memset(study->columns, 0, size);
+    study->width = width;
+    return 0;
+}
+
+void rec_study_free(struct rec_study *study)
+{
+    myco_free(study->columns);
+    study->columns = NULL;
+}
+
+/* ── Rows ── */
+
+static void keep_example(
+    struct rec_example *example, const struct rec_batch *batch, const struct rec_cell *cell)
+{
+    size_t size = cell->size < sizeof example->text ? cell->size : sizeof example->text - 1;
+    memcpy(example->text, batch->data + cell->at, size);
+    example->text[size] = '\0';
+    example->line = rec_line_number(batch, cell->at);
+}
+
+void rec_study_rows(struct rec_study *study, const struct rec_batch *batch)
+{
+    for (uint32_t i = 0; i < batch->row_count; i++) {
+        const struct rec_row *row = &batch->rows[i];
+        for (uint32_t k = 0; k < row->count && k < study->width; k++) {
+            const struct rec_cell *cell = &batch->cells[row->first + k];
+            if (cell->type != REC_STRING) continue;
+            enum rec_hint hint = rec_hint_of(batch->data + cell->at, cell->size);
+            struct rec_column_study *column = &study->columns[k];
+            if (!column->counts[hint]++) keep_example(&column->first[hint], batch, cell);
+        }
+    }
+}
+
+/* ── One column ── */
+
+static uint64_t count(const struct rec_column_study *column, enum rec_hint from, enum rec_hint to)
+{
+    uint64_t sum = 0;
+    for (int hint = from; hint <= (int)to; hint++) sum += column->counts[hint];
+    return sum;
+}
+
+static uint64_t count_dates(const struct rec_column_study *column)
+{
+    return count(column, REC_HINT_DAY_FIRST, REC_HINT_DATE_POINTS);
+}
+
+static uint64_t count_numbers(const struct rec_column_study *column)
+{
+    return count(column, REC_HINT_INTEGER, REC_HINT_EITHER_POINT);
+}
+
+/* A remark here and there does not make a column of dates one of text. */
+static bool is_mostly(const struct rec_column_study *column, uint64_t these)
+{
+    return these && (count(column, REC_HINT_OTHER, REC_HINT_EITHER_POINT) - these) * 8 <= these;
+}
+
+static bool has(const struct rec_column_study *column, enum rec_hint hint)
+{
+    return column->counts[hint] > 0;
+}
+
+/* REC_AS_WRITTEN: its rows do not say it, or contradict each other. */
+static enum rec_reading order_of(const struct rec_column_study *column)
+{
+    bool day = has(column, REC_HINT_DAY_FIRST), month = has(column, REC_HINT_MONTH_FIRST);
+    if (day != month) return day ? REC_DAY_FIRST : REC_MONTH_FIRST;
+    bool only_points = has(column, REC_HINT_DATE_POINTS) && !has(column, REC_HINT_DATE);
+    return !day && only_points ? REC_DAY_FIRST : REC_AS_WRITTEN;
+}
+
+static enum rec_reading decimal_of(const struct rec_column_study *column)
+{
+    bool comma = has(column, REC_HINT_COMMA) || has(column, REC_HINT_GROUPS_COMMA);
+    bool point = has(column, REC_HINT_POINT) || has(column, REC_HINT_GROUPS_POINT);
+    if (comma != point) return comma ? REC_DECIMAL_COMMA : REC_DECIMAL_POINT;
+    if (comma || !has(column, REC_HINT_LONG)) return REC_AS_WRITTEN;
+    /* 5678 beside 1.234: nobody leaves the sign out in some thousands only. */
+    if (has(column, REC_HINT_EITHER_COMMA) == has(column, REC_HINT_EITHER_POINT))
+        return REC_AS_WRITTEN;
+    return has(column, REC_HINT_EITHER_COMMA) ? REC_DECIMAL_COMMA : REC_DECIMAL_POINT;
+}
+
+/* ── All together ── */
+
+/* What the columns that say it agree on. */
+static enum rec_reading agreed(const struct rec_study *study, bool for_dates)
+{
+    enum rec_reading all = REC_AS_WRITTEN;
+    for (uint32_t i = 0; i < study->width; i++) {
+        const struct rec_column_study *column = &study->columns[i];
+        if (!is_mostly(column, for_dates ? count_dates(column) : count_numbers(column))) continue;
+        enum rec_reading one = for_dates ? order_of(column) : decimal_of(column);
+        if (one == REC_AS_WRITTEN) continue;
+        if (all != REC_AS_WRITTEN && all != one) return REC_AS_WRITTEN;
+        all = one;
+    }
+    return all;
+}
+
+/* A decimal of three digits ends in 0 one time out of ten, and beside whole numbers nobody writes that 0.
+ * So a hundred of them are thousands. */
+static enum rec_reading by_their_number(const struct rec_study *study)
+{
+    uint64_t commas = 0, points = 0;
+    for (uint32_t i = 0; i < study->width; i++) {
+        const struct rec_column_study *column = &study->columns[i];
+        if (!has(column, REC_HINT_INTEGER) || !is_mostly(column, count_numbers(column))) continue;
+        commas += column->counts[REC_HINT_EITHER_COMMA];
+        points += column->counts[REC_HINT_EITHER_POINT];
+    }
+    if (commas >= 100 && !points) return REC_DECIMAL_POINT;
+    return points >= 100 && !commas ? REC_DECIMAL_COMMA : REC_AS_WRITTEN;
+}
+
+/* Programs write timestamps like 2026-12-24T18:30:00, and a decimal point. */
+static enum rec_reading by_a_program(const struct rec_study *study)
+{
+    for (uint32_t i = 0; i < study->width; i++)
+        if (has(&study->columns[i], REC_HINT_ISO)) return REC_DECIMAL_POINT;
+    return REC_AS_WRITTEN;
+}
+
+enum verdict { CLEAR, OPEN, CONTRADICTORY };
+
+static enum verdict read_dates(
+    const struct rec_study *study, const struct rec_column_study *column, enum rec_reading *reading)
+{
+    if (study->keeps_dates) return CLEAR;
+    if ((*reading = study->dates)) return CLEAR;
+    if ((*reading = order_of(column))) return CLEAR;
+    if (has(column, REC_HINT_DAY_FIRST)) return CONTRADICTORY;
+    if ((*reading = agreed(study, true)) || (*reading = study->dates_before)) return CLEAR;
+    return OPEN;
+}
+
+/* Between commas a comma may be that of a pair, "12,5", unless a number like 1.234,5 is there. */
+static bool may_be_pairs(const struct rec_study *study)
+{
+    for (uint32_t i = 0; i < study->width; i++)
+        if (has(&study->columns[i], REC_HINT_GROUPS_COMMA)) return false;
+    return study->separator == ',' && !study->decimal;
+}
+
+static enum rec_reading decimal_elsewhere(const struct rec_study *study)
+{
+    enum rec_reading decimal = agreed(study, false);
+    if (!decimal) decimal = by_their_number(study);
+    if (!decimal) decimal = by_a_program(study);
+    return decimal ? decimal : study->decimal_before;
+}
+
+/* Text with a comma is a number to nobody, so it may stay when in doubt; 1.234 would silently become one. */
+static enum verdict read_numbers(
+    const struct rec_study *study, const struct rec_column_study *column, enum rec_reading *reading)
+{
+    bool mostly = is_mostly(column, count_numbers(column)), pairs = may_be_pairs(study);
+    bool either_point = has(column, REC_HINT_EITHER_POINT);
+    bool either_comma = has(column, REC_HINT_EITHER_COMMA);
+    bool has_comma = has(column, REC_HINT_COMMA) || has(column, REC_HINT_GROUPS_COMMA);
+    enum rec_reading decimal = study->decimal ? study->decimal : decimal_of(column);
+    if (!decimal && !has_comma && (either_point || either_comma)) {
+        decimal = decimal_elsewhere(study);
+        if (decimal == REC_DECIMAL_COMMA && pairs) decimal = REC_AS_WRITTEN;
+        if (!decimal && (either_point || (mostly && study->separator != ','))) return OPEN;
+    }
+    if (!mostly) return CLEAR;
+    if (decimal == REC_DECIMAL_POINT && (either_comma || has(column, REC_HINT_GROUPS_POINT)))
+        *reading = decimal;
+    if (decimal == REC_DECIMAL_COMMA && !pairs && (has_comma || either_comma || either_point))
+        *reading = decimal;
+    return CLEAR;
+}
+
+static enum verdict read_column(
+    const struct rec_study *study, const struct rec_column_study *column, enum rec_reading *reading)
+{
+    *reading = REC_AS_WRITTEN;
+    uint64_t numbers = count_numbers(column);
+    if (is_mostly(column, count_dates(column))) return read_dates(study, column, reading);
+    if (numbers && numbers >= column->counts[REC_HINT_OTHER])
+        return read_numbers(study, column, reading);
+    return CLEAR;
+}
+
+bool rec_study_is_open(const struct rec_study *study)
+{
+    enum rec_reading reading;
+    for (uint32_t i = 0; i < study->width; i++)
+        if (read_column(study, &study->columns[i], &reading) == OPEN) return true;
+    return false;
+}
+
+/* ── Words ── */
+
+static int ask_order(const struct rec_example *date, const char *column, struct myco_err *err)
+{
+    static const char *const months[] = {"January", "February", "March", "April", "May", "June",
+        "July", "August", "September", "October", "November", "December"};
+    unsigned first = 1, second = 1;
+    sscanf(date->text, "%u%*c%u", &first, &second);
+    return myco_err(err, MYCO_EINVAL,
+        "column %s, row %llu: %s could be %u %s or %u %s; set dates = \"dmy\" (day first) or "
+        "\"mdy\"",
+        column, (unsigned long long)date->line, date->text, first, months[(second - 1) % 12],
+        second, months[(first - 1) % 12]);
+}
+
+static int ask_decimal(const struct rec_example *number, const char *column, struct myco_err *err)
+{
+    return myco_err(err, MYCO_EINVAL,
+        "column %s, row %llu: %s could have a decimal or a thousands separator; set decimal = "
+        "\".\" or decimal = \",\"",
+        column, (unsigned long long)number->line, number->text);
+}
+
+static int contradict(
+    const struct rec_column_study *study, const char *column, struct myco_err *err)
+{
+    const struct rec_example *day = &study->first[REC_HINT_DAY_FIRST];
+    const struct rec_example *month = &study->first[REC_HINT_MONTH_FIRST];
+    return myco_err(err, MYCO_EINVAL,
+        "column %s: row %llu (%s) has the day first, but row %llu (%s) has the month first; set "
+        "dates = \"dmy\" or \"mdy\", or \"text\" to keep them as strings",
+        column, (unsigned long long)day->line, day->text, (unsigned long long)month->line,
+        month->text);
+}
+
+static int explain(const struct rec_column_study *study, enum verdict verdict,
+    struct myco_slice name, struct myco_err *err)
+{
+    char column[48];
+    snprintf(column, sizeof column, "%.*s", (int)name.size, (const char *)name.data);
+    if (verdict == CONTRADICTORY) return contradict(study, column, err);
+    if (has(study, REC_HINT_DATE)) return ask_order(&study->first[REC_HINT_DATE], column, err);
+    bool point = has(study, REC_HINT_EITHER_POINT);
+    return ask_decimal(
+        &study->first[point ? REC_HINT_EITHER_POINT : REC_HINT_EITHER_COMMA], column, err);
+}
+
+int rec_study_decide(const struct rec_study *study, enum rec_reading *readings,
+    const struct myco_buf *names, struct myco_err *err)
+{
+    struct myco_reader reader = myco_reader(names->data, names->size);
+    for (uint32_t i = 0; i < study->width; i++) {
+        const struct rec_column_study *column = &study->columns[i];
+        struct myco_slice name = myco_read_slice(&reader);
+        enum verdict verdict = read_column(study, column, &readings[i]);
+        if (verdict != CLEAR) return explain(column, verdict, name, err);
+    }
+    return 0;
+}
+
+bool rec_study_keeps_commas(const struct rec_study *study, const enum rec_reading *readings)
+{
+    for (uint32_t i = 0; i < study->width; i++) {
+        const struct rec_column_study *column = &study->columns[i];
+        bool has_commas = has(column, REC_HINT_COMMA) || has(column, REC_HINT_EITHER_COMMA);
+        if (!readings[i] && has_commas && is_mostly(column, count_numbers(column))) return true;
+    }
+    return false;
+}

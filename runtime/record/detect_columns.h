@@ -1,0 +1,41 @@
+/* The columns of a table as its rows go by: is this one of dates, of numbers with a comma? One row may
+ * settle it for all, wherever it stands. */
+#ifndef MYCO_RECORD_STUDY_H
+#define MYCO_RECORD_STUDY_H
+
+#include "base/err.h"
+#include "record/locale_values.h"
+
+struct rec_example {
+    uint64_t line;
+    char text[32];
+};
+
+struct rec_column_study {
+    uint64_t counts[REC_HINTS];
+    struct rec_example first[REC_HINTS];
+};
+
+struct rec_study {
+    struct rec_column_study *columns;
+    uint32_t width;
+    uint8_t separator;
+    /* As somebody said it, or REC_AS_WRITTEN: it is to be found out. */
+    enum rec_reading dates, decimal;
+    bool keeps_dates;                              /* dates stay as they are written */
+    enum rec_reading dates_before, decimal_before; /* for what the rows leave open */
+};
+
+int rec_study_init(struct rec_study *study, uint32_t width); /* ENOMEM */
+void rec_study_free(struct rec_study *study);
+void rec_study_rows(struct rec_study *study, const struct rec_batch *batch);
+/* Whether another row could settle something. */
+bool rec_study_is_open(const struct rec_study *study);
+/* The reading of each column. EINVAL: two are possible, or rows contradict each other; err names them,
+ * and the option to set. `names`: slices. */
+int rec_study_decide(const struct rec_study *study, enum rec_reading *readings,
+    const struct myco_buf *names, struct myco_err *err);
+/* Whether a column of numbers with commas stays text, since nothing says what the commas mean. */
+bool rec_study_keeps_commas(const struct rec_study *study, const enum rec_reading *readings);
+
+#endif

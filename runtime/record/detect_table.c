@@ -1,0 +1,400 @@
+/* A separator is what cuts the first rows into equal numbers of fields. A header is their first row that
+ * is more than a title, and holds names, not values:
+ *
+ *     Sales report,,           a title
+ *
+ *     name,2023,2024           the header: years are names, too
+ *     Ana,12.5,13.1            a row */
+#include "record/detect_table.h"
+
+#include <string.h>
+
+#include "record/datetime.h"
+#include "record/locale_values.h"
+
+enum { ROWS_MAX = 200 };
+
+struct look { /* at one row that is not blank */
+    uint32_t from, line;
+    uint32_t count;  /* fields */
+    uint32_t filled; /* of them */
+    uint32_t last;   /* the last that is filled, counted from 1 */
+    bool broken;
+    bool apart; /* an empty line follows */
+};
+
+struct looks {
+    struct look row[ROWS_MAX];
+    uint32_t count;
+    uint32_t end;                /* behind the last of them */
+    uint32_t width, even;        /* what most rows have, and how many these are */
+    uint32_t spaced, tight;      /* fields behind a separator with and without a space there */
+    uint32_t quoted, bare, gaps; /* fields in quotes, without, and empty without */
+};
+
+/* ── Looking ── */
+
+static void look_at_field(struct looks *looks, const uint8_t *text,
+    const struct rec_csv_field *field, uint32_t place, bool is_last)
+{
+    if (field->quoted)
+        looks->quoted++;
+    else if (field->size)
+        looks->bare++;
+    else
+        looks->gaps += !is_last;
+    if (!place || (!field->quoted && !field->size)) return;
+    bool has_space = text[field->at - 1 - field->quoted] == ' ';
+    looks->spaced += has_space;
+    looks->tight += !has_space && !field->quoted;
+}
+
+static struct look look_at_row(struct looks *looks, const struct rec_csv_row *row,
+    const uint8_t *text, uint32_t from, uint32_t line)
+{
+    struct look look = {.from = from, .line = line, .count = row->count};
+    for (uint32_t i = 0; i < row->count; i++) {
+        const struct rec_csv_field *field = &row->fields[i];
+        look_at_field(looks, text, field, i, i + 1 == row->count);
+        if (!field->size) continue;
+        look.filled++;
+        look.last = i + 1;
+    }
+    return look;
+}
+
+/* Also one of empty quotes: so some write it. */
+static bool is_empty(const struct rec_csv_row *row, const uint8_t *text)
+{
+    static const struct rec_csv_style style = {.quotes_all = true};
+    return rec_csv_is_blank(row, &style, text);
+}
+
+static void find_width(struct looks *looks)
+{
+    for (uint32_t i = 0; i < looks->count; i++) {
+        uint32_t even = 0, width = looks->row[i].count;
+        for (uint32_t k = 0; k < looks->count; k++)
+            even += !looks->row[k].broken && looks->row[k].count == width;
+        if (looks->row[i].broken || even < looks->even) continue;
+        if (even == looks->even && width <= looks->width) continue;
+        looks->even = even;
+        looks->width = width;
+    }
+}
+
+static uint32_t count_lines(const uint8_t *text, uint32_t from, uint32_t to)
+{
+    uint32_t lines = 0;
+    for (; from < to; from++) lines += text[from] == '\n';
+    return lines;
+}
+
+static int look(struct looks *looks, const struct rec_csv_style *style, struct myco_slice text,
+    uint32_t from, bool is_end)
+{
+    struct rec_csv_row row = {0};
+    struct rec_csv_style trims = *style;
+    uint32_t line = 1 + count_lines(text.data, 0, from);
+    int result = REC_ROW_WHOLE;
+    memset(looks, 0, sizeof *looks);
+    trims.trims = true;
+    while (from < text.size && looks->count < ROWS_MAX) {
+        result = rec_csv_read(&row, &trims, text, from, is_end, 0);
+        if (result == REC_ROW_CUT || result == REC_ROW_ENOMEM) break;
+        if (result == REC_ROW_BROKEN)
+            looks->row[looks->count++] = (struct look){.from = from, .line = line, .broken = true};
+        else if (!is_empty(&row, text.data))
+            looks->row[looks->count++] = look_at_row(looks, &row, text.data, from, line);
+        else if (looks->count)
+            looks->row[looks->count - 1].apart = true;
+        line += count_lines(text.data, from, row.end);
+        looks->end = from = row.end;
+    }
+    rec_csv_release(&row);
+    find_width(looks);
+    return result == REC_ROW_ENOMEM ? MYCO_ENOMEM : 0;
+}
+
+/* ── The separator ── */
+
+/* Excel understands a first line that names it: sep=; */
+static uint32_t read_sep_line(struct rec_table *table, struct myco_slice text)
+{
+    const uint8_t *at = text.data;
+    if (text.size < 6 || memcmp(at, "sep=", 4) != 0) return 0;
+    uint32_t end = 5 + (at[5] == '\r');
+    if (end >= text.size || at[end] != '\n') return 0;
+    table->style.separator = at[4];
+    return end + 1;
+}
+
+static int find_separator(
+    struct rec_table *table, struct looks *best, struct myco_slice text, uint32_t from, bool is_end)
+{
+    static const char candidates[] = "\t;,|";
+    struct looks looks;
+    if (table->style.separator) return look(best, &table->style, text, from, is_end);
+    memset(best, 0, sizeof *best);
+    for (const char *at = candidates; *at; at++) {
+        struct rec_csv_style style = table->style;
+        style.separator = (uint8_t)*at;
+        int result = look(&looks, &style, text, from, is_end);
+        if (result < 0) return result;
+        bool is_better =
+            looks.width > 1 && looks.even * 2 >= looks.count &&
+            (looks.even > best->even || (looks.even == best->even && looks.width > best->width));
+        if (!is_better) continue;
+        *best = looks;
+        table->style.separator = style.separator;
+    }
+    if (table->style.separator) return 0;
+    table->style.separator = ',';
+    return look(best, &table->style, text, from, is_end);
+}
+
+static uint32_t count_broken(const struct looks *looks)
+{
+    uint32_t broken = 0;
+    for (uint32_t i = 0; i < looks->count; i++) broken += looks->row[i].broken;
+    return broken;
+}
+
+/* Where rows are broken or uneven, another way to quote may make them whole: single quotes, a backslash
+ * before a quote, or with tabs none at all, where a quote is a letter. */
+static int find_quotes(
+    struct rec_table *table, struct looks *best, struct myco_slice text, uint32_t from, bool is_end)
+{
+    struct rec_csv_style ways[] = {table->style, table->style, table->style};
+    ways[0].escape = '\\';
+    ways[1].quote = '\'';
+    ways[2].quote = 0;
+    size_t count = table->style.separator == '\t' ? 3 : 2;
+    bool is_open = table->style.quote == '"' && !table->style.escape;
+    for (size_t i = 0; i < count && is_open && (count_broken(best) || best->even < best->count);
+         i++) {
+        struct looks looks;
+        int result = look(&looks, &ways[i], text, from, is_end);
+        if (result < 0) return result;
+        if (looks.even < looks.count || looks.count < 2 || looks.width < 2) continue;
+        bool is_single = ways[i].quote == '\'';
+        if (is_single && (!looks.quoted || memchr(text.data, '"', text.size))) continue;
+        *best = looks;
+        table->style = ways[i];
+    }
+    return 0;
+}
+
+/* ── The header ── */
+
+struct rows {
+    struct rec_table *table;
+    const struct looks *looks;
+    struct myco_slice text;
+    bool is_end;
+    struct rec_csv_row row;
+};
+
+static const struct rec_csv_row *read_row(struct rows *rows, uint32_t index)
+{
+    struct rec_csv_style style = rows->table->style;
+    style.trims = true;
+    rec_csv_read(&rows->row, &style, rows->text, rows->looks->row[index].from, rows->is_end, 0);
+    return &rows->row;
+}
+
+static bool is_value(const uint8_t *text, uint32_t size)
+{
+    struct rec_moment moment;
+    return rec_hint_of(text, size) >= REC_HINT_DAY_FIRST ||
+           rec_moment_read(&moment, (struct myco_slice){text, size});
+}
+
+/* One to four digits: a year, or a number that counts columns. -1: it is neither. */
+static int small_number(const uint8_t *text, uint32_t size)
+{
+    int number = 0;
+    for (uint32_t i = 0; i < size; i++) {
+        if (size > 4 || text[i] < '0' || text[i] > '9') return -1;
+        number = number * 10 + (text[i] - '0');
+    }
+    return size ? number : -1;
+}
+
+/* How many of the next rows have a value in this column. */
+static uint32_t count_values(struct rows *rows, uint32_t after, uint32_t column, uint32_t *seen)
+{
+    uint32_t values = 0;
+    *seen = 0;
+    for (uint32_t i = after + 1; i < rows->looks->count && i <= after + 10; i++) {
+        const struct rec_csv_row *row = read_row(rows, i);
+        if (column >= row->count || !row->fields[column].size) continue;
+        ++*seen;
+        values += is_value(
+            (const uint8_t *)rows->text.data + row->fields[column].at, row->fields[column].size);
+    }
+    return values;
+}
+
+static bool has_text(const struct rec_csv_row *row, const uint8_t *text)
+{
+    for (uint32_t i = 0; i < row->count; i++)
+        if (row->fields[i].size && !is_value(text + row->fields[i].at, row->fields[i].size))
+            return true;
+    return false;
+}
+
+/* Years are names, and beside text so are numbers that count: question, 1, 2, 3. */
+static bool is_numbered(const struct rec_csv_row *row, const uint8_t *text, uint32_t column)
+{
+    const struct rec_csv_field *field = &row->fields[column];
+    int number = small_number(text + field->at, field->size), before = -1, after = -1;
+    if (number < 0) return false;
+    if (column) before = small_number(text + field[-1].at, field[-1].size);
+    if (column + 1 < row->count) after = small_number(text + field[1].at, field[1].size);
+    bool counts = (before >= 0 && number == before + 1) || (after >= 0 && after == number + 1);
+    return (number >= 1800 && number <= 2100) || (counts && has_text(row, text));
+}
+
+/* Whether a row has values where those behind it have them, too. */
+static bool is_data(struct rows *rows, uint32_t index)
+{
+    const uint8_t *text = rows->text.data;
+    uint32_t columns = rows->looks->row[index].count, seen;
+    for (uint32_t i = 0; i < columns; i++) {
+        const struct rec_csv_row *row = read_row(rows, index);
+        if (!is_value(text + row->fields[i].at, row->fields[i].size)) continue;
+        if (is_numbered(row, text, i)) continue;
+        if (count_values(rows, index, i, &seen) * 2 > seen) return true;
+    }
+    return false;
+}
+
+static bool begins_with_mark(const struct rows *rows, uint32_t index)
+{
+    const uint8_t *at = (const uint8_t *)rows->text.data + rows->looks->row[index].from;
+    return *at == '#' || memcmp(at, "```", 3) == 0;
+}
+
+/* Names with values below them: in some column that has none itself. */
+static bool is_above_values(struct rows *rows, uint32_t index)
+{
+    const uint8_t *text = rows->text.data;
+    if (is_data(rows, index)) return false;
+    for (uint32_t i = 0, seen; i < rows->looks->row[index].count; i++) {
+        struct rec_csv_field field = read_row(rows, index)->fields[i];
+        if (rec_hint_of(text + field.at, field.size) != REC_HINT_OTHER) continue;
+        if (count_values(rows, index, i, &seen) * 2 > seen) return true;
+    }
+    return false;
+}
+
+/* Less than half a row: a title, an export's remark, names of groups of columns. */
+static bool is_thin(const struct rows *rows, uint32_t index)
+{
+    const struct look *look = &rows->looks->row[index];
+    return look->broken || (look->filled == 1 && look->last == 1) ||
+           look->filled * 2 < rows->looks->width;
+}
+
+/* What shows that a thin row is no header: it is set apart, marked, or filled up with separators. */
+static bool is_title(const struct rows *rows, uint32_t index)
+{
+    const struct look *look = &rows->looks->row[index];
+    return look->apart || begins_with_mark(rows, index) ||
+           (rows->looks->width > 1 && look->count == rows->looks->width);
+}
+
+/* What banks put above a table: rows with a name and a value each, and an empty line. The header is the
+ * first row that is fuller than all above it. */
+static uint32_t find_below(struct rows *rows)
+{
+    const struct looks *looks = rows->looks;
+    uint32_t fullest = looks->row[0].filled;
+    for (uint32_t i = 1; i + 1 < looks->count && i <= 20; i++) {
+        uint32_t filled = looks->row[i].filled;
+        if (filled > fullest && looks->row[i - 1].apart && is_above_values(rows, i)) return i;
+        if (filled > fullest) fullest = filled;
+    }
+    return 0;
+}
+
+/* The row that is the header, if the table has one. */
+static uint32_t find_first(struct rows *rows)
+{
+    const struct looks *looks = rows->looks;
+    uint32_t first = 0;
+    bool is_shown = false;
+    for (; first + 1 < looks->count && is_thin(rows, first); first++) {
+        if (looks->width == 1 && !is_title(rows, first)) break;
+        is_shown |= begins_with_mark(rows, first) || (looks->width > 1 && is_title(rows, first));
+    }
+    if (first && is_thin(rows, first) && looks->width > 1) first = 0;
+    if (first && (is_shown ? is_data(rows, first) : !is_above_values(rows, first))) first = 0;
+    if (!first) first = find_below(rows);
+    /* Names of groups may fill half a row; those of columns are below, and leave out no more. */
+    const struct look *next = &looks->row[first + 1];
+    if (first + 2 < looks->count && looks->row[first].filled < next->last &&
+        next->filled >= looks->row[first].filled && is_above_values(rows, first + 1))
+        first++;
+    return first;
+}
+
+static uint32_t widest(const struct looks *looks, uint32_t most)
+{
+    uint32_t width = 1;
+    for (uint32_t i = 0; i < looks->count; i++)
+        if (looks->row[i].last > width && looks->row[i].count <= most) width = looks->row[i].last;
+    return width;
+}
+
+/* Gives the row that is the header, or the first one that is data. */
+static uint32_t find_columns(struct rows *rows)
+{
+    struct rec_table *table = rows->table;
+    const struct looks *looks = rows->looks;
+    uint32_t first = find_first(rows);
+    const struct look *look = &looks->row[first];
+    bool has_header =
+        table->header == REC_HEADER_IS_THERE ||
+        (table->header == REC_HEADER_FIND && !table->names.size && !is_data(rows, first));
+    const struct rec_csv_row *header = read_row(rows, first);
+    table->begin = has_header ? header->end : look->from;
+    table->header_line = has_header ? look->line : 0;
+    if (table->names.size) {
+        struct myco_reader reader = myco_reader(table->names.data, table->names.size);
+        for (table->width = 0; myco_read_left(&reader); table->width++) myco_read_slice(&reader);
+        return first;
+    }
+    table->width = widest(looks, has_header ? look->count : looks->width);
+    if (has_header && look->last > table->width) table->width = look->last;
+    rec_csv_names(
+        &table->names, has_header ? header : NULL, table->width, rows->text.data, &table->style);
+    return first;
+}
+
+int rec_table_find(
+    struct rec_table *table, struct myco_slice text, bool is_end, struct myco_err *err)
+{
+    struct looks looks;
+    struct rec_csv_style given = table->style;
+    uint32_t from = read_sep_line(table, text);
+    int result = find_separator(table, &looks, text, from, is_end);
+    if (result == 0) result = find_quotes(table, &looks, text, from, is_end);
+    if (result < 0) return myco_err(err, result, "out of memory while reading a CSV row");
+    if (!looks.count) {
+        table->style = given;
+        return 0;
+    }
+    table->is_sure = looks.width > 1 && looks.even == looks.count && looks.count > 1;
+    table->style.trims = looks.spaced && !looks.tight && table->style.separator != '\t';
+    table->style.quotes_all = looks.quoted && !looks.bare && !looks.gaps;
+    struct rows rows = {table, &looks, text, is_end, {0}};
+    uint32_t first = find_columns(&rows);
+    if (looks.width == 2 && table->style.separator == ',')
+        table->is_sure &= table->header_line && is_above_values(&rows, first);
+    rec_csv_release(&rows.row);
+    if (table->width <= REC_COLUMNS_MAX) return 1;
+    return myco_err(err, MYCO_EINVAL, "the table has %u columns, but the limit is %u", table->width,
+        REC_COLUMNS_MAX);
+}

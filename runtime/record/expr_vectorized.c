@@ -1,0 +1,199 @@
+/* The most frequent expressions, for a flock of rows at once: a field and a constant.
+ *
+ *     status == 'paid'    cents > 100    upper(level)    before(host, '.')    … and …    … or …
+ *
+ * A sweep knows only the usual values, and so no row fails in it. The others it leaves open, for the
+ * whole way in expr.c. */
+#include "record/expr_tree.h"
+#include "record/simd_scan.h"
+#include "record/utf8.h"
+
+/* The value of an expression whose first operand is this field; false: it is left open. */
+typedef bool (*usual_cb)(const struct rec_node *node, const struct rec_cell *constant,
+    struct rec_batch *batch, const struct rec_cell *field, struct rec_cell *value);
+
+/* Each sweep is a copy of this, with its own `usual` in it. */
+static inline __attribute__((always_inline)) bool sweep(struct rec_expr *expr,
+    const struct rec_node *node, const struct rec_flock *flock, struct rec_cell *values,
+    usual_cb usual)
+{
+    const struct rec_node *first = &expr->nodes[node->first], own = *node;
+    const struct rec_cell constant = expr->nodes[first->next].cell;
+    struct rec_batch *batch = expr->batch;
+    struct rec_finger finger = rec_finger(&first->ref->whole, batch);
+    bool is_whole = true;
+    for (size_t i = 0, count = flock->count; i < count; i++) {
+        const struct rec_cell *field = rec_finger_cell(&finger, flock->rows[i]);
+        if (field && usual(&own, &constant, batch, field, &values[i])) continue;
+        values[i].type = REC_OPEN;
+        is_whole = false;
+    }
+    return is_whole;
+}
+
+/* Without a branch: answers can't be foreseen. */
+static inline void answer(struct rec_cell *value, bool truth)
+{
+    *value = rec_truth(false);
+    value->type += truth;
+}
+
+/* ── Conditions ── */
+
+static inline bool spelled(const struct rec_node *node, const struct rec_cell *word,
+    struct rec_batch *batch, const struct rec_cell *field, struct rec_cell *value)
+{
+    if (!rec_is_plain_text(field)) return false;
+    const uint8_t *text = batch->data + field->at;
+    bool same = field->size == word->size;
+    if (word->size > 16)
+        same = same && rec_same(text, batch->data + word->at, word->size);
+    else
+        same &= rec_same_16(text, batch->data + word->at, word->size);
+    answer(value, same == (node->op == REC_OP_EQUAL));
+    return true;
+}
+
+static inline bool limited(const struct rec_node *node, const struct rec_cell *constant,
+    struct rec_batch *batch, const struct rec_cell *field, struct rec_cell *value)
+{
+    static const bool holds[][3] = {/* when it is below, the same, above */
+        [REC_OP_LESS] = {true, false, false},
+        [REC_OP_AT_MOST] = {true, true, false},
+        [REC_OP_MORE] = {false, false, true},
+        [REC_OP_AT_LEAST] = {false, true, true}};
+    struct myco_slice text = rec_cell_text(batch, *field);
+    struct rec_small small;
+    int order;
+    (void)constant; /* it was read once for all */
+    if ((field->type != REC_INTEGER && field->type != REC_DECIMAL) ||
+        (!rec_small_read_short(&small, text) && !rec_small_read(&small, text)) ||
+        !rec_small_compare(small, node->limit, &order))
+        return false;
+    answer(value, holds[node->op][order + 1]);
+    return true;
+}
+
+/* `and`, `or`: the next operand counts where those before have not decided, and have left nothing open. */
+static bool sweep_logic(struct rec_expr *expr, const struct rec_node *node,
+    const struct rec_flock *flock, struct rec_cell *values)
+{
+    const struct rec_node *operand = &expr->nodes[node->first];
+    uint8_t undecided = node->op == REC_OP_AND ? REC_TRUE : REC_FALSE;
+    bool is_whole = operand->sweep(expr, operand, flock, values);
+    while (operand->next) {
+        struct rec_cell next[REC_FLOCK_MAX];
+        operand = &expr->nodes[operand->next];
+        is_whole &= operand->sweep(expr, operand, flock, next);
+        for (size_t i = 0; i < flock->count; i++)
+            values[i].type = values[i].type == undecided ? next[i].type : values[i].type;
+    }
+    return is_whole;
+}
+
+/* ── Text ── */
+
+static inline bool recased(
+    struct rec_batch *batch, const struct rec_cell *field, struct rec_cell *value, bool to_upper)
+{
+    uint8_t *out = rec_is_plain_text(field) ? rec_batch_reserve(batch, field->size) : NULL;
+    if (!out) return false;
+    *value = rec_text_like(batch, field->size, field->flags);
+    rec_letters_case(out, rec_cell_text(batch, *field), to_upper);
+    return true;
+}
+
+static inline bool lower(const struct rec_node *node, const struct rec_cell *constant,
+    struct rec_batch *batch, const struct rec_cell *field, struct rec_cell *value)
+{
+    (void)node, (void)constant;
+    return recased(batch, field, value, false);
+}
+
+static inline bool upper(const struct rec_node *node, const struct rec_cell *constant,
+    struct rec_batch *batch, const struct rec_cell *field, struct rec_cell *value)
+{
+    (void)node, (void)constant;
+    return recased(batch, field, value, true);
+}
+
+/* How many bytes stand before a separator of one byte. */
+static inline uint32_t size_before(
+    const struct rec_batch *batch, const struct rec_cell *field, const struct rec_cell *separator)
+{
+    const uint8_t *text = batch->data + field->at;
+    return (uint32_t)(rec_scan_byte(text, text + field->size, batch->data[separator->at]) - text);
+}
+
+static inline bool before(const struct rec_node *node, const struct rec_cell *separator,
+    struct rec_batch *batch, const struct rec_cell *field, struct rec_cell *value)
+{
+    (void)node;
+    if (!rec_is_plain_text(field)) return false;
+    uint32_t size = size_before(batch, field, separator);
+    *value = *field;
+    value->size = size;
+    return true;
+}
+
+static inline bool after(const struct rec_node *node, const struct rec_cell *separator,
+    struct rec_batch *batch, const struct rec_cell *field, struct rec_cell *value)
+{
+    (void)node;
+    if (!rec_is_plain_text(field)) return false;
+    uint32_t size = size_before(batch, field, separator), from = size < field->size ? size + 1 : 0;
+    *value = *field;
+    value->at += from;
+    value->size -= from;
+    return true;
+}
+
+/* ── Which one fits ── */
+
+#define SWEEP(usual)                                                                               \
+    static bool sweep_##usual(struct rec_expr *expr, const struct rec_node *node,                  \
+        const struct rec_flock *flock, struct rec_cell *values)                                    \
+    {                                                                                              \
+        return sweep(expr, node, flock, values, usual);                                            \
+    }
+SWEEP(spelled)
+SWEEP(limited)
+SWEEP(lower)
+SWEEP(upper)
+SWEEP(before)
+SWEEP(after)
+
+static rec_sweep_cb of_call(const struct rec_node *node, const struct rec_node *second)
+{
+    const char *name = node->function->name;
+    if (strcmp(name, "lower") == 0) return sweep_lower;
+    if (strcmp(name, "upper") == 0) return sweep_upper;
+    if (!second || second->op != REC_OP_CONSTANT || !rec_is_plain_text(&second->cell) ||
+        second->cell.size != 1)
+        return NULL;
+    if (strcmp(name, "before") == 0) return sweep_before;
+    return strcmp(name, "after") == 0 ? sweep_after : NULL;
+}
+
+static rec_sweep_cb of_logic(struct rec_expr *expr, const struct rec_node *node)
+{
+    for (uint16_t i = node->first; i; i = expr->nodes[i].next)
+        if (expr->nodes[i].op <= REC_OP_CALL || !rec_sweep_find(expr, &expr->nodes[i])) return NULL;
+    return sweep_logic;
+}
+
+rec_sweep_cb rec_sweep_find(struct rec_expr *expr, struct rec_node *node)
+{
+    if (node->op == REC_OP_AND || node->op == REC_OP_OR) return of_logic(expr, node);
+    const struct rec_node *first = &expr->nodes[node->first];
+    const struct rec_node *second = first->next ? &expr->nodes[first->next] : NULL;
+    if (first->op != REC_OP_FIELD) return NULL;
+    if (node->op == REC_OP_CALL) return of_call(node, second);
+    if (!second || second->op != REC_OP_CONSTANT) return NULL;
+    if (node->op == REC_OP_EQUAL || node->op == REC_OP_UNEQUAL)
+        return second->kind == REC_TEXT ? sweep_spelled : NULL;
+    if (node->op < REC_OP_LESS || node->op > REC_OP_AT_LEAST || second->kind != REC_NUMBER)
+        return NULL;
+    struct myco_slice limit = {expr->constants.data + second->text, second->cell.size};
+    return rec_small_read(&node->limit, limit) ? sweep_limited : NULL;
+}

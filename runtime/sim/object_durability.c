@@ -1,0 +1,121 @@
+/* `mycorrizal sim --object`: what was acknowledged at level object survives the loss of all nodes
+ * with all their disks, at any instant.
+ *
+ * Clients on each node put keys of their own (unique_writes.c) into a septum with level=object, while
+ * nodes, links and the store fail. Then everything but the store is lost at once, without any time
+ * to finish, and the cluster that comes back from the store must hold each key that was
+ * acknowledged, with its value. Three times, so that a restore is lost too.
+ *
+ * It would catch: an acknowledgement before the manifest that names the record; one by the word of
+ * a leader whose manifest lost; a section that a take-over forgets; records skipped between two
+ * uploads. */
+#include <stdio.h>
+
+#include "sim/unique_writes.h"
+
+#define LOSSES   3
+#define FORM_MS  60000
+#define ROUNDS   28 /* of the wait for orphans to be collected: 14 minutes */
+#define ROUND_MS 30000
+
+struct sim_object {
+    struct sim_world *world;
+    struct sim_kept *kept;
+};
+
+static bool all_read(void *data)
+{
+    struct sim_object *object = data;
+    return object->world->violation[0] || sim_kept_read(object->kept);
+}
+
+static bool all_ready(void *data)
+{
+    struct sim_object *object = data;
+    if (object->world->violation[0]) return true;
+    for (unsigned i = 0; i < object->world->options.nodes; i++)
+        if (!object->world->nodes[i].core || !myco_core_ready(object->world->nodes[i].core))
+            return false;
+    return true;
+}
+
+static bool has_septum(void *data)
+{
+    const struct sim_object *object = data;
+    return object->world->violation[0] || sim_kept_septum(object->kept);
+}
+
+static bool is_violated(void *data)
+{
+    const struct sim_object *object = data;
+    return object->world->violation[0] != 0;
+}
+
+static void await(struct sim_object *object, bool (*until)(void *data), const char *what)
+{
+    if (object->world->violation[0]) return;
+    if (!myco_sim_run_until(object->world->sim, until, object, FORM_MS))
+        sim_violated(object->world, "%s", what);
+}
+
+static void lose_and_look(struct sim_object *object, unsigned loss)
+{
+    struct sim_world *world = object->world;
+    struct myco_sim_nemesis nemesis = {.until_ms = (uint64_t)world->options.seconds * 1000 / LOSSES,
+        .crash_ms = 4000,
+        .partition_ms = world->options.nodes > 1 ? 4000 : 0,
+        .pause_ms = 5000,
+        .loss_ms = world->options.nodes > 1 ? 6000 : 0,
+        .store_ms = 4000,
+        .down_max = 1};
+    sim_kept_write(object->kept);
+    if (world->options.faults) myco_sim_nemesis(world->sim, &nemesis);
+    myco_sim_run_until(world->sim, is_violated, object, nemesis.until_ms);
+    if (world->violation[0]) return;
+    sim_kept_stop(object->kept);
+    sim_store_restore(world);
+    myco_sim_heal(world->sim);
+    await(object, all_ready, "the cluster does not form from the object store");
+    sim_kept_look(object->kept);
+    await(object, all_read, "what was acknowledged can't be read after the loss of all nodes");
+    sim_store_check(world);
+    myco_sim_note(world->sim, 0, "loss %u: %llu keys were acknowledged", loss,
+        (unsigned long long)sim_kept_acknowledged(object->kept));
+}
+
+/* Long after the losses, with a write now and then, nothing lies around of those that were cut off
+ * between an upload and its manifest. */
+static void wait_for_collection(struct sim_object *object)
+{
+    struct sim_world *world = object->world;
+    for (unsigned i = 0; i < ROUNDS && !world->violation[0]; i++) {
+        sim_kept_write_one(object->kept);
+        myco_sim_run_until(world->sim, is_violated, object, ROUND_MS);
+    }
+    if (world->violation[0]) return;
+    size_t count = sim_store_orphans(world);
+    sim_store_check(world);
+    if (!world->options.quiet) printf("  %zu objects are left\n", count);
+}
+
+void sim_object_run_seed(const struct sim_options *options, struct sim_outcome *outcome)
+{
+    struct sim_world *world = sim_world_new(options);
+    struct sim_object object = {.world = world};
+    for (unsigned i = 0; i < options->nodes; i++) world->nodes[i].older = false;
+    object.kept = sim_kept_new(world, &(struct sim_kept_options){.septum = "kept",
+                                          .spec = "kind=durable level=object hyphae=4 replicas=1",
+                                          .writers = 3});
+    if (sim_form(world)) {
+        await(&object, has_septum, "the septum can't be created");
+        for (unsigned loss = 1; loss <= LOSSES && !world->violation[0]; loss++)
+            lose_and_look(&object, loss);
+        if (!world->violation[0] && options->seed % 8 == 1) wait_for_collection(&object);
+    }
+    if (!world->violation[0] && !sim_kept_acknowledged(object.kept))
+        sim_violated(world, "nothing was ever acknowledged at level object");
+    sim_check_end(world, outcome);
+    if (!options->quiet) sim_kept_report(object.kept, stdout);
+    sim_world_free(world);
+    sim_kept_free(object.kept);
+}

@@ -1,0 +1,230 @@
+/* The memory of chunks, and elements as bytes. */
+#include "store/btree.h"
+
+#include <endian.h>
+
+#include "base/assert.h"
+#include "base/hash.h"
+#include "store/table_internal.h"
+
+#define SIZE_STEP 128 /* few sizes keep slabs full while chunks grow and shrink */
+#if defined(__SANITIZE_ADDRESS__)
+#define SPARES_MAX 0 /* so that the slabs can detect every use after free */
+#else
+#define SPARES_MAX 8
+#endif
+#define FREE_FOR_NEW (2 * MYCO__CHUNK_LINKS)
+
+/* ── References ──────────────────────────────────────────────────────────────────────────────── */
+
+size_t myco__chunk_capacity(size_t size)
+{
+    if (size > MYCO__LEAF_SIZE) return size;
+    return (MYCO__CHUNK_HEAD + size + SIZE_STEP - 1) / SIZE_STEP * SIZE_STEP - MYCO__CHUNK_HEAD;
+}
+
+struct myco__chunk *myco__chunk_new(struct myco__chunks *chunks, size_t size, unsigned level)
+{
+    size_t capacity = myco__chunk_capacity(size), budget = FREE_FOR_NEW + size / SIZE_STEP;
+    if (chunks->dead != NULL) myco__chunks_free_some(chunks, &budget);
+    size_t kind = capacity / SIZE_STEP;
+    struct myco__chunk *chunk = capacity <= MYCO__LEAF_SIZE ? chunks->spares[kind] : NULL;
+    if (chunk != NULL) {
+        chunks->spares[kind] = chunk->dead;
+        chunks->spare_counts[kind]--;
+    } else {
+        chunk = myco__slabs_alloc(chunks->slabs, sizeof(*chunk) + capacity);
+    }
+    if (chunk == NULL) return NULL;
+    *chunk =
+        (struct myco__chunk){.refs = 1, .capacity = (uint32_t)capacity, .level = (uint8_t)level};
+    return chunk;
+}
+
+void myco__chunk_free(struct myco__chunks *chunks, struct myco__chunk *chunk)
+{
+    size_t kind = chunk->capacity / SIZE_STEP;
+    if (chunk->packed || chunk->capacity > MYCO__LEAF_SIZE ||
+        chunks->spare_counts[kind] == SPARES_MAX) {
+        myco__slabs_free(chunks->slabs, chunk, sizeof(*chunk) + chunk->capacity);
+        return;
+    }
+    chunk->dead = chunks->spares[kind];
+    chunks->spares[kind] = chunk;
+    chunks->spare_counts[kind]++;
+}
+
+void myco__chunks_free_spares(struct myco__chunks *chunks)
+{
+    for (size_t kind = 0; kind < MYCO__CHUNK_SIZES; kind++) {
+        for (; chunks->spare_counts[kind] > 0; chunks->spare_counts[kind]--) {
+            struct myco__chunk *chunk = chunks->spares[kind];
+            chunks->spares[kind] = chunk->dead;
+            myco__slabs_free(chunks->slabs, chunk, sizeof(*chunk) + chunk->capacity);
+        }
+    }
+}
+
+void myco__chunk_drop(struct myco__chunks *chunks, struct myco__chunk *chunk)
+{
+    if (chunk == NULL || --chunk->refs > 0) return;
+    if (chunk->level == 0) {
+        myco__chunk_free(chunks, chunk);
+        return;
+    }
+    chunk->dead = chunks->dead;
+    chunks->dead = chunk;
+}
+
+bool myco__chunks_free_some(struct myco__chunks *chunks, size_t *budget)
+{
+    while (chunks->dead != NULL) {
+        if (*budget == 0) return false;
+        struct myco__chunk *chunk = chunks->dead;
+        const struct myco__link *links = myco__chunk_links(chunk);
+        chunks->dead = chunk->dead;
+        for (unsigned i = 0; i < chunk->count; i++) __builtin_prefetch(links[i].chunk, 1);
+        for (unsigned i = 0; i < chunk->count; i++) {
+            myco__chunk_drop(chunks, links[i].chunk);
+            myco__slabs_spend(chunks->slabs, budget);
+        }
+        myco__chunk_free(chunks, chunk);
+    }
+    return true;
+}
+
+bool myco__tree_compact(struct myco__chunks *chunks, struct myco__link *tree, uint64_t *place,
+    size_t *budget, size_t *moved)
+{
+    struct myco__chunk *chunk = tree->chunk;
+    if (chunk == NULL) return true;
+    size_t size = sizeof(*chunk) + chunk->capacity;
+    bool moves = chunk->refs == 1 && myco__slabs_evacuating(chunks->slabs, chunk, size);
+    struct myco__chunk *copy = moves ? myco__slabs_alloc(chunks->slabs, size) : NULL;
+    if (copy != NULL) {
+        tree->chunk = memcpy(copy, chunk, sizeof(*chunk) + chunk->size);
+        myco__slabs_free(chunks->slabs, chunk, size);
+        chunk = copy;
+        ++*moved;
+    }
+    *budget -= *budget > 0;
+    uint64_t begin = 0;
+    for (unsigned i = 0; chunk->level > 0 && i < chunk->count; i++) {
+        struct myco__link *link = &myco__chunk_links(chunk)[i];
+        uint64_t within = *place > begin ? *place - begin : 0;
+        if (within < link->count) {
+            bool whole = myco__tree_compact(chunks, link, &within, budget, moved);
+            *place = begin + (whole ? link->count : within);
+            if (!whole || (*budget == 0 && i + 1u < chunk->count)) return false;
+        }
+        begin += link->count;
+    }
+    return true;
+}
+
+/* ── Elements as bytes ───────────────────────────────────────────────────────────────────────── */
+
+uint8_t *myco__number_write(uint8_t *to, uint64_t number)
+{
+    for (; number >= 0x80; number >>= 7) *to++ = (uint8_t)(number | 0x80);
+    *to++ = (uint8_t)number;
+    return to;
+}
+
+/* Each number has one form: no zeros at its end. */
+const uint8_t *myco__number_read(const uint8_t *at, const uint8_t *end, uint64_t *number)
+{
+    if (at < end && *at < 0x80) { /* most */
+        *number = *at;
+        return at + 1;
+    }
+    *number = 0;
+    for (unsigned shift = 0; at < end && shift < 64; shift += 7) {
+        uint8_t byte = *at++;
+        *number |= (uint64_t)(byte & 0x7f) << shift;
+        if (byte < 0x80) return byte == 0 || (shift == 63 && byte > 1) ? NULL : at;
+    }
+    return NULL;
+}
+
+static size_t number_size(uint64_t number)
+{
+    size_t size = 1;
+    for (; number >= 0x80; number >>= 7) size++;
+    return size;
+}
+
+size_t myco__element_size(const struct myco__element *element)
+{
+    size_t sizes = number_size(element->key.size * 2) + number_size(element->value.size);
+    return sizes + element->key.size + element->value.size;
+}
+
+uint8_t *myco__element_write(uint8_t *to, const struct myco__element *element)
+{
+    to = myco__number_write(to, element->key.size * 2);
+    to = myco__number_write(to, element->value.size);
+    if (element->key.size > 0) memcpy(to, element->key.data, element->key.size);
+    to += element->key.size;
+    if (element->value.size > 0) memcpy(to, element->value.data, element->value.size);
+    return to + element->value.size;
+}
+
+const uint8_t *myco__element_read(
+    const uint8_t *at, const uint8_t *end, struct myco__element *element)
+{
+    uint64_t key_size = 0, value_size = 0;
+    at = myco__number_read(at, end, &key_size);
+    if (at != NULL) at = myco__number_read(at, end, &value_size);
+    if (at == NULL || (key_size & 1) != 0) return NULL;
+    key_size /= 2;
+    size_t left = (size_t)(end - at);
+    if (key_size > left || value_size > left - key_size) return NULL;
+    element->key = myco_bytes(at, key_size);
+    element->value = myco_bytes(at + key_size, value_size);
+    return at + key_size + value_size;
+}
+
+size_t myco__stored_size(const struct myco__element *element)
+{
+    return myco__element_size(element) - (element->value.size == 0);
+}
+
+uint8_t *myco__stored_write(uint8_t *to, const struct myco__element *element)
+{
+    if (element->value.size > 0) return myco__element_write(to, element);
+    to = myco__number_write(to, element->key.size * 2 + 1);
+    if (element->key.size > 0) memcpy(to, element->key.data, element->key.size);
+    return to + element->key.size;
+}
+
+/* As numbers without a sign that have the order of the scores; both zeros are one. */
+static uint64_t score_rank(struct myco_slice value)
+{
+    double score = myco_score_of(value);
+    uint64_t bits, sign = UINT64_C(1) << 63;
+    if (score == 0) return sign;
+    memcpy(&bits, &score, sizeof(bits));
+    return (bits & sign) != 0 ? ~bits : bits | sign;
+}
+
+/* Its first 8 bytes, as a number that has their order. */
+static uint64_t key_rank(struct myco_slice key)
+{
+    const uint8_t *bytes = key.data;
+    uint64_t rank = 0;
+    if (key.size >= sizeof(rank)) {
+        memcpy(&rank, bytes, sizeof(rank));
+        return be64toh(rank);
+    }
+    for (size_t i = 0; i < sizeof(rank); i++) rank = rank << 8 | (i < key.size ? bytes[i] : 0);
+    return rank;
+}
+
+uint64_t myco__element_rank(enum myco__order order, const struct myco__element *element)
+{
+    if (order == MYCO__BY_PLACE) return 0;
+    if (order == MYCO__BY_SCORE) return score_rank(element->value);
+    if (order == MYCO__BY_KEY) return key_rank(element->key);
+    return myco_hash(element->key.data, element->key.size);
+}

@@ -1,0 +1,189 @@
+/* Sequences of elements, stored as copy-on-write B-trees of chunks.
+ *
+ *     inner   | header | link | link …          up to MYCO__CHUNK_LINKS
+ *     leaf    | header | element | element …    up to MYCO__LEAF_SIZE bytes, or one larger element
+ *     element | key size × 2 + 1 | key          if its value is empty
+ *             | key size × 2 | value size | key | value
+ *
+ * Sizes are varints. A chunk that has one reference is edited in place. A shared chunk is copied
+ * first, so whoever holds an older version of a tree never sees it change. Only the writer of a
+ * domain touches chunks, so reference counts need no atomics. */
+#ifndef MYCO_STORE_CHUNK_H
+#define MYCO_STORE_CHUNK_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <string.h>
+
+#include "store/container.h"
+
+struct myco__slabs;
+
+#define MYCO__CHUNK_LINKS 31
+#define MYCO__CHUNK_HEAD  16
+#define MYCO__LEAF_SIZE   (1024 - MYCO__CHUNK_HEAD)
+#define MYCO__DEPTH_MAX   20 /* each further level takes at least 15 times as many insertions */
+
+enum myco__order {
+    MYCO__BY_PLACE, /* as they were put */
+    MYCO__BY_HASH,  /* of the key, then by its bytes */
+    MYCO__BY_SCORE, /* the value is one; then by the key's bytes */
+    MYCO__BY_KEY,   /* its bytes */
+};
+
+struct myco__chunk {
+    union {
+        struct {
+            uint32_t refs;
+            uint32_t size; /* bytes in use after the header */
+        };
+        struct myco__chunk *dead; /* the next chunk that waits to be freed */
+    };
+    uint32_t capacity; /* bytes allocated after the header */
+    uint16_t count;
+    uint8_t level;
+    bool packed; /* a leaf of stream entries in the encoding of btree_pack.c */
+};
+_Static_assert(sizeof(struct myco__chunk) == MYCO__CHUNK_HEAD, "no padding");
+
+/* A subtree, or a whole tree. Zero-initialised is the empty tree. */
+struct myco__link {
+    struct myco__chunk *chunk;
+    uint64_t rank;        /* of the first element below: its hash, score or first bytes; or 0 */
+    uint64_t count, size; /* elements below, and the bytes that they occupy */
+};
+
+#define MYCO__CHUNK_SIZES 8
+
+/* Where chunks come from, and where they wait to be freed. */
+struct myco__chunks {
+    struct myco__slabs *slabs;
+    struct myco__chunk *dead;
+    /* A few freed chunks of each size. Without them a short-lived chunk could be the only one of its
+     * slab, and each edit would map and unmap memory. */
+    struct myco__chunk *spares[MYCO__CHUNK_SIZES];
+    uint8_t spare_counts[MYCO__CHUNK_SIZES];
+    /* Where myco_table_compact() paused within a bucket: containers done, and progress in the next. */
+    unsigned compacted;
+    uint64_t compact_progress;
+};
+
+static inline uint8_t *myco__chunk_bytes(const struct myco__chunk *chunk)
+{
+    return (uint8_t *)(uintptr_t)(chunk + 1);
+}
+static inline struct myco__link *myco__chunk_links(const struct myco__chunk *chunk)
+{
+    return (struct myco__link *)(uintptr_t)(chunk + 1);
+}
+
+/* Returns an empty chunk with room for `size` bytes, or NULL. Each call first frees more garbage
+ * than the new chunk can ever become, so garbage cannot accumulate at any write rate. */
+struct myco__chunk *myco__chunk_new(struct myco__chunks *chunks, size_t size, unsigned level);
+size_t myco__chunk_capacity(size_t size); /* that myco__chunk_new() gives for that size */
+/* Frees the chunk itself; the caller has taken over its links. */
+void myco__chunk_free(struct myco__chunks *chunks, struct myco__chunk *chunk);
+void myco__chunks_free_spares(struct myco__chunks *chunks);
+static inline void myco__chunk_hold(struct myco__chunk *chunk) /* NULL is ignored */
+{
+    if (chunk != NULL) chunk->refs++;
+}
+/* One reference less; NULL is ignored. A leaf goes at once, what is larger by free_some. */
+void myco__chunk_drop(struct myco__chunks *chunks, struct myco__chunk *chunk);
+/* Frees about *budget chunks, counting them down. True once none waits. */
+bool myco__chunks_free_some(struct myco__chunks *chunks, size_t *budget);
+
+/* Moves the tree's unshared chunks out of slabs that are being emptied, from the element at *place
+ * on, and spends one unit of *budget for each chunk that it visits. Adds to *moved. Returns true
+ * when it has reached the end; otherwise *place is where to continue. */
+bool myco__tree_compact(struct myco__chunks *chunks, struct myco__link *tree, uint64_t *place,
+    size_t *budget, size_t *moved);
+
+/* ── Elements in edits and replies ── The value size is always present. Readers return where the
+ * next item begins, or NULL if the bytes are invalid. */
+uint8_t *myco__number_write(uint8_t *to, uint64_t number); /* at most 10 bytes */
+const uint8_t *myco__number_read(const uint8_t *at, const uint8_t *end, uint64_t *number);
+size_t myco__element_size(const struct myco__element *element);
+uint8_t *myco__element_write(uint8_t *to, const struct myco__element *element);
+const uint8_t *myco__element_read(
+    const uint8_t *at, const uint8_t *end, struct myco__element *element);
+uint64_t myco__element_rank(enum myco__order order, const struct myco__element *element);
+
+/* ── Elements in leaves ── These bytes are our own, so readers do not check them. */
+size_t myco__stored_size(const struct myco__element *element);
+uint8_t *myco__stored_write(uint8_t *to, const struct myco__element *element);
+
+static inline const uint8_t *myco__stored_number(const uint8_t *at, uint64_t *number)
+{
+    *number = *at++;
+    if (__builtin_expect(*number < 0x80, 1)) return at;
+    *number &= 0x7f;
+    for (unsigned shift = 7;; shift += 7) {
+        *number |= (uint64_t)(*at & 0x7f) << shift;
+        if (*at++ < 0x80) return at;
+    }
+}
+
+static inline const uint8_t *myco__stored_read(const uint8_t *at, struct myco__element *element)
+{
+    uint64_t head, value_size = 0;
+    at = myco__stored_number(at, &head);
+    if ((head & 1) == 0) at = myco__stored_number(at, &value_size);
+    element->key = myco_bytes(at, head / 2);
+    element->value = myco_bytes(at + head / 2, value_size);
+    return at + head / 2 + value_size;
+}
+
+/* Consecutive elements: those of a leaf, or of a flat container. */
+struct myco__run {
+    const uint8_t *bytes;
+    size_t size;
+    uint64_t count;
+};
+
+/* ── btree_pack.c ── */
+
+bool myco__is_stream_entry(const struct myco__element *element);
+/* Replaces the unshared leaf with a packed one if all its elements are stream entries and packing
+ * saves memory. Otherwise, or without memory, the leaf stays as it is. */
+void myco__leaf_pack(struct myco__chunks *chunks, struct myco__link *link);
+struct myco__run myco__leaf_unpack(const struct myco__chunk *leaf, uint8_t room[MYCO__LEAF_SIZE]);
+
+/* ── btree_search.c ── Elements of a packed leaf are valid until this thread's next search. */
+
+/* A position in a tree. Any change to the tree invalidates it. */
+struct myco__cursor {
+    uint8_t path[MYCO__DEPTH_MAX]; /* the link to follow at each level */
+    uint32_t index, offset;        /* in the leaf: elements and bytes before the position */
+};
+
+/* Finds the element with that rank and key, or the position where it belongs. MYCO__BY_PLACE looks
+ * for the key in a single leaf. `cursor` may be NULL. */
+bool myco__run_seek(struct myco__run run, enum myco__order order, uint64_t rank,
+    struct myco_slice key, struct myco__cursor *cursor, struct myco__element *element);
+bool myco__tree_seek(const struct myco__link *tree, enum myco__order order, uint64_t rank,
+    struct myco_slice key, struct myco__cursor *cursor, struct myco__element *element);
+/* `place` may be the count, for the end of the tree; `element` is then left unchanged. */
+void myco__tree_seek_place(const struct myco__link *tree, uint64_t place,
+    struct myco__cursor *cursor, struct myco__element *element);
+uint64_t myco__cursor_place(const struct myco__link *tree, const struct myco__cursor *cursor);
+const uint8_t *myco__stored_skip(const uint8_t *at, uint64_t count);
+/* Visit the elements from a position on. Return false if the callback did. */
+bool myco__run_each(struct myco__run run, uint64_t from, myco__element_cb cb, void *data);
+bool myco__tree_each(const struct myco__chunk *top, uint64_t from, myco__element_cb cb, void *data);
+
+/* ── btree_edit.c ── After ENOMEM the tree may only be dropped. */
+
+/* Removes the element at the cursor if `removes`, and puts `element` there unless it is NULL. The
+ * element must not point into the tree. */
+int myco__tree_splice(struct myco__chunks *chunks, struct myco__link *tree, enum myco__order order,
+    const struct myco__cursor *cursor, bool removes, const struct myco__element *element);
+/* Removes `count` existing elements from `place` on, whole subtrees at a time. */
+int myco__tree_cut(struct myco__chunks *chunks, struct myco__link *tree, enum myco__order order,
+    uint64_t place, uint64_t count);
+/* Makes a tree of one leaf from elements that fit into one. */
+int myco__tree_of_run(struct myco__chunks *chunks, struct myco__link *tree, enum myco__order order,
+    struct myco__run run);
+
+#endif

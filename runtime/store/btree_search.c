@@ -1,0 +1,209 @@
+/* Searching and visiting the elements of a tree. */
+#include "base/assert.h"
+#include "base/hash.h"
+#include "store/btree.h"
+
+static struct myco__run run_of(const struct myco__chunk *leaf, uint8_t *room)
+{
+    if (leaf->packed) return myco__leaf_unpack(leaf, room);
+    return (struct myco__run){myco__chunk_bytes(leaf), leaf->size, leaf->count};
+}
+
+/* For searches, whose result must outlive the call. */
+static struct myco__run lent_run_of(const struct myco__chunk *leaf)
+{
+    static __thread uint8_t unpacked[MYCO__LEAF_SIZE];
+    for (size_t line = 64; line < MYCO__LEAF_SIZE; line += 64)
+        __builtin_prefetch((const char *)leaf + line);
+    return run_of(leaf, leaf->packed ? unpacked : NULL);
+}
+
+const uint8_t *myco__stored_skip(const uint8_t *at, uint64_t count)
+{
+    struct myco__element element;
+    while (count-- > 0) at = myco__stored_read(at, &element);
+    return at;
+}
+
+/* ── Within a leaf ───────────────────────────────────────────────────────────────────────────── */
+
+static int compare_keys(struct myco_slice a, struct myco_slice b)
+{
+    size_t size = a.size < b.size ? a.size : b.size;
+    int order = size > 0 ? memcmp(a.data, b.data, size) : 0;
+    return order != 0 ? order : (a.size > b.size) - (a.size < b.size);
+}
+
+/* Keys often share a prefix, so the last byte is compared first. */
+static inline bool same_key(struct myco_slice a, struct myco_slice b)
+{
+    const uint8_t *one = a.data, *other = b.data;
+    if (a.size != b.size) return false;
+    return a.size == 0 || (one[a.size - 1] == other[a.size - 1] && memcmp(one, other, a.size) == 0);
+}
+
+static int compare(enum myco__order order, const struct myco__element *element, uint64_t rank,
+    struct myco_slice key)
+{
+    uint64_t own = myco__element_rank(order, element);
+    return own != rank ? (own > rank ? 1 : -1) : compare_keys(element->key, key);
+}
+
+/* One pass finds where each element starts, and often the key itself. Ranks cost more than that,
+ * so they are computed only for a binary search. */
+bool myco__run_seek(struct myco__run run, enum myco__order order, uint64_t rank,
+    struct myco_slice key, struct myco__cursor *cursor, struct myco__element *element)
+{
+    uint16_t starts[MYCO__LEAF_SIZE];
+    struct myco__element seen;
+    const uint8_t *at = run.bytes;
+    bool by_key_alone = order != MYCO__BY_SCORE, found = false;
+    uint32_t low = 0, high = (uint32_t)run.count;
+    for (; low < high; low++) {
+        starts[low] = (uint16_t)(at - run.bytes);
+        at = myco__stored_read(at, &seen);
+        found = by_key_alone && same_key(seen.key, key);
+        if (found) break;
+    }
+    if (found) *element = seen;
+    if (cursor == NULL && by_key_alone) return found;
+    if (!found && order != MYCO__BY_PLACE) low = 0;
+    while (!found && low < high) {
+        uint32_t middle = (low + high) / 2;
+        myco__stored_read(run.bytes + starts[middle], element);
+        int side = compare(order, element, rank, key);
+        found = side == 0;
+        if (side > 0)
+            high = middle;
+        else
+            low = middle + !found;
+    }
+    if (cursor == NULL) return found;
+    cursor->index = low;
+    cursor->offset = low < run.count ? starts[low] : (uint32_t)run.size;
+    return found;
+}
+
+/* ── From the root ───────────────────────────────────────────────────────────────────────────── */
+
+/* Whether the first element below a link comes after (rank, key). The first element of a packed leaf
+ * is stored as in any other leaf. */
+static inline bool begins_after(const struct myco__link *link, uint64_t rank, struct myco_slice key)
+{
+    struct myco__element first;
+    if (link->rank != rank) return link->rank > rank;
+    while (link->chunk->level > 0) link = myco__chunk_links(link->chunk);
+    myco__stored_read(myco__chunk_bytes(link->chunk), &first);
+    return compare_keys(first.key, key) > 0;
+}
+
+/* The last link that does not begin after (rank, key), or the first. Streams grow at their end. */
+static unsigned pick_link(
+    const struct myco__chunk *inner, enum myco__order order, uint64_t rank, struct myco_slice key)
+{
+    const struct myco__link *links = myco__chunk_links(inner);
+    unsigned low = 0, high = inner->count;
+    if (order == MYCO__BY_KEY && !begins_after(&links[high - 1], rank, key)) return high - 1;
+    for (unsigned i = 1; i < inner->count; i++) low += links[i].rank < rank;
+    if (low + 1 == high || links[low + 1].rank > rank) return low;
+    while (high - low > 1) {
+        unsigned middle = (low + high) / 2;
+        if (begins_after(&links[middle], rank, key))
+            high = middle;
+        else
+            low = middle;
+    }
+    return low;
+}
+
+bool myco__tree_seek(const struct myco__link *tree, enum myco__order order, uint64_t rank,
+    struct myco_slice key, struct myco__cursor *cursor, struct myco__element *element)
+{
+    const struct myco__chunk *chunk = tree->chunk;
+    if (chunk == NULL) {
+        if (cursor != NULL) cursor->index = cursor->offset = 0;
+        return false;
+    }
+    for (unsigned level = chunk->level; level > 0; level--) {
+        unsigned at = pick_link(chunk, order, rank, key);
+        if (cursor != NULL) cursor->path[level] = (uint8_t)at;
+        chunk = myco__chunk_links(chunk)[at].chunk;
+    }
+    return myco__run_seek(lent_run_of(chunk), order, rank, key, cursor, element);
+}
+
+/* Counts from the nearer end, since lists are mostly used at their ends. */
+static unsigned link_at(const struct myco__link *parent, uint64_t *place)
+{
+    const struct myco__link *links = myco__chunk_links(parent->chunk);
+    unsigned at = 0;
+    if (*place < parent->count / 2) {
+        while (*place >= links[at].count) *place -= links[at++].count;
+        return at;
+    }
+    at = parent->chunk->count - 1u;
+    uint64_t begin = parent->count - links[at].count;
+    while (begin > *place) begin -= links[--at].count;
+    *place -= begin;
+    return at;
+}
+
+void myco__tree_seek_place(const struct myco__link *tree, uint64_t place,
+    struct myco__cursor *cursor, struct myco__element *element)
+{
+    cursor->index = cursor->offset = 0;
+    if (tree->chunk == NULL) return;
+    for (unsigned level = tree->chunk->level; level > 0; level--) {
+        cursor->path[level] = (uint8_t)link_at(tree, &place);
+        tree = &myco__chunk_links(tree->chunk)[cursor->path[level]];
+    }
+    struct myco__run run = lent_run_of(tree->chunk);
+    const uint8_t *at =
+        place < run.count ? myco__stored_skip(run.bytes, place) : run.bytes + run.size;
+    cursor->index = (uint32_t)place;
+    cursor->offset = (uint32_t)(at - run.bytes);
+    if (place < run.count) myco__stored_read(at, element);
+}
+
+uint64_t myco__cursor_place(const struct myco__link *tree, const struct myco__cursor *cursor)
+{
+    uint64_t place = cursor->index;
+    for (const struct myco__chunk *chunk = tree->chunk; chunk != NULL && chunk->level > 0;) {
+        const struct myco__link *links = myco__chunk_links(chunk);
+        unsigned at = cursor->path[chunk->level];
+        for (unsigned i = 0; i < at; i++) place += links[i].count;
+        chunk = links[at].chunk;
+    }
+    return place;
+}
+
+/* ── Visiting ────────────────────────────────────────────────────────────────────────────────── */
+
+bool myco__run_each(struct myco__run run, uint64_t from, myco__element_cb cb, void *data)
+{
+    if (from >= run.count) return true;
+    const uint8_t *at = myco__stored_skip(run.bytes, from);
+    for (uint64_t i = from; i < run.count; i++) {
+        struct myco__element element;
+        at = myco__stored_read(at, &element);
+        if (!cb(&element, data)) return false;
+    }
+    return true;
+}
+
+bool myco__tree_each(const struct myco__chunk *top, uint64_t from, myco__element_cb cb, void *data)
+{
+    uint8_t room[MYCO__LEAF_SIZE];
+    if (top == NULL) return true;
+    if (top->level == 0) return myco__run_each(run_of(top, room), from, cb, data);
+    const struct myco__link *links = myco__chunk_links(top);
+    for (unsigned i = 0; i < top->count; i++) {
+        if (from >= links[i].count) {
+            from -= links[i].count;
+            continue;
+        }
+        if (!myco__tree_each(links[i].chunk, from, cb, data)) return false;
+        from = 0;
+    }
+    return true;
+}

@@ -1,0 +1,417 @@
+/* A hypha that starts again: from its journal, or from what the object store kept.
+ *
+ * What the journal's snapshot holds (myco_hypha_save):
+ *
+ *     u64 size, 0: up to the end │ a state, with its tail (shard_state.c)
+ *
+ * None is made while a copy is being taken in: its pieces, and what was there before, lie in the
+ * journal until it is whole.
+ *
+ * Then its records: RECORD (shard_codec.c), CUT (empty; the position is the offset that stays),
+ * RESET (u8 first │ bytes of a state, which counts from its last piece on). Applied is what some
+ * record says was committed when it was made; the rest is the tail, for the next primary to judge.
+ *
+ * An exported part: u8 kind │ either a state without tail, or slices, each a record. */
+#include "store/shard_internal.h"
+
+#include "base/err.h"
+#include "base/hash.h"
+#include "store/table_lookup.h"
+
+enum { PART_STATE = 1, PART_RECORDS = 2 };
+
+/* Everything read from the disk is durable. */
+static void all_durable(struct myco__log *log)
+{
+    log->mark_count = 0;
+    log->durable = log->last;
+}
+
+static bool started(const struct myco_hypha *hypha)
+{
+    return hypha->epoch > 0;
+}
+
+static void drop_staging(struct myco_hypha *hypha)
+{
+    myco__staging_free(hypha->staging);
+    hypha->staging = NULL;
+}
+
+/* ── Snapshots of the journal ──────────────────────────────────────────────────────────────── */
+
+struct myco_image *myco_hypha_save_begin(struct myco_hypha *hypha, struct myco_buf *out)
+{
+    if (hypha->staging != NULL) return NULL; /* what it has so far lies in the journal */
+    if (hypha->applying.partial) return NULL;
+    myco_buf_u64(out, 0);
+    return myco__image_new(hypha, true);
+}
+
+void myco_hypha_save(struct myco_hypha *hypha, struct myco_buf *out)
+{
+    myco_buf_u64(out, 0);
+    myco__state_write(hypha, true, out);
+}
+
+/* One feed of a whole state. */
+static int load_state(struct myco_hypha *hypha, struct myco_slice bytes, struct myco_err *err)
+{
+    struct myco__staging *staging = myco__staging_new(hypha);
+    bool whole = false;
+    int rc = myco__staging_feed(staging, bytes, &whole);
+    if (rc == 0 && !whole) rc = MYCO_ECORRUPT;
+    if (rc != 0) {
+        myco__staging_free(staging);
+        if (rc == MYCO_ENOMEM)
+            return myco_err(err, rc, "cannot load a shard's state: out of memory");
+        return myco_err(err, MYCO_ECORRUPT, "a shard's stored state is corrupted");
+    }
+    myco__staging_install(hypha, staging);
+    return 0;
+}
+
+static int feed_staging(struct myco_hypha *hypha, struct myco_slice bytes, struct myco_err *err)
+{
+    bool whole = false;
+    int rc = myco__staging_feed(hypha->staging, bytes, &whole);
+    if (rc == MYCO_ENOMEM) return myco_err(err, rc, "cannot load a shard replica: out of memory");
+    if (rc != 0) return myco_err(err, MYCO_ECORRUPT, "a stored shard replica is corrupted");
+    if (!whole) return 0;
+    struct myco__staging *staging = hypha->staging;
+    hypha->staging = NULL;
+    myco__staging_install(hypha, staging);
+    all_durable(&hypha->log);
+    return 0;
+}
+
+int myco_hypha_load_snapshot(
+    struct myco_hypha *hypha, struct myco_slice bytes, struct myco_err *err)
+{
+    struct myco_reader reader = myco_reader(bytes.data, bytes.size);
+    uint64_t size = myco_read_u64(&reader);
+    if (started(hypha)) return myco_err(err, MYCO_EINVAL, "cannot load data into a running shard");
+    if (size == 0) size = myco_read_left(&reader);
+    if (reader.bad || size != myco_read_left(&reader)) {
+        return myco_err(err, MYCO_ECORRUPT, "a shard's snapshot is truncated or too long");
+    }
+    drop_staging(hypha);
+    hypha->recovered = true;
+    int rc = load_state(hypha, myco_read_bytes(&reader, size), err);
+    if (rc != 0) return rc;
+    all_durable(&hypha->log);
+    return 0;
+}
+
+/* ── Records of the journal ────────────────────────────────────────────────────────────────── */
+
+/* It is applied once a later one says that it was committed; its place in the table is on its way
+ * from memory until then. */
+static void expect_keys(const struct myco_hypha *hypha, const struct myco__record *record)
+{
+    for (uint32_t i = 0; i < record->part_count; i++) {
+        struct myco_slice key = record->parts[i].write->key;
+        myco_table_expect(hypha->table, myco_hash(key.data, key.size));
+    }
+}
+
+static int push_loaded(struct myco_hypha *hypha, struct myco__record *record)
+{
+    struct myco__log *log = &hypha->log;
+    if (!myco__log_reserve(log)) {
+        myco__hypha_record_free(record);
+        return MYCO_ENOMEM;
+    }
+    uint64_t commit = record->commit < log->last ? record->commit : log->last;
+    uint64_t before_ms = log->time_ms;
+    expect_keys(hypha, record);
+    myco__log_push(log, record, 0);
+    if (log->time_ms > before_ms) myco__hypha_keep_time(hypha);
+    myco__log_commit(log, commit);
+    myco__hypha_apply(hypha);
+    return log->applied < log->commit ? MYCO_ENOMEM : 0;
+}
+
+static int load_log_record(
+    struct myco_hypha *hypha, uint64_t offset, struct myco_slice bytes, struct myco_err *err)
+{
+    struct myco__record *record;
+    int rc = myco__hypha_record_read(bytes, &record);
+    if (rc == MYCO_ENOMEM) return myco_err(err, rc, "cannot load a shard's record: out of memory");
+    if (rc != 0) return myco_err(err, MYCO_ECORRUPT, "a shard's stored record is corrupted");
+    const struct myco__log *log = &hypha->log;
+    bool known = offset <= log->last && myco__log_epoch_at(log, offset) == record->epoch;
+    bool follows = record->offset == offset && myco__hypha_record_follows(log, record);
+    if (known || !follows) {
+        uint64_t epoch = record->epoch;
+        myco__hypha_record_free(record);
+        if (known) return 0;
+        return myco_err(err, MYCO_ECORRUPT,
+            "the shard's log is out of order: record %llu of epoch %llu does not follow record "
+            "%llu",
+            (unsigned long long)offset, (unsigned long long)epoch, (unsigned long long)log->last);
+    }
+    drop_staging(hypha);
+    rc = push_loaded(hypha, record);
+    all_durable(&hypha->log);
+    return rc == 0 ? 0 : myco_err(err, rc, "cannot load a shard's record: out of memory");
+}
+
+static int load_cut(struct myco_hypha *hypha, uint64_t offset, struct myco_err *err)
+{
+    if (offset < hypha->log.applied) {
+        return myco_err(err, MYCO_ECORRUPT,
+            "the journal is corrupted: it truncates a shard at offset %llu, which would remove "
+            "committed records",
+            (unsigned long long)offset);
+    }
+    drop_staging(hypha);
+    myco__log_cut(&hypha->log, offset);
+    all_durable(&hypha->log);
+    return 0;
+}
+
+static int load_reset(struct myco_hypha *hypha, struct myco_slice bytes, struct myco_err *err)
+{
+    struct myco_reader reader = myco_reader(bytes.data, bytes.size);
+    bool first = myco_read_u8(&reader) != 0;
+    if (reader.bad)
+        return myco_err(
+            err, MYCO_ECORRUPT, "a stored shard replica is corrupted: its journal record is empty");
+    if (first) {
+        drop_staging(hypha);
+        hypha->staging = myco__staging_new(hypha);
+    }
+    if (hypha->staging == NULL) {
+        return myco_err(
+            err, MYCO_ECORRUPT, "a stored shard replica is corrupted: its beginning is missing");
+    }
+    return feed_staging(hypha, myco_read_bytes(&reader, myco_read_left(&reader)), err);
+}
+
+int myco_hypha_load_record(struct myco_hypha *hypha, uint64_t offset, uint8_t kind,
+    struct myco_slice bytes, struct myco_err *err)
+{
+    if (started(hypha)) return myco_err(err, MYCO_EINVAL, "cannot load data into a running shard");
+    hypha->recovered = true;
+    switch (kind) {
+    case MYCO__KIND_RECORD: return load_log_record(hypha, offset, bytes, err);
+    case MYCO__KIND_CUT: return load_cut(hypha, offset, err);
+    case MYCO__KIND_RESET: return load_reset(hypha, bytes, err);
+    default:
+        return myco_err(
+            err, MYCO_EVERSION, "a shard's journal has a record of unknown kind %u", kind);
+    }
+}
+
+/* ── The object store ──────────────────────────────────────────────────────────────────────── */
+
+struct myco_image *myco_hypha_export_begin(struct myco_hypha *hypha, struct myco_buf *out)
+{
+    myco_buf_u8(out, PART_STATE);
+    return myco__image_new(hypha, false);
+}
+
+int myco_hypha_export(
+    struct myco_hypha *hypha, uint64_t from, bool snapshot, struct myco_buf *out, uint64_t *to)
+{
+    const struct myco__log *log = &hypha->log;
+    *to = log->applied;
+    if (snapshot) {
+        myco_buf_u8(out, PART_STATE);
+        myco__state_write(hypha, false, out);
+        return out->failed ? MYCO_ENOMEM : 0;
+    }
+    if (from < log->base) return MYCO_ENOTFOUND;
+    if (from > log->applied) *to = from;
+    myco_buf_u8(out, PART_RECORDS);
+    for (size_t i = myco__log_after(log, from); i < log->applied_count; i++) {
+        const struct myco__record *record = myco__log_at(log, i);
+        myco_buf_slice(out, myco_bytes(record->bytes, record->size));
+    }
+    return out->failed ? MYCO_ENOMEM : 0;
+}
+
+static int import_record(struct myco_hypha *hypha, struct myco_slice bytes, struct myco_err *err)
+{
+    struct myco__log *log = &hypha->log;
+    struct myco__record *record;
+    int rc = myco__hypha_record_read(bytes, &record);
+    if (rc != 0)
+        return myco_err(err, rc == MYCO_ENOMEM ? rc : MYCO_ECORRUPT,
+            "cannot load a record from the backup: out of memory");
+    bool known = record->offset <= log->applied ||
+                 (record->more && myco__log_epoch_at(log, record->offset) == record->epoch);
+    if (known || !myco__hypha_record_follows(log, record)) {
+        myco__hypha_record_free(record);
+        if (known) return 0;
+        return myco_err(err, MYCO_ECORRUPT, "the backup lacks the records after offset %llu",
+            (unsigned long long)log->applied);
+    }
+    rc = push_loaded(hypha, record);
+    myco__log_commit(log, log->last);
+    myco__hypha_apply(hypha);
+    if (rc != 0 || log->applied < log->commit)
+        return myco_err(err, MYCO_ENOMEM, "cannot load a record from the backup: out of memory");
+    return 0;
+}
+
+static void stop_restoring(struct myco_hypha *hypha)
+{
+    myco_buf_free(&hypha->restore_part);
+    myco_image_free(hypha->restoring);
+    hypha->restoring = NULL;
+}
+
+/* Of a whole state: it replaces what is there once it is read to its end. */
+static int import_state(
+    struct myco_hypha *hypha, struct myco_slice part, size_t *at, size_t size, struct myco_err *err)
+{
+    size_t left = part.size - *at;
+    struct myco_slice bytes = myco_bytes((const char *)part.data + *at, left < size ? left : size);
+    bool whole = false;
+    if (*at == 1) {
+        drop_staging(hypha);
+        hypha->staging = myco__staging_new(hypha);
+    }
+    if (hypha->staging == NULL)
+        return myco_err(
+            err, MYCO_EINVAL, "the beginning of a shard's snapshot is missing from the backup");
+    int rc = myco__staging_feed(hypha->staging, bytes, &whole);
+    *at += bytes.size;
+    if (rc == 0 && whole != (*at == part.size)) rc = MYCO_ECORRUPT;
+    if (rc != 0) {
+        drop_staging(hypha);
+        if (rc == MYCO_ENOMEM)
+            return myco_err(err, rc, "cannot load a snapshot from the backup: out of memory");
+        return myco_err(err, MYCO_ECORRUPT, "a shard's snapshot in the backup is corrupted");
+    }
+    struct myco__staging *staging = hypha->staging;
+    if (!whole) return 0;
+    hypha->staging = NULL;
+    myco__staging_install(hypha, staging);
+    return 0;
+}
+
+int myco_hypha_import_some(
+    struct myco_hypha *hypha, struct myco_slice part, size_t *at, size_t size, struct myco_err *err)
+{
+    if (started(hypha))
+        return myco_err(err, MYCO_EINVAL, "cannot import a backup into a running shard");
+    uint8_t kind = part.size > 0 ? *(const uint8_t *)part.data : UINT8_MAX;
+    if (kind != PART_STATE && kind != PART_RECORDS)
+        return myco_err(err, MYCO_ECORRUPT, "a section of the backup has an unknown kind");
+    if (*at == 0) {
+        stop_restoring(hypha); /* it begins anew */
+        *at = 1;
+    }
+    if (kind == PART_STATE) return import_state(hypha, part, at, size, err);
+    struct myco_reader reader = myco_reader((const char *)part.data + *at, part.size - *at);
+    size_t before = *at;
+    while (*at < part.size && *at - before < size) {
+        struct myco_slice record = myco_read_slice(&reader);
+        if (reader.bad) return myco_err(err, MYCO_ECORRUPT, "a section of the backup is truncated");
+        int rc = import_record(hypha, record, err);
+        if (rc != 0) return rc;
+        *at = part.size - myco_read_left(&reader);
+    }
+    return 0;
+}
+
+int myco_hypha_import(struct myco_hypha *hypha, struct myco_slice bytes, struct myco_err *err)
+{
+    size_t at = 0;
+    return myco_hypha_import_some(hypha, bytes, &at, SIZE_MAX, err);
+}
+
+/* The journal gets the whole state, as a member's does; it may take some of it now and the rest
+ * later. */
+static int journal_some(struct myco_hypha *hypha, size_t size, bool *whole, struct myco_err *err)
+{
+    struct myco_buf *part = &hypha->restore_part;
+    uint64_t sequence = 0;
+    size_t piece = size < MYCO__PIECE_SIZE_MAX ? size : MYCO__PIECE_SIZE_MAX;
+    for (size_t done = 0; hypha->restore_at < part->size || !hypha->restore_read;) {
+        if (done >= size) return 0;
+        if (hypha->restore_at == part->size) {
+            myco_buf_clear(part);
+            hypha->restore_at = 0;
+            int rc = myco_image_read(hypha->restoring, piece, part, &hypha->restore_read);
+            if (rc != 0) return myco_err(err, rc, "cannot restore a shard: %s", myco_strerror(rc));
+        }
+        size_t left = part->size - hypha->restore_at;
+        if (left > MYCO__PIECE_SIZE_MAX) left = MYCO__PIECE_SIZE_MAX;
+        if (left == 0) continue;
+        struct myco_slice bytes = myco_bytes(part->data + hypha->restore_at, left);
+        int rc = myco__copy_journal(hypha, !hypha->restore_begun, bytes, &sequence);
+        if (rc != 0) return myco_err(err, rc, "cannot restore a shard: %s", myco_strerror(rc));
+        hypha->restore_begun = true;
+        hypha->restore_at += left;
+        done += left;
+    }
+    stop_restoring(hypha);
+    *whole = true;
+    if (sequence > 0) myco__log_mark(&hypha->log, sequence, hypha->log.last);
+    hypha->effects.replaced(hypha->effects.data);
+    myco__hypha_settle(hypha);
+    return 0;
+}
+
+static int check_restore(const struct myco_hypha *hypha, uint64_t offset, struct myco_err *err)
+{
+    const struct myco__log *log = &hypha->log;
+    if (offset < log->last)
+        return myco_err(
+            err, MYCO_EINVAL, "cannot restore a shard to an offset before its current one");
+    if (offset > MYCO__OFFSET_MAX)
+        return myco_err(err, MYCO_EINVAL, "cannot restore a shard: the offset is too large");
+    if (!started(hypha)) return 0;
+    bool alone = hypha->role == MYCO__ROLE_PRIMARY && hypha->member_count == 0;
+    if (!alone)
+        return myco_err(err, MYCO_ENOTLEADER,
+            "cannot restore a shard unless this node is its only in-sync replica");
+    bool quiet = hypha->serving && log->applied == log->last;
+    return quiet ? 0 : myco_err(err, MYCO_EBUSY, "cannot restore a shard while writes are pending");
+}
+
+/* From now on the log ends at `offset`, and nothing is kept of it but the state. */
+static int begin_restore(struct myco_hypha *hypha, uint64_t offset, struct myco_err *err)
+{
+    struct myco__log *log = &hypha->log;
+    int rc = check_restore(hypha, offset, err);
+    if (rc != 0) return rc;
+    if (!myco__log_reserve(log))
+        return myco_err(err, MYCO_ENOMEM, "cannot restore a shard: out of memory");
+    if (myco__log_is_open(log)) myco__log_cut(log, log->applied);
+    log->applied = log->commit = log->last = offset;
+    if (log->epoch_count > 0) log->epochs[log->epoch_count - 1].last = offset;
+    myco__log_trim(log, UINT64_MAX, 0, 0);
+    log->base = offset;
+    log->durable = 0;
+    log->mark_count = 0;
+    hypha->restoring = myco__image_new(hypha, false);
+    hypha->restore_begun = hypha->restore_read = false;
+    hypha->restore_at = 0;
+    return 0;
+}
+
+int myco_hypha_restore_some(
+    struct myco_hypha *hypha, uint64_t offset, size_t size, bool *whole, struct myco_err *err)
+{
+    *whole = false;
+    int rc = hypha->restoring != NULL ? 0 : begin_restore(hypha, offset, err);
+    return rc != 0 ? rc : journal_some(hypha, size, whole, err);
+}
+
+int myco_hypha_restore(struct myco_hypha *hypha, uint64_t offset, struct myco_err *err)
+{
+    bool whole;
+    return myco_hypha_restore_some(hypha, offset, SIZE_MAX, &whole, err);
+}
+
+bool myco_hypha_restored(const struct myco_hypha *hypha)
+{
+    const struct myco__log *log = &hypha->log;
+    return hypha->restoring == NULL &&
+           (hypha->options.level == MYCO_LEVEL_MEMORY || log->durable >= log->applied);
+}

@@ -1,0 +1,15 @@
+/* Holding the log's time still, so that no key expires in the middle of an atomic operation. */
+#ifndef MYCO_STORE_HYPHA_TIME_H
+#define MYCO_STORE_HYPHA_TIME_H
+
+#include "store/shard.h"
+
+/* Returns the log's time, which then stays the same until each call has had its thaw. Records that
+ * are written meanwhile carry that time, so replicas judge expiry as the caller did. */
+uint64_t myco_hypha_freeze_time(struct myco_hypha *hypha);
+void myco_hypha_thaw_time(struct myco_hypha *hypha);
+/* Before a thaw: keeps the time until what has been written is applied. Otherwise a reader could see
+ * a key expire that a pending write has renewed. */
+void myco_hypha_freeze_until_applied(struct myco_hypha *hypha);
+
+#endif

@@ -1,0 +1,343 @@
+/* Where the retired entries of a node's tables wait until no reader can see them.
+ *
+ * The writer fills blocks with what it retires. A full block, by number or by size, or any at a
+ * poll, is given to ck_epoch_call(); when its grace period has passed, ck_epoch_poll() hands it
+ * back, and polls free what is in it in steps of FREE_BUDGET for each block filled since the last
+ * poll, so that freeing outpaces writing and no event-loop iteration gets long. A write that filled a block polls at its end. The loop never waits for a reader.
+ *
+ * A thread that reads gets a record at its first read of the domain, found again through
+ * thread-local storage. Record and thread may each go first:
+ *
+ *     the thread ends      its record is marked free, and the next new thread takes it over
+ *     the domain is freed  its records are cut off; the thread frees its own when it next registers
+ *                          or ends */
+#include <ck_epoch.h>
+#include <pthread.h>
+#include <stdlib.h>
+
+#include "base/assert.h"
+#include "base/mem.h"
+#include "base/os.h"
+#include "store/btree.h"
+#include "store/table_internal.h"
+
+#if defined(__SANITIZE_THREAD__) /* which can't see into ck's assembly: say what it orders */
+void __tsan_acquire(void *address);
+void __tsan_release(void *address);
+#define TSAN_ACQUIRE(address) __tsan_acquire(address)
+#define TSAN_RELEASE(address) __tsan_release(address)
+#else
+#define TSAN_ACQUIRE(address) ((void)(address))
+#define TSAN_RELEASE(address) ((void)(address))
+#endif
+
+#define BLOCK_ITEMS 32 /* few: what is freed soon is still in the cache when it is used again */
+#define BLOCK_SIZE  (128 * 1024) /* of all entries in it */
+#define FREE_AHEAD  4 /* items: the heads of all slabs compete for the same places in the caches */
+#define FREE_BUDGET 300
+
+enum { ITEM_ENTRY, ITEM_BUCKET, ITEM_TABLE, ITEM_KIND_MASK = 7 }; /* in the low bits of a pointer */
+
+struct block {
+    ck_epoch_entry_t ck;
+    struct myco_domain *domain;
+    struct block *next; /* in ready */
+    unsigned count;
+    size_t size;
+    uintptr_t items[BLOCK_ITEMS];
+};
+
+enum { HELD_BY_DOMAIN = 1, HELD_BY_THREAD = 2 };
+
+struct myco_visitor {
+    unsigned number;            /* in the domain; first: myco_visitor_number() */
+    unsigned held;              /* by whom; whoever lets go last frees it */
+    struct myco_domain *domain; /* NULL: was freed */
+    struct myco_visitor *next_in_domain, *next_in_thread;
+    ck_epoch_record_t record;
+};
+
+struct myco_domain {
+    ck_epoch_t epoch;
+    ck_epoch_record_t writer;
+    struct myco__slabs slabs;
+    struct myco__chunks chunks;
+    struct block *filling, *ready;
+    unsigned closed_count; /* blocks since the last poll */
+    size_t retired;
+    pthread_mutex_t readers_lock; /* never taken to read, only at a thread's first read */
+    struct myco_visitor *readers;
+    unsigned reader_count;
+};
+
+/* The only state outside of a domain: which records this thread has. */
+static __thread struct myco_visitor *thread_readers
+    __attribute__((tls_model("initial-exec"))); /* small enough for a library loaded late */
+static __thread bool thread_hooked;
+
+/* ── Readers ─────────────────────────────────────────────────────────────────────────────────── */
+
+static void reader_let_go(struct myco_visitor *reader, unsigned who)
+{
+    if (__atomic_and_fetch(&reader->held, ~who, __ATOMIC_ACQ_REL) == 0) myco_free(reader);
+}
+
+static void thread_ends(void *data)
+{
+    (void)data;
+    while (thread_readers != NULL) {
+        struct myco_visitor *reader = thread_readers;
+        thread_readers = reader->next_in_thread;
+        reader_let_go(reader, HELD_BY_THREAD);
+    }
+    thread_hooked = false;
+}
+
+static void thread_drop_dead(void)
+{
+    for (struct myco_visitor **at = &thread_readers; *at != NULL;) {
+        struct myco_visitor *reader = *at;
+        if (MYCO__LOAD(&reader->domain) != NULL) {
+            at = &reader->next_in_thread;
+            continue;
+        }
+        *at = reader->next_in_thread;
+        reader_let_go(reader, HELD_BY_THREAD);
+    }
+}
+
+static struct myco_visitor *reader_take_over(struct myco_domain *domain)
+{
+    for (struct myco_visitor *reader = domain->readers; reader; reader = reader->next_in_domain) {
+        unsigned held = HELD_BY_DOMAIN;
+        if (__atomic_compare_exchange_n(&reader->held, &held, HELD_BY_DOMAIN | HELD_BY_THREAD,
+                false, __ATOMIC_ACQ_REL, __ATOMIC_RELAXED))
+            return reader;
+    }
+    return NULL;
+}
+
+static struct myco_visitor *reader_new(struct myco_domain *domain)
+{
+    struct myco_visitor *reader = myco_alloc_lines(sizeof(*reader));
+    reader->domain = domain;
+    reader->held = HELD_BY_DOMAIN | HELD_BY_THREAD;
+    reader->number = domain->reader_count++;
+    ck_epoch_register(&domain->epoch, &reader->record, NULL);
+    reader->next_in_domain = domain->readers;
+    domain->readers = reader;
+    return reader;
+}
+
+static struct myco_visitor *reader_register(struct myco_domain *domain)
+{
+    thread_drop_dead();
+    if (!thread_hooked) {
+        thread_hooked = true;
+        myco_os_at_thread_end(thread_ends, NULL);
+    }
+    pthread_mutex_lock(&domain->readers_lock);
+    struct myco_visitor *reader = reader_take_over(domain);
+    if (reader == NULL) reader = reader_new(domain);
+    pthread_mutex_unlock(&domain->readers_lock);
+    reader->next_in_thread = thread_readers;
+    thread_readers = reader;
+    return reader;
+}
+
+static __attribute__((noinline)) struct myco_visitor *enter_first(struct myco_domain *domain)
+{
+    struct myco_visitor *reader = reader_register(domain);
+    ck_epoch_begin(&reader->record, NULL);
+    return reader;
+}
+
+struct myco_visitor *myco_domain_enter(struct myco_domain *domain)
+{
+    struct myco_visitor *reader = thread_readers;
+    while (reader != NULL && __atomic_load_n(&reader->domain, __ATOMIC_RELAXED) != domain) {
+        reader = reader->next_in_thread;
+    }
+    if (reader == NULL) return enter_first(domain);
+    ck_epoch_begin(&reader->record, NULL);
+    return reader;
+}
+
+void myco_domain_leave(struct myco_visitor *reader)
+{
+    TSAN_RELEASE(&reader->domain->epoch);
+    ck_epoch_end(&reader->record, NULL);
+}
+
+void myco__domain_hold(struct myco_domain *domain)
+{
+    ck_epoch_begin(&domain->writer, NULL);
+}
+
+void myco__domain_unhold(struct myco_domain *domain)
+{
+    ck_epoch_end(&domain->writer, NULL);
+}
+
+/* ── Retirement ──────────────────────────────────────────────────────────────────────────────── */
+
+static void block_ready(ck_epoch_entry_t *entry)
+{
+    struct block *block = MYCO_CONTAINER(entry, struct block, ck);
+    block->next = block->domain->ready;
+    block->domain->ready = block;
+}
+
+static void block_close(struct myco_domain *domain)
+{
+    ck_epoch_call(&domain->writer, &domain->filling->ck, block_ready);
+    domain->filling = NULL;
+    domain->closed_count++;
+}
+
+/* Frees nothing: its caller may still look at what it retires. */
+static void domain_retire(struct myco_domain *domain, void *memory, unsigned kind, size_t size)
+{
+    struct block *block = domain->filling;
+    if (block == NULL) {
+        block = domain->filling = myco_alloc(sizeof(*block));
+        block->domain = domain;
+    }
+    block->items[block->count++] = (uintptr_t)memory | kind;
+    block->size += size;
+    domain->retired++;
+    if (block->count == BLOCK_ITEMS || block->size >= BLOCK_SIZE) block_close(domain);
+}
+
+static bool collect(struct myco_domain *domain);
+
+void myco__domain_settle(struct myco_domain *domain)
+{
+    if (domain->closed_count > 0) collect(domain);
+}
+
+/* Readers on other threads never follow the pointer to a container, so it needs no grace period. */
+void myco__domain_retire_entry(struct myco_domain *domain, struct myco__entry *entry)
+{
+    myco__container_drop(&domain->chunks, myco__entry_container(entry));
+    domain_retire(domain, entry, ITEM_ENTRY, myco__entry_size(entry));
+}
+
+void myco__domain_retire_bucket(struct myco_domain *domain, struct myco__bucket *bucket)
+{
+    domain_retire(domain, bucket, ITEM_BUCKET, sizeof(*bucket));
+}
+
+void myco__domain_retire_table(struct myco_domain *domain, struct myco_table *table)
+{
+    domain->retired += table->count;
+    domain_retire(domain, table, ITEM_TABLE, 0);
+}
+
+void myco__domain_free_entry(struct myco_domain *domain, struct myco__entry *entry)
+{
+    myco__container_drop(&domain->chunks, myco__entry_container(entry));
+    myco__slabs_free(&domain->slabs, entry, myco__entry_size(entry));
+}
+
+/* True when the item is gone; a table may take several polls. */
+static bool item_free(struct myco_domain *domain, uintptr_t item, size_t *budget)
+{
+    void *memory = (void *)(item & ~(uintptr_t)ITEM_KIND_MASK);
+    if ((item & ITEM_KIND_MASK) == ITEM_TABLE) {
+        struct myco_table *table = memory;
+        size_t before = table->count;
+        bool gone = myco__index_free_some(table, budget);
+        domain->retired -= before - table->count;
+        if (!gone) return false;
+        myco_free(table);
+    } else if ((item & ITEM_KIND_MASK) == ITEM_BUCKET) {
+        myco__lines_free(&domain->slabs, memory, sizeof(struct myco__bucket));
+    } else {
+        myco__slabs_free(&domain->slabs, memory, myco__entry_size(memory));
+    }
+    domain->retired--;
+    myco__slabs_spend(&domain->slabs, budget);
+    return true;
+}
+
+static void free_ready(struct myco_domain *domain, size_t budget)
+{
+    size_t chunk_budget = budget;
+    myco__chunks_free_some(&domain->chunks, &chunk_budget);
+    while (domain->ready != NULL && budget > 0) {
+        struct block *block = domain->ready;
+        while (block->count > 0 && budget > 0) {
+            if (block->count > FREE_AHEAD)
+                myco__slabs_expect(block->items[block->count - 1 - FREE_AHEAD]);
+            if (!item_free(domain, block->items[block->count - 1], &budget)) return;
+            block->count--;
+        }
+        if (block->count > 0) return;
+        domain->ready = block->next;
+        myco_free(block);
+    }
+}
+
+static bool collect(struct myco_domain *domain)
+{
+    if (domain->retired == 0 && domain->chunks.dead == NULL) return false;
+    if (domain->filling != NULL) block_close(domain);
+    size_t blocks = domain->closed_count > 0 ? domain->closed_count : 1;
+    domain->closed_count = 0;
+    ck_epoch_poll(&domain->writer);
+    TSAN_ACQUIRE(&domain->epoch);
+    free_ready(domain, blocks * FREE_BUDGET);
+    return domain->ready != NULL || domain->chunks.dead != NULL;
+}
+
+bool myco_domain_poll(struct myco_domain *domain)
+{
+    bool more = collect(domain);
+    myco__chunks_free_spares(&domain->chunks);
+    return more;
+}
+
+size_t myco_domain_retired(const struct myco_domain *domain)
+{
+    return domain->retired;
+}
+
+/* ── The domain ──────────────────────────────────────────────────────────────────────────────── */
+
+struct myco_domain *myco_domain_new(void)
+{
+    struct myco_domain *domain = myco_alloc_lines(sizeof(*domain));
+    ck_epoch_init(&domain->epoch);
+    ck_epoch_register(&domain->epoch, &domain->writer, NULL);
+    myco__slabs_init(&domain->slabs);
+    domain->chunks.slabs = &domain->slabs;
+    pthread_mutex_init(&domain->readers_lock, NULL);
+    return domain;
+}
+
+void myco_domain_free(struct myco_domain *domain)
+{
+    if (domain == NULL) return;
+    while (domain->retired > 0 || domain->chunks.dead != NULL)
+        myco_domain_poll(domain); /* nobody reads: each poll gets on */
+    while (domain->readers != NULL) {
+        struct myco_visitor *reader = domain->readers;
+        domain->readers = reader->next_in_domain;
+        MYCO__STORE(&reader->domain, NULL);
+        reader_let_go(reader, HELD_BY_DOMAIN);
+    }
+    myco__slabs_close(&domain->slabs);
+    pthread_mutex_destroy(&domain->readers_lock);
+    myco_free(domain);
+}
+
+struct myco__slabs *myco__domain_slabs(struct myco_domain *domain)
+{
+    return &domain->slabs;
+}
+
+struct myco__chunks *myco__domain_chunks(struct myco_domain *domain)
+{
+    return &domain->chunks;
+}

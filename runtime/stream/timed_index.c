@@ -1,0 +1,293 @@
+/* Two kinds of heaps over the same entries: one by time, one for each queue of jobs. An entry
+ * stands in one of them at most, and knows its place there. */
+#include "stream/timed_index.h"
+
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/map.h"
+#include "base/mem.h"
+
+struct heap {
+    struct entry **items;
+    uint32_t count, capacity;
+    bool (*before)(const struct entry *a, const struct entry *b);
+};
+
+struct queue {
+    struct heap ready;
+    uint32_t counts[MYCO_JOB_DEAD + 1];
+    char name[MYCO_TIMED_KEY_MAX + 1];
+};
+
+struct entry {
+    struct myco_agenda_item item; /* first; its key is `bytes` */
+    struct entry *same;           /* the next whose key has this hash */
+    struct heap *heap;            /* NULL: in none */
+    uint32_t at;
+    int32_t priority;
+    uint64_t wake_ms, due_ms, order;
+    struct queue *queue; /* of a job */
+    char bytes[];
+};
+
+struct myco_agenda {
+    struct myco_map entries; /* hash of the key → struct entry */
+    struct myco_map queues;  /* hash of the name → struct queue, while it has jobs */
+    struct heap due;
+    uint32_t count, jobs[MYCO_JOB_DEAD + 1], kinds[MYCO_TIMED_JOB + 1];
+};
+
+/* ── heaps ── */
+
+static bool earlier(const struct entry *a, const struct entry *b)
+{
+    if (a->wake_ms != b->wake_ms) return a->wake_ms < b->wake_ms;
+    return a->due_ms != b->due_ms ? a->due_ms < b->due_ms : a->order < b->order;
+}
+
+static bool more_urgent(const struct entry *a, const struct entry *b)
+{
+    return a->priority != b->priority ? a->priority > b->priority : a->order < b->order;
+}
+
+static void place(struct heap *heap, uint32_t at, struct entry *entry)
+{
+    heap->items[at] = entry;
+    entry->at = at;
+}
+
+static void sift(struct heap *heap, uint32_t at)
+{
+    struct entry *entry = heap->items[at];
+    for (; at && heap->before(entry, heap->items[(at - 1) / 2]); at = (at - 1) / 2)
+        place(heap, at, heap->items[(at - 1) / 2]);
+    for (uint32_t child; (child = 2 * at + 1) < heap->count; at = child) {
+        if (child + 1 < heap->count && heap->before(heap->items[child + 1], heap->items[child]))
+            child++;
+        if (!heap->before(heap->items[child], entry)) break;
+        place(heap, at, heap->items[child]);
+    }
+    place(heap, at, entry);
+}
+
+static void take_out(struct entry *entry)
+{
+    struct heap *heap = entry->heap;
+    if (!heap) return;
+    uint32_t at = entry->at;
+    struct entry *last = heap->items[--heap->count];
+    entry->heap = NULL;
+    if (last == entry) return;
+    place(heap, at, last);
+    sift(heap, at);
+}
+
+static void put_into(struct heap *heap, struct entry *entry)
+{
+    take_out(entry);
+    if (heap->count == heap->capacity) {
+        heap->capacity = heap->capacity ? heap->capacity * 2 : 16;
+        heap->items = myco_realloc(heap->items, heap->capacity * sizeof(struct entry *));
+    }
+    entry->heap = heap;
+    place(heap, heap->count, entry);
+    sift(heap, heap->count++);
+}
+
+static void wake_at(struct myco_agenda *agenda, struct entry *entry, uint64_t ms)
+{
+    take_out(entry);
+    entry->wake_ms = ms;
+    if (ms) put_into(&agenda->due, entry);
+}
+
+/* ── queues ── */
+
+struct myco_slice myco_timed_queue(struct myco_slice key)
+{
+    const char *text = key.data;
+    if (key.size < 2 || text[0] != 'j' || text[1] != '/') return myco_bytes(NULL, 0);
+    const char *end = memchr(text + 2, '/', key.size - 2);
+    return end ? myco_bytes(text + 2, (size_t)(end - text - 2)) : myco_bytes(NULL, 0);
+}
+
+static struct queue *queue_get(struct myco_agenda *agenda, struct myco_slice name, bool make)
+{
+    uint64_t hash = myco_hash(name.data, name.size);
+    struct queue *queue = myco_map_get(&agenda->queues, hash);
+    if (queue || !make || !name.size || name.size >= sizeof queue->name) return queue;
+    queue = myco_alloc(sizeof *queue);
+    queue->ready.before = more_urgent;
+    memcpy(queue->name, name.data, name.size);
+    myco_map_put(&agenda->queues, hash, queue);
+    return queue;
+}
+
+bool myco_agenda_queue(
+    const struct myco_agenda *agenda, uint32_t *cursor, struct myco_agenda_queue *out)
+{
+    const struct queue *queue = myco_map_next(&agenda->queues, cursor, NULL);
+    if (!queue) return false;
+    *out = (struct myco_agenda_queue){queue->name, queue->counts[MYCO_JOB_WAITING],
+        queue->counts[MYCO_JOB_RUNNING], queue->counts[MYCO_JOB_DEAD]};
+    return true;
+}
+
+/* ── entries ── */
+
+static bool is_key(const struct entry *entry, struct myco_slice key)
+{
+    return entry->item.key.size == key.size && memcmp(entry->bytes, key.data, key.size) == 0;
+}
+
+static void leave_queue(struct myco_agenda *agenda, const struct entry *entry)
+{
+    struct queue *queue = entry->queue;
+    queue->counts[entry->item.state]--;
+    agenda->jobs[entry->item.state]--;
+    for (int state = MYCO_JOB_WAITING; state <= MYCO_JOB_DEAD; state++)
+        if (queue->counts[state]) return;
+    myco_map_del(&agenda->queues, myco_hash(queue->name, strlen(queue->name)));
+    myco_free(queue->ready.items);
+    myco_free(queue);
+}
+
+static void remove_entry(struct myco_agenda *agenda, uint64_t hash, struct entry *entry)
+{
+    struct entry *first = myco_map_get(&agenda->entries, hash), *at = first;
+    if (first == entry) {
+        if (entry->same)
+            myco_map_put(&agenda->entries, hash, entry->same);
+        else
+            myco_map_del(&agenda->entries, hash);
+    } else {
+        while (at->same != entry) at = at->same;
+        at->same = entry->same;
+    }
+    take_out(entry);
+    if (entry->queue) leave_queue(agenda, entry);
+    agenda->count--;
+    agenda->kinds[entry->item.kind]--;
+    myco_free(entry);
+}
+
+void myco_agenda_del(struct myco_agenda *agenda, struct myco_slice key)
+{
+    uint64_t hash = myco_hash(key.data, key.size);
+    struct entry *entry = myco_map_get(&agenda->entries, hash);
+    while (entry && !is_key(entry, key)) entry = entry->same;
+    if (entry) remove_entry(agenda, hash, entry);
+}
+
+void myco_agenda_put(struct myco_agenda *agenda, struct myco_slice key,
+    const struct myco_timed *timed, uint64_t version)
+{
+    uint64_t hash = myco_hash(key.data, key.size);
+    myco_agenda_del(agenda, key);
+    struct queue *queue = queue_get(agenda, myco_timed_queue(key), timed->kind == MYCO_TIMED_JOB);
+    if ((timed->kind == MYCO_TIMED_JOB) != (queue != NULL)) return;
+    struct entry *entry = myco_alloc(sizeof *entry + key.size);
+    memcpy(entry->bytes, key.data, key.size);
+    entry->item = (struct myco_agenda_item){
+        myco_bytes(entry->bytes, key.size), version, timed->kind, timed->state};
+    entry->priority = timed->priority;
+    entry->due_ms = timed->due_ms;
+    entry->order = timed->order;
+    entry->queue = queue;
+    if (queue) queue->counts[timed->state]++, agenda->jobs[timed->state]++;
+    entry->same = myco_map_get(&agenda->entries, hash);
+    myco_map_put(&agenda->entries, hash, entry);
+    agenda->count++;
+    agenda->kinds[timed->kind]++;
+    wake_at(agenda, entry, timed->due_ms);
+}
+
+/* ── what is next ── */
+
+const struct myco_agenda_item *myco_agenda_due(struct myco_agenda *agenda, uint64_t now_ms)
+{
+    struct entry *entry = agenda->due.count ? agenda->due.items[0] : NULL;
+    if (!entry || entry->wake_ms > now_ms) return NULL;
+    wake_at(agenda, entry, now_ms + MYCO_AGENDA_AGAIN_MS);
+    return &entry->item;
+}
+
+uint64_t myco_agenda_next_ms(const struct myco_agenda *agenda)
+{
+    return agenda->due.count ? agenda->due.items[0]->wake_ms : 0;
+}
+
+const char *myco_agenda_ready(struct myco_agenda *agenda, const struct myco_agenda_item *item)
+{
+    struct entry *entry = (struct entry *)item;
+    (void)agenda;
+    put_into(&entry->queue->ready, entry);
+    return entry->queue->name;
+}
+
+const struct myco_agenda_item *myco_agenda_take(
+    struct myco_agenda *agenda, struct myco_slice name, uint64_t now_ms)
+{
+    struct queue *queue = queue_get(agenda, name, false);
+    if (!queue || !queue->ready.count) return NULL;
+    struct entry *entry = queue->ready.items[0];
+    wake_at(agenda, entry, now_ms + MYCO_AGENDA_AGAIN_MS);
+    return &entry->item;
+}
+
+uint32_t myco_agenda_count(const struct myco_agenda *agenda)
+{
+    return agenda->count;
+}
+
+uint32_t myco_agenda_count_like(
+    const struct myco_agenda *agenda, struct myco_slice key, enum myco_timed_kind kind)
+{
+    if (kind != MYCO_TIMED_JOB) return agenda->kinds[kind];
+    struct myco_slice name = myco_timed_queue(key);
+    const struct queue *queue = myco_map_get(&agenda->queues, myco_hash(name.data, name.size));
+    if (!queue) return 0;
+    return queue->counts[MYCO_JOB_WAITING] + queue->counts[MYCO_JOB_RUNNING] +
+           queue->counts[MYCO_JOB_DEAD];
+}
+
+uint32_t myco_agenda_jobs(const struct myco_agenda *agenda, enum myco_job_state state)
+{
+    return agenda->jobs[state];
+}
+
+/* ── life ── */
+
+struct myco_agenda *myco_agenda_new(void)
+{
+    struct myco_agenda *agenda = myco_alloc(sizeof *agenda);
+    agenda->due.before = earlier;
+    return agenda;
+}
+
+bool myco_agenda_free_some(struct myco_agenda *agenda, uint32_t *cursor, uint32_t count)
+{
+    for (struct entry *entry; (entry = myco_map_next(&agenda->entries, cursor, NULL));) {
+        for (struct entry *next; entry; entry = next) {
+            next = entry->same;
+            myco_free(entry);
+        }
+        if (--count == 0) return false;
+    }
+    MYCO_MAP_EACH (struct queue, queue, &agenda->queues) {
+        myco_free(queue->ready.items);
+        myco_free(queue);
+    }
+    myco_map_free(&agenda->entries);
+    myco_map_free(&agenda->queues);
+    myco_free(agenda->due.items);
+    myco_free(agenda);
+    return true;
+}
+
+void myco_agenda_free(struct myco_agenda *agenda)
+{
+    uint32_t cursor = 0;
+    if (agenda) myco_agenda_free_some(agenda, &cursor, UINT32_MAX);
+}

@@ -1,0 +1,58 @@
+/* A septum is written to in the very callback that says it is there, on three whole nodes in the
+ * simulator: two of them hear of it a moment later. Catches: a primary that refuses for good what
+ * it does not know yet. */
+#include "core/client/batch.h"
+#include "core_kit.h"
+
+#define SEEDS 400
+#define KEYS  100
+
+static struct core_trio trio;
+static unsigned ended, refused;
+
+static void on_results(const struct myco_result *results, size_t count, void *data)
+{
+    (void)data;
+    ended++;
+    for (size_t i = 0; i < count; i++)
+        if (results[i].status && refused++ == 0) note("%s", myco_strerror(results[i].status));
+}
+
+static void on_made(const struct myco_result *result, void *node)
+{
+    static char text[KEYS][8];
+    static struct myco_change puts[KEYS];
+    const struct myco_change *all[KEYS];
+    struct myco_buf changes = {0};
+    if (result->status) bail_out("no septum: %s", result->message);
+    for (int i = 0; i < KEYS; i++) {
+        snprintf(text[i], sizeof text[i], "k%d", i);
+        puts[i] = (struct myco_change){.kind = MYCO_CHANGE_PUT, .key = myco_str(text[i])};
+        all[i] = &puts[i];
+    }
+    core_changes_write(all, KEYS, &changes);
+    myco_core_many(((struct core_kit *)node)->core, result->version, myco_buf_as_slice(&changes),
+        5000, NULL, on_results, NULL);
+    myco_buf_free(&changes);
+}
+
+static bool has_ended(void *before)
+{
+    return ended > *(unsigned *)before;
+}
+
+int main(void)
+{
+    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+        unsigned before = ended;
+        core_trio_start(&trio, seed);
+        if (!myco_sim_run_until(trio.sim, core_trio_ready, &trio, 20000)) bail_out("no cluster");
+        struct core_kit *node = &trio.nodes[seed % CORE_TRIO];
+        myco_core_septum(node->core, "fresh", "kind=durable hyphae=32", 5000, on_made, node);
+        myco_sim_run_until(trio.sim, has_ended, &before, 20000);
+        myco_sim_free(trio.sim);
+    }
+    is_int(ended, SEEDS, "each batch ends");
+    is_int(refused, 0, "all is written to a septum that is new");
+    return plan_done();
+}

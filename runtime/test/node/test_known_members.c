@@ -1,0 +1,43 @@
+/* What a node writes down of the others. Would catch: a file that is written anew, while the loop
+ * waits for the disk, whenever a slow node is suspected, or lives after all. */
+#include "core/core_kit.h"
+#include "node/known_members.h"
+#include "node/node.h"
+
+static struct core_trio trio;
+
+static bool is_suspected(void *data)
+{
+    const struct myco_member *member =
+        myco_swim_get(trio.nodes[0].core->swim, trio.nodes[2].identity.id);
+    (void)data;
+    return member && member->state == MYCO_MEMBER_SUSPECT;
+}
+
+static bool is_saved(void *node)
+{
+    return !((struct myco *)node)->known_saving;
+}
+
+int main(void)
+{
+    struct myco_known known[MYCO_KNOWN_MAX];
+    core_trio_start(&trio, 4);
+    if (!myco_sim_run_until(trio.sim, core_trio_ready, &trio, 20000)) bail_out("no cluster");
+    myco_sim_run(trio.sim, 3000);
+    struct myco *node = myco_alloc(sizeof *node);
+    node->core = trio.nodes[0].core;
+    node->disk = myco_sim_disk(trio.sim, 0);
+    node_known_save(node);
+    if (!myco_sim_run_until(trio.sim, is_saved, node, 5000)) bail_out("the write never ends");
+    uint64_t written = node->known_hash;
+    is_int(node_known_read(node, known), 2, "both others are written down");
+    myco_sim_pause(trio.sim, 2, 5000);
+    ok(myco_sim_run_until(trio.sim, is_suspected, NULL, 5000),
+        "one stands still, and is suspected");
+    node_known_save(node);
+    ok(node->known_hash == written, "which is nothing to write down");
+    myco_free(node);
+    myco_sim_free(trio.sim);
+    return plan_done();
+}

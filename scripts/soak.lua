@@ -68,7 +68,7 @@ local function start_witnesses(starved)
   for core = 0, #uv.cpu_info() - 1 do
     local argv = { "taskset", "--cpu-list", tostring(core) }
     for _, word in ipairs(urgent(WITNESSES)) do argv[#argv + 1] = word end
-    table.move({ BIN .. "/mycorrizal", "lua", "scripts/witness.lua", STALL_LEAST_MS, tostring(starved.process.pid) },
+    table.move({ BIN .. "/mycorrizal", "lua", "scripts/soak_stall_monitor.lua", STALL_LEAST_MS, tostring(starved.process.pid) },
       1, 5, #argv + 1, argv)
     witnesses[#witnesses + 1] = cluster.spawn(argv)
   end

@@ -12,7 +12,7 @@ local LASTING <const> = {
 for _, name in ipairs(LASTING) do require(name) end
 
 local FOLDERS <const> = {
-  "spec/unit", "spec/bridge", "spec/modules", "spec/connectors", "spec/control", "spec/pulse", "spec/flow",
+  "spec/unit", "spec/lua_api", "spec/modules", "spec/connectors", "spec/control", "spec/pulse", "spec/end_to_end",
   "spec/doctor", "spec/released", "spec/docs",
 }
 

@@ -5,7 +5,7 @@ package.path = "./?.lua;" .. package.path
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
-local twins <const> = require "spec.support.twins"
+local twins <const> = require "spec.support.mirrored_databases"
 
 io.stdout:setvbuf("line")
 

@@ -2,12 +2,12 @@
 
 package.path = "./?.lua;" .. package.path
 
-local kill_way <const> = require "spec.support.kill_way"
+local kill_way <const> = require "spec.support.crash_scenario"
 
 io.stdout:setvbuf("line")
 
 local function run(name, kills)
-  local way = require("spec.support.kill_ways." .. name)
+  local way = require("spec.support.crash_scenarios." .. name)
   local why_not = way.why_not and way.why_not()
   if why_not then error(why_not, 0) end
   local wanted, found, deaths = way.run(math.max(1, math.ceil(kills / way.kills)))

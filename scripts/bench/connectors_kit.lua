@@ -1,7 +1,7 @@
 -- What the ways of scripts/bench/connectors share: their input, and how time is taken.
 
 local helper <const> = require "spec.support.helper"
-local listening <const> = require "spec.support.listening"
+local listening <const> = require "spec.support.listening_workflow"
 local loop <const> = require "mycorrizal.io.loop"
 local stream <const> = require "mycorrizal.io.socket"
 local uv <const> = require "luv"

@@ -1,7 +1,7 @@
 -- The ways of scripts/bench/connectors by which senders bring records.
 
 local kit <const> = require "scripts.bench.connectors_kit"
-local listening <const> = require "spec.support.listening"
+local listening <const> = require "spec.support.listening_workflow"
 local mosquitto <const> = require "spec.support.mosquitto"
 
 local RECORD <const> = kit.RECORD

@@ -10,7 +10,7 @@ local contract <const> = require "spec.support.contract"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
 local native <const> = require "mycorrizal.native_module"
-local post <const> = require("spec.support.post").post
+local post <const> = require("spec.support.webhook_sender").post
 local signatures <const> = require "connectors.http.signature"
 local text <const> = require "mycorrizal.text"
 

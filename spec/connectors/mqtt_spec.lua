@@ -5,7 +5,7 @@ package.path = package.path:find("./modules/?.lua", 1, true) and package.path
 
 local contract = require "spec.support.contract"
 local helper = require "spec.support.helper"
-local listening = require "spec.support.listening"
+local listening = require "spec.support.listening_workflow"
 local mosquitto = require "spec.support.mosquitto"
 local packets = require "connectors.mqtt.packets"
 local record = require "mycorrizal.record"

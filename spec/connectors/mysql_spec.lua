@@ -1,6 +1,6 @@
 -- The connector mysql, seen by MariaDB's own client.
 
-local by_key <const> = require "spec.support.by_key"
+local by_key <const> = require "spec.support.sql_lookup"
 local certificates <const> = require "spec.support.certificates"
 local conformance <const> = require "mycorrizal.workflow.conformance"
 local connector <const> = require "spec.support.connector"

@@ -3,7 +3,7 @@
 
 local certificates = require "spec.support.certificates"
 local helper = require "spec.support.helper"
-local listening = require "spec.support.listening"
+local listening = require "spec.support.listening_workflow"
 
 local CONFIGURATION <const> = [[
 global(processInternalMessages="on" workDirectory="%s" DefaultNetstreamDriver="ossl" DefaultNetstreamDriverCAFile="%s"

@@ -3,7 +3,7 @@
 package.path = package.path:find("./modules/?.lua", 1, true) and package.path
   or "./modules/?.lua;./modules/?/init.lua;" .. package.path
 
-local by_key <const> = require "spec.support.by_key"
+local by_key <const> = require "spec.support.sql_lookup"
 local conformance <const> = require "mycorrizal.workflow.conformance"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"

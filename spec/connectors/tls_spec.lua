@@ -2,7 +2,7 @@
 
 local certificates = require "spec.support.certificates"
 local helper = require "spec.support.helper"
-local listening = require "spec.support.listening"
+local listening = require "spec.support.listening_workflow"
 local secured = require "mycorrizal.io.tls"
 local stream = require "mycorrizal.io.socket"
 

@@ -1,6 +1,6 @@
 -- Would catch: a description of the API that says something else than the API does.
 
-local calls = require "spec.support.control_calls"
+local calls = require "spec.support.openapi_check"
 local control = require "spec.support.control"
 local helper = require "spec.support.helper"
 

@@ -33,8 +33,8 @@
 -- scripts/, lua/, modules/ and runtime/. The shell has an isolated network, so addresses and ports work as printed.
 
 local helper = require "spec.support.helper"
-local pages = require "spec.support.page"
-local readers = require "spec.support.reader"
+local pages = require "spec.support.markdown_page"
+local readers = require "spec.support.manual_reader"
 
 local ELSEWHERE_MAX <const> = 10
 local FRONT <const> = { "README.md", "runtime/README.md", "lua/README.md", "modules/README.md" }

@@ -2,7 +2,7 @@
 -- an answer for somebody who may not ask; a page of another site that changes something; a description that is not so.
 
 local clusters = require "spec.support.cluster"
-local calls = require "spec.support.control_calls"
+local calls = require "spec.support.openapi_check"
 local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
 

@@ -2,7 +2,7 @@
 -- left out, or served twice, when these were too much for one go; writes of many clients that cost a record each; and a
 -- short way for GETs that knows less than the long one.
 
-local door <const> = require "spec.support.redis_door"
+local door <const> = require "spec.support.redis_nodes"
 local helper <const> = require "spec.support.helper"
 local resp <const> = require "spec.support.resp"
 

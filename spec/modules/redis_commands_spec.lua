@@ -1,6 +1,6 @@
 -- The commands that describe other commands, and the checks of their arguments. Expected replies are Valkey's.
 
-local door <const> = require "spec.support.redis_door"
+local door <const> = require "spec.support.redis_nodes"
 local helper <const> = require "spec.support.helper"
 local redis <const> = require "spec.support.redis"
 local resp <const> = require "spec.support.resp"

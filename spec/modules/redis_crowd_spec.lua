@@ -1,7 +1,7 @@
 -- Catches: clients that say nothing and cost much memory; and so many that the node has no file left for itself; busy
 -- ones whose commands are never gathered, or although that is switched off.
 
-local door <const> = require "spec.support.redis_door"
+local door <const> = require "spec.support.redis_nodes"
 local helper <const> = require "spec.support.helper"
 local resp <const> = require "spec.support.resp"
 

@@ -3,7 +3,7 @@
 -- Catches any difference between the two, and a copy that changes with its source.
 
 local cluster_module <const> = require "spec.support.cluster"
-local door <const> = require "spec.support.redis_door"
+local door <const> = require "spec.support.redis_nodes"
 local helper <const> = require "spec.support.helper"
 local redis <const> = require "spec.support.redis"
 local resp <const> = require "spec.support.resp"

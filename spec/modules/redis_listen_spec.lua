@@ -2,7 +2,7 @@
 -- is taken twice, or for a client that is gone; a listener that takes nothing and fills the memory; a stranger who
 -- listens.
 
-local door <const> = require "spec.support.redis_door"
+local door <const> = require "spec.support.redis_nodes"
 local helper <const> = require "spec.support.helper"
 local redis <const> = require "spec.support.redis"
 local resp <const> = require "spec.support.resp"

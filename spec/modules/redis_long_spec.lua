@@ -1,7 +1,7 @@
 -- Redis commands on collections that are large enough to run in slices. Catches a result that is wrong after a yield,
 -- and a large reply that changes while the client reads it. runtime/test/core/test_long_runs.c checks that they yield.
 
-local door <const> = require "spec.support.redis_door"
+local door <const> = require "spec.support.redis_nodes"
 local helper <const> = require "spec.support.helper"
 local resp <const> = require "spec.support.resp"
 

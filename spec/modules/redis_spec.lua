@@ -3,7 +3,7 @@
 -- runs though what it watched has changed; a walk over keys that misses some; and a stranger who reads.
 
 local certificates <const> = require "spec.support.certificates"
-local door <const> = require "spec.support.redis_door"
+local door <const> = require "spec.support.redis_nodes"
 local helper <const> = require "spec.support.helper"
 local redis <const> = require "spec.support.redis"
 local resp <const> = require "spec.support.resp"

@@ -5,7 +5,7 @@ package.path = package.path:find("./modules/?.lua", 1, true) and package.path
 
 local file = require "connectors.file"
 local helper = require "spec.support.helper"
-local readers = require "spec.support.reader_of"
+local readers = require "spec.support.source_driver"
 local uv = require "luv"
 
 local M <const> = {}

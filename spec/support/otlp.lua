@@ -1,5 +1,5 @@
 -- A receiver of OTLP over HTTP that reads strictly, by the messages of opentelemetry-proto 1.5, and answers as it is
--- told to: what no collector can be made to do. (spec/flow/traces_spec.lua has a real one.)
+-- told to: what no collector can be made to do. (spec/end_to_end/traces_spec.lua has a real one.)
 
 local core <const> = require "mycorrizal.core"
 local helper <const> = require "spec.support.helper"

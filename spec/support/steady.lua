@@ -1,5 +1,5 @@
 -- Clients that rewrite a bounded data set as fast as a cluster accepts it.
--- Used by scripts/bench/steady and spec/flow/steady_spec.lua. A failed operation raises an error.
+-- Used by scripts/bench/steady and spec/end_to_end/steady_spec.lua. A failed operation raises an error.
 
 local client <const> = require "pulse.client"
 local plain <const> = require "spec.nats.plain"

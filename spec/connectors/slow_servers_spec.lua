@@ -1,0 +1,112 @@
+-- Servers that are slow: all comes late, and in pieces that end anywhere. Would catch: a part of an answer that is
+-- taken for the whole, and a write that is given up and made again while the server is still at it.
+
+local helper <const> = require "spec.support.helper"
+local http <const> = require "mycorrizal.http"
+local kafka <const> = require "spec.support.kafka"
+local kills <const> = require "spec.support.crash_runner"
+local mosquitto <const> = require "spec.support.mosquitto"
+local relays <const> = require "scripts.tcp_relay"
+local way <const> = require "spec.support.crash_scenario"
+
+local COUNT <const>, PAUSE <const> = 500, 0.02
+local IN <const>, OUT <const> = '{ "file", path = "input.jsonl" }', '{ "file", path = "out.jsonl" }'
+
+describe("a server that is slow", function()
+  local relay, orders, lines, wanted
+
+  before_each(function()
+    orders = kills.new ""
+    lines = table.concat(orders:lines(COUNT))
+    wanted = ("%d|%d|%d"):format(COUNT, COUNT, orders.sum)
+    helper.write(orders.folder .. "/input.jsonl", lines)
+  end)
+  after_each(function()
+    if relay then relay:cut() end
+    relay = nil
+    orders:close()
+  end)
+
+  local function slowly(url)
+    relay = relays.new(assert(url:match "127%.0%.0%.1:%d+", url), PAUSE)
+    return (url:gsub("127%.0%.0%.1:%d+", relay.address))
+  end
+
+  local function start(name, steps, ...)
+    local file <const> = helper.write(("%s/%s.lua"):format(orders.folder, name), ("return { %s }"):format(steps))
+    return helper.spawn { helper.build .. "/bin/mycorrizal", "workflow", "run", file, ... }
+  end
+
+  local function read()
+    local file <close> = io.open(orders.folder .. "/out.jsonl")
+    return way.look_at(file and file:read("a"):match "^.*\n" or "")
+  end
+
+  local function there_and_back(destination, source)
+    for i, steps in ipairs { IN .. ", " .. destination, source .. ", " .. OUT } do
+      local running <const> = start("way" .. i, steps, "--once")
+      assert.equal(0, running:wait_end(), running.err)
+    end
+    assert.equal(wanted, read())
+    assert.is_true(not relay or relay.carried > #lines)
+  end
+
+  for _, name in ipairs { "postgres", "mysql" } do
+    it("has each record once, written and read by " .. name, function()
+      local servers <const> = require("spec.support." .. name)
+      if servers.why_not() then return pending(servers.why_not()) end
+      local server <close> = servers.start()
+      server:ask "create table orders (id int, cents int, note text)"
+      local step <const> = ('{ %q, url = %q, table = "orders"'):format(name, slowly(server.url))
+      there_and_back(step .. " }", step .. ', key = "id" }') -- written without a key, nothing hides a double
+    end)
+  end
+
+  it("has each record once, written and read by redis", function()
+    local server <close> = require("spec.support.redis").start()
+    local step <const> = ('{ "redis", url = %q, list = "orders" }'):format(slowly(server.url))
+    there_and_back(step, step)
+  end)
+
+  it("has each record once, by http-send and http-poll", function()
+    local server <const>, bodies <const> = assert(http.serve { listen = "127.0.0.1:0" }), {}
+    finally(function() server:close() end)
+    server:route("POST", "/orders", function(request)
+      bodies[#bodies + 1] = request.body
+      return {}
+    end)
+    server:route("GET", "/orders", function() return { body = table.concat(bodies, "\n") } end)
+    local url <const> = slowly(("http://%s/orders"):format(server.address))
+    there_and_back(('{ "http-send", url = %q, as = "lines", many = 100 }'):format(url),
+      ('{ "http-poll", url = %q, format = "jsonl" }'):format(url))
+  end)
+
+  -- A broker tells its clients where it is, so no wire can be put between: it stands still most of the time.
+  it("has each record once, written and read by kafka", function()
+    if kafka.why_not() then return pending(kafka.why_not()) end
+    local broker <close> = kafka.start()
+    if not broker.process then return pending "this broker is not ours to stop" end
+    local step <const> = ('{ "kafka", brokers = %q, topic = %q }'):format(broker.brokers, broker:topic "orders")
+    local brake <const> = helper.spawn { "sh", "-c",
+      'trap "kill -CONT $0; exit" TERM; while kill -STOP $0; do sleep 0.3; kill -CONT $0; sleep 0.03; done',
+      tostring(broker.process.pid) }
+    local _ <close> = setmetatable({}, { __close = function()
+      brake:kill "sigterm"
+      brake:wait_end()
+    end })
+    there_and_back(step, step)
+  end)
+
+  it("has each message of a broker once, by mqtt", function()
+    local broker <close> = mosquitto.start()
+    local running <const> = start("way", ('{ "mqtt", url = %q, topics = "orders", qos = 2 }, %s'):format(
+      slowly(broker.url), OUT))
+    local _ <close> = setmetatable({}, { __close = function()
+      running:kill "sigterm"
+      running:wait_end()
+    end })
+    helper.wait_until("the broker", 60, function() return running.err:find "subscribed to" end)
+    assert.equal(0, broker:publish_lines("orders", lines, 2):wait_end())
+    helper.wait_until("all records", 120, function() return read() == wanted end)
+  end)
+end)

@@ -1,0 +1,71 @@
+-- Clients of a Redis Cluster find the node of each key, and go on when one is killed. It would catch a slot that is
+-- another than Redis', a key that is counted twice or not at all, and a client that is sent to a node that is gone.
+
+local cluster_module <const> = require "spec.support.cluster"
+local door <const> = require "spec.support.redis_nodes"
+local helper <const> = require "spec.support.helper"
+local resp <const> = require "spec.support.resp"
+local task <const> = require "mycorrizal.task"
+
+-- At first npm fetches them, which takes its time.
+local INSTALL <const> = ". scripts/lib.sh && install_node_tools spec/redis && command -v node"
+
+describe("clients of a Redis Cluster", function()
+  it("ask the node of each key, over a failover", function()
+    local node <const> = helper.spawn { "bash", "-c", INSTALL }
+    assert.equal(0, task.deadline(180, function() return node:wait_end() end), node.err)
+    local cluster <const> = cluster_module.new({ "a", "b", "c" }, { expect = 3 })
+    local clients
+    finally(function()
+      if clients then clients:kill "sigkill" end
+      cluster:close()
+    end)
+    door.start_all(cluster, 'cluster_listen = "127.0.0.1:0", timeout = "30s"')
+    local doors, at = {}, {}
+    for _, name in ipairs(cluster.names) do
+      at[name] = helper.wait_until("the second door", 30, function()
+        return cluster:log(name):match "listening as a cluster on redis://(%S+)"
+      end)
+      doors[name] = resp.connect(at[name])
+    end
+    for _, client in pairs(doors) do
+      helper.wait_until("all doors to be known", 30, function()
+        return client:ask("cluster", "info"):find "cluster_known_nodes:3"
+      end)
+    end
+    for first = 0, 15360, 1024 do door.primary(cluster, "a", ("redis-slots-%d-%d"):format(first, first + 1023)) end
+
+    -- As the specification of Redis Cluster has them.
+    assert.equal(":12739", doors.a:ask("cluster", "keyslot", "123456789"))
+    assert.equal(":12739", doors.a:ask("cluster", "keyslot", "a{123456789}b{c}"))
+    assert.not_equal(":12739", doors.a:ask("cluster", "keyslot", "{}{123456789}"))
+    local owner <const> = door.primary(cluster, "a", "redis-slots-12288-13311")
+    local other <const> = owner == "a" and "b" or "a"
+    assert.equal("-MOVED 12739 " .. at[owner], doors[other]:ask("get", "123456789"))
+    assert.equal("$-1", doors[owner]:ask("get", "123456789"))
+    assert.matches("^%-ERR SELECT is not allowed", doors.a:ask("select", 1))
+
+    clients = helper.spawn({ node.out:match "%S+", "spec/redis/cluster.js", at[other]:match "%d+$" }, { talk = true })
+    helper.wait_until("the clients", 60, function()
+      assert.is_nil(clients.status, clients.err)
+      return clients.out:find "ready\n"
+    end)
+    doors[owner]:close()
+    doors[owner] = nil
+    cluster:stop(owner, "sigkill")
+    clients:hang_up()
+    assert.equal(0, clients:wait_end(), clients.err)
+    assert.matches("all is there", clients.out)
+
+    helper.wait_until("each shard to be at one door", 30, function()
+      local count = 0
+      for _, client in pairs(doors) do count = count + select(2, client:ask("keys", "user:*"):gsub("user:", "")) end
+      return count == 200
+    end)
+    for _, client in pairs(doors) do
+      assert.equal("+OK", client:ask "flushall")
+      assert.equal(":0", client:ask "dbsize")
+      client:close()
+    end
+  end)
+end)

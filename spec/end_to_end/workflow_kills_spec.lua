@@ -1,0 +1,16 @@
+-- `kill -9` at each step of a batch, and at random moments: every record takes effect once. The same a hundred times:
+-- scripts/bench/connector-kills.
+
+local kill_way <const> = require "spec.support.crash_scenario"
+
+describe("a workflow that is killed has each record once, with the connector", function()
+  for _, name in ipairs(kill_way.names()) do
+    it(name, function()
+      local way = require("spec.support.crash_scenarios." .. name)
+      local why_not = way.why_not and way.why_not()
+      if why_not then return pending(why_not) end
+      local wanted, found = way.run(1)
+      assert.equal(wanted, found)
+    end)
+  end
+end)

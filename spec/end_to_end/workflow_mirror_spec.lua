@@ -1,0 +1,22 @@
+-- A workflow keeps a database like another one, which is worked with all the time: killed again and again, also while
+-- it copies what was there, it comes to the same rows. With more kills, and how fast that is: scripts/bench/changes.
+
+local postgres <const> = require "spec.support.postgres"
+local twins <const> = require "spec.support.mirrored_databases"
+
+describe("two databases", function()
+  it("are alike, whatever is killed between them", function()
+    if postgres.why_not() then return pending(postgres.why_not()) end
+    local pair <close> = twins.start()
+    for _ = 1, 20 do pair:work(100) end
+    pair:go_on()
+    for _, point in ipairs { "postgres.rows", "postgres.committing", "postgres.committed" } do
+      pair.workflow:die(1, point)
+    end
+    pair.workflow:die(4)
+    pair:rest()
+    pair.workflow:finish()
+    local from, to = pair:sums()
+    assert.equal(from, to)
+  end)
+end)

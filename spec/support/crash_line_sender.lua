@@ -1,0 +1,63 @@
+-- Lines of a sender that hears no acknowledgement, while the workflow is killed: a kill costs what was under way, and
+-- nothing comes twice. What is compared is how many came twice, and whether there are more gaps than kills.
+
+local listening <const> = require "spec.support.listening_workflow"
+local stream <const> = require "mycorrizal.io.socket"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+local RECORDS <const> = 500 -- between two kills
+
+-- Sends one line after the other, and connects again when nobody hears it.
+local function send(source, line, state)
+  while not state.is_over do
+    local connection = stream.connect("127.0.0.1:" .. source.port)
+    while connection and not state.is_over do
+      if not connection:write(line:format(state.sent + 1)) then break end
+      state.sent = state.sent + 1
+      if state.sent % 20 == 0 then task.sleep "1ms" end -- a steady stream, and no flood
+    end
+    if connection then connection:close() end
+    task.sleep "5ms"
+  end
+end
+
+local function judge(records, number_of, kills)
+  local last, gaps, twice = 0, 0, 0
+  for _, record in ipairs(records) do
+    local number = tonumber(number_of(record))
+    if number <= last then twice = twice + 1 end
+    if number > last + 1 then gaps = gaps + 1 end
+    last = math.max(last, number)
+  end
+  return ("%d twice, %s"):format(twice, gaps <= kills and "no gap but where it died" or gaps .. " gaps")
+end
+
+--- A way for spec/support/crash_scenarios.
+---@param step string the source, as Lua
+---@param line string with a place for its number
+---@param number_of fun(record: table): any
+---@return table
+function M.way(step, line, number_of)
+  return {
+    kills = 3,
+    run = function(times)
+      local source <const>, kills <const> = listening.start(step), 3 * times
+      local state <const> = { sent = 0 }
+      local sender <const> = task.spawn(send, source, line, state)
+      for _ = 1, kills do
+        source:wait_count(source:count() + RECORDS)
+        source:stop "sigkill"
+        source:restart()
+      end
+      local records = source:wait(source:count() + RECORDS)
+      state.is_over = true
+      sender:join()
+      source:close()
+      return "0 twice, no gap but where it died", judge(records, number_of, kills), { anywhere = kills }
+    end,
+  }
+end
+
+return M

@@ -1,0 +1,105 @@
+-- What the ways of this folder share: a workflow from a file into a destination, killed at each of its steps. A way is
+-- { kills = how often it dies when `times` is 1, why_not = … where a server may be missing, run = function(times) … },
+-- and run() says what must be there, what is there, and where the workflow died.
+
+local json <const> = require "mycorrizal.json"
+local kills <const> = require "spec.support.crash_runner"
+local myco <const> = require "mycorrizal"
+local uv <const> = require "luv"
+
+local M <const> = {}
+
+local DEFINITION <const> = [[return { { "file", path = "input.jsonl" }, { %s } }]]
+local STEPS <const> = { "workflow.written", "workflow.stored" }
+
+--- The names of all ways, in their order.
+---@return string[]
+function M.names()
+  local names, entries = {}, assert(uv.fs_scandir("spec/support/crash_scenarios"))
+  for file in uv.fs_scandir_next, entries do names[#names + 1] = file:match("^(.*)%.lua$") end
+  table.sort(names)
+  return names
+end
+
+--- A workflow into this destination.
+---@param destination string as it stands in the definition
+---@return spec.kills
+function M.into(destination) return kills.new(DEFINITION:format(destination)) end
+
+--- Kills it `times` times at each point and three times as often anywhere, lets it end, and compares.
+---@param workflow spec.kills
+---@param points string[]
+---@param times integer
+---@param look fun(): string "count|different ones|checksum"
+---@param bad string?
+---@return string wanted
+---@return string found
+function M.torment(workflow, points, times, look, bad)
+  for _, point in ipairs(points) do workflow:die(times, point, { bad = bad }) end
+  for _, point in ipairs(STEPS) do workflow:die(times, point, { bad = bad }) end
+  workflow:die(3 * times, nil, { bad = bad })
+  workflow:finish()
+  local count = workflow.count - workflow.bad
+  return ("%d|%d|%d"):format(count, count, workflow.sum), look()
+end
+
+--- "count|different ones|checksum" of the records for which each() calls count(fields).
+---@param each fun(count: fun(fields: table))
+---@return string
+function M.sums(each)
+  local count, distinct, sum, seen = 0, 0, 0, {}
+  each(function(fields)
+    count, sum = count + 1, sum + fields.id * fields.cents
+    if not seen[fields.id] then distinct = distinct + 1 end
+    seen[fields.id] = true
+  end)
+  return ("%d|%d|%d"):format(count, distinct, sum)
+end
+
+--- The same of lines of JSON.
+---@param text string
+---@return string
+function M.look_at(text)
+  return M.sums(function(count)
+    for line in text:gmatch "[^\n]+" do count(assert(json.decode(line))) end
+  end)
+end
+
+--- Kills a workflow that ends in the file `out.jsonl`, as torment() does: each record is there once.
+---@param workflow spec.kills
+---@param times integer
+---@return string wanted
+---@return string found
+---@return table<string, integer> deaths
+function M.torment_source(workflow, times)
+  local wanted, found = M.torment(workflow, {}, times, function()
+    local file <close> = assert(io.open(workflow.folder .. "/out.jsonl"))
+    return M.look_at(file:read "a")
+  end)
+  return wanted, found, workflow.deaths
+end
+
+--- Calls fn() with the node of the workflow itself, which does not run meanwhile.
+---@generic T
+---@param workflow spec.kills
+---@param fn fun(node: myco.node): T
+---@return T
+function M.with_node(workflow, fn)
+  local node = assert(myco.open { name = "workflow", data = workflow.folder .. "/orders.myco" })
+  assert(node:ready())
+  local result <const> = fn(node)
+  node:close()
+  return result
+end
+
+--- The sums of what lies in that node: count(fields) for each record.
+---@param workflow spec.kills
+---@param each fun(node: myco.node, count: fun(fields: table))
+---@return string
+function M.look_into(workflow, each)
+  return M.with_node(workflow, function(node)
+    return M.sums(function(count) each(node, count) end)
+  end)
+end
+
+return M

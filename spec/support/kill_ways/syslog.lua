@@ -1,4 +1,0 @@
--- Messages of syslog over TCP.
-
-return require("spec.support.kill_lines").way(
-  '{ "syslog", listen = "127.0.0.1:PORT", protocol = "tcp" }', "<13>%d\n", function(record) return record.message end)

@@ -1,4 +1,0 @@
--- JSON lines over TCP.
-
-return require("spec.support.kill_lines").way(
-  '{ "tcp", listen = "127.0.0.1:PORT", format = "jsonl" }', '{"id":%d}\n', function(record) return record.id end)

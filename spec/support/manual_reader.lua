@@ -1,0 +1,269 @@
+-- Somebody who reads a page and types what it says: a shell in a folder of its own, with the library installed, and one
+-- conversation with pulse that lasts as long as the page. The shell has a network and processes of its own, so that
+-- ports and addresses are as printed, nothing reaches another machine, and nothing outlives it.
+
+local helper <const> = require "spec.support.helper"
+local pages <const> = require "spec.support.markdown_page"
+local task <const> = require "mycorrizal.task"
+local uv <const> = require "luv"
+
+local M <const> = {}
+
+local LIMIT_S <const> = 60 -- of one block
+local QUOTED <const> = 40 -- lines of an output that is wrong
+local ISOLATED <const> = { "unshare", "--net", "--pid", "--fork", "--mount-proc", "--kill-child" }
+local LINKED <const> = { "scripts", "lua", "modules", "runtime" } -- what a reader in a clone sees
+
+-- A reader who moves over has one; here scripts/setup unpacked it.
+local REDIS <const> = [[
+  command -v redis-server >/dev/null || redis-server() (
+    from='%s/build/redis/usr'
+    LD_LIBRARY_PATH=$(echo "$from"/lib/*-linux-*) exec "$from/bin/redis-server" "$@"
+  )
+]]
+
+-- Pages show plain compiler commands. These wrappers make every warning in an example an error.
+local STRICT_COMPILERS <const> = [[
+  for compiler in cc gcc clang c++ g++ clang++; do
+    eval "$compiler() { command $compiler -Wall -Wextra -Werror \"\$@\"; }"
+  done
+]]
+
+---@class spec.reader
+---@field folder string
+---@field shell myco.process
+---@field count integer of what was typed
+---@field talks boolean? whether pulse was started
+local Reader <const> = {}
+Reader.__index = Reader
+
+local function isolated(...)
+  local argv = table.move(ISOLATED, 1, #ISOLATED, 1, {})
+  -- An ordinary user keeps their ID. A mapped root would make PostgreSQL switch to a user that the namespace lacks.
+  if uv.getuid() ~= 0 then table.move({ "--user", "--map-current-user", "--keep-caps" }, 1, 3, #argv + 1, argv) end
+  return table.move({ ... }, 1, select("#", ...), #argv + 1, argv)
+end
+
+--- Why nobody can read here; nil when they can.
+---@return string?
+function M.why_not()
+  local process = helper.spawn(isolated("ip", "link", "set", "lo", "up"))
+  if process:wait_end() == 0 then return nil end
+  return "no network of its own: " .. process.err:gsub("\n.*", "")
+end
+
+--- Installs the library, as a user has it.
+---@param prefix string
+function M.install(prefix)
+  local process = helper.spawn({ "cmake", "--install", helper.build, "--prefix", prefix })
+  assert(process:wait_end() == 0, process.err)
+end
+
+local function read_file(path)
+  local file <close> = assert(io.open(path, "rb"))
+  return file:read("a")
+end
+
+--- Begins to read.
+---@param prefix string where the library is installed
+---@return spec.reader
+function M.new(prefix)
+  local self = setmetatable({ folder = helper.new_folder(), count = 0 }, Reader)
+  for _, name in ipairs(LINKED) do assert(uv.fs_symlink(uv.cwd() .. "/" .. name, self.folder .. "/" .. name)) end
+  assert(uv.fs_mkdir(self.folder .. "/.typed", 448)) -- 0700
+  helper.write(self.folder .. "/.curlrc", "silent\nshow-error\n") -- as on a terminal: no progress among what it writes
+  self.shell = helper.spawn(isolated("bash", "--noprofile", "--norc"), { talk = true })
+  self.shell:write(([[
+    ip link set lo up
+    cd '%s'
+    export HOME=$PWD PATH='%s/bin':$PATH LD_LIBRARY_PATH='%s/lib' PKG_CONFIG_PATH='%s/lib/pkgconfig' \
+      CMAKE_PREFIX_PATH='%s' LUA_CPATH='%s/lib/lua/5.4/?.so;;' CFLAGS='-Wall -Wextra -Werror' NO_COLOR=1
+    unset PULSE_CONNECT PULSE_TOKEN MYCORRIZAL_LUA
+  ]]):format(self.folder, prefix, prefix, prefix, prefix, prefix))
+  self.shell:write(REDIS:format(uv.cwd()))
+  self.shell:write(STRICT_COMPILERS)
+  return self
+end
+
+-- Has the shell do something and waits until it is done; its exit status. When it hangs the shell is ended, and with it
+-- the page.
+local function ask(self, code)
+  self.count = self.count + 1
+  local mark = ("done %d "):format(self.count)
+  if self.shell.status then error("not reached: the shell has ended above", 0) end
+  self.shell:write(("%s\nprintf '%s%%d\\n' $?\n"):format(code, mark))
+  local status = task.deadline(LIMIT_S, function()
+    while not self.shell.out:find(mark .. "%d+\n") and not self.shell.status do self.shell:wait_event() end
+    return tonumber(self.shell.out:match(mark .. "(%d+)")) or -1
+  end)
+  if status and status >= 0 then return status end
+  self.shell:kill("sigkill")
+  self.shell:wait_end()
+  error(status and "it ended the shell" or ("it did not end within %d s"):format(LIMIT_S), 0)
+end
+
+-- Without the shell's own words about jobs that ended.
+local function without_notices(text, path)
+  return (text:gsub(path:gsub("%p", "%%%0") .. ": line %d+: +%d+ [^\n]*\n?", ""))
+end
+
+--- Types into the shell. Returns the last status, what was written on stdout and on stderr, and which command failed
+--- first. These are two files: into one that both go to programs say less than on a terminal.
+---@param code string
+---@param input string?
+---@return integer status
+---@return string out
+---@return string err
+---@return { line: integer, what: string }? failed
+function Reader:type(code, input)
+  local path = ("%s/.typed/%d"):format(self.folder, self.count + 1)
+  helper.write(path, code .. "\n{ typed_status=$?; trap - ERR; } 2>/dev/null\n")
+  helper.write(path .. ".in", input or "")
+  local status = ask(self, ([[
+trap 'echo "$LINENO $? $BASH_COMMAND" >>%s.failed' ERR
+. %s >%s.out 2>%s.err <%s.in
+(exit $typed_status)]]):format(path, path, path, path, path))
+  local failed
+  if uv.fs_stat(path .. ".failed") then
+    local line, why, what = read_file(path .. ".failed"):match("^(%d+) (%d+) ([^\n]*)")
+    failed = { line = tonumber(line), what = ("%s: exit status %s"):format(what, why) }
+  end
+  return status, read_file(path .. ".out"), without_notices(read_file(path .. ".err"), path), failed
+end
+
+--- Types Lua into the conversation with pulse. Returns what it answered, and what it complained of ("" when nothing).
+---@param code string
+---@return string out
+---@return string err
+function Reader:converse(code)
+  local base = self.folder .. "/.typed/pulse"
+  if not self.talks then
+    ask(self, ([[
+rm -f %s.*; mkfifo %s.in
+{ pulse -i <%s.in >>%s.out 2>>%s.err; echo 'pulse has ended' >>%s.out; } & disown; exec 9>%s.in]]):gsub("%%s", base))
+    self.talks, self.heard, self.complained = true, 0, 0
+  end
+  local mark = ("typed %d\n"):format(self.count + 1)
+  helper.write(base .. ".code", ("%s\nprint(%q)\n"):format(code, mark:sub(1, -2)))
+  ask(self, ("cat %s.code >&9"):format(base))
+  local out = helper.wait_until("pulse", LIMIT_S, function()
+    local new = read_file(base .. ".out"):sub(self.heard + 1)
+    self.talks = not new:find("pulse has ended", 1, true)
+    return (new:find(mark, 1, true) or not self.talks) and new
+  end)
+  local err = read_file(base .. ".err"):sub(self.complained + 1)
+  self.heard, self.complained = self.heard + #out, self.complained + #err
+  return (out:gsub(mark .. "$", "")), err
+end
+
+-- ── Blocks, by their language: nil, or what is wrong and in which line ──
+
+local function quote(text)
+  local lines = {}
+  for line in text:gmatch("[^\n]+") do lines[#lines + 1] = "  | " .. line end
+  if #lines > QUOTED then lines[QUOTED] = ("  | … %d more lines"):format(#lines - QUOTED + 1) end
+  return table.concat(lines, "\n", 1, math.min(#lines, QUOTED))
+end
+
+local run <const> = {}
+
+function run.sh(self, block)
+  local _, out, err, failed = self:type(block.text)
+  if failed then return failed.what .. "\n" .. quote(err .. out), block.line + failed.line end
+end
+
+function run.console(self, block)
+  for _, typed in ipairs(pages.commands(block)) do
+    local is_repl = typed.input and typed.command:match("^pulse") -- Its input is typed, not a script.
+    local _, out, err, failed = self:type(typed.command .. (is_repl and " -i" or ""), typed.input)
+    local function is_shown(text) return pages.is_alike(text, typed.shown, block.marks.differs) end
+    if typed.shown == "" then
+      if failed then return failed.what .. "\n" .. quote(err .. out), typed.line end
+    elseif not is_shown(err .. out) and not is_shown(out .. "\n" .. err) then
+      return ("%s\nwrote\n%s\nnot\n%s"):format(typed.command, quote(err .. out), quote(typed.shown)), typed.line
+    end
+  end
+end
+
+-- Where `shown` is the first result in a line; nil when nowhere.
+local function find_result(lines, shown, from)
+  for at = from, #lines do
+    if lines[at] == shown or lines[at]:sub(1, #shown + 1) == shown .. "\t" then return at end
+  end
+  return nil
+end
+
+function run.lua(self, block)
+  local out, err = self:converse(block.text)
+  if err ~= "" then return err, block.line end
+  local refused = ("\n" .. out):match('\n(nil%s+"[^\n]*)')
+  if refused then return refused, block.line end
+  local lines, at = {}, 0
+  for line in out:gmatch("[^\n]*") do lines[#lines + 1] = line end
+  for shown in block.text:gmatch("%-%-> ([^\n]*)") do
+    at = find_result(lines, shown, at + 1)
+    if not at then return ("did not write %s but\n%s"):format(shown, quote(out)), block.line end
+  end
+end
+
+local function compile(self, source, flags)
+  local path = self.folder .. "/.typed/program"
+  helper.write(path .. ".c", source)
+  local command = "cc %s %s.c $(pkg-config --cflags --libs mycorrizal) -o %s"
+  local status, _, complaint = self:type(command:format(flags, path, path))
+  if status ~= 0 then return complaint end
+  if flags ~= "" then return nil end
+  local ended, out, err = self:type(path)
+  return ended ~= 0 and err .. out or nil
+end
+
+-- What stands above functions, and what within one.
+local function split(snippet)
+  local above, within = snippet:match("^(.-)\n%s*…[^\n]*\n(.*)$")
+  if above then return above, within end
+  if snippet:match("^static ") or snippet:match("^#") then return snippet, "" end
+  return "", snippet
+end
+
+function run.c(self, block, page)
+  if block.marks.around then
+    page.around = block.text
+    return nil
+  end
+  if block.text:find("int main(", 1, true) then return compile(self, block.text, ""), block.line end
+  if not page.around then return "a snippet of C, and nothing says what is around it", block.line end
+  local above, within = split(block.text)
+  local source = page.around:gsub("[^\n]*…[^\n]*", function()
+    local part = above or within
+    above = nil
+    return part
+  end)
+  return compile(self, source, "-fsyntax-only -Wno-unused"), block.line
+end
+
+function run.text() end
+function run.mermaid() end
+
+--- Does what a block says. Returns what is wrong, and in which line; nil when all is as printed.
+---@param block spec.block
+---@param page spec.page
+---@return string? message
+---@return integer? line
+function Reader:run(block, page)
+  if block.marks.file then
+    helper.write(self.folder .. "/" .. block.marks.file, block.text)
+    return nil
+  end
+  local how = run[block.language]
+  if not how then return ("nothing runs '%s'; what is only shown is text"):format(block.language), block.line end
+  return how(self, block, page)
+end
+
+--- Ends the shell, with all that was started there.
+function Reader:close()
+  self.shell:kill("sigkill")
+  self.shell:wait_end()
+  helper.remove(self.folder)
+end
+
+return M

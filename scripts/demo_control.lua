@@ -9,7 +9,7 @@ package.path = "scripts/?.lua;" .. package.path
 
 local cluster <const> = require "cluster"
 local loop <const> = require "mycorrizal.io.loop"
-local relays <const> = require "relay"
+local relays <const> = require "tcp_relay"
 local task <const> = require "mycorrizal.task"
 
 local FOLDER <const>, BIN <const>, KEEP <const> = arg[1], arg[2], arg[3] == "--keep"

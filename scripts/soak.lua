@@ -5,12 +5,12 @@ package.path = "scripts/?.lua;" .. package.path
 
 local client <const> = require "pulse.client"
 local cluster <const> = require "cluster"
-local logs <const> = require "logs"
+local logs <const> = require "node_logs"
 local loop <const> = require "mycorrizal.io.loop"
-local starve <const> = require "starve"
+local starve <const> = require "cpu_throttle"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
-local verdict <const> = require "verdict"
+local verdict <const> = require "soak_verdict"
 
 local FOLDER <const>, BIN <const>, SECONDS <const>, PERCENT <const>, URGENT <const> =
   arg[1], arg[2], tonumber(arg[3]), tonumber(arg[4]), arg[5]
@@ -68,7 +68,8 @@ local function start_witnesses(starved)
   for core = 0, #uv.cpu_info() - 1 do
     local argv = { "taskset", "--cpu-list", tostring(core) }
     for _, word in ipairs(urgent(WITNESSES)) do argv[#argv + 1] = word end
-    table.move({ BIN .. "/mycorrizal", "lua", "scripts/soak_stall_monitor.lua", STALL_LEAST_MS, tostring(starved.process.pid) },
+    table.move({ BIN .. "/mycorrizal", "lua", "scripts/soak_stall_monitor.lua", STALL_LEAST_MS,
+      tostring(starved.process.pid) },
       1, 5, #argv + 1, argv)
     witnesses[#witnesses + 1] = cluster.spawn(argv)
   end

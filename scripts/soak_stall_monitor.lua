@@ -6,7 +6,7 @@
 
 package.path = "scripts/?.lua;" .. package.path
 
-local logs <const> = require "logs"
+local logs <const> = require "node_logs"
 local uv <const> = require "luv"
 
 local PERIOD_MS <const>, LEAST_MS <const>, THREADS <const> = 5, tonumber(arg[1]), "/proc/" .. arg[2] .. "/task"

@@ -72,7 +72,8 @@ local REASON_SIZE_MAX <const> = 255
 function Message:respond_failure(reason, code)
   if self.responded then return true end
   reason = reason:sub(1, REASON_SIZE_MAX)
-  if self.reply:find "^_inbox%.%x+%.%d+$" then -- The requester is a node: request_reply.c in the core reads this format.
+  -- The requester is a node: request_reply.c in the core reads this format.
+  if self.reply:find "^_inbox%.%x+%.%d+$" then
     return self.cytoplasm:publish(self.reply .. ".failed", ("%s %s"):format(code and code:match "^%u+$" or "", reason))
   end
   -- Any other requester may be a NATS client, which knows these headers from the NATS service API.

@@ -5,7 +5,8 @@
 --     POST /daemons/NAME/link    {"hello": true?, "known", "about": {…}, "is_brief": true?}
 --                                                       ← {"ticket"?, "lasts_ms"?, "known", "definitions"?, "asks"?}
 --         with "hello" there is a fresh ticket; who shows one that "has_ended" gets that alone
---         with "has", and {"gives"}: what this control plane may have forgotten, see mycorrizal.daemon.definition_recovery
+--         with "has", and {"gives"}: what this control plane may have forgotten,
+--         see mycorrizal.daemon.definition_recovery
 --         with "packs" in the answer the next ones may come as MessagePack, which is read sooner
 --     POST /daemons/NAME/receipts    {"workflow", "epoch", "kept", "has_left": true?}    ← {"received"}
 --     POST /daemons/NAME/failed      {"workflow", "records"}, or {"workflow", "took"}    ← {"received"}

@@ -5,7 +5,7 @@ package.path = "scripts/?.lua;" .. package.path
 
 local cluster <const> = require "cluster"
 local json <const> = require "mycorrizal.json"
-local logs <const> = require "logs"
+local logs <const> = require "node_logs"
 local task <const> = require "mycorrizal.task"
 
 local FOLDER <const>, BIN <const>, ROUNDS <const> = arg[1], arg[2], tonumber(arg[3])

@@ -8,7 +8,7 @@ local json = require "mycorrizal.json"
 local task = require "mycorrizal.task"
 
 package.path = "scripts/?.lua;" .. package.path
-local relays = require "relay"
+local relays = require "tcp_relay"
 
 local NODES <const> = { "n1", "n2", "n3" }
 

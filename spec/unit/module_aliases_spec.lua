@@ -6,6 +6,11 @@ local RELEASED <const> = [[
   intake io.admin io.dns io.files io.frame io.http io.lines io.loop io.process io.stream io.tty io.udp jobs json later
   loader lock many module modules mycel node nodosum options placement policy.kit program reference requests rights
   services session show start stream subscription task text topology transaction tunnel value watch
+  belongings daemon.outbox follow http.socket io.host io.inbox io.input io.machine io.packed io.room io.secured
+  io.watch io.workbook io.workbook_writer io.zip known listing native same workflow.ahead workflow.beside
+  workflow.by_key workflow.callers workflow.catalog workflow.conformance workflow.fit workflow.form workflow.grown
+  workflow.inside workflow.items workflow.keeper workflow.kept workflow.lookup workflow.partner workflow.password
+  workflow.piped workflow.rows workflow.tables
 ]]
 
 describe("a module of the Lua layer", function()

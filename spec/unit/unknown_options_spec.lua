@@ -19,7 +19,7 @@ describe("options of a call", function()
     for _ = 1, 3 do check({ tmeout = 1, fence = "a:1" }) end
     check({ colour = 1 })
     check({ colour = 1 })
-    for i, text in ipairs(said) do said[i] = text:gsub("^spec/unit/known_spec%.lua:%d+: ", "") end
+    for i, text in ipairs(said) do said[i] = text:gsub("^spec/unit/unknown_options_spec%.lua:%d+: ", "") end
     assert.same({
       "put has no option tmeout: did you mean timeout?",
         "put has no option colour: valid options are ttl, fence, timeout",

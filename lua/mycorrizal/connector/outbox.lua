@@ -2,7 +2,7 @@
 -- when it is full, until the cluster has it. So a workflow that the control plane published has this in place of such
 -- a destination, and forward_records.lua sends what comes in.
 --
---     workflow ── write() ── the daemon's stream ── forward_records.lua ── the cluster's "streams/orders" or "septa/users"
+--     workflow ─ write() ─ daemon's stream ── forward_records.lua ── the cluster's "streams/orders" or "septa/users"
 --
 -- Records come in once: each part of a source numbers its own, and the stream keeps what was numbered once. Where they
 -- are for is in the septum `_daemon`: "to streams/orders" = { stream = its name here }.

@@ -22,11 +22,13 @@ local M <const> = {}
 
 ---@class myco.workflow.side what a connector can do as a source, or as a destination
 ---@field options table<string, myco.workflow.option>
----@field open fun(options: table, context: table, wanted: table?): any, string?, string? wanted: see connector/lookup_cache.lua
+---@field open fun(options: table, context: table, wanted: table?): any, string?, string?
+--- wanted: see connector/lookup_cache.lua
 ---@field close fun(handle: any)?
 ---@field is_inside boolean? it reaches nothing but the cluster itself
 ---@field connection string? the connector whose connections it uses, if not its own
----@field listen fun(options: table, context: table): any, string?, string? in place of open and read: see engine/source_buffer.lua
+---@field listen fun(options: table, context: table): any, string?, string? in place of open and read:
+--- see engine/source_buffer.lua
 ---@field listens boolean? it did: what senders brought lies on the node, in a buffer
 ---@field ahead fun(options: table, context: table): any, string?, string? before its destinations are open: what it
 --- gives is context.ahead of open(), and closed as a handle is
@@ -48,7 +50,8 @@ local M <const> = {}
 ---@field forgets string? why it can't begin where it was once: what came is not there any more
 ---@field lag fun(handle: any): number?
 ---@field leaves (fun(handle: any): string?)? what stays elsewhere when the workflow is gone, and how it is removed
----@field buffer fun(handle: any): { used: integer, limit: integer, lost: integer } of engine/source_buffer.lua: bytes, and records
+---@field buffer fun(handle: any): { used: integer, limit: integer, lost: integer } of engine/source_buffer.lua:
+--- bytes, and records
 ---@field place fun(handle: any, part: string): string? what people call the part that was read last
 ---@field before fun(a: table, b: table): boolean
 ---@field positions fun(handle: any): table<string, table>?
@@ -79,7 +82,8 @@ local M <const> = {}
 ---@field options table<string, myco.workflow.option>
 ---@field examples table[]?
 ---@field reaches boolean? what it reaches is for the owner of a node to say, as that of connectors
----@field open (fun(options: table, context: table): any, string?, string?)? this and the next two: see engine/external_step.lua
+---@field open (fun(options: table, context: table): any, string?, string?)? this and the next two:
+--- see engine/external_step.lua
 ---@field pass (fun(handle: any, batch: myco.record.batch): true?, string?, string?)?
 ---@field check (fun(options: table): string?)? what is wrong with them
 ---@field gathers myco.workflow.gathers? in place of these: see engine/aggregating_step.lua

@@ -1,6 +1,6 @@
 # The module of S3, without loading it.
 set(s3_sources "")
-foreach(source url credentials store call upload sign xml)
+foreach(source url credentials store request multipart_upload signature_v4 xml)
   list(APPEND s3_sources ${PROJECT_SOURCE_DIR}/modules/s3/${source}.c)
 endforeach()
 function(myco_s3_test name)

@@ -23,7 +23,7 @@ local LIBRARIES <const> = {
 local MODULES <const> = [[
   . options node task mycel changes many transaction watch loader behind containers containers.shared containers.hash
   containers.list containers.set containers.sorted containers.stream cytoplasm subscription stream consumer later jobs
-  worker nodosum lock fence hypha services channel json http http.socket policy.kit record decimal
+  worker nodosum lock fence hypha services channel json http http.websocket policy.kit record decimal
   traces traces.span traces.context discovery.kit module modules
 ]]
 

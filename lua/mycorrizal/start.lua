@@ -42,7 +42,9 @@ return function(handle, options)
   if not server then return nil, message, code end
   self.discovery = discovery.start(self, sources)
   modules.start(self, wanted)
-  if flows then self.workflows = workflows.new(self, flows, connected, options.on_workflow) end
+  if flows then
+    self.workflows = workflows.new(self, flows, connected, options.on_workflow, "mycorrizal.daemon.workflow_runner")
+  end
   return {
     admin = options.admin and server.listeners[1].address or "",
     ready = function()

@@ -4,6 +4,13 @@
 local http <const> = require "mycorrizal.io.http"
 local links <const> = require "mycorrizal.daemon.control_link"
 
+-- Loaded on first use, because most daemons never receive a command.
+---@type myco.daemon.commands
+local commands <const> = {
+  find = function(name) return require("mycorrizal.command").find(name) end,
+  connect = function(node, who) return require("mycorrizal.admin.local_client").new(node, who) end,
+}
+
 return {
   name = "daemon",
   doc = "Runs the workflows that a remote control plane assigns to this node.",
@@ -24,6 +31,6 @@ return {
       local address, message, code = http.parse_url(url)
       if not address then return nil, "option control: " .. message, code end
     end
-    return links.start(node, options)
+    return links.start(node, options, commands)
   end,
 }

@@ -344,13 +344,14 @@ end
 --- Calls home from now on.
 ---@param node myco.node
 ---@param options { control: string, token: string, ca: string }
+---@param commands myco.daemon.commands
 ---@return myco.daemon.link
-function M.start(node, options)
+function M.start(node, options, commands)
   local self = setmetatable({
     node = node, options = options, state = "joining", urls = {}, waiting = {}, left_ms = loop.now_ms(),
     told_ms = loop.now_ms(),
   }, Link)
-  self.answers = answers.new(self)
+  self.answers = answers.new(self, commands)
   self.log = node.remote.log and logs.start(node, node.remote.log)
   for url in options.control:gmatch "[^,]+" do self.urls[#self.urls + 1] = url end
   self.task = task.start(function()

@@ -19,7 +19,12 @@ local POST <const> = "20s"
 local LIMIT <const> = "80s"       -- of what does not go on until nobody listens
 local IDLE_MS <const> = 10000     -- of a connection, for who asks again and again
 
+---@class myco.daemon.commands Runs pulse commands on the local node. The daemon module provides it.
+---@field find fun(name: string): myco.command?
+---@field connect fun(node: myco.node, who: table): table returns a client of the node's admin server
+
 ---@class myco.daemon.answers
+---@field commands myco.daemon.commands
 ---@field private link myco.daemon.link
 ---@field private count integer under way
 ---@field private tasks table<myco.task, true>
@@ -101,17 +106,17 @@ local function run(self, ask)
   local name <const> = self.link.node.name
   local may <const>, message, code = remotes.may(self.link.node.remote, ask.what, name)
   if not may then return nil, message, code end
-  local inside <const> = require "mycorrizal.admin.local_client"
-  local definition <const> = assert(require("mycorrizal.command").find(ask.what))
+  local definition <const> = assert(self.owner.commands.find(ask.what))
   local who <const> = { all = true, from = "the control plane" }
-  return inside.new(self.link.node, who):run(definition, ask.args or {}, ask.flags or {}, true, function(item)
+  local client <const> = self.owner.commands.connect(self.link.node, who)
+  return client:run(definition, ask.args or {}, ask.flags or {}, true, function(item)
     self:put(item)
   end)
 end
 
 local function work(self, ask)
   local running <const> = task.spawn(function()
-    local definition <const> = require("mycorrizal.command").find(ask.what) -- now: most daemons are never asked
+    local definition <const> = self.owner.commands.find(ask.what) -- now: most daemons are never asked
     if definition and definition.limit == 0 then return run(self, ask) end
     return task.deadline(LIMIT, run, self, ask)
   end)
@@ -161,7 +166,10 @@ function Answers:stop()
 end
 
 ---@param link myco.daemon.link
+---@param commands myco.daemon.commands
 ---@return myco.daemon.answers
-function M.new(link) return setmetatable({ link = link, count = 0, tasks = {} }, Answers) end
+function M.new(link, commands)
+  return setmetatable({ link = link, commands = commands, count = 0, tasks = {} }, Answers)
+end
 
 return M

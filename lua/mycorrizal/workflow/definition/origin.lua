@@ -1,9 +1,7 @@
 -- Where the definition of a workflow comes from: a file of this machine, or what was published.
 
 local definitions <const> = require "mycorrizal.workflow.definition.load"
-local far <const> = require "mycorrizal.daemon.cluster_sources"
 local files <const> = require "mycorrizal.io.directory"
-local outboxes <const> = require "mycorrizal.connector.outbox"
 local plans <const> = require "mycorrizal.workflow.definition.plan"
 
 local M <const> = {}
@@ -17,6 +15,7 @@ local M <const> = {}
 ---@field changed fun()? of one that was published: says so
 ---@field version integer? of the same
 ---@field forwards boolean? here is a daemon: the streams and septa that it names are those of its cluster
+---@field redirect fun(plan: myco.workflow.plan)? is applied to each plan if `forwards` is set
 ---@field epoch integer? of one that only one daemon may run, given with it by the control plane
 ---@field is_leaving boolean? it is to go on on another daemon
 ---@field home string? of the same: destinations know its positions by it, on whichever machine
@@ -36,9 +35,10 @@ local OF_PUBLICATION <const> = { "file", "source", "version", "epoch", "home", "
 --- One that was published; it has nothing before the first take().
 ---@param name string
 ---@param reach "connections"|"any"
+---@param redirect fun(plan: myco.workflow.plan)
 ---@return myco.workflow.origin
-function M.published(name, reach)
-  local self = { name = name, reach = reach }
+function M.published(name, reach, redirect)
+  local self = { name = name, reach = reach, redirect = redirect }
   function self.read() return definitions.parse(self.file, self.source) end
   function self.watch(changed)
     self.changed = changed
@@ -69,10 +69,7 @@ function M.read(origin, connections)
   if not definition then return nil, message end
   local plan, problems = plans.read(definition, connections, origin.reach)
   if not plan then return nil, ("%s: %s"):format(problems[1].where, problems[1].message) end
-  if origin.forwards then
-    outboxes.divert(plan)
-    far.divert(plan)
-  end
+  if origin.forwards then origin.redirect(plan) end
   plan.version, plan.epoch, plan.home = origin.version, origin.epoch, origin.home
   local near, step = plans.nearness(plan)
   if near ~= "program" then return plan end

@@ -23,6 +23,7 @@ local AT_ONCE_MS <const>, AGAIN_MS <const> = 100, 1500 -- who looks again betwee
 ---@field node myco.node
 ---@field private wanted table
 ---@field private connections myco.workflow.connections
+---@field private runner_module string
 ---@field private runners { handle: userdata, workflows: table[] }[]
 ---@field private asked table<integer, fun(message: table)>
 ---@field private said table<string, string> of each, what was told last
@@ -117,7 +118,7 @@ end
 local function open_runner(self)
   local runner = { workflows = {} }
   local message, code
-  runner.handle, message, code = core.runner(self.node.handle, "mycorrizal.workflow.supervisor.runner_thread",
+  runner.handle, message, code = core.runner(self.node.handle, self.runner_module,
     function(told) on_message(self, runner, told) end)
   if not runner.handle then return nil, message, code end
   self.running = self.running + 1
@@ -267,9 +268,11 @@ function Workflows:reach() return self.connections, self.wanted.published end
 ---@param wanted table of resolve()
 ---@param connected myco.workflow.connections that they may use
 ---@param on_workflow fun(name: string, what: "started"|"stopped"|"failed", why: string?) makes an event of it
+---@param runner_module string the Lua module that each runner thread starts with
 ---@return myco.workflows
-function M.new(node, wanted, connected, on_workflow)
+function M.new(node, wanted, connected, on_workflow, runner_module)
   return setmetatable({
+    runner_module = runner_module,
     node = node, wanted = wanted, connections = connected, on_workflow = on_workflow, runners = {}, asked = {},
     viewers = {}, said = {}, last_id = 0, running = 0, listed_ms = -math.huge, hurried_ms = -math.huge,
   }, Workflows)

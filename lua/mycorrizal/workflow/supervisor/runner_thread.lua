@@ -33,6 +33,7 @@ local COLLECT_AT_PERCENT <const> = 120 -- of what was in use after the last time
 ---@field private took_ms number to say how all are, the last time
 ---@field private stop_tick fun()?
 ---@field private is_leaving boolean?
+---@field redirect fun(plan: myco.workflow.plan) is applied to the workflows that a control plane assigns
 local Runner <const> = {}
 Runner.__index = Runner
 
@@ -182,7 +183,7 @@ function Runner:follow(told)
       found[name] = nil
       if known then task.start(self.remove, self, known.duty) end
     else
-      local origin = known and known.origin or origins.published(name, told.reach)
+      local origin = known and known.origin or origins.published(name, told.reach, self.redirect)
       local what = origins.take(origin, publication)
       if not what then return end
       if known and what == "leaving" then return known.duty:wake() end
@@ -217,11 +218,11 @@ local function begin(self)
   self:tick()
 end
 
-return function(handle, tell, finish)
+return function(handle, tell, finish, redirect)
   collectgarbage("incremental", COLLECT_AT_PERCENT)
   local node <const> = nodes.new(handle, false)
   local self = setmetatable({
-    node = node, duties = {}, paused = {}, tell = tell, hurry_ms = 0, took_ms = 0,
+    node = node, duties = {}, paused = {}, tell = tell, hurry_ms = 0, took_ms = 0, redirect = redirect,
   }, Runner)
   local beginning = task.start(begin, self)
   return function(message)

@@ -1,0 +1,14 @@
+-- The entry point of a workflow runner thread. It adds one thing to the engine: a workflow that a control plane
+-- assigned reads and writes the streams and septa of that cluster, instead of those of this node.
+
+local cluster_sources <const> = require "mycorrizal.daemon.cluster_sources"
+local outbox <const> = require "mycorrizal.connector.outbox"
+local start_runner <const> = require "mycorrizal.workflow.supervisor.runner_thread"
+
+---@param plan myco.workflow.plan
+local function redirect_to_cluster(plan)
+  outbox.divert(plan)
+  cluster_sources.divert(plan)
+end
+
+return function(handle, tell, finish) return start_runner(handle, tell, finish, redirect_to_cluster) end

@@ -1,0 +1,33 @@
+-- Catches a check of Lua requires that misses an upward dependency, or that rejects a downward one.
+
+local helper <const> = require "spec.support.helper"
+local uv <const> = require "luv"
+
+local function check(path, source)
+  local folder <const> = helper.new_folder()
+  finally(function() helper.remove(folder) end)
+  local script <const> = 'cd "$1" && mkdir -p "${2%/*}" && printf "%s\\n" "$3" >"$2" && echo "$2" | lua5.4 "$4"'
+  local checker <const> = uv.cwd() .. "/scripts/check-requires.lua"
+  return helper.run_program { "sh", "-c", script, "sh", folder, path, source, checker }
+end
+
+describe("the check of requires", function()
+  for path, source in pairs {
+    ["modules/connectors/x/init.lua"] = 'local plan = require "mycorrizal.workflow.definition.plan"',
+    ["lua/mycorrizal/workflow/x.lua"] = 'return require("mycorrizal.daemon." .. name)',
+    ["lua/mycorrizal/daemon/x.lua"] = "pcall(require, 'mycorrizal.fleet.rollout')",
+    ["lua/mycorrizal/fleet/x.lua"] = 'require "mycorrizal.workflow.cli.main"',
+    ["lua/mycorrizal/io/x.lua"] = 'require "pulse.client"',
+  } do
+    it("rejects an upward require in " .. path, function()
+      local result <const> = check(path, source)
+      assert.equal(1, result.status)
+      assert.matches(path .. ":1: ", result.out, 1, true)
+    end)
+  end
+
+  it("accepts downward requires, and ignores comments", function()
+    local source <const> = 'require "mycorrizal.connector.schema"\n-- require "pulse.client"'
+    assert.equal(0, check("modules/connectors/x/init.lua", source).status)
+  end)
+end)

@@ -6,6 +6,7 @@
 -- Each message has an id that stays the same when it is sent again, since an answer may get lost; and it is signed as
 -- standardwebhooks.com has it, if there is a secret.
 
+local backoff <const> = require "mycorrizal.backoff"
 local base64 <const> = require "mycorrizal.base64"
 local command <const> = require "mycorrizal.command"
 local core <const> = require "mycorrizal.core"
@@ -23,14 +24,14 @@ local SEPTUM <const>, OPTIONS <const> = "_findings", { kind = "durable", hyphae 
 local ELECTION <const> = "control.findings"
 local SURE <const> = 2 -- looks that agree, so that what comes and goes is not told
 local PATIENCE <const> = "10s"
-local PAUSE_MAX_MS <const> = 300000
+local PAUSE_MS <const>, PAUSE_MAX_MS <const> = 1000, 300000
 
 ---@class control.findings
 ---@field private node myco.node
 ---@field private options { webhook: string, webhook_secret: string, webhook_every: string }
 ---@field private septum myco.septum
 ---@field private agreed table<string, integer> how many looks in a row said otherwise than the cluster has it
----@field private pause_ms integer after a failure
+---@field private delays myco.backoff after a failure
 ---@field private rest_until_ms number
 local Findings <const> = {}
 Findings.__index = Findings
@@ -152,11 +153,10 @@ local function tell_all(self)
   for _, item in ipairs(waiting) do
     local done, message = tell(self, item[1], item[2])
     if not done then
-      self.pause_ms = math.min(2 * self.pause_ms, PAUSE_MAX_MS)
-      self.rest_until_ms = loop.now_ms() + self.pause_ms
+      self.rest_until_ms = loop.now_ms() + self.delays:next()
       return core.warned("control", ("cannot deliver a health alert to the webhook (will retry): %s"):format(message))
     end
-    self.pause_ms = 500
+    self.delays:reset()
   end
 end
 
@@ -201,7 +201,8 @@ function M.start(node, options)
   return node.nodosum:campaign(ELECTION, {
     on_gained = function()
       watch(setmetatable({
-        node = node, options = options, septum = septum, agreed = {}, pause_ms = 500, rest_until_ms = 0,
+        node = node, options = options, septum = septum, agreed = {}, rest_until_ms = 0,
+        delays = backoff.new(PAUSE_MS, PAUSE_MAX_MS),
       }, Findings))
     end,
   })

@@ -1,5 +1,6 @@
 -- Has what senders bring kept, however long the buffer has no room: whoever brought it is not read on meanwhile.
 
+local backoff <const> = require "mycorrizal.backoff"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 
@@ -29,7 +30,8 @@ end
 
 -- Nil: the source was closed before. What can't ever be kept is lost, and counted.
 local function keep(self, lines)
-  local seconds, kept, message, code = FIRST, self.context.keep(lines)
+  local delays <const> = backoff.new(FIRST, MOST)
+  local kept, message, code = self.context.keep(lines)
   while not kept and code ~= "ECLOSED" do
     if code == "ETOOBIG" then
       self.context.lost(1)
@@ -37,8 +39,7 @@ local function keep(self, lines)
       return true
     end
     say(self, message, code)
-    task.sleep(seconds)
-    seconds = math.min(seconds * 2, MOST)
+    task.sleep(delays:next())
     kept, message, code = self.context.keep(lines)
   end
   self.said = nil

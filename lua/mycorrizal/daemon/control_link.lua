@@ -2,6 +2,7 @@
 -- without the network, and after a restart.
 
 local answers <const> = require "mycorrizal.daemon.remote_commands"
+local backoff <const> = require "mycorrizal.backoff"
 local core <const> = require "mycorrizal.core"
 local credentials <const> = require "mycorrizal.daemon.credential"
 local failures <const> = require "mycorrizal.daemon.failed_record_handover"
@@ -316,17 +317,16 @@ local function exchange(self)
 end
 
 local function live(self)
-  local pause_s = PAUSE_S
+  local delays <const> = backoff.new(PAUSE_S, PAUSE_MAX_S, 0.5)
   while true do
     local done, message = exchange(self)
     if done then
-      pause_s = PAUSE_S
+      delays:reset()
     else
       hang_up(self)
       table.insert(self.urls, table.remove(self.urls, 1)) -- all know the same
       enter(self, self.is_refused and "refused" or "away", message)
-      task.sleep(pause_s * (0.5 + math.random()))
-      pause_s = math.min(2 * pause_s, PAUSE_MAX_S)
+      task.sleep(delays:next())
     end
   end
 end

@@ -12,6 +12,7 @@
 -- It sends only while the daemon's link stands, at most `credit` bytes at once, and after an absence daemons don't come
 -- all at one time.
 
+local backoff <const> = require "mycorrizal.backoff"
 local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
@@ -204,7 +205,7 @@ local function open_outbox(self, name)
 end
 
 local function live(self, name)
-  local pause_s = PAUSE_S
+  local delays <const> = backoff.new(PAUSE_S, PAUSE_MAX_S, 0.5)
   open_outbox(self, name)
   while true do
     local away_ms = self.link:wait()
@@ -212,12 +213,11 @@ local function live(self, name)
     local done, message = go_on(self)
     if done then
       say(self)
-      pause_s = PAUSE_S
+      delays:reset()
     else
       hang_up(self)
       if self.link.state == "connected" then say(self, message) end
-      task.sleep(pause_s * (0.5 + math.random()))
-      pause_s = math.min(2 * pause_s, PAUSE_MAX_S)
+      task.sleep(delays:next())
     end
   end
 end

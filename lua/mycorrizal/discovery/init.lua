@@ -5,6 +5,7 @@
 --     ask -> found: the candidates, in place of those before   -> again after `every`; alone: 1 s, 2 s … 5 s
 --         -> failed: said once; the candidates stay            -> again after 1 s, 2 s, 4 s … `every`
 
+local backoff <const> = require "mycorrizal.backoff"
 local core <const> = require "mycorrizal.core"
 local files <const> = require "mycorrizal.io.directory"
 local kit_module <const> = require "mycorrizal.discovery.kit"
@@ -134,10 +135,6 @@ end
 
 -- ── When ──
 
-local function doubled(times, most_ms)
-  return math.min(FIRST_MS * 2.0 ^ math.min(times, 20), most_ms)
-end
-
 local function jittered(ms)
   return ms * (0.9 + 0.2 * math.random())
 end
@@ -147,9 +144,9 @@ local function wait(self, source, quick)
   local alone = (facts(self).alive or 0) < 2
   local ms = source.every_ms
   if source.failures > 0 then
-    ms = doubled(source.failures - 1, ms)
+    ms = backoff.delay(FIRST_MS, ms, source.failures - 1)
   elseif alone then
-    ms = math.min(doubled(quick, ALONE_MS), ms)
+    ms = math.min(backoff.delay(FIRST_MS, ALONE_MS, quick), ms)
   end
   source.next_ms = loop.now_ms() + jittered(ms)
   while loop.now_ms() < source.next_ms do

@@ -7,6 +7,7 @@
 --
 -- A task runs only while there are spans.
 
+local backoff <const> = require "mycorrizal.backoff"
 local belongings <const> = require "mycorrizal.session_resources"
 local core <const> = require "mycorrizal.core"
 local http <const> = require "mycorrizal.io.http"
@@ -109,7 +110,8 @@ end
 
 local function deliver(self, body, count)
   local settings <const> = self.settings
-  local ends_ms <const>, pause_ms = loop.now_ms() + settings.patience_ms, PAUSE_MS
+  local ends_ms <const> = loop.now_ms() + settings.patience_ms
+  local delays <const> = backoff.new(PAUSE_MS, PAUSE_MS_MAX, 0.5)
   while true do
     local is_last <const> = self.is_closing
     local response <const>, message = task.deadline(settings.timeout_ms / 1000, post, settings, body)
@@ -117,7 +119,7 @@ local function deliver(self, body, count)
     tell(self, "spans are queued for retry because "
       .. (response and trouble_of(response) or "the collector did not respond: " .. message))
     local wait_ms <const> = math.max(
-      pause_ms * (0.5 + math.random()), response and (http.retry_after(response) or 0) * 1000 or 0)
+      delays:next(), response and (http.retry_after(response) or 0) * 1000 or 0)
     local left_ms <const> = ends_ms - loop.now_ms()
     if is_last then return drop(self, "late", count) end
     if wait_ms > left_ms then -- and the next batch does not come before its time either
@@ -126,7 +128,6 @@ local function deliver(self, body, count)
       return pause(self, wait_ms, is_closing)
     end
     pause(self, wait_ms, is_closing)
-    pause_ms = math.min(pause_ms * 2, PAUSE_MS_MAX)
   end
 end
 

@@ -9,6 +9,7 @@
 -- Quality 1 comes again when the connection broke before that word arrived. Quality 2 does not, as long as the workflow
 -- runs: the numbers of what came are known. Killed in between, they are not, and what was under way comes again.
 
+local backoff <const> = require "mycorrizal.backoff"
 local clients <const> = require "connectors.mqtt.client"
 local core <const> = require "mycorrizal.core"
 local keepers <const> = require "mycorrizal.connector.durable_accept"
@@ -109,7 +110,7 @@ end
 
 -- Again and again, ever more slowly while it does not last.
 local function run(self)
-  local seconds = FIRST
+  local delays <const> = backoff.new(FIRST, MOST, 0.25)
   while not self.is_closed do
     local began_ms <const> = loop.now_ms()
     local message <const> = connect_and_follow(self)
@@ -118,9 +119,8 @@ local function run(self)
       self.context.log("warn", ("%s: %s; retrying"):format(self.server.name, message))
       self.said = message
     end
-    if loop.now_ms() - began_ms > STEADY_MS then seconds = FIRST end
-    task.sleep(seconds * (0.75 + math.random() / 2))
-    seconds = math.min(seconds * 2, MOST)
+    if loop.now_ms() - began_ms > STEADY_MS then delays:reset() end
+    task.sleep(delays:next())
   end
 end
 

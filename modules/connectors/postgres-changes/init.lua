@@ -2,6 +2,7 @@
 -- and truncate, in the order in which they were committed. What the server does is in its documentation, under "Logical
 -- Replication", "Logical Decoding" and "Streaming Replication Protocol".
 
+local backoff <const> = require "mycorrizal.backoff"
 local copies <const> = require "connectors.postgres-changes.initial_copy"
 local loop <const> = require "mycorrizal.io.loop"
 local native <const> = require "mycorrizal.native_module"
@@ -54,7 +55,8 @@ end
 ---@field copies connectors.changes.copy[]
 ---@field piece connectors.changes.copy? of which the rows are on their way
 ---@field is_due boolean? and have their turn
----@field missing { since_ms: number, next_ms: number, pause_ms: number, said: boolean? }? a piece can't be had yet
+---@field missing { since_ms: number, next_ms: number, delays: myco.backoff, said: boolean? }?
+--- a piece can't be had yet
 ---@field ends integer? with context.once: where
 ---@field safe integer up to here all destinations have it
 
@@ -251,8 +253,8 @@ end
 -- It would miss a commit that others do not see yet. With a synchronous standby that may last.
 local function put_off(handle)
   local now_ms <const> = loop.now_ms()
-  local missing = handle.missing or { since_ms = now_ms, pause_ms = AGAIN_MS }
-  missing.next_ms, missing.pause_ms = now_ms + missing.pause_ms, math.min(2 * missing.pause_ms, WAIT_MS)
+  local missing = handle.missing or { since_ms = now_ms, delays = backoff.new(AGAIN_MS, WAIT_MS) }
+  missing.next_ms = now_ms + missing.delays:next()
   handle.missing = missing
   if missing.said or now_ms - missing.since_ms < SAID_MS then return end
   missing.said = true

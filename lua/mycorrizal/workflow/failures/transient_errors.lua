@@ -1,5 +1,6 @@
 -- What can't be done now, and perhaps soon: it is tried again, ever more slowly, and said once, not each time.
 
+local backoff <const> = require "mycorrizal.backoff"
 local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
@@ -62,7 +63,7 @@ end
 ---@return any message
 ---@return any code
 function Trouble:insist(name, fn, ...)
-  local since, seconds, said = loop.now_ms(), FIRST, nil
+  local since, delays, said = loop.now_ms(), backoff.new(FIRST, MOST, 0.25), nil
   while true do
     local done, message, code = fn(...)
     if done ~= nil or message == nil then
@@ -77,8 +78,7 @@ function Trouble:insist(name, fn, ...)
       self.log("warn", ("%s: %s; retrying"):format(name, message))
       said = message
     end
-    pause(self, seconds * (0.75 + math.random() / 2))
-    seconds = math.min(seconds * 2, MOST)
+    pause(self, delays:next())
   end
 end
 

@@ -1,13 +1,15 @@
 # A folder of runtime/ is one library, and includes only the headers of those it names: each folder
 # is reachable under its own include root (build/layers/base/base -> runtime/base), so that an
-# include that goes up the stack does not compile. A layer may lie IN another's folder.
+# include that goes up the stack does not compile. A layer may lie IN another's folder, or name its FOLDER.
 
 function(myco_layer name)
-  cmake_parse_arguments(ARG "APART" "IN" "SOURCES;NEEDS;LIBS" ${ARGN})
+  cmake_parse_arguments(ARG "APART" "IN;FOLDER" "SOURCES;NEEDS;LIBS" ${ARGN})
   set(root ${PROJECT_BINARY_DIR}/layers/${name})
   set(folder ${name})
   if(ARG_IN)
     set(folder ${ARG_IN}/${name})
+  elseif(ARG_FOLDER)
+    set(folder ${ARG_FOLDER})
   endif()
   file(MAKE_DIRECTORY ${root})
   file(CREATE_LINK ${CMAKE_CURRENT_SOURCE_DIR}/${folder} ${root}/${name} SYMBOLIC)

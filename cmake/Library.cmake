@@ -101,7 +101,7 @@ function(myco_program target)
 endfunction()
 
 if(MYCO_PROGRAMS)
-  set(cli $<TARGET_OBJECTS:myco_cli> $<TARGET_OBJECTS:myco_sim>)
+  set(cli $<TARGET_OBJECTS:myco_cli> $<TARGET_OBJECTS:myco_sim> $<TARGET_OBJECTS:myco_env_sim>)
   myco_program(mycorrizal ${cli})
 endif()
 

@@ -34,6 +34,11 @@ list(APPEND CMAKE_MODULE_PATH ${PROJECT_SOURCE_DIR}/cmake)
 
 include(GNUInstallDirs)
 include(Dependencies)
+if(MYCO_MODULES)
+  include(Modules)
+else()
+  message(STATUS "Native modules to build: none (MYCO_MODULES is OFF)")
+endif()
 include(Layers)
 
 add_subdirectory(runtime)

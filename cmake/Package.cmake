@@ -37,7 +37,7 @@ string(TIMESTAMP MYCO_NOW "%a, %d %b %Y %H:%M:%S +0000" UTC)
 
 # SYNOPSIS and TEXT tell what is in it; CONTROL files are what dpkg itself reads.
 function(myco_package component name)
-  cmake_parse_arguments(ARG "" "SYNOPSIS;TEXT;DEPENDS" "NEEDS;CONTROL" ${ARGN})
+  cmake_parse_arguments(ARG "" "SYNOPSIS;TEXT" "DEPENDS;NEEDS;CONTROL" ${ARGN})
   set(control "")
   foreach(file changelog copyright ${ARG_CONTROL})
     configure_file(cmake/package/${file} package/${file} @ONLY)
@@ -57,9 +57,23 @@ endfunction()
 
 myco_package(mycorrizal_library libmycorrizal${PROJECT_VERSION_MAJOR}
   SYNOPSIS "embeddable clustering library with key-value store and messaging"
-  TEXT "The library, its Lua layer, and modules for object stores, PostgreSQL, MySQL, SQLite and Kafka."
+  TEXT "The library, its Lua layer, and the modules for HTTP, Redis, NATS, S3 and SQLite."
   CONTROL shlibs triggers)
 set(CPACK_DEBIAN_MYCORRIZAL_LIBRARY_PACKAGE_SECTION libs)
+
+# The program's package depends on all of these. A recommendation would not be enough: apt ignores one that it cannot
+# satisfy, so an upgrade from local files would silently remove working connectors.
+get_property(packaged_modules GLOBAL PROPERTY MYCO_PACKAGED_MODULES)
+set(CPACK_MYCO_MODULE_COMPONENTS "")
+foreach(module ${packaged_modules})
+  string(MAKE_C_IDENTIFIER mycorrizal_${module} component)
+  myco_package(${component} libmycorrizal${PROJECT_VERSION_MAJOR}-${module}
+    SYNOPSIS "${module} module for the Mycorrizal clustering library"
+    TEXT "The native module ${module}.so, which the library loads on first use."
+    DEPENDS mycorrizal_library)
+  list(APPEND CPACK_MYCO_MODULE_COMPONENTS ${component})
+endforeach()
+list(APPEND CPACK_COMPONENTS_ALL ${CPACK_MYCO_MODULE_COMPONENTS})
 
 myco_package(mycorrizal_dev libmycorrizal-dev
   SYNOPSIS "development files for embedding a Mycorrizal node"
@@ -72,7 +86,7 @@ set(CPACK_DEBIAN_MYCORRIZAL_DEV_PACKAGE_SECTION libdevel)
 myco_package(mycorrizal mycorrizal
   SYNOPSIS "service and command-line client for a Mycorrizal cluster"
   TEXT "The mycorrizal program, its systemd service, and the pulse client and REPL."
-  DEPENDS mycorrizal_library
+  DEPENDS mycorrizal_library ${CPACK_MYCO_MODULE_COMPONENTS}
   NEEDS adduser
   CONTROL postinst prerm postrm conffiles)
 install(FILES ${service} DESTINATION lib/systemd/system COMPONENT mycorrizal EXCLUDE_FROM_ALL)

@@ -1,7 +1,8 @@
 # Modules in C: loaded on demand from lib/mycorrizal, each with copies of its own of what it uses of
 # the library, so that it needs nothing of the host but what it is given.
+# A module with OWN_PACKAGE gets its own Debian package, so that the library's package does not need its dependencies.
 function(myco_module name)
-  cmake_parse_arguments(ARG "" "" "SOURCES;LIBS" ${ARGN})
+  cmake_parse_arguments(ARG "OWN_PACKAGE" "" "SOURCES;LIBS" ${ARGN})
   add_library(myco_module_${name} MODULE ${ARG_SOURCES})
   target_include_directories(myco_module_${name} PRIVATE ${PROJECT_SOURCE_DIR}/modules
     $<TARGET_PROPERTY:myco_node,INTERFACE_INCLUDE_DIRECTORIES>)
@@ -9,19 +10,23 @@ function(myco_module name)
   target_link_options(myco_module_${name} PRIVATE LINKER:--exclude-libs,ALL LINKER:--as-needed)
   set_target_properties(myco_module_${name} PROPERTIES PREFIX "" OUTPUT_NAME ${name}
     LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/lib/mycorrizal)
-  install(TARGETS myco_module_${name} DESTINATION ${CMAKE_INSTALL_LIBDIR}/mycorrizal
-    COMPONENT mycorrizal_library)
+  set(component mycorrizal_library)
+  if(ARG_OWN_PACKAGE)
+    string(MAKE_C_IDENTIFIER mycorrizal_${name} component)
+    set_property(GLOBAL APPEND PROPERTY MYCO_PACKAGED_MODULES ${name})
+  endif()
+  install(TARGETS myco_module_${name} DESTINATION ${CMAKE_INSTALL_LIBDIR}/mycorrizal COMPONENT ${component})
   add_dependencies(myco_installed myco_module_${name})
 endfunction()
 
-add_subdirectory(s3)
-add_subdirectory(s3-libs3)
-add_subdirectory(http)
-add_subdirectory(redis)
-add_subdirectory(nats)
-add_subdirectory(unpack)
-add_subdirectory(connectors/postgres)
-add_subdirectory(connectors/sqlite)
-add_subdirectory(connectors/mysql)
-add_subdirectory(connectors/kafka)
-add_subdirectory(connectors/s3)
+add_subdirectory(connectors/sql)
+add_subdirectory(redis) # Contains two modules, and tests their options itself.
+foreach(directory s3 s3-libs3 http nats unpack connectors/postgres connectors/sqlite connectors/mysql connectors/kafka
+    connectors/s3)
+  cmake_path(GET directory FILENAME name)
+  string(MAKE_C_IDENTIFIER ${name} id)
+  string(TOUPPER ${id} id)
+  if(MYCO_BUILD_${id})
+    add_subdirectory(${directory})
+  endif()
+endforeach()

@@ -19,6 +19,14 @@ set(CPACK_PACKAGE_VERSION ${version})
 set(CPACK_DEBIAN_PACKAGE_VERSION ${version})
 set(CPACK_PACKAGE_FILE_NAME mycorrizal-${version}-${CMAKE_HOST_SYSTEM_PROCESSOR})
 
+# Earlier versions of the library's package contained these modules.
+foreach(component ${CPACK_MYCO_MODULE_COMPONENTS})
+  string(TOUPPER ${component} prefix)
+  foreach(field BREAKS REPLACES)
+    set(CPACK_DEBIAN_${prefix}_PACKAGE_${field} "libmycorrizal${CPACK_PACKAGE_VERSION_MAJOR} (<< ${version})")
+  endforeach()
+endforeach()
+
 # Those of earlier commits would be installed together with these.
 if(CPACK_GENERATOR STREQUAL "DEB")
   file(GLOB old ${CPACK_PACKAGE_DIRECTORY}/*.deb)

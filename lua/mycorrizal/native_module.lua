@@ -29,11 +29,8 @@ end
 ---@return string? code
 function M.load(name)
   if loaded[name] then return loaded[name] end
-  local path = core.library(name)
-  if not path then
-    return nil, ("cannot find %s.so next to the library: this build does not include the C modules"):format(name),
-      "ENOTFOUND"
-  end
+  local path, missing = core.library(name)
+  if not path then return nil, missing, "ENOTFOUND" end
   local open, message = package.loadlib(path, "luaopen_" .. name)
   if not open then return nil, explain(name, message), "ENOTFOUND" end
   loaded[name] = open()

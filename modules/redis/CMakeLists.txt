@@ -1,12 +1,14 @@
-file(GLOB redis_sources RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} CONFIGURE_DEPENDS *.c)
-myco_module(redis
-  SOURCES ${redis_sources} ../listener/tls.c ../listener/certificate.c
-  LIBS PkgConfig::MYCO_UV PkgConfig::MYCO_LUA OpenSSL::SSL OpenSSL::Crypto Threads::Threads)
-# Lua unloads what it loaded when its state is closed; the loop may still close sockets then.
-target_link_options(myco_module_redis PRIVATE LINKER:-z,nodelete)
+if(MYCO_BUILD_REDIS)
+  file(GLOB redis_sources RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} CONFIGURE_DEPENDS *.c)
+  myco_module(redis
+    SOURCES ${redis_sources} ../listener/tls.c ../listener/certificate.c
+    LIBS PkgConfig::MYCO_UV PkgConfig::MYCO_LUA OpenSSL::SSL OpenSSL::Crypto Threads::Threads)
+  # Lua unloads what it loaded when its state is closed; the loop may still close sockets then.
+  target_link_options(myco_module_redis PRIVATE LINKER:-z,nodelete)
+endif()
 
 # The engine for scripts. Its Lua 5.1 is linked in, and none of its names is open: the process holds Lua 5.4, too.
-if(MYCO_LUA51_ARCHIVE)
+if(MYCO_BUILD_REDIS_SCRIPTS)
   file(GLOB engine_sources RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} CONFIGURE_DEPENDS scripting/*.c)
   # The archive is for programs, and reads libc's three streams as a module can't. In our copy they are scripting/sandbox.c's.
   set(archive ${CMAKE_CURRENT_BINARY_DIR}/liblua5.1.a)

@@ -1,14 +1,9 @@
 # S3 by libs3. Debian has 2.0: Signature V2. 4.x (V4, regions, time-outs) is recognised by its structures.
-find_path(LIBS3_INCLUDE_DIR libs3.h)
-find_library(LIBS3_LIBRARY s3)
-if(NOT LIBS3_INCLUDE_DIR OR NOT LIBS3_LIBRARY)
-  message(FATAL_ERROR "libs3 is needed: run scripts/setup.")
-endif()
 include(CheckStructHasMember)
 set(CMAKE_REQUIRED_INCLUDES ${LIBS3_INCLUDE_DIR})
 check_struct_has_member("S3BucketContext" authRegion "stdint.h;sys/select.h;libs3.h" MYCO_LIBS3_4)
 
-myco_module(s3-libs3
+myco_module(s3-libs3 OWN_PACKAGE
   SOURCES module.c store.c loop.c ../s3/open.c ../s3/url.c ../s3/credentials.c
   LIBS PkgConfig::MYCO_UV ${LIBS3_LIBRARY})
 target_include_directories(myco_module_s3-libs3 PRIVATE ${LIBS3_INCLUDE_DIR})

@@ -1,3 +1,1 @@
-pkg_check_modules(MYCO_LZMA REQUIRED IMPORTED_TARGET liblzma)
-find_package(BZip2 REQUIRED)
 myco_module(unpack SOURCES module.c xz.c bzip2.c LIBS PkgConfig::MYCO_LZMA BZip2::BZip2 PkgConfig::MYCO_LUA)

@@ -7,6 +7,8 @@ myco_layer(sandbox IN bridge SOURCES ${sandbox_sources}
   LIBS PkgConfig::MYCO_LUA PkgConfig::MYCO_MSGPACK)
 set_source_files_properties(bridge/sandbox/lua_path.c PROPERTIES
   COMPILE_DEFINITIONS "MYCO_LIBDIR=\"${CMAKE_INSTALL_LIBDIR}\";MYCO_PREFIX=\"${CMAKE_INSTALL_PREFIX}\"")
+set_source_files_properties(bridge/sandbox/missing_module.c PROPERTIES
+  COMPILE_DEFINITIONS MYCO_SOVERSION=${PROJECT_VERSION_MAJOR})
 
 # Lua in a node and in programs, and the bindings of the public header (bind/).
 file(GLOB bridge_sources RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/bridge CONFIGURE_DEPENDS bridge/*.c bridge/bind/*.c bridge/transform/*.c)

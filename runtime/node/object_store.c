@@ -15,6 +15,7 @@
 #include "env/uv_disk.h"
 #include "object/encryption.h"
 #include "sandbox/lua_path.h"
+#include "sandbox/missing_module.h"
 
 #define NAME_MAX_SIZE 31
 
@@ -43,8 +44,7 @@ static const struct myco_store_module *load(const char *name, struct myco_err *e
 {
     char path[MYCO_LUA_PATH_MAX];
     if (!myco_module_path(name, path)) {
-        myco_err(err, MYCO_ENOTFOUND,
-            "the module for this kind of store is missing: %s is not installed", path);
+        myco_missing_module(name, err);
         return NULL;
     }
     void *library = dlopen(path, RTLD_NOW | RTLD_LOCAL);

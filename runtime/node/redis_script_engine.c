@@ -5,14 +5,13 @@
 
 #include "base/err.h"
 #include "sandbox/lua_path.h"
+#include "sandbox/missing_module.h"
 
 const struct redis_engine_calls *node_load_engine(struct myco_err *err)
 {
     char path[MYCO_LUA_PATH_MAX];
     if (!myco_module_path(REDIS_ENGINE_MODULE, path)) {
-        myco_err(err, MYCO_ENOTFOUND,
-            REDIS_ENGINE_MODULE ".so is not installed next to the library: the build omitted the C "
-                                "modules, or Lua 5.1 (liblua5.1-0-dev) was missing");
+        myco_missing_module(REDIS_ENGINE_MODULE, err);
         return NULL;
     }
     void *library = dlopen(path, RTLD_NOW | RTLD_LOCAL);

@@ -39,6 +39,15 @@ describe("native", function()
     assert.equal("postgres needs libpq.so.5, which is not installed: sudo apt install libpq5", message)
   end)
 
+  it("names the package and the build option of a module that is not installed", function()
+    -- In a new process, because this one may have loaded the module already.
+    local script <const> = helper.write(folder .. "/load.lua",
+      'print((select(2, require("mycorrizal.native_module").load("kafka"))))')
+    assert.equal("the module kafka.so is not installed: install the package libmycorrizal0-kafka, or install "
+      .. "librdkafka-dev and rebuild with -DMYCO_MODULE_KAFKA=ON\n",
+      helper.run_program({ helper.build .. "/bin/mycorrizal", "lua", script }).out)
+  end)
+
   it("says that modules in C were left out", function()
     local _, message, code = native.load("postgres2")
     assert.equal("ENOTFOUND", code)

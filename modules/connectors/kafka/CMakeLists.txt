@@ -1,5 +1,4 @@
-pkg_check_modules(MYCO_RDKAFKA REQUIRED IMPORTED_TARGET rdkafka)
-myco_module(kafka SOURCES module.c client.c messages.c ../worker_thread.c
+myco_module(kafka OWN_PACKAGE SOURCES module.c client.c messages.c ../worker_thread.c
   LIBS PkgConfig::MYCO_RDKAFKA PkgConfig::MYCO_LUA Threads::Threads)
 # Lua unloads what it loaded when its state is closed; a client's threads may still end then.
 target_link_options(myco_module_kafka PRIVATE LINKER:-z,nodelete)

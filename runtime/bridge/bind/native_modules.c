@@ -8,12 +8,21 @@
 #include "base/fault.h"
 #include "bridge/bind/bind.h"
 #include "sandbox/lua_path.h"
+#include "sandbox/missing_module.h"
 
-/* library(name): where the module in C of that name lies: lib/mycorrizal/NAME.so. nil: nowhere. */
+/* library(name): where the module in C of that name lies: lib/mycorrizal/NAME.so. Otherwise nil
+ * and an error message. */
 static int library(lua_State *L)
 {
     char path[MYCO_LUA_PATH_MAX];
-    if (!myco_module_path(luaL_checkstring(L, 1), path)) return 0;
+    const char *name = luaL_checkstring(L, 1);
+    if (!myco_module_path(name, path)) {
+        struct myco_err err;
+        myco_missing_module(name, &err);
+        lua_pushnil(L);
+        lua_pushstring(L, err.message);
+        return 2;
+    }
     lua_pushstring(L, path);
     return 1;
 }

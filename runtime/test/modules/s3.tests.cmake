@@ -1,4 +1,7 @@
 # The module of S3, without loading it.
+if(NOT MYCO_BUILD_S3)
+  return()
+endif()
 set(s3_sources "")
 foreach(source url credentials store request multipart_upload signature_v4 xml)
   list(APPEND s3_sources ${PROJECT_SOURCE_DIR}/modules/s3/${source}.c)
@@ -17,7 +20,9 @@ if(TARGET test_s3_server)
   target_link_libraries(test_s3_server PRIVATE PkgConfig::MYCO_UV PkgConfig::MYCO_CURL Threads::Threads)
 endif()
 
-find_library(LIBS3_LIBRARY s3)
+if(NOT MYCO_BUILD_S3_LIBS3)
+  return()
+endif()
 set(libs3_sources "")
 foreach(source s3-libs3/store s3-libs3/loop s3/url s3/credentials)
   list(APPEND libs3_sources ${PROJECT_SOURCE_DIR}/modules/${source}.c)

@@ -1,0 +1,41 @@
+#include "sandbox/missing_module.h"
+
+#include <stdio.h>
+#include <string.h>
+
+/* The options and development packages are those of cmake/Modules.cmake. */
+static const struct {
+    const char *name, *option, *libraries;
+    bool has_own_package;
+} modules[] = {
+    {"bucket", "S3", "libcurl4-openssl-dev libexpat1-dev", false},
+    {"http", "HTTP", "libwebsockets-dev", false},
+    {"kafka", "KAFKA", "librdkafka-dev", true},
+    {"mysql", "MYSQL", "libmariadb-dev", true},
+    {"nats", "NATS", NULL, false},
+    {"postgres", "POSTGRES", "libpq-dev", true},
+    {"redis", "REDIS", NULL, false},
+    {"redis-scripts", "REDIS_SCRIPTS", "liblua5.1-0-dev", false},
+    {"s3", "S3", "libcurl4-openssl-dev libexpat1-dev", false},
+    {"s3-libs3", "S3_LIBS3", "libs3-dev", true},
+    {"sqlite", "SQLITE", "libsqlite3-dev", false},
+    {"unpack", "UNPACK", "liblzma-dev libbz2-dev", false},
+};
+
+int myco_missing_module(const char *name, struct myco_err *err)
+{
+    for (size_t i = 0; i < sizeof modules / sizeof modules[0]; i++) {
+        if (strcmp(name, modules[i].name) != 0) continue;
+        char package[80] = "", libraries[80] = "";
+        if (modules[i].has_own_package)
+            snprintf(package, sizeof package, "install the package libmycorrizal%d-%s, or ",
+                MYCO_SOVERSION, modules[i].name);
+        if (modules[i].libraries)
+            snprintf(libraries, sizeof libraries, "install %s and ", modules[i].libraries);
+        return myco_err(err, MYCO_ENOTFOUND,
+            "the module %s.so is not installed: %s%srebuild with -DMYCO_MODULE_%s=ON", name,
+            package, libraries, modules[i].option);
+    }
+    return myco_err(err, MYCO_ENOTFOUND,
+        "cannot find %.60s.so next to the library: no such module is installed", name);
+}

@@ -79,7 +79,6 @@ static void take_letters(struct http_server *server)
 static int load_certificate(struct http_server *server, SSL_CTX *tls)
 {
     server->tls = tls;
-    SSL_CTX_set_min_proto_version(tls, TLS1_2_VERSION);
     SSL_CTX_set_session_id_context(tls, (const uint8_t *)"http", 4);
     int rc = http_certificate_load(&server->certificate, tls, server->err);
     if (rc == 0) http_certificate_register(&server->certificate);

@@ -2,8 +2,6 @@
 #include "listener/certificate.h"
 
 #include <errno.h>
-#include <openssl/err.h>
-#include <openssl/rand.h>
 #include <sys/stat.h>
 
 #include "base/err.h"
@@ -17,42 +15,6 @@ static time_t changed_at(const char *path, struct myco_err *err)
     if (stat(path, &found) == 0) return found.st_mtime;
     myco_err_sys(err, errno, "%s", path);
     if (err && errno == ENOENT) err->code = MYCO_ENOTFOUND;
-    return 0;
-}
-
-static int refuse(const char *path, struct myco_err *err)
-{
-    unsigned long code = ERR_get_error();
-    const char *reason = code ? ERR_reason_error_string(code) : NULL;
-    ERR_clear_error();
-    return myco_err(err, MYCO_EINVAL, "%s: %s", path,
-        reason ? reason : "cannot load the TLS certificate or key");
-}
-
-static int load(const struct http_certificate *certificate, SSL_CTX *tls, struct myco_err *err)
-{
-    ERR_clear_error();
-    if (SSL_CTX_use_certificate_chain_file(tls, certificate->file) != 1)
-        return refuse(certificate->file, err);
-    if (SSL_CTX_use_PrivateKey_file(tls, certificate->key, SSL_FILETYPE_PEM) != 1 ||
-        SSL_CTX_check_private_key(tls) != 1)
-        return refuse(certificate->key, err);
-    if (!certificate->clients) return 0;
-    STACK_OF(X509_NAME) *names = SSL_load_client_CA_file(certificate->clients);
-    X509_STORE *trusted = X509_STORE_new(); /* a new one, so that a removed CA is forgotten */
-    if (!names || !trusted || X509_STORE_load_file(trusted, certificate->clients) != 1) {
-        X509_STORE_free(trusted);
-        sk_X509_NAME_pop_free(names, X509_NAME_free);
-        return refuse(certificate->clients, err);
-    }
-    SSL_CTX_set_cert_store(tls, trusted);
-    SSL_CTX_set_client_CA_list(tls, names);
-    /* A resumed session skips verification, so sessions from before this load must not match. */
-    unsigned char session_context[16];
-    if (RAND_bytes(session_context, sizeof session_context) != 1 ||
-        SSL_CTX_set_session_id_context(tls, session_context, sizeof session_context) != 1)
-        return refuse(certificate->clients, err);
-    SSL_CTX_set_verify(tls, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
     return 0;
 }
 
@@ -90,7 +52,8 @@ int http_certificate_load(struct http_certificate *certificate, SSL_CTX *tls, st
     certificate->generation = myco_tls_listeners_generation();
     certificate->changed = newer(certificate, err);
     if (!certificate->changed) return err->code;
-    return load(certificate, tls, err);
+    struct myco_secure_files files = files_of(certificate);
+    return myco_secure_configure_listener(tls, &files, err);
 }
 
 /* What was written by half is tried on a context of its own. */
@@ -109,5 +72,5 @@ int http_certificate_renew(struct http_certificate *certificate, SSL_CTX *tls, s
     int rc = myco_secure_check(&files, err);
     if (rc) return rc;
     certificate->changed = changed;
-    return load(certificate, tls, err);
+    return myco_secure_configure_listener(tls, &files, err);
 }

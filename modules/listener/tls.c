@@ -38,9 +38,8 @@ struct door_tls *door_tls_new(
     tls->certificate.key = myco_strdup(key);
     if (clients) tls->certificate.clients = myco_strdup(clients);
     tls->context = SSL_CTX_new(TLS_server_method());
-    bool right = tls->context && SSL_CTX_set_min_proto_version(tls->context, TLS1_2_VERSION) == 1;
-    int rc = right ? http_certificate_load(&tls->certificate, tls->context, err)
-                   : myco_err(err, MYCO_ENOMEM, "cannot enable TLS: out of memory");
+    int rc = tls->context ? http_certificate_load(&tls->certificate, tls->context, err)
+                          : myco_err(err, MYCO_ENOMEM, "cannot enable TLS: out of memory");
     if (rc == 0) {
         http_certificate_register(&tls->certificate);
         return tls;

@@ -6,6 +6,7 @@
 #include <limits.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
+#include <openssl/rand.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
 #include <unistd.h>
@@ -106,6 +107,43 @@ static int load_trusted(SSL_CTX *context, const char *ca, struct myco_err *err)
     return SSL_CTX_load_verify_file(context, ca) == 1 ? 0 : refuse_file(ca, err);
 }
 
+static int require_client_certificates(SSL_CTX *context, const char *ca, struct myco_err *err)
+{
+    X509_STORE *trusted = X509_STORE_new(); /* a new one, so that a removed CA is forgotten */
+    STACK_OF(X509_NAME) *names =
+        trusted && X509_STORE_load_file(trusted, ca) == 1 ? SSL_load_client_CA_file(ca) : NULL;
+    if (!names) {
+        X509_STORE_free(trusted);
+        return refuse_file(ca, err);
+    }
+    SSL_CTX_set_cert_store(context, trusted);
+    SSL_CTX_set_client_CA_list(context, names);
+    /* A resumed session skips verification, so sessions from before this load must not match. */
+    unsigned char id[16];
+    if (RAND_bytes(id, sizeof id) != 1 ||
+        SSL_CTX_set_session_id_context(context, id, sizeof id) != 1)
+        return refuse_file(ca, err);
+    SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
+    return 0;
+}
+
+int myco_secure_configure_listener(
+    SSL_CTX *context, const struct myco_secure_files *files, struct myco_err *err)
+{
+    ERR_clear_error();
+    SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION);
+    int rc = is_given(files->certificate) ? load_own(context, files, err) : 0;
+    return rc || !is_given(files->ca) ? rc : require_client_certificates(context, files->ca, err);
+}
+
+static int configure_client(
+    SSL_CTX *context, const struct myco_secure_files *files, struct myco_err *err)
+{
+    SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION);
+    int rc = is_given(files->certificate) ? load_own(context, files, err) : 0;
+    return rc ? rc : load_trusted(context, files->ca, err);
+}
+
 /* A client that never reads would end its connection with what it did not read, and the system would throw
  * away what it had sent: so a server sends no tickets. */
 static int new_context(
@@ -114,10 +152,9 @@ static int new_context(
     ERR_clear_error();
     SSL_CTX *context = SSL_CTX_new(is_server ? TLS_server_method() : TLS_client_method());
     if (!context) return myco_err(err, MYCO_ENOMEM, "cannot set up TLS: out of memory");
-    SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION);
     SSL_CTX_set_num_tickets(context, 0);
-    int rc = is_given(files->certificate) ? load_own(context, files, err) : 0;
-    if (!rc && (!is_server || is_given(files->ca))) rc = load_trusted(context, files->ca, err);
+    int rc = is_server ? myco_secure_configure_listener(context, files, err)
+                       : configure_client(context, files, err);
     if (rc)
         SSL_CTX_free(context);
     else

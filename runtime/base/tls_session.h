@@ -26,6 +26,12 @@ int myco_secure_accept(
  * expired or is not valid yet. */
 int myco_secure_check(const struct myco_secure_files *files, struct myco_err *err);
 
+/* The TLS set-up of every listener except the peer port: applies the minimum version, the
+ * certificate and the CA for client certificates to an SSL_CTX. Fails like myco_secure_accept(). */
+struct ssl_ctx_st;
+int myco_secure_configure_listener(
+    struct ssl_ctx_st *context, const struct myco_secure_files *files, struct myco_err *err);
+
 /* A server that uses the newest files that passed myco_secure_check(). *server is given. */
 struct myco_secure_server;
 int myco_secure_server_new(const struct myco_secure_files *files,

@@ -159,7 +159,7 @@ function batch:lend(spare) end
 ---@param spare myco.record.batch
 function batch:borrow(spare) end
 
---- Sets the position of the next input bytes.
+--- Sets the byte offset and line number at which the next input starts.
 ---@param begin integer Byte offset in the input.
 ---@param lines? integer Number of lines before that offset.
 function batch:seek(begin, lines) end

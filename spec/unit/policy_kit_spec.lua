@@ -32,7 +32,7 @@ describe("the kit for policies", function()
     local source = "return { kind = 'election', doc = 'd', elect = function(world) %s end, examples = {} }"
     local world = kit.world("election", { nodes = { { name = "x", priority = 5 }, { name = "y" } }, holder = "y" })
     local function ask(body) return select(2, assert(kit.from("mine", source:format(body))):ask(world)) end
-    assert.matches("names 'z', which is not a candidate", ask "return 'z'", 1, true)
+    assert.matches("returned 'z', which is not a candidate", ask "return 'z'", 1, true)
     assert.matches("mine:1: no", ask "error 'no'", 1, true)
     assert.matches("took more than 5 ms", ask "while true do ('x'):rep(16000):upper() end", 1, true)
     assert.equal("x", kit.from("mine", source:format "return world.candidates[1].id"):ask(world))
@@ -48,7 +48,7 @@ describe("the kit for policies", function()
     assert.same({ "0 4 * * *", 1000, 1000000 }, { plan.cron, plan.bytes, plan.writes })
     local function why(options) return select(2, kit.load(path, options)) end
     assert.equal("persistence/scheduled has no option corn: did you mean cron?", why { corn = "" })
-    assert.matches("bytes=many is not a valid integer (upload early", why { bytes = "many" }, 1, true)
+    assert.matches("bytes=many is not a valid integer (upload before", why { bytes = "many" }, 1, true)
     local fixed = PATH:format("persistence", "every-second")
     assert.matches("has no options, so cron cannot be set", select(2, kit.load(fixed, { cron = "" })), 1, true)
   end)

@@ -197,9 +197,11 @@ int myco_septum_options_alter(
     if (rc) return rc;
     for (size_t i = 0; i < COUNT; i++)
         if (traits[i].fixed && number_at(&before, i) != number_at(&after, i))
-            return myco_err(err, MYCO_EINVAL,
-                "%s cannot be changed: %s; create another septum and copy the data", table[i].name,
-                traits[i].fixed);
+            return myco_err(err, MYCO_EINVAL, "%s cannot be changed: %s; %s", table[i].name,
+                traits[i].fixed,
+                strcmp(table[i].name, "hyphae") == 0 && !before.stream
+                    ? "use `pulse septum reshard`"
+                    : "create another septum and copy the data");
     from_spec(&altered, &after);
     rc = myco_septum_options_check(&altered, err);
     if (!rc) *options = altered;

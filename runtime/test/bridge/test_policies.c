@@ -218,7 +218,7 @@ static void test_other_answers(void)
         "return {kind = 'election', doc = 'd', elect = function() return 'z' end, examples = "
         "{{given = "
         "{name = 'n', candidates = {{id = 'a'}}}, expect = function() end}}}",
-        "the result names 'z', which is not a candidate");
+        "the policy returned 'z', which is not a candidate");
 }
 
 /* ── What must not be reached ── */

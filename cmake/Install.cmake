@@ -21,12 +21,15 @@ add_dependencies(myco_installed myco_shared)
 # `require "mycorrizal"` finds the library itself, by a link where Lua looks for modules (package.cpath).
 set(soname libmycorrizal.so.${PROJECT_VERSION_MAJOR})
 file(RELATIVE_PATH link /x/lib/lua/5.4 /x/${CMAKE_INSTALL_LIBDIR}/${soname})
-file(MAKE_DIRECTORY ${PROJECT_BINARY_DIR}/lib/lua/5.4)
-file(CREATE_LINK ../../${soname} ${PROJECT_BINARY_DIR}/lib/lua/5.4/mycorrizal.so SYMBOLIC)
 file(CREATE_LINK ${link} ${PROJECT_BINARY_DIR}/mycorrizal.so SYMBOLIC)
-if(PROJECT_IS_TOP_LEVEL)
-  install(FILES ${PROJECT_BINARY_DIR}/mycorrizal.so DESTINATION lib/lua/5.4 ${library})
-endif()
+# Older interpreters find the library too, so that it can report that it needs Lua 5.4.
+foreach(lua_version 5.1 5.2 5.3 5.4)
+  file(MAKE_DIRECTORY ${PROJECT_BINARY_DIR}/lib/lua/${lua_version})
+  file(CREATE_LINK ../../${soname} ${PROJECT_BINARY_DIR}/lib/lua/${lua_version}/mycorrizal.so SYMBOLIC)
+  if(PROJECT_IS_TOP_LEVEL)
+    install(FILES ${PROJECT_BINARY_DIR}/mycorrizal.so DESTINATION lib/lua/${lua_version} ${library})
+  endif()
+endforeach()
 # A rock has the library itself under that name (lua/mycorrizal-scm-1.rockspec).
 install(FILES $<TARGET_FILE:myco_shared> DESTINATION lib RENAME mycorrizal.so COMPONENT rock EXCLUDE_FROM_ALL)
 

@@ -11,7 +11,7 @@ local LAYERS <const> = {
   {
     name = "the entry points", "lua/mycorrizal/admin/", "lua/mycorrizal/command/", "lua/mycorrizal/daemon/cli/",
     "lua/mycorrizal/workflow/cli/", "lua/mycorrizal/start.lua", "lua/mycorrizal/reference.lua", "modules/control/",
-    "modules/daemon/", "pulse/",
+    "modules/daemon/", "pulse/", "lua/mycorrizal/testing/",
   },
 }
 

@@ -16,7 +16,7 @@ elections, and Hypha is the local node.
 -- The modules whose functions are public, with the name by which programs call them.
 local LIBRARIES <const> = {
   myco = "mycorrizal", task = "mycorrizal.task", json = "mycorrizal.json", http = "mycorrizal.http",
-  kit = "mycorrizal.policy.kit",
+  kit = "mycorrizal.policy.kit", testing = "mycorrizal.testing",
 }
 
 -- The modules whose classes are public, in the order of the page.
@@ -24,7 +24,7 @@ local MODULES <const> = [[
   . options node task mycel changes many transaction watch loader behind containers containers.shared containers.hash
   containers.list containers.set containers.sorted containers.stream cytoplasm subscription stream consumer later jobs
   worker nodosum lock fence hypha services channel json http http.websocket policy.kit record decimal
-  traces traces.span traces.context discovery.kit module modules
+  traces traces.span traces.context discovery.kit module modules testing
 ]]
 
 -- Classes that appear in public signatures, but have no section because their modules are internal.

@@ -1,0 +1,187 @@
+-- Temporary nodes, clusters and workflows for busted specs. Requiring this module at the top of a spec file runs each
+-- of its tests and hooks in a task, and makes an error in a handler fail the test. See docs/testing.md.
+
+local connections <const> = require "mycorrizal.workflow.definition.named_connections"
+local definitions <const> = require "mycorrizal.workflow.definition.load"
+local myco <const> = require "mycorrizal"
+local plans <const> = require "mycorrizal.workflow.definition.plan"
+local runs <const> = require "mycorrizal.workflow.engine.run"
+local scopes <const> = require "mycorrizal.testing.scope"
+local task <const> = require "mycorrizal.task"
+local temporary <const> = require "mycorrizal.io.temporary_directory"
+local text <const> = require "mycorrizal.text"
+
+local M <const> = {}
+
+local WORKFLOW_PATIENCE_MS <const> = 10000
+
+local function new_directory(scope)
+  local path <const> = temporary.create()
+  table.insert(scope.directories, path)
+  return path
+end
+
+--- Creates a temporary directory, which is removed at the end of the scope.
+---@param files table<string, string>? Files to create in the directory, as their contents by name.
+---@return string path
+function M.directory(files)
+  local path <const> = new_directory(scopes.current "directory")
+  for name, content in pairs(files or {}) do
+    local file <const> = assert(io.open(path .. "/" .. name, "wb"))
+    assert(file:write(content))
+    assert(file:close())
+  end
+  return path
+end
+
+--- Calls `condition` every 10 ms until it returns a true value, and returns that value. If `condition` raises an error,
+--- it is called again. Raises an error with the last result when the time limit expires.
+---@param condition fun(): any, any
+---@param timeout number|string? Time limit. (default: "10s")
+---@return any
+function M.eventually(condition, timeout)
+  local last = "it has not returned"
+  local value <const> = task.deadline(timeout or "10s", function()
+    while true do
+      local attempt <const> = task.try(condition)
+      local ok <const>, result <const>, reason <const> = pcall(attempt.result, attempt)
+      if ok and result then return result end
+      last = (ok and "it last returned " or "it last raised: ") .. tostring(result)
+      if reason ~= nil then last = ("%s, %s"):format(last, tostring(reason)) end
+      task.sleep "10ms"
+    end
+  end)
+  if value then return value end
+  error(("the condition did not return a true value within %g s; %s")
+    :format(text.duration_ms(timeout or "10s") / 1000, last), 2)
+end
+
+-- The node has its own thread, so that a test that computes or calls os.execute() does not make it lose its lease.
+local function open(scope, options, given)
+  options.thread = true
+  for name, value in pairs(given or {}) do options[name] = value end
+  options.data = options.data or new_directory(scope) .. "/data"
+  local node <const>, message <const> = myco.open(options)
+  if not node then error(("cannot open the node %s: %s"):format(options.name, message), 3) end
+  table.insert(scope.nodes, node)
+  return node
+end
+
+local function await_ready(node)
+  local ready <const>, message <const> = node:ready()
+  if not ready then error(("cannot start the node %s: %s"):format(node.name, message), 3) end
+end
+
+--- Opens a node with a temporary data directory, and waits until it is ready. It is closed at the end of the scope.
+---@param options myco.options? Options for `myco.open()`. (default: the name "test", and `thread = true`)
+---@return myco.node
+function M.node(options)
+  local node <const> = open(scopes.current "node", { name = "test" }, options)
+  await_ready(node)
+  return node
+end
+
+--- Opens a cluster of nodes named n1, n2 and so on, and waits until all are ready. They are closed at the end of the
+--- scope.
+---@param count integer Number of nodes.
+---@param options myco.options|(fun(index: integer): myco.options)|nil Options for every node, or a function that
+--- returns the options of one node.
+---@return myco.node[]
+function M.cluster(count, options)
+  local scope <const> = scopes.current "cluster"
+  if math.type(count) ~= "integer" or count < 1 then
+    error(("cannot open a cluster of %s nodes: the count must be a positive integer"):format(tostring(count)), 2)
+  end
+  local nodes <const>, addresses <const> = {}, {}
+  for i = 1, count do
+    local defaults <const> = { name = "n" .. i, expect = count, join = i > 1 and addresses or nil }
+    nodes[i] = open(scope, defaults, type(options) == "function" and options(i) or options)
+    addresses[i] = nodes[i].listen
+  end
+  for _, node in ipairs(nodes) do await_ready(node) end
+  return nodes
+end
+
+local inline_count = 0
+
+local function read_plan(workflow, options)
+  local definition, message
+  if type(workflow) == "table" then
+    inline_count = inline_count + 1 -- Positions are stored by name, so each inline workflow needs its own.
+    local name <const> = "inline-" .. inline_count
+    definition = { file = name, name = name, folder = ".", source = "", content = workflow }
+  else
+    definition, message = definitions.read(workflow)
+  end
+  if not definition then return nil, message end
+  definition.folder = options.directory or definition.folder
+  local connected <const>, reason <const> = connections.resolve(options.connections)
+  if not connected then return nil, reason end
+  local plan <const>, problems <const> = plans.read(definition, connected)
+  local lines <const> = {}
+  for i, problem in ipairs(problems or {}) do lines[i] = ("%s: %s"):format(problem.where, problem.message) end
+  return plan, table.concat(lines, "\n")
+end
+
+--- The options of `testing.workflow()`.
+---@class myco.testing.workflow_options
+---@field directory string? Base directory of the workflow's relative paths. (default: the directory of the workflow
+--- file, or the working directory for a list of steps)
+---@field connections table? Named connections, as in a node's configuration.
+---@field follow boolean? Return immediately, and process new records until the end of the scope.
+
+local WORKFLOW_OPTIONS <const> = { directory = true, connections = true, follow = true }
+
+--- Runs a workflow on a node until the end of its input. A failed record or a failure of the workflow fails the test.
+---@param node myco.node The node that stores the positions, and whose septa and streams the workflow uses.
+---@param workflow string|table Path of a workflow file, or a list of steps.
+---@param options myco.testing.workflow_options?
+---@return { read: integer, written: integer, failed: integer }? counts Numbers of records, or nil with `follow`.
+function M.workflow(node, workflow, options)
+  local scope <const> = scopes.current "workflow"
+  options = options or {}
+  if type(node) ~= "table" or not node.mycel then
+    error("cannot run the workflow: the first argument must be a node, such as testing.node()", 2)
+  end
+  for name in pairs(options) do
+    if not WORKFLOW_OPTIONS[name] then
+      error(("cannot run the workflow: unknown option '%s'; use directory, connections or follow"):format(name), 2)
+    end
+  end
+  local plan <const>, problems <const> = read_plan(workflow, options)
+  if not plan then error("cannot run the workflow: " .. problems, 2) end
+  local function report(message) task.on_error(("workflow %s: %s"):format(plan.name, message)) end
+  local run <const> = runs.start(plan, {
+    node = node, once = not options.follow, patience_ms = WORKFLOW_PATIENCE_MS,
+    log = function(level, message)
+      if level ~= "info" then io.stderr:write(("workflow %s: %s\n"):format(plan.name, text.printable(message))) end
+    end,
+    on_failure = function(_, _, failure)
+      report(("in step %s, a record failed: %s"):format(failure.step, failure.reason))
+    end,
+  })
+  table.insert(scope.workflows, run)
+  local watcher <const> = task.start(function()
+    local status <const>, message <const> = run:wait()
+    if status == "failed" then report(message) end
+  end)
+  if options.follow then return nil end
+  watcher:join()
+  return { read = run.counts.read, written = run:written(), failed = run.counts.failed }
+end
+
+--- Declares that a handler or workflow will fail with an error that contains `message`. Such errors do not fail the
+--- test. The test waits for one of them, and fails at its time limit. In `setup`, it only permits the errors.
+---@param message string Plain text, not a pattern.
+function M.expect_error(message)
+  if type(message) ~= "string" then error("cannot expect an error: the argument must be a part of its message", 2) end
+  table.insert(scopes.current("expect_error").expected, { text = message })
+end
+
+--- Sets the time limit of each test and hook in the enclosing `describe` block or file. Call it outside tests.
+---@param limit number|string Seconds, or a string such as "5m". (default: "60s")
+function M.timeout(limit)
+  scopes.set_timeout(limit)
+end
+
+return M

@@ -1,0 +1,230 @@
+-- Connects tasks to busted. Each test and hook runs in a task, and belongs to a scope that owns what it opens. A test
+-- shares its scope with its before_each and after_each hooks. setup and teardown use the scope of their describe block
+-- or file. The event loop only runs during a test, a hook or the closing of a scope, so one of these receives every
+-- error of a handler.
+
+local loop <const> = require "mycorrizal.io.loop"
+local resources <const> = require "mycorrizal.session_resources"
+local task <const> = require "mycorrizal.task"
+local temporary <const> = require "mycorrizal.io.temporary_directory"
+local text <const> = require "mycorrizal.text"
+
+local busted <const> = package.loaded.busted
+if type(busted) ~= "table" or not busted.subscribe then
+  error("cannot load mycorrizal.testing outside busted: run the spec with `mycorrizal lua $(which busted) FILE`", 0)
+end
+
+---@class myco.testing.scope
+---@field workflows myco.workflow.run[]
+---@field resources myco.belongings Subscriptions, workers, locks and tasks.
+---@field nodes myco.node[]
+---@field directories string[]
+---@field expected { text: string, seen: boolean? }[] Errors that do not fail a test.
+---@field awaited string? The expected error that the test is waiting for.
+---@field timeout number|string? Time limit of each test and hook.
+
+local M <const> = {}
+
+local TIMEOUT <const> = "60s"
+
+local function new_scope()
+  return { workflows = {}, resources = {}, nodes = {}, directories = {}, expected = {} }
+end
+
+local scopes <const> = { new_scope() } -- The innermost scope is last.
+local test_scope ---@type myco.testing.scope?
+local active ---@type myco.testing.scope? The scope of the running test or hook.
+
+--- Returns the scope of the running test or hook.
+---@param caller string The function's name, for the error message.
+---@return myco.testing.scope
+function M.current(caller)
+  return active or error(("cannot call testing.%s() here: call it in a test or a hook such as setup"):format(caller), 3)
+end
+
+--- Sets the time limit of the tests and hooks that start in the innermost scope from now on.
+---@param limit number|string
+function M.set_timeout(limit)
+  text.duration_ms(limit) -- Raises if the duration is invalid.
+  scopes[#scopes].timeout = limit
+end
+
+local function timeout()
+  local limit = TIMEOUT ---@type number|string
+  for _, scope in ipairs(scopes) do limit = scope.timeout or limit end
+  return limit
+end
+
+local function is_expected(message)
+  local found = false
+  for _, scope in ipairs(scopes) do
+    for _, expected in ipairs(scope.expected) do
+      if message:find(expected.text, 1, true) then expected.seen, found = true, true end
+    end
+  end
+  return found
+end
+
+-- ── Running ──
+
+-- Runs fn as a task until it ends, and raises its error or the first unexpected error of a handler.
+-- `on_failure` receives the task when a handler fails.
+local function run(owner, fn, on_failure)
+  local previous <const> = resources.enter(owner)
+  local running <const> = task.start(fn)
+  resources.enter(previous)
+  running.joined = true
+  local on_error <const> = task.on_error
+  local failure
+  task.on_error = function(message) ---@diagnostic disable-line: duplicate-set-field
+    if is_expected(message) then return end
+    failure = failure or message
+    if on_failure then on_failure(running) end
+  end
+  if task.current() then pcall(running.join, running) end -- The error is raised below.
+  while running.status == "running" do loop.turn() end
+  task.on_error = on_error
+  if failure then busted.fail(failure, 0) end
+  if running.status == "failed" then error(running.error, 0) end
+end
+
+-- The time limit of the test applies.
+local function await_expected_errors(scope)
+  for _, expected in ipairs(scope.expected) do
+    scope.awaited = expected.text
+    while not expected.seen do task.sleep("10ms") end
+  end
+  scope.awaited = nil
+end
+
+local function run_block(scope, fn)
+  active = scope
+  local _ <close> = setmetatable({}, { __close = function() active = nil end })
+  run(scope.resources, function()
+    local limit <const> = timeout()
+    local finished <const> = task.deadline(limit, function()
+      task.try(fn):result()
+      return true
+    end)
+    if finished then return end
+    local awaited <const> = scope.awaited
+    if awaited then busted.fail(("expected an error that contains %q, but none occurred"):format(awaited), 0) end
+    busted.fail(("the test or hook did not finish within %g s; testing.timeout() changes this limit")
+      :format(text.duration_ms(limit) / 1000), 0)
+  end, function(running) running:cancel() end)
+end
+
+-- ── Closing ──
+
+local function release(scope)
+  for _, workflow in ipairs(scope.workflows) do workflow:stop() end
+  for _, workflow in ipairs(scope.workflows) do workflow:wait() end
+  resources.close(scope.resources, function(object, raised)
+    task.on_error(("cannot close %s: %s"):format(tostring(object), tostring(raised)))
+  end)
+  -- The data is about to be removed, so it does not matter that no node remains to take it over.
+  local closing <const> = {}
+  for i, node in ipairs(scope.nodes) do closing[i] = task.spawn(node.close, node) end
+  for _, each in ipairs(closing) do each:join() end
+  for _, directory in ipairs(scope.directories) do temporary.remove(directory) end
+end
+
+local function close_innermost()
+  local scope <const> = scopes[#scopes]
+  local _ <close> = setmetatable({}, {
+    __close = function()
+      scopes[#scopes], test_scope = nil, nil
+      scopes[1] = scopes[1] or new_scope()
+    end,
+  })
+  run(nil, function() release(scope) end)
+end
+
+local function close_test()
+  if test_scope then close_innermost() end
+end
+
+-- ── Hooks into busted ──
+
+local function enter_test()
+  if not test_scope then
+    test_scope = new_scope()
+    scopes[#scopes + 1] = test_scope
+  end
+  return test_scope
+end
+
+-- busted unloads modules after each file. A file that requires this module again gets a new instance.
+local function subscribe(channel, fn)
+  busted.subscribe(channel, fn, {
+    priority = 1, predicate = function() return package.loaded["mycorrizal.testing.scope"] == M end,
+  })
+end
+
+local is_registering = false
+
+local function register(publish, ...)
+  is_registering = true
+  publish(...)
+  is_registering = false
+end
+
+-- busted has no event after a test's last after_each hook. The outermost hooks run last, in the order of their
+-- registration, so this hook is registered again after each of them, and only its latest copy acts.
+local latest_closer
+local function register_closer()
+  local function closer()
+    if latest_closer == closer then close_test() end
+  end
+  latest_closer = closer
+  register(busted.after_each, closer)
+end
+
+-- A subscriber cannot change the arguments of an event, so it publishes the event again with the wrapped hook.
+for _, hook in ipairs {
+  "before_each", "after_each", "strict_setup", "strict_teardown", "lazy_setup", "lazy_teardown",
+} do
+  subscribe({ "register", hook }, function(name, fn, ...)
+    if is_registering then return nil, true end
+    local block_scope <const> = not hook:find "_each$" and scopes[#scopes]
+    register(busted.publish, { "register", hook }, name, function() run_block(block_scope or enter_test(), fn) end, ...)
+    if hook == "after_each" and #scopes == 1 then register_closer() end
+    return nil, false
+  end)
+end
+
+subscribe({ "test", "start" }, function(element)
+  if element.descriptor ~= "it" then return nil, true end
+  local scope <const>, test <const>, finally <const> = enter_test(), element.run, element.env.finally
+  element.env.finally = function(fn)
+    finally(function() run_block(scope, fn) end)
+  end
+  element.run = function()
+    run_block(scope, function()
+      task.try(test):result()
+      await_expected_errors(scope)
+    end)
+  end
+  return nil, true
+end)
+
+for _, block in ipairs { "file", "describe" } do
+  subscribe({ block, "start" }, function()
+    scopes[#scopes + 1] = new_scope()
+    return nil, true
+  end)
+end
+
+-- A failure is published instead of raised, so that the output handler still receives the event.
+for _, block in ipairs { "suite", "file", "describe" } do
+  subscribe({ block, "end" }, function(element, parent)
+    close_test()
+    local ok <const>, raised <const> = pcall(close_innermost)
+    if not ok then busted.publish({ "error", block }, element, parent, tostring(raised), { traceback = "" }) end
+    return nil, true
+  end)
+end
+
+register_closer()
+
+return M

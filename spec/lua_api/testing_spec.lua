@@ -1,0 +1,154 @@
+-- mycorrizal.testing, in a project outside the checkout. busted runs that project once under each interpreter.
+
+local helper = require "spec.support.helper"
+local json = require "mycorrizal.json"
+local uv = require "luv"
+
+local HEADER <const> = [[
+require "mycorrizal"
+local task = require "mycorrizal.task"
+local testing = require "mycorrizal.testing"
+]]
+
+local FILES <const> = {}
+
+FILES.handlers = [[
+local node
+setup(function() node = testing.node() end)
+local function wrong() assert.equal("right", "wrong") end
+
+it("subscription", function()
+  assert(node.cytoplasm:subscribe("a", wrong))
+  assert(node.cytoplasm:publish("a", 1))
+  task.sleep "1h"
+end)
+it("watch", function()
+  local septum = assert(node.mycel:septum("watched", { kind = "cache" }))
+  assert(septum:watch("", wrong))
+  assert(septum:put("k", 1))
+  task.sleep "1h"
+end)
+it("task", function()
+  task.start(wrong)
+  task.sleep "1h"
+end)
+it("child task", function() task.spawn(wrong) end)
+it("transform", function()
+  testing.workflow(node, { { "generate", count = 1 }, function() assert(false, "bad record") end, { "stdout" } })
+end)
+it("worker", function()
+  assert(node.jobs:work("queue", wrong))
+  assert(node.jobs:push("queue", 1))
+  task.sleep "1h"
+end)
+it("expected", function()
+  testing.expect_error "on purpose"
+  local function fail() error "on purpose" end
+  local counts = testing.workflow(node, { { "generate", count = 2 }, fail, { "stdout" } })
+  assert.same({ read = 2, written = 0, failed = 2 }, counts)
+end)
+it("earlier subscriptions are closed", function()
+  assert.is_nil((node.cytoplasm:request("a", 1)))
+end)
+it("invalid workflow", function() testing.workflow(node, { { "generat" }, { "stdout" } }) end)
+it("never true", function() testing.eventually(function() return nil, "the reason" end, "30ms") end)
+it("skipped", function() pending "later" end)
+describe("slow", function()
+  testing.timeout "20ms"
+  it("test", function() task.sleep "1h" end)
+end)
+describe("missing", function()
+  testing.timeout "20ms"
+  it("error", function() testing.expect_error "never raised" end)
+end)
+]]
+
+FILES.scopes = [[
+local own, shared, checks
+local function exists(path) return os.rename(path, path) == true end
+after_each(function()
+  task.sleep "1ms"
+  if own then checks = exists(own) and checks + 1 end
+end)
+describe("block", function()
+  lazy_setup(function() shared, checks = testing.directory(), 0 end)
+  describe("inner", function()
+    before_each(function() own = testing.directory() end)
+    it("finally waits", function()
+      finally(function()
+        task.sleep "1ms"
+        checks = checks + 1
+      end)
+    end)
+  end)
+  it("outlives its tests", function()
+    assert.same({ 2, false, true }, { checks, exists(own), exists(shared) })
+    own = nil
+  end)
+end)
+it("block is closed", function() assert.is_false(exists(shared)) end)
+it("second file has a node", function() assert.is_true(testing.node():is_ready()) end)
+local _, outside = pcall(testing.node)
+it("outside a test", function() error(outside) end)
+]]
+
+local BUILD <const> = assert(uv.fs_realpath(helper.build))
+
+local function run(project, command)
+  return helper.run_program { "sh", "-c", ("cd '%s' && TMPDIR=$PWD/tmp %s"):format(project, command) }
+end
+
+for name, interpreter in pairs { ["mycorrizal lua"] = BUILD .. "/bin/mycorrizal lua", ["lua5.4"] = "lua5.4" } do
+  describe("mycorrizal.testing under " .. name, function()
+    local project, status, outcomes
+
+    setup(function()
+      project, outcomes = helper.new_folder(), {}
+      assert(uv.fs_mkdir(project .. "/tmp", 448))
+      for file, source in pairs(FILES) do helper.write(("%s/%s_spec.lua"):format(project, file), HEADER .. source) end
+      helper.write(project .. "/.busted", ("return { _all = { lua = %q } }"):format(interpreter))
+      local ran = run(project, ("LUA_CPATH='%s/lib/lua/5.4/?.so;;' busted -o json ."):format(BUILD))
+      local report = assert(json.decode(ran.out), ran.out .. ran.err)
+      for _, kind in ipairs { "successes", "failures", "errors", "pendings" } do
+        for _, test in ipairs(report[kind]) do outcomes[test.name] = kind .. ": " .. (test.message or "") end
+      end
+      status = ran.status
+    end)
+
+    teardown(function() helper.remove(project) end)
+
+    local WRONG <const> = "^failures: .*handlers_spec.lua:6: Expected objects to be equal"
+    for test, pattern in pairs {
+      subscription = WRONG, watch = WRONG, task = WRONG, ["child task"] = WRONG, worker = WRONG,
+      transform = "^failures: .*a record failed.*bad record",
+      expected = "^successes", ["earlier subscriptions are closed"] = "^successes", skipped = "^pendings",
+      ["invalid workflow"] = "^errors: .*cannot run the workflow.*generat",
+      ["never true"] = "^errors: .*handlers_spec.lua.*within 0.03 s.*the reason",
+      ["slow test"] = "^failures: .*did not finish within 0.02 s",
+      ["missing error"] = "^failures: .*never raised",
+      ["block inner finally waits"] = "^successes", ["block outlives its tests"] = "^successes",
+      ["block is closed"] = "^successes", ["second file has a node"] = "^successes",
+      ["outside a test"] = "cannot call testing.node%(%) here",
+    } do
+      it("reports the test: " .. test, function() assert.matches(pattern, outcomes[test]) end)
+    end
+
+    it("exits with a failure, and leaves no files", function()
+      assert.equal(1, status)
+      assert.same({}, require("mycorrizal.io.directory").list(project .. "/tmp"))
+    end)
+  end)
+end
+
+describe("mycorrizal.testing under another Lua version", function()
+  it("names the interpreters to use", function()
+    local version = run(".", "lua -e 'io.write(_VERSION)'").out:match "%d%.%d"
+    if version == "5.4" then return pending "busted uses Lua 5.4 here" end
+    local project = helper.new_folder()
+    finally(function() helper.remove(project) end)
+    helper.write(project .. "/a_spec.lua", HEADER)
+    local ran = run(project, ("LUA_CPATH='%s/lib/lua/%s/?.so;;' busted ."):format(BUILD, version))
+    assert.equal(1, ran.status)
+    assert.matches("mycorrizal needs Lua 5.4", ran.out, 1, true)
+  end)
+end)

@@ -51,10 +51,11 @@ return function(methods)
 
   --- Calls handler(batch) with the committed changes of this septum. If several nodes register the same name, only one
   --- of them runs the handler. A batch is an ordered list of { kind = "put" | "del" | "expire" | "edit", key =, value
-  --- =, version = }, with only the newest change of each key. Delivery is at-least-once. If the handler fails, as a
-  --- job's handler can, the batch is retried. If its node fails, another node resumes after the last completed batch. A
-  --- new writer starts within a second, and receives the changes from then on. If `batch.resync` is true, the writer
-  --- has missed changes that are no longer retained. It then receives all current entries instead.
+  --- =, version = }, and contains only the newest change of each key. Delivery is at-least-once. If the handler fails,
+  --- as a job's handler can, the batch is retried. If its node fails, another node resumes after the last completed
+  --- batch. A new writer starts within a second, and receives the changes from then on. If `batch.resync` is true, the
+  --- writer has missed changes that are no longer retained. The writer then receives all current entries instead of
+  --- those changes.
   ---@param name string
   ---@param handler fun(batch: table)
   ---@param options { prefix: string?, size: integer?, every: number|string? }? `size` is the approximate maximum

@@ -77,9 +77,9 @@ local function install(methods)
   ---@class myco.septum
   local Septum <const> = methods
 
-  --- Adds `delta` to a counter, and returns the new value. A missing counter starts at options.initial (default: 0)
-  --- and is stored as text. If `put` stored the value as a Lua number, it remains a number. Fails with ERANGE if the
-  --- result exceeds 64 bits, and with EINVAL if the value is not a number.
+  --- Adds `delta` to a counter, and returns the new value. A missing counter starts at options.initial (default: 0) and
+  --- is stored as text. A value that `put` stored as a Lua number remains a Lua number. Fails with ERANGE if the result
+  --- exceeds 64 bits, and with EINVAL if the value is not a number.
   ---@param key string
   ---@param delta integer? Amount to add. (default: 1)
   ---@param options (myco.change.options|{ initial: integer? })?
@@ -166,10 +166,10 @@ local function install(methods)
     return value.decode(former)
   end
 
-  --- Atomically applies the function `name`, which the `processor` policy defines, to a key's value. The function runs
-  --- on the key's primary, so the call takes one round trip. The function's first result is stored (nil deletes the
-  --- key), and its second result is returned to the caller. Fails with EPOLICY if the function fails or does not exist.
-  --- To install the policy, run `pulse policy apply FILE`.
+  --- Atomically applies the function `name` to a key's value. The `processor` policy must define this function. The
+  --- function runs on the key's primary, so the call takes one round trip. The function's first result becomes the new
+  --- value, and nil deletes the key. Its second result is returned to the caller. Fails with EPOLICY if the function
+  --- fails or does not exist. To install the policy, run `pulse policy apply FILE`.
   ---@param key string
   ---@param name string
   ---@param argument any

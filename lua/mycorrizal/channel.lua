@@ -74,9 +74,9 @@ function M.open(node, name, handler)
   return nil, message, code
 end
 
---- Sends data to all other nodes that have joined the channel, or to the nodes named in `to`. Delivery is
---- at-most-once, as with publish(). Broadcasts arrive in order, and so do the messages to any one node. An
---- unreachable node misses the message, so use a stream or a job for data that must arrive.
+--- Sends data to all other nodes that have joined the channel, or to the nodes named in `to`. Delivery is at-most-once,
+--- as with publish(). Broadcasts arrive in the order in which they were sent. Messages that are addressed to one node
+--- also arrive in order. An unreachable node misses the message, so use a stream or a job for data that must arrive.
 ---@param data any
 ---@param to string|string[]|nil
 ---@return true?

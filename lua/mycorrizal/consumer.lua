@@ -80,14 +80,15 @@ local function settle(msg, ...)
   if held and not msg.settled then core.settle(held, msg.partition, msg.offset, ...) end
 end
 
---- Acknowledges the message. A handler does not need to call this, because returning acknowledges the message.
+--- Acknowledges the message. A handler does not need to call ack(), because the message is acknowledged when the
+--- handler returns.
 function Kept:ack()
   settle(self, "ack")
   self.settled = true
 end
 
---- Marks the message as failed, like an error in the handler. The message is redelivered later, to any member of the
---- group.
+--- Marks the message as failed, as if the handler had raised an error. The message is redelivered later, to any member
+--- of the group.
 ---@param after number|string? Delay before redelivery. (default: the group's backoff)
 ---@param reason string?
 function Kept:nack(after, reason)
@@ -95,12 +96,13 @@ function Kept:nack(after, reason)
   self.settled, self.failure = true, reason or ""
 end
 
---- Restarts the `ack` timeout, for a message that takes longer to process.
+--- Restarts the message's `ack` timeout. Call it if you need more time to process the message.
 function Kept:working()
   settle(self, "working")
 end
 
---- Returns the message to the group unprocessed. The next consumer receives it, and the attempt is not counted.
+--- Gives the message back to the group without processing it. The message is delivered again, and this delivery does
+--- not count as an attempt.
 function Kept:put_back()
   settle(self, "put back")
   self.settled = true
@@ -199,9 +201,9 @@ function M.open(stream, name, options, handler)
   return nil, message, code
 end
 
---- Returns up to `count` available messages (default: 1), for a consumer without a handler. If none is available,
---- waits up to `wait` for the first one, and returns an empty list on timeout. Call msg:ack() or msg:nack() on each
---- message. With `bytes = true`, the data is returned as raw bytes.
+--- Returns up to `count` available messages (default: 1). Use it with a consumer that has no handler. If no message is
+--- available, the call waits for up to the duration `wait`. If none arrives in that time, the call returns an empty
+--- list. Call msg:ack() or msg:nack() on each message. With `bytes = true`, the data is returned as raw bytes.
 ---@param count integer?
 ---@param options { wait: any, bytes: boolean? }?
 ---@return myco.kept[]?

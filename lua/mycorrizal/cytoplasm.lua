@@ -35,7 +35,7 @@ Cytoplasm.__tostring = function() return "cytoplasm" end
 
 --- A message that a subscription received.
 ---@class myco.message
----@field subject string The subject on which it was published.
+---@field subject string The subject on which the message was published.
 ---@field data any The payload.
 ---@field reply string? Subject on which the publisher expects a reply.
 ---@field publisher integer ID of the publishing node.
@@ -84,12 +84,13 @@ end
 -- ── Subscribing ──
 
 --- Subscribes to a subject, and calls handler(msg) for one message at a time. The handler runs in a task, so it can
---- wait. Its return value is the reply to a request. If the handler or a child task raises an error, or the handler
---- returns nil and a message, the failure is logged and sent to the requester, and the next message is handled.
---- In a subject, `*` matches one token and `>` matches all remaining tokens. When the queued messages
---- exceed `waiting` (default: 16 MiB), `slow` selects the action: "block" (publishers wait), "drop_oldest",
---- "drop_newest" or "disconnect". Without `slow`, the slow_subscriber policy decides. If messages were dropped,
---- `on_gap` is called before the next message is handled.
+--- wait. If the message is a request, the handler's return value is sent as the reply. If the handler or a child task
+--- raises an error, or the handler returns nil and a message, the failure is logged and sent to the requester. The
+--- subscription then continues with the next message. In a subject, `*` matches one token and `>` matches all remaining
+--- tokens. The option `waiting` limits the size of the queued messages (default: 16 MiB). The option `slow` selects
+--- what happens when the queue is full: "block" (publishers wait), "drop_oldest", "drop_newest" or "disconnect".
+--- Without `slow`, the slow_subscriber policy decides. If messages were dropped, `on_gap` is called before the next
+--- message is handled.
 ---@param subject string
 ---@param handler fun(msg: myco.message): any
 ---@param options myco.subscription.options?
@@ -110,12 +111,13 @@ end
 -- ── Publishing ──
 
 --- Publishes a message to all current subscribers, with at-most-once delivery. If a subscriber with slow = "block" has
---- a full queue, the call waits for space. After the node's default timeout, it fails with ETIMEDOUT. Outside a task,
---- the call cannot wait, and fails with EFULL instead. `fence` is a fencing token: a duty, a lock, { name =, epoch = }
---- or "NAME:EPOCH". If this node knows a newer epoch, the call fails with EFENCED. If a receiving node knows a newer
---- epoch, that node drops the message. A message with an `id` and no fence is safe to publish again, because each node
---- delivers it only once. `headers` maps names to strings, such as { trace = "7f3a" }. If a stream captures the
---- subject, the call waits until the stream has stored the message, and returns the offset.
+--- a full queue, the call waits for space. If there is still no space after the node's default timeout, the call fails
+--- with ETIMEDOUT. Outside a task, the call cannot wait, and fails with EFULL instead. `fence` is a fencing token: a
+--- duty, a lock, { name =, epoch = } or "NAME:EPOCH". If this node knows a newer epoch for that token, the call fails
+--- with EFENCED. If a receiving node knows a newer epoch, that node drops the message. You can safely publish a message
+--- again if it has an `id` and no fencing token. Each node delivers such a message only once. `headers` maps names to
+--- strings, such as { trace = "7f3a" }. If a stream stores messages on this subject, the call waits until the message
+--- is stored, and returns its offset.
 ---@param subject string
 ---@param item any
 ---@param options myco.publish.options?
@@ -144,9 +146,9 @@ function Cytoplasm:publish(subject, item, options)
 end
 
 --- Sends a request to all subscribers, and returns their replies as messages, in order of arrival. Returns after
---- `count` replies, or at the timeout. Fails immediately with ENORESPONDERS if there are no subscribers, and with
---- ETIMEDOUT if none replied. If there is no reply but a handler failed, fails with that handler's message and code
---- (default: ELUA).
+--- `count` replies, or at the timeout. Fails immediately with ENORESPONDERS if there are no subscribers. Fails with
+--- ETIMEDOUT if no subscriber replies in time. If there is no reply but a handler failed, fails with that handler's
+--- message and code (default: ELUA).
 ---@param subject string
 ---@param item any
 ---@param options { count: integer?, timeout: number|string?, headers: table<string, string>? }?

@@ -3,10 +3,11 @@
 
 local M <const> = {}
 
---- A fencing token. Operations that receive it as their option `fence` reject a stale epoch with EFENCED.
+--- A fencing token. Pass it to an operation as the option `fence`. The operation fails with EFENCED if the token's
+--- epoch is stale.
 ---@class myco.fence
 ---@field name string Name of an election, "lock/NAME" for a lock, or a name of your choice.
----@field epoch integer Number that increases with every new holder.
+---@field epoch integer Number that increases with every new leader or lock holder.
 
 --- The fence that "NAME:EPOCH" says, as people type it.
 ---@param word string

@@ -31,12 +31,13 @@ local check_route <const> = known("route", {}, { "body", "patience" })
 ---@field listen string Numeric HOST:PORT to listen on. Port 0 selects a free port.
 ---@field certificate string? PEM file with the certificate chain. Without it, the server does not use TLS.
 ---@field key string? PEM file with the private key.
----@field clients string? File of CA certificates. Clients must present a certificate that one of them signed.
+---@field clients string? File of CA certificates. Clients must present a certificate signed by one of these CAs.
 ---@field connections integer? Maximum number of open connections. Further connections get 503.
 ---@field requests integer? Maximum number of concurrent requests. Further requests get 503.
 ---@field head string|integer? Maximum size of a request's headers. Larger requests get 431.
 ---@field held string|integer? Maximum total size of all requests in progress. Further requests get 503.
----@field patience string|number? Timeout for request headers, and for clients that are slower than 1 KB per second.
+---@field patience string|number? Time limit for receiving a request's headers. It also applies to clients that are
+--- slower than 1 KB per second.
 ---@field idle string|number? Maximum idle time between two requests on a connection.
 
 local DEFAULTS <const> = {
@@ -61,13 +62,13 @@ local DEFAULTS <const> = {
 ---@field body string|fun(send: fun(bytes: string): true?)|nil Response body. To stream the body at the client's pace,
 --- pass a function that calls send() for each part. After the client has disconnected, send() returns nil.
 ---@field later (fun(reply: fun(give: fun(): myco.http.answer)): fun())? A function that defers the response. If you set
---- it, set no other field. To respond later, call reply(give), which sends the result of give(). The server does not
---- retain the request in the meantime. Your function must return a callback, which the server calls if it stops waiting
---- for the response.
----@field socket fun(socket: myco.http.socket)? A function that accepts a WebSocket upgrade. If you set it, set no other
---- field. The function communicates over the socket, which is closed when the function returns.
----@field listener (fun(socket: myco.http.socket): myco.http.listener)? Like `socket`, but uses callbacks instead of
---- a task per connection, so it scales to thousands of connections.
+--- `later`, set no other field. When the response is ready, call reply(give), where `give` is a function that returns
+--- the response. The server does not retain the request in the meantime. The `later` function must return a callback.
+--- The server calls that callback if it stops waiting for the response.
+---@field socket fun(socket: myco.http.socket)? A function that accepts a WebSocket upgrade. If you set `socket`, set no
+--- other field. The function sends and receives messages on the socket. The socket is closed when the function returns.
+---@field listener (fun(socket: myco.http.socket): myco.http.listener)? Accepts a WebSocket upgrade like `socket`, but
+--- uses callbacks instead of one task per connection. Use it for thousands of connections.
 
 --- The limits of one route.
 ---@class myco.http.route_options
@@ -360,7 +361,8 @@ function Server:route(method, path, options, handler)
   return true
 end
 
---- Returns the server's current statistics, which cover all server objects that share its address.
+--- Returns the server's current statistics. If several server objects share one address, the statistics cover all of
+--- them.
 ---@return { connections: integer, requests: integer, refused: integer, held: integer, answered: table } `answered` is
 --- the number of responses by status
 function Server:counts()

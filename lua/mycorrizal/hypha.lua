@@ -44,7 +44,7 @@ function Hypha:metrics()
   return self.node:inspect("metrics")
 end
 
---- Returns every hypha (shard) of every septum, with the nodes that hold it, as known to this node.
+--- Returns this node's view of all hyphae (shards) of all septa, and of the nodes that hold them.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -63,10 +63,10 @@ end
 
 local TRACE_READ <const> = 1 -- MYCO_TRACE_READ
 
---- Traces the path and timing of one operation across nodes, without changing any data. To trace a write, pass {
---- septum = "carts", key = "u:7" }, and add `read` to trace a read. The result is {septum, hypha, level, primary,
---- in_sync, steps = {{step, node, at_ns}, …}}. To trace a message, pass { subject = "orders.7" }. The result is
---- {subject, stream, key, nodes = {{node, answered, took_ns, subscriptions}, …}}. The C function myco_trace_async()
+--- Traces the path and timing of one operation across nodes, without changing any data. To trace a write, pass
+--- { septum = "carts", key = "u:7" }. To trace a read, also set the field `read`. The result is {septum, hypha, level,
+--- primary, in_sync, steps = {{step, node, at_ns}, …}}. To trace a message, pass { subject = "orders.7" }. The result
+--- is {subject, stream, key, nodes = {{node, answered, took_ns, subscriptions}, …}}. The C function myco_trace_async()
 --- documents the steps.
 ---@param what { septum: string?, key: string?, read: boolean?, subject: string?, timeout: number|string? }
 ---@return table?
@@ -81,7 +81,7 @@ end
 
 -- ── Services ──
 
---- Advertises a service to all nodes for service discovery, until the returned object is closed.
+--- Advertises a service, so that all nodes can look it up. To stop advertising it, close the returned object.
 ---@param name string
 ---@param options table?
 ---@return myco.service?
@@ -114,8 +114,8 @@ function Hypha:services(name, options)
   return services.lookup(self.node, name, options)
 end
 
---- Calls the handler with the list of a service's instances: once initially, and then after every change, until the
---- watch is closed. Example: hypha:watch_services("http", function(offers) … end, { tag = "eu" }).
+--- Calls the handler with the list of a service's instances. The handler runs once at the start, and then after every
+--- change until the watch is closed. Example: hypha:watch_services("http", function(offers) … end, { tag = "eu" }).
 ---@param name string? Name of the service, or nil for all services.
 ---@param handler fun(offers: myco.offer[])
 ---@param options { tag: string? }?
@@ -147,7 +147,7 @@ end
 ---@field kind string Kind of event, such as "member.dead" or "election.moved".
 ---@field subject string Name of the member, election or septum that the event concerns.
 ---@field text string Human-readable description.
----@field fields table<string, string|integer> Details that depend on the kind.
+---@field fields table<string, string|integer> Details of the event. The fields depend on `kind`.
 
 local WAITING_MAX <const> = 65536 -- events for one iterator; the oldest give way
 

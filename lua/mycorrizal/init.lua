@@ -20,7 +20,7 @@ local M <const> = {}
 M.version = core.version()
 
 --- Starts a node on this program's event loop, or on a separate thread if `thread` is set. The node's addresses are
---- bound when the call returns. Closing the node leaves the cluster.
+--- bound when the call returns. When you close the node, it leaves the cluster.
 ---@param given myco.options
 ---@return myco.node? node
 ---@return string? message
@@ -41,9 +41,8 @@ local function turn_until_ended(started)
   end
 end
 
---- Runs fn(…) as a task on this program's event loop. When fn finishes, any nodes that it left open are closed. If you
---- call myco.run() inside a task, it simply calls fn, so the same program runs under both `lua5.4` and `mycorrizal
---- lua`.
+--- Runs fn(…) as a task on this program's event loop. When fn finishes, myco.run() closes any nodes that fn left open.
+--- Inside a task, myco.run() simply calls fn. The same program therefore runs under both `lua5.4` and `mycorrizal lua`.
 ---@param fn fun(...): any
 ---@return any ... the results of fn; an error in fn is raised again
 function M.run(fn, ...)

@@ -29,13 +29,14 @@ local function told(done, message, code)
   return true
 end
 
---- Starts a worker that calls handler(job) for each job of a queue, in up to `concurrency` tasks. The job is complete
---- when the handler and its child tasks have finished. If one of them raises an error, or the handler returns nil and a
---- message, the job is retried later. The workers of a queue on all nodes share its jobs. By default, a handler has no
---- time limit. Another worker takes over the job only if this node is unreachable or stalled for longer than the job's
---- timeout. With `limit`, such as "10m", the handler is cancelled after that time and the attempt fails. When the node
---- closes, running handlers have the duration `drain` to finish (default: "5s"). They are then cancelled, and their
---- jobs return to the queue without using up an attempt.
+--- Starts a worker that calls handler(job) for each job of a queue. Up to `concurrency` handlers run at the same time.
+--- The job is complete when the handler and its child tasks have finished. If the handler or a child task raises an
+--- error, the job is retried later. It is also retried if the handler returns nil and a message. A queue's jobs are
+--- distributed among its workers on all nodes. By default, a handler has no time limit. Another worker takes over the
+--- job only if this node is unreachable or stalled for longer than the job's timeout. With `limit`, such as "10m", the
+--- handler is cancelled after that time and the attempt fails. When the node closes, running handlers have the duration
+--- `drain` to finish (default: "5s"). Handlers that take longer are cancelled, and their jobs return to the queue
+--- without using up an attempt.
 ---@param queue string
 ---@param options { concurrency: integer?, limit: any, drain: any }|(fun(job: myco.job): any, string?)|nil Settings.
 ---@param handler (fun(job: myco.job): any, string?)?
@@ -61,14 +62,14 @@ end
 ---@field priority integer? Jobs with a higher priority run first.
 ---@field delay number|string? Minimum delay before the job runs.
 ---@field at number? Earliest time at which the job runs, in seconds since 1970.
----@field unique string? ID of the job. The job is not added if a job with this ID already exists.
+---@field unique string? ID of the job. If a job with this ID already exists, no new job is added.
 ---@field retries integer? Number of retries after the first attempt. (default: 5)
 ---@field timeout number|string? An attempt fails if its worker is unresponsive for this long. (default: 60 s)
 ---@field backoff number|string? Delay before the first retry, doubled for each further retry. (default: 1 s)
 ---@field fence any Fencing token: a duty, a lock, { name =, epoch = } or "NAME:EPOCH".
 
---- Adds a job to a queue, and returns its ID once it is stored durably. If a job with this ID already exists, no job is
---- added, and the second result is false.
+--- Adds a job to a queue, and returns the job's ID once the job is stored durably. If a job with this ID already
+--- exists, no job is added, and the second result is false.
 ---@param queue string
 ---@param data any
 ---@param options myco.job.options?
@@ -115,7 +116,7 @@ function Jobs:cancel(queue, id)
   return told(later.ask(self.node, { verb = "cancel", queue = queue, id = id }))
 end
 
---- Restarts a dead job, or runs a delayed job immediately.
+--- Restarts a dead job (one that has failed permanently), or runs a delayed job immediately.
 ---@param queue string
 ---@param id string
 ---@return true?
@@ -127,7 +128,8 @@ end
 
 local STATES <const> = { waiting = 1, running = 2, dead = 4 }
 
---- Returns up to 1,000 jobs of a queue, or of all queues if `queue` is nil. `state` optionally filters the jobs.
+--- Returns up to 1,000 jobs of a queue, or of all queues if `queue` is nil. If you pass `state`, only jobs in that
+--- state are returned.
 ---@param queue string?
 ---@param state "waiting"|"running"|"dead"|nil
 ---@return table[]?

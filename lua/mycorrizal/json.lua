@@ -28,7 +28,7 @@ local function write_number(value)
   return number.text(value)
 end
 
---- Returns whether a table is encoded as a JSON array, which is the case if its keys are 1 … n.
+--- Returns true if a table would be encoded as a JSON array, that is, if its keys are 1 … n.
 ---@param value table
 ---@return boolean
 function M.is_array(value)
@@ -192,8 +192,9 @@ function read(source, at, depth)
   return word[2], at + #word[1]
 end
 
---- Decodes a JSON string. null becomes nil, so object members that are null are omitted. Fails with ERANGE if a
---- number is too large, with EINVAL if an array contains null, and with EPROTO if the input is not valid JSON.
+--- Decodes a JSON string. JSON null becomes nil, so the result omits object members whose value is null. Fails with
+--- ERANGE if a number is too large, with EINVAL if an array contains null, and with EPROTO if the input is not valid
+--- JSON.
 ---@param source string
 ---@return any value
 ---@return string? message

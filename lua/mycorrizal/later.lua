@@ -107,8 +107,9 @@ function M.install(methods)
   local Cytoplasm <const> = methods
 
   --- Publishes a delayed message, as publish() does with `delay` or `at`. Returns once the cluster has stored the
-  --- message durably. A pending message with the same ID is replaced. A fencing token is checked during this call, and
-  --- a stale token fails with EFENCED. The token is not checked again when the message is due.
+  --- message durably. If a delayed message with the same ID is still pending, the new message replaces it. A fencing
+  --- token is checked during this call, and a stale token fails with EFENCED. The token is not checked again when the
+  --- message is due.
   ---@param subject string
   ---@param bytes string
   ---@param options myco.publish.options
@@ -124,7 +125,7 @@ function M.install(methods)
     return id
   end
 
-  --- Cancels a delayed message. Fails with ENOTFOUND if the message has been published, or is about to be.
+  --- Cancels a delayed message. Fails with ENOTFOUND if the message has already been published or is being published.
   ---@param id string
   ---@return true?
   ---@return string? message
@@ -144,9 +145,8 @@ function M.install(methods)
   end
 
   --- Returns the subject of the delayed message or schedule with this ID, or the queue of a schedule that pushes jobs.
-  --- If there is none, returns nil without an error message.
-  --- The lookup examines up to 1,000 IDs that start with `id`. If it reaches that limit without an exact
-  --- match, it fails with EFULL.
+  --- If the ID does not exist, returns nil without an error message. The lookup examines up to 1,000 IDs that start
+  --- with `id`. If none of those 1,000 IDs is an exact match, the call fails with EFULL.
   ---@param id string
   ---@param schedule boolean?
   ---@return string? subject
@@ -163,12 +163,13 @@ function M.install(methods)
 
   --- Creates a schedule that publishes on `subject` according to a cron expression: minute, hour, day, month, weekday
   --- and an optional time zone (default: UTC), as in "0 3 * * * Europe/Berlin". Repeating the same call changes
-  --- nothing, so every instance of your program can make it at startup. If you pass only a name, the call returns the
-  --- existing schedule. If a daylight saving change skips a scheduled time, the schedule fires immediately after the
-  --- change. If the change repeats a scheduled time, the schedule fires only once. The option `missed` selects what
-  --- happens when the schedule is more than a minute late. With "once", it fires once for all missed times. With
-  --- "skip", it does not fire for them. With "all", it fires for each missed time. The message ID is "c/NAME@INSTANT",
-  --- with INSTANT in milliseconds since 1970.
+  --- nothing, so every instance of your program can create the schedule at startup. If you pass only a name, the call
+  --- returns the existing schedule. If a daylight saving change skips a scheduled time, the schedule fires immediately
+  --- after the change. If a daylight saving change repeats a scheduled time, the schedule fires only once. The option
+  --- `missed` selects what happens when the schedule is more than a minute late. With "once", the schedule fires once,
+  --- however many times it missed. With "skip", the schedule skips the missed times. With "all", the schedule fires
+  --- once for each missed time. Each message has the ID "c/NAME@INSTANT", where INSTANT is the scheduled time in
+  --- milliseconds since 1970.
   ---@param name string
   ---@param line string?
   ---@param subject string?

@@ -38,9 +38,9 @@ local function begin(node, owed, load, key)
   if not ok then core.load_failed(node, owed, "ELUA", tostring(raised)) end
 end
 
---- Returns the value of a key, loading and storing it first if it is missing. Concurrent callers wait for the same
---- load and share its result. If the load fails, all waiting callers on this node receive its error. If the load
---- function returns nil, nothing is stored, and the call returns nil without a message.
+--- Returns the value of a key, loading and storing it first if it is missing. Concurrent callers wait for the same load
+--- and share its result. If the load fails, all waiting callers on this node receive the error. If the load function
+--- returns nil, nothing is stored, and the call returns nil without a message.
 ---@param key string
 ---@return any value
 ---@return integer|string|nil version or message
@@ -55,7 +55,8 @@ function Loader:get(key)
   return value.decode(bytes), version
 end
 
---- Closes the loader. Waiting calls fail with ECLOSED. An unreferenced loader is closed automatically.
+--- Closes the loader. Waiting calls fail with ECLOSED. A loader is also closed automatically when it is
+--- garbage-collected.
 function Loader:close()
   belongings.remove(self)
   core.release(self.held)
@@ -70,9 +71,9 @@ return function(methods)
   ---@class myco.septum
   local Septum <const> = methods
 
-  --- Creates a read-through view of the septum. When a key is missing, the view calls load(key). That function must
-  --- return the value, or on failure nil, a message and a code. It runs in a task, so it can wait. Across all nodes
-  --- that have a loader for this septum, at most one load per key runs at a time.
+  --- Creates a read-through view of the septum. When a key is missing, the view calls load(key). `load` must return the
+  --- value, or nil, a message and a code if it fails. `load` runs in a task, so it can wait. Across all nodes that have
+  --- a loader for this septum, at most one load per key runs at a time.
   ---@param load fun(key: string): any, string?, string?
   ---@param options { ttl: number|string|nil, timeout: number|string|nil }? `ttl` is the TTL of loaded values, or 0
   --- for no expiry (default: the septum's TTL). `timeout` limits one load (default: the node's timeout).

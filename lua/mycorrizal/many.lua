@@ -65,10 +65,10 @@ return function(methods)
     return values, versions
   end
 
-  --- Stores several values, given as { [key] = value } or as an ordered list of { key, value }. In a list item, an
-  --- optional third element is the TTL in milliseconds, and `if_version` is the version that the entry must have.
-  --- Returns { [key] = version }. If some writes fail, returns nil, the message and code of the first failure, and {
-  --- [key] = { message =, code = } } for all failures. With options.raw, values are stored as raw bytes.
+  --- Stores several values, given as { [key] = value } or as an ordered list of { key, value }. A list item can have a
+  --- TTL in milliseconds as its third element. If an item has the field `if_version`, it is written only if the key has
+  --- that version. Returns { [key] = version }. If some writes fail, returns nil, the message and code of the first
+  --- failure, and { [key] = { message =, code = } } for all failures. With options.raw, values are stored as raw bytes.
   ---@param items table
   ---@param options (myco.change.options|{ raw: boolean? })?
   ---@return table<string, integer>? versions

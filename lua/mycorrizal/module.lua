@@ -18,8 +18,9 @@ local M <const> = {}
 ---@field doc string A short description.
 ---@field options table<string, { type: "string"|"number"|"integer"|"boolean", default: any, doc: string }>?
 --- The options, by name.
----@field start fun(node: myco.node, options: table, state: any): table?, string?, string? Returns a handle with
---- stop(). When a script is reloaded, `state` is the value that the previous version's stop() returned.
+---@field start fun(node: myco.node, options: table, state: any): table?, string?, string? Starts the module, and
+--- returns a handle that has a stop() method. When a script is reloaded, `state` is the value that the previous
+--- version's stop() returned.
 ---@field file string? Path of the script, if the module is a script.
 
 -- ── Finding ──

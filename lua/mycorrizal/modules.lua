@@ -14,10 +14,10 @@ local M <const> = {}
 
 local STOP_LIMIT <const> = "1s"
 
----@class myco.running_module A module that the node has started. `node.modules` holds these objects by name.
+---@class myco.running_module A module that the node has started. `node.modules` lists these modules by name.
 ---@field name string Name of the module.
----@field doc string Its description.
----@field options table Its options, including the defaults.
+---@field doc string Description of the module.
+---@field options table The module's options, including the defaults.
 ---@field given table The options that were set explicitly.
 ---@field status "starting"|"running"|"failed"|"stopped" The current state.
 ---@field error string? The error message, if the module failed.

@@ -134,14 +134,14 @@ end
 local LOSS_AWAY <const>, LOSS_LOOK <const> = 1, 2 -- MYCO_LOSS_AWAY, MYCO_LOSS_LOOK
 local LOSS_WITHOUT_STORE <const> = 4 -- MYCO_LOSS_WITHOUT_STORE
 
---- Accepts data loss, so that hyphae (shards) whose in-sync replicas are all permanently lost become available again.
---- The most up-to-date surviving replica becomes the primary; if there is none, the hypha starts empty. If a hypha's
---- backup is newer than every replica, the hypha is loaded from the object store. To ignore the backup, set
---- `without_store`. The other options are `septum`, `hyphae` (a list of numbers; default: all lost hyphae of the
---- septum), `look` (dry run), `away` (also include hyphae whose replicas are only unreachable, and might return with
---- their data), `reason` (recorded in the log and the events) and `timeout`. Returns {septum, hypha, epoch, in_sync =
---- {{node, state}}, copies = {{node, epoch, offset, keys}}, goes_on, empty, from_store, store_error, persisted,
---- certain, accepted} for each hypha. Fails with EBUSY if an in-sync replica is running or might return.
+--- Accepts data loss, to make lost hyphae (shards) available again. A hypha is lost when all its in-sync replicas are
+--- permanently gone. The most up-to-date surviving replica becomes the primary. If no replica survives, the hypha
+--- starts empty. If a hypha's backup is newer than every replica, the hypha is loaded from the object store. To ignore
+--- the backup, set `without_store`. The other options are `septum`, `hyphae` (a list of numbers; default: all lost
+--- hyphae of the septum), `look` (dry run), `away` (also include hyphae whose replicas are only unreachable, and might
+--- return with their data), `reason` (recorded in the log and the events) and `timeout`. Returns {septum, hypha, epoch,
+--- in_sync = {{node, state}}, copies = {{node, epoch, offset, keys}}, goes_on, empty, from_store, store_error,
+--- persisted, certain, accepted} for each hypha. Fails with EBUSY if an in-sync replica is running or might return.
 ---@param options { septum: string, hyphae: integer[]?, look: boolean?, away: boolean?, without_store: boolean?,
 ---  reason: string?, timeout: any }
 ---@return table[]?
@@ -158,8 +158,8 @@ end
 local BACKUP_FULL <const>, BACKUP_CHECK <const>, BACKUP_VERIFY <const> = 1, 2, 3 -- MYCO_BACKUP_FULL and so on
 
 --- Backs up now, and waits until the object store holds every acknowledged write. With `full`, all data is uploaded
---- again and older objects are re-encrypted with the current store key. Without `timeout`, it waits as long as there
---- is progress. Returns {time_ms, hyphae, objects, bytes, reencrypted, unreadable}.
+--- again and older objects are re-encrypted with the current store key. Without `timeout`, the call waits for as long
+--- as the backup makes progress. Returns {time_ms, hyphae, objects, bytes, reencrypted, unreadable}.
 ---@param options { full: boolean?, timeout: any }?
 ---@return table?
 ---@return string? message
@@ -171,8 +171,8 @@ function Mycel.backup_now(self, options)
     text.optional_ms(options, "timeout"))
 end
 
---- Makes this node check the object store now. If the check finds a problem, it starts the repair. With `everything`,
---- all nodes read every object of the newest backup. The findings are in node:inspect("backup").
+--- Makes this node check the object store now. If the check finds a problem, the node starts to repair the backup. With
+--- `everything`, all nodes read every object of the newest backup. The findings are in node:inspect("backup").
 ---@param options { everything: boolean?, timeout: any }?
 ---@return true?
 ---@return string? message
@@ -236,8 +236,8 @@ function Septum:put_bytes(key, bytes, options)
 end
 
 --- Returns the value and its version, or nil without a message if the key does not exist. After a read with a fencing
---- token, the septum rejects older epochs. In a septum with read=local or read=near, a read can miss a recent write
---- that was made through another node. To be sure to see that write, pass its version as `version_min`.
+--- token, the septum rejects tokens that have an older epoch. In a septum with read=local or read=near, a read can miss
+--- a recent write that was made through another node. To avoid that, pass the write's version as `version_min`.
 ---@param key string
 ---@param options { timeout: number|string?, fence: any, version_min: integer? }?
 ---@return any value
@@ -284,9 +284,9 @@ function Septum:del(key, options)
   return task.await(core.del, self.handle, key, version, timeout_ms, name, epoch)
 end
 
---- Updates a value with compare-and-set, and retries on conflict. change(value) receives the current value or nil,
---- and returns the new value, or nil to leave it unchanged. The function can run several times. An existing key
---- keeps its expiry time, unless the options have `ttl` or `keep_ttl = false`.
+--- Updates a value with compare-and-set, and retries on conflict. change(value) receives the current value or nil, and
+--- returns the new value, or nil to leave the value unchanged. `change` can run several times. An existing key keeps
+--- its expiry time, unless the options have `ttl` or `keep_ttl = false`.
 ---@param key string
 ---@param change fun(value: any): any
 ---@param options table? The options of `put`.
@@ -349,10 +349,10 @@ end
 ---@field keys_only boolean? Omits the values.
 ---@field timeout number|string? Timeout for each page.
 
---- Returns one page of a prefix scan. The first result is a flat list that holds the key, the value's bytes and the
---- version of each entry. The second is the cursor of the next page, or "" after the last page. The third maps keys to
---- their remaining TTLs in milliseconds. The fourth maps each key that holds a hash, list, set or sorted set to its
---- type.
+--- Returns one page of a prefix scan. The first result is a flat list with three elements per entry: key, value bytes
+--- and version. The second result is the cursor of the next page, or "" after the last page. The third result maps keys
+--- to their remaining TTLs in milliseconds. The fourth result gives the type of each key that holds a hash, list, set
+--- or sorted set.
 ---@param prefix string?
 ---@param cursor string?
 ---@param options myco.scan.options?
@@ -367,8 +367,8 @@ function Septum:page(prefix, cursor, options)
   return task.await(core.scan, self.handle, prefix or "", cursor or "", limit, keys_only, timeout_ms)
 end
 
---- Iterates over the keys with a prefix: for key, value, version in septum:scan("u:") do … end. Entries are ordered
---- by hypha, and then by key. Raises an error if a page cannot be read.
+--- Iterates over the keys with a prefix: for key, value, version in septum:scan("u:") do … end. Entries are ordered by
+--- shard, and then by key. Raises an error if a page cannot be read.
 ---@param prefix string?
 ---@param options myco.scan.options?
 ---@return fun(): string?, any, integer?

@@ -33,7 +33,7 @@ Nodosum.__tostring = function() return "nodosum" end
 ---@class myco.duty
 ---@field name string Name of the election.
 ---@field held boolean True if this node is the leader.
----@field epoch integer Epoch of the leadership, for use as a fencing token.
+---@field epoch integer A number that increases with every change of leader. Use it as a fencing token.
 ---@field leader string Name of the leader, or "" if no leader is known.
 
 --- A candidacy in an election, as `nodosum:campaign()` returns it.
@@ -82,9 +82,10 @@ end
 
 --- Makes this node a candidate in the election `name`. When the node becomes the leader, on_gained(duty) runs as a
 --- task. When the node loses the leadership, that task is cancelled, and on_lost(duty) runs. on_change(duty) runs on
---- every change of leader. You can pass the `duty` argument to other operations as a fencing token. The election policy
---- receives the options `priority` (higher is preferred; default: 0) and `labels` (which override the node's labels).
---- After losing the leadership, the node becomes a candidate again after `cooldown` (default: immediately).
+--- every change of leader. You can pass the `duty` argument to other operations as a fencing token. The options
+--- `priority` and `labels` are passed to the election policy. A higher priority is preferred (default: 0). `labels`
+--- overrides the node's labels. After losing the leadership, the node becomes a candidate again after `cooldown`
+--- (default: immediately).
 ---@param name string
 ---@param handlers table<"on_gained"|"on_lost"|"on_change", fun(duty: myco.duty)>?
 ---@param options { priority: integer?, labels: table<string, any>?, cooldown: number|string? }?
@@ -127,7 +128,8 @@ Observer.__index = Observer
 Observer.__tostring = function(self) return ("observer of %s"):format(self.name) end
 
 --- Calls handler(leadership) in a task, first with the current leader and then after every change. The argument is
---- {name, leader, epoch, reason}. `name` is one election, or a prefix pattern such as "jobs.*".
+--- {name, leader, epoch, reason}. The parameter `name` is the name of one election, or a prefix pattern such as
+--- "jobs.*".
 ---@param name string
 ---@param handler fun(leadership: table)
 ---@return myco.observer?
@@ -150,7 +152,7 @@ end
 
 Observer.__close = Observer.close
 
---- Transfers a leadership to the candidate on the named node.
+--- Transfers the leadership of the election `name` to the candidate on the node `to`.
 ---@param name string
 ---@param to string
 ---@param options { timeout: number|string? }?
@@ -177,8 +179,8 @@ function Nodosum:lock(name, options)
   return lock.lock(self.node, name, 1, options)
 end
 
---- Acquires one permit of a semaphore that has `permits` permits. It otherwise works like lock(). All callers that use
---- the same name must pass the same number of permits.
+--- Acquires one permit of a semaphore that has `permits` permits. In all other respects, it works like lock(). All
+--- callers that use the same name must pass the same number of permits.
 ---@param name string
 ---@param permits integer
 ---@param options { wait: number|string?, on_lost: fun(lock: myco.lock)? }?
@@ -209,8 +211,8 @@ end
 
 -- ── What there is ──
 
---- Waits until this node has applied everything that the cluster committed before the call, so that subsequent reads
---- of cluster state are linearizable. The call uses a barrier in the Raft log, and does not depend on clocks.
+--- Waits until this node has applied everything that the cluster committed before the call. Subsequent reads of cluster
+--- state are therefore linearizable. The call writes a barrier entry to the Raft log, and does not depend on clocks.
 ---@param options { timeout: number|string? }?
 ---@return true?
 ---@return string? message
@@ -244,8 +246,8 @@ function Nodosum:remove(member, options)
   return task.await(core.remove, self.node.handle, member, force, text.optional_ms(options, "timeout"))
 end
 
---- Starts to move the data and the vote of a running member to other nodes. With the option `undo`, a drained member
---- becomes a normal member again.
+--- Starts to drain a running member: its data and its role as a Raft voter move to other nodes. With the option `undo`,
+--- a drained member becomes a normal member again.
 ---@param member string Name or ID of the member.
 ---@param options { undo: boolean?, timeout: number|string? }?
 ---@return string? id
@@ -268,7 +270,8 @@ local function look(self, topic, options)
 end
 
 --- Returns the members, as a list of {name, id, addr, state, generation, labels, role, self}.
----@param options { linearizable: boolean?, timeout: number|string? }? `linearizable` calls sync() first.
+---@param options { linearizable: boolean?, timeout: number|string? }? With `linearizable`, the call runs sync() first,
+--- so that the result is up to date.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -277,7 +280,8 @@ function Nodosum:members(options)
 end
 
 --- Returns the elections and their leaders, as a list of {name, leader, epoch, held_here}.
----@param options { linearizable: boolean?, timeout: number|string? }? `linearizable` calls sync() first.
+---@param options { linearizable: boolean?, timeout: number|string? }? With `linearizable`, the call runs sync() first,
+--- so that the result is up to date.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -300,8 +304,8 @@ end
 
 -- ── Keys of gossip ──
 
---- Returns the gossip encryption keys as a list of {id, seals, version}. The first one is the key that encrypts. The
---- secret keys themselves are never returned.
+--- Returns the gossip encryption keys as a list of {id, seals, version}. The first key in the list is used for
+--- encryption. The secret keys themselves are never returned.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -348,9 +352,9 @@ function Nodosum:apply_policy(kind, name, source, options)
     options.reason or "", options.if_version, text.optional_ms(options, "timeout"))
 end
 
---- Rolls back to the previously active policy, or to the version `to` (0: the built-in policy). With `if_version`,
---- the rollback happens only if that version is active. The option `failed` sets the same condition, and also records
---- that the version failed.
+--- Rolls back to the previously active policy, or to the version `to` (0: the built-in policy). With `if_version`, the
+--- rollback happens only if that version is active. The option `failed` works like `if_version`, and also records in
+--- the history that the version failed.
 ---@param kind string
 ---@param options { author: string?, reason: string?, to: integer?, failed: integer?, if_version: integer?,
 --- timeout: number|string? }?

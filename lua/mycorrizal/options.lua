@@ -15,15 +15,16 @@ local M <const> = {}
 ---@field join string|table? Where to find the cluster: "HOST:PORT", { dns = "shop.internal" }, or a list of these.
 ---@field data string? Directory in which this node stores its data. (default: "NAME.myco")
 ---@field store string? Object store for backups, such as "file:DIR".
----@field labels table<string,string>|string? Labels for policies, such as { zone = "a" }.
+---@field labels table<string,string>|string? Labels that describe this node to policies, such as { zone = "a" }.
 ---@field tls string? Directory that contains ca.pem, node.pem and node.key.
----@field tls_mode "require"|"prefer"|"accept"? "prefer" and "accept" also admit peers without TLS. (default: "require")
+---@field tls_mode "require"|"prefer"|"accept"? Whether peers must use TLS. The modes "prefer" and "accept" also admit
+--- peers without TLS. (default: "require")
 ---@field insecure_network boolean? Allow listening without TLS on an address that other machines can reach.
 ---@field key string? File of gossip encryption keys from `mycorrizal keygen`.
 ---@field store_key string? File of encryption keys for the object store, or "env:NAME".
----@field expect integer? Bootstrap a new cluster once this many new nodes have found each other.
+---@field expect integer? Number of new nodes that must find each other before they bootstrap a cluster.
 ---@field timeout number|string? Timeout for calls that do not specify one.
----@field lease number|string? Minimum lease duration of a new cluster.
+---@field lease number|string? Minimum duration of node leases. It applies only when a new cluster is created.
 ---@field value_size_max integer|string? Maximum size of a value. (default: "8MiB")
 ---@field disk_reserve integer|string? Free disk space below which streams reject new messages. (default: "64MiB")
 ---@field memory integer|string? Memory limit of the process. Near the limit, caches evict entries and other writes
@@ -33,12 +34,13 @@ local M <const> = {}
 ---@field events_max integer? Number of events to retain in memory for hypha:events(). (default: 4096)
 ---@field log "text"|"json"? Format of the log lines on standard error.
 ---@field log_level string? Minimum log level: trace, debug, info, warn or error. (default: warn)
----@field config string? Lua source of a configuration, whose declarations are applied once the node is ready.
+---@field config string? Configuration, as Lua source code. The node applies the configuration once it is ready.
 ---@field no_nap boolean? Disable idle mode, so that an idle cluster keeps renewing its leases.
 ---@field no_rejoin boolean? If the data directory is corrupt, fail to start. By default, the node renames the directory
 --- and joins again.
 ---@field no_lua boolean? Run the node without its own Lua state. Pulse cannot connect to such a node.
----@field thread boolean? Run the node on its own thread, so that long computations do not make it lose its lease.
+---@field thread boolean? Run the node on its own thread. Long computations in your program then cannot make the node
+--- lose its lease.
 
 local SCHEMES <const> = { "static", "dns", "srv", "multicast", "consul", "store", "policy" }
 

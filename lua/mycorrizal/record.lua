@@ -45,14 +45,15 @@ function engine:batch(size_max) end
 ---@return myco.record.batch
 function engine:rows(rows) end
 
---- Compiles a list of built-in transforms and Lua functions, as in a workflow. A function receives the record, which
---- is valid only during the call. If the function returns `false`, the record is dropped. If it raises an error, the
---- record is marked as failed. Functions run in a separate Lua state without I/O, with copies of their upvalues.
+--- Compiles a list of built-in transforms and Lua functions, as in a workflow. Each Lua function receives one record,
+--- which is valid only during the call. If the function returns `false`, the record is dropped. If the function raises
+--- an error, the record is marked as failed. The functions run in a separate Lua state that has no I/O. They see copies
+--- of their upvalues.
 ---@param list (table|fun(record: myco.record): boolean?)[]
 ---@return myco.record.steps?, string? message, string? code
 function engine:steps(list) end
 
---- Describes an input whose format `record.sniff()` detects.
+--- Describes the input that you pass to `record.sniff()` for format detection.
 ---@class myco.record.input
 ---@field name? string File name of the input.
 ---@field options? table Format options that the user specified.
@@ -60,7 +61,7 @@ function engine:steps(list) end
 ---@field once? boolean True if the input cannot be read again.
 
 --- Creates a detector for an input's encoding and format. For tabular data, it also detects the separator, the header
---- and the date order. Feed it the raw input, starting at the first byte.
+--- and the date order. Pass the raw input to the detector's feed() method, starting at the first byte.
 ---@param input myco.record.input
 ---@return myco.record.sniff?, string? message, string? code (EINVAL for an invalid option)
 function record.sniff(input) end
@@ -78,24 +79,24 @@ function sniff:feed(bytes, is_end) end
 --- The result of format detection. Store it with the source's position, so that the input is parsed in the same way
 --- after a restart.
 ---@class myco.record.found
----@field format? string Format name for a parser, or nil if there was no input yet.
+---@field format? string Name of the detected format, for engine:parser(). It is nil if there was no input yet.
 ---@field options table Options for the parser.
----@field encoding string Encoding name for batch:encoding().
+---@field encoding string Name of the detected encoding, for batch:encoding().
 ---@field begin integer Byte offset of the first record.
 ---@field lines integer Number of lines before the first record.
----@field dates? "dmy"|"mdy" Date order that was detected in the rows.
+---@field dates? "dmy"|"mdy" Detected order of day, month and year in the input's dates.
 ---@field decimal? "."|"," The detected decimal separator.
 ---@field says string Summary for the log, such as "UTF-16LE, separator ;, header in row 1".
 
 --- Returns the detected encoding and format.
 ---@return myco.record.found?
----@return string? message if the input is ambiguous: the affected rows, and the option to set
+---@return string? message if the input is ambiguous; it names the affected rows and the option to set
 ---@return string? code
 function sniff:found() end
 
 --- The record that a Lua step receives. Read and write fields by name, assign nil to remove a field, and iterate with
 --- pairs(). Numbers retain their exact digits, even when copied between fields. Lists and maps are tables. You can call
---- transforms as methods of the record. A field with the same name hides the method.
+--- transforms as methods of the record. If a field has the same name as a method, the name refers to the field.
 ---@class myco.record
 ---@field [string] any The value of the field with that name.
 ---@field cast fun(record: myco.record, field: string, type: string, ...: string) Converts fields to other types.
@@ -132,7 +133,8 @@ function of_table:columns() end
 ---@class myco.record.parser
 local parser = {}
 
---- Parses the complete records in the batch's input. An incomplete record remains until more input arrives.
+--- Parses the complete records in the batch's input. An incomplete record at the end stays in the batch until more
+--- input arrives.
 ---@param batch myco.record.batch
 ---@param is_end? boolean True if this is the end of the input.
 ---@return integer? records the number of records, including failed ones
@@ -155,7 +157,7 @@ function batch:shrink() end
 ---@param spare myco.record.batch A batch that is used only for this purpose.
 function batch:lend(spare) end
 
---- Takes the memory that other batches have lent to `spare`. Call it before adding input.
+--- Reuses the memory that other batches have moved to `spare` with lend(). Call it before adding input.
 ---@param spare myco.record.batch
 function batch:borrow(spare) end
 
@@ -164,8 +166,9 @@ function batch:borrow(spare) end
 ---@param lines? integer Number of lines before that offset.
 function batch:seek(begin, lines) end
 
---- Sets the encoding of subsequent input (default: UTF-8). Positions remain byte offsets in the original input. With
---- "ascii", the encoding is detected at the first non-ASCII character.
+--- Sets the encoding of subsequent input (default: UTF-8). Positions still count the bytes of the original input,
+--- before conversion. With "ascii", the batch detects the actual encoding at the first non-ASCII character. Returns the
+--- previous encoding.
 ---@param name? string Encoding, such as "utf-16le" or "windows-1252".
 ---@return string before
 function batch:encoding(name) end
@@ -184,7 +187,8 @@ function batch:fill(bytes) end
 ---@param fd integer
 ---@param offset integer File offset, or -1 for the current file position.
 ---@param size integer
----@param callback fun(count?: integer, message?: string, code?: string) Receives a count of 0 at the end of the file.
+---@param callback fun(count?: integer, message?: string, code?: string) Receives the number of bytes read, which is 0
+--- at the end of the file.
 ---@return true?, string? message, string? code
 function batch:read(fd, offset, size, callback) end
 
@@ -220,12 +224,12 @@ function batch:copy(into) end
 ---@return integer
 function batch:count() end
 
---- Returns the size of the batch's text in bytes.
+--- Returns the size of the batch's data in bytes.
 ---@return integer
 function batch:size() end
 
---- Returns each record as a table, with its row number for fail(). This is slower than the other methods. Numbers
---- that Lua would round are returned as strings.
+--- Returns an iterator that yields each record as a table, and its row number for use with fail(). This method is
+--- slower than the other batch methods. Numbers that Lua cannot represent exactly are returned as strings.
 ---@return fun(): table?, integer?
 function batch:rows() end
 
@@ -303,24 +307,24 @@ function bulk:close() end
 ---@return myco.record.failure[]
 function batch:failures() end
 
---- Returns a record's original input and its position. Use it when one destination rejects a record that other
---- destinations may still accept.
+--- Returns the input text from which a record was parsed, and the position of that text. Use it when one destination
+--- rejects a record that other destinations may still accept.
 ---@param row integer
 ---@return { row: integer, line: string, offset: integer?, number: integer? }
 function batch:origin(row) end
 
 --- Builds a key string from the given fields of each record, and returns the keys indexed by row. Dropped and failed
---- records are omitted. Equal values produce equal keys, regardless of their formatting. A record that lacks one of the
---- fields has no key.
+--- records are omitted. Equal field values produce equal keys, even if the input formats them differently. A record
+--- that lacks one of the fields has no key.
 ---@param fields string[]
 ---@param wanted? table<string, any> Return only the keys that are in this table.
 ---@return table<integer, string>
 function batch:keyed(fields, wanted) end
 
 --- Returns one field of each record as a string, indexed by row. Dropped and failed records are omitted. If a record
---- lacks the field, its entry is false.
+--- lacks the field, the result has false for that row.
 ---@param field string
----@param as_json? boolean Return JSON values, in which strings are quoted.
+---@param as_json? boolean Return each value as JSON, so that strings are quoted.
 ---@return table<integer, string|false>
 function batch:column(field, as_json) end
 
@@ -328,7 +332,7 @@ function batch:column(field, as_json) end
 --- Both batches must belong to the same engine.
 ---@param other myco.record.batch
 ---@param rows table<integer, integer> Maps each row of this batch to a row of `other`.
----@param anew? boolean Replace all fields instead of merging.
+---@param anew? boolean Replace all fields of each record, instead of merging the fields of both records.
 function batch:take(other, rows, anew) end
 
 --- Drops a record from the batch.

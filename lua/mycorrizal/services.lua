@@ -29,7 +29,7 @@ Service.__tostring = function(self) return ("service %s"):format(self.name) end
 ---@class myco.offer
 ---@field name string Name of the service.
 ---@field node string Name of the node that provides the instance.
----@field id string ID of that node.
+---@field id string ID of the node that provides the instance.
 ---@field address string The advertised address.
 ---@field host string? Host part of the address, if the address has the form HOST:PORT.
 ---@field port integer? The port, if the address has the form HOST:PORT.

@@ -33,10 +33,10 @@ Stream.__tostring = function(self) return ("stream %s"):format(self.name) end
 
 -- ── Publishing and reading ──
 
---- Appends a message, and returns when it has reached the stream's durability level. The options are `key` (messages
---- with the same key stay in order; default: the subject), `id` (for deduplication, so that a retry is stored only
---- once), `headers` (a table), `if_next` (fail with ECONFLICT unless the message gets this offset), `bytes` (store
---- the string `item` as raw bytes), `timeout` and `fence` (a duty, a lock, { name =, epoch = } or "NAME:EPOCH").
+--- Appends a message, and returns once the message is stored as the stream's durability level requires. The options are
+--- `key` (messages with the same key stay in order; default: the subject), `id` (for deduplication, so that a retry is
+--- stored only once), `headers` (a table), `if_next` (fail with ECONFLICT unless the message gets this offset), `bytes`
+--- (store the string `item` as raw bytes), `timeout` and `fence` (a duty, a lock, { name =, epoch = } or "NAME:EPOCH").
 --- Fails with EFENCED if the partition has seen a newer epoch for that fencing token.
 ---@param subject string
 ---@param item any
@@ -87,17 +87,17 @@ function Stream:publish_many(messages, options)
     options.if_next, text.optional_ms(options, "timeout"), name, epoch))
 end
 
---- Appends messages with producer sequence numbers, so that each is stored exactly once, even if it is sent again
---- much later. Each partition records the highest number that it has received from the producer, called the mark. It
---- skips any message whose number is not above the mark. `after` is the number up to which all messages were sent
---- earlier. The call fails with ECONFLICT if the stream lacks some of those earlier messages, for example after a
---- restore from a backup.
+--- Appends messages that the producer has numbered in sequence. Each message is stored exactly once, even if the
+--- producer sends it again much later. Each partition records the highest sequence number that it has received from the
+--- producer. A partition skips any message at or below that number. `after` is the sequence number up to which the
+--- producer has already sent all its messages. The call fails with ECONFLICT if the stream lacks some of those earlier
+--- messages, for example after a restore from a backup.
 ---@param producer string
 ---@param after integer
 ---@param messages { number: integer, subject: string, data: any, key: string?, headers: table? }[] Up to 1,023
 --- messages, with increasing numbers.
----@param options { upto: integer?, bytes: boolean?, timeout: any }? `upto` is the producer's mark after the call.
---- With `bytes`, the data are strings that are stored as raw bytes.
+---@param options { upto: integer?, bytes: boolean?, timeout: any }? `upto` is the sequence number that all partitions
+--- record for the producer after the call. With `bytes`, each message's `data` is a string that is stored as raw bytes.
 ---@return integer? mark
 ---@return string? message
 ---@return string? code
@@ -117,9 +117,10 @@ function Stream:carry(producer, after, messages, options)
   return mark
 end
 
---- Returns a producer's mark in each partition, as a list of {partition, number, version}. The number is 0 if the
---- partition has no mark. The producer should resume after the lowest number. To check whether a mark is backed up,
---- compare `version` with the `persisted` field in node:inspect("hyphae").
+--- Returns the highest sequence number that each partition has recorded for a producer (see `stream:carry()`). The
+--- result is a list of {partition, number, version}. `number` is 0 if the partition has recorded nothing for this
+--- producer. The producer should resume after the lowest `number` in the list. To check whether a recorded number is
+--- backed up, compare `version` with the `persisted` field in node:inspect("hyphae").
 ---@param producer string
 ---@return { partition: integer, number: integer, version: integer }[]?
 ---@return string? message
@@ -130,7 +131,8 @@ function Stream:marks(producer)
   return (msgpack.unpack(bytes))
 end
 
---- Deletes the marks of a producer that is no longer used.
+--- Deletes the sequence numbers that `stream:carry()` recorded for a producer. Call it when the producer is no longer
+--- used.
 ---@param producer string
 ---@return true?
 ---@return string? message
@@ -141,10 +143,10 @@ function Stream:unmark(producer)
   return nil, message, code
 end
 
---- Reads messages from one partition (default: 0) in order, without a consumer group. Returns a list whose field
---- `next` is the offset at which to continue. Set the start with `from` ("start", "end" or an offset; default:
---- "start"), `since` (such as "1h") or `at` (milliseconds since 1970). Waits up to `wait` for the first message. With
---- `bytes = true`, the data is returned as raw bytes.
+--- Reads messages from one partition (default: 0) in order, without a consumer group. Returns a list of messages. The
+--- list's field `next` is the offset at which to continue reading. Set the start with `from` ("start", "end" or an
+--- offset; default: "start"), `since` (such as "1h") or `at` (milliseconds since 1970). Waits up to `wait` for the
+--- first message. With `bytes = true`, the data is returned as raw bytes.
 ---@param options { partition: integer?, from: string|integer?, since: any, at: integer?, count: integer?, wait: any,
 ---  bytes: boolean? }?
 ---@return myco.kept[]?
@@ -181,9 +183,10 @@ function Stream:trim(offset, partition)
   return task.await(core.stream_trim, self.handle, partition or 0, offset, 0)
 end
 
---- Records that a named reader has processed a partition up to this offset (0: nothing yet). The position is as
---- durable as the messages. look() lists the reader as a group, with its position in the field `floor`. Use this method
---- with read(), so that a stream with keep = "unread" retains the messages that the reader has not processed yet.
+--- Records that a named reader has processed a partition up to this offset. Offset 0 means that the reader has
+--- processed nothing yet. The reader's position is stored as durably as the messages. look() lists the reader among the
+--- consumer groups, and reports the reader's position as `floor`. Use this method if you read with read() from a stream
+--- with keep = "unread". The stream then retains the messages that the reader has not processed yet.
 ---@param reader string
 ---@param offset integer
 ---@param partition integer? Partition number. (default: 0)
@@ -194,12 +197,13 @@ function Stream:reached(reader, offset, partition)
   return task.await(core.stream_reached, self.handle, reader, partition or 0, offset, 0)
 end
 
---- Acknowledges or rejects a message of a consumer group, regardless of which member holds it, and waits for the
---- commit.
+--- Acknowledges or rejects a message on behalf of a consumer group, and waits until that is committed. It does not
+--- matter which member of the group received the message.
 ---@param group string
 ---@param offset integer
 ---@param verdict "ack"|"nack"|"working"|"put back"
----@param options { partition: integer?, after: any }? `after` is the delay for "nack". (default: group backoff)
+---@param options { partition: integer?, after: any }? `after` is the retry delay for the verdict "nack". (default: the
+--- group's backoff)
 ---@return true?
 ---@return string? message ENOTFOUND if the group does not exist
 ---@return string? code
@@ -231,7 +235,9 @@ end
 
 --- Returns the state of each partition and its consumer groups: {partition, first, last, bytes (in memory), stored
 --- (bytes in the object store), segments, asked (reads that are waiting for messages), first_ms, groups = {{name,
---- floor, lag, given, waiting, held, dead, failures, members}}}.
+--- floor, lag, given, waiting, held, dead, failures, members}}}. A group has finished all messages up to the offset
+--- `floor`. `given` counts its messages in flight, and `waiting` counts those that await another delivery. `held`
+--- counts the messages that are held back to preserve the order.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -243,18 +249,20 @@ end
 
 -- ── Consuming ──
 
---- Joins a consumer group, or a private group if `name` is nil, and calls handler(msg) in a task for each message.
---- The message is acknowledged when the handler and its child tasks have finished. If one of them raises an error, or
---- the handler returns nil and a message, the message is retried later. Each message is delivered at least once, to one
---- member of each group. Without a handler, use consumer:fetch().
---- A new group starts at `from` ("start", "end" or an offset), `since` or `at`. `filter` selects subjects.
---- `retries` limits how often a message is retried. After the last retry, the message moves to the stream that
---- `dead_letters` names. `ack` is the time limit for a handler (default: "30s"; see msg:working). `backoff` is the
---- first retry delay (default: "1s"), which doubles up to `backoff_max` (default: "1m"). With order = "key", messages
---- that have the same key are processed one at a time. With order = "all", all messages of a partition are processed
---- one at a time. `parallel` is the number of concurrent handlers (default: 1). `in_flight` (default: 256) and
---- `pending` (default: 1,024) limit unacknowledged messages. If the group is unused for the duration `idle`, it is
---- deleted. The options of the member that joined last apply to the whole group, except `parallel` and `in_flight`.
+--- Joins a consumer group, and calls handler(msg) in a task for each message. If `name` is nil, the call creates a
+--- private group. The message is acknowledged when the handler and its child tasks have finished. If the handler or a
+--- child task raises an error, the message is retried later. It is also retried if the handler returns nil and an error
+--- message. Each message is delivered at least once, to one member of each group. If you pass no handler, pull messages
+--- with consumer:fetch(). To set where a new group starts reading, use `from` ("start", "end" or an offset), `since` or
+--- `at`. `filter` is a subject pattern that selects the messages to deliver. `retries` limits how often a message is
+--- retried. After the last retry, the message moves to the stream that `dead_letters` names. `ack` is the time limit
+--- for a handler (default: "30s"; see msg:working). `backoff` is the first retry delay (default: "1s"). The delay
+--- doubles with each retry, up to `backoff_max` (default: "1m"). With order = "key", messages that have the same key
+--- are processed one at a time. With order = "all", all messages of a partition are processed one at a time. `parallel`
+--- is the number of concurrent handlers (default: 1). `in_flight` limits the unacknowledged messages of this consumer
+--- (default: 256). `pending` limits the group's unacknowledged messages per partition (default: 1,024). The group is
+--- deleted if it is unused for the duration `idle`. `parallel` and `in_flight` apply only to this consumer. For all
+--- other options, the group uses the values of the member that joined last.
 ---@param name string?
 ---@param options table?
 ---@param handler fun(msg: myco.kept)?
@@ -283,13 +291,13 @@ return function(methods)
   local Cytoplasm <const> = methods
 
   --- Opens a stream. If options are given, a missing stream is created. `retain` (such as "7d"), `size` (such as
-  --- "1GiB") and `messages` limit retention. `memory` (such as "256MiB") limits how much stays on the nodes; older
-  --- messages move to the object store. The stream also accepts `replicas`, `partitions` (default: 1), `level`,
-  --- `dedupe` (default: "2m") and the other options of a durable septum.
-  --- With keep = "unread", a message is deleted once all readers have processed it. With eviction = "none", only
-  --- trim() deletes messages. In both modes, a full stream rejects new messages with ENOSPC. With `subjects`, such as
-  --- { "orders.>" }, messages that are published on those subjects are stored in the stream and then delivered to
-  --- subscribers.
+  --- "1GiB") and `messages` limit retention. `memory` (such as "256MiB") limits how much of the stream stays on the
+  --- nodes. Older messages move to the object store. The stream also accepts `replicas`, `partitions` (default: 1),
+  --- `level`, `dedupe` (default: "2m") and the other options of a durable septum. With keep = "unread", a message is
+  --- deleted once all readers have processed it. With eviction = "none", only trim() deletes messages. With keep =
+  --- "unread" or eviction = "none", a full stream rejects new messages with ENOSPC. The option `subjects` lists the
+  --- subjects that the stream stores, such as { "orders.>" }. A message on such a subject is first stored, and then
+  --- delivered to subscribers.
   ---@param name string
   ---@param options table?
   ---@return myco.stream?

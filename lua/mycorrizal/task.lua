@@ -13,7 +13,7 @@ local text <const> = require "mycorrizal.text"
 --- A task is a coroutine that the event loop runs. It can wait without blocking other tasks.
 ---@class myco.task
 ---@field status "running"|"done"|"failed"|"cancelled" The current state.
----@field results table? Return values of the task's function, as from table.pack.
+---@field results table? Return values of the task's function, in the format of table.pack().
 ---@field error any Error that the task raised.
 ---@field traceback string? Stack trace of a task that failed.
 ---@field span myco.span? Current tracing span. See mycorrizal.traces.
@@ -40,7 +40,7 @@ local CANCELED <const> = setmetatable({}, { __tostring = function() return "the 
 local current
 local ready = {}
 
---- Handles the error of a task that has no parent. By default, it logs the error.
+--- Handles the error of a task that has no parent. The default handler logs the error.
 ---@param message string Error message with a traceback.
 function M.on_error(message)
   core.report(message)
@@ -114,7 +114,7 @@ local function running_task()
 end
 
 --- Calls start(…, callback), waits for the callback, and returns the callback's arguments. If `start` returns nil or
---- false, the function does not wait for the callback. It immediately returns the results of `start` (nil, message,
+--- false, task.await() does not wait for the callback. It immediately returns the results of `start` (nil, message,
 --- code).
 ---@param start fun(...): any, string?, string?
 ---@param ... any
@@ -314,8 +314,8 @@ function M.serve(owner, has_work, work, parallel)
 end
 
 --- Starts a task that has no parent and cannot block the event loop. Use it for long-running code, such as REPL input.
---- The task is suspended after every 10 ms of execution. If it exceeds the time limit `limit`, it raises an error. It
---- runs more slowly than other tasks.
+--- The task is suspended after every 10 ms of execution. If the task runs for longer than `limit`, it raises an error.
+--- A guarded task runs more slowly than other tasks.
 ---@param limit number|string
 ---@param fn fun(...): ...
 ---@return myco.task
@@ -327,8 +327,8 @@ function M.start_guarded(limit, fn, ...)
   return task
 end
 
---- Cancels the task and its children. A waiting task stops immediately, and a running task stops at its next
---- checkpoint.
+--- Cancels the task and its children. A waiting task stops immediately, and a running task stops the next time that it
+--- waits.
 ---@param reason string?
 function Task:cancel(reason)
   if self.status ~= "running" or self.cancelled then return end
@@ -368,7 +368,7 @@ function Task:join()
   return self:result()
 end
 
---- Runs fn(…) with a time limit. If `limit` expires, returns nil, "timed out", "ETIMEDOUT".
+--- Runs fn(…) with a time limit. If `limit` expires, the call returns nil, "timed out", "ETIMEDOUT".
 ---@param limit number|string
 ---@param fn fun(...): ...
 ---@return any ...

@@ -62,7 +62,8 @@ end
 
 -- ── Step by step ──
 
---- The object that `septum:transaction()` passes to its function. Its writes are committed together.
+--- The object that `septum:transaction()` passes to your function. All writes made through this object are committed
+--- together.
 ---@class myco.transaction
 ---@field private septum myco.septum
 ---@field private seen table<string, { item: any, version: integer? }> what was read
@@ -77,7 +78,7 @@ local function note(self, key)
   if not self.seen[key] and not self.writes[key] then self.order[#self.order + 1] = key end
 end
 
---- Returns a value as this transaction sees it, including its own writes. Repeated reads return the same value.
+--- Returns the value of a key, taking this transaction's own writes into account. Repeated reads return the same value.
 ---@param key string
 ---@return any value
 ---@return string? message
@@ -98,7 +99,7 @@ function Transaction:get(key)
   return seen.item
 end
 
---- Stores a value, if the transaction commits.
+--- Stores a value. The write takes effect only if the transaction commits.
 ---@param key string
 ---@param item any
 ---@param options { ttl: number|string|false|nil, keep_ttl: boolean? }?
@@ -110,7 +111,7 @@ function Transaction:put(key, item, options)
   self.writes[key] = { kind = "put", item = item, bytes = bytes, options = options }
 end
 
---- Deletes a key, if the transaction commits.
+--- Deletes a key. The deletion takes effect only if the transaction commits.
 ---@param key string
 function Transaction:del(key)
   note(self, key)
@@ -136,12 +137,13 @@ return function(methods)
   ---@class myco.septum
   local Septum <const> = methods
 
-  --- Applies several operations atomically, in one round trip. An operation is { "put", key, item, options }, {
-  --- "swap", … }, { "append", key, … }, { "incr", key, delta }, { "process", key, name, argument }, or { kind, key,
-  --- options } for get, del, take, touch, expire and check. Every operation sees the state before the commit, and a
-  --- key can be written only once. Returns the version, and the result of each operation by index (nil for a missing
-  --- key). If a condition (if_version, if_absent, if_present) fails, nothing is changed and the call fails with
-  --- ECONFLICT. With the option `raw`, a put stores a string as raw bytes.
+  --- Applies several operations atomically, in one round trip. An operation is { "put", key, item, options },
+  --- { "swap", … }, { "append", key, … }, { "incr", key, delta }, { "process", key, name, argument }, or
+  --- { kind, key, options } for get, del, take, touch, expire and check. Every operation sees the data as it was before
+  --- the commit. A commit can write each key only once. Returns the commit's version and a table with the result of
+  --- each operation, by index. The result for a missing key is nil. If a condition (if_version, if_absent, if_present)
+  --- fails, nothing is changed and the call fails with ECONFLICT. With the option `raw`, a put stores a string as raw
+  --- bytes.
   ---@param items table[]
   ---@param options { timeout: number|string?, fence: any }?
   ---@return integer? version
@@ -164,10 +166,10 @@ return function(methods)
   end
 
   --- Runs body(tx) as an optimistic transaction. The body calls tx:get(key), tx:put(key, item) and tx:del(key). The
-  --- writes are committed atomically if nothing that the body read has changed. Otherwise, the body runs again. After
-  --- 100 attempts, the call fails with ECONFLICT. All keys that the body uses must be in the same hypha (shard) as
-  --- `key`. Returns the body's results, or the version if the body returns nothing. Nothing is written if the body
-  --- returns false or raises an error.
+  --- body's writes are committed atomically. If a key that the body read has changed in the meantime, the body runs
+  --- again instead. After 100 attempts, the call fails with ECONFLICT. All keys that the body uses must be in the same
+  --- hypha (shard) as `key`. Returns the body's results, or the commit's version if the body returns nothing. Nothing
+  --- is written if the body returns false or raises an error.
   ---@param key string
   ---@param body fun(tx: myco.transaction): any
   ---@param options { timeout: number|string?, fence: any }?

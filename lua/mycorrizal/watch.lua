@@ -17,11 +17,11 @@ local TOKEN <const>, ANY_EPOCH <const> = "<I1i8I4i8i8", -1
 ---@field kind string "put", "del", "expire", "edit" (the elements of a hash, list, set or sorted set changed),
 --- "resync" (changes were missed, so read the data again) or "end" (the watch has stopped).
 ---@field key string? The key that changed.
----@field value any New value, for a put.
+---@field value any The key's new value, if `kind` is "put".
 ---@field version integer? Version of the change.
 ---@field time_ms integer? Unix time of the change in milliseconds.
----@field rest integer? Number of events that follow in the same batch. watch:token() treats these events as already
---- seen.
+---@field rest integer? Number of events that follow in the same batch. A watch that resumes from watch:token() does not
+--- receive these events again.
 ---@field message string? Reason for a "resync" or "end" event.
 ---@field code string? The error code, if the event reports a failure.
 
@@ -89,8 +89,9 @@ local function is_waiting(watch)
   return false
 end
 
---- Returns a token for the watch's position. To resume there, pass the token to a later watch as `from`. The event that
---- is being handled counts as seen, and so do the `event.rest` events that follow it.
+--- Returns a token for the watch's position. To resume there, pass the token to a later watch as `from`. The resumed
+--- watch starts after the current batch. It does not repeat the event that is being handled, or the remaining events of
+--- that batch (see `event.rest`).
 ---@return string? token
 ---@return string? message
 ---@return string? code
@@ -100,8 +101,8 @@ function Watch:token()
   return core.watch_token(self.held)
 end
 
---- Returns the version up to which the watch has seen all changes, for use as `after`. The septum must have only one
---- hypha.
+--- Returns the version up to which the watch has seen all changes. To resume there, pass the version to a later watch
+--- as `after`. The septum must have only one shard.
 ---@return integer? version
 ---@return string? message
 ---@return string? code
@@ -137,12 +138,12 @@ return function(methods)
   ---@class myco.septum
   local Septum <const> = methods
 
-  --- Calls handler(event) for each committed change to a key with the prefix, one event at a time. The handler runs
-  --- in a task, so it can wait. The watch sees every change from the time the call returns. If the handler is slow,
-  --- each primary buffers about 256 KiB of changes per hypha. If that buffer overflows, a "resync" event (ECOMPACTED)
+  --- Calls handler(event) for each committed change to a key with the prefix, one event at a time. The handler runs in
+  --- a task, so it can wait. The watch sees every change from the time the call returns. If the handler is slow, each
+  --- primary buffers about 256 KiB of changes per shard. If that buffer overflows, a "resync" event (ECOMPACTED)
   --- reports that changes were missed. To resume an earlier watch, pass its token as `from`. If the septum has only one
-  --- hypha, you can instead pass a version as `after`, to receive the changes after that version. With `bytes = true`,
-  --- values are delivered as raw bytes.
+  --- shard, you can resume from a version instead: pass the version as `after`. With `bytes = true`, values are
+  --- delivered as raw bytes.
   ---@param prefix string?
   ---@param handler fun(event: myco.watch.event)
   ---@param options { from: string?, after: integer?, bytes: boolean? }?

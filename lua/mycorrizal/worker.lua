@@ -21,11 +21,12 @@ local NOTICE_MS <const> = 250 -- Time for a handler to learn from job:progress()
 --- One attempt at a job, as a worker's handler receives it.
 ---@class myco.job
 ---@field id string ID of the job.
----@field queue string Name of its queue.
+---@field queue string Name of the job's queue.
 ---@field data any The payload.
 ---@field attempts integer Number of this attempt, starting at 1.
 ---@field note string Last progress note or failure reason of the previous attempt.
----@field epoch integer Increases with each attempt. Use { name = …, epoch = job.epoch } as a fencing token.
+---@field epoch integer A number that increases with each attempt. Use { name = …, epoch = job.epoch } as a fencing
+--- token.
 ---@field private node myco.node
 ---@field private timeout_ms integer
 ---@field private percent integer? as it was last said
@@ -78,8 +79,8 @@ function Job:progress(percent, note)
   return report(self, "progress", { progress = self.percent, text = note })
 end
 
---- Marks the attempt as failed. If `retry` is false, the job is not retried. If it is a duration, the job is retried
---- after that delay.
+--- Marks the attempt as failed. If `retry` is false, the job is not retried. If `retry` is a duration, the job is
+--- retried after that delay.
 ---@param reason string
 ---@param retry (number|string|false)?
 function Job:fail(reason, retry)

@@ -85,8 +85,8 @@ return function(methods)
   ---@return myco.entries
   function Septum:entries(key) return new(self, "stream", key) end
 
-  --- Replaces the value of a key with a whole container: a table of fields, a list of values or members, or a list of
-  --- { member, score }. A large container is written in parts.
+  --- Replaces the value of a key with a whole collection. For a hash, pass a table of fields. For a list or set, pass a
+  --- list. For a sorted set, pass a list of { member, score }. A large collection is written in parts.
   ---@param key string
   ---@param kind string "hash", "list", "set", "sorted", or "stream" for a value that `whole` returned.
   ---@param items table
@@ -109,8 +109,9 @@ return function(methods)
     return true
   end
 
-  --- Returns the contents of a key of any type, and the type. A hash is returned as a table, a list or set as a list,
-  --- a sorted set as a list of { member, score }, and a stream as { entries =, state = }.
+  --- Returns the whole contents of a key, and the key's type. A hash is returned as a table, and a list or set as a
+  --- list. A sorted set is returned as a list of { member, score }. A Redis stream is returned as
+  --- { entries =, state = }.
   ---@param key string
   ---@param options table?
   ---@return any

@@ -43,7 +43,7 @@ function List:push_all(items, options) return insert_all(self, items, -1, option
 ---@return string? code
 function List:push_first(item, options) return insert_all(self, { item }, 0, options) end
 
---- Inserts a value at the given position.
+--- Inserts a value at the given position. Position 1 is the first, and -1 is the last.
 ---@param place integer
 ---@param item any
 ---@param options myco.change.options?
@@ -79,8 +79,8 @@ function List:pop(options) return take_one(self, -1, options) end
 ---@return string? code
 function List:pop_first(options) return take_one(self, 0, options) end
 
---- Removes `count` values, starting at a position. If the position is negative, the removed range ends at that position
---- instead.
+--- Removes `count` values, starting at a position. A negative position counts from the end of the list, and is the last
+--- position to remove instead of the first.
 ---@param place integer
 ---@param count integer? Number of values to remove. (default: 1)
 ---@param options myco.change.options?

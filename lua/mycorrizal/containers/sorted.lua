@@ -64,7 +64,7 @@ end
 ---@return string? code
 function Sorted:range(first, last, options) return shared.range(self, first or 1, last or -1, options) end
 
---- Returns the whole set, in the same form as `range()`.
+--- Returns all members and their scores as two lists, like `range()`.
 Sorted.all = function(self, options) return self:range(1, -1, options) end
 
 --- Returns the members with scores from `low` to `high`, and a list of their scores.

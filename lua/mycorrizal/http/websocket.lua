@@ -44,7 +44,7 @@ function Socket:put(bytes, is_text)
   if self.callback then self.callback(true) end
 end
 
---- Marks the socket as closed, and notifies its receiver.
+--- Marks the socket as closed, and notifies the listener or the task that is waiting for a message.
 function Socket:finish()
   if self.listener and not self.closed then
     self.closed = true

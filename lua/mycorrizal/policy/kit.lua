@@ -31,8 +31,8 @@ local M <const> = {}
 ---@class myco.policy.tested
 ---@field kind string The policy's kind.
 ---@field name string The policy's name.
----@field source string Its Lua source code.
----@field doc string Its description.
+---@field source string The policy's Lua source code.
+---@field doc string The policy's description.
 local Policy <const> = {}
 Policy.__index = Policy
 
@@ -76,8 +76,8 @@ function Policy:check()
   return discovery.run_examples(self.name, policy)
 end
 
---- Evaluates the policy as a cluster would. Returns the policy's result. If the cluster would roll the policy back,
---- returns nil and the reason.
+--- Evaluates the policy as a cluster would. Returns the policy's result. If the policy fails in a way that would make a
+--- cluster roll it back, returns nil and the reason.
 ---@param world table
 ---@return any
 ---@return string? message
@@ -86,8 +86,8 @@ function Policy:ask(world)
   return policies.ask(self.kind, self.name, self.source, world)
 end
 
---- Returns the instructions and the bytes of memory that one evaluation uses. The limits are 2,000,000 instructions
---- and 16 MiB.
+--- Returns the number of Lua instructions and the bytes of memory that one evaluation of the policy uses. The limits
+--- are 2,000,000 instructions and 16 MiB.
 ---@param world table
 ---@return { instructions: integer, bytes: integer }?
 ---@return string? message
@@ -154,9 +154,9 @@ local WORLDS <const> = {
   processor = function() return { name = "", septum = "carts", key = "u:7", now_ms = 1700000000000, version = 0 } end,
 }
 
---- Builds a test input (a "world") for a policy of this kind. In `given`, `nodes` is a number or a list of {name,
---- labels, …}, and `zones` gives the zones across which the nodes are spread. Any other field of `given` replaces the
---- default value of that field in the world. Node names are used as node IDs.
+--- Builds a test input (a "world") for a policy of this kind. `given.nodes` is the number of nodes, or a list of
+--- {name, labels, …}. `given.zones` sets the zones across which the nodes are spread. Any other field of `given`
+--- replaces the default value of that field in the world. Node names are used as node IDs.
 ---@param kind string
 ---@param given table?
 ---@return table
@@ -169,7 +169,7 @@ function M.world(kind, given)
   return world
 end
 
---- Returns the same world without the named node.
+--- Returns a test input like `world`, but without the named node.
 ---@param world table
 ---@param name string
 ---@return table
@@ -200,8 +200,8 @@ function M.moves(before, after)
   return { hyphae = change.moved, copies = change.bytes, primaries = change.primaries }
 end
 
---- Returns the highest number of replicas on any member, divided by the mean number per member. 1.0 is an even
---- distribution.
+--- Measures how evenly a placement spreads the replicas. The result is the highest replica count of any member, divided
+--- by the mean count. 1.0 means a perfectly even distribution.
 ---@param world table
 ---@param map string[][]
 ---@return number
@@ -216,8 +216,8 @@ function M.spread(world, map)
   return sum > 0 and most * #world.members / sum or 1.0
 end
 
---- Counts the hyphae (shards) that have two replicas on members with the same value of `label`, such as two replicas in
---- one zone.
+--- Counts the hyphae (shards) whose replicas are not fully separated by `label`. For example, with the label "zone", it
+--- counts the shards that have two replicas in one zone.
 ---@param world table
 ---@param map string[][]
 ---@param label string

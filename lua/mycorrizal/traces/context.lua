@@ -15,7 +15,7 @@ M.RANDOM = 2 -- the last 7 bytes of the trace's id are
 ---@class myco.traces.context
 ---@field trace_id string ID of the trace, as 32 hexadecimal digits.
 ---@field span_id string ID of the span, as 16 hexadecimal digits.
----@field flags integer The trace flags.
+---@field flags integer The trace flags of the traceparent header.
 ---@field state string? The value of the tracestate header.
 
 -- Clients of NATS that keep headers as HTTP's write "Traceparent".

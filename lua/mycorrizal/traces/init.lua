@@ -25,7 +25,7 @@ local NO_SPAN <const> = setmetatable({
 }, { __close = function() end, __tostring = function() return "cannot create a span: tracing is disabled" end })
 
 --- Starts to record spans in this Lua state, and to send them to a collector. It takes the same options as the `otel`
---- module, which does this for a node. Omitted options are read from the `OTEL_*` environment variables.
+--- module, which exports a node's spans. Omitted options are read from the `OTEL_*` environment variables.
 ---@param options table?
 ---@return true?
 ---@return string? message
@@ -46,8 +46,8 @@ function Traces:stop()
 end
 
 --- Starts a span: local span <close> = node.traces:span("charge"). Until the span ends, it is the parent of new spans
---- in this task and in the tasks that this task spawns. To continue the trace of a message or request instead of the
---- task's trace, pass its headers as the option `parent`.
+--- in this task and its child tasks. By default, the span continues the task's current trace. To continue the trace of
+--- a message or request instead, pass that message's or request's headers as the option `parent`.
 ---@param name string
 ---@param options myco.span.options?
 ---@return myco.span
@@ -63,7 +63,7 @@ function Traces:current()
   return self.on and running and running.span or NO_SPAN --[[@as myco.span]]
 end
 
---- Returns the numbers of finished spans that were sent, are waiting or were dropped. Returns nil while tracing is off.
+--- Returns three counts of finished spans: sent, waiting to be sent, and dropped. Returns nil while tracing is off.
 ---@return myco.traces.counts?
 function Traces:counts()
   return self.on and self.on:counts() or nil

@@ -31,7 +31,7 @@ local check <const> = known("span", { "parent" }, { "kind", "attributes" })
 ---@field took_ns integer? Duration in nanoseconds. It is set when the span ends.
 ---@field attributes table<string, any>? The attributes, or nil if the span is not sampled.
 ---@field events { name: string, at_ns: integer, attributes: table? }[]? The recorded events.
----@field dropped_events integer? Number of events that exceeded the limit.
+---@field dropped_events integer? Number of events that were dropped because the span had too many.
 ---@field failure string? The error message, if the span failed.
 ---@field private export myco.traces.export
 ---@field private began_ms number of the clock that never goes back
@@ -141,8 +141,8 @@ function Span:event(name, attributes)
   self.events[#self.events + 1] = { name = name, at_ns = self.began_ns + age_ns(self), attributes = copy }
 end
 
---- Marks the span as failed. If the span is declared as `local span <close>`, an error that leaves its block marks it
---- as failed automatically.
+--- Marks the span as failed. A span that is declared as `local span <close>` is marked as failed automatically if its
+--- block exits with an error.
 ---@param message string?
 ---@param code string? Error code, which is stored in the attribute `error.type`.
 function Span:fail(message, code)

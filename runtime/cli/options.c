@@ -115,8 +115,8 @@ const struct myco_option myco_run_options[] = {
                "'accept', then 'prefer', then 'require'; the first two also admit peers without "
                "TLS. Modes"},
     {"token", MYCO_OPTION_TEXT, RUN(token), .secret = true, .check = check_plain, .hint = "TOKEN",
-        .doc = "token for joining: from `mycorrizal token` for a node that needs a certificate "
-               "(with --join), or from `pulse daemon invite` for a daemon (with --control)"},
+        .doc = "join token. With --join, the node uses it to get a certificate: create it with "
+               "`mycorrizal token`. With --control, create it with `pulse daemon invite`"},
     {"control", MYCO_OPTION_LIST, RUN(control), .check = check_control, .hint = "URL,…",
         .doc = "run this node as a daemon of the control plane at this URL, which assigns "
                "workflows to it"},

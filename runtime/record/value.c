@@ -141,7 +141,7 @@ const char *rec_show(const struct rec_batch *batch, struct rec_cell value, char 
         [REC_MAP] = "a map",
         [REC_LIST] = "a list",
         [REC_BYTES] = "bytes",
-        [REC_UNCHANGED] = "an unchanged value that the change record omits"};
+        [REC_UNCHANGED] = "a placeholder for a column that the update did not change"};
     if (value.type < sizeof names / sizeof *names && names[value.type]) return names[value.type];
     const char *quote = value.type == REC_STRING ? "'" : "";
     int size = rec_cut(rec_cell_text(batch, value), 32);

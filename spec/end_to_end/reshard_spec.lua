@@ -47,7 +47,7 @@ describe("resharding", function()
 
   it("rejects a stream", function()
     run("n1", "stream", "create", "orders")
-    assert.matches("it is a stream", cluster:pulse("n1", "septum", "reshard", "orders").err)
+    assert.matches("a stream cannot be resharded", cluster:pulse("n1", "septum", "reshard", "orders").err)
   end)
 
   it("completes when the node that started it is killed", function()

@@ -29,7 +29,8 @@ const char *myco_reshard_obstacle(const struct myco_septum_record *septum, uint3
         return "the number of shards must be from 1 to 4096";
     if (septum->name[0] == '_') return "the septum is reserved for the cluster's internal use";
     if (septum->options.stream)
-        return "it is a stream, whose order and offsets belong to its partitions: create a new one";
+        return "a stream cannot be resharded, because order and offsets are per partition: create "
+               "a stream with the partition count you need";
     if (septum->options.types && (septum->options.hyphae == 1 || shards == 1))
         return "a septum with types=yes and one shard can be a Redis database, which cannot be "
                "split: copy the keys instead";

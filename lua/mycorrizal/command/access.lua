@@ -160,7 +160,7 @@ return {
       yes = { false, "Confirm removing the last user of a cluster that has no certificates." },
     },
     run = remove("user") },
-  { name = "user open", summary = "Turns off the login requirement. Use it after restoring a backup without users.",
+  { name = "user open", summary = "Turns off the login requirement. Use it after restoring an old backup.",
     doc = "Backups from older versions contain no users or roles. After restoring one, only the account that runs a "
       .. "node has access, through the node's Unix socket. After this command, anyone who can reach an admin port has "
       .. "full access, as in a new cluster without certificates. To require a login instead, create a user with `pulse "

@@ -2,6 +2,7 @@
  * persistence policy. */
 #include "core/backup/backup.h"
 #include "core/backup/maintenance.h"
+#include "core/backup/moves.h"
 #include "core/shards/compare.h"
 #include "object/chain.h"
 
@@ -296,6 +297,7 @@ static void tick(void *data)
     persist_leader_tick(persist);
     persist_verify_tick(persist);
     persist_loads_tick(persist);
+    persist_moves_tick(persist);
     const struct myco_election_record *election = myco_state_election(core->state, "mycel");
     if (!election || election->epoch != persist->known_epoch)
         ask_leader(persist); /* a new leader: what does it hold? */
@@ -358,6 +360,8 @@ void core_persist_receive(struct myco_core *core, uint64_t from, struct myco_sli
     } else if (kind == PERSIST_ASK) {
         /* What is not committed to the store yet, is told when it is. */
         if (!persist->dirty && !persist->writing) persist_leader_tell(persist, from);
+    } else if (kind == PERSIST_TARGET_ASK || kind == PERSIST_TARGET_OFFSET) {
+        persist_moves_receive(persist, from, kind, &in);
     } else if (kind >= PERSIST_BACKUP) {
         persist_demand_receive(persist, from, kind, &in);
     }
@@ -420,6 +424,7 @@ void core_persist_close(struct myco_core *core)
     myco_map_free(&persist->uploaded);
     persist_plans_free(persist);
     persist_held_close(persist);
+    persist_moves_close(persist);
     persist_demand_close(persist);
     persist_verify_close(persist);
     myco_free(persist->upkeep);

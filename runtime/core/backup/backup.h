@@ -16,7 +16,7 @@
  *     ASK       what does the manifest hold?
  *     UNNAMED   u32 n, n × str key: segments of streams that may be deleted
  *
- * on_demand.c describes the other kinds. */
+ * on_demand.c and moves.c describe the other kinds. */
 #ifndef MYCO_CORE_PERSIST_PERSIST_H
 #define MYCO_CORE_PERSIST_PERSIST_H
 
@@ -70,6 +70,7 @@ bool core_object_awaited(const struct core_hypha *copy);
 
 enum { PERSIST_VOUCH = 1, PERSIST_REFUSED, PERSIST_UPLOADED, PERSIST_ASK, PERSIST_UNNAMED };
 enum { PERSIST_BACKUP = 16, PERSIST_OUTCOME, PERSIST_FLUSH, PERSIST_OFFSETS, PERSIST_VERIFY };
+enum { PERSIST_TARGET_ASK = 32, PERSIST_TARGET_OFFSET };
 
 #define PERSIST_STEPS_MAX 8
 
@@ -160,6 +161,7 @@ struct core_persist {
     uint64_t vouched_since_ms, vouch_at_ms, counter, backoff_until_ms, ask_at_ms;
     uint64_t known_epoch;     /* of the mycel leader whose list we have */
     struct myco_map uploaded; /* septum << 32 | hypha → struct persist_uploaded */
+    struct myco_map moves;    /* The same key → struct source (moves.c). */
     struct myco_list held;    /* struct persist_held: acknowledgements that wait */
     uint32_t held_count;
     uint64_t failing_since_ms; /* 0: the store's last answer was good */

@@ -5,6 +5,7 @@
 
 #include "base/hash.h"
 #include "core/backup/maintenance.h"
+#include "core/backup/moves.h"
 #include "core/shards/active.h"
 #include "env/time_slice.h"
 #include "store/shard_compare.h"
@@ -51,15 +52,12 @@ static void note_begun(struct core_hypha *copy)
     copy->sent_ms = myco_now_ms(copy->core->env) + 1;
 }
 
-static void end_section(struct core_persist *persist, struct core_hypha *copy)
+static void include_section(struct core_persist *persist, struct core_hypha *copy)
 {
     struct persist_gather *gather = &persist->gather;
     struct persist_uploaded *known = known_of(persist, copy, true);
     struct myco_section *section = &gather->section;
     struct persist_vouch *vouch = &gather->vouch;
-    section->size = gather->bytes.size - section->at;
-    section->crc = myco_crc32c(
-        section->crc, gather->bytes.data + gather->summed, gather->bytes.size - gather->summed);
     bool appends = !section->snapshot && section->from == known->to;
     if (section->snapshot) known->appended = 0;
     if (appends) known->appended += section->size;
@@ -73,6 +71,16 @@ static void end_section(struct core_persist *persist, struct core_hypha *copy)
     vouch->sections = myco_realloc(vouch->sections, (vouch->count + 1) * sizeof *vouch->sections);
     vouch->sections[vouch->count++] =
         (struct persist_section){.septum = copy->septum, .hypha = copy->index, .section = *section};
+}
+
+static void end_section(struct core_persist *persist, struct core_hypha *copy)
+{
+    struct persist_gather *gather = &persist->gather;
+    struct myco_section *section = &gather->section;
+    section->size = gather->bytes.size - section->at;
+    section->crc = myco_crc32c(
+        section->crc, gather->bytes.data + gather->summed, gather->bytes.size - gather->summed);
+    if (!persist_moves_hold(persist, copy)) include_section(persist, copy);
 }
 
 /* More of the table whose section is being written. */
@@ -145,6 +153,9 @@ static bool begin_rewrite(
 static void begin_section(struct core_persist *persist, struct core_hypha *copy, uint32_t segments)
 {
     struct persist_gather *gather = &persist->gather;
+    enum persist_hold hold = persist_moves_release(persist, copy);
+    if (hold == PERSIST_RELEASED) include_section(persist, copy);
+    if (hold != PERSIST_NOT_HELD) return;
     struct persist_uploaded *known = known_of(persist, copy, false);
     uint64_t from = known ? known->to : 0, to = myco_hypha_committed(copy->hypha);
     bool diverged = has_diverged(copy, known);

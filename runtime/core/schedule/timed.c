@@ -6,6 +6,7 @@
 
 #include "base/err.h"
 #include "base/hash.h"
+#include "core/backup/moves.h"
 #include "core/member/member.h"
 #include "core/schedule/schedule.h"
 #include "core/serve/key_update.h"
@@ -38,7 +39,8 @@ struct firing {
     struct myco_list link; /* core->later->firings */
     struct myco_core *core;
     uint64_t septum, version, instant, now_ms;
-    uint32_t index;
+    uint64_t target; /* The septum that stores the message or the job, or 0. */
+    uint32_t index, target_shard;
     size_t key_size;
     char key[MYCO_TIMED_KEY_MAX];
 };
@@ -336,6 +338,7 @@ static void fired(int status, void *data)
         struct myco_timed_world world = world_of(copy);
         world.now_ms = firing->now_ms; /* else an instant between then and now is passed over */
         MYCO_METRIC_ADD(core->env->metrics, TIMED_PUBLISHED, 1);
+        if (firing->target) core_backup_note_move(copy, firing->target, firing->target_shard);
         myco_timed_due(&timed, &world, &outcome);
         conclude(copy, key, item.version, &outcome);
     }
@@ -414,6 +417,9 @@ static void push_job(struct firing *firing, const struct myco_timed *schedule, c
         .retries = schedule->retries ? (int)schedule->retries : -1,
         .job_timeout_ms = schedule->timeout_ms,
         .backoff_ms = schedule->backoff_ms};
+    firing->target = firing->septum;
+    firing->target_shard =
+        myco_hypha_of(myco_state_septum(firing->core->state, firing->septum), myco_str(queue));
     myco_core_later(firing->core, &push, pushed, firing);
 }
 
@@ -443,6 +449,8 @@ static void fire(struct core_hypha *copy, const struct myco_table_item *item,
     uint64_t stream = core_bound_to(core, timed->subject);
     struct core_append append = {
         .subject = timed->subject, .id = myco_str(id), .data = timed->data};
+    firing->target = stream;
+    firing->target_shard = CORE_MOVE_ANY_SHARD;
     if (stream)
         core_stream_append(core, stream, &append, streamed, firing);
     else

@@ -10,6 +10,7 @@
 #include "base/hash.h"
 #include "base/parse_units.h"
 #include "consensus/state/policy_docs.h"
+#include "core/backup/moves.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
 #include "core/stream/stream.h"
@@ -338,7 +339,7 @@ void core_group_settle(struct core_group *group, uint64_t member, struct myco_re
 
 struct burial {
     struct myco_core *core;
-    uint64_t septum, offset;
+    uint64_t septum, offset, target;
     uint32_t index;
     char group[MYCO_STATE_NAME_MAX + 1];
 };
@@ -353,6 +354,7 @@ static void buried(const struct myco_result *result, void *data)
     if (group && group->burying == burial->offset) {
         group->burying = 0;
         if (result->status == 0) {
+            core_backup_note_move(copy, burial->target, CORE_MOVE_ANY_SHARD);
             myco_group_settle(group->machine, burial->offset);
             core_asked_due(copy->part);
         }
@@ -388,7 +390,7 @@ static void bury(struct core_group *group, const struct myco_septum_record *to, 
     if (found == CORE_GONE) myco_group_settle(group->machine, offset); /* taken out meanwhile */
     if (!from || found != CORE_FOUND) return;
     struct burial *burial = myco_alloc(sizeof *burial);
-    *burial = (struct burial){core, copy->septum, offset, copy->index, ""};
+    *burial = (struct burial){core, copy->septum, offset, to->id, copy->index, ""};
     myco_text_copy(burial->group, sizeof burial->group, group->name);
     struct myco_buf headers = {0};
     char id[MYCO_ENTRY_TEXT_MAX + 1];

@@ -4,6 +4,9 @@
  * So many at once, and with them the offset where the stream begins then, are one record. Who trims
  * asks until it begins there. A segment in the object store goes as a whole; until then the stream
  * may begin amid it. */
+#include <stdio.h>
+
+#include "core/backup/moves.h"
 #include "core/shards/replicas.h"
 #include "core/stream/stream.h"
 
@@ -94,11 +97,27 @@ static int drop_newest(
     return rc;
 }
 
+/* `pulse dlq retry` deletes a dead letter after it has copied it back to its stream. */
+static void note_retry(struct core_part *part, uint64_t offset)
+{
+    struct myco_entry entry;
+    struct myco_slice origin;
+    char name[MYCO_STATE_NAME_MAX + 1];
+    if (core_part_find(part, offset, NULL, &entry) != CORE_FOUND ||
+        !myco_msg_header(&(struct myco_msg){.headers = entry.headers}, "Dead-Stream", &origin))
+        return;
+    snprintf(name, sizeof name, "%.*s", (int)origin.size, (const char *)origin.data);
+    const struct myco_septum_record *stream =
+        myco_state_septum_named(part->copy->core->state, name);
+    if (stream) core_backup_note_move(part->copy, stream->id, CORE_MOVE_ANY_SHARD);
+}
+
 int core_part_drop(struct core_part *part, uint64_t offset, struct core_token *token)
 {
     uint8_t key[MYCO_ENTRY_KEY_SIZE];
     if (offset <= core_tier_cold(part)) return core_tier_drop(part, offset, token);
     if (part->cooling && offset <= part->cooling_last) return MYCO_EFULL; /* once it is named */
+    note_retry(part, offset);
     myco_entry_key(offset, key);
     struct myco_write write = {.op = MYCO_OP_DEL, .key = myco_bytes(key, sizeof key)};
     struct myco_table_item item;

@@ -1,0 +1,296 @@
+/* Holds the uploads of a shard until the backup has the data that was moved out of it. See moves.h.
+ *
+ *   TARGET_ASK     u64 serial, u64 source, u64 target, u8 overdue
+ *   TARGET_OFFSET  u64 serial, u64 source, u64 target, u64 committed offset, u8 waits for the source
+ *
+ * Shards are named by persist_hypha_key(). */
+#include "core/backup/moves.h"
+
+#include "core/member/idle_sleep.h"
+#include "core/schedule/timed.h"
+#include "core/shards/replicas.h"
+#include "core/stream/stream.h"
+
+#define ASK_MS      500
+#define ROUND_MS    5000            /* A released section waits at most this long for its plan. */
+#define OVERDUE_MS  12000           /* Then the target is uploaded regardless of its policy. */
+#define HOLD_MAX_MS (5 * 60 * 1000) /* A broken target delays each upload by at most this. */
+#define UNKNOWN     UINT64_MAX
+
+struct target {
+    uint64_t offset; /* What the backup must have of the shard, or UNKNOWN. */
+    bool waits_for_source;
+};
+
+struct source {
+    struct myco_map noted; /* Shard → struct target: the moves since the last export. */
+    /* The held section. */
+    bool is_held, is_ready;
+    struct myco_map awaited; /* Shard → struct target. */
+    struct myco_section section;
+    struct myco_buf bytes;
+    uint64_t stored; /* The end of the source's backup when the section was exported. */
+    uint64_t serial, since_ms, ask_at_ms;
+};
+
+static uint64_t septum_of(uint64_t shard)
+{
+    return shard >> 32;
+}
+
+static uint64_t key_of(const struct core_hypha *copy)
+{
+    return persist_hypha_key(copy->septum, copy->index);
+}
+
+static struct core_hypha *served_here(struct core_persist *persist, uint64_t shard)
+{
+    struct core_hypha *copy = core_hypha_find(persist->core, septum_of(shard), (uint32_t)shard);
+    return copy && !copy->loading_epoch && myco_hypha_serving(copy->hypha) ? copy : NULL;
+}
+
+/* ── Recording moves ── */
+
+static void add_target(struct myco_map *targets, uint64_t shard)
+{
+    struct target target = {.offset = UNKNOWN};
+    if (!myco_map_get(targets, shard))
+        myco_map_put(targets, shard, myco_memdup(&target, sizeof target));
+}
+
+static void free_targets(struct myco_map *targets)
+{
+    MYCO_MAP_EACH (struct target, target, targets) myco_free(target);
+    myco_map_free(targets);
+    *targets = (struct myco_map){0};
+}
+
+/* The next section inherits the targets that the backup still lacks. */
+static void end_hold(struct source *source)
+{
+    uint64_t shard;
+    for (uint32_t at = 0; myco_map_next(&source->awaited, &at, &shard);)
+        add_target(&source->noted, shard);
+    free_targets(&source->awaited);
+    myco_buf_free(&source->bytes);
+    source->is_held = source->is_ready = false;
+}
+
+static void free_source(struct source *source)
+{
+    end_hold(source);
+    free_targets(&source->noted);
+    myco_free(source);
+}
+
+void core_backup_note_move(struct core_hypha *copy, uint64_t septum, uint32_t shard)
+{
+    struct myco_core *core = copy->core;
+    const struct myco_septum_record *record = myco_state_septum(core->state, septum);
+    if (!core_persist_store(core) || !record || record->options.kind != MYCO_SEPTUM_DURABLE) return;
+    struct source *source = myco_map_get(&core->persist->moves, key_of(copy));
+    if (!source)
+        myco_map_put(&core->persist->moves, key_of(copy), source = myco_alloc(sizeof *source));
+    for (uint32_t i = 0; i < record->options.hyphae; i++) {
+        uint64_t target = persist_hypha_key(septum, i);
+        if ((shard == CORE_MOVE_ANY_SHARD || shard == i) && target != key_of(copy))
+            add_target(&source->noted, target);
+    }
+}
+
+/* A new primary does not know what its predecessor moved, so it assumes the configured routes. */
+static void note_inherited_moves(struct core_hypha *copy, const struct myco_septum_record *septum)
+{
+    const struct myco_state *state = copy->core->state;
+    if (strcmp(septum->name, CORE_TIMED_SEPTUM) == 0) {
+        for (uint32_t i = 0; i < state->septum_count; i++)
+            if (state->septa[i]->subjects && state->septa[i]->subjects[0])
+                core_backup_note_move(copy, state->septa[i]->id, CORE_MOVE_ANY_SHARD);
+    } else if (copy->part) {
+        MYCO_LIST_EACH (link, &copy->part->groups) {
+            const struct core_group *group = MYCO_CONTAINER(link, struct core_group, link);
+            const struct myco_septum_record *target =
+                myco_state_septum_named(state, myco_group_options(group->machine)->dead_letters);
+            if (target) core_backup_note_move(copy, target->id, CORE_MOVE_ANY_SHARD);
+        }
+    }
+}
+
+/* ── Waiting for the targets ── */
+
+static void ask_targets(struct core_persist *persist, uint64_t key, struct source *source)
+{
+    uint64_t now_ms = myco_now_ms(persist->core->env), shard;
+    source->ask_at_ms = now_ms + ASK_MS;
+    for (uint32_t at = 0; myco_map_next(&source->awaited, &at, &shard);) {
+        const struct myco_septum_record *septum =
+            myco_state_septum(persist->core->state, septum_of(shard));
+        uint64_t primary = septum ? septum->hyphae[(uint32_t)shard].set.primary : 0;
+        if (!primary) continue;
+        struct myco_buf out = {0};
+        myco_buf_u8(&out, PERSIST_TARGET_ASK);
+        myco_buf_u64(&out, source->serial);
+        myco_buf_u64(&out, key);
+        myco_buf_u64(&out, shard);
+        myco_buf_u8(&out, now_ms - source->since_ms >= OVERDUE_MS);
+        persist_send(persist, primary, &out);
+    }
+}
+
+static bool waits_for_septum(const struct source *source, uint64_t septum)
+{
+    uint64_t shard;
+    if (!source || source->is_ready) return false;
+    for (uint32_t at = 0; myco_map_next(&source->awaited, &at, &shard);)
+        if (septum_of(shard) == septum) return true;
+    return false;
+}
+
+void persist_moves_receive(
+    struct core_persist *persist, uint64_t from, uint8_t kind, struct myco_reader *in)
+{
+    uint64_t serial = myco_read_u64(in), key = myco_read_u64(in), shard = myco_read_u64(in);
+    uint64_t offset = kind == PERSIST_TARGET_OFFSET ? myco_read_u64(in) : 0;
+    bool flag = myco_read_u8(in);
+    if (in->bad) return;
+    if (kind == PERSIST_TARGET_OFFSET) {
+        struct source *source = myco_map_get(&persist->moves, key);
+        struct target *target =
+            source && source->serial == serial ? myco_map_get(&source->awaited, shard) : NULL;
+        if (!target) return;
+        if (offset < target->offset) target->offset = offset;
+        target->waits_for_source = flag;
+        return;
+    }
+    core_stir(persist->core);
+    const struct core_hypha *copy = served_here(persist, shard);
+    if (!copy) return;
+    if (flag) persist_plans_hurry(persist, copy->septum);
+    struct myco_buf out = {0};
+    myco_buf_u8(&out, PERSIST_TARGET_OFFSET);
+    myco_buf_u64(&out, serial);
+    myco_buf_u64(&out, key);
+    myco_buf_u64(&out, shard);
+    myco_buf_u64(&out, myco_hypha_committed(copy->hypha));
+    myco_buf_u8(&out, waits_for_septum(myco_map_get(&persist->moves, shard), septum_of(key)));
+    persist_send(persist, from, &out);
+}
+
+/* Forgets the targets that are backed up or deleted. Returns one that the section must still wait
+ * for, or 0. Of two shards that wait for each other, the one with the higher key goes first. */
+static uint64_t missing_target(struct core_persist *persist, uint64_t key, struct source *source)
+{
+    struct target *target;
+    uint64_t shard, missing = 0;
+    for (uint32_t at = 0; (target = myco_map_next(&source->awaited, &at, &shard));) {
+        if (myco_state_septum_gone(persist->core->state, septum_of(shard)) ||
+            core_persist_offset(persist->core, septum_of(shard), (uint32_t)shard) >= target->offset)
+            myco_free(myco_map_del(&source->awaited, shard));
+        else if (!target->waits_for_source || shard > key)
+            missing = shard;
+    }
+    return missing;
+}
+
+static const char *name_of(const struct core_persist *persist, uint64_t shard)
+{
+    const struct myco_septum_record *septum =
+        myco_state_septum(persist->core->state, septum_of(shard));
+    return septum ? septum->name : "";
+}
+
+static void check_hold(struct core_persist *persist, uint64_t key, struct source *source)
+{
+    uint64_t now_ms = myco_now_ms(persist->core->env);
+    uint64_t missing = missing_target(persist, key, source);
+    if (missing && now_ms - source->since_ms < HOLD_MAX_MS) {
+        if (now_ms >= source->ask_at_ms) ask_targets(persist, key, source);
+        return;
+    }
+    if (missing)
+        MYCO_WARN(persist->core->env->log, "mycel",
+            "new restore points may lack moved messages or jobs, because their target shard has "
+            "not been backed up for five minutes; run pulse doctor",
+            "source=%s target=%s shard=%u", name_of(persist, key), name_of(persist, missing),
+            (unsigned)(uint32_t)missing);
+    source->is_ready = true;
+    for (uint32_t i = 0; i < persist->plan_count; i++) {
+        const struct persist_plan *plan = &persist->plans[i];
+        if (plan->septum == septum_of(key) && plan->due_ms > now_ms + ROUND_MS)
+            persist_plans_hurry(persist, plan->septum);
+    }
+}
+
+void persist_moves_tick(struct core_persist *persist)
+{
+    struct source *source;
+    uint64_t key;
+    for (uint32_t at = 0; (source = myco_map_next(&persist->moves, &at, &key));) {
+        const struct core_hypha *copy =
+            core_hypha_find(persist->core, septum_of(key), (uint32_t)key);
+        if (!copy || myco_hypha_set(copy->hypha)->primary != persist->core->identity.id ||
+            (!source->is_held && !source->noted.count))
+            free_source(myco_map_del(&persist->moves, key));
+        else if (source->is_held && !source->is_ready)
+            check_hold(persist, key, source);
+    }
+}
+
+/* ── Holding and releasing sections ── */
+
+/* Acknowledgements at level=object cannot wait for another round, and neither can a node that stops.
+ * Older releases do not answer TARGET_ASK. */
+static bool may_hold(const struct core_persist *persist, const struct myco_septum_record *septum)
+{
+    return septum && !septum->options.object && !persist->flushed &&
+           myco_state_feature(persist->core->state, MYCO_FEATURE_BACKUP_HISTORY);
+}
+
+bool persist_moves_hold(struct core_persist *persist, struct core_hypha *copy)
+{
+    struct persist_gather *gather = &persist->gather;
+    const struct myco_septum_record *septum = myco_state_septum(persist->core->state, copy->septum);
+    const struct persist_uploaded *known = myco_map_get(&persist->uploaded, key_of(copy));
+    if (!may_hold(persist, septum)) return false;
+    if (known && known->epoch && known->epoch != gather->section.epoch)
+        note_inherited_moves(copy, septum);
+    struct source *source = myco_map_get(&persist->moves, key_of(copy));
+    if (!source || !source->noted.count) return false;
+    myco_buf_bytes(&source->bytes, gather->bytes.data + gather->section.at, gather->section.size);
+    gather->bytes.size = gather->section.at;
+    source->awaited = source->noted;
+    source->noted = (struct myco_map){0};
+    source->is_held = true;
+    source->section = gather->section;
+    source->stored = known ? known->to : 0;
+    source->serial = myco_random_u64(persist->core->env);
+    source->since_ms = myco_now_ms(persist->core->env);
+    ask_targets(persist, key_of(copy), source);
+    return true;
+}
+
+enum persist_hold persist_moves_release(struct core_persist *persist, struct core_hypha *copy)
+{
+    struct persist_gather *gather = &persist->gather;
+    struct source *source = myco_map_get(&persist->moves, key_of(copy));
+    if (!source || !source->is_held) return PERSIST_NOT_HELD;
+    bool is_usable =
+        !source->bytes.failed && source->section.epoch == myco_hypha_epoch(copy->hypha) &&
+        source->stored == core_persist_offset(persist->core, copy->septum, copy->index);
+    if (!is_usable || !may_hold(persist, myco_state_septum(persist->core->state, copy->septum))) {
+        end_hold(source);
+        return PERSIST_NOT_HELD;
+    }
+    if (!source->is_ready) return PERSIST_STILL_HELD;
+    gather->section = source->section;
+    gather->section.at = gather->bytes.size;
+    myco_buf_bytes(&gather->bytes, source->bytes.data, source->bytes.size);
+    end_hold(source);
+    return PERSIST_RELEASED;
+}
+
+void persist_moves_close(struct core_persist *persist)
+{
+    MYCO_MAP_EACH (struct source, source, &persist->moves) free_source(source);
+    myco_map_free(&persist->moves);
+}

@@ -44,6 +44,9 @@ void redis_ask(struct redis_connection *connection, unsigned number, bool makes,
     connection->asked_database = number;
     connection->again = again;
     connection->answered = answered;
+    /* A restore may have replaced the septum with a new one of the same name. */
+    if (database->septum && server->calls->deleted(database->septum))
+        redis_database_forget(server, number);
     if (database->septum) {
         ask_now(connection, database->septum, commands, flags);
         return;

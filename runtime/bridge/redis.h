@@ -32,6 +32,7 @@ struct myco_redis_calls {
     uint64_t (*id)(const struct myco *node);
     size_t (*peek)(struct myco_septum *septum, const struct myco_slice *keys, size_t count,
         struct myco_slice *values);
+    bool (*deleted)(const struct myco_septum *septum);
 };
 
 #endif

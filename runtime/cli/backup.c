@@ -9,6 +9,7 @@
  * next cluster whose nodes have empty data folders starts from it, by itself. */
 #include "cli/backup.h"
 
+#include <ctype.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -58,26 +59,49 @@ static uint64_t wall_ms(struct backup *backup)
     return env->ops->wall_ms(env);
 }
 
-/* Reads a UTC time, or an age relative to now_ms. NULL means the latest time. */
-static int parse_time(const char *text, uint64_t now_ms, uint64_t *ms, struct myco_err *err)
+/* Reads "Z", "+HH:MM" or "-HH:MM" as the seconds by which the zone is ahead of UTC. */
+static bool parse_zone(const char *text, int64_t *ahead_s)
 {
     struct tm tm = {0};
-    uint64_t ago;
-    unsigned thousandth = 0;
-    *ms = UINT64_MAX;
-    if (!text) return 0;
+    *ahead_s = 0;
+    if (strcmp(text, "Z") == 0) return true;
+    if (strlen(text) != strlen("+HH:MM") || (*text != '+' && *text != '-')) return false;
+    const char *rest = strptime(text + 1, "%H:%M", &tm);
+    *ahead_s = (int64_t)(tm.tm_hour * 60 + tm.tm_min) * (*text == '+' ? 60 : -60);
+    return rest && !*rest;
+}
+
+static bool parse_timestamp(const char *text, uint64_t *ms)
+{
+    struct tm tm = {0};
+    int64_t fraction_ms = 0, ahead_s;
     const char *rest = strptime(text, "%Y-%m-%dT%H:%M:%S", &tm);
-    if (rest && *rest == '.' && sscanf(rest, ".%3uZ", &thousandth) == 1) rest += strcspn(rest, "Z");
-    if (rest && strcmp(rest, "Z") == 0) {
-        *ms = (uint64_t)timegm(&tm) * 1000 + thousandth;
-        return 0;
-    }
+    if (!rest) return false;
+    if (rest[0] == '.' && isdigit((unsigned char)rest[1]))
+        for (int64_t unit = 100; isdigit((unsigned char)*++rest); unit /= 10)
+            fraction_ms += (*rest - '0') * unit;
+    int day = tm.tm_mday;
+    if (tm.tm_sec > 59) tm.tm_sec = 59; /* A leap second. */
+    int64_t seconds = timegm(&tm);
+    /* timegm() carries a day that the month does not have into the next month. */
+    if (tm.tm_mday != day || !parse_zone(rest, &ahead_s)) return false;
+    *ms = seconds < ahead_s ? 0 : (uint64_t)((seconds - ahead_s) * 1000 + fraction_ms);
+    return true;
+}
+
+/* Reads a time, or an age relative to now_ms. NULL means the latest time. */
+static int parse_time(const char *text, uint64_t now_ms, uint64_t *ms, struct myco_err *err)
+{
+    uint64_t ago;
+    *ms = UINT64_MAX;
+    if (!text || parse_timestamp(text, ms)) return 0;
     if (myco_text_duration(text, &ago, NULL) == 0) {
         *ms = ago < now_ms ? now_ms - ago : 0;
         return 0;
     }
     return myco_err(err, MYCO_EINVAL,
-        "invalid --at %.60s: use a UTC time such as 2026-11-22T07:30:00Z, or an age such as 90m",
+        "invalid --at %.60s: use a UTC time such as 2026-11-22T07:30:00Z, a time with an offset "
+        "such as 2026-11-22T16:30:00+09:00, or an age such as 90m",
         text);
 }
 

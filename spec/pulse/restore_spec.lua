@@ -83,6 +83,43 @@ describe("pulse restore", function()
     assert.equal("secret-before", pulse("get", "carts", "k"))
   end)
 
+  it("does not replace the cluster's internal septa", function()
+    pulse("jobs", "push", "mail", "1")
+    assert.matches("_timed is reserved", rejection("--septum", "orders", "--as", "_timed", "--force"))
+    assert.matches("_new is reserved", rejection("--septum", "orders", "--as", "_new"))
+    assert.matches("mail", pulse("jobs"))
+  end)
+
+  it("accepts a time with a UTC offset, and rejects impossible times", function()
+    local ms = assert(require("mycorrizal.text").read_time(time))
+    for zone, ahead_s in pairs { ["+09:00"] = 9 * 3600, ["-03:30"] = -3.5 * 3600 } do
+      local at = ("%s.%03d999%s"):format(os.date("!%Y-%m-%dT%H:%M:%S", ms // 1000 + ahead_s), ms % 1000, zone)
+      assert.equal(time, json.decode(pulse("backup", "verify", "--json", "--at", at)).time)
+    end
+    for _, at in ipairs { "2099-02-31T00:00:00Z", "2099-01-01T00:00:00+25:00", "2099-01-01T00:00:00" } do
+      assert.matches("invalid %-%-at", helper.pulse(node, { "backup", "verify", "--at", at }).err)
+    end
+  end)
+
+  it("serves the first Redis command after its database was replaced", function()
+    local below = helper.new_folder()
+    local config = helper.write(below .. "/config.lua", 'return { modules = { { "redis", listen = "127.0.0.1:0" } } }')
+    local server = helper.start_node(below, "--store", "file:" .. below .. "/store", "--config", config)
+    finally(function()
+      helper.stop_node(server)
+      helper.remove(below)
+    end)
+    local address = helper.wait_until("the module to listen", 20, function()
+      local log <close> = assert(io.open(below .. "/api-1.log"))
+      return log:read("a"):match "listening on redis://(%S+)"
+    end)
+    local client <close> = require("spec.support.resp").connect(address)
+    assert.equal("+OK", client:ask("set", "k", 1))
+    assert.equal(0, helper.pulse(server, { "backup", "now" }).status)
+    assert.equal(0, helper.pulse(server, { "restore", "--at", "0s", "--septum", "redis0", "--force" }).status)
+    assert.equal(":1", client:ask("dbsize"))
+  end)
+
   it("rejects a septum that the backup cannot supply", function()
     assert.matches("has no septum missing", rejection("--septum", "missing"))
     assert.matches("caches are not backed up", rejection("--septum", "sessions", "--as", "old"))

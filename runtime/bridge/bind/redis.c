@@ -6,7 +6,8 @@
 
 static const struct myco_redis_calls calls = {sizeof calls, myco_redis, myco_strerror, myco_errname,
     myco_watch_keys, myco_unwatch, myco_publish_now, myco_publish_async, myco_subscribe_with,
-    myco_unsubscribe, myco_flush_async, myco_redis_place, myco_id, myco_redis_peek};
+    myco_unsubscribe, myco_flush_async, myco_redis_place, myco_id, myco_redis_peek,
+    myco_septum_deleted};
 
 /* redis_calls(node): struct myco_redis_calls *, the loop on which they may be called, struct myco * */
 static int redis_calls(lua_State *L)

@@ -79,6 +79,10 @@ void core_restore_septum(struct myco_core *core, const char *manifest, const cha
     uint64_t epoch = 0, sequence = 0;
     if (!myco_manifest_key_parse(manifest, &epoch, &sequence) || !epoch)
         myco_err(&err, MYCO_EINVAL, "\"%.60s\" is not the key of a manifest", manifest);
+    else if (name[0] == '_')
+        myco_err(&err, MYCO_EINVAL,
+            "the name %.63s is reserved for the cluster's internal use. Choose another with --as",
+            name);
     else if (!core_persist_store(core))
         myco_err(&err, MYCO_EINVAL, "this node has no object store: start it with --store");
     if (err.code) {

@@ -87,7 +87,7 @@ function Policy:ask(world)
 end
 
 --- Returns the number of Lua instructions and the bytes of memory that one evaluation of the policy uses. The limits
---- are 2,000,000 instructions and 16 MiB.
+--- are 2,000,000 instructions, plus 500 for each member and each shard copy, and 16 MiB.
 ---@param world table
 ---@return { instructions: integer, bytes: integer }?
 ---@return string? message

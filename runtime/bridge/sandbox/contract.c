@@ -168,15 +168,31 @@ static void call_processor(lua_State *L, int policy, int world)
     lua_settop(L, world + 1);
 }
 
-/* Answers about many grow with them: hyphae (or 1) times members. */
-static double items_of(lua_State *L, int world)
+static double count_field(lua_State *L, int world, const char *field, double most)
 {
-    lua_getfield(L, world, "hyphae");
-    lua_getfield(L, world, "members");
-    double hyphae = lua_isnumber(L, -2) ? lua_tonumber(L, -2) : 1;
-    double members = lua_istable(L, -1) ? (double)lua_rawlen(L, -1) : 0;
-    lua_pop(L, 2);
-    return members * (hyphae >= 1 && hyphae <= MYCO_HYPHAE_MAX ? hyphae : 1);
+    lua_getfield(L, world, field);
+    double count = lua_tonumber(L, -1);
+    lua_pop(L, 1);
+    return count >= 1 && count <= most ? count : 1;
+}
+
+/* The limits grow with the lists of the input, and with the shard copies that are to be placed. */
+static void allow_for_input(lua_State *L, int kind, int world)
+{
+    static const char *const lists[] = {
+        "members", "candidates", "daemons", "septa", "streams", "rights"};
+    double listed = 0;
+    for (size_t i = 0; i < sizeof lists / sizeof *lists; i++) {
+        if (lua_getfield(L, world, lists[i]) == LUA_TTABLE) listed += (double)lua_rawlen(L, -1);
+        lua_pop(L, 1);
+    }
+    if (kind != MYCO_POLICY_PLACEMENT) {
+        myco__sandbox_allow(L, listed, listed);
+        return;
+    }
+    double shards = count_field(L, world, "hyphae", MYCO_HYPHAE_MAX);
+    double items = listed + shards * count_field(L, world, "copies", MYCO_COPIES_MAX);
+    myco__sandbox_allow(L, items, items + shards * listed);
 }
 
 void myco__contract_ask(lua_State *L, int kind, int policy)
@@ -184,7 +200,7 @@ void myco__contract_ask(lua_State *L, int kind, int policy)
     int world = lua_gettop(L);
     luaL_checkstack(L, 20, "ask");
     myco__sandbox_refill(L);
-    myco__sandbox_allow(L, items_of(L, world));
+    allow_for_input(L, kind, world);
     if (kind == MYCO_POLICY_PROCESSOR) {
         call_processor(L, policy, world);
     } else {

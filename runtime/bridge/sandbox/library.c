@@ -9,6 +9,7 @@
 
 #include "base/hash.h"
 #include "sandbox/msgpack.h"
+#include "sandbox/rendezvous.h"
 #include "sandbox/sandbox.h"
 
 #define UNPACK_MAX 256
@@ -423,6 +424,7 @@ void myco__sandbox_push_globals(lua_State *L)
     set_function(L, "tostring", plain_tostring);
     set_function(L, "hash", hash);
     set_function(L, "pick", pick);
+    set_function(L, "rendezvous", myco__sandbox_rendezvous);
     offer_library(L, "table", luaopen_table, table_functions);
     set_function(L, "sort", stable_sort);
     lua_setfield(L, -2, "table");

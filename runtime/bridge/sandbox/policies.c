@@ -67,7 +67,7 @@ static int run(lua_CFunction work, struct use *use, struct myco_err *err)
     int status = myco__sandbox_open(&sandbox, use->cpu_ns, err);
     if (status == 0) status = myco__sandbox_run(&sandbox, work, use, MYCO_EPOLICY, err);
     if (use->cost)
-        *use->cost = (struct myco__policy_cost){MYCO_SANDBOX_BUDGET - sandbox.budget, sandbox.most};
+        *use->cost = (struct myco__policy_cost){sandbox.granted - sandbox.budget, sandbox.most};
     myco__sandbox_close(&sandbox);
     myco_buf_free(&use->scratch);
     if (status && use->kind >= 0)

@@ -84,7 +84,7 @@ void myco__sandbox_charge(lua_State *L, double instructions)
     struct myco__sandbox *sandbox = myco__sandbox_of(L);
     if (instructions >= (double)sandbox->budget) {
         sandbox->budget = 0;
-        luaL_error(L, "exceeded its budget of %d instructions", MYCO_SANDBOX_BUDGET);
+        luaL_error(L, "exceeded its budget of %d instructions", (int)sandbox->granted);
     }
     sandbox->budget -= (long)instructions;
     sandbox->unseen += instructions;
@@ -100,7 +100,7 @@ static void on_count(lua_State *L, lua_Debug *event)
 void myco__sandbox_refill(lua_State *L)
 {
     struct myco__sandbox *sandbox = myco__sandbox_of(L);
-    sandbox->budget = MYCO_SANDBOX_BUDGET;
+    sandbox->budget = sandbox->granted = MYCO_SANDBOX_BUDGET;
     sandbox->allocated = 0;
     sandbox->refusals = 0;
     sandbox->spent_ns = 0;
@@ -110,9 +110,11 @@ void myco__sandbox_refill(lua_State *L)
     lua_sethook(L, on_count, LUA_MASKCOUNT, sandbox->hook_every);
 }
 
-void myco__sandbox_allow(lua_State *L, double items)
+void myco__sandbox_allow(lua_State *L, double items, double pairs)
 {
-    myco__sandbox_of(L)->allowed_ns += (uint64_t)(items * MYCO_SANDBOX_ITEM_NS * SLOWER);
+    struct myco__sandbox *sandbox = myco__sandbox_of(L);
+    sandbox->budget = sandbox->granted += (long)(items * MYCO_SANDBOX_ITEM_BUDGET);
+    sandbox->allowed_ns += (uint64_t)(pairs * MYCO_SANDBOX_ITEM_NS * SLOWER);
 }
 
 void myco__sandbox_load(lua_State *L, const char *name, struct myco_slice source)
@@ -134,7 +136,7 @@ int myco__sandbox_open(
 {
     memset(sandbox, 0, sizeof *sandbox);
     sandbox->cpu_ns = cpu_ns;
-    sandbox->budget = MYCO_SANDBOX_BUDGET;
+    sandbox->budget = sandbox->granted = MYCO_SANDBOX_BUDGET;
     sandbox->L = lua_newstate(allocate, sandbox);
     if (!sandbox->L)
         return myco_err(err, MYCO_ENOMEM, "out of memory while creating the policy sandbox");

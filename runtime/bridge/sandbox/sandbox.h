@@ -18,12 +18,13 @@
 #define MYCO_SANDBOX_VALUES_MAX (256 * 1024) /* of an answer */
 /* Of processor time. Instructions bound the work alike on all machines; but some take long, such as
  * comparing two long strings, and nobody is asked about those. */
-#define MYCO_SANDBOX_MS      5
-#define MYCO_SANDBOX_ITEM_NS 10000 /* more for each item that was asked about */
+#define MYCO_SANDBOX_MS          5
+#define MYCO_SANDBOX_ITEM_NS     10000 /* more for each item that was asked about */
+#define MYCO_SANDBOX_ITEM_BUDGET 500   /* More instructions for each item of the input. */
 
 struct myco__sandbox {
     lua_State *L;
-    long budget;
+    long budget, granted;         /* instructions: left, and at the start */
     size_t used, most, allocated; /* bytes: now, at most, in all */
     bool strings_limited;         /* what the sandbox itself brings in may be longer */
     unsigned refusals;            /* each made Lua collect all garbage, which takes a while */
@@ -49,8 +50,9 @@ struct myco__sandbox *myco__sandbox_of(lua_State *L);
 /* Raises when the budget is used up. */
 void myco__sandbox_charge(lua_State *L, double instructions);
 void myco__sandbox_refill(lua_State *L);
-/* After a refill: what it is asked about has so many items, and may take longer for it. */
-void myco__sandbox_allow(lua_State *L, double items);
+/* After a refill: raises the limits for a large input. Instructions grow with its items, and
+ * processor time with the pairs of items that a policy may have to consider. */
+void myco__sandbox_allow(lua_State *L, double items, double pairs);
 /* Pushes what the source returns (one value); raises. */
 void myco__sandbox_load(lua_State *L, const char *name, struct myco_slice source);
 

@@ -1,4 +1,5 @@
 /* Placement of hyphae: asked of the policy when members, septa or the policy changed. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/hash.h"
@@ -106,11 +107,18 @@ static uint8_t rendezvous(const struct myco_council *council,
     return count;
 }
 
+static int compare_id(const void *id, const void *member)
+{
+    uint64_t wanted = *(const uint64_t *)id;
+    uint64_t found = ((const struct myco_council_member *)member)->record->id;
+    return wanted < found ? -1 : wanted > found;
+}
+
 static bool may_store(const struct myco_council *council, uint64_t id)
 {
-    for (size_t i = 0; i < council->member_count; i++)
-        if (council->members[i].record->id == id) return council->members[i].stores;
-    return false;
+    const struct myco_council_member *member =
+        bsearch(&id, council->members, council->member_count, sizeof *member, compare_id);
+    return member && member->stores;
 }
 
 /* One hypha's answer: distinct members that are there. */

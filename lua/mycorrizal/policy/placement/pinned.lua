@@ -3,10 +3,7 @@
 
 --- Whether the list "carts+orders" names it.
 local function names(list, septum)
-  for name in list:gmatch("[^+]+") do
-    if name == septum then return true end
-  end
-  return false
+  return ("+" .. list .. "+"):find("+" .. septum .. "+", 1, true) ~= nil
 end
 
 --- Those that are pinned to it; else those that are pinned to nothing; else all.
@@ -38,6 +35,8 @@ return {
 
   place = function(world, options)
     local members, map = fit(world, options.label), {}
+    if rendezvous then return rendezvous(world, members, world.copies, world.spread) end
+    -- The same result, for nodes whose version has no rendezvous() during a rolling upgrade.
     for h = 1, world.hyphae do map[h] = pick(members, world.copies, world.spread, lots(world, members, h)) end
     return map
   end,

@@ -1,11 +1,36 @@
 -- Placement by contiguous ranges: adjacent hyphae (shards) are on the same node, so related data can be read from one
 -- node. When a member joins or leaves, the range boundaries shift, which moves more data than rendezvous hashing.
 
---- The member whose run it is, then those of the runs that follow.
-local function ranking(members, h, hyphae)
-  local first, ranked = (h - 1) * #members // hyphae, {}
-  for i = 1, #members do ranked[i] = members[(first + i - 1) % #members + 1] end
-  return ranked
+--- Returns `list` with `first` in front. If that exceeds `count`, the member that pick() would take last is left out.
+local function prepend(first, list, count, label)
+  local longer, seen, worst, worst_rank = { first, table.unpack(list) }, {}, 1, 0
+  if #longer <= count then return longer end
+  for n = 1, #longer do
+    local value = label and longer[n].labels[label] or ""
+    local rank = (seen[value] or 0) + 1
+    seen[value] = rank
+    if rank >= worst_rank then worst, worst_rank = n, rank end
+  end
+  table.remove(longer, worst)
+  return longer
+end
+
+--- For each member, the holders of its range: itself and the next members in the ring. Each list follows from the
+--- next member's, so two backward turns around the ring find them all.
+local function successors(world)
+  local members, lists, list = world.members, {}, {}
+  for i = #members, 1, -1 do list = prepend(members[i], list, world.copies, world.spread) end
+  for i = #members, 1, -1 do
+    for n = #list, 1, -1 do
+      if list[n] == members[i] then
+        list = { table.unpack(list) }
+        table.remove(list, n)
+      end
+    end
+    list = prepend(members[i], list, world.copies, world.spread)
+    lists[i] = list
+  end
+  return lists
 end
 
 local function member(id)
@@ -17,9 +42,9 @@ return {
   doc = "Assigns each node a contiguous range of shards. Their replicas go to the next nodes in order.",
 
   place = function(world)
-    local map = {}
+    local map, lists = {}, successors(world)
     for h = 1, world.hyphae do
-      map[h] = pick(ranking(world.members, h, world.hyphae), world.copies, world.spread)
+      map[h] = pick(lists[(h - 1) * #lists // world.hyphae + 1] or {}, world.copies, world.spread)
     end
     return map
   end,

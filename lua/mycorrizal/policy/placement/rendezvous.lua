@@ -5,11 +5,15 @@
 -- extra data. Each member is therefore limited to its fair share. A hypha stays in place for as long as possible. A
 -- new member takes the hyphae for which its scores win most clearly, from members that exceed their share. Nothing
 -- else moves.
+--
+-- For a large septum or cluster, each hypha considers only its best few members, so that the work in Lua grows with
+-- the number of copies and not with hyphae times members.
 
 local SPARE <const> = 0.97 -- who has so much of its share is left alone
 local STEPS <const> = 64   -- of how clearly a lot wins
 local FEW <const> = 4      -- for each member
 local MANY <const> = 100   -- members
+local PAIRS <const> = 8192 -- of a hypha and a member, up to which all are scored in Lua; fewer with many copies
 
 --- Members with a weight above zero; all of them when there is none.
 local function fit(members)
@@ -46,6 +50,36 @@ local function draw_some(world, members, current, h)
   return some
 end
 
+--- For a large input, returns the best few members of each hypha, as positions in `members`. Nodes of an older version
+--- have no rendezvous(), and consider all members.
+local function shortlists(world, members, places)
+  local considered = is_sparse(world, members) and MANY or #members
+  if not rendezvous or world.hyphae * considered * math.max(world.copies / 2, 1) <= PAIRS then return nil end
+  local weights = {}
+  for i, member in ipairs(members) do weights[i] = member.weight end
+  local lists = rendezvous(world, members, world.copies + 4, world.spread, weights)
+  for _, list in ipairs(lists) do
+    for n = 1, #list do list[n] = places[list[n]] end
+  end
+  return lists
+end
+
+--- Chooses the holders of a hypha: the current ones first, then those of the shortlist that have room.
+local function choose(world, members, places, current, shortlist, room)
+  local some, scores, holds = {}, {}, {}
+  for n, i in ipairs(current) do some[n], scores[n], holds[i] = members[i], 2, true end
+  for _, i in ipairs(shortlist) do
+    if not holds[i] then some[#some + 1], scores[#some + 1] = members[i], room[i] end
+  end
+  local chosen = pick(some, world.copies, world.spread, scores)
+  local same = #chosen == #current
+  for n, id in ipairs(chosen) do
+    chosen[n] = places[id]
+    same = same and holds[chosen[n]]
+  end
+  return same and current or chosen
+end
+
 --- Each member's share of `count`; nobody can have more than `most`. Where there are few for each, what is left over
 --- goes to those whose lots for the whole septum are the best: so small septa lie evenly, too, whoever was away.
 local function shares(members, draw, count, most)
@@ -56,12 +90,11 @@ local function shares(members, draw, count, most)
     rest = rest - share[i]
   end
   if not few or rest <= 0 then return share end
-  local lots, places = {}, {}
-  for i, member in ipairs(members) do
-    lots[i], places[member.id] = share[i] < most and draw(i, 0) or -1, i
-  end
-  for _, id in ipairs(pick(members, rest, nil, lots)) do
-    local i = places[id]
+  local lots, order = {}, {}
+  for i in ipairs(members) do lots[i], order[i] = share[i] < most and draw(i, 0) or -1, i end
+  table.sort(order, function(a, b) return lots[a] > lots[b] end)
+  for n = 1, math.min(rest, #order) do
+    local i = order[n]
     if share[i] < most then share[i] = share[i] + 1 end
   end
   return share
@@ -90,26 +123,48 @@ local function fill_up(world, draw, loads, share, i, loser, give)
   return loads[i] > before
 end
 
+--- Like fill_up() for all members at once, but a hypha is offered only to the members in its list.
+local function fill_from_lists(lists, loads, share, loser, give)
+  local lacks = {}
+  for i, wanted in ipairs(share) do lacks[i] = loads[i] < wanted * SPARE end
+  for h, list in ipairs(lists) do
+    for n = 1, #list do
+      local i = list[n]
+      local j = lacks[i] and loser(i, h)
+      if j then
+        give(i, h, j)
+        loads[i], loads[j] = loads[i] + 1, loads[j] - 1
+        lacks[i] = loads[i] < share[i]
+      end
+    end
+  end
+end
+
 --- loser(i, h): who could give hypha h to member i, if anybody; give(i, h, j): member j does.
-local function even_out(world, draw, loads, share, loser, give)
+local function even_out(world, draw, loads, share, lists, loser, give)
   if is_sparse(world, share) then return end
+  if lists then return fill_from_lists(lists, loads, share, loser, give) end
   for i, wanted in ipairs(share) do
     local more = loads[i] < wanted * SPARE
     while more and loads[i] < wanted do more = fill_up(world, draw, loads, share, i, loser, give) end
   end
 end
 
---- Who holds each hypha, as places in `members`.
+--- Who holds each hypha, as places in `members`, and whether shortlists were used.
 local function hold(world, members, draw)
   local copies, places, held, loads = math.min(world.copies, #members), {}, {}, {}
   local share, label = shares(members, draw, world.hyphae * copies, world.hyphae), world.spread
   local sparse = is_sparse(world, members)
   local room = {} -- 1: it has less than its share, and goes first
   for i, member in ipairs(members) do places[member.id], loads[i], room[i] = i, 0, share[i] > 0 and 1 or 0 end
+  local lists = shortlists(world, members, places)
   for h = 1, world.hyphae do
     local current, lots = {}, {}
     for _, id in ipairs(world.current[h] or {}) do current[#current + 1] = places[id] end
-    if #current ~= copies or label then -- else it is left as it is
+    local open = #current ~= copies or label -- else it is left as it is
+    if open and lists then
+      current = choose(world, members, places, current, lists[h], room)
+    elseif open then
       local some = sparse and draw_some(world, members, current, h) or members
       for n, member in ipairs(some) do
         local i = sparse and places[member.id] or n
@@ -125,7 +180,7 @@ local function hold(world, members, draw)
     end
     held[h] = current
   end
-  even_out(world, draw, loads, share, function(i, h)
+  even_out(world, draw, loads, share, lists, function(i, h)
     local found, alike
     for _, j in ipairs(held[h]) do
       if j == i then return end
@@ -139,11 +194,11 @@ local function hold(world, members, draw)
       if holder == j then held[h][n] = i end
     end
   end)
-  return held
+  return held, lists ~= nil
 end
 
 --- Puts who leads it first.
-local function lead(world, members, draw, held)
+local function lead(world, members, draw, held, large)
   local share, leads = shares(members, draw, world.hyphae, world.hyphae), {}
   for i in ipairs(members) do leads[i] = 0 end
   local function promote(i, h)
@@ -163,7 +218,7 @@ local function lead(world, members, draw, held)
     promote(best, h)
     leads[best] = leads[best] + 1
   end
-  even_out(world, draw, leads, share, function(i, h)
+  even_out(world, draw, leads, share, large and held, function(i, h)
     for n, j in ipairs(held[h]) do
       if j == i then return n > 1 and leads[held[h][1]] > share[held[h][1]] and held[h][1] end
     end
@@ -181,8 +236,8 @@ return {
   place = function(world)
     local members = fit(world.members)
     local draw = drawing(world, members)
-    local map = hold(world, members, draw)
-    if world.copies > 1 and #members > 1 then lead(world, members, draw, map) end
+    local map, large = hold(world, members, draw)
+    if world.copies > 1 and #members > 1 then lead(world, members, draw, map, large) end
     for _, holders in ipairs(map) do
       for n, i in ipairs(holders) do holders[n] = members[i].id end
     end

@@ -27,6 +27,12 @@ return {
   options = { label = { type = "string", default = "weight", doc = "node label that holds the node's weight" } },
 
   place = function(world, options)
+    if rendezvous then
+      local weights = {}
+      for i, one in ipairs(world.members) do weights[i] = weight(one, options.label) end
+      return rendezvous(world, world.members, world.copies, world.spread, weights)
+    end
+    -- The same result, for nodes whose version has no rendezvous() during a rolling upgrade.
     local map = {}
     for h = 1, world.hyphae do
       map[h] = pick(world.members, world.copies, world.spread, lots(world, h, options.label))

@@ -25,6 +25,12 @@ return {
   options = { spread = { type = "string", default = "zone", doc = "label that identifies a node's zone" } },
 
   place = function(world, options)
+    if rendezvous then
+      local weights = {}
+      for i, one in ipairs(world.members) do weights[i] = math.max(one.weight or 1, 1e-9) end
+      return rendezvous(world, world.members, world.copies, world.spread or options.spread, weights)
+    end
+    -- The same result, for nodes whose version has no rendezvous() during a rolling upgrade.
     local map = {}
     for h = 1, world.hyphae do
       map[h] = pick(world.members, world.copies, world.spread or options.spread, lots(world, h))

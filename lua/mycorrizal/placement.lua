@@ -80,7 +80,8 @@ end
 ---@return table
 function M.compare(name, before, after, size_of)
   local change = { septum = name, hyphae = #after, moved = 0, bytes = 0, primaries = 0 }
-  for h, holders in ipairs(after) do
+  for h, wanted in ipairs(after) do
+    local holders = wanted[1] and wanted or before[h] or {} -- An empty list leaves the shard where it is.
     if not same_holders(before[h] or {}, holders) then change.moved = change.moved + 1 end
     change.bytes = change.bytes + count_new(before[h] or {}, holders) * size_of(name, h)
     if (before[h] or {})[1] ~= holders[1] then change.primaries = change.primaries + 1 end

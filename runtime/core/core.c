@@ -277,6 +277,7 @@ static void start_council(struct myco_core *core)
         .swim = core->swim,
         .lease = core->lease,
         .policy = core->options.policy,
+        .placement = &core->member->placement,
         .self = core->identity.id,
         .generation = core->identity.generation,
         .slow = &core->member->impaired,

@@ -92,6 +92,8 @@
         "incremental backup manifests, and `pulse backup now`")                                    \
     X(JOB_CONTROL, 60, 1, "job_control",                                                           \
         "returning a job unused, schedules that push jobs, and cron ranges that wrap around")      \
+    X(POLICY_TRAITS, 33, 1, "policy_traits",                                                       \
+        "placement policies that fail closed or measure shards")                                   \
     X(POLICY_IF, 56, 1, "policy_if", "compare-and-set for policies")
 
 enum myco_feature {

@@ -24,7 +24,19 @@ static bool known_field(const char *field, int kind)
     static const char *const fields[] = {"kind", "doc", "options", "examples"};
     for (size_t i = 0; i < sizeof fields / sizeof *fields; i++)
         if (strcmp(field, fields[i]) == 0) return true;
+    if (kind == MYCO_POLICY_PLACEMENT && strcmp(field, "fail_closed") == 0) return true;
     return strcmp(field, myco_policy_function(kind)) == 0;
+}
+
+struct myco_policy_traits myco__contract_traits(lua_State *L, int policy)
+{
+    struct myco_policy_traits traits = {0};
+    int type = lua_getfield(L, policy, "fail_closed");
+    if (type != LUA_TNIL && type != LUA_TBOOLEAN)
+        luaL_error(L, "the field 'fail_closed' must be true or false");
+    traits.fail_closed = lua_toboolean(L, -1);
+    lua_pop(L, 1);
+    return traits;
 }
 
 static void check_no_unknown_field(lua_State *L, int policy, int kind)
@@ -33,8 +45,9 @@ static void check_no_unknown_field(lua_State *L, int policy, int kind)
         if (lua_type(L, -2) != LUA_TSTRING) luaL_error(L, "has a field whose name is not a string");
         const char *field = myco__text(L, -2);
         if (!known_field(field, kind))
-            luaL_error(L, "has an unknown field '%s' (known: kind, doc, options, %s, examples)",
-                field, myco_policy_function(kind));
+            luaL_error(L, "has an unknown field '%s' (known: kind, doc, options, %s, examples%s)",
+                field, myco_policy_function(kind),
+                kind == MYCO_POLICY_PLACEMENT ? ", fail_closed" : "");
     }
 }
 
@@ -132,6 +145,7 @@ void myco__contract_check(lua_State *L, int kind)
     check_doc(L, policy, NULL);
     check_options(L, policy);
     check_function(L, policy, kind);
+    myco__contract_traits(L, policy);
     check_examples(L, policy);
 }
 

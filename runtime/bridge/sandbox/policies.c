@@ -59,6 +59,7 @@ struct use {
     struct myco_buf scratch;
     uint64_t (*cpu_ns)(void);
     struct myco__policy_cost *cost; /* NULL: nobody wants to know */
+    struct myco_policy_traits *traits;
 };
 
 static int run(lua_CFunction work, struct use *use, struct myco_err *err)
@@ -252,9 +253,28 @@ static int policies_ask(
         err);
 }
 
+static int work_traits(lua_State *L)
+{
+    struct use *use = lua_touserdata(L, 1);
+    myco__sandbox_load(L, use->name, use->source);
+    if (!lua_istable(L, -1)) return luaL_error(L, "does not return a policy table");
+    *use->traits = myco__contract_traits(L, lua_gettop(L));
+    return 0;
+}
+
+/* Only instructions are counted, so that a busy node reads the same traits as all others. */
+static int policies_traits(const char *name, struct myco_slice source,
+    struct myco_policy_traits *traits, struct myco_err *err)
+{
+    struct use use = {
+        .kind = MYCO_POLICY_PLACEMENT, .name = name, .source = source, .traits = traits};
+    return run(work_traits, &use, err);
+}
+
 struct myco_policy_port myco_policies_port(struct myco_policies *policies)
 {
-    struct myco_policy_port port = {policies_set, policies_check, policies_ask, policies};
+    struct myco_policy_port port = {
+        policies_set, policies_check, policies_ask, policies, policies_traits};
     return port;
 }
 

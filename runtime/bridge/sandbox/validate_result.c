@@ -76,7 +76,7 @@ static void check_placement(lua_State *L, int world, int answer)
 {
     lua_Integer hyphae = world_integer(L, world, "hyphae", -1),
                 copies = world_integer(L, world, "copies", 1);
-    size_t members = push_ids(L, world, "members");
+    push_ids(L, world, "members");
     int known = lua_gettop(L);
     lua_pushvalue(L, answer);
     size_t count = list_size(L, "the result");
@@ -89,7 +89,6 @@ static void check_placement(lua_State *L, int world, int answer)
         int seen = lua_gettop(L);
         lua_geti(L, answer, h);
         size_t holders = list_size(L, what);
-        if (holders == 0 && members > 0) luaL_error(L, "%s is not assigned to any node", what);
         if ((lua_Integer)holders > copies)
             luaL_error(L, "%s is assigned to %d nodes, but the maximum is %d", what, (int)holders,
                 (int)copies);

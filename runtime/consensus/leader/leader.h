@@ -20,6 +20,7 @@ struct myco_council_options {
     struct myco_swim *swim;
     struct myco_lease *lease;
     struct myco_policy_port policy;
+    const struct myco_policy_traits *placement; /* Of the active policy. NULL: it has none. */
     uint64_t self, generation;
     const bool *slow;             /* is our own loop late; NULL: never. Of others gossip says so */
     const uint32_t *lease_rtt_ms; /* the longest round trip that a renewal takes; NULL: 0 */
@@ -99,6 +100,8 @@ struct myco_council {
     unsigned calm_rounds;          /* since something changed */
     uint64_t term, outstanding, outstanding_ns;
     uint64_t placed_hash, septa_placed; /* of what the placement policy was last asked about */
+    uint64_t place_again_ms;  /* When all septa are placed again without a change. 0: never. */
+    struct myco_map withheld; /* Septum ID → uint32_t: the shards that the policy left unplaced. */
     uint64_t reign_began_ms;
     uint64_t lease_needed_ms;   /* when the adaptive lease last matched the network */
     uint64_t lease_proposed_ms; /* 0: no change of the lease is in flight */
@@ -160,6 +163,8 @@ void myco__council_visitors(struct myco_council *council);
 void myco__council_exclude_draining(struct myco_council *council); /* in this round */
 void myco__council_joined(struct myco_council *council, const struct myco_command_head *join);
 void myco__council_successors_free(struct myco_council *council);
+/* leader/placement.c */
+void myco__council_forget_withheld(struct myco_council *council);
 /* Takes. */
 void myco__council_propose(struct myco_council *council, uint8_t kind, struct myco_buf *body);
 /* Asks a policy; false: it gave no answer, and that was said. */

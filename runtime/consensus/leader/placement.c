@@ -9,6 +9,7 @@
 
 #define JOINS_MS     2000 /* so long a member that started again may take to say so in the log */
 #define ROUND_SHARDS 1024 /* A round asks the policy about this many placed shards at most. */
+#define RETRY_MS     5000 /* After the failure of a policy that fails closed. */
 
 static void pack_members(msgpack_packer *pack, const struct myco_council *council)
 {
@@ -137,6 +138,11 @@ static uint8_t read_targets(
     return (uint8_t)list->via.array.size;
 }
 
+static bool fails_closed(const struct myco_council *council)
+{
+    return council->options.placement && council->options.placement->fail_closed;
+}
+
 bool myco__council_ask(struct myco_council *council, int kind, struct myco_buf *world,
     msgpack_unpacked *doc, struct myco_buf *answer)
 {
@@ -148,10 +154,24 @@ bool myco__council_ask(struct myco_council *council, int kind, struct myco_buf *
             MSGPACK_UNPACK_SUCCESS)
         return true;
     MYCO_METRIC_ADD(council->options.env->metrics, POLICY_REFUSED, 1);
+    if (kind == MYCO_POLICY_PLACEMENT && fails_closed(council))
+        return false; /* It is reported as an event. */
     MYCO_WARN(council->options.env->log, "policy",
         "a policy failed; existing assignments are unchanged, and new ones use the built-in rule",
         "kind=%s reason=\"%s\"", myco_policy_kind_name(kind), err.message);
     return false;
+}
+
+static bool is_empty(const msgpack_object *list)
+{
+    return list->type == MSGPACK_OBJECT_ARRAY && list->via.array.size == 0;
+}
+
+static void place_again_in(struct myco_council *council, uint64_t delay_ms)
+{
+    uint64_t at_ms = myco_now_ms(council->options.env) + delay_ms;
+    if (!council->place_again_ms || at_ms < council->place_again_ms)
+        council->place_again_ms = at_ms;
 }
 
 static bool place_hypha(const struct myco_council *council, const struct myco_septum_record *septum,
@@ -189,11 +209,20 @@ static uint32_t place_septum(
                                         doc.data.via.array.size == septum->options.hyphae
                                     ? &doc.data
                                     : NULL;
-    uint32_t moved = 0;
-    bool stays = !answered && will_be_replaced(council);
-    for (uint32_t h = 0; h < septum->options.hyphae; h++)
-        if (!stays || !septum->hyphae[h].target_count || !septum->hyphae[h].set.primary)
+    uint32_t moved = 0, refused = 0;
+    bool stays = !answered && will_be_replaced(council), closed = !map && fails_closed(council);
+    for (uint32_t h = 0; h < septum->options.hyphae && !closed; h++) {
+        if (map && is_empty(&map->via.array.ptr[h]))
+            refused++;
+        else if (!stays || !septum->hyphae[h].target_count || !septum->hyphae[h].set.primary)
             moved += place_hypha(council, septum, h, map, body);
+    }
+    if (closed) place_again_in(council, RETRY_MS);
+    if (refused)
+        MYCO_WARN(council->options.env->log, "policy",
+            "the placement policy allows no available node for some shards; they stay where they "
+            "are, or unplaced, until an allowed node joins",
+            "septum=%s count=%u", septum->name, refused);
     msgpack_unpacked_destroy(&doc);
     myco_buf_free(&world);
     myco_buf_free(&answer);
@@ -208,11 +237,41 @@ static uint64_t placement_hash(const struct myco_council *council)
     return myco_hash_mix(hash, council->summary.options_hash);
 }
 
-static bool needs_place(const struct myco_septum_record *septum)
+static uint32_t count_unplaced(const struct myco_septum_record *septum)
 {
+    uint32_t count = 0;
     for (uint32_t h = 0; h < septum->options.hyphae; h++)
-        if (!septum->hyphae[h].target_count || !septum->hyphae[h].set.primary) return true;
-    return false;
+        count += !septum->hyphae[h].target_count || !septum->hyphae[h].set.primary;
+    return count;
+}
+
+/* For shards that the policy has refused to place, it is not evaluated again in every round. */
+static bool needs_place(const struct myco_council *council, const struct myco_septum_record *septum)
+{
+    const uint32_t *withheld = myco_map_get(&council->withheld, septum->id);
+    return count_unplaced(septum) > (withheld ? *withheld : 0);
+}
+
+static void note_withheld(struct myco_council *council, const struct myco_septum_record *septum)
+{
+    uint32_t count = count_unplaced(septum);
+    if (count)
+        myco_free(myco_map_put(&council->withheld, septum->id, myco_memdup(&count, sizeof count)));
+}
+
+void myco__council_forget_withheld(struct myco_council *council)
+{
+    MYCO_MAP_EACH (uint32_t, count, &council->withheld) myco_free(count);
+    myco_map_free(&council->withheld);
+    council->withheld = (struct myco_map){0};
+}
+
+/* A pass that is under way is finished first, so that the last septa get their turn. */
+static bool is_due_again(const struct myco_council *council)
+{
+    return council->place_again_ms &&
+           myco_now_ms(council->options.env) >= council->place_again_ms &&
+           council->septa_placed >= council->options.state->septum_count;
 }
 
 /* A new septum begins on all that it is placed on, being empty there; on who is there alone, if the
@@ -272,16 +331,17 @@ bool myco__council_place(struct myco_council *council)
     const struct myco_state *state = council->options.state;
     bool early = awaits_members(council);
     uint64_t hash = placement_hash(council);
-    if (hash != council->placed_hash) {
+    if (hash != council->placed_hash || is_due_again(council)) {
         council->placed_hash = hash;
-        council->septa_placed = 0;
+        council->septa_placed = council->place_again_ms = 0;
+        myco__council_forget_withheld(council);
     }
     bool all_asked = early || council->septa_placed >= state->septum_count;
     if (all_asked && !council->summary.unplaced) return !early && tell_placed(council);
     council->shard_scans++;
     uint32_t asked_shards = 0;
     for (uint32_t s = 0; s < state->septum_count; s++) {
-        bool placed = !needs_place(state->septa[s]);
+        bool placed = !needs_place(council, state->septa[s]);
         if ((early || s < council->septa_placed) && placed) continue;
         if (asked_shards >= ROUND_SHARDS) {
             council->calm_rounds = 0; /* The next round continues. */
@@ -298,6 +358,7 @@ bool myco__council_place(struct myco_council *council)
             myco__council_propose(council, MYCO_COMMAND_PLACE, &body);
             return true;
         }
+        note_withheld(council, state->septa[s]);
         myco_buf_free(&body);
     }
     return !early && tell_placed(council);

@@ -54,6 +54,11 @@ const char *myco_policy_kind_name(int kind);
 int myco_policy_kind_from_name(struct myco_slice name); /* -1 */
 const char *myco_policy_function(int kind);
 
+/* What a placement policy declares beside its function. All need the feature `policy_traits`. */
+struct myco_policy_traits {
+    bool fail_closed; /* If it fails, it stays active, and no shard is placed or moved. */
+};
+
 struct myco_policy_port {
     /* Makes `source` the current policy of its kind on this node (it was checked before it was
      * logged). */
@@ -68,6 +73,9 @@ struct myco_policy_port {
     int (*ask)(int kind, struct myco_slice world, struct myco_buf *answer, struct myco_err *err,
         void *data);
     void *data;
+    /* Reads the traits from a placement policy's source. NULL: policies have none. */
+    int (*traits)(const char *name, struct myco_slice source, struct myco_policy_traits *traits,
+        struct myco_err *err);
 };
 
 /* The worlds and answers of those that the core asks today. Members and candidates of placement,
@@ -77,7 +85,8 @@ struct myco_policy_port {
  *   placement    {septum = "carts", hyphae = 64, copies = 2, members = {{id = "…" (16 hex
  *                digits), name, labels = {…}, weight = 1.0}, …} sorted by id, current = {{"id",
  *                …}, …}, spread = "zone" (a label in which copies shall differ; or nil)} → {{"id"
- *                of the primary, "id" of a backup, …}, … one for each hypha}
+ *                of the primary, "id" of a backup, …}, … one for each hypha}. An empty
+ *                list leaves the hypha where it is, or unplaced.
  *   election     {name = "mycel", candidates = {{id, name, labels, leads = n, priority = 0, slow},
  *                …} sorted by id, holder = "id" or nil, leaderships = {nodosum = "id", …}} → "id"
  *                (the present holder: stay). labels: those of the node, above them those of the

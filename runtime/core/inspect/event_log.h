@@ -56,7 +56,8 @@
  *   which remain unchanged.
  * - policy.applied: A new version of a policy became active.
  * - policy.rolled_back: A policy was rolled back to an earlier version.
- * - policy.failed: An active policy failed, and the cluster rolled it back automatically.
+ * - policy.failed: An active policy failed, and the cluster rolled it back automatically, unless it
+ *   fails closed.
  * - feature.activated: Every member supports a new feature. Nodes without it can no longer join.
  * - store.away: This node's uploads to the object store are failing.
  * - store.back: The object store is reachable again.

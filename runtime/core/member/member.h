@@ -34,6 +34,8 @@ struct core_member {
     bool labels_changed;        /* labels.c: the log may not have the new ones yet */
     struct core_policy *policy; /* policy_failures.c */
     struct core_lag lag;
+    /* What the active placement policy declares (policy_failures.c). */
+    struct myco_policy_traits placement;
     bool impaired;               /* Its loop is late, or its disk hangs: others should lead. */
     struct myco_timer lag_probe; /* there only to be late */
     char admin[MYCO_ADMIN_MAX + 1];

@@ -3,19 +3,23 @@
  * to it. So whoever asked it has the cluster go back to the one before: a compare-and-set, since
  * others ask it, too. Until that is applied, what was decided before stays, or the built-in rule
  * holds. Entry processors are left out: they may well raise because of what they are given.
+ * A placement policy that fails closed is not rolled back either. Its failure is only reported.
  *
  *     asked, EPOLICY ──→ failures[kind] ──tick──→ POLICY_BACK ──→ on_policy() of all nodes */
 #include <string.h>
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "core/inspect/event_log.h"
+#include "core/inspect/inspect_internal.h"
 #include "core/internal.h"
 #include "core/member/member.h"
 
 #define AGAIN_MS   300 /* as long as it is in force */
 #define ANSWER_MS  300
-#define MANY       32  /* members: from there on not all tell at once */
-#define SPREAD_MAX 400 /* ms */
+#define MANY       32    /* members: from there on not all tell at once */
+#define SPREAD_MAX 400   /* ms */
+#define REPORT_MS  60000 /* Between two events about a policy that fails closed. */
 
 struct failure {
     uint64_t version; /* 0: none */
@@ -27,6 +31,8 @@ struct core_policy {
     struct myco_policy_port given; /* by the host */
     struct myco_timer timer;
     struct failure failures[MYCO_POLICY_KIND_COUNT];
+    bool placement_stale; /* The active placement policy could not be loaded on this node. */
+    uint64_t report_at_ms;
 };
 
 static void forget(struct failure *failure)
@@ -35,12 +41,33 @@ static void forget(struct failure *failure)
     *failure = (struct failure){0};
 }
 
+static void report_closed(
+    struct core_policy *policy, const struct myco_policy_version *version, const char *reason)
+{
+    struct myco_core *core = policy->core;
+    if (myco_now_ms(core->env) < policy->report_at_ms) return;
+    policy->report_at_ms = myco_now_ms(core->env) + REPORT_MS;
+    struct chronicle_note note = chronicle_note(MYCO_EVENT_POLICY_FAILED, "placement");
+    chronicle_number(&note, "version", version->version);
+    chronicle_number(&note, "failed", version->version);
+    chronicle_field(&note, "name", version->name);
+    chronicle_field(&note, "node", core->name);
+    chronicle_tell(core->look->chronicle, &note,
+        "placement policy: version %llu failed on %s and stays active, because it fails closed. "
+        "The affected shards are not placed or moved until it succeeds or is replaced: %s",
+        (unsigned long long)version->version, core->name, reason);
+}
+
 static void failed(struct core_policy *policy, int kind, const char *reason)
 {
     struct myco_core *core = policy->core;
     struct failure *failure = &policy->failures[kind];
     const struct myco_policy_version *version = myco_state_policy(core->state, kind);
     if (!version || kind == MYCO_POLICY_PROCESSOR || failure->version == version->version) return;
+    if (kind == MYCO_POLICY_PLACEMENT && core->member->placement.fail_closed) {
+        report_closed(policy, version, reason);
+        return;
+    }
     forget(failure);
     failure->version = version->version;
     failure->reason = myco_strdup(reason);
@@ -80,7 +107,16 @@ static int set(
     int kind, const char *name, struct myco_slice source, struct myco_err *err, void *data)
 {
     struct core_policy *policy = data;
-    int status = policy->given.set(kind, name, source, err, policy->given.data);
+    int status = 0;
+    if (kind == MYCO_POLICY_PLACEMENT) {
+        struct myco_policy_traits *traits = &policy->core->member->placement;
+        *traits = (struct myco_policy_traits){0};
+        policy->report_at_ms = 0;
+        if (source.size && policy->given.traits)
+            status = policy->given.traits(name, source, traits, err);
+    }
+    if (status == 0) status = policy->given.set(kind, name, source, err, policy->given.data);
+    if (kind == MYCO_POLICY_PLACEMENT) policy->placement_stale = status != 0;
     if (status == MYCO_EPOLICY) failed(policy, kind, err->message);
     return status;
 }
@@ -92,11 +128,25 @@ static int check(
     return policy->given.check(kind, name, source, err, policy->given.data);
 }
 
+/* The previous policy must not answer in the place of one that fails closed. */
+static int reload_placement(struct core_policy *policy, struct myco_err *err)
+{
+    const struct myco_policy_version *version =
+        myco_state_policy(policy->core->state, MYCO_POLICY_PLACEMENT);
+    if (!policy->placement_stale || !version || !policy->core->member->placement.fail_closed)
+        return 0;
+    int status = policy->given.set(MYCO_POLICY_PLACEMENT, version->name,
+        myco_bytes(version->source, version->source_size), err, policy->given.data);
+    policy->placement_stale = status != 0;
+    return status;
+}
+
 static int ask(
     int kind, struct myco_slice world, struct myco_buf *answer, struct myco_err *err, void *data)
 {
     struct core_policy *policy = data;
-    int status = policy->given.ask(kind, world, answer, err, policy->given.data);
+    int status = kind == MYCO_POLICY_PLACEMENT ? reload_placement(policy, err) : 0;
+    if (status == 0) status = policy->given.ask(kind, world, answer, err, policy->given.data);
     if (status == MYCO_EPOLICY) failed(policy, kind, err->message);
     return status;
 }

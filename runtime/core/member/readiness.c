@@ -46,6 +46,22 @@ bool core_septum_whole(
     return *missing == 0;
 }
 
+/* A placement policy may leave shards unplaced, or assigned to dead nodes, for any length of time. */
+static bool is_withheld(struct myco_core *core, const struct myco_septum_record *septum)
+{
+    if (!myco_state_policy(core->state, MYCO_POLICY_PLACEMENT)) return false;
+    for (uint32_t h = 0; h < septum->options.hyphae; h++) {
+        const struct myco_hypha_record *hypha = &septum->hyphae[h];
+        if (!hypha->set.primary) return true;
+        for (uint8_t i = 0; i < hypha->target_count; i++) {
+            if (hypha->targets[i] == core->identity.id) continue;
+            const struct myco_member *target = myco_swim_get(core->swim, hypha->targets[i]);
+            if (!target || target->state >= MYCO_MEMBER_DEAD) return true;
+        }
+    }
+    return false;
+}
+
 /* A member is of an older version: its leaders place nobody by name. Otherwise the feature becomes
  * active in a moment, and all others with it. */
 static bool knows_no_placing(struct myco_core *core)
@@ -95,7 +111,7 @@ static void look(struct myco_core *core, char *why, size_t size)
                !core_latency_unready(core, why, size)) {
         for (uint32_t i = 0; !*why && i < core->state->septum_count; i++) {
             const struct myco_septum_record *septum = core->state->septa[i];
-            if (core_septum_whole(core, septum, &missing)) continue;
+            if (core_septum_whole(core, septum, &missing) || is_withheld(core, septum)) continue;
             snprintf(why, size, "%u of %u shards of %s do not have all their replicas yet", missing,
                 septum->options.hyphae, septum->name);
         }

@@ -89,8 +89,18 @@ static int check(struct myco *node, const struct policy_ask *policy, struct myco
     if (!node->policies)
         return myco_err(err, MYCO_ENOTSUP, "cannot check the policy: this node runs without Lua");
     struct myco_policy_port port = myco_policies_port(node->policies);
-    return port.check(
-        policy->kind, policy->name, myco_buf_as_slice(&policy->source), err, port.data);
+    struct myco_slice source = myco_buf_as_slice(&policy->source);
+    int status = port.check(policy->kind, policy->name, source, err, port.data);
+    if (status || policy->kind != MYCO_POLICY_PLACEMENT ||
+        myco_state_feature(node->core->state, MYCO_FEATURE_POLICY_TRAITS))
+        return status;
+    struct myco_policy_traits traits = {0};
+    status = port.traits(policy->name, source, &traits, err);
+    if (status || !traits.fail_closed) return status;
+    return myco_err(err, MYCO_EVERSION,
+        "cannot apply placement/%s: a member runs an older version that does not support the "
+        "field 'fail_closed'. Upgrade all members first",
+        policy->name);
 }
 
 static void begin(struct myco *node, struct node_ask *ask)

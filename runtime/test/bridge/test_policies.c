@@ -186,7 +186,7 @@ static void test_placement_answers(void)
 {
     refused_placement("7", "the result is a number, not a list");
     refused_placement("{{'a'}}", "returned placements for 1 hyphae instead of 2");
-    refused_placement("{{'a'}, {}}", "hypha 2 is not assigned to any node");
+    refused_placement("{{'a'}, false}", "hypha 2 is a boolean, not a list");
     refused_placement("{{'a'}, {'z'}}", "hypha 2 names 'z', which is not in the policy's input");
     refused_placement("{{'a', 'a'}, {'a'}}", "hypha 1 names 'a' twice");
     refused_placement(

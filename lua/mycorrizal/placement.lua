@@ -95,6 +95,30 @@ local function spread_of(septum)
   end
 end
 
+--- Returns copies of `members` with the totals that a measuring policy receives.
+---@param members table[]
+---@param worlds table[] Each has `current` and `shards`.
+---@return table[]
+function M.with_totals(members, worlds)
+  local list, by_id = {}, {}
+  for i, member in ipairs(members) do
+    local copy = {}
+    for key, value in pairs(member) do copy[key] = value end
+    copy.bytes, copy.load, copy.copies, copy.primaries = 0, 0, 0, 0
+    list[i], by_id[member.id] = copy, copy
+  end
+  for _, world in ipairs(worlds) do
+    for h, holders in ipairs(world.current) do
+      for n, id in ipairs(holders) do
+        local member, shard = by_id[id], world.shards[h]
+        if member then member.bytes, member.copies = member.bytes + shard.bytes, member.copies + 1 end
+        if member and n == 1 then member.load, member.primaries = member.load + shard.load, member.primaries + 1 end
+      end
+    end
+  end
+  return list
+end
+
 --- One row for each septum.
 ---@param context { node: myco.node }
 ---@param policy { kind: string, name: string, source: string }
@@ -106,15 +130,21 @@ function M.try(context, policy)
   if not members then return nil, id_of, failed end
   local present, size_of, which = present_holders(context, id_of)
   if not present then return nil, size_of, which end
-  local changes = {}
+  local worlds, changes = {}, {}
   for i, septum in ipairs(listing.inspect(context.node, "septa") or {}) do
-    local world = {
-      septum = septum.name, hyphae = septum.hyphae, copies = septum.replicas + 1, members = members,
+    local shards = {}
+    for h = 1, septum.hyphae do shards[h] = { bytes = size_of(septum.name, h), load = 0 } end
+    worlds[i] = {
+      septum = septum.name, hyphae = septum.hyphae, copies = septum.replicas + 1, shards = shards,
       current = present[septum.name], spread = spread_of(septum),
     }
+  end
+  members = M.with_totals(members, worlds)
+  for i, world in ipairs(worlds) do
+    world.members = members
     local answer, message, code = policies.ask(policy.kind, policy.name, policy.source, world)
     if not answer then return nil, message, code end
-    changes[i] = M.compare(septum.name, present[septum.name], answer, size_of)
+    changes[i] = M.compare(world.septum, world.current, answer, size_of)
   end
   return { value = changes, columns = { "septum", "hyphae", "moved", "bytes", "primaries" } }
 end

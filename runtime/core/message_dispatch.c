@@ -45,7 +45,7 @@ static void on_down(uint64_t peer, bool was_up, enum myco_down_reason reason, vo
 static bool stirs(uint8_t type)
 {
     return type != MYCO_MESSAGE_RAFT && type != MYCO_MESSAGE_LEASE && type != MYCO_MESSAGE_GOSSIP &&
-           type != MYCO_MESSAGE_LATENCY;
+           type != MYCO_MESSAGE_LATENCY && type != MYCO_MESSAGE_SHARD_LOAD;
 }
 
 static void on_message(uint64_t peer, uint8_t type, struct myco_slice payload, void *data)
@@ -95,6 +95,7 @@ static void on_message(uint64_t peer, uint8_t type, struct myco_slice payload, v
     case MYCO_MESSAGE_FAREWELL: core_farewell_receive(core, peer, payload); return;
     case MYCO_MESSAGE_COPIES: core_loss_receive(core, peer, payload); return;
     case MYCO_MESSAGE_COMPARE: core_compare_receive(core, peer, payload); return;
+    case MYCO_MESSAGE_SHARD_LOAD: core_load_receive(core, peer, payload); return;
     case MYCO_MESSAGE_TRACE: core_trace_receive(core, peer, payload); return;
     case MYCO_MESSAGE_STORE: core_store_receive(core, peer, payload); return;
     case MYCO_MESSAGE_PERSIST: core_persist_receive(core, peer, payload); return;

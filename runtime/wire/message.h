@@ -40,6 +40,8 @@
     X(COPIES, 26, DATA, ACCEPT_LOSS,                                                               \
         "host: lists the shard replicas on a node, with their log offsets")                        \
     X(COMPARE, 114, DATA, COMPARE_REPLICAS, "host: the last log offsets of restarted shards")      \
+    X(SHARD_LOAD, 125, DATA, POLICY_TRAITS,                                                        \
+        "host: the size and load of shards, for the placement policy")                             \
     X(PERSIST, 40, CONTROL, NONE,                                                                  \
         "object: reports of uploads, and the contents of the backup manifest")                     \
     X(STORE, 122, CONTROL, STORE_IDENTITY,                                                         \

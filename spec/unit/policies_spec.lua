@@ -2,7 +2,7 @@ local policies = require "mycorrizal.policies"
 local declare = require "mycorrizal.apply_config"
 
 local FILES = {
-  placement = { "rendezvous", "weighted", "zone-aware", "pinned", "range" },
+  placement = { "rendezvous", "weighted", "zone-aware", "pinned", "range", "balanced" },
   balance = { "gentle", "careful", "hurried" },
   election = { "spread", "sticky", "preferred" }, voters = { "odd", "labelled", "three" },
   topology = { "mesh", "cohort-stars", "one-star" }, persistence = { "steady", "every-second", "scheduled", "sparing" },

@@ -14,7 +14,7 @@ local function placement_world(nodes, hyphae, copies, zones)
 end
 
 describe("built-in placement policies", function()
-  for _, name in ipairs { "rendezvous", "weighted", "zone-aware", "pinned", "range" } do
+  for _, name in ipairs { "rendezvous", "weighted", "zone-aware", "pinned", "range", "balanced" } do
     it(name .. " places the largest septa, also in the largest cluster", function()
       local policy = builtin("placement", name)
       for _, size in ipairs { { 10, 4096, 2 }, { 4096, 4096, 8, 3 }, { 4096, 64, 2 }, { 32, 256, 8, 3 } } do

@@ -166,6 +166,9 @@ function M.world(kind, given)
   for key, value in pairs(given or {}) do
     if key ~= "nodes" and key ~= "zones" then world[key] = value end
   end
+  if kind == "placement" and world.shards and not (given or {}).members then
+    world.members = placement.with_totals(world.members, { world })
+  end
   return world
 end
 

@@ -24,7 +24,8 @@ static bool known_field(const char *field, int kind)
     static const char *const fields[] = {"kind", "doc", "options", "examples"};
     for (size_t i = 0; i < sizeof fields / sizeof *fields; i++)
         if (strcmp(field, fields[i]) == 0) return true;
-    if (kind == MYCO_POLICY_PLACEMENT && strcmp(field, "fail_closed") == 0) return true;
+    if (strcmp(field, "fail_closed") == 0 || strcmp(field, "measure_ms") == 0)
+        return kind == MYCO_POLICY_PLACEMENT;
     return strcmp(field, myco_policy_function(kind)) == 0;
 }
 
@@ -35,7 +36,12 @@ struct myco_policy_traits myco__contract_traits(lua_State *L, int policy)
     if (type != LUA_TNIL && type != LUA_TBOOLEAN)
         luaL_error(L, "the field 'fail_closed' must be true or false");
     traits.fail_closed = lua_toboolean(L, -1);
-    lua_pop(L, 1);
+    type = lua_getfield(L, policy, "measure_ms");
+    lua_Integer measure_ms = lua_isinteger(L, -1) ? lua_tointeger(L, -1) : 0;
+    if (type != LUA_TNIL && (measure_ms < 1000 || measure_ms > 3600000))
+        luaL_error(L, "the field 'measure_ms' must be an integer between 1000 and 3600000");
+    traits.measure_ms = (uint32_t)measure_ms;
+    lua_pop(L, 2);
     return traits;
 }
 
@@ -47,7 +53,7 @@ static void check_no_unknown_field(lua_State *L, int policy, int kind)
         if (!known_field(field, kind))
             luaL_error(L, "has an unknown field '%s' (known: kind, doc, options, %s, examples%s)",
                 field, myco_policy_function(kind),
-                kind == MYCO_POLICY_PLACEMENT ? ", fail_closed" : "");
+                kind == MYCO_POLICY_PLACEMENT ? ", fail_closed, measure_ms" : "");
     }
 }
 

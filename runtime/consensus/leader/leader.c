@@ -7,6 +7,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "consensus/leader/bootstrap.h"
+#include "consensus/leader/shard_load.h"
 
 #define ROUND_MS    50
 #define CALM_ROUNDS 40  /* in which nothing changed; after them … */
@@ -50,6 +51,7 @@ void myco_council_free(struct myco_council *council)
     myco__council_successors_free(council);
     myco__council_summary_free(council);
     myco__council_forget_withheld(council);
+    myco__load_forget(council);
     myco_buf_free(&council->granted);
     myco_free(council->members);
     myco_free(council);
@@ -294,6 +296,7 @@ static void sit(void *data)
         council->voters_hash = council->lease_proposed_ms = 0;
         council->lease_needed_ms = council->reign_began_ms;
         council->summary.valid = false;
+        myco__load_forget(council);
         forget_dead(council);
     }
     myco__council_adapt_lease(council); /* Nothing else helps while leases are too short. */

@@ -94,6 +94,13 @@ struct myco_council_summary {
     uint64_t options_hash;     /* Changes when a septum is altered. */
     struct myco_map primaries; /* One struct myco_holder per node that is a primary. */
 };
+/* shard_load.c */
+struct myco_council_load {
+    struct myco_map septa;   /* Septum ID → the measurements of its shards. */
+    struct myco_map members; /* Node ID → its totals. */
+    bool valid;              /* `members` and `complete` are up to date. */
+    bool complete;           /* Every available shard was measured. */
+};
 struct myco_council {
     struct myco_council_options options;
     struct myco_timer timer, over; /* over: the lease of one that died ends */
@@ -106,6 +113,7 @@ struct myco_council {
     uint64_t lease_needed_ms;   /* when the adaptive lease last matched the network */
     uint64_t lease_proposed_ms; /* 0: no change of the lease is in flight */
     struct myco_council_summary summary;
+    struct myco_council_load load;
     uint64_t shard_scans; /* Passes over all shards since the node started. */
     struct myco_map held; /* (node, generation) → struct myco_council_held */
     uint64_t seen_elections, seen_locks, elections_view;

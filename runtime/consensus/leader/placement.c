@@ -5,13 +5,14 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "consensus/leader/leader.h"
+#include "consensus/leader/shard_load.h"
 #include "consensus/state/policy_docs.h"
 
 #define JOINS_MS     2000 /* so long a member that started again may take to say so in the log */
 #define ROUND_SHARDS 1024 /* A round asks the policy about this many placed shards at most. */
 #define RETRY_MS     5000 /* After the failure of a policy that fails closed. */
 
-static void pack_members(msgpack_packer *pack, const struct myco_council *council)
+static void pack_members(msgpack_packer *pack, const struct myco_council *council, bool measured)
 {
     size_t count = 0;
     for (size_t i = 0; i < council->member_count; i++) count += council->members[i].stores;
@@ -19,7 +20,8 @@ static void pack_members(msgpack_packer *pack, const struct myco_council *counci
     for (size_t i = 0; i < council->member_count; i++) {
         if (!council->members[i].stores) continue;
         const struct myco_member_record *record = council->members[i].record;
-        msgpack_pack_map(pack, 5);
+        msgpack_pack_map(pack, measured ? 9 : 5);
+        if (measured) myco__load_pack_member(pack, council, record->id);
         myco_pack_key_bool(pack, "slow", myco__council_slow(council, record->id));
         myco_pack_str(pack, "id");
         myco_pack_id(pack, record->id);
@@ -32,19 +34,23 @@ static void pack_members(msgpack_packer *pack, const struct myco_council *counci
 }
 
 static void pack_placement_world(struct myco_buf *out, const struct myco_council *council,
-    const struct myco_septum_record *septum)
+    const struct myco_septum_record *septum, bool measured)
 {
     msgpack_packer pack;
     myco_pack_init(&pack, out);
     char label[MYCO_LABELS_MAX + 1];
     myco_septum_spread(&septum->options, label, sizeof label);
-    msgpack_pack_map(&pack, *label ? 6 : 5);
+    msgpack_pack_map(&pack, (*label ? 6 : 5) + measured);
+    if (measured) {
+        myco_pack_str(&pack, "shards");
+        myco__load_pack_shards(&pack, council, septum);
+    }
     if (*label) myco_pack_key_str(&pack, "spread", label);
     myco_pack_key_str(&pack, "septum", septum->name);
     myco_pack_key_u64(&pack, "hyphae", septum->options.hyphae);
     myco_pack_key_u64(&pack, "copies", septum->options.copies);
     myco_pack_str(&pack, "members");
-    pack_members(&pack, council);
+    pack_members(&pack, council, measured);
     myco_pack_str(&pack, "current");
     msgpack_pack_array(&pack, septum->options.hyphae);
     for (uint32_t h = 0; h < septum->options.hyphae; h++) {
@@ -203,7 +209,7 @@ static uint32_t place_septum(
     struct myco_buf world = {0}, answer = {0};
     msgpack_unpacked doc;
     msgpack_unpacked_init(&doc);
-    pack_placement_world(&world, council, septum);
+    pack_placement_world(&world, council, septum, myco__load_ready(council));
     bool answered = myco__council_ask(council, MYCO_POLICY_PLACEMENT, &world, &doc, &answer);
     const msgpack_object *map = answered && doc.data.type == MSGPACK_OBJECT_ARRAY &&
                                         doc.data.via.array.size == septum->options.hyphae
@@ -218,6 +224,8 @@ static uint32_t place_septum(
             moved += place_hypha(council, septum, h, map, body);
     }
     if (closed) place_again_in(council, RETRY_MS);
+    if (council->options.placement && council->options.placement->measure_ms)
+        place_again_in(council, council->options.placement->measure_ms);
     if (refused)
         MYCO_WARN(council->options.env->log, "policy",
             "the placement policy allows no available node for some shards; they stay where they "

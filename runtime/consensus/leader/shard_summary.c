@@ -54,6 +54,7 @@ void myco__council_summarize(struct myco_council *council)
     if (summary->valid) return;
     myco__council_summary_free(council);
     *summary = (struct myco_council_summary){.valid = true};
+    council->load.valid = false;
     council->shard_scans++;
     for (uint32_t s = 0; s < state->septum_count; s++) {
         const struct myco_septum_record *septum = state->septa[s];

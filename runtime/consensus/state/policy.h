@@ -56,7 +56,8 @@ const char *myco_policy_function(int kind);
 
 /* What a placement policy declares beside its function. All need the feature `policy_traits`. */
 struct myco_policy_traits {
-    bool fail_closed; /* If it fails, it stays active, and no shard is placed or moved. */
+    bool fail_closed;    /* If it fails, it stays active, and no shard is placed or moved. */
+    uint32_t measure_ms; /* How often it is given the size and load of shards. 0: never. */
 };
 
 struct myco_policy_port {
@@ -86,7 +87,8 @@ struct myco_policy_port {
  *                digits), name, labels = {…}, weight = 1.0}, …} sorted by id, current = {{"id",
  *                …}, …}, spread = "zone" (a label in which copies shall differ; or nil)} → {{"id"
  *                of the primary, "id" of a backup, …}, … one for each hypha}. An empty
- *                list leaves the hypha where it is, or unplaced.
+ *                list leaves the hypha where it is, or unplaced. With measure_ms, the world also has
+ *                shards = {{bytes, load}, …}, and each member has bytes, load, copies, primaries.
  *   election     {name = "mycel", candidates = {{id, name, labels, leads = n, priority = 0, slow},
  *                …} sorted by id, holder = "id" or nil, leaderships = {nodosum = "id", …}} → "id"
  *                (the present holder: stay). labels: those of the node, above them those of the

@@ -96,15 +96,19 @@ void core_hot_reads(struct myco_core *core, uint64_t reads)
     if (count == 0) return;
     uint64_t each = reads / count > CORE_SAMPLED ? reads / count : CORE_SAMPLED;
     halve(hot_of(core), myco_now_ms(core->env));
-    for (uint32_t i = 0; i < count; i++)
+    for (uint32_t i = 0; i < count; i++) {
+        struct core_hypha *copy = core_hypha_find(core, samples[i].septum, samples[i].hypha);
+        if (copy) copy->operations += each;
         count_one(core->serve->hot, samples[i].septum, samples[i].hypha,
             myco_bytes(samples[i].key, samples[i].size), (uint32_t)(each / SAMPLED));
+    }
 }
 
 void core_hot_touch(struct core_hypha *copy, struct myco_slice key)
 {
     struct myco_core *core = copy->core;
     struct core_hot *hot = hot_of(core);
+    copy->operations++;
     hot->dice = hot->dice * 1664525 + 1013904223; /* Numerical Recipes; its high bits are good */
     if (hot->dice >> 28 || key.size == 0 || key.size > KEY_SIZE_MAX) return;
     halve(hot, myco_now_ms(core->env));

@@ -98,6 +98,7 @@ static int give(struct myco_core *core, struct core_hypha *copy, const struct my
     int refused = asked ? core_object_ready(core, septum, why, sizeof why) : 0;
     if (refused) return refused;
     if (asked && !group) core_hot_touch(copy, write->key);
+    if (asked && group) copy->operations++;
     uint64_t number = ++core->serve->next_token; /* before those that make room */
     struct core_claim claim;
     refused = core_limits_claim(core, copy, write, group ? group : 1, &claim);

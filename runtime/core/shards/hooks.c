@@ -34,6 +34,7 @@ static void tick(struct myco_core *core)
     core_hyphae_tick(core);
     core_reserve_offsets(core);
     core_space_tick(core);
+    core_load_tick(core);
     if (!core->leaving) core_hyphae_hand_over(core, core->member->lag.slow);
 }
 

@@ -23,6 +23,8 @@ struct core_hypha {
     bool inactive_primary;        /* It was a primary when it was deactivated. */
     uint64_t touched_ms;
     uint64_t reported_keys, reported_lag; /* Its share of the node's metrics. */
+    uint64_t operations;                  /* Reads and writes since the last load report. */
+    bool counted_as_primary;              /* It was the primary at the last load report. */
     struct core_expiry expiry;
     bool moving;
     bool watch_due;
@@ -72,6 +74,7 @@ struct core_copies {
     uint64_t heir_scan_at_ms; /* When inactive primaries may next be checked for a handover. */
     uint64_t stream_lag;      /* The sum of reported_lag. */
     uint64_t upload_epoch;    /* Of the manifest against which inactive copies were checked. */
+    uint64_t load_since_ms;   /* When the last load report was made. 0: none is wanted. */
     struct core_maintenance maintenance;
     struct core_moves *moves;
     struct core_saves *saves;
@@ -125,6 +128,11 @@ void core_space_tick(struct myco_core *core);
 bool core_space_low(const struct myco_core *core); /* streams take no messages */
 bool core_space_gone(struct myco_core *core);      /* what needs the disk had better be elsewhere */
 bool core_member_full(struct myco_core *core, uint64_t node); /* as it says in gossip */
+
+/* ── load_report.c ── */
+
+void core_load_tick(struct myco_core *core);
+void core_load_receive(struct myco_core *core, uint64_t from, struct myco_slice payload);
 
 /* ── reserve.c ── */
 

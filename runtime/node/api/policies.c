@@ -96,11 +96,11 @@ static int check(struct myco *node, const struct policy_ask *policy, struct myco
         return status;
     struct myco_policy_traits traits = {0};
     status = port.traits(policy->name, source, &traits, err);
-    if (status || !traits.fail_closed) return status;
+    if (status || !(traits.fail_closed || traits.measure_ms)) return status;
     return myco_err(err, MYCO_EVERSION,
         "cannot apply placement/%s: a member runs an older version that does not support the "
-        "field 'fail_closed'. Upgrade all members first",
-        policy->name);
+        "field '%s'. Upgrade all members first",
+        policy->name, traits.fail_closed ? "fail_closed" : "measure_ms");
 }
 
 static void begin(struct myco *node, struct node_ask *ask)

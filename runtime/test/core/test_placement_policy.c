@@ -1,4 +1,5 @@
 /* Lua placement policies on three simulated nodes. */
+#include "core/shards/replicas.h"
 #include "core_kit.h"
 #include "sandbox/policies.h"
 
@@ -131,9 +132,108 @@ static void test_residency(const char *what, const char *source, unsigned evalua
     stop_cluster();
 }
 
+static void apply_balanced(void)
+{
+    static char source[16384];
+    FILE *file = fopen(POLICY_DIR "/placement/balanced.lua", "r");
+    if (!file || !fread(source, 1, sizeof source - 1, file)) bail_out("cannot read the policy");
+    fclose(file);
+    apply(source);
+}
+
+#define HOT 6
+
+/* Finds keys of different shards that all have their primary on n0. */
+static void find_hot_keys(char keys[HOT][16])
+{
+    const struct myco_septum_record *septum = find("carts");
+    uint64_t taken = 0;
+    for (unsigned i = 0, found = 0; found < HOT; i++) {
+        snprintf(keys[found], sizeof *keys, "k%u", i);
+        uint32_t h = myco_hypha_of(septum, myco_str(keys[found]));
+        if (taken >> h & 1 || septum->hyphae[h].set.primary != first()->identity.id) continue;
+        taken |= UINT64_C(1) << h;
+        found++;
+    }
+}
+
+static unsigned most_on_one_node(char keys[HOT][16])
+{
+    const struct myco_septum_record *septum = find("carts");
+    unsigned most = 0;
+    for (unsigned host = 0; host < CORE_TRIO; host++) {
+        unsigned count = 0;
+        for (unsigned i = 0; i < HOT; i++)
+            count += septum->hyphae[myco_hypha_of(septum, myco_str(keys[i]))].set.primary ==
+                     trio.nodes[host].identity.id;
+        if (count > most) most = count;
+    }
+    return most;
+}
+
+static void read_keys(char keys[HOT][16], unsigned seconds)
+{
+    for (unsigned step = 0; step < seconds * 10; step++) {
+        for (unsigned i = 0; i < HOT * 10; i++)
+            myco_core_get(first(), find("carts")->id, myco_str(keys[i % HOT]), 1000, ignore, NULL);
+        myco_sim_run(trio.sim, 100);
+    }
+}
+
+static uint64_t sum_of_versions(void)
+{
+    const struct myco_septum_record *septum = find("carts");
+    uint64_t sum = 0;
+    for (uint32_t h = 0; h < septum->options.hyphae; h++) sum += septum->hyphae[h].set.version;
+    return sum;
+}
+
+static void test_load(void)
+{
+    char keys[HOT][16];
+    start_cluster();
+    create("carts", "kind=durable hyphae=24");
+    find_hot_keys(keys);
+    evaluations = 0;
+    read_keys(keys, 12);
+    ok(evaluations == 0 && most_on_one_node(keys) == HOT && !first()->copies->load_since_ms,
+        "the default policy is not evaluated under load, and nothing is reported");
+    apply_balanced();
+    read_keys(keys, 45);
+    ok(most_on_one_node(keys) <= 3, "balanced spreads the busy shards: at most %u of 6 on a node",
+        most_on_one_node(keys));
+    uint64_t before = sum_of_versions();
+    read_keys(keys, 40);
+    ok(sum_of_versions() == before, "then no shard moves");
+    stop_cluster();
+}
+
+static void test_size(void)
+{
+    static const char value[2 << 20];
+    char keys[HOT][16];
+    start_cluster();
+    create("carts", "kind=cache hyphae=24 replicas=0");
+    find_hot_keys(keys);
+    for (unsigned i = 0; i < HOT; i++)
+        myco_core_put(first(), find("carts")->id, myco_str(keys[i]),
+            myco_bytes(value, sizeof value), &(struct myco_put_options){0}, ignore, NULL);
+    apply_balanced();
+    myco_sim_run(trio.sim, 60000);
+    ok(most_on_one_node(keys) <= 3,
+        "an idle cluster spreads large shards: at most %u of 6 on a node", most_on_one_node(keys));
+    uint64_t before = sum_of_versions();
+    myco_sim_run(trio.sim, 60000);
+    ok(sum_of_versions() == before, "then no shard moves");
+    ok(first()->napping, "reports do not end idle mode");
+    stop_cluster();
+}
+
 int main(void)
 {
     test_residency("empty lists", ONLY_N2("", ""), 0);
     test_residency("fail_closed", ONLY_N2("fail_closed = true,", "error('n2 is down')"), 12);
+    test_load();
+    test_size();
     return plan_done();
 }

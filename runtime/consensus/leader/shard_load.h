@@ -1,0 +1,34 @@
+/* The size and load of shards, as the leader knows them. They are collected only while the placement
+ * policy declares measure_ms, and are not replicated: a new leader waits for new reports. */
+#ifndef MYCO_CONSENSUS_LEADER_SHARD_LOAD_H
+#define MYCO_CONSENSUS_LEADER_SHARD_LOAD_H
+
+#include "consensus/state/policy_docs.h"
+#include "consensus/state/state.h"
+
+struct myco_council;
+
+/* A report is a sequence of these, each written as u64 septum, u32 index, u64 bytes, u64 load. */
+struct myco_shard_sample {
+    uint64_t septum;
+    uint32_t index;
+    uint64_t bytes;
+    uint64_t load; /* Operations per 1,000 seconds. */
+};
+
+void myco_shard_sample_write(struct myco_buf *report, const struct myco_shard_sample *sample);
+/* Takes the samples of the shards whose primary is `from`. */
+void myco_council_take_load(struct myco_council *council, uint64_t from, struct myco_slice report);
+
+/* For the files of the council. */
+
+/* Updates the totals of the members. Returns whether the policy wants measurements, and every
+ * available shard has one. Partial totals would make nodes look emptier than they are. */
+bool myco__load_ready(struct myco_council *council);
+/* Appends the four fields of a member's totals to a map. */
+void myco__load_pack_member(msgpack_packer *pack, const struct myco_council *council, uint64_t id);
+void myco__load_pack_shards(msgpack_packer *pack, const struct myco_council *council,
+    const struct myco_septum_record *septum);
+void myco__load_forget(struct myco_council *council);
+
+#endif

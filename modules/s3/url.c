@@ -61,7 +61,7 @@ static int parse(char *text, struct myco_s3_url *url, struct myco_err *err)
 int myco_s3_url_parse(const char *text, struct myco_s3_url *url, struct myco_err *err)
 {
     memset(url, 0, sizeof(*url));
-    myco_options_init(s3_options, url);
+    myco_options_set_defaults(s3_options, url);
     char *copy = myco_strdup(strncmp(text, "s3://", 5) == 0 ? text + 5 : "");
     int rc = parse(copy, url, err);
     myco_free(copy);

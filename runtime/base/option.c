@@ -172,7 +172,7 @@ int myco__option_set(const struct myco_option *option, void *object, const char 
     return 0;
 }
 
-void myco_options_init(const struct myco_option *options, void *object)
+void myco_options_set_defaults(const struct myco_option *options, void *object)
 {
     for (; options->name != NULL; options++) {
         struct myco_err err;

@@ -52,7 +52,7 @@ struct myco_option {
 #define MYCO_OPTION_AT(type, field) offsetof(type, field), sizeof(((type *)0)->field)
 
 /* All fields of the table get their defaults; `object` holds nothing before. */
-void myco_options_init(const struct myco_option *options, void *object);
+void myco_options_set_defaults(const struct myco_option *options, void *object);
 /* Frees the texts and sets them to NULL. */
 void myco_options_release(const struct myco_option *options, void *object);
 

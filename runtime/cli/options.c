@@ -178,7 +178,7 @@ const struct myco_option myco_run_options[] = {
 void myco_run_options_init(struct myco_run_options *options)
 {
     *options = (struct myco_run_options){.node = MYCO_OPTIONS_INIT};
-    myco_options_init(myco_run_options, options);
+    myco_options_set_defaults(myco_run_options, options);
 }
 
 int myco_run_options_from_config(

@@ -82,7 +82,7 @@ static int run(const struct myco_command *command, int argc, char **argv, struct
     struct workflow_options options = {0};
     struct myco_option_set given = {{0}};
     const char *file = NULL;
-    myco_options_init(command->options, &options);
+    myco_options_set_defaults(command->options, &options);
     int rc = read_line(command, &options, argc, argv, &file, &given, err);
     if (rc == 0) rc = call_program(command, &options, file, &given, err);
     myco_options_release(command->options, &options);

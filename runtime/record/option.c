@@ -54,7 +54,7 @@ int rec_options_read(struct rec_options given, const struct myco_option *single,
 {
     static const char *const none[] = {NULL};
     if (!several) several = none;
-    if (single) myco_options_init(single, object);
+    if (single) myco_options_set_defaults(single, object);
     int result = 0;
     for (size_t i = 0; i < given.count && !result; i++) {
         const struct rec_option *option = &given.at[i];

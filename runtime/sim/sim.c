@@ -300,7 +300,7 @@ static int run(struct command *command, struct myco_err *err)
 int myco_sim_main(int argc, char **argv, struct myco_err *err)
 {
     struct command command = {.options.faults = true};
-    myco_options_init(myco_sim_options, &command);
+    myco_options_set_defaults(myco_sim_options, &command);
     int rc = parse(&command, argc, argv, err);
     if (rc == 0) rc = run(&command, err);
     free_policies(&command, 0);

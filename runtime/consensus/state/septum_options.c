@@ -181,7 +181,7 @@ int myco_septum_options_parse(
 {
     struct spec read;
     memset(&read, 0, sizeof read);
-    myco_options_init(table, &read);
+    myco_options_set_defaults(table, &read);
     int rc = read_spec(&read, spec, err);
     if (rc) return rc;
     from_spec(options, &read);
@@ -288,7 +288,7 @@ bool myco_septum_options_plain(const struct myco_septum_options *options)
 {
     struct spec spec = to_spec(options), initial;
     memset(&initial, 0, sizeof initial);
-    myco_options_init(table, &initial);
+    myco_options_set_defaults(table, &initial);
     for (size_t i = 0; i < COUNT; i++)
         if (is_extra(&spec, &initial, i)) return false;
     return true;
@@ -298,7 +298,7 @@ void myco__septum_extras_write(struct myco_buf *out, const struct myco_septum_op
 {
     struct spec spec = to_spec(options), initial;
     memset(&initial, 0, sizeof initial);
-    myco_options_init(table, &initial);
+    myco_options_set_defaults(table, &initial);
     uint8_t count = 0;
     for (size_t i = 0; i < COUNT; i++) count += is_extra(&spec, &initial, i);
     myco_buf_u8(out, count);

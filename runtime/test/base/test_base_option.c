@@ -47,7 +47,7 @@ static struct myco_err err;
 static int spec(const char *text)
 {
     myco_options_release(options, &sample);
-    myco_options_init(options, &sample);
+    myco_options_set_defaults(options, &sample);
     return myco_options_spec(options, &sample, text, &err);
 }
 
@@ -121,7 +121,7 @@ static int args(int *used, const char *const *words)
     int argc = 0;
     while (words[argc] != NULL) argc++;
     myco_options_release(options, &sample);
-    myco_options_init(options, &sample);
+    myco_options_set_defaults(options, &sample);
     spec("tags=old");
     struct myco_option_set given = {{0}};
     return myco_options_args(options, &sample, argc, (char **)(uintptr_t)words, used, &given, &err);
@@ -168,7 +168,7 @@ static void test_args(void)
 static void test_text(void)
 {
     myco_options_release(options, &sample);
-    myco_options_init(options, &sample);
+    myco_options_set_defaults(options, &sample);
     spec("name=thing ttl=90s hypha-count=7 slow=yes tags=a,b");
     for (const struct myco_option *option = options; option->name; option++) {
         struct myco_buf text = {0};

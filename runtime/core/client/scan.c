@@ -17,6 +17,15 @@ static bool *select_shards(const struct myco_septum_record *record, struct myco_
                   : myco_sharding_select(NULL, 1, prefix);
 }
 
+/* Returns the ID to send requests to. Without a record, they fail: with ECLOSED if the septum was
+ * deleted, and otherwise with EINVAL once this node has joined. */
+static uint64_t target_of(
+    const struct myco_core *core, const struct myco_septum_record *record, uint64_t origin)
+{
+    if (record) return record->id;
+    return myco_state_septum_gone(core->state, origin) ? origin : 0;
+}
+
 /* ── counting: every hypha's primary, added up ── */
 
 struct count {
@@ -70,7 +79,7 @@ void myco_core_count(struct myco_core *core, uint64_t septum, struct myco_slice 
     for (uint32_t h = 0; h < shards; h++) {
         if (!selected[h]) continue;
         struct core_op *op =
-            core_op_new(core, what, record ? record->id : 0, timeout_ms, counted, count);
+            core_op_new(core, what, target_of(core, record, septum), timeout_ms, counted, count);
         op->hypha = h;
         op->asker = data;
         myco_buf_bytes(&op->key, prefix.data, prefix.size);
@@ -137,7 +146,7 @@ static void scan_end(struct scan *scan, int status, const char *message)
 
 static void use_layout(struct scan *scan, const struct myco_septum_record *record)
 {
-    scan->septum = record ? record->id : 0; /* unknown here: refused, once this node has joined */
+    scan->septum = target_of(scan->core, record, scan->origin);
     scan->hyphae = record ? record->options.hyphae : 1;
     scan->layout = record ? (uint16_t)record->layout : 0;
     myco_free(scan->selected);

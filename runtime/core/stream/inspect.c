@@ -133,10 +133,16 @@ static void look(struct myco_core *core, uint64_t septum, const struct myco_buf 
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     const struct myco_septum_record *record = myco_state_septum(core->state, septum);
+    if (!record) {
+        struct myco_result deleted = {
+            .status = MYCO_ECLOSED, .message = "the stream was deleted: open it again"};
+        cb(&deleted, data);
+        return;
+    }
     struct looking *looking = myco_alloc(sizeof *looking);
     looking->cb = cb;
     looking->data = data;
-    looking->left = looking->count = record ? record->options.hyphae : 0;
+    looking->left = looking->count = record->options.hyphae;
     looking->parts = myco_alloc((looking->count + 1) * sizeof *looking->parts);
     for (uint32_t i = 0; i < looking->count; i++) {
         struct looked *looked = myco_alloc(sizeof *looked);

@@ -65,8 +65,8 @@ void core_stream_bind(struct myco_core *core, uint64_t septum, const char *subje
     struct myco_result result = {.message = "", .version = septum};
     struct myco_buf body = {0};
     if (!record) {
-        result.status = MYCO_ENOTFOUND;
-        result.message = "no such stream";
+        result.status = MYCO_ECLOSED;
+        result.message = "the stream was deleted: open it again";
         cb(&result, data);
     } else if (strcmp(record->subjects ? record->subjects : "", subjects) == 0) {
         cb(&result, data); /* as each start of a program asks for it */

@@ -42,6 +42,8 @@ const char *myco_errname(int code)
 
 int myco_complain(const struct myco_err *err)
 {
+    static const struct myco_err unknown = {MYCO_EUNKNOWN, "a call failed without error details"};
+    if (err == NULL) err = &unknown;
     const char *message = err->message[0] != '\0' ? err->message : myco_strerror(err->code);
     fprintf(stderr, "mycorrizal: %s (%s)\n", message, myco_errname(err->code));
     return 1;
@@ -126,7 +128,7 @@ int myco_err_sys(struct myco_err *err, int sys, const char *format, ...)
 
 int myco_err_wrap(struct myco_err *err, const char *format, ...)
 {
-    if (err == NULL) return 0;
+    if (err == NULL) return MYCO_EINVAL;
     char inner[sizeof err->message];
     memcpy(inner, err->message, sizeof inner);
 

@@ -26,7 +26,8 @@ int myco_given(void *options, size_t size, size_t least, const void *given, cons
 int myco_err_sys(struct myco_err *err, int sys, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
-/* Puts "what: " before the sentence that is there already; returns err's code. */
+/* Puts "what: " before the sentence that is there already; returns err's code. If `err` is NULL,
+ * the code is unknown and the result is MYCO_EINVAL, so that a failure never becomes a success. */
 int myco_err_wrap(struct myco_err *err, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 

@@ -57,7 +57,9 @@ MYCO_API int myco_accept_loss_async(struct myco *node, const char *septum, const
  * and does not wait for the uploads.
  *
  * Fails with MYCO_EINVAL if the node has no store, MYCO_EWRONGCLUSTER if the store belongs to a
- * cluster with another name, and MYCO_EBUSY while shards are being loaded from it. Fails with
+ * cluster with another name, and MYCO_EBUSY while shards are being loaded from it or another claim
+ * is in progress. Fails with MYCO_EUNAVAILABLE if this node has not joined a cluster yet, or if a
+ * shard of a durable septum has no running in-sync replica that could upload it. Fails with
  * MYCO_EVERSION if any cluster member runs a version that is too old for this feature. A
  * `timeout_ms` of 0 uses the node's default. May be called from any thread. The callback runs once
  * on the event-loop thread, unless the call itself returns an error. */

@@ -114,7 +114,8 @@ struct myco_policy_options {
     uint64_t if_version;
 };
 
-/* Initialiser for `struct myco_policy_options`. It sets the size and selects all defaults. */
+/* Initialiser for `struct myco_policy_options`. It sets the `size` field, and gives every option
+ * its default. */
 #define MYCO_POLICY_OPTIONS_INIT MYCO_SIZED(struct myco_policy_options)
 
 /* Like myco_policy_apply_async(), with options. `options` may be NULL. The cluster retains the last

@@ -33,7 +33,7 @@ typedef void (*myco_duty_cb)(const struct myco_duty *duty, void *data);
 /* Makes this node a candidate in the election `name`, until myco_resign() is called or the node
  * closes. The function does not wait for the outcome. `cb` always runs when the node gains or loses
  * the leadership, and may also run at other times. A loss is reported no later than the end of the
- * node's lease.
+ * node's lease. `cb` may be NULL.
  *
  * Fails with MYCO_EINVAL unless `name` has 1 to 63 printable characters without spaces. May be
  * called from any thread. */
@@ -55,7 +55,8 @@ struct myco_campaign_options {
     unsigned cooldown_ms;
 };
 
-/* Initialiser for `struct myco_campaign_options`. It sets the size and selects all defaults. */
+/* Initialiser for `struct myco_campaign_options`. It sets the `size` field, and gives every option
+ * its default. */
 #define MYCO_CAMPAIGN_OPTIONS_INIT MYCO_SIZED(struct myco_campaign_options)
 
 /* Like myco_campaign(), with options. `options` may be NULL. The `election` policy receives the

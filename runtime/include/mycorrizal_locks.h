@@ -85,7 +85,8 @@ struct myco_locking_options {
     unsigned wait_ms;
 };
 
-/* Initialiser for `struct myco_locking_options`. It sets the size and selects all defaults. */
+/* Initialiser for `struct myco_locking_options`. It sets the `size` field, and gives every option
+ * its default. */
 #define MYCO_LOCKING_OPTIONS_INIT MYCO_SIZED(struct myco_locking_options)
 
 /* Like myco_lock_async(), with an options struct that later versions can extend. If `options` is

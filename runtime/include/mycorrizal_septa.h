@@ -261,7 +261,8 @@ struct myco_scan_item {
     uint64_t version;
 };
 
-/* One page of a scan. Everything that it points to is valid until the callback returns. */
+/* One page of a scan. Everything that it points to is valid until the callback returns, or until
+ * a page from myco_scan() is released. */
 struct myco_page {
     /* 0 on success, or a negative error code. */
     int status;
@@ -292,6 +293,17 @@ typedef void (*myco_page_cb)(const struct myco_page *page, void *data);
 MYCO_API int myco_scan_async(struct myco_septum *septum, struct myco_slice prefix,
     struct myco_slice cursor, unsigned limit, bool keys_only, unsigned timeout_ms, myco_page_cb cb,
     void *data);
+
+/* Blocking form of myco_scan_async(). The caller must release `*page` with myco_page_release().
+ * `cursor` points into the previous page, so release that page only after this call. If you call it
+ * on the event-loop thread, it fails with MYCO_EBUSY. */
+MYCO_API int myco_scan(struct myco_septum *septum, struct myco_slice prefix,
+    struct myco_slice cursor, unsigned limit, bool keys_only, unsigned timeout_ms,
+    struct myco_page *page, struct myco_err *err);
+
+/* Frees a page that myco_scan() returned, and zeroes the struct. It does nothing if the page is
+ * zeroed. Do not call it for a page that was passed to a callback. */
+MYCO_API void myco_page_release(struct myco_page *page);
 
 #ifdef __cplusplus
 }

@@ -15,6 +15,18 @@
  * says myco_given() itself, with the size that it had first. */
 #define NODE_GIVEN(options, type, given, err)                                                      \
     myco_given(&(options), sizeof(options), sizeof(struct type), (given), #type, (err))
+/* Returns MYCO_EINVAL from the enclosing public function if a required argument is NULL. */
+#define NODE_REQUIRE(argument, err)                                                                \
+    do {                                                                                           \
+        if (!(argument))                                                                           \
+            return myco_err((err), MYCO_EINVAL, "%s: the argument '%s' must not be NULL",          \
+                __func__, #argument);                                                              \
+    } while (0)
+
+/* Replaces a completion callback that the caller left NULL. */
+void node_ignore_result(const struct myco_result *result, void *data);
+/* Fails with ECLOSED if this node knows that the septum or stream was deleted. */
+int node_refuse_deleted(const struct myco_septum *septum, struct myco_err *err);
 
 /* A call that a callback answers; first member of what it needs on the loop. */
 struct node_ask {
@@ -47,10 +59,19 @@ int node_end(struct myco *node, int (*fn)(struct myco *node, void *arg), void *a
 void node_handle_keep(
     struct node_handle *handle, struct myco *node); /* takes; freed with the node */
 void node_handle_free(struct node_handle *handle);
+/* Registers a new handle, and runs `start` on the event loop. Frees the handle if that fails. Store
+ * the handle for the user before this call, and do not touch it afterwards: a callback may already
+ * have used it, or even closed it. */
+int node_handle_start(struct node_handle *handle, struct myco *node,
+    int (*start)(struct myco *node, void *arg), void *arg);
+/* Frees a handle after the calls that are already posted for it have run. */
+void node_handle_free_later(struct node_handle *handle);
 /* Copies the message, and publishes it on the loop; cb (may be NULL) as of myco_publish_async().
  * ECLOSED, EFULL, ENOMEM: it was not taken. */
 int node_post_message(
     struct myco *node, const struct myco_msg *msg, myco_result_cb cb, void *cb_data);
+/* Fails the calls that wait for a job, and stops renewing jobs. Call it when the node is closing. */
+void node_workers_stop(struct myco *node);
 /* The handle of a septum, one for each; lives as long as the node. */
 struct myco_septum *node_septum(struct myco *node, uint64_t id, const char *name);
 void node_septa_buried(void *node); /* some may have been deleted: of the core */

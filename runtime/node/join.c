@@ -7,6 +7,7 @@
 
 #include "base/mem.h"
 #include "base/parse_units.h"
+#include "node/call.h"
 #include "node/known_members.h"
 #include "node/node.h"
 
@@ -136,6 +137,7 @@ static void run_join(struct myco *node, struct node_post *post, bool closed)
 
 int myco_join(struct myco *node, const char *addresses, struct myco_err *err)
 {
+    NODE_REQUIRE(addresses, err);
     struct join_post *found = myco_alloc(sizeof *found);
     found->post.run = run_join;
     for (const char *at = addresses; *at; at += strspn(at, ", ")) {

@@ -201,6 +201,8 @@ static struct myco *make(const struct myco_options *given, struct myco_err *err)
     node_far_init(&node->far);
     node->lines = myco_lines_new();
     myco_list_init(&node->handles);
+    myco_list_init(&node->workers);
+    myco_list_init(&node->attempts);
     if (strlen(node->name) > MYCO_NAME_SIZE_MAX || !myco__state_name_ok(node->name)) {
         myco_err(err, MYCO_EINVAL,
             "node name '%.80s' must be 1 to 63 printable characters without spaces, '/' or '\"'",

@@ -128,6 +128,7 @@ struct myco {
     char *join_sources;         /* what of `join` is for Lua to look up */
     struct myco_timer turn;     /* of closing */
     struct node_function *functions;
+    struct myco_list workers, attempts; /* See api/worker.c. */
 
     uv_async_t wake;
     bool wake_open;

@@ -390,6 +390,7 @@ static void leave_core(void *data)
 {
     struct myco *node = data;
     node->bridge = NULL;
+    node_workers_stop(node);
     if (node->core) node_known_save(node);
     if (node->core)
         myco_core_leave(node->core, LEAVE_MS, core_left, node);

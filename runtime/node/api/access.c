@@ -195,8 +195,10 @@ int myco_access_async(
     if (!wanted.name)
         return node_refuse(MYCO_EINVAL, "the name of the access control document is missing");
     struct change_post *change = myco_alloc(sizeof *change);
-    *change = (struct change_post){
-        .post.run = run_change, .cb = cb, .data = data, .version = wanted.version};
+    *change = (struct change_post){.post.run = run_change,
+        .cb = cb ? cb : node_ignore_result,
+        .data = data,
+        .version = wanted.version};
     bool ok = myco_text_copy(change->name, sizeof change->name, wanted.name) &&
               wanted.secret.size <= sizeof change->secret &&
               wanted.document.size + CORE_ACCESS_SECRET_SIZE <= MYCO_ACCESS_SIZE_MAX;

@@ -22,8 +22,14 @@ static void run(struct myco *node, struct node_post *post, bool closed)
     node_ask_free(ask);
 }
 
+void node_ignore_result(const struct myco_result *result, void *data)
+{
+    (void)result, (void)data;
+}
+
 int node_ask(struct myco *node, struct node_ask *ask)
 {
+    if (!ask->cb) ask->cb = node_ignore_result;
     ask->post.run = run;
     int rc = node_post(node, &ask->post);
     if (rc) node_ask_free(ask);

@@ -52,6 +52,8 @@ static void begin_restore(struct myco *node, struct node_ask *ask)
 int myco_restore_septum_async(struct myco *node, const char *manifest, const char *septum,
     const char *name, unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    NODE_REQUIRE(manifest, myco_err_said());
+    NODE_REQUIRE(septum, myco_err_said());
     if (!name) name = septum;
     if (strlen(manifest) >= 64 || strlen(septum) > MYCO_STATE_NAME_MAX ||
         strlen(name) > MYCO_STATE_NAME_MAX)

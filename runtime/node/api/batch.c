@@ -74,6 +74,11 @@ static int write_changes(const struct myco_change *changes, size_t count, struct
     return out->failed ? MYCO_ENOMEM : 0;
 }
 
+static void ignore_results(const struct myco_result *results, size_t count, void *data)
+{
+    (void)results, (void)count, (void)data;
+}
+
 static int begin(struct myco_septum *septum, const struct myco_change *changes, size_t count,
     bool whole, const struct myco_change_options *given, myco_results_cb cb, void *data)
 {
@@ -94,7 +99,7 @@ static int begin(struct myco_septum *septum, const struct myco_change *changes, 
     asked->timeout_ms = options.timeout_ms;
     asked->fence.epoch = options.fence.epoch;
     if (options.fence.name) asked->fence.name = myco_strdup(options.fence.name);
-    asked->cb = cb;
+    asked->cb = cb ? cb : ignore_results;
     asked->data = data;
     rc = write_changes(changes, count, &asked->changes);
     if (rc == 0) return node_ask(septum->node, &asked->ask);

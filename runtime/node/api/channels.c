@@ -45,22 +45,40 @@ static void subject_of(const struct myco_channel *channel, uint64_t node, char o
     snprintf(out, SUBJECT_SIZE, "_channel.%s.%016" PRIx64, channel->name, node);
 }
 
-static int join(struct myco_channel *channel, struct myco_err *err)
+struct joining {
+    struct myco_channel *channel;
+    struct myco_err err;
+};
+
+static void leave(struct myco_channel *channel)
 {
+    myco_withdraw(channel->service);
+    myco_unsubscribe(channel->all, NULL, NULL);
+    myco_unsubscribe(channel->own, NULL, NULL);
+}
+
+/* Runs on the event loop in one step, so that no message arrives while the channel is incomplete. */
+static int join(struct myco *node, void *arg)
+{
+    struct joining *joining = arg;
+    struct myco_channel *channel = joining->channel;
+    struct myco_err *err = &joining->err;
     static const struct myco_service_options options = {.size = sizeof options, .tags = "channel"};
-    struct myco *node = channel->handle.node;
     char subject[SUBJECT_SIZE];
     subject_of(channel, myco_id(node), subject);
     int rc = myco_subscribe(node, subject, NULL, on_own, channel, &channel->own, err);
     subject_of(channel, 0, subject);
     if (!rc) rc = myco_subscribe(node, subject, NULL, on_all, channel, &channel->all, err);
     if (!rc) rc = myco_advertise(node, channel->name, &options, &channel->service, err);
+    if (rc) leave(channel);
     return rc;
 }
 
 int myco_channel_open(struct myco *node, const char *name, myco_channel_cb cb, void *context,
     struct myco_channel **channel_out, struct myco_err *err)
 {
+    NODE_REQUIRE(name, err);
+    NODE_REQUIRE(cb, err);
     if (!is_name(name))
         return myco_err(err, MYCO_EINVAL,
             "channel name '%.80s' must be 1 to 63 letters, digits, '-' or '_'", name);
@@ -68,13 +86,13 @@ int myco_channel_open(struct myco *node, const char *name, myco_channel_cb cb, v
     myco_text_copy(channel->name, sizeof channel->name, name);
     channel->cb = cb;
     channel->context = context;
-    node_handle_keep(&channel->handle, node);
-    int rc = join(channel, err);
-    if (rc)
-        myco_channel_close(channel);
-    else
-        *channel_out = channel;
-    return rc;
+    struct joining joining = {.channel = channel};
+    *channel_out = channel;
+    int rc = node_handle_start(&channel->handle, node, join, &joining);
+    if (rc == 0) return 0;
+    *channel_out = NULL;
+    return myco_err(err, rc, "cannot open channel %s: %s", name,
+        joining.err.code ? joining.err.message : myco_strerror(rc));
 }
 
 int myco_channel_send(struct myco_channel *channel, const uint64_t *nodes, size_t count,
@@ -97,8 +115,6 @@ int myco_channel_nodes(struct myco_channel *channel, struct myco_value *value, s
 void myco_channel_close(struct myco_channel *channel)
 {
     if (!channel) return;
-    myco_withdraw(channel->service);
-    myco_unsubscribe(channel->all, NULL, NULL);
-    myco_unsubscribe(channel->own, NULL, NULL);
+    leave(channel);
     node_handle_free(&channel->handle);
 }

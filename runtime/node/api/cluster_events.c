@@ -13,30 +13,30 @@ struct follow {
     uint64_t from;
     myco_event_cb cb;
     void *data;
-    struct chronicle_follower *follower;
+    struct myco_follower *handle;
 };
 
 static int do_follow(struct myco *node, void *arg)
 {
     struct follow *ask = arg;
-    ask->follower = myco_core_follow(node->core, ask->from, ask->cb, ask->data);
-    return ask->follower ? 0 : MYCO_EFULL;
+    ask->handle->follower = myco_core_follow(node->core, ask->from, ask->cb, ask->data);
+    return ask->handle->follower ? 0 : MYCO_EFULL;
 }
 
 int myco_follow(struct myco *node, uint64_t from, myco_event_cb cb, void *data,
     struct myco_follower **follower, struct myco_err *err)
 {
+    NODE_REQUIRE(cb, err);
     struct follow ask = {.from = from, .cb = cb, .data = data};
-    int rc = node_call(node, do_follow, &ask);
+    *follower = ask.handle = myco_alloc(sizeof **follower);
+    int rc = node_handle_start(&ask.handle->handle, node, do_follow, &ask);
+    if (rc == 0) return 0;
+    *follower = NULL;
     if (rc == MYCO_EFULL)
         return myco_err(err, rc,
             "cannot follow events: this node already has the maximum of %d followers",
             CHRONICLE_FOLLOWERS_MAX);
-    if (rc) return myco_err(err, rc, "cannot follow events: %s", myco_strerror(rc));
-    *follower = myco_alloc(sizeof **follower);
-    (*follower)->follower = ask.follower;
-    node_handle_keep(&(*follower)->handle, node);
-    return 0;
+    return myco_err(err, rc, "cannot follow events: %s", myco_strerror(rc));
 }
 
 static int do_unfollow(struct myco *node, void *arg)

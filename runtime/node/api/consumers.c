@@ -10,7 +10,8 @@
 
 struct myco_consumer {
     struct node_handle handle;
-    struct core_consumer *consumer;
+    struct core_consumer *consumer; /* NULL once it is closed. */
+    const struct myco_septum *stream;
 };
 
 struct consuming {
@@ -53,13 +54,13 @@ int myco_consume_async(struct myco_stream *stream, const char *name,
     struct myco_consume_options options;
     int rc = NODE_GIVEN(options, myco_consume_options, given, err);
     if (!rc) rc = check_consume(name, &options, err);
+    if (!rc) rc = node_refuse_deleted(&stream->septum, err);
     if (rc) return rc;
     *consumer = myco_alloc(sizeof **consumer); /* before: a callback may want it at once */
     struct consuming ask = {stream, name, &options, cb, data, ready, ready_data, *consumer};
-    node_handle_keep(&(*consumer)->handle, stream->septum.node);
-    rc = node_call(stream->septum.node, do_consume, &ask);
+    ask.handle->stream = &stream->septum;
+    rc = node_handle_start(&ask.handle->handle, stream->septum.node, do_consume, &ask);
     if (rc == 0) return 0;
-    node_handle_free(&(*consumer)->handle);
     *consumer = NULL;
     return myco_err(err, rc, "consume: %s", myco_strerror(rc));
 }
@@ -74,9 +75,12 @@ int myco_consume(struct myco_stream *stream, const char *name,
     node_waiter_init(&waiter, stream->septum.node, err, NULL);
     rc = myco_consume_async(
         stream, name, options, cb, data, node_waiter_wake, &waiter, consumer, err);
-    bool begun = rc == 0;
-    rc = node_waiter_wait(&waiter, rc, "consume");
-    if (rc && begun) {
+    if (rc) {
+        node_waiter_free(&waiter);
+        return rc;
+    }
+    rc = node_waiter_wait(&waiter, 0, "consume");
+    if (rc) {
         myco_consumer_close(*consumer, NULL, NULL);
         *consumer = NULL;
     }
@@ -97,7 +101,7 @@ static void run_settle(struct myco *node, struct node_post *post, bool closed)
 {
     struct settling *ask = MYCO_CONTAINER(post, struct settling, post);
     (void)node;
-    if (!closed)
+    if (!closed && ask->consumer->consumer)
         core_consumer_settle(
             ask->consumer->consumer, &ask->position, ask->verdict, ask->after_ms, ask->reason);
     myco_free(ask);
@@ -107,8 +111,10 @@ static int settle(struct myco_consumer *consumer, const struct myco_position *po
     enum core_verdict verdict, uint32_t after_ms, const char *reason)
 {
     struct myco *node = consumer->handle.node;
+    if (node_refuse_deleted(consumer->stream, myco_err_said())) return MYCO_ECLOSED;
     if (node_on_loop(node)) {
         if (!node->core) return node_refuse(MYCO_ECLOSED, "the node is closing");
+        if (!consumer->consumer) return node_refuse(MYCO_ECLOSED, "the consumer is closed");
         core_consumer_settle(consumer->consumer, position, verdict, after_ms, reason);
         return 0;
     }
@@ -165,14 +171,20 @@ static void refuse_fetch(const struct myco_result *result, void *data)
 static void begin_fetch(struct myco *node, struct node_ask *ask)
 {
     const struct fetching *asked = MYCO_CONTAINER(ask, struct fetching, ask);
+    struct myco_kept_page closed = {.status = MYCO_ECLOSED, .message = "the consumer is closed"};
     (void)node;
-    core_consumer_fetch(
-        asked->consumer->consumer, asked->count, asked->wait_ms, asked->cb, asked->data);
+    if (asked->consumer->consumer)
+        core_consumer_fetch(
+            asked->consumer->consumer, asked->count, asked->wait_ms, asked->cb, asked->data);
+    else
+        asked->cb(&closed, asked->data);
 }
 
 int myco_fetch_async(
     struct myco_consumer *consumer, unsigned count, unsigned wait_ms, myco_kept_cb cb, void *data)
 {
+    NODE_REQUIRE(cb, myco_err_said());
+    if (node_refuse_deleted(consumer->stream, myco_err_said())) return MYCO_ECLOSED;
     struct fetching *asked = myco_alloc(sizeof *asked);
     *asked = (struct fetching){{.begin = begin_fetch, .cb = refuse_fetch, .data = asked}, consumer,
         count, wait_ms, cb, data};
@@ -205,7 +217,8 @@ static void keep_page(struct myco_kept_page *to, const struct myco_kept_page *fr
         items[i].key = node_copy(&at, from->items[i].key);
         items[i].id = node_copy(&at, from->items[i].id);
     }
-    *to = (struct myco_kept_page){.message = "", .items = items, .count = from->count};
+    *to = (struct myco_kept_page){
+        .message = "", .items = items, .count = from->count, .next = from->next};
 }
 
 static void on_page(const struct myco_kept_page *page, void *data)
@@ -228,6 +241,19 @@ int myco_fetch(struct myco_consumer *consumer, unsigned count, unsigned wait_ms,
     return node_waiter_wait(&fetched.waiter, rc, "fetch");
 }
 
+int myco_stream_read(struct myco_stream *stream, uint32_t partition, enum myco_from from,
+    uint64_t at, unsigned count, unsigned wait_ms, struct myco_kept_page *page,
+    struct myco_err *err)
+{
+    struct fetched fetched = {.page = page};
+    memset(page, 0, sizeof *page);
+    int rc = node_refuse_on_loop(stream->septum.node, err);
+    if (rc) return rc;
+    node_waiter_init(&fetched.waiter, stream->septum.node, err, NULL);
+    rc = myco_stream_read_async(stream, partition, from, at, count, wait_ms, on_page, &fetched);
+    return node_waiter_wait(&fetched.waiter, rc, "read");
+}
+
 void myco_kept_page_release(struct myco_kept_page *page)
 {
     myco_free((void *)(uintptr_t)page->items);
@@ -239,15 +265,15 @@ static int do_close(struct myco *node, void *arg)
     struct myco_consumer *consumer = arg;
     (void)node;
     core_consumer_close(consumer->consumer);
+    consumer->consumer = NULL;
     return 0;
 }
 
-/* After a node began to close, its core lets go of the consumer itself. What other threads posted
- * for it before was done by then: posts keep their order. */
+/* After a node began to close, its core lets go of the consumer itself. */
 void myco_consumer_close(struct myco_consumer *consumer, void (*done)(void *data), void *data)
 {
     if (!consumer) return;
     node_end(consumer->handle.node, do_close, consumer);
-    node_handle_free(&consumer->handle);
+    node_handle_free_later(&consumer->handle);
     if (done) done(data);
 }

@@ -208,6 +208,7 @@ static void refuse_page(const struct myco_result *result, void *data)
 int myco_scan_async(struct myco_septum *septum, struct myco_slice prefix, struct myco_slice cursor,
     unsigned limit, bool keys_only, unsigned timeout_ms, myco_page_cb cb, void *data)
 {
+    NODE_REQUIRE(cb, myco_err_said());
     struct op *op = make_op(septum, begin_scan, prefix, cursor, refuse_page, NULL);
     if (op) {
         op->limit = limit;

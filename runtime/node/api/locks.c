@@ -56,7 +56,6 @@ static int do_lock(struct myco *node, void *arg)
     struct myco_lock *lock = arg;
     lock->lock = myco_core_lock(node->core, lock->kind, lock->name, lock->options.permits,
         lock->options.at_once, lock->options.wait_ms, on_state, lock);
-    node_handle_keep(&lock->handle, node);
     return 0;
 }
 
@@ -80,13 +79,14 @@ static struct myco_lock *make(const char *name, const struct myco_lock_options *
     return lock;
 }
 
-static int begin(struct myco *node, struct myco_lock *lock, struct myco_err *err)
+static int begin(struct myco *node, const char *name, struct myco_lock *lock,
+    struct myco_lock **lock_out, struct myco_err *err)
 {
-    int rc = node_call(node, do_lock, lock);
+    *lock_out = lock;
+    int rc = node_handle_start(&lock->handle, node, do_lock, lock);
     if (rc == 0) return 0;
-    myco_err(err, rc, "lock %s: %s", lock->name, myco_strerror(rc));
-    myco_free(lock);
-    return rc;
+    *lock_out = NULL;
+    return myco_err(err, rc, "lock %s: %s", name, myco_strerror(rc));
 }
 
 int myco_lock_async(struct myco *node, const char *name, const struct myco_lock_options *options,
@@ -97,9 +97,7 @@ int myco_lock_async(struct myco *node, const char *name, const struct myco_lock_
     struct myco_lock *lock = make(name, options);
     lock->cb = cb;
     lock->data = data;
-    rc = begin(node, lock, err);
-    if (rc == 0) *lock_out = lock;
-    return rc;
+    return begin(node, name, lock, lock_out, err);
 }
 
 /* A node that closes ends it first: core_locks_close() tells. */
@@ -126,12 +124,11 @@ int myco_lock(struct myco *node, const char *name, const struct myco_lock_option
     lock->cb = cb;
     lock->data = data;
     lock->waiter = &waiter;
-    rc = begin(node, lock, err);
+    rc = begin(node, name, lock, lock_out, err);
     if (rc == 0 && (rc = await(&waiter))) {
         myco_err(err, rc, "lock %s: %s", name, waiter.message);
         myco_unlock(lock, NULL, NULL);
-    } else if (rc == 0) {
-        *lock_out = lock;
+        *lock_out = NULL;
     }
     pthread_mutex_destroy(&waiter.mutex);
     pthread_cond_destroy(&waiter.cond);

@@ -115,6 +115,7 @@ static struct inspecting *inspect(const char *topic, myco_result_cb cb, void *da
 
 int myco_inspect_async(struct myco *node, const char *topic, myco_result_cb cb, void *data)
 {
+    NODE_REQUIRE(topic, myco_err_said());
     struct inspecting *asked = inspect(topic, cb, data);
     return asked ? node_ask(node, &asked->ask) : MYCO_ENOMEM;
 }
@@ -122,6 +123,7 @@ int myco_inspect_async(struct myco *node, const char *topic, myco_result_cb cb, 
 int myco_inspect(
     struct myco *node, const char *topic, struct myco_value *value, struct myco_err *err)
 {
+    NODE_REQUIRE(topic, err);
     struct node_waiter waiter;
     node_waiter_init(&waiter, node, err, value);
     if (node_on_loop(node)) { /* nothing to wait for */

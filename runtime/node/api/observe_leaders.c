@@ -25,6 +25,7 @@ static int do_observe(struct myco *node, void *arg)
 int myco_observe(struct myco *node, const char *pattern, myco_leadership_cb cb, void *data,
     struct myco_observer **observer_out, struct myco_err *err)
 {
+    NODE_REQUIRE(cb, err);
     if (!pattern || !myco__state_name_ok(pattern))
         return myco_err(err, MYCO_EINVAL,
             "observe: '%.80s' is not an election name, or a prefix followed by *",
@@ -33,14 +34,11 @@ int myco_observe(struct myco *node, const char *pattern, myco_leadership_cb cb, 
     observer->pattern = pattern;
     observer->cb = cb;
     observer->data = data;
-    int rc = node_call(node, do_observe, observer);
-    if (rc) {
-        myco_free(observer);
-        return myco_err(err, rc, "observe %s: %s", pattern, myco_strerror(rc));
-    }
-    node_handle_keep(&observer->handle, node);
     *observer_out = observer;
-    return 0;
+    int rc = node_handle_start(&observer->handle, node, do_observe, observer);
+    if (rc == 0) return 0;
+    *observer_out = NULL;
+    return myco_err(err, rc, "observe %s: %s", pattern, myco_strerror(rc));
 }
 
 static int do_unobserve(struct myco *node, void *arg)

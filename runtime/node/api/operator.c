@@ -86,6 +86,7 @@ static void begin_remove(struct myco *node, struct node_ask *ask)
 int myco_remove_async(struct myco *node, const char *member, unsigned flags, unsigned timeout_ms,
     myco_result_cb cb, void *data)
 {
+    NODE_REQUIRE(member, myco_err_said());
     struct node_ask ask = {.begin = begin_remove, .cb = cb, .data = data};
     return ask_about_member(node, member, flags, timeout_ms, ask);
 }
@@ -100,6 +101,7 @@ static void begin_drain(struct myco *node, struct node_ask *ask)
 int myco_drain_async(struct myco *node, const char *member, unsigned flags, unsigned timeout_ms,
     myco_result_cb cb, void *data)
 {
+    NODE_REQUIRE(member, myco_err_said());
     struct node_ask ask = {.begin = begin_drain, .cb = cb, .data = data};
     return ask_about_member(node, member, flags, timeout_ms, ask);
 }
@@ -125,6 +127,7 @@ int myco_accept_loss_async(struct myco *node, const char *septum, const uint32_t
     unsigned count, unsigned flags, const char *reason, unsigned timeout_ms, myco_result_cb cb,
     void *data)
 {
+    NODE_REQUIRE(septum, myco_err_said());
     if (!reason) reason = "";
     if (count > MYCO_LOSSES_MAX || strlen(septum) > MYCO_STATE_NAME_MAX ||
         strlen(reason) > MYCO_LOSS_REASON_MAX)
@@ -217,6 +220,8 @@ static int change(struct myco *node, void *arg)
 
 int myco_keys_change(struct myco *node, const char *verb, const char *key, struct myco_err *err)
 {
+    NODE_REQUIRE(verb, err);
+    NODE_REQUIRE(key, err);
     struct myco_err failure = {0};
     struct change ask = {verb, key, &failure};
     int rc = node_call(node, change, &ask);

@@ -145,6 +145,8 @@ int myco_policy_apply_with_async(struct myco *node, const char *kind, const char
     struct myco_slice source, const struct myco_policy_options *options, unsigned timeout_ms,
     myco_result_cb cb, void *data)
 {
+    NODE_REQUIRE(kind, myco_err_said());
+    NODE_REQUIRE(name, myco_err_said());
     if (source.size > MYCO_POLICY_SIZE_MAX)
         return node_refuse(MYCO_ETOOBIG, "the policy is %zu bytes long; the limit is %d",
             source.size, MYCO_POLICY_SIZE_MAX);
@@ -158,6 +160,7 @@ int myco_policy_apply_with_async(struct myco *node, const char *kind, const char
 int myco_policy_rollback_with_async(struct myco *node, const char *kind,
     const struct myco_policy_options *options, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    NODE_REQUIRE(kind, myco_err_said());
     struct policy_ask *policy = myco_alloc(sizeof *policy);
     *policy = (struct policy_ask){
         .ask = {.cb = cb, .data = data}, .back = true, .timeout_ms = timeout_ms};

@@ -74,6 +74,7 @@ int myco_stream_carry_async(struct myco_stream *stream, const char *producer, ui
     uint64_t upto, const struct myco_stream_numbered *messages, size_t count, unsigned timeout_ms,
     myco_result_cb cb, void *data)
 {
+    NODE_REQUIRE(producer, myco_err_said());
     size_t size = strlen(producer);
     if (!upto && count) upto = messages[count - 1].number;
     if (!size || size > MYCO_STREAM_TEXT_MAX) return node_refuse(MYCO_EINVAL, NO_PRODUCER);
@@ -136,11 +137,13 @@ static int ask_of(struct myco_stream *stream, enum core_verb verb, const char *p
 int myco_stream_marks_async(struct myco_stream *stream, const char *producer, unsigned timeout_ms,
     myco_result_cb cb, void *data)
 {
+    NODE_REQUIRE(producer, myco_err_said());
     return ask_of(stream, CORE_VERB_MARK, producer, timeout_ms, cb, data);
 }
 
 int myco_stream_unmark_async(struct myco_stream *stream, const char *producer, unsigned timeout_ms,
     myco_result_cb cb, void *data)
 {
+    NODE_REQUIRE(producer, myco_err_said());
     return ask_of(stream, CORE_VERB_UNMARK, producer, timeout_ms, cb, data);
 }

@@ -30,28 +30,27 @@ static int do_loader(struct myco *node, void *arg)
     node_let_read(loader->septum);
     loader->loader =
         core_loader_new(node->core, loader->septum->id, &loader->options, on_load, loader);
-    node_handle_keep(&loader->handle, node);
     return 0;
 }
 
 int myco_loader(struct myco_septum *septum, const struct myco_loader_options *given,
     myco_load_cb cb, void *data, struct myco_loader **loader_out, struct myco_err *err)
 {
+    NODE_REQUIRE(cb, err);
     struct myco_loader_options options;
     int rc = NODE_GIVEN(options, myco_loader_options, given, err);
+    if (!rc) rc = node_refuse_deleted(septum, err);
     if (rc) return rc;
     struct myco_loader *loader = myco_alloc(sizeof *loader);
     loader->septum = septum;
     loader->options = options;
     loader->cb = cb;
     loader->data = data;
-    rc = node_call(septum->node, do_loader, loader);
-    if (rc) {
-        myco_free(loader);
-        return myco_err(err, rc, "loader of %s: %s", septum->name, myco_strerror(rc));
-    }
     *loader_out = loader;
-    return 0;
+    rc = node_handle_start(&loader->handle, septum->node, do_loader, loader);
+    if (rc == 0) return 0;
+    *loader_out = NULL;
+    return myco_err(err, rc, "loader of %s: %s", septum->name, myco_strerror(rc));
 }
 
 static int do_close(struct myco *node, void *arg)

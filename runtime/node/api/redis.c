@@ -13,7 +13,8 @@ int myco_redis(struct myco_septum *septum, struct myco_slice commands, unsigned 
         return node_refuse(
             MYCO_EBUSY, "this function must be called on the node's event-loop thread");
     if (!node->core || node->closing) return node_refuse(MYCO_ECLOSED, "the node is closing");
-    myco_core_redis(node->core, septum->id, commands, flags, timeout_ms, cb, data);
+    myco_core_redis(
+        node->core, septum->id, commands, flags, timeout_ms, cb ? cb : node_ignore_result, data);
     return 0;
 }
 

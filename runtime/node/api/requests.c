@@ -50,11 +50,12 @@ static int ask(struct myco *node, const struct myco_core_request *request,
 int myco_request_async(struct myco *node, const char *subject, struct myco_slice request,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    NODE_REQUIRE(subject, myco_err_said());
     struct myco_core_request asked = {.subject = myco_str(subject),
         .data = request,
         .timeout_ms = timeout_ms,
         .answers = 1,
-        .done = cb,
+        .done = cb ? cb : node_ignore_result,
         .cb_data = data};
     return ask(node, &asked, NULL, 0);
 }
@@ -62,6 +63,7 @@ int myco_request_async(struct myco *node, const char *subject, struct myco_slice
 int myco_gather_async(struct myco *node, const char *subject, struct myco_slice request,
     const struct myco_gather_options *given, myco_msg_cb answer, myco_result_cb done, void *data)
 {
+    NODE_REQUIRE(subject, myco_err_said());
     struct myco_gather_options options;
     int rc = NODE_GIVEN(options, myco_gather_options, given, myco_err_said());
     if (rc) return rc;
@@ -70,7 +72,19 @@ int myco_gather_async(struct myco *node, const char *subject, struct myco_slice 
         .timeout_ms = options.timeout_ms,
         .answers = options.answers,
         .answer = answer,
-        .done = done,
+        .done = done ? done : node_ignore_result,
         .cb_data = data};
     return ask(node, &asked, options.headers, options.header_count);
+}
+
+int myco_request(struct myco *node, const char *subject, struct myco_slice request,
+    unsigned timeout_ms, struct myco_value *reply, struct myco_err *err)
+{
+    NODE_REQUIRE(subject, err);
+    struct node_waiter waiter;
+    int rc = node_refuse_on_loop(node, err);
+    if (rc) return rc;
+    node_waiter_init(&waiter, node, err, reply);
+    rc = myco_request_async(node, subject, request, timeout_ms, node_waiter_wake, &waiter);
+    return node_waiter_wait(&waiter, rc, "request");
 }

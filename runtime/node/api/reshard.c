@@ -21,8 +21,7 @@ static void begin(struct myco *node, struct node_ask *ask)
 
 static int post(struct myco *node, const char *name, const struct resharding *wanted)
 {
-    if (!name || !wanted->ask.cb)
-        return node_refuse(MYCO_EINVAL, "the septum's name and the callback must not be NULL");
+    if (!name) return node_refuse(MYCO_EINVAL, "the septum's name must not be NULL");
     struct resharding *asked = myco_memdup(wanted, sizeof *wanted);
     asked->ask.begin = begin;
     if (myco_text_copy(asked->name, sizeof asked->name, name)) return node_ask(node, &asked->ask);
@@ -49,8 +48,6 @@ int myco_septum_reshard_cancel_async(
 int myco_septum_reshard(struct myco *node, const char *name, uint32_t hyphae, struct myco_err *err)
 {
     struct node_waiter waiter;
-    struct myco_err ignored = {0};
-    if (!err) err = &ignored;
     int rc = node_refuse_on_loop(node, err);
     if (rc) return rc;
     node_waiter_init(&waiter, node, err, NULL);

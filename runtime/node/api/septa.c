@@ -42,6 +42,13 @@ bool myco_septum_deleted(const struct myco_septum *septum)
     return __atomic_load_n(&septum->deleted, __ATOMIC_RELAXED);
 }
 
+int node_refuse_deleted(const struct myco_septum *septum, struct myco_err *err)
+{
+    if (!myco_septum_deleted(septum)) return 0;
+    return myco_err(
+        err, MYCO_ECLOSED, "%s was deleted: open it again to get a new handle", septum->name);
+}
+
 /* ── opening ── */
 
 struct finding {
@@ -89,13 +96,14 @@ static void septum_opened(const struct myco_result *result, void *data)
     struct opening *opening = data;
     struct myco_septum *septum =
         result->status ? NULL : node_septum(opening->node, result->version, opening->name);
-    opening->cb(septum, result->status, result->message, opening->data);
+    if (opening->cb) opening->cb(septum, result->status, result->message, opening->data);
     myco_free(opening);
 }
 
 int myco_septum_async(struct myco *node, const char *name, const char *spec, unsigned timeout_ms,
     myco_septum_cb cb, void *data)
 {
+    NODE_REQUIRE(name, myco_err_said());
     struct opening *opening = myco_alloc(sizeof *opening);
     *opening = (struct opening){.node = node, .cb = cb, .data = data};
     myco_text_copy(opening->name, sizeof opening->name, name);
@@ -108,13 +116,17 @@ int myco_septum_async(struct myco *node, const char *name, const char *spec, uns
 int myco_septum(struct myco *node, const char *name, const char *spec, struct myco_septum **septum,
     struct myco_err *err)
 {
+    NODE_REQUIRE(name, err);
     struct node_waiter waiter;
     int rc = node_refuse_on_loop(node, err);
     if (rc) return rc;
     node_waiter_init(&waiter, node, err, NULL);
     rc = node_open_septum(node, myco_core_septum, name, spec, 0, node_waiter_wake, &waiter);
     rc = node_waiter_wait(&waiter, rc, "septum");
-    if (rc) return myco_err_wrap(err, "septum %s", name);
+    if (rc) {
+        myco_err_wrap(err, "septum %s", name);
+        return rc;
+    }
     *septum = node_septum(node, waiter.result.version, name);
     return 0;
 }
@@ -145,6 +157,7 @@ static void begin_alter(struct myco *node, struct node_ask *ask)
 int myco_septum_alter_if_async(struct myco *node, const char *name, uint64_t version,
     const char *spec, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    NODE_REQUIRE(name, myco_err_said());
     struct altering *asked = myco_alloc(sizeof *asked);
     *asked = (struct altering){
         .ask = {.begin = begin_alter, .release = release_alter, .cb = cb, .data = data},
@@ -164,6 +177,7 @@ int myco_septum_alter_async(struct myco *node, const char *name, const char *spe
 
 int myco_septum_alter(struct myco *node, const char *name, const char *spec, struct myco_err *err)
 {
+    NODE_REQUIRE(name, err);
     struct node_waiter waiter;
     int rc = node_refuse_on_loop(node, err);
     if (rc) return rc;
@@ -213,22 +227,26 @@ static int delete_now(struct myco *node, const char *name, bool stream, struct m
 int myco_septum_delete_async(
     struct myco *node, const char *name, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    NODE_REQUIRE(name, myco_err_said());
     return delete (node, name, false, timeout_ms, cb, data);
 }
 
 int myco_septum_delete(struct myco *node, const char *name, struct myco_err *err)
 {
+    NODE_REQUIRE(name, err);
     return delete_now(node, name, false, err);
 }
 
 int myco_stream_delete_async(
     struct myco *node, const char *name, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    NODE_REQUIRE(name, myco_err_said());
     return delete (node, name, true, timeout_ms, cb, data);
 }
 
 int myco_stream_delete(struct myco *node, const char *name, struct myco_err *err)
 {
+    NODE_REQUIRE(name, err);
     return delete_now(node, name, true, err);
 }
 

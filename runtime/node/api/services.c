@@ -84,13 +84,13 @@ static int do_watch(struct myco *node, void *arg)
 {
     struct myco_service_watch *watch = arg;
     watch->watch = core_service_watch(node->core, watch->name, watch->tag, watch->cb, watch->data);
-    node_handle_keep(&watch->handle, node);
     return 0;
 }
 
 int myco_service_watch(struct myco *node, const char *name, const char *tag, myco_result_cb cb,
     void *data, struct myco_service_watch **watch_out, struct myco_err *err)
 {
+    NODE_REQUIRE(cb, err);
     struct myco_service_watch asked = {
         .name = name ? name : "", .tag = tag ? tag : "", .cb = cb, .data = data};
     if (strlen(asked.name) > MYCO_STATE_NAME_MAX || strlen(asked.tag) > CORE_SERVICE_TAGS_MAX)
@@ -98,13 +98,11 @@ int myco_service_watch(struct myco *node, const char *name, const char *tag, myc
             strlen(asked.name) > MYCO_STATE_NAME_MAX ? "name" : "tag");
     struct myco_service_watch *watch = myco_alloc(sizeof *watch);
     *watch = asked;
-    int rc = node_call(node, do_watch, watch);
-    if (rc) {
-        myco_free(watch);
-        return myco_err(err, rc, "service watch: %s", myco_strerror(rc));
-    }
     *watch_out = watch;
-    return 0;
+    int rc = node_handle_start(&watch->handle, node, do_watch, watch);
+    if (rc == 0) return 0;
+    *watch_out = NULL;
+    return myco_err(err, rc, "service watch: %s", myco_strerror(rc));
 }
 
 static int do_unwatch(struct myco *node, void *arg)

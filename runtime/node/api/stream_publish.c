@@ -62,7 +62,8 @@ int myco_publish_kept(struct myco *node, const struct myco_msg *msg, uint64_t if
         sizeof *keeping + msg->subject.size + msg->reply.size + msg->headers.size + msg->data.size);
     if (!keeping) return myco_err(err, MYCO_ENOMEM, "out of memory for the message");
     char *at = keeping->bytes;
-    *keeping = (struct keeping){.core = node->core, .cb = cb, .data = data};
+    *keeping =
+        (struct keeping){.core = node->core, .cb = cb ? cb : node_ignore_result, .data = data};
     keeping->msg.subject = copy(&at, msg->subject);
     keeping->msg.reply = copy(&at, msg->reply);
     keeping->msg.headers = copy(&at, msg->headers);

@@ -31,13 +31,14 @@ static void opened(const struct myco_result *result, void *data)
     struct opening *opening = data;
     struct myco_stream *stream =
         result->status ? NULL : stream_of(opening->node, result->version, opening->name);
-    opening->cb(stream, result->status, result->message, opening->data);
+    if (opening->cb) opening->cb(stream, result->status, result->message, opening->data);
     myco_free(opening);
 }
 
 int myco_stream_async(struct myco *node, const char *name, const char *spec, unsigned timeout_ms,
     myco_stream_cb cb, void *data)
 {
+    NODE_REQUIRE(name, myco_err_said());
     struct opening *opening = myco_alloc(sizeof *opening);
     *opening = (struct opening){.node = node, .cb = cb, .data = data};
     myco_text_copy(opening->name, sizeof opening->name, name);
@@ -49,13 +50,17 @@ int myco_stream_async(struct myco *node, const char *name, const char *spec, uns
 int myco_stream(struct myco *node, const char *name, const char *spec, struct myco_stream **stream,
     struct myco_err *err)
 {
+    NODE_REQUIRE(name, err);
     struct node_waiter waiter;
     int rc = node_refuse_on_loop(node, err);
     if (rc) return rc;
     node_waiter_init(&waiter, node, err, NULL);
     rc = node_open_septum(node, myco_core_stream, name, spec, 0, node_waiter_wake, &waiter);
     rc = node_waiter_wait(&waiter, rc, "stream");
-    if (rc) return myco_err_wrap(err, "stream %s", name);
+    if (rc) {
+        myco_err_wrap(err, "stream %s", name);
+        return rc;
+    }
     *stream = stream_of(node, waiter.result.version, name);
     return 0;
 }
@@ -266,6 +271,7 @@ static void begin_read(struct myco *node, struct node_ask *ask)
 int myco_stream_read_async(struct myco_stream *stream, uint32_t partition, enum myco_from from,
     uint64_t at, unsigned count, unsigned wait_ms, myco_kept_cb cb, void *data)
 {
+    NODE_REQUIRE(cb, myco_err_said());
     struct reading *asked = myco_alloc(sizeof *asked);
     *asked = (struct reading){{.begin = begin_read, .cb = refuse_read, .data = asked},
         stream->septum.id, at, partition, from, count, wait_ms, cb, data};
@@ -415,6 +421,7 @@ static void bind_subjects(struct myco_core *core, const struct asking *asked)
 int myco_stream_subjects_async(struct myco_stream *stream, const char *subjects,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    NODE_REQUIRE(subjects, myco_err_said());
     struct myco_position none = {0, 0};
     struct myco_slice pattern;
     for (const char *at = subjects; myco_subjects_next(&at, &pattern);)

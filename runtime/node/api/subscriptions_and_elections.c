@@ -79,6 +79,36 @@ void node_handle_free(struct node_handle *handle)
     myco_free(handle);
 }
 
+int node_handle_start(struct node_handle *handle, struct myco *node,
+    int (*start)(struct myco *node, void *arg), void *arg)
+{
+    node_handle_keep(handle, node);
+    int rc = node_call(node, start, arg);
+    if (rc) node_handle_free(handle);
+    return rc;
+}
+
+struct free_post {
+    struct node_post post;
+    struct node_handle *handle;
+};
+
+static void run_free(struct myco *node, struct node_post *post, bool closed)
+{
+    struct free_post *freeing = MYCO_CONTAINER(post, struct free_post, post);
+    (void)node, (void)closed;
+    node_handle_free(freeing->handle);
+    myco_free(freeing);
+}
+
+void node_handle_free_later(struct node_handle *handle)
+{
+    struct free_post *freeing = myco_alloc(sizeof *freeing);
+    *freeing = (struct free_post){{.run = run_free, .late = true}, handle};
+    if (node_post(handle->node, &freeing->post))
+        myco_free(freeing); /* The node frees the handle. */
+}
+
 /* ── events ── */
 
 struct myco_sub {
@@ -91,7 +121,7 @@ struct subscribe {
     const struct myco_sub_options *options;
     myco_msg_cb cb;
     void *data;
-    struct myco_bus_sub *sub;
+    struct myco_sub *sub;
     struct myco_err err;
 };
 
@@ -99,21 +129,21 @@ static int do_subscribe(struct myco *node, void *arg)
 {
     struct subscribe *ask = arg;
     return myco_bus_subscribe_with(myco_core_bus(node->core), myco_str(ask->subject), ask->options,
-        ask->cb, ask->data, &ask->sub, &ask->err);
+        ask->cb, ask->data, &ask->sub->bus_sub, &ask->err);
 }
 
 int myco_subscribe(struct myco *node, const char *subject, const struct myco_sub_options *options,
     myco_msg_cb cb, void *data, struct myco_sub **sub, struct myco_err *err)
 {
+    NODE_REQUIRE(subject, err);
+    NODE_REQUIRE(cb, err);
     struct subscribe ask = {.subject = subject, .options = options, .cb = cb, .data = data};
-    int rc = node_call(node, do_subscribe, &ask);
-    if (rc)
-        return ask.err.code ? myco_err(err, rc, "%s", ask.err.message)
-                            : myco_err(err, rc, "subscribe %s: %s", subject, myco_strerror(rc));
-    *sub = myco_alloc(sizeof **sub);
-    (*sub)->bus_sub = ask.sub;
-    node_handle_keep(&(*sub)->handle, node);
-    return 0;
+    *sub = ask.sub = myco_alloc(sizeof **sub);
+    int rc = node_handle_start(&ask.sub->handle, node, do_subscribe, &ask);
+    if (rc == 0) return 0;
+    *sub = NULL;
+    return ask.err.code ? myco_err(err, rc, "%s", ask.err.message)
+                        : myco_err(err, rc, "subscribe %s: %s", subject, myco_strerror(rc));
 }
 
 int myco_subscribe_with(struct myco *node, const char *subject,
@@ -156,21 +186,13 @@ static int post_sub(struct myco_sub *sub, unsigned handled,
     return rc;
 }
 
-static void run_free(struct myco *node, struct node_post *post, bool closed)
-{
-    struct sub_post *freed = MYCO_CONTAINER(post, struct sub_post, post);
-    (void)node;
-    if (!closed) node_handle_free(&freed->sub->handle); /* else the node frees what is left */
-    myco_free(freed);
-}
-
 /* After a node began to close, its bus has let go of the subscription itself. The handle goes after
  * what other threads have posted for it. */
 void myco_unsubscribe(struct myco_sub *sub, void (*done)(void *data), void *data)
 {
     if (!sub) return;
     if (node_end(sub->handle.node, do_unsubscribe, sub) == 0) sub->bus_sub = NULL;
-    if (post_sub(sub, 0, run_free)) node_handle_free(&sub->handle);
+    node_handle_free_later(&sub->handle);
     if (done) done(data);
 }
 
@@ -207,6 +229,7 @@ static int do_campaign(struct myco *node, void *arg)
     struct myco_election *election = arg;
     election->campaign = myco_core_campaign_with(
         node->core, election->name, election->options, election->cb, election->data);
+    election->options = NULL;
     return 0;
 }
 
@@ -233,6 +256,7 @@ int myco_campaign_with(struct myco *node, const char *name,
     const struct myco_campaign_options *given, myco_duty_cb cb, void *data,
     struct myco_election **election_out, struct myco_err *err)
 {
+    NODE_REQUIRE(name, err);
     struct myco_campaign_options options;
     int rc = NODE_GIVEN(options, myco_campaign_options, given, err);
     if (!rc) rc = check_campaign(name, &options, err);
@@ -242,15 +266,11 @@ int myco_campaign_with(struct myco *node, const char *name,
     election->cb = cb;
     election->data = data;
     myco_text_copy(election->name, sizeof election->name, name);
-    rc = node_call(node, do_campaign, election);
-    election->options = NULL;
-    if (rc) {
-        myco_free(election);
-        return myco_err(err, rc, "campaign %s: %s", name, myco_strerror(rc));
-    }
-    node_handle_keep(&election->handle, node);
     *election_out = election;
-    return 0;
+    rc = node_handle_start(&election->handle, node, do_campaign, election);
+    if (rc == 0) return 0;
+    *election_out = NULL;
+    return myco_err(err, rc, "campaign %s: %s", name, myco_strerror(rc));
 }
 
 static int do_resign(struct myco *node, void *arg)
@@ -304,6 +324,7 @@ static int do_expose(struct myco *node, void *arg)
 
 int myco_expose(struct myco *node, const char *name, myco_function_cb cb, void *data)
 {
+    NODE_REQUIRE(cb, myco_err_said());
     struct expose ask = {name, cb, data};
     if (!name || !*name || strlen(name) >= sizeof((struct node_function *)0)->name)
         return node_refuse(MYCO_EINVAL, "a function name must be 1 to 63 bytes long");
@@ -320,6 +341,7 @@ int myco_reply_set(struct myco_reply *reply, struct myco_slice msgpack)
 int myco_call(struct myco *node, const char *name, struct myco_slice arguments,
     struct myco_value *value, struct myco_err *err)
 {
+    NODE_REQUIRE(name, err);
     struct node_function *function = node->functions;
     if (!node_on_loop(node))
         return myco_err(err, MYCO_EINVAL,
@@ -342,6 +364,7 @@ int myco_call(struct myco *node, const char *name, struct myco_slice arguments,
 
 void myco_functions(struct myco *node, void (*cb)(const char *name, void *data), void *data)
 {
+    if (!cb) return;
     for (struct node_function *function = node->functions; function; function = function->next)
         cb(function->name, data);
 }

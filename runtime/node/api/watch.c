@@ -16,7 +16,7 @@ struct asked {
     struct myco_slice prefix, token;
     myco_watch_cb cb;
     void *data;
-    struct core_watch *watch;
+    struct myco_watch *handle;
     struct myco_err *err;
     bool keys_only;
 };
@@ -24,10 +24,10 @@ struct asked {
 static int do_watch(struct myco *node, void *arg)
 {
     struct asked *asked = arg;
-    asked->watch = myco_core_watch(node->core, asked->septum->id, asked->prefix, asked->token,
-        asked->cb, asked->data, asked->err);
-    if (asked->watch && asked->keys_only) core_watch_keys_only(asked->watch);
-    return asked->watch ? 0 : MYCO_EINVAL;
+    asked->handle->watch = myco_core_watch(node->core, asked->septum->id, asked->prefix,
+        asked->token, asked->cb, asked->data, asked->err);
+    if (asked->handle->watch && asked->keys_only) core_watch_keys_only(asked->handle->watch);
+    return asked->handle->watch ? 0 : MYCO_EINVAL;
 }
 
 static int begin(struct asked asked, struct myco_watch **watch)
@@ -36,27 +36,25 @@ static int begin(struct asked asked, struct myco_watch **watch)
     struct myco_err *err = asked.err;
     if (asked.prefix.size > MYCO_KEY_SIZE_MAX)
         return myco_err(err, MYCO_ETOOBIG, "watch: the prefix exceeds the maximum key size");
-    *watch = myco_alloc(sizeof **watch); /* before: the callback may want it at once */
-    int rc = node_call(septum->node, do_watch, &asked);
-    if (rc) {
-        myco_free(*watch);
-        *watch = NULL;
-        return rc == MYCO_EINVAL ? rc : myco_err(err, rc, "watch: %s", myco_strerror(rc));
-    }
-    (*watch)->watch = asked.watch;
-    node_handle_keep(&(*watch)->handle, septum->node);
-    return 0;
+    if (node_refuse_deleted(septum, err)) return MYCO_ECLOSED;
+    *watch = asked.handle = myco_alloc(sizeof **watch);
+    int rc = node_handle_start(&asked.handle->handle, septum->node, do_watch, &asked);
+    if (rc == 0) return 0;
+    *watch = NULL;
+    return rc == MYCO_EINVAL ? rc : myco_err(err, rc, "watch: %s", myco_strerror(rc));
 }
 
 int myco_watch(struct myco_septum *septum, struct myco_slice prefix, struct myco_slice token,
     myco_watch_cb cb, void *data, struct myco_watch **watch, struct myco_err *err)
 {
+    NODE_REQUIRE(cb, err);
     return begin((struct asked){septum, prefix, token, cb, data, NULL, err, false}, watch);
 }
 
 int myco_watch_keys(struct myco_septum *septum, struct myco_slice prefix, myco_watch_cb cb,
     void *data, struct myco_watch **watch, struct myco_err *err)
 {
+    NODE_REQUIRE(cb, err);
     return begin((struct asked){septum, prefix, {NULL, 0}, cb, data, NULL, err, true}, watch);
 }
 

@@ -29,7 +29,6 @@ static int do_begin(struct myco *node, void *arg)
     struct myco_behind *behind = arg;
     behind->behind = core_behind_new(node->core, behind->septum->id, behind->septum->name,
         behind->name, behind->options, on_batch, behind);
-    node_handle_keep(&behind->handle, node);
     return 0;
 }
 
@@ -37,20 +36,21 @@ int myco_write_behind(struct myco_septum *septum, const char *name,
     const struct myco_behind_options *given, myco_batch_cb cb, void *data,
     struct myco_behind **behind_out, struct myco_err *err)
 {
+    NODE_REQUIRE(name, err);
+    NODE_REQUIRE(cb, err);
     struct myco_behind_options options;
     int rc = NODE_GIVEN(options, myco_behind_options, given, err);
     if (!rc) rc = core_behind_check(septum->name, name, &options, err);
+    if (!rc) rc = node_refuse_deleted(septum, err);
     if (rc) return rc;
     struct myco_behind *behind = myco_alloc(sizeof *behind);
     *behind = (struct myco_behind){
         .septum = septum, .name = name, .options = &options, .cb = cb, .data = data};
-    rc = node_call(septum->node, do_begin, behind);
-    if (rc) {
-        myco_free(behind);
-        return myco_err(err, rc, "write-behind %s: %s", name, myco_strerror(rc));
-    }
     *behind_out = behind;
-    return 0;
+    rc = node_handle_start(&behind->handle, septum->node, do_begin, behind);
+    if (rc == 0) return 0;
+    *behind_out = NULL;
+    return myco_err(err, rc, "write-behind %s: %s", name, myco_strerror(rc));
 }
 
 static int do_close(struct myco *node, void *arg)

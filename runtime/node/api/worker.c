@@ -1,0 +1,417 @@
+/* Job workers. A request for a job tries to take one. If the queue is empty, the request sleeps until
+ * a message on `_jobs.QUEUE` announces a job. Such a message can be lost, so the request also tries
+ * again after a while. A job that was taken is renewed by a timer until the host finishes it.
+ *
+ * Except for the reference count of a worker, all state belongs to the event loop. */
+#include <stdio.h>
+
+#include "base/mem.h"
+#include "base/parse_units.h"
+#include "core/schedule/schedule.h"
+#include "node/call.h"
+
+#define RECHECK_MS           5000 /* Finds a job whose announcement was lost. */
+#define RETRY_MS             500  /* The pause after the queue was unavailable. */
+#define RENEWALS_PER_TIMEOUT 4
+#define QUEUE_SIZE           (MYCO_STATE_NAME_MAX + 1)
+#define TEXT_SIZE            256
+
+struct myco_worker {
+    struct node_handle handle;
+    struct myco_list link;          /* In node->workers, until the worker stops. */
+    struct myco_list sleeping;      /* Requests that wait for an announcement, oldest first. */
+    struct myco_sub *announcements; /* NULL once the worker has stopped. */
+    uint64_t announced;  /* Counts announcements, to detect one that arrives during a take. */
+    unsigned references; /* Atomic. The host has one, and so has each request. */
+    char queue[QUEUE_SIZE];
+};
+
+struct request {
+    struct node_post post;
+    struct myco_list link;
+    struct myco_worker *worker;
+    struct myco_timer timer;
+    unsigned wait_ms;
+    uint64_t deadline_ms, announced;
+    myco_job_cb cb;
+    void *data;
+};
+
+struct attempt {
+    struct node_handle handle;
+    struct myco_list link; /* In node->attempts, while the attempt is being renewed. */
+    struct myco_job job;   /* Points into `bytes`. */
+    struct myco_timer renewal;
+    int lost; /* ENOTFOUND or EFENCED, once a report has failed in that way. */
+    bool reporting, outdated, finished;
+    unsigned percent;
+    char queue[QUEUE_SIZE], id[MYCO_LATER_ID_MAX + 1], note[TEXT_SIZE];
+    char bytes[];
+};
+
+/* ── Attempts ── */
+
+static struct attempt *attempt_of(const struct myco_job *job)
+{
+    return MYCO_CONTAINER((uintptr_t)job, struct attempt, job);
+}
+
+static struct myco_later operation_on(const struct attempt *attempt, enum myco_later_verb verb)
+{
+    return (struct myco_later){.size = sizeof(struct myco_later),
+        .verb = verb,
+        .queue = attempt->queue,
+        .id = attempt->id,
+        .fence = attempt->job.fence};
+}
+
+static void stop_renewing(struct attempt *attempt)
+{
+    myco_timer_stop(&attempt->renewal);
+    myco_list_remove(&attempt->link);
+}
+
+static void report(void *data);
+
+/* Other failures need no handling, because the timer repeats the report. */
+static void on_reported(const struct myco_result *result, void *data)
+{
+    struct attempt *attempt = data;
+    attempt->reporting = false;
+    if (attempt->finished) {
+        node_handle_free(&attempt->handle);
+    } else if (result->status == MYCO_ENOTFOUND || result->status == MYCO_EFENCED) {
+        attempt->lost = result->status;
+        stop_renewing(attempt);
+    } else if (attempt->outdated) {
+        report(attempt);
+    }
+}
+
+/* Stores the progress, which also renews the attempt. At most one report is in flight. */
+static void report(void *data)
+{
+    struct attempt *attempt = data;
+    attempt->outdated = attempt->reporting;
+    if (attempt->reporting || myco_list_empty(&attempt->link)) return;
+    struct myco_later progress = operation_on(attempt, MYCO_LATER_PROGRESS);
+    progress.progress = attempt->percent;
+    progress.text = *attempt->note ? attempt->note : NULL;
+    progress.timeout_ms = attempt->job.timeout_ms / RENEWALS_PER_TIMEOUT + 1;
+    attempt->reporting =
+        myco_later_async(attempt->handle.node, &progress, on_reported, attempt) == 0;
+}
+
+static struct attempt *start_attempt(const struct myco_worker *worker, struct myco_slice taken)
+{
+    struct myco *node = worker->handle.node;
+    struct attempt *attempt = myco_alloc(sizeof *attempt + taken.size);
+    char *bytes = attempt->bytes;
+    if (!myco_job_read(node_copy(&bytes, taken), &attempt->job)) {
+        myco_free(attempt);
+        return NULL;
+    }
+    myco_text_copy(attempt->queue, sizeof attempt->queue, worker->queue);
+    snprintf(attempt->id, sizeof attempt->id, "%.*s", (int)attempt->job.id.size,
+        (const char *)attempt->job.id.data);
+    node_handle_keep(&attempt->handle, node);
+    myco_list_append(&node->attempts, &attempt->link);
+    uint64_t period_ms = attempt->job.timeout_ms / RENEWALS_PER_TIMEOUT + 1;
+    myco_timer_init(&attempt->renewal, myco_uv_env(node->env), report, attempt);
+    myco_timer_start(&attempt->renewal, period_ms, period_ms);
+    return attempt;
+}
+
+struct progress {
+    struct attempt *attempt;
+    unsigned percent;
+    const char *note;
+};
+
+static int set_progress(struct myco *node, void *arg)
+{
+    const struct progress *progress = arg;
+    struct attempt *attempt = progress->attempt;
+    if (node->closing) return MYCO_ECLOSED;
+    attempt->percent = progress->percent;
+    if (progress->note) myco_text_copy(attempt->note, sizeof attempt->note, progress->note);
+    report(attempt);
+    return attempt->lost;
+}
+
+int myco_job_progress(const struct myco_job *job, unsigned percent, const char *note)
+{
+    struct progress progress = {attempt_of(job), percent, note};
+    int rc = node_call(progress.attempt->handle.node, set_progress, &progress);
+    if (rc == 0) return 0;
+    return node_refuse(rc, "cannot report the progress of job %s: %s", progress.attempt->id,
+        rc == MYCO_ENOTFOUND ? "the job was cancelled"
+        : rc == MYCO_EFENCED ? "the attempt has timed out"
+                             : myco_strerror(rc));
+}
+
+struct finish {
+    struct node_ask ask;
+    struct attempt *attempt;
+    enum myco_job_outcome outcome;
+    char reason[TEXT_SIZE];
+};
+
+static void begin_finish(struct myco *node, struct node_ask *ask)
+{
+    const struct finish *finish = MYCO_CONTAINER(ask, struct finish, ask);
+    struct attempt *attempt = finish->attempt;
+    static const enum myco_later_verb verbs[] = {[MYCO_JOB_DONE] = MYCO_LATER_DONE,
+        [MYCO_JOB_RETRY] = MYCO_LATER_FAIL,
+        [MYCO_JOB_FAIL] = MYCO_LATER_FAIL,
+        [MYCO_JOB_RELEASE] = MYCO_LATER_RELEASE};
+    struct myco_later outcome = operation_on(attempt, verbs[finish->outcome]);
+    outcome.text = finish->reason;
+    outcome.final = finish->outcome == MYCO_JOB_FAIL;
+    stop_renewing(attempt);
+    attempt->finished = true;
+    bool reporting = attempt->reporting; /* If so, on_reported() frees the attempt. */
+    myco_core_later(node->core, &outcome, ask->cb, ask->data);
+    if (!reporting) node_handle_free(&attempt->handle);
+}
+
+int myco_job_finish_async(const struct myco_job *job, enum myco_job_outcome outcome,
+    const char *reason, myco_result_cb cb, void *data)
+{
+    struct attempt *attempt = attempt_of(job);
+    if ((unsigned)outcome > MYCO_JOB_RELEASE)
+        return node_refuse(MYCO_EINVAL, "%d is not a value of enum myco_job_outcome", (int)outcome);
+    struct finish *finish = myco_alloc(sizeof *finish);
+    *finish = (struct finish){{.begin = begin_finish, .cb = cb, .data = data}, attempt, outcome};
+    myco_text_copy(finish->reason, sizeof finish->reason, reason ? reason : "");
+    return node_ask(attempt->handle.node, &finish->ask);
+}
+
+int myco_job_finish(const struct myco_job *job, enum myco_job_outcome outcome, const char *reason,
+    struct myco_err *err)
+{
+    struct myco *node = attempt_of(job)->handle.node;
+    struct node_waiter waiter;
+    int rc = node_refuse_on_loop(node, err);
+    if (rc) return rc;
+    node_waiter_init(&waiter, node, err, NULL);
+    rc = myco_job_finish_async(job, outcome, reason, node_waiter_wake, &waiter);
+    return node_waiter_wait(&waiter, rc, "cannot finish the job");
+}
+
+/* ── Requests for a job ── */
+
+static void release(struct myco_worker *worker)
+{
+    if (__atomic_sub_fetch(&worker->references, 1, __ATOMIC_ACQ_REL) == 0)
+        node_handle_free(&worker->handle);
+}
+
+static void complete(
+    struct request *request, const struct myco_job *job, int status, const char *message)
+{
+    release(request->worker);
+    request->cb(job, status, message, request->data);
+    myco_free(request);
+}
+
+static uint64_t now_ms(const struct myco_worker *worker)
+{
+    return myco_now_ms(myco_uv_env(worker->handle.node->env));
+}
+
+static void take(void *data);
+
+static void wake_one(struct myco_worker *worker)
+{
+    if (!myco_list_empty(&worker->sleeping))
+        take(MYCO_CONTAINER(worker->sleeping.next, struct request, link));
+}
+
+static void wait_for_job(struct request *request, const struct myco_result *result)
+{
+    struct myco_worker *worker = request->worker;
+    bool empty = result->status == MYCO_ENOTFOUND;
+    uint64_t now = now_ms(worker), pause_ms = empty ? RECHECK_MS : RETRY_MS;
+    bool missed = empty && request->announced != worker->announced;
+    if (now >= request->deadline_ms) {
+        if (missed) wake_one(worker);
+        complete(request, NULL, empty ? MYCO_ETIMEDOUT : result->status,
+            empty ? "no job became ready in time" : result->message);
+    } else if (missed || !worker->announcements) {
+        take(request);
+    } else {
+        uint64_t left_ms = request->deadline_ms - now;
+        myco_list_append(&worker->sleeping, &request->link);
+        myco_timer_start(&request->timer, left_ms < pause_ms ? left_ms : pause_ms, 0);
+    }
+}
+
+static void on_taken(const struct myco_result *result, void *data)
+{
+    struct request *request = data;
+    struct myco_worker *worker = request->worker;
+    int status = result->status;
+    if (worker->handle.node->closing) { /* The core returns a job that was taken to its queue. */
+        complete(request, NULL, MYCO_ECLOSED, "the node is closing");
+    } else if (status == MYCO_ENOTFOUND || status == MYCO_ETIMEDOUT ||
+               status == MYCO_EUNAVAILABLE || status == MYCO_EUNKNOWN) {
+        wait_for_job(request, result);
+    } else if (status) {
+        complete(request, NULL, status, result->message);
+    } else {
+        const struct attempt *attempt = start_attempt(worker, result->value);
+        wake_one(worker); /* One announcement may stand for several jobs. */
+        if (attempt)
+            complete(request, &attempt->job, 0, "");
+        else
+            complete(request, NULL, MYCO_EPROTO, "cannot decode the job that the queue returned");
+    }
+}
+
+static void take(void *data)
+{
+    struct request *request = data;
+    struct myco_worker *worker = request->worker;
+    struct myco_later next = {.size = sizeof next, .verb = MYCO_LATER_TAKE, .queue = worker->queue};
+    myco_timer_stop(&request->timer);
+    myco_list_remove(&request->link);
+    request->announced = worker->announced;
+    if (!worker->announcements)
+        complete(request, NULL, MYCO_ECLOSED, "the worker has stopped");
+    else if (myco_later_async(worker->handle.node, &next, on_taken, request))
+        complete(request, NULL, MYCO_ECLOSED, "the node is closing");
+}
+
+static void begin_request(struct myco *node, struct node_post *post, bool closed)
+{
+    struct request *request = MYCO_CONTAINER(post, struct request, post);
+    if (closed) {
+        complete(request, NULL, MYCO_ECLOSED, "the node is closing");
+        return;
+    }
+    request->deadline_ms =
+        request->wait_ms ? now_ms(request->worker) + request->wait_ms : UINT64_MAX;
+    myco_list_init(&request->link);
+    myco_timer_init(&request->timer, myco_uv_env(node->env), take, request);
+    take(request);
+}
+
+int myco_worker_next_async(struct myco_worker *worker, unsigned wait_ms, myco_job_cb cb, void *data)
+{
+    NODE_REQUIRE(cb, myco_err_said());
+    struct request *request = myco_alloc(sizeof *request);
+    *request = (struct request){
+        .post.run = begin_request, .worker = worker, .wait_ms = wait_ms, .cb = cb, .data = data};
+    __atomic_add_fetch(&worker->references, 1, __ATOMIC_RELAXED);
+    int rc = node_post(worker->handle.node, &request->post);
+    if (rc == 0) return 0;
+    release(worker);
+    myco_free(request);
+    return rc;
+}
+
+struct job_waiter {
+    struct node_waiter waiter;
+    const struct myco_job **job;
+};
+
+static void on_job(const struct myco_job *job, int status, const char *message, void *data)
+{
+    struct job_waiter *waiting = data;
+    *waiting->job = job;
+    node_waiter_wake(&(struct myco_result){.status = status, .message = message}, &waiting->waiter);
+}
+
+int myco_worker_next(
+    struct myco_worker *worker, unsigned wait_ms, const struct myco_job **job, struct myco_err *err)
+{
+    struct job_waiter waiting = {.job = job};
+    *job = NULL;
+    int rc = node_refuse_on_loop(worker->handle.node, err);
+    if (rc) return rc;
+    node_waiter_init(&waiting.waiter, worker->handle.node, err, NULL);
+    rc = myco_worker_next_async(worker, wait_ms, on_job, &waiting);
+    return node_waiter_wait(&waiting.waiter, rc, "cannot take a job");
+}
+
+/* ── Workers ── */
+
+/* A message with a payload is the ID of a job that was cancelled. A report confirms that. */
+static void on_announcement(const struct myco_msg *msg, void *data)
+{
+    struct myco_worker *worker = data;
+    if (msg->data.size == 0) {
+        worker->announced++;
+        wake_one(worker);
+        return;
+    }
+    MYCO_LIST_EACH (link, &worker->handle.node->attempts) {
+        struct attempt *attempt = MYCO_CONTAINER(link, struct attempt, link);
+        struct myco_slice id = attempt->job.id;
+        if (id.size == msg->data.size && memcmp(id.data, msg->data.data, id.size) == 0)
+            report(attempt);
+    }
+}
+
+static int start(struct myco *node, void *arg)
+{
+    struct myco_worker *worker = arg;
+    char subject[sizeof "_jobs." + QUEUE_SIZE];
+    if (node->closing) return MYCO_ECLOSED;
+    snprintf(subject, sizeof subject, "_jobs.%s", worker->queue);
+    int rc =
+        myco_subscribe(node, subject, NULL, on_announcement, worker, &worker->announcements, NULL);
+    if (rc == 0) myco_list_append(&node->workers, &worker->link);
+    return rc;
+}
+
+int myco_worker_open(
+    struct myco *node, const char *queue, struct myco_worker **worker_out, struct myco_err *err)
+{
+    NODE_REQUIRE(queue, err);
+    int rc = core_later_check(&(struct myco_later){.verb = MYCO_LATER_TAKE, .queue = queue}, err);
+    if (rc) return rc;
+    struct myco_worker *worker = myco_alloc(sizeof *worker);
+    worker->references = 1;
+    myco_list_init(&worker->sleeping);
+    myco_text_copy(worker->queue, sizeof worker->queue, queue);
+    rc = node_handle_start(&worker->handle, node, start, worker);
+    *worker_out = rc ? NULL : worker;
+    return rc ? myco_err(
+                    err, rc, "cannot start a worker for queue %s: %s", queue, myco_strerror(rc))
+              : 0;
+}
+
+static int stop(struct myco *node, void *arg)
+{
+    struct myco_worker *worker = arg;
+    (void)node;
+    myco_unsubscribe(worker->announcements, NULL, NULL);
+    worker->announcements = NULL;
+    myco_list_remove(&worker->link);
+    __atomic_add_fetch(&worker->references, 1, __ATOMIC_RELAXED); /* A callback may close it. */
+    while (!myco_list_empty(&worker->sleeping)) wake_one(worker);
+    release(worker);
+    return 0;
+}
+
+void myco_worker_stop(struct myco_worker *worker)
+{
+    node_end(worker->handle.node, stop, worker);
+}
+
+void myco_worker_close(struct myco_worker *worker)
+{
+    if (!worker) return;
+    myco_worker_stop(worker);
+    release(worker);
+}
+
+void node_workers_stop(struct myco *node)
+{
+    while (!myco_list_empty(&node->workers))
+        stop(node, MYCO_CONTAINER(node->workers.next, struct myco_worker, link));
+    while (!myco_list_empty(&node->attempts))
+        stop_renewing(MYCO_CONTAINER(node->attempts.next, struct attempt, link));
+}

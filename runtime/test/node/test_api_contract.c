@@ -1,0 +1,531 @@
+/* Holds every public function to the rules at the top of mycorrizal.h. api_rows.inc has one row per
+ * function. A first run of a row shows which kinds of argument it has. The test then varies those
+ * arguments, the thread, and the state of the handles. */
+#include <signal.h>
+
+#include "api_kit.h"
+#include "mycorrizal_redis.h"
+#include "mycorrizal_relay.h"
+#include "mycorrizal_uv.h"
+
+#define SEPTUM_SPEC "kind=cache hyphae=1 types=yes"
+
+/* Handles and results: those that all rows share, or those that one call returned. */
+struct objects {
+    struct myco *node;
+    struct myco_septum *septum;
+    struct myco_stream *stream;
+    struct myco_behind *behind;
+    struct myco_channel *channel;
+    struct myco_consumer *consumer;
+    struct myco_election *election;
+    struct myco_follower *follower;
+    struct myco_loader *loader;
+    struct myco_lock *lock;
+    struct myco_observer *observer;
+    struct myco_service *service;
+    struct myco_service_watch *service_watch;
+    struct myco_sub *sub;
+    struct myco_watch *watch;
+    struct myco_worker *worker;
+    const struct myco_job *job;
+    struct myco_value value;
+    struct myco_page page;
+    struct myco_kept_page messages;
+    struct myco_elements elements;
+    uint64_t number;
+};
+
+enum argument { REQUIRED_TEXT, OPTIONAL_TEXT, REQUIRED_CB, OPTIONAL_CB };
+
+/* How a row is run. */
+struct variant {
+    const char *title;
+    const struct objects *with;
+    unsigned null_at, invalid_at; /* The position of an argument to replace, from 1. */
+    bool null_err, on_loop, stale;
+};
+
+/* One run of a row. Runs are never freed, because a late callback must find its run. */
+struct run {
+    struct run *previous;
+    const struct row *row;
+    struct variant variant;
+    enum argument arguments[8];
+    unsigned argument_count;
+    bool uses_err, uses_node, uses_data, loop_only, awaits, may_be_inline;
+    void **handle; /* Atomic. */
+    struct objects out;
+    struct myco_err err;
+    bool returned;
+    int rc, status;
+    unsigned completions;
+};
+
+struct row {
+    const char *name;
+    int (*call)(struct run *run);
+    bool has_status;
+    int status;
+    const char *file;
+};
+
+static struct objects live, stale;
+static struct run *last_run;
+static _Thread_local const struct run *calling;
+static unsigned inline_callbacks;
+
+/* ── Callbacks ── */
+
+static void notice(struct run *run)
+{
+    if (!run || calling != run || run->may_be_inline) return;
+    note("%s ran a callback from inside the call", run->row->name);
+    __atomic_add_fetch(&inline_callbacks, 1, __ATOMIC_RELAXED);
+}
+
+static void complete(struct run *run, int status)
+{
+    notice(run);
+    kit_lock();
+    run->completions++;
+    run->status = status;
+    kit_unlock();
+}
+
+/* clang-format off */
+static void on_result(const struct myco_result *result, void *run) { complete(run, result->status); }
+static void on_results(const struct myco_result *results, size_t count, void *run) { complete(run, results[count - 1].status); }
+static void on_page(const struct myco_page *page, void *run) { complete(run, page->status); }
+static void on_messages(const struct myco_kept_page *page, void *run) { complete(run, page->status); }
+static void on_septum(struct myco_septum *septum, int status, const char *message, void *run) { (void)septum, (void)message, complete(run, status); }
+static void on_stream(struct myco_stream *stream, int status, const char *message, void *run) { (void)stream, (void)message, complete(run, status); }
+static void on_job(const struct myco_job *job, int status, const char *message, void *run) { (void)job, (void)message, complete(run, status); }
+static bool on_changes(const struct myco_watch_page *page, void *run) { (void)page, notice(run); return true; }
+static void on_load(struct myco_load *load, void *run) { notice(run), myco_loaded(load, myco_str("loaded"), 0); }
+static void on_batch(struct myco_batch *batch, void *run) { notice(run), myco_written(batch, 0, NULL); }
+static void on_message(const struct myco_msg *msg, void *run) { (void)msg, notice(run); }
+static void on_channel(uint64_t from, struct myco_slice data, void *run) { (void)from, (void)data, notice(run); }
+static void on_consumed(const struct myco_kept *msg, void *run) { (void)msg, notice(run); }
+static void on_duty(const struct myco_duty *duty, void *run) { (void)duty, notice(run); }
+static void on_leader(const struct myco_leadership *leadership, void *run) { (void)leadership, notice(run); }
+static void on_lock(const struct myco_lock_state *state, void *run) { (void)state, notice(run); }
+static void on_instances(const struct myco_result *result, void *run) { (void)result, notice(run); }
+static void on_event(const struct myco_event *event, void *run) { (void)event, notice(run); }
+static int on_call(struct myco_slice arguments, struct myco_reply *reply, void *data) { (void)data; return myco_reply_set(reply, arguments); }
+/* clang-format on */
+
+/* ── Placeholders ── */
+
+/* Records an argument. Returns false if this run passes NULL for it. */
+static bool is_given(struct run *run, enum argument kind)
+{
+    run->arguments[run->argument_count++] = kind;
+    return run->argument_count != run->variant.null_at;
+}
+
+static const char *text(struct run *run, enum argument kind, const char *usual)
+{
+    if (!is_given(run, kind)) return NULL;
+    return run->argument_count == run->variant.invalid_at ? "not/a valid..name" : usual;
+}
+
+static bool mark(bool *flag)
+{
+    return *flag = true;
+}
+
+static void *expect_handle(struct run *run, void *handle)
+{
+    __atomic_store_n(&run->handle, handle, __ATOMIC_RELEASE);
+    return handle;
+}
+
+#define SHARED(member)      (mark(&run->uses_node), live.member)
+#define OF_DATA(member)     (mark(&run->uses_node), mark(&run->uses_data), run->variant.with->member)
+#define NODE                SHARED(node)
+#define SEPTUM              OF_DATA(septum)
+#define STREAM              OF_DATA(stream)
+#define CONSUMER            OF_DATA(consumer)
+#define LOADER              OF_DATA(loader)
+#define STALE               run->variant.stale
+#define LOOP_ONLY(argument) (mark(&run->loop_only), (argument))
+#define NAME(usual)         text(run, REQUIRED_TEXT, (usual))
+#define OPTIONAL(usual)     text(run, OPTIONAL_TEXT, (usual))
+#define CB(cb)              (is_given(run, REQUIRED_CB) ? (cb) : NULL)
+#define OPTIONAL_CB(cb)     (is_given(run, OPTIONAL_CB) ? (cb) : NULL)
+#define DONE(cb)            (is_given(run, OPTIONAL_CB) && mark(&run->awaits) ? (cb) : NULL)
+#define AWAIT(cb)           (is_given(run, REQUIRED_CB) && mark(&run->awaits) ? (cb) : NULL)
+#define INLINE_DONE(cb)     (mark(&run->may_be_inline), DONE(cb))
+#define DATA                run
+#define OUT(member)         (&run->out.member)
+#define HANDLE(member)      expect_handle(run, OUT(member))
+#define ERR                 (mark(&run->uses_err), run->variant.null_err ? NULL : &run->err)
+
+#define KEY     myco_str("k")
+#define TEXT    myco_str("some text")
+#define EMPTY   myco_str("")
+#define PUT     ((struct myco_change){.kind = MYCO_CHANGE_PUT, .key = KEY, .value = TEXT})
+#define EDIT    ((struct myco_edit){.kind = MYCO_EDIT_PUT, .element = {KEY, TEXT}})
+#define MESSAGE ((struct myco_msg){.subject = myco_str("news")})
+#define FIRST   ((struct myco_position){0, 1})
+#define PUSH(name)                                                                                 \
+    ((struct myco_later){sizeof(struct myco_later), MYCO_LATER_PUSH, .queue = (name)})
+
+/* ── The table ── */
+
+#define CLOSER(name) CHECK(name, (name(NULL, NULL, NULL), true))
+#define INIT(type, macro)                                                                          \
+    CHECK(type##_init, ({                                                                          \
+        static const struct type expected = macro;                                                 \
+        struct type got;                                                                           \
+        memset(&got, 0xff, sizeof got);                                                            \
+        type##_init(&got, sizeof got);                                                             \
+        memcmp((const char *)&got, (const char *)&expected, sizeof got) == 0;                      \
+    }))
+
+#define CALL(name, status, ...)                                                                    \
+    static int row_##name(struct run *run)                                                         \
+    {                                                                                              \
+        return name(__VA_ARGS__);                                                                  \
+    }
+#define CHECK(name, ...)                                                                           \
+    static int row_##name(struct run *run)                                                         \
+    {                                                                                              \
+        (void)run;                                                                                 \
+        return !(__VA_ARGS__);                                                                     \
+    }
+#define ELSEWHERE(name, file)
+#include "api_rows.inc"
+#undef CALL
+#undef CHECK
+#undef ELSEWHERE
+
+#define CALL(name, status, ...) {#name, row_##name, true, status},
+#define CHECK(name, ...)        {#name, row_##name},
+#define ELSEWHERE(name, path)   {#name, .file = path},
+static const struct row rows[] = {
+#include "api_rows.inc"
+};
+#define ROW_COUNT (sizeof rows / sizeof *rows)
+
+/* ── Running a row ── */
+
+static char activity[160];
+
+static void on_crash(int number)
+{
+    if (write(STDOUT_FILENO, activity, strlen(activity)) < 0) _exit(1);
+    signal(number, SIG_DFL);
+    raise(number);
+}
+
+static struct run *new_run(const struct row *row, struct variant variant)
+{
+    struct run *run = calloc(1, sizeof *run);
+    if (!run) bail_out("out of memory");
+    if (!variant.with) variant.with = &live;
+    *run = (struct run){.previous = last_run, .row = row, .variant = variant};
+    snprintf(activity, sizeof activity, "Bail out! crashed in or after %s: %s\n", row->name,
+        variant.title);
+    return last_run = run;
+}
+
+static void *call(void *data)
+{
+    struct run *run = data;
+    calling = run;
+    int rc = run->row->call(run);
+    calling = NULL;
+    kit_lock();
+    run->rc = rc;
+    run->returned = true;
+    kit_unlock();
+    return NULL;
+}
+
+static void call_on_loop(const struct myco_result *result, void *run)
+{
+    (void)result;
+    call(run);
+}
+
+static bool has_ended(void *data)
+{
+    const struct run *run = data;
+    return run->returned && (run->rc || !run->awaits || run->completions);
+}
+
+static void release(struct objects *objects)
+{
+    myco_behind_close(objects->behind, NULL, NULL);
+    myco_channel_close(objects->channel);
+    myco_consumer_close(objects->consumer, NULL, NULL);
+    myco_resign(objects->election, NULL, NULL);
+    myco_unfollow(objects->follower, NULL, NULL);
+    myco_loader_close(objects->loader, NULL, NULL);
+    myco_unlock(objects->lock, NULL, NULL);
+    myco_unobserve(objects->observer, NULL, NULL);
+    myco_withdraw(objects->service);
+    myco_service_unwatch(objects->service_watch);
+    myco_unsubscribe(objects->sub, NULL, NULL);
+    myco_unwatch(objects->watch, NULL, NULL);
+    myco_worker_close(objects->worker);
+    myco_value_release(&objects->value);
+    myco_page_release(&objects->page);
+    myco_kept_page_release(&objects->messages);
+    myco_elements_release(&objects->elements);
+}
+
+static struct run *finish(struct run *run)
+{
+    if (!kit_wait(has_ended, run, KIT_WAIT_MS))
+        bail_out("%s, %s: no result", run->row->name, run->variant.title);
+    if (run->rc || !run->awaits) run->status = run->rc;
+    release(&run->out);
+    return run;
+}
+
+static struct run *run_row(const struct row *row, struct variant variant)
+{
+    struct run *run = new_run(row, variant);
+    if (!variant.on_loop)
+        call(run);
+    else if (myco_ready_async(live.node, 0, call_on_loop, run))
+        bail_out("cannot reach the event loop");
+    return finish(run);
+}
+
+/* Returns the status of a variant. If the call fails, also checks its error struct, and err = NULL. */
+static int status_of(const struct row *row, struct variant variant)
+{
+    const struct run *run = run_row(row, variant);
+    if (!run->rc || !run->uses_err) return run->status;
+    ok(run->err.code == run->rc && *run->err.message, "%s, %s: err has the code and a message",
+        row->name, variant.title);
+    variant.null_err = true;
+    is_int(run_row(row, variant)->rc, run->rc, "%s, %s: the same with err = NULL", row->name,
+        variant.title);
+    return run->status;
+}
+
+static void expect(const struct row *row, struct variant variant, int status)
+{
+    is_str(myco_errname(status_of(row, variant)), myco_errname(status), "%s, %s", row->name,
+        variant.title);
+}
+
+/* ── The rules ── */
+
+/* What each row uses. On the event-loop thread, every function may be called, and none blocks. */
+static const struct run *probes[ROW_COUNT];
+
+static void check_valid_calls(const struct row *row)
+{
+    const struct run *probe = probes[row - rows] =
+        run_row(row, (struct variant){"first run", .on_loop = true});
+    bool refused = row->has_status ? probe->rc == MYCO_EBUSY : probe->rc != 0;
+    if (refused && row->has_status)
+        expect(row, (struct variant){"on the event loop", .on_loop = true}, MYCO_EBUSY);
+    if (!refused)
+        is_str(myco_errname(probe->status), myco_errname(row->status), "%s, on the event loop",
+            row->name);
+    expect(row, (struct variant){"valid arguments", .on_loop = probe->loop_only}, row->status);
+}
+
+static void check_arguments(const struct row *row, const struct run *probe)
+{
+    for (unsigned at = 1; at <= probe->argument_count; at++) {
+        enum argument kind = probe->arguments[at - 1];
+        struct variant null = {kind <= OPTIONAL_TEXT ? "a NULL string" : "a NULL callback",
+            .null_at = at, .on_loop = probe->loop_only};
+        if (kind == REQUIRED_TEXT || kind == REQUIRED_CB)
+            expect(row, null, MYCO_EINVAL);
+        else if (kind == OPTIONAL_TEXT)
+            status_of(row, null);
+        else
+            expect(row, null, probe->awaits && !run_row(row, null)->awaits ? 0 : row->status);
+        if (kind <= OPTIONAL_TEXT)
+            status_of(row, (struct variant){
+                               "an invalid string", .invalid_at = at, .on_loop = probe->loop_only});
+    }
+}
+
+/* The event loop is stopped, so no callback can have run when the handle appears. */
+__attribute__((no_sanitize("thread"))) static bool handle_appears(void *data)
+{
+    void **handle = __atomic_load_n(&((struct run *)data)->handle, __ATOMIC_ACQUIRE);
+    return handle && *(void *volatile *)handle;
+}
+
+static void check_handle_comes_first(const struct row *row)
+{
+    struct run *run = new_run(row, (struct variant){"while the event loop is busy"});
+    struct kit_hold hold;
+    pthread_t thread;
+    kit_hold(live.septum, &hold);
+    if (pthread_create(&thread, NULL, call, run)) bail_out("cannot start a thread");
+    ok(kit_poll(handle_appears, run, KIT_WAIT_MS), "%s stores its handle before a callback can run",
+        row->name);
+    kit_go_on(&hold);
+    pthread_join(thread, NULL);
+    finish(run);
+}
+
+static void check_stale_handles(const char *title)
+{
+    for (size_t i = 0; i < ROW_COUNT; i++)
+        if (probes[i] && probes[i]->uses_data)
+            expect(&rows[i],
+                (struct variant){title, &stale, .on_loop = probes[i]->loop_only, .stale = true},
+                rows[i].has_status ? MYCO_ECLOSED : 0);
+}
+
+static void check_closed_node(void)
+{
+    for (size_t i = 0; i < ROW_COUNT; i++)
+        if (rows[i].has_status && probes[i]->uses_node && !probes[i]->loop_only)
+            expect(&rows[i], (struct variant){"a closed node"}, MYCO_ECLOSED);
+}
+
+static void check_callback_counts(void)
+{
+    unsigned wrong = 0;
+    for (const struct run *run = last_run; run; run = run->previous) {
+        if (run->completions == (run->awaits && !run->rc ? 1 : 0)) continue;
+        note("%s, %s: %u completions", run->row->name, run->variant.title, run->completions);
+        wrong++;
+    }
+    is_int(wrong, 0, "a completion callback runs once after success, and never after a refusal");
+    is_int(inline_callbacks, 0, "no callback runs from inside its call");
+}
+
+static void on_closing_fetch(const struct myco_result *result, void *data)
+{
+    struct run *run = data;
+    (void)result;
+    int rc = myco_fetch_async(run->out.consumer, 1, 0, on_messages, run);
+    myco_consumer_close(run->out.consumer, NULL, NULL);
+    run->out.consumer = NULL;
+    kit_lock();
+    run->rc = rc;
+    run->awaits = run->returned = true;
+    kit_unlock();
+}
+
+static void check_close_after_fetch(void)
+{
+    static const struct row row = {"myco_fetch_async"};
+    struct run *run = new_run(&row, (struct variant){"closed in the same callback"});
+    if (myco_consume(live.stream, NULL, NULL, NULL, NULL, OUT(consumer), NULL) ||
+        myco_ready_async(live.node, 0, on_closing_fetch, run))
+        bail_out("cannot create a consumer");
+    is_int(finish(run)->status, MYCO_ECLOSED,
+        "a fetch fails if its consumer is closed before it starts");
+}
+
+/* ── Completeness ── */
+
+static const char *read_file(const char *name)
+{
+    static char content[1 << 18];
+    char path[512];
+    snprintf(path, sizeof path, "%s/%s", TEST_DIR, name);
+    FILE *file = fopen(path, "r");
+    if (!file) bail_out("cannot read %s", path);
+    content[fread(content, 1, sizeof content - 1, file)] = 0;
+    fclose(file);
+    return content;
+}
+
+/* The test c/symbols keeps symbols.txt equal to what the library exports. */
+static void check_completeness(void)
+{
+    char name[80];
+    for (const char *at = read_file("../symbols.txt"); (at = strstr(at, "\nmyco_"));) {
+        at++;
+        snprintf(name, sizeof name, "%.*s", (int)strcspn(at, "\n"), at);
+        size_t i = 0;
+        while (i < ROW_COUNT && strcmp(rows[i].name, name) != 0) i++;
+        ok(i < ROW_COUNT, "%s has a row in api_rows.inc", name);
+    }
+    for (size_t i = 0; i < ROW_COUNT; i++) {
+        snprintf(name, sizeof name, "%s(", rows[i].name);
+        if (rows[i].file)
+            ok(strstr(read_file(rows[i].file), name), "%s calls %s", rows[i].file, rows[i].name);
+    }
+}
+
+/* ── The fixture ── */
+
+static void open_data(struct objects *objects, const char *septum, const char *stream)
+{
+    struct myco_err err;
+    struct myco_value value;
+    objects->septum = kit_septum(live.node, septum, SEPTUM_SPEC);
+    if (myco_put(objects->septum, KEY, TEXT, NULL, NULL, &err) ||
+        myco_get(objects->septum, KEY, &value, &err) || /* Enables reads on the calling thread. */
+        myco_loader(objects->septum, NULL, on_load, NULL, &objects->loader, &err) ||
+        myco_stream(live.node, stream, "", &objects->stream, &err) ||
+        myco_consume(objects->stream, "puller", NULL, NULL, NULL, &objects->consumer, &err))
+        bail_out("%s", err.message);
+    myco_value_release(&value);
+}
+
+static void open_fixture(void)
+{
+    struct myco_err err;
+    struct myco *node = live.node = kit_single("solo");
+    open_data(&live, "live", "live-stream");
+    open_data(&stale, "old", "old-stream");
+    if (myco_watch(live.septum, EMPTY, EMPTY, on_changes, NULL, &live.watch, &err) ||
+        myco_subscribe(node, "news", NULL, on_message, NULL, &live.sub, &err) ||
+        myco_channel_open(node, "shared", on_channel, NULL, &live.channel, &err) ||
+        myco_advertise(node, "shared", NULL, &live.service, &err) ||
+        myco_lock(node, "shared", NULL, NULL, NULL, &live.lock, &err) ||
+        myco_worker_open(node, "empty", &live.worker, &err))
+        bail_out("%s", err.message);
+}
+
+static void check_deletion(void)
+{
+    struct myco_err err;
+    struct myco_stream *stream;
+    struct myco_kept_page page;
+    uint64_t keys;
+    if (myco_septum_delete(live.node, "old", &err) ||
+        myco_stream_delete(live.node, "old-stream", &err))
+        bail_out("%s", err.message);
+    check_stale_handles("a deleted septum or stream");
+    struct myco_septum *septum = kit_septum(live.node, "old", SEPTUM_SPEC);
+    if (myco_stream(live.node, "old-stream", "", &stream, &err)) bail_out("%s", err.message);
+    check_stale_handles("a recreated septum or stream");
+    if (myco_count(septum, &keys, &err) ||
+        myco_stream_read(stream, 0, MYCO_FROM_START, 0, 1, 0, &page, &err))
+        bail_out("%s", err.message);
+    is_int(keys + page.count, 0, "old handles wrote nothing to the new septum and stream");
+    myco_kept_page_release(&page);
+}
+
+int main(void)
+{
+    signal(SIGSEGV, on_crash);
+    check_completeness();
+    open_fixture();
+    for (size_t i = 0; i < ROW_COUNT; i++) {
+        if (!rows[i].call) continue;
+        check_valid_calls(&rows[i]);
+        check_arguments(&rows[i], probes[i]);
+        if (probes[i]->handle) check_handle_comes_first(&rows[i]);
+    }
+    check_close_after_fetch();
+    check_deletion();
+    myco_keep(live.node);
+    myco_close(live.node);
+    check_closed_node();
+    release(&live);
+    release(&stale);
+    myco_let_go(live.node);
+    check_callback_counts();
+    return plan_done();
+}

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/descriptors.h"
 #include "bridge/bridge.h"
 #include "cli/backup.h"
 #include "cli/ca.h"
@@ -110,6 +111,8 @@ static int help(int count, char **words)
 
 int main(int argc, char **argv)
 {
+    struct myco_err err;
+    if (myco_descriptors_prepare(&err)) return myco_complain(&err);
     if (argc < 2) return print_usage(stderr);
     const char *first = argv[1];
     if (myco_command_is_help(first)) return print_usage(stdout);

@@ -5,10 +5,12 @@
 #include <unistd.h>
 
 #include "base/close_on_fork.h"
+#include "base/descriptors.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
 #include "base/sigpipe.h"
+#include "bridge/lua_conflict.h"
 #include "node/join.h"
 #include "node/logins.h"
 #include "node/node.h"
@@ -115,7 +117,9 @@ static int start(struct myco *node, struct myco_err *err)
     int rc = uv_async_init(node->loop, &node->wake, node_on_wake);
     if (rc) return myco_err(err, MYCO_EIO, "libuv: %s", uv_strerror(rc));
     node->wake_open = true;
-    return node_parts_open(node, err);
+    rc = node_parts_open(node, err);
+    bool from_system = rc == MYCO_EUNAVAILABLE || rc == MYCO_EIO;
+    return from_system && myco_descriptors_check(err) ? MYCO_EMFILE : rc;
 }
 
 static void *run_thread(void *data)
@@ -161,6 +165,8 @@ static struct myco *make(const struct myco_options *given, struct myco_err *err)
         return NULL;
     }
     if (given) memcpy(&options, given, given->size);
+    if (myco_descriptors_prepare(err)) return NULL;
+    if (!options.no_lua && myco_lua_conflict_check(err)) return NULL;
     struct myco *node = myco_alloc(sizeof *node);
     node->forks = node_forks;
     node->holds = 1;

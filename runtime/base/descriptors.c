@@ -1,0 +1,41 @@
+/* The file descriptors that a process needs before it uses libuv. */
+#include "base/descriptors.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <unistd.h>
+
+#include "base/err.h"
+
+#define LOOP_DESCRIPTORS 8 /* An event loop of libuv needs six, and two are spare. */
+
+static int fill_standard(struct myco_err *err)
+{
+    for (int standard = STDIN_FILENO; standard <= STDERR_FILENO; standard++) {
+        if (fcntl(standard, F_GETFD) >= 0) continue;
+        int fd = open("/dev/null", O_RDWR); /* The lowest free number, inherited like any stdio. */
+        if (fd < 0)
+            return myco_err_sys(
+                err, errno, "cannot open /dev/null in place of the closed descriptor %d", standard);
+        if (fd > STDERR_FILENO) close(fd); /* Another thread was faster. */
+    }
+    return 0;
+}
+
+int myco_descriptors_check(struct myco_err *err)
+{
+    int probes[LOOP_DESCRIPTORS], count = 0;
+    while (
+        count < LOOP_DESCRIPTORS && (probes[count] = fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 0)) >= 0)
+        count++;
+    bool exhausted = count < LOOP_DESCRIPTORS && errno == EMFILE;
+    while (count > 0) close(probes[--count]);
+    return exhausted ? myco_err(err, MYCO_EMFILE, "cannot start: %s", myco_strerror(MYCO_EMFILE))
+                     : 0;
+}
+
+int myco_descriptors_prepare(struct myco_err *err)
+{
+    int rc = fill_standard(err);
+    return rc ? rc : myco_descriptors_check(err);
+}

@@ -1,0 +1,27 @@
+/* All Lua versions export the same function names, and the dynamic linker binds a name to the first
+ * definition in the process. If that belongs to Lua 5.1 or LuaJIT, luv and other C modules call it
+ * with a Lua 5.4 state, and crash. Symbol versions do not prevent this: LuaJIT and C modules have
+ * none. A private copy of Lua in this library would not either, because C modules could not find it. */
+#include "bridge/lua_conflict.h"
+
+#include <dlfcn.h>
+
+#include "base/err.h"
+
+static bool find_provider(const char *function, Dl_info *provider)
+{
+    const void *address = dlsym(RTLD_DEFAULT, function);
+    return address && dladdr(address, provider);
+}
+
+int myco_lua_conflict_check(struct myco_err *err)
+{
+    Dl_info first, lua_5_4;
+    if (!find_provider("lua_gettop", &first) || !find_provider("lua_newuserdatauv", &lua_5_4) ||
+        first.dli_fbase == lua_5_4.dli_fbase)
+        return 0;
+    return myco_err(err, MYCO_ENOTSUP,
+        "cannot start Lua 5.4: another Lua version in %.80s overrides its functions; link that Lua "
+        "statically with -Wl,--exclude-libs,ALL, or set the option no_lua",
+        first.dli_fname);
+}

@@ -1,0 +1,69 @@
+/* Hosts whose standard descriptors are closed, or that have too few descriptors. Each host is a child
+ * process, because the faults were aborts. */
+#include <fcntl.h>
+#include <sys/resource.h>
+#include <sys/wait.h>
+
+#include "api_kit.h"
+
+enum { OPENED, REFUSED, WRONG };
+
+static int open_and_close(const char *name, bool wait)
+{
+    struct myco_options options;
+    struct myco_err err;
+    struct myco *node;
+    char path[160];
+    kit_options(&options, name, path);
+    options.no_lua = !wait;
+    int rc = myco_open(&node, &options, &err);
+    if (rc == MYCO_EMFILE && strcasestr(err.message, "too many open files")) return REFUSED;
+    if (rc == 0 && wait) rc = myco_wait_ready(node, KIT_WAIT_MS, &err);
+    if (rc) {
+        note("%s (%s)", err.message, myco_errname(rc));
+        fflush(stdout);
+        return WRONG;
+    }
+    myco_close(node);
+    return OPENED;
+}
+
+static int without_standard_descriptors(int mask)
+{
+    for (int fd = 0; fd <= STDERR_FILENO; fd++)
+        if (mask & 1 << fd) close(fd);
+    return open_and_close("closed", true);
+}
+
+static int with_free_descriptors(int count)
+{
+    char name[32];
+    int last = STDERR_FILENO;
+    snprintf(name, sizeof name, "limit-%d", count);
+    if (setrlimit(RLIMIT_NOFILE, &(struct rlimit){128, 128})) return WRONG;
+    for (int fd; (fd = open("/dev/null", O_RDONLY)) >= 0;) last = fd;
+    for (int i = 0; i < count; i++) close(last - i);
+    return open_and_close(name, false);
+}
+
+static int in_child(int (*host)(int), int argument)
+{
+    int status;
+    pid_t child = fork();
+    if (child == 0) _exit(host(argument));
+    if (child < 0 || waitpid(child, &status, 0) < 0) bail_out("cannot run a child process");
+    return WIFEXITED(status) ? WEXITSTATUS(status) : -WTERMSIG(status);
+}
+
+int main(void)
+{
+    kit_folder();
+    is_int(in_child(without_standard_descriptors, 1), OPENED, "a host without standard input");
+    is_int(in_child(without_standard_descriptors, 7), OPENED,
+        "a host without any standard descriptor");
+    int count = 0, outcome;
+    while ((outcome = in_child(with_free_descriptors, count)) == REFUSED && count < 64) count++;
+    ok(count > 8, "with fewer than %d free descriptors, the error names the cause", count);
+    is_int(outcome, OPENED, "with more, the node opens");
+    return plan_done();
+}

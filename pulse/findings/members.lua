@@ -39,8 +39,19 @@ function M.node.node_not_ready(report, node, facts)
     "if this persists, read its log, and check its --join, --expect, --cluster and --store options")
 end
 
+local function has_failed(facts, member)
+  return member.failure ~= nil and (is_running(member) or not facts.living[member.name])
+end
+
+function M.node.node_failed(report, node, facts)
+  if not has_failed(facts, node.member) then return end
+  report("problem", "it stopped because of a fatal error: " .. node.member.failure,
+    "read its log, fix the cause and start it again; if it will not return: pulse remove " .. node.member.name)
+end
+
 function M.node.node_dead(report, node, facts)
   local state = node.member.state
+  if has_failed(facts, node.member) then return end
   if state == "dead" and is_stranding(facts, node.member) then return end
   if state == "dead" and facts.living[node.member.name] then
     report("warning", "a former node with this name is still a member", "pulse remove " .. node.member.id)

@@ -31,6 +31,7 @@ void core_fail(struct myco_core *core, int status, const char *message)
         "reason=\"%s\"", message);
     core->failed = true;
     myco_err(&core->member->failure, status, "%s", message);
+    core_gossip_failure(core);
     core_ready_wake(core);
     if (core->events.on_failed) core->events.on_failed(status, message, core->events.data);
 }

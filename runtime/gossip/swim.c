@@ -476,6 +476,11 @@ void myco_swim_displaced(struct myco_swim *swim, uint64_t id)
     myco_swim_refused(swim, id, member->pub.generation);
 }
 
+void myco_swim_announce(struct myco_swim *swim)
+{
+    myco__tell_all(swim, &swim->self);
+}
+
 void myco_swim_leave(struct myco_swim *swim)
 {
     if (swim->self.pub.state == MYCO_MEMBER_LEFT) return;

@@ -118,6 +118,8 @@ void myco_swim_tick(struct myco_swim *swim, uint64_t watcher);
 void myco_swim_connected(struct myco_swim *swim, uint64_t id, uint64_t generation);
 /* Another node answered at the address of `id`: it is dead at once, told to all. */
 void myco_swim_displaced(struct myco_swim *swim, uint64_t id);
+/* Sends this node's metadata to the other members now, instead of with the next gossip rounds. */
+void myco_swim_announce(struct myco_swim *swim);
 /* Tells everybody that this node goes, a few times over. Afterwards only receive() is of use. */
 void myco_swim_leave(struct myco_swim *swim);
 /* NULL; lends until the next call. */

@@ -42,7 +42,7 @@ struct myco_bootstrap {
 
 /* After the first four fields: u8 what, u8 size, bytes, to the end. What is not known is passed
  * over, so that another version may say more; older ones read only the four. */
-enum { META_ADMIN = 1, META_VERSION, META_FEATURES };
+enum { META_ADMIN = 1, META_VERSION, META_FEATURES, META_FAILURE };
 
 static void write_extra(struct myco_buf *out, uint8_t what, struct myco_slice bytes)
 {
@@ -50,6 +50,17 @@ static void write_extra(struct myco_buf *out, uint8_t what, struct myco_slice by
     myco_buf_u8(out, what);
     myco_buf_u8(out, (uint8_t)bytes.size);
     myco_buf_bytes(out, bytes.data, bytes.size);
+}
+
+/* Written last, and cut to the space that remains. */
+static void write_failure(struct myco_buf *out, struct myco_slice failure)
+{
+    size_t used = out->size + 2;
+    if (!failure.size || used >= MYCO_META_SIZE_MAX) return;
+    size_t room = MYCO_META_SIZE_MAX - used, size = failure.size < room ? failure.size : room;
+    myco_buf_u8(out, META_FAILURE);
+    myco_buf_u8(out, (uint8_t)size);
+    myco_buf_bytes(out, failure.data, size);
 }
 
 void myco_node_meta_write(const struct myco_node_meta *meta, struct myco_buf *out)
@@ -61,10 +72,12 @@ void myco_node_meta_write(const struct myco_node_meta *meta, struct myco_buf *ou
     myco_buf_u64(out, meta->cluster);
     write_extra(out, META_ADMIN, meta->admin);
     write_extra(out, META_VERSION, meta->version);
-    if (!meta->features) return;
-    myco_buf_u8(out, META_FEATURES);
-    myco_buf_u8(out, sizeof meta->features);
-    myco_buf_u64(out, meta->features);
+    if (meta->features) {
+        myco_buf_u8(out, META_FEATURES);
+        myco_buf_u8(out, sizeof meta->features);
+        myco_buf_u64(out, meta->features);
+    }
+    write_failure(out, meta->failure);
 }
 
 bool myco_node_meta_read(const struct myco_member *member, struct myco_node_meta *meta)
@@ -88,6 +101,7 @@ bool myco_node_meta_read(const struct myco_member *member, struct myco_node_meta
         if (in.bad) break;
         if (what == META_ADMIN && size <= MYCO_ADMIN_MAX) meta->admin = bytes;
         if (what == META_VERSION && size <= MYCO_ADMIN_MAX) meta->version = bytes;
+        if (what == META_FAILURE) meta->failure = bytes;
         if (what == META_FEATURES && size == sizeof meta->features) {
             struct myco_reader number = myco_reader(bytes.data, size);
             meta->features = myco_read_u64(&number);

@@ -33,6 +33,8 @@ struct myco_node_meta {
     uint64_t cluster;                 /* 0: none yet */
     uint64_t features;                /* wire/feature.h; 0: an older version, which does not say */
     struct myco_slice admin, version; /* where pulse reaches it, its release; lent, or empty */
+    struct myco_slice
+        failure; /* The fatal error that stopped the node, or empty. May be cut short. */
 };
 #define MYCO_ADMIN_MAX 107 /* of `admin` */
 void myco_node_meta_write(const struct myco_node_meta *meta, struct myco_buf *out);

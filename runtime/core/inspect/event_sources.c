@@ -87,6 +87,20 @@ static void tell_left(struct myco_core *core, const struct myco_member *now)
     chronicle_tell(core->look->chronicle, &note, "%s left the cluster gracefully", now->name);
 }
 
+/* The cause that the member reported itself takes precedence over how its death was noticed. */
+static void tell_died(struct myco_core *core, const struct myco_member *now, const char *noticed)
+{
+    struct myco_node_meta meta;
+    char reason[MYCO_META_SIZE_MAX];
+    if (!myco_node_meta_read(now, &meta) || !meta.failure.size) {
+        tell_dead(core, now, noticed);
+        return;
+    }
+    snprintf(
+        reason, sizeof reason, "%.*s", (int)meta.failure.size, (const char *)meta.failure.data);
+    tell_dead(core, now, reason);
+}
+
 static const char *why_dead(
     const struct myco_core *core, const struct myco_member *now, const struct myco_member *was)
 {
@@ -105,7 +119,7 @@ void witness_member(
     if (before == now->state) return;
     if (now->state <= MYCO_MEMBER_SUSPECT && !lived) tell_joined(core, now);
     if (now->state == MYCO_MEMBER_SUSPECT) tell_suspected(core, now);
-    if (now->state == MYCO_MEMBER_DEAD && lived) tell_dead(core, now, why_dead(core, now, was));
+    if (now->state == MYCO_MEMBER_DEAD && lived) tell_died(core, now, why_dead(core, now, was));
     if (now->state == MYCO_MEMBER_LEFT && lived) tell_left(core, now);
     if (now->state != MYCO_MEMBER_ALIVE || before != MYCO_MEMBER_SUSPECT) return;
     struct chronicle_note note = chronicle_note(MYCO_EVENT_MEMBER_REFUTED, now->name);

@@ -43,11 +43,23 @@ static uint64_t wall_of(const struct myco_core *core, uint64_t ms)
     return ms && now - ms < wall ? wall - (now - ms) : 0;
 }
 
+static struct myco_slice failure_of(const struct myco_core *core, uint64_t id)
+{
+    const struct myco_member *member = core->swim ? myco_swim_get(core->swim, id) : NULL;
+    struct myco_node_meta meta;
+    return member && myco_node_meta_read(member, &meta) ? meta.failure : myco_bytes("", 0);
+}
+
 static void pack_member(msgpack_packer *pack, const struct myco_core *core, const struct seen *seen)
 {
     char addr[MYCO_ADDR_TEXT_MAX];
     const struct myco_member_record *record = myco_state_member(core->state, seen->id);
-    msgpack_pack_map(pack, 13);
+    struct myco_slice failure = failure_of(core, seen->id);
+    msgpack_pack_map(pack, failure.size ? 14 : 13);
+    if (failure.size) {
+        myco_pack_str(pack, "failure");
+        myco_pack_slice(pack, failure);
+    }
     myco_pack_key_str(pack, "name", seen->name);
     myco_pack_key_bool(pack, "draining", record && record->draining);
     myco_pack_str(pack, "id");

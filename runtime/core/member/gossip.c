@@ -35,6 +35,26 @@ void core_gossip_down(struct myco_core *core, uint64_t peer, enum myco_down_reas
 
 /* ── what it says of itself, and hears of others ── */
 
+/* A node that the cluster rejects (EDENIED) stays silent: another process may own its ID. */
+static bool reports_failure(const struct myco_core *core)
+{
+    return core_member_failed(core) && core->member->failure.code != MYCO_EDENIED;
+}
+
+bool core_member_failed(const struct myco_core *core)
+{
+    if (!core->failed || myco_state_removed(core->state, core->identity.id)) return false;
+    if (core->joined) return true;
+    return !myco_rlog_empty(core->log) && core->member->failure.code != MYCO_EDENIED;
+}
+
+void core_gossip_failure(struct myco_core *core)
+{
+    if (!core->swim || !reports_failure(core)) return;
+    core_gossip_tell(core);
+    myco_swim_announce(core->swim);
+}
+
 void core_gossip_tell(struct myco_core *core)
 {
     bool fresh = myco_rlog_empty(core->log) && !core->joined;
@@ -52,6 +72,7 @@ void core_gossip_tell(struct myco_core *core)
         .features = core->state->features_own,
         .admin = myco_str(core->member->admin),
         .version = myco_str(myco_version()),
+        .failure = myco_str(reports_failure(core) ? core->member->failure.message : ""),
     };
     if (!meta.leads) meta.term = 0; /* else every term would travel */
     struct myco_buf out = {0};

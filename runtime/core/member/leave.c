@@ -289,7 +289,7 @@ static void say_goodbye(struct myco_core *core)
     myco_timer_stop(&core->member->leave.timer);
     record_result(core);
     hand_over_lead(core);
-    myco_swim_leave(core->swim);
+    if (!core_member_failed(core)) myco_swim_leave(core->swim); /* Otherwise it counts as dead. */
     close_journal(core);
 }
 

@@ -141,6 +141,9 @@ bool core_voters_missing(struct myco_core *core, char *text, size_t size);
 /* ── gossip.c ── */
 
 void core_gossip_tell(struct myco_core *core); /* what this node says of itself, if it changed */
+/* True if a fatal error stopped this node, and the cluster still counts on it as a member. */
+bool core_member_failed(const struct myco_core *core);
+void core_gossip_failure(struct myco_core *core); /* Tells the peers why this node has failed. */
 void core_gossip_seen(
     struct myco_core *core, const struct myco_member *now, const struct myco_member *was);
 bool core_gossip_mesh(uint64_t peer, struct myco_slice bytes, void *core);

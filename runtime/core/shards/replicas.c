@@ -419,10 +419,13 @@ static void on_journal_failed(int status, void *data)
     MYCO_ERROR(
         core->env->log, "mycel", "cannot write the journal", "error=%s", myco_strerror(status));
     core->disk_full = status == MYCO_ENOSPC;
-    if (core->disk_full)
+    if (core->disk_full) {
         core_space_refused(core);
-    else
-        core_fail(core, status, "cannot write the journal");
+        return;
+    }
+    struct myco_err err;
+    myco_err(&err, status, "cannot write the journal: %s", myco_strerror(status));
+    core_fail(core, status, err.message);
 }
 
 static void on_snapshot_wanted(uint64_t stream, void *data)

@@ -1,0 +1,69 @@
+-- Rows of doctor's fault matrix: disks that return errors or lose files.
+
+local helper <const> = require "spec.support.helper"
+local matrix <const> = require "spec.support.fault_matrix"
+
+local pulse <const> = matrix.pulse
+
+local EIO <const> = 5
+local WRAPPER <const> = [[
+#!/bin/sh
+export LD_PRELOAD=%s FAILING_SYNC_FILE=%s ASAN_OPTIONS="$ASAN_OPTIONS:verify_asan_link_order=0"
+exec %s/bin/mycorrizal "$@"
+]]
+
+local function run(...)
+  local ran = helper.run_program { ... }
+  assert.equal(0, ran.status, ran.err)
+end
+
+local function fault_file(cluster) return cluster.folder .. "/sync_error" end
+
+local function program_with_faulty_disk(cluster)
+  local library = cluster.folder .. "/failing_sync.so"
+  run("cc", "-shared", "-fPIC", "-o", library, "spec/support/failing_sync.c")
+  local script = WRAPPER:format(library, fault_file(cluster), helper.build)
+  local program = helper.write(cluster.folder .. "/failing_sync", script)
+  run("chmod", "+x", program)
+  return program
+end
+
+local function has_all_keys(cluster) assert.equal("100\n", pulse(cluster, "a", "count", "carts")) end
+
+---@type spec.fault[]
+local FAULTS <const> = {
+  {
+    name = "an I/O error in the journal", nodes = { "a", "b", "c", "d" },
+    start = function(cluster)
+      cluster:start { "a", "b", "d" }
+      cluster:start({ "c" }, { program = program_with_faulty_disk(cluster) })
+    end,
+    prepare = function(cluster)
+      pulse(cluster, "a", "septum", "create", "carts", "--hyphae", "8")
+      matrix.wait_primary(cluster, "c", "carts")
+      matrix.fill(cluster, "a", "carts", 100)
+    end,
+    inject = function(cluster)
+      helper.write(fault_file(cluster), EIO .. " /journal/")
+      -- The writes that are in flight on c may fail.
+      pulse(cluster, "a", "-e", 'for i = 1, 100 do mycel:septum("carts"):put("k" .. i, "v") end')
+      assert.equal(1, cluster:wait_end "c")
+    end,
+    code = "node_failed", finding = "cannot write the journal: input or output failed",
+    metric = { name = "mycorrizal_members_dead" },
+    repair = function(cluster, finding)
+      assert.equal("c", finding.node)
+      local events = pulse(cluster, "a", "events", "--all")
+      assert.matches("c is dead: cannot write the journal", events)
+      assert.not_matches("gracefully", events)
+      cluster:start { "c" }
+    end,
+    verify = has_all_keys,
+  },
+}
+
+describe("pulse doctor, on faults of disks,", function()
+  for _, fault in ipairs(FAULTS) do
+    it("diagnoses " .. fault.name, function() matrix.run(fault) end)
+  end
+end)

@@ -204,6 +204,7 @@ end
 --- Returns up to `count` available messages (default: 1). Use it with a consumer that has no handler. If no message is
 --- available, the call waits for up to the duration `wait`. If none arrives in that time, the call returns an empty
 --- list. Call msg:ack() or msg:nack() on each message. With `bytes = true`, the data is returned as raw bytes.
+--- Fails if the next messages are in the object store and cannot be read.
 ---@param count integer?
 ---@param options { wait: any, bytes: boolean? }?
 ---@return myco.kept[]?

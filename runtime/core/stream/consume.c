@@ -4,6 +4,7 @@
  * who is asked. */
 #include <stdio.h>
 
+#include "base/err.h"
 #include "base/parse_units.h"
 #include "core/client/op.h"
 #include "core/stream/consumer.h"
@@ -138,6 +139,18 @@ static void tell_ready(struct core_consumer *consumer, const struct myco_result 
     if (ready) ready(result, consumer->ready_data);
 }
 
+static bool is_obstacle(int status)
+{
+    return status == MYCO_EBUSY || status == MYCO_EIO || status == MYCO_ECORRUPT;
+}
+
+/* The primary has logged the cause. While the segment is loading, the next request waits there. */
+static void obstructed(struct core_consumer_part *part, const struct myco_result *result)
+{
+    myco_err(&part->obstacle, result->status, "%s", result->message);
+    part->again = result->status != MYCO_EBUSY;
+}
+
 /* It waited for long and goes on, or there is something that only time can mend. */
 static void failed(struct core_consumer_part *part, const struct myco_result *result)
 {
@@ -179,7 +192,10 @@ static void on_fetched(const struct myco_result *result, void *data)
     part->parked = false;
     consumer->held++;
     if (!result->status && !++part->question) part->question = 1;
-    if (result->status) {
+    if (!result->status) part->obstacle.code = 0;
+    if (part->joined && is_obstacle(result->status)) {
+        obstructed(part, result);
+    } else if (result->status) {
         failed(part, result);
     } else if (!part->joined) {
         part->joined = true;

@@ -11,6 +11,7 @@ struct core_consumer_part {
     uint32_t question;      /* the number of the next one, or of the one that is asked */
     struct core_op *fetch, *settle;
     struct myco_buf settled, sent; /* to be told to the primary; on their way */
+    struct myco_err obstacle; /* From the last reply, if it had one: see core_tier_obstacle(). */
     bool joined, again;
     bool gone;   /* the stream was deleted */
     bool parked; /* `fetch` waits for messages: of one that fetches */
@@ -22,6 +23,7 @@ struct core_pull {
     void *data;
     uint32_t wanted, got;
     uint64_t until_ms;
+    uint64_t load_until_ms; /* Replaces an earlier `until_ms` while a segment is being loaded. */
     uint32_t first, asked, round; /* partitions asked in this round; what came in it */
     bool waits;                   /* nobody had anything: whoever gets some says so */
     struct myco_buf pages;        /* u32 partition, slice page */

@@ -256,6 +256,7 @@ static void look_after_members(struct core_group *group)
 struct looking {
     const struct core_group *group;
     struct myco_slice bytes; /* of the last one that it looked at */
+    uint64_t later;          /* The offset of a message that is still in the object store, or 0. */
 };
 
 /* A message may be meant for one group alone: it failed there, and is tried again. */
@@ -273,7 +274,10 @@ static enum myco_group_look look(uint64_t offset, uint64_t *key, void *data)
     const struct myco_group_options *options = myco_group_options(looking->group->machine);
     struct myco_entry entry;
     enum core_found found = core_part_find(looking->group->part, offset, &looking->bytes, &entry);
-    if (found == CORE_LATER) return MYCO_GROUP_LATER;
+    if (found == CORE_LATER) {
+        looking->later = offset;
+        return MYCO_GROUP_LATER;
+    }
     if (found == CORE_GONE) return MYCO_GROUP_SKIPS;
     struct myco_slice by = entry.key.size ? entry.key : entry.subject;
     *key = myco_hash(by.data, by.size);
@@ -284,8 +288,9 @@ static enum myco_group_look look(uint64_t offset, uint64_t *key, void *data)
 }
 
 uint32_t core_group_page(
-    struct core_group *group, uint64_t id, uint32_t count, struct myco_buf *out)
+    struct core_group *group, uint64_t id, uint32_t count, struct myco_buf *out, uint64_t *later)
 {
+    *later = 0;
     struct member *member = member_of(group, id);
     struct core_hypha *copy = group->part->copy;
     struct myco_core *core = copy->core;
@@ -307,6 +312,7 @@ uint32_t core_group_page(
         core_stream_trace(core, "given", group->name, copy->septum, copy->index, given.offset);
         got++;
     }
+    *later = looking.later;
     if (given.more) core_asked_due(group->part);
     return got;
 }

@@ -3,7 +3,10 @@
  * First all partitions are asked for what they have now, beginning with another one each time, in
  * rounds, until there is enough or nobody has more. When nobody has any, all are asked to say so
  * once they do; the first answer ends the fetch. The other questions stay where they are: what
- * comes by them serves the next fetch, or goes back at once, as if it had not been given. */
+ * comes by them serves the next fetch, or goes back at once, as if it had not been given.
+ *
+ * A fetch never returns an empty page while a partition has messages in the object store. It waits
+ * for them, and fails with the cause if they do not arrive. */
 #include <string.h>
 
 #include "core/stream/consumer.h"
@@ -57,15 +60,45 @@ static void finish(struct core_consumer *consumer, int status, const char *messa
     core_consumer_leave(consumer);
 }
 
+/* Returns the error of a partition that cannot read the object store, preferably a definite one. */
+static const struct myco_err *find_obstacle(const struct core_consumer *consumer)
+{
+    const struct myco_err *found = NULL;
+    for (uint32_t i = 0; i < consumer->count; i++) {
+        const struct myco_err *obstacle = &consumer->parts[i].obstacle;
+        if (obstacle->code && (!found || found->code == MYCO_EBUSY)) found = obstacle;
+    }
+    return found;
+}
+
+static uint64_t deadline_ms(const struct core_consumer *consumer)
+{
+    const struct core_pull *pull = &consumer->pull;
+    for (uint32_t i = 0; i < consumer->count && pull->until_ms < pull->load_until_ms; i++)
+        if (consumer->parts[i].obstacle.code == MYCO_EBUSY) return pull->load_until_ms;
+    return pull->until_ms;
+}
+
+static void conclude(struct core_consumer *consumer)
+{
+    const struct myco_err *obstacle = consumer->pull.got ? NULL : find_obstacle(consumer);
+    if (!obstacle)
+        finish(consumer, 0, "");
+    else
+        finish(consumer, obstacle->code == MYCO_EBUSY ? MYCO_ETIMEDOUT : obstacle->code,
+            obstacle->message);
+}
+
 static void too_late(void *data)
 {
     struct core_consumer *consumer = data;
     struct core_pull *pull = &consumer->pull;
     uint64_t now = myco_now_ms(consumer->core->env);
-    if (pull->waits || pull->until_ms + ROUND_MS <= now)
-        finish(consumer, 0, "");
+    uint64_t end_ms = pull->waits ? deadline_ms(consumer) : pull->until_ms + ROUND_MS;
+    if (end_ms <= now)
+        conclude(consumer);
     else
-        myco_timer_start(&pull->timer, pull->until_ms + ROUND_MS - now, 0);
+        myco_timer_start(&pull->timer, end_ms - now, 0);
 }
 
 /* ── asking ── */
@@ -98,7 +131,7 @@ static void ask_to_wait(struct core_consumer *consumer)
 {
     struct core_pull *pull = &consumer->pull;
     uint64_t now = myco_now_ms(consumer->core->env);
-    uint64_t left_ms = pull->until_ms > now ? pull->until_ms - now : 0;
+    uint64_t until_ms = deadline_ms(consumer), left_ms = until_ms > now ? until_ms - now : 0;
     for (uint32_t i = 0; i < consumer->count && left_ms; i++) {
         struct core_consumer_part *part = &consumer->parts[i];
         if (part->fetch || part->again) continue;
@@ -120,8 +153,8 @@ void core_pull_run(struct core_consumer *consumer)
             pull->asked = pull->round = 0;
         }
     }
-    if (pull->got || pull->until_ms <= myco_now_ms(consumer->core->env))
-        finish(consumer, 0, "");
+    if (pull->got || deadline_ms(consumer) <= myco_now_ms(consumer->core->env))
+        conclude(consumer);
     else
         ask_to_wait(consumer);
 }
@@ -168,6 +201,7 @@ void core_consumer_fetch(
     pull->first++;
     pull->waits = false;
     pull->until_ms = myco_now_ms(consumer->core->env) + wait_ms;
+    pull->load_until_ms = myco_now_ms(consumer->core->env) + consumer->core->options.timeout_ms;
     myco_timer_start(&pull->timer, wait_ms ? wait_ms : 1, 0);
     core_consumer_run_soon(consumer);
 }

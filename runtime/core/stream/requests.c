@@ -80,11 +80,15 @@ static uint32_t fair_count(const struct core_asked *asked)
     return share < asked->count ? (uint32_t)share : asked->count;
 }
 
-/* A read fails at a lost segment. A group keeps waiting, because the object may be put back. */
-static bool report_loss(struct core_asked *asked)
+/* A read fails only at a lost segment. A consumer is told of any obstacle and asks again, because an
+ * empty page would mean that its group has caught up. */
+static bool report_obstacle(struct core_asked *asked, uint64_t now_ms)
 {
     struct myco_err err = {0};
-    if (!asked->loading || !core_tier_lost(asked->part, asked->at, &err)) return false;
+    if (!asked->loading) return false;
+    int rc = asked->group ? core_tier_obstacle(asked->part, asked->at, &err)
+                          : core_tier_lost(asked->part, asked->at, &err);
+    if (!rc || (rc == MYCO_EBUSY && now_ms < asked->until_ms)) return false;
     struct myco_result result = {.status = err.code, .message = err.message};
     asked->asker.answered(&asked->asker, &result);
     return true;
@@ -100,13 +104,15 @@ static void answer(struct core_asked *asked)
         end(asked);
         return;
     }
-    if (!asked->group)
+    if (!asked->group) {
         got = read_page(asked, &out);
-    else if (asked->count)
-        got = core_group_page(asked->group, asked->member, fair_count(asked), &out);
+    } else if (asked->count) {
+        got = core_group_page(asked->group, asked->member, fair_count(asked), &out, &asked->at);
+        asked->loading = asked->at != 0;
+    }
     bool late = asked->until_ms + (asked->loading ? CORE_FETCH_WAIT_MS : 0) <= now;
     bool committed = asked->change && kept >= asked->change;
-    if (!got && report_loss(asked)) {
+    if (!got && report_obstacle(asked, now)) {
         end(asked);
     } else if (got || committed || (late && !asked->change)) {
         int status = out.failed ? MYCO_ENOMEM : asked->loading && !got ? MYCO_EUNAVAILABLE : 0;
@@ -228,7 +234,7 @@ static int serve_fetch(struct core_part *part, struct myco_reader *in,
     if (!good || !*name || !asked.member || from > MYCO_FROM_TIME) return MYCO_EPROTO;
     bool is_new = core_group_open(part, name, NULL, 0, &asked.group) != 0;
     uint64_t begin = is_new ? core_part_begin(part, from, at) : 1;
-    if (!begin) return MYCO_EUNAVAILABLE;
+    if (!begin) return lost_at_time(part, at) ? MYCO_ECORRUPT : MYCO_EUNAVAILABLE;
     int rc = core_group_open(part, name, &options, begin, &asked.group);
     if (rc) return rc;
     core_group_met(

@@ -167,10 +167,10 @@ struct core_asked {
     struct core_group *group; /* NULL: READ */
     uint64_t member;          /* FETCH */
     uint64_t change;          /* SETTLE, and a FETCH of nothing: what must be committed; 0 */
-    uint64_t at;              /* READ */
+    uint64_t at;              /* READ; FETCH while `loading` */
     uint32_t count;
     uint64_t until_ms;
-    bool loading; /* READ: what comes next is on its way from the object store */
+    bool loading; /* what comes next is on its way from the object store */
 };
 
 /* ── core/stream/partition.c ── */
@@ -248,6 +248,9 @@ enum core_found core_tier_find(const struct core_part *part, const struct myco_s
     uint64_t offset, struct myco_slice *bytes, struct myco_entry *entry);
 /* Returns ECORRUPT if reads have shown that the store has lost the segment of this offset. */
 int core_tier_lost(const struct core_part *part, uint64_t offset, struct myco_err *err);
+/* Why the message at `offset` is CORE_LATER. EBUSY: its segment is being loaded. EIO: requests to the
+ * object store fail. ECORRUPT: the segment is lost. */
+int core_tier_obstacle(const struct core_part *part, uint64_t offset, struct myco_err *err);
 void core_tier_tick(struct myco_core *core);
 void core_tier_close(struct myco_core *core);
 
@@ -286,8 +289,9 @@ void core_group_met(struct core_group *group, uint64_t member, uint64_t node);
 void core_group_asked(struct core_group *group, uint64_t member, uint32_t question);
 void core_group_left(struct core_group *group, uint64_t member);
 /* A page: u64 offset, u32 attempt, slice entry of each; how many. */
-uint32_t core_group_page(
-    struct core_group *group, uint64_t member, uint32_t count, struct myco_buf *out);
+/* Sets `*later` to the offset of a message that must first come from the object store, or to 0. */
+uint32_t core_group_page(struct core_group *group, uint64_t member, uint32_t count,
+    struct myco_buf *out, uint64_t *later);
 void core_group_settle(struct core_group *group, uint64_t member, struct myco_reader *in);
 
 /* ── core/stream/inspect.c ── */

@@ -24,6 +24,8 @@ struct loaded {
     uint32_t index, crc;
     unsigned again_ms;  /* after it failed */
     unsigned bad_reads; /* Consecutive reads that found the object missing or corrupted. */
+    unsigned failures;  /* Consecutive reads that failed for any reason. */
+    char error[96];     /* The reason for the last of them. */
     bool loading;
     struct myco_buf bytes;
     uint32_t *places; /* NULL: not there yet */
@@ -76,7 +78,10 @@ static void got(int status, const char *message, struct myco_buf *bytes, void *d
     if (!status) status = take(loaded, bytes), message = "the segment has a wrong checksum";
     bool is_bad = status == MYCO_ENOTFOUND || status == MYCO_ECORRUPT;
     loaded->bad_reads = is_bad ? loaded->bad_reads + 1 : 0;
+    loaded->failures = status ? loaded->failures + 1 : 0;
     if (status) {
+        myco_text_copy(loaded->error, sizeof loaded->error,
+            message && *message ? message : myco_strerror(status));
         loaded->again_ms = loaded->again_ms ? loaded->again_ms * 2 : AGAIN_MS;
         if (loaded->again_ms > AGAIN_MAX) loaded->again_ms = AGAIN_MAX;
         MYCO_METRIC_ADD(core->env->metrics, STORE_ERRORS, 1);
@@ -84,7 +89,7 @@ static void got(int status, const char *message, struct myco_buf *bytes, void *d
             "cannot read a stream's old messages from the object store; readers wait while the "
             "node retries",
             "object=%s error=\"%s\" again_in_ms=%u", loaded->name, message, loaded->again_ms);
-        if (loaded->bad_reads < LOST_READS) return;
+        if (loaded->failures < LOST_READS) return;
     } else {
         MYCO_METRIC_ADD(core->env->metrics, STREAM_LOADS, 1);
     }
@@ -143,6 +148,18 @@ int core_tier_lost(const struct core_part *part, uint64_t offset, struct myco_er
         "%s. Put the object back, or trim the stream",
         (unsigned long long)segment->first, (unsigned long long)segment->last, part->copy->index,
         segment->name);
+}
+
+int core_tier_obstacle(const struct core_part *part, uint64_t offset, struct myco_err *err)
+{
+    if (core_tier_lost(part, offset, err)) return err->code;
+    const struct myco_segment *segment = core_tier_segment(part, offset);
+    const struct loaded *loaded = segment ? find(part->copy->core, segment->name) : NULL;
+    bool fails = loaded && !loaded->loading && loaded->failures >= LOST_READS;
+    return myco_err(err, fails ? MYCO_EIO : MYCO_EBUSY,
+        "cannot read message %llu of partition %u from the object store: %s. Run pulse doctor",
+        (unsigned long long)offset, part->copy->index,
+        loaded && loaded->failures ? loaded->error : "the store has not replied yet");
 }
 
 enum core_found core_tier_find(const struct core_part *part, const struct myco_segment *segment,

@@ -36,6 +36,14 @@ function M.node.disk_space(report, node)
     "free some disk space: a node with a full disk rejects writes")
 end
 
+function M.node.data_files_lost(report, node)
+  local metrics = node.said and node.said.metrics or {}
+  if metrics.mycorrizal_data_files_lost ~= 1 then return end
+  report("problem", "its journal or consensus log was deleted or replaced, so its writes are not durable",
+    "stop only this node with SIGTERM, which hands over its data, and start it again. If it is the only node, first "
+      .. "add a node to receive the data")
+end
+
 function M.node.memory_limit(report, node)
   local metrics = node.said and node.said.metrics or {}
   local used, limit = metrics.mycorrizal_memory_used_bytes, metrics.mycorrizal_memory_limit_bytes

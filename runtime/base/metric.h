@@ -96,6 +96,9 @@
     X(DISK_WAIT, "mycorrizal_disk_wait_ms", GAUGE, "age of the oldest unfinished disk write")      \
     X(DISK_HUNG, "mycorrizal_disk_hung", GAUGE,                                                    \
         "1 while this node avoids leadership because its disk is not responding")                  \
+    X(DATA_FILES_LOST, "mycorrizal_data_files_lost", GAUGE,                                        \
+        "1 if the journal or the consensus log was deleted or replaced while the node was "        \
+        "running")                                                                                 \
     X(LOOP_LAG_P99, "mycorrizal_loop_lag_p99_ms", GAUGE, "event-loop lag, p99 over the last 10 s") \
     X(LOOP_LAG_MAX, "mycorrizal_loop_lag_max_ms", GAUGE,                                           \
         "maximum event-loop lag in the last 10 s")                                                 \

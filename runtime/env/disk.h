@@ -90,6 +90,9 @@ struct myco_disk_ops {
         struct myco_disk *disk, const char *from, const char *to, myco_disk_cb cb, void *data);
     /* Never waits for the disk. May be NULL. */
     void (*latency)(struct myco_disk *disk, struct myco_disk_latency *latency);
+    /* Lists the open files that another program has deleted, moved or replaced. Asynchronous. The
+     * entries have only a path. May be NULL. */
+    void (*list_lost)(struct myco_disk *disk, myco_disk_list_cb cb, void *data);
 };
 
 struct myco_disk {

@@ -25,6 +25,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "env/file_ops.h"
+#include "env/open_files.h"
 #include "env/stall_meter.h"
 #include "env/thread_pool.h"
 
@@ -36,7 +37,7 @@ struct uv_disk {
     struct myco_disk disk; /* first */
     struct myco_folder folder;
     struct myco_crew crew;
-    size_t file_count;
+    struct myco_open_files files;
     char *root;
     char *pinned; /* The absolute path that must still name the root, or NULL. */
     struct myco_stall_meter *stalls;
@@ -338,7 +339,7 @@ static int file_open(struct myco_disk *base, const char *path, int flags, struct
     myco_list_init(&file->done);
     pthread_mutex_init(&file->lock, NULL);
     pthread_cond_init(&file->landed, NULL);
-    disk->file_count++;
+    myco_open_files_add(&disk->files, fd, path);
     *opened = &file->file;
     return 0;
 }
@@ -348,8 +349,8 @@ static void file_close(struct myco_file *base)
     struct uv_file *file = of_file(base);
     MYCO_ASSERT(!file->closed);
     settle(file);
+    myco_open_files_remove(&of(base->disk)->files, file->fd);
     close(file->fd);
-    of(base->disk)->file_count--;
     file->closed = true;
     if (!file->busy) file_free(file);
 }
@@ -400,6 +401,7 @@ static int file_write_sync(struct myco_file *base, uint64_t offset, struct myco_
 
 static int remove_now(struct myco_disk *base, const char *path)
 {
+    myco_open_files_release(&of(base)->files, path);
     myco_stall_meter_begin(of(base)->stalls, 0);
     int result = myco__folder_remove(&of(base)->folder, path);
     myco_stall_meter_end(of(base)->stalls, 0);
@@ -417,6 +419,7 @@ static int list_now(struct myco_disk *base, const char *prefix, myco_disk_list_c
 
 static int put_now(struct myco_disk *base, const char *path, struct myco_slice bytes, int flags)
 {
+    myco_open_files_release(&of(base)->files, path);
     myco_stall_meter_begin(of(base)->stalls, bytes.size * SLOWEST_BYTE_NS);
     int result = myco__folder_put(&of(base)->folder, path, bytes, flags);
     myco_stall_meter_end(of(base)->stalls, bytes.size * SLOWEST_BYTE_NS);
@@ -441,6 +444,7 @@ struct job {
     uint64_t offset, size_max;
     int flags, status;
     struct myco_folder_list list;
+    struct myco_files_check *check;
     myco_disk_cb cb; /* the one of the three that was given */
     myco_disk_read_cb read_cb;
     myco_disk_list_cb list_cb;
@@ -515,6 +519,7 @@ static void disk_put_buf(struct myco_disk *base, const char *path, struct myco_b
 {
     struct job *job = job_new(base, path, data);
     myco_buf_move(&job->bytes, bytes);
+    myco_open_files_release(&of(base)->files, path);
     if (job->bytes.failed) job->status = MYCO_ENOMEM;
     job->flags = flags;
     job->cb = cb;
@@ -577,6 +582,7 @@ static void disk_del(struct myco_disk *base, const char *path, myco_disk_cb cb, 
 {
     struct job *job = job_new(base, path, data);
     job->cb = cb;
+    myco_open_files_release(&of(base)->files, path);
     job_start(job, run_del, answer_status);
 }
 
@@ -591,7 +597,26 @@ static void disk_rename(
     struct job *job = job_new(base, from, data);
     job->new_path = myco_strdup(to);
     job->cb = cb;
+    myco_open_files_release(&of(base)->files, to);
     job_start(job, run_rename, answer_status);
+}
+
+static void run_list_lost(struct job *job)
+{
+    myco_files_check_run(job->check, job->disk->folder.fd);
+}
+
+static void answer_list_lost(struct job *job)
+{
+    myco_files_check_end(job->check, job->status, job->list_cb, job->data);
+}
+
+static void disk_list_lost(struct myco_disk *base, myco_disk_list_cb cb, void *data)
+{
+    struct job *job = job_new(base, "", data);
+    job->check = myco_files_check_begin(&of(base)->files);
+    job->list_cb = cb;
+    job_start(job, run_list_lost, answer_list_lost);
 }
 
 /* ── The disk itself ────────────────────────────────────────────────────────────────────────── */
@@ -615,6 +640,7 @@ static const struct myco_disk_ops ops = {
     .room = disk_room,
     .rename = disk_rename,
     .latency = disk_latency,
+    .list_lost = disk_list_lost,
 };
 
 int myco_uv_disk_open(
@@ -631,6 +657,7 @@ int myco_uv_disk_open(
     disk->root = myco_strdup(root);
     pthread_mutex_init(&disk->meter_lock, NULL);
     myco_list_init(&disk->writing);
+    myco_list_init(&disk->files.all);
     myco_crew_open(&disk->crew, loop);
     *opened = &disk->disk;
     return 0;
@@ -665,7 +692,7 @@ void myco_uv_disk_close(struct myco_disk *base, void (*closed)(void *data), void
 {
     struct uv_disk *disk = of(base);
     MYCO_ASSERT(!disk->closing);
-    MYCO_ASSERT(disk->file_count == 0);
+    MYCO_ASSERT(myco_list_empty(&disk->files.all));
     disk->closing = true;
     disk->closed = closed;
     disk->closed_data = data;

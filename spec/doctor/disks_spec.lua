@@ -60,6 +60,25 @@ local FAULTS <const> = {
     end,
     verify = has_all_keys,
   },
+  {
+    name = "files that were deleted under a running node",
+    prepare = function(cluster)
+      pulse(cluster, "a", "septum", "create", "carts", "--hyphae", "8", "--replicas", "0")
+      matrix.wait_primary(cluster, "c", "carts")
+    end,
+    inject = function(cluster)
+      run("rm", "-r", cluster.nodes.c.data .. "/journal", cluster.nodes.c.data .. "/consensus")
+      matrix.fill(cluster, "a", "carts", 100)
+    end,
+    code = "data_files_lost", metric = { name = "mycorrizal_data_files_lost", node = "c" },
+    repair = function(cluster, finding)
+      assert.equal("c", finding.node)
+      assert.equal(1, cluster:stop "c")
+      assert.matches("was deleted or replaced while the node was running, and 0 shards", cluster:log "c")
+      cluster:start { "c" }
+    end,
+    verify = has_all_keys,
+  },
 }
 
 describe("pulse doctor, on faults of disks,", function()

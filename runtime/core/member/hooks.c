@@ -61,6 +61,7 @@ static void stop(struct myco_core *core)
 
 static void free_all(struct myco_core *core)
 {
+    core_lost_files_close(core);
     core_leave_free(core);
     core_keys_close(core);
     core_topology_close(core);

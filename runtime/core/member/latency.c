@@ -9,6 +9,7 @@
 #include "core/member/latency.h"
 
 #include "core/member/idle_sleep.h"
+#include "core/member/lost_files.h"
 #include "core/subsystem.h"
 
 enum { PING = 1, PONG };
@@ -200,6 +201,7 @@ static void tick(struct myco_core *core)
     bool was_stalled = latency->disk.stalled;
     uint64_t was_fsync_us = latency->disk.fsync_us;
     core_disk_health_tick(core);
+    core_lost_files_tick(core);
     bool changed = differ(was_fsync_us, latency->disk.fsync_us) && core->up.count <= GREETED_MAX;
     if (changed || latency->disk.stalled != was_stalled) report_to_all(core);
     if (now_ms >= latency->ping_at_ms) {

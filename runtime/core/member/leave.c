@@ -283,11 +283,23 @@ static void hand_over_lead(struct myco_core *core)
     myco_rlog_transfer(core->log, heir);
 }
 
+/* This also overrides the advice to keep the data directory, which no longer has the data. */
+static void record_lost_files(struct myco_core *core)
+{
+    const char *path = core->member->lost_files.path;
+    if (!*path) return;
+    myco_err(&core->member->leave.result, MYCO_EIO,
+        "leave: %s was deleted or replaced while the node was running, and %u shards were not "
+        "handed over. Start the node again, and run pulse doctor",
+        path, core->joined ? count_remaining(core).durable : 0);
+}
+
 static void say_goodbye(struct myco_core *core)
 {
     enter(core, LEAVE_GOODBYE);
     myco_timer_stop(&core->member->leave.timer);
     record_result(core);
+    record_lost_files(core);
     hand_over_lead(core);
     if (!core_member_failed(core)) myco_swim_leave(core->swim); /* Otherwise it counts as dead. */
     close_journal(core);

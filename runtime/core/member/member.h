@@ -5,6 +5,7 @@
 #include "core/internal.h"
 #include "core/member/leave.h"
 #include "core/member/loop_lag.h"
+#include "core/member/lost_files.h"
 #include "core/member/removal_impact.h"
 
 /* The cluster that this node is of, and those of the same name that it met (cluster_id.c). */
@@ -36,6 +37,7 @@ struct core_member {
     struct core_lag lag;
     /* What the active placement policy declares (policy_failures.c). */
     struct myco_policy_traits placement;
+    struct core_lost_files lost_files;
     bool impaired;               /* Its loop is late, or its disk hangs: others should lead. */
     struct myco_timer lag_probe; /* there only to be late */
     char admin[MYCO_ADMIN_MAX + 1];

@@ -1,0 +1,68 @@
+/* Writes to a deleted file succeed, so the node checks that its open files still have their names.
+ * It checks after syncs, which an idle node also makes (disk_health.c).
+ *
+ * The node keeps running after a loss. Its memory may hold the last copy of a shard, and only a
+ * graceful shutdown or a backup can save that. */
+#include "core/member/lost_files.h"
+
+#include <string.h>
+
+#include "base/parse_units.h"
+#include "core/member/latency.h"
+#include "core/member/member.h"
+
+#define CHECK_MS 1000
+
+/* Outlives the core if that is freed during the check. */
+struct core_file_check {
+    struct myco_core *core; /* NULL: freed */
+};
+
+static bool holds_data(const char *path)
+{
+    return strncmp(path, "journal/", strlen("journal/")) == 0 ||
+           strncmp(path, "consensus/", strlen("consensus/")) == 0;
+}
+
+static void report(struct myco_core *core, const char *path)
+{
+    struct core_lost_files *lost = &core->member->lost_files;
+    myco_text_copy(lost->path, sizeof lost->path, path);
+    MYCO_METRIC_SET(core->env->metrics, DATA_FILES_LOST, 1);
+    MYCO_ERROR(core->env->log, "hypha",
+        "a file in the data directory was deleted or replaced, so this node's writes are not "
+        "durable: run pulse doctor before you stop the node",
+        "file=%s", path);
+}
+
+static void checked(int status, const struct myco_disk_entry *entries, size_t count, void *data)
+{
+    struct core_file_check *check = data;
+    struct myco_core *core = check->core;
+    myco_free(check);
+    if (!core) return;
+    core->member->lost_files.check = NULL;
+    for (size_t i = 0; !status && i < count && !*core->member->lost_files.path; i++)
+        if (holds_data(entries[i].path)) report(core, entries[i].path);
+}
+
+void core_lost_files_tick(struct myco_core *core)
+{
+    struct core_lost_files *lost = &core->member->lost_files;
+    struct myco_disk *disk = core->options.disk;
+    uint64_t now_ms = myco_now_ms(core->env), syncs = core->latency->disk.syncs;
+    if (!disk->ops->list_lost || lost->check || *lost->path) return;
+    if (syncs == lost->syncs || now_ms < lost->next_ms) return;
+    lost->syncs = syncs;
+    lost->next_ms = now_ms + CHECK_MS;
+    lost->check = myco_alloc(sizeof *lost->check);
+    lost->check->core = core;
+    disk->ops->list_lost(disk, checked, lost->check);
+}
+
+void core_lost_files_close(struct myco_core *core)
+{
+    struct core_lost_files *lost = &core->member->lost_files;
+    if (lost->check) lost->check->core = NULL;
+    lost->check = NULL;
+}

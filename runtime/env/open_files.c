@@ -1,0 +1,110 @@
+/* Finds the open files that another program has deleted, moved or replaced. */
+#include "env/open_files.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "base/mem.h"
+
+struct open_file {
+    struct myco_list link;
+    uint64_t number; /* Unlike the descriptor, it is never reused. */
+    int fd;
+    ino_t inode;
+    char *path;
+    bool is_expected; /* It should exist at `path`. */
+    bool is_lost;     /* Set only in the copy that a check holds. */
+};
+
+struct myco_files_check {
+    struct myco_open_files *files;
+    size_t count;
+    struct open_file copies[];
+};
+
+void myco_open_files_add(struct myco_open_files *files, int fd, const char *path)
+{
+    struct stat opened = {0};
+    bool has_inode = fstat(fd, &opened) == 0;
+    struct open_file *file = myco_alloc(sizeof *file);
+    *file = (struct open_file){.number = ++files->last_number,
+        .fd = fd,
+        .inode = opened.st_ino,
+        .is_expected = has_inode,
+        .path = myco_strdup(path)};
+    myco_list_append(&files->all, &file->link);
+}
+
+static void forget(struct open_file *file)
+{
+    myco_list_remove(&file->link);
+    myco_free(file->path);
+    myco_free(file);
+}
+
+void myco_open_files_remove(struct myco_open_files *files, int fd)
+{
+    MYCO_LIST_EACH (item, &files->all) {
+        struct open_file *file = MYCO_CONTAINER(item, struct open_file, link);
+        if (file->fd == fd) forget(file);
+    }
+}
+
+void myco_open_files_release(struct myco_open_files *files, const char *path)
+{
+    MYCO_LIST_EACH (item, &files->all) {
+        struct open_file *file = MYCO_CONTAINER(item, struct open_file, link);
+        if (strcmp(file->path, path) == 0) file->is_expected = false;
+    }
+}
+
+struct myco_files_check *myco_files_check_begin(struct myco_open_files *files)
+{
+    size_t count = 0;
+    MYCO_LIST_EACH (item, &files->all) count++;
+    struct myco_files_check *check = myco_alloc(sizeof *check + count * sizeof *check->copies);
+    check->files = files;
+    MYCO_LIST_EACH (item, &files->all) {
+        struct open_file *copy = &check->copies[check->count++];
+        *copy = *MYCO_CONTAINER(item, struct open_file, link);
+        copy->path = myco_strdup(copy->path);
+    }
+    return check;
+}
+
+void myco_files_check_run(struct myco_files_check *check, int directory_fd)
+{
+    for (size_t i = 0; i < check->count; i++) {
+        struct open_file *copy = &check->copies[i];
+        struct stat named;
+        if (fstatat(directory_fd, copy->path, &named, 0) == 0)
+            copy->is_lost = named.st_ino != copy->inode;
+        else
+            copy->is_lost = errno == ENOENT || errno == ENOTDIR;
+    }
+}
+
+static bool is_still_expected(struct myco_open_files *files, uint64_t number)
+{
+    MYCO_LIST_EACH (item, &files->all) {
+        const struct open_file *file = MYCO_CONTAINER(item, struct open_file, link);
+        if (file->number == number) return file->is_expected;
+    }
+    return false;
+}
+
+void myco_files_check_end(
+    struct myco_files_check *check, int status, myco_disk_list_cb cb, void *data)
+{
+    struct myco_disk_entry *lost = myco_alloc((check->count + 1) * sizeof *lost);
+    size_t count = 0;
+    for (size_t i = 0; i < check->count; i++)
+        if (check->copies[i].is_lost && is_still_expected(check->files, check->copies[i].number))
+            lost[count++].path = check->copies[i].path;
+    cb(status, lost, count, data);
+    for (size_t i = 0; i < check->count; i++) myco_free(check->copies[i].path);
+    myco_free(lost);
+    myco_free(check);
+}

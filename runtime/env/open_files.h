@@ -1,0 +1,28 @@
+/* The open files of a disk, and a check that each of them still exists under its name. */
+#ifndef MYCO_ENV_OPEN_FILES_H
+#define MYCO_ENV_OPEN_FILES_H
+
+#include "base/list.h"
+#include "env/disk.h"
+
+struct myco_open_files {
+    struct myco_list all;
+    uint64_t last_number;
+};
+
+/* A copy of the list, so that files can be closed while another thread checks them. */
+struct myco_files_check;
+
+void myco_open_files_add(struct myco_open_files *files, int fd, const char *path);
+void myco_open_files_remove(struct myco_open_files *files, int fd);
+/* This process is about to delete or replace `path` itself, so an open file there is not lost. */
+void myco_open_files_release(struct myco_open_files *files, const char *path);
+
+struct myco_files_check *myco_files_check_begin(struct myco_open_files *files);
+/* Blocks. May be called from any thread. */
+void myco_files_check_run(struct myco_files_check *check, int directory_fd);
+/* Passes the lost files that are still open to `cb`, and frees the check. */
+void myco_files_check_end(
+    struct myco_files_check *check, int status, myco_disk_list_cb cb, void *data);
+
+#endif

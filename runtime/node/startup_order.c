@@ -297,6 +297,18 @@ static int open_bridge(struct myco *node, struct myco_err *err)
     return 0;
 }
 
+static void advise_on_full_disk(struct myco_err *err)
+{
+    static const char advice[] =
+        "Enlarge the volume or delete unrelated files, then start the node "
+        "again. Do not delete its data files";
+    if (!err) return;
+    struct myco_err cause = *err;
+    int room = (int)(sizeof cause.message - sizeof advice - strlen(". "));
+    int excess = (int)strlen(cause.message) - room; /* The start of a long path is cut off. */
+    myco_err(err, MYCO_ENOSPC, "%s. %s", cause.message + (excess > 0 ? excess : 0), advice);
+}
+
 int node_parts_open(struct myco *node, struct myco_err *err)
 {
     struct port port = {.held = -1};
@@ -305,6 +317,7 @@ int node_parts_open(struct myco *node, struct myco_err *err)
     if (rc == 0) rc = open_sockets(node, &port, err);
     if (rc == 0) rc = open_store(node, err);
     if (rc == 0) rc = open_core(node, &port, err);
+    if (rc == MYCO_ENOSPC) advise_on_full_disk(err);
     let_go(&port);
     if (rc == 0) rc = open_bridge(node, err);
     if (rc) return rc;

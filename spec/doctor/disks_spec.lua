@@ -5,7 +5,7 @@ local matrix <const> = require "spec.support.fault_matrix"
 
 local pulse <const> = matrix.pulse
 
-local EIO <const> = 5
+local EIO <const>, ENOSPC <const> = 5, 28
 local WRAPPER <const> = [[
 #!/bin/sh
 export LD_PRELOAD=%s FAILING_SYNC_FILE=%s ASAN_OPTIONS="$ASAN_OPTIONS:verify_asan_link_order=0"
@@ -85,4 +85,20 @@ describe("pulse doctor, on faults of disks,", function()
   for _, fault in ipairs(FAULTS) do
     it("diagnoses " .. fault.name, function() matrix.run(fault) end)
   end
+end)
+
+describe("a node that starts on a full disk", function()
+  it("names the remedy, and starts once there is space", function()
+    local cluster <const> = require("spec.support.cluster").new({ "a" }, { expect = 1 })
+    finally(function() cluster:close() end)
+    local options <const> = { program = program_with_faulty_disk(cluster) }
+    cluster:start({ "a" }, options)
+    assert.equal(0, cluster:stop "a")
+    helper.write(fault_file(cluster), ENOSPC .. " /")
+    cluster:spawn("a", options)
+    assert.equal(1, cluster:wait_end "a")
+    assert.matches("no space left%. Enlarge the volume or delete unrelated files", cluster:log "a")
+    assert(os.remove(fault_file(cluster)))
+    cluster:start({ "a" }, options)
+  end)
 end)

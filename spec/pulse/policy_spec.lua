@@ -149,6 +149,20 @@ return {
     assert.equal(2, pulse("policy", "try", "lua/mycorrizal/policy/voters/odd.lua").status)
   end)
 
+  it("previews a persistence schedule", function()
+    assert.equal(0, pulse("septum", "create", "orders", "--kind", "durable", "--hyphae", "1").status)
+    local plans = {}
+    for _, plan in ipairs(ask("policy", "try", "persistence/scheduled", "cron=30 4 * * *")) do
+      plans[plan.septum] = plan
+    end
+    assert.equal(3, #plans.orders.runs)
+    for _, run in ipairs(plans.orders.runs) do assert.matches("T04:30:00Z$", run) end
+    assert.is_true(plans.orders.next < plans.orders.runs[2])
+    assert.matches("orders%s+1000", pulse("policy", "try", "persistence/every-second").out)
+    local ran = pulse("policy", "try", "persistence/scheduled", "cron=0 4 * * * No/Where")
+    assert.matches("cannot load the time zone", ran.err)
+  end)
+
   it("refuses a wrong policy with the reason", function()
     local path = helper.write(folder .. "/wrong.lua", "return { kind = 'placement', doc = 'x', place = 7 }")
     local ran = pulse("policy", "apply", path)

@@ -63,6 +63,14 @@ return { kind = 'balance', doc = 'd', options = { n = { type = 'integer', defaul
     assert.matches("mine:2: much", select(2, much:ask(kit.world "balance")), 1, true)
   end)
 
+  it("labels nodes by name", function()
+    local voter = { voter = true }
+    local world = kit.world("voters", { nodes = 6, zones = 2, labels = { n4 = voter, n5 = voter, n6 = voter } })
+    assert.same({ zone = "b", voter = "true" }, world.members[4].labels)
+    assert.same({ "n4", "n5", "n6" }, assert(kit.load(PATH:format("voters", "labelled"))):ask(world).voters)
+    assert.error_matches(function() kit.world("voters", { labels = { n9 = voter } }) end, "cannot label 'n9'")
+  end)
+
   it("measures placements", function()
     local world = kit.world("placement", { nodes = 4, zones = 2, hyphae = 2 })
     assert.equal(1, kit.alike(world, { { "n1", "n3" }, { "n1", "n2" } }, "zone"))

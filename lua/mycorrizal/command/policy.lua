@@ -4,6 +4,7 @@ local discovery <const> = require "mycorrizal.discovery.source"
 local declare <const> = require "mycorrizal.apply_config"
 local diff <const> = require "mycorrizal.diff"
 local leaders <const> = require "mycorrizal.policy.leaders"
+local persistence <const> = require "mycorrizal.policy.persistence_preview"
 local placement <const> = require "mycorrizal.placement"
 local policies <const> = require "mycorrizal.policies"
 local settings <const> = require "mycorrizal.policy.settings"
@@ -280,15 +281,15 @@ end
 
 local TRIED <const> = {
   placement = placement.try, election = leaders.try, topology = topology.try, assignment = trials.try,
-  rollout = trials.try, sharding = sharding.try,
+  rollout = trials.try, sharding = sharding.try, persistence = persistence.try,
 }
 
 local function try(context, args)
   local policy, message, code = describe(args)
   if not policy then return nil, message, code end
   if not TRIED[policy.kind] then
-    return nil, ("cannot preview a policy of kind '%s': only placement, election, topology, assignment, rollout "
-      .. "and sharding policies can be previewed"):format(policy.kind), "ENOTSUP"
+    return nil, ("cannot preview a policy of kind '%s': only placement, election, topology, assignment, rollout, "
+      .. "sharding and persistence policies can be previewed"):format(policy.kind), "ENOTSUP"
   end
   local ok
   ok, message, code = policies.check(policy.kind, policy.name, policy.source)
@@ -351,7 +352,8 @@ return {
       .. "shows which node would lead each election. For a topology policy, it shows each node's role and "
       .. "connections, and which connections this node would open and close. For an assignment or rollout policy, it "
       .. "shows which workflows would move between daemons, or which new versions would proceed or be rolled back. "
-      .. "For a sharding policy, it shows how the keys of each septum would be distributed.",
+      .. "For a sharding policy, it shows how the keys of each septum would be distributed. For a "
+      .. "persistence policy, it shows when each durable septum would be uploaded.",
     args = {
       { "file", "Policy file, or KIND/NAME of a built-in policy, such as placement/weighted.", file = true },
       OPTIONS,

@@ -117,6 +117,15 @@ local function members(given)
       }
     end
   end
+  local by_name = {}
+  for _, member in ipairs(list) do by_name[member.name] = member end
+  for name, labels in pairs(given.labels or {}) do
+    local member, merged = by_name[name], {}
+    if not member then error(("kit.world: cannot label '%s': no node has that name"):format(name), 0) end
+    for key, value in pairs(member.labels) do merged[key] = value end
+    for key, value in pairs(labels) do merged[key] = tostring(value) end -- A node's labels are always strings.
+    member.labels = merged
+  end
   table.sort(list, function(a, b) return a.id < b.id end)
   return list
 end
@@ -126,7 +135,11 @@ local WORLDS <const> = {
     return { septum = "carts", hyphae = 64, copies = 2, members = members(given), current = {} }
   end,
   election = function(given) return { name = "job", candidates = members(given), leaderships = {} } end,
-  voters = function(given) return { members = members(given), current = {}, voters_max = 5, standbys_max = 2 } end,
+  voters = function(given)
+    local all = members(given)
+    for _, member in ipairs(all) do member.load = member.load or 0 end
+    return { members = all, current = {}, voters_max = 5, standbys_max = 2 }
+  end,
   topology = function(given) return { members = members(given) } end,
   queue = function(given)
     local all = members(given)
@@ -155,8 +168,9 @@ local WORLDS <const> = {
 }
 
 --- Builds a test input (a "world") for a policy of this kind. `given.nodes` is the number of nodes, or a list of
---- {name, labels, …}. `given.zones` sets the zones across which the nodes are spread. Any other field of `given`
---- replaces the default value of that field in the world. Node names are used as node IDs.
+--- {name, labels, …}. `given.zones` sets the zones across which the nodes are spread. `given.labels` adds labels by
+--- node name, as in { n4 = { voter = "true" } }. Any other field of `given` replaces the default value of that field in
+--- the world. Node names are used as node IDs. With `given.shards`, the members of a placement have their totals.
 ---@param kind string
 ---@param given table?
 ---@return table
@@ -164,7 +178,7 @@ function M.world(kind, given)
   if not WORLDS[kind] then error(("the policy kit has no sample input for policies of kind '%s'"):format(kind), 2) end
   local world = WORLDS[kind](given or {})
   for key, value in pairs(given or {}) do
-    if key ~= "nodes" and key ~= "zones" then world[key] = value end
+    if key ~= "nodes" and key ~= "zones" and key ~= "labels" then world[key] = value end
   end
   if kind == "placement" and world.shards and not (given or {}).members then
     world.members = placement.with_totals(world.members, { world })

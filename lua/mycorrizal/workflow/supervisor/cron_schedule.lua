@@ -1,45 +1,15 @@
 -- A workflow that ends, run by the clock: when its line of cron says so, never twice at once; a time that was missed,
 -- as when the machine was off, once.
 
-local core <const> = require "mycorrizal.core"
+local cron <const> = require "mycorrizal.cron"
 local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
-local ZONES <const> = "/usr/share/zoneinfo/"
 local LOOK_EVERY_MS <const> = 30000 -- the wall clock may be set meanwhile
 
-local function read_zone(schedule)
-  local name, message, code = core.cron_zone(schedule)
-  if not name then return nil, message, code end
-  if name == "" then return false end
-  local file <close> = io.open(ZONES .. name, "rb")
-  if not file then return nil, ("cannot load the time zone: %s%s does not exist"):format(ZONES, name), "ENOTFOUND" end
-  return file:read("a")
-end
-
---- Whether a schedule can be understood.
----@param schedule string?
----@return boolean known
----@return string? message
-function M.check(schedule)
-  if not schedule then return true end
-  local zone, message = read_zone(schedule)
-  return zone ~= nil, message
-end
-
---- When it is due after an instant, in Unix time.
----@param schedule string
----@param after_ms integer
----@return integer? ms
----@return string? message
----@return string? code
-function M.next(schedule, after_ms)
-  local zone, message, code = read_zone(schedule)
-  if zone == nil then return nil, message, code end
-  return core.cron_next(schedule, after_ms, zone or nil)
-end
+M.check, M.next = cron.check, cron.next
 
 --- Waits until it is due for the first time after `last_ms`.
 ---@param schedule string

@@ -1,0 +1,40 @@
+-- Evaluates cron expressions, with the time zones that are installed on this machine.
+
+local core <const> = require "mycorrizal.core"
+
+local M <const> = {}
+
+local ZONES <const> = "/usr/share/zoneinfo/"
+
+local function read_zone(schedule)
+  local name, message, code = core.cron_zone(schedule)
+  if not name then return nil, message, code end
+  if name == "" then return false end
+  local file <close> = io.open(ZONES .. name, "rb")
+  if not file then return nil, ("cannot load the time zone: %s%s does not exist"):format(ZONES, name), "ENOTFOUND" end
+  return file:read("a")
+end
+
+--- Whether a schedule can be understood.
+---@param schedule string?
+---@return boolean known
+---@return string? message
+function M.check(schedule)
+  if not schedule then return true end
+  local zone, message = read_zone(schedule)
+  return zone ~= nil, message
+end
+
+--- When it is due after an instant, in Unix time.
+---@param schedule string
+---@param after_ms integer
+---@return integer? ms
+---@return string? message
+---@return string? code
+function M.next(schedule, after_ms)
+  local zone, message, code = read_zone(schedule)
+  if zone == nil then return nil, message, code end
+  return core.cron_next(schedule, after_ms, zone or nil)
+end
+
+return M

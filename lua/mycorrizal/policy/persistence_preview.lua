@@ -1,0 +1,54 @@
+-- `pulse policy try` for persistence policies: shows when each durable septum would be uploaded.
+
+local cron <const> = require "mycorrizal.cron"
+local listing <const> = require "mycorrizal.shard_listing"
+local policies <const> = require "mycorrizal.policies"
+
+local M <const> = {}
+
+local RUNS <const> = 3 -- Scheduled uploads that are listed for each septum.
+
+local function next_runs(schedule)
+  local runs, at_ms = {}, os.time() * 1000
+  while #runs < RUNS do
+    local next_ms, message, code = cron.next(schedule, at_ms)
+    if not next_ms then return nil, message, code end
+    if next_ms == 0 then break end
+    runs[#runs + 1], at_ms = os.date("!%Y-%m-%dT%H:%M:%SZ", next_ms // 1000), next_ms
+  end
+  return runs
+end
+
+local function preview(policy, septum)
+  local world = { septum = septum.name, kind = septum.kind, level = septum.level, hyphae = septum.hyphae }
+  local plan, message, code = policies.ask(policy.kind, policy.name, policy.source, world)
+  if not plan then return nil, message, code end
+  plan.septum = septum.name
+  if not plan.cron then return plan end
+  local runs, why, failure = next_runs(plan.cron)
+  if not runs then return nil, why, failure end
+  plan.next, plan.runs = runs[1], runs
+  return plan
+end
+
+--- Returns one row for each durable septum: the policy's result, and the next scheduled uploads in UTC.
+---@param context { node: myco.node }
+---@param policy { kind: string, name: string, source: string }
+---@return table?
+---@return string? message
+---@return string? code
+function M.try(context, policy)
+  local septa, message, code = listing.inspect(context.node, "septa")
+  if not septa then return nil, message, code end
+  local rows = {}
+  for _, septum in ipairs(septa) do
+    if septum.kind == "durable" then
+      local row, why, failure = preview(policy, septum)
+      if not row then return nil, ("cannot preview septum %s: %s"):format(septum.name, why), failure end
+      rows[#rows + 1] = row
+    end
+  end
+  return { value = rows, columns = { "septum", "every_ms", "bytes", "writes", "cron", "next", "retain_ms" } }
+end
+
+return M

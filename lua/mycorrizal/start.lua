@@ -55,7 +55,10 @@ return function(handle, options)
       local function stop_workflows()
         if flows then self.workflows:stop(callback) else loop.defer(callback) end
       end
-      if not workers.drain(self.jobs, stop_workflows) then stop_workflows() end
+      if workers.drain(self.jobs, stop_workflows) then return true end
+      if not flows then return false end
+      stop_workflows()
+      return true
     end,
     close = function(callback)
       if self.tries then self.tries:close() end

@@ -1,6 +1,7 @@
 /* The Lua state of a node: started with it, told when the node is ready, and closed before it. What
  * happens inside is lua/mycorrizal/start.lua's business: it returns {admin, ready(),
- * close(callback)}, perhaps with stop(callback), or nil, a message and the name of an error. */
+ * close(callback)}, perhaps with stop(callback), or nil, a message and the name of an error.
+ * If there is nothing to wait for, stop() returns false and does not call back. */
 #include "bridge/bridge.h"
 
 #include <stdio.h>
@@ -25,7 +26,7 @@ struct myco_bridge {
         close;        /* references of functions; stop: LUA_NOREF when there is nothing to stop */
     uv_timer_t timer; /* of closing */
     uint64_t closing_since;
-    bool lua_closed;
+    bool lua_closed, stop_pending;
     void (*stopped)(void *data);
     void *stopped_data;
     void (*closed)(void *data);
@@ -183,7 +184,8 @@ static int work_stop(lua_State *L)
     lua_rawgeti(L, LUA_REGISTRYINDEX, bridge->stop);
     lua_pushlightuserdata(L, bridge);
     lua_pushcclosure(L, on_stopped, 1);
-    lua_call(L, 1, 0);
+    lua_call(L, 1, 1);
+    bridge->stop_pending = lua_toboolean(L, -1);
     return 0;
 }
 
@@ -191,7 +193,8 @@ void myco_bridge_stop(struct myco_bridge *bridge, void (*stopped)(void *data), v
 {
     bridge->stopped = stopped;
     bridge->stopped_data = data;
-    if (bridge->stop != LUA_NOREF && !myco__state_enter(&bridge->state, work_stop, bridge, NULL))
+    if (bridge->stop != LUA_NOREF && !myco__state_enter(&bridge->state, work_stop, bridge, NULL) &&
+        bridge->stop_pending)
         return;
     bridge->stopped = NULL;
     stopped(data);

@@ -35,7 +35,8 @@ local function begin(node, owed, handler, batch)
   if not ok then core.written(node, owed, tostring(raised)) end
 end
 
---- Stops the writer on this node. Another node that has registered the same name takes over.
+--- Stops the writer on this node. Another node that has registered the same name takes over. The septum keeps
+--- unwritten changes until `septum:remove_write_behind()` is called.
 function Behind:close()
   belongings.remove(self)
   core.release(self.held)
@@ -53,9 +54,9 @@ return function(methods)
   --- of them runs the handler. A batch is an ordered list of { kind = "put" | "del" | "expire" | "edit", key =, value
   --- =, version = }, and contains only the newest change of each key. Delivery is at-least-once. If the handler fails,
   --- as a job's handler can, the batch is retried. If its node fails, another node resumes after the last completed
-  --- batch. A new writer starts within a second, and receives the changes from then on. If `batch.resync` is true, the
-  --- writer has missed changes that are no longer retained. The writer then receives all current entries instead of
-  --- those changes.
+  --- batch. A new writer receives the changes from then on, and the septum keeps each one until it is written.
+  --- Evictions, loaded values and a cache's expiries are not delivered. `batch.resync` can be true only during an
+  --- upgrade: the writer has then missed changes, and receives all current entries instead.
   ---@param name string
   ---@param handler fun(batch: table)
   ---@param options { prefix: string?, size: integer?, every: number|string? }? `size` is the approximate maximum
@@ -71,5 +72,15 @@ return function(methods)
       function(owed, batch) begin(node, owed, handler, batch) end)
     if not held then return nil, message, code end
     return belongings.add(setmetatable({ name = self.name .. "." .. name, held = held }, Behind))
+  end
+
+  --- Removes a write-behind writer from the cluster, and discards the changes that it has not written. Close it on all
+  --- nodes first: a writer that is still open registers again. Returns false if there was no such writer.
+  ---@param name string
+  ---@return boolean?
+  ---@return string? message
+  ---@return string? code
+  function Septum:remove_write_behind(name)
+    return task.await(core.behind_remove, self.handle, name)
   end
 end

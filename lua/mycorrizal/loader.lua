@@ -88,4 +88,15 @@ return function(methods)
     if not held then return nil, message, code end
     return belongings.add(setmetatable({ septum = self, held = held }, Loader))
   end
+
+  --- Drops the cached copy of a key, so that a loader reads it from the database again. Unlike `del`, it delivers
+  --- nothing to write-behind. If write-behind has yet to write the key, the call waits until it has. Returns true if
+  --- the key was cached, and false if it was not.
+  ---@param key string
+  ---@return boolean?
+  ---@return string? message
+  ---@return string? code
+  function Septum:invalidate(key)
+    return task.await(core.invalidate, self.handle, key)
+  end
 end

@@ -102,6 +102,10 @@ struct myco_write {
     uint64_t if_version; /* 0: no condition */
     bool if_absent;      /* PUT only */
     bool if_expired;     /* DEL by the sweep: only when the entry has expired by the log's time */
+    /* The write does not concern the database behind the septum: a PUT of a loaded value, or a DEL
+     * that only drops a cached copy. It is logged only for a single PUT, and then all members must
+     * have the feature `backing`. */
+    bool cache_only;
     bool look; /* logs nothing: ends ECONFLICT, once what is there of the key is committed */
     /* The epoch that the writer holds under that name; empty: none. The hypha keeps the highest
      * that it saw of each name, in its log and its states, and refuses lower ones. A NOOP with a

@@ -60,6 +60,7 @@ static int publish_record(struct myco_hypha *hypha, struct myco__record *record,
         myco__images_keep(hypha, write->key);
         if (write->version) myco__images_skip(hypha, write->key);
         if (write->op == MYCO_OP_PUT) {
+            if (write->cache_only) version |= MYCO_VERSION_LOADED;
             spend(budget, write->value.size / BYTES_PER_WORK);
             rc = myco_table_put(
                 hypha->table, write->key, write->value, version, write->expires_ms, NULL);

@@ -10,6 +10,8 @@
  *
  *     With the flag VERSIONED in its op, a part of a group has a u64 version before its key.
  *
+ *     A PUT with the flag LOADED in op stores a value that a loader has read from a database.
+ *
  *     A group with the flag MORE or FOLLOWS in op is a part of a large write: shard_large_write.c.
  *
  *     `commit` is how far the primary had committed when it made the record: who reads its journal
@@ -43,6 +45,7 @@
 #define FENCED         0x80 /* in op */
 #define MORE           0x40 /* in op */
 #define FOLLOWS        0x20 /* in op */
+#define LOADED         0x10 /* in op */
 #define VERSIONED      0x80 /* in the op of a part */
 #define OP_AT          (5u * 8)
 #define PART_FIXED     (8u + 1 + 4 + 4)
@@ -200,7 +203,9 @@ static int record_parse(struct myco__record *record)
     }
     record->more = op & MORE;
     record->follows = op & FOLLOWS;
-    op &= (uint8_t) ~(MORE | FOLLOWS);
+    record->write.cache_only = op & LOADED;
+    op &= (uint8_t) ~(MORE | FOLLOWS | LOADED);
+    if (record->write.cache_only && op != MYCO_OP_PUT) return MYCO_EPROTO;
     if (myco__is_large(record) && (op != MYCO_OP_GROUP || record->write.fence.size > 0))
         return MYCO_EPROTO;
     if (!myco_read_done(&reader) || op > MYCO_OP_EDIT) return MYCO_EPROTO;
@@ -224,7 +229,8 @@ struct myco__record *myco__hypha_record_new(const struct myco_write *write, uint
     to = put_u64(to, commit);
     to = put_u64(to, write->expires_ms);
     bool fenced = write->fence.size > 0;
-    *to++ = (uint8_t)(write->op | (fenced ? FENCED : 0));
+    record->write.cache_only = write->cache_only && write->op == MYCO_OP_PUT;
+    *to++ = (uint8_t)(write->op | (fenced ? FENCED : 0) | (record->write.cache_only ? LOADED : 0));
     to = put_slice(to, write->key);
     to = put_slice(to, write->value);
     if (fenced) {

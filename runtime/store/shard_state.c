@@ -13,6 +13,8 @@
  *   tail   × slice record                                 what is not applied; none in a copy that
  *                                                         a member gets
  *
+ * The highest bit of an item's version marks an entry that a loader stored.
+ *
  * Written by shard_snapshot.c. Read by feeding it in parts of any size, into a table aside. */
 #include "store/shard_internal.h"
 
@@ -35,7 +37,7 @@ enum { ITEM_PART = 1, ITEM_FOLLOWS = 2, ITEM_GOES_ON = 4 };
 void myco__state_write_item(const struct myco_table_item *item, bool typed, struct myco_buf *out)
 {
     if (typed) myco_buf_u8(out, 0);
-    myco_buf_u64(out, item->version);
+    myco_buf_u64(out, myco_table_marked_version(item));
     myco_buf_u64(out, item->expires_ms);
     myco_buf_slice(out, item->key);
     myco_buf_slice(out, item->value);
@@ -227,8 +229,8 @@ static int take_part(
 static int take_value(struct myco__staging *staging, const struct myco_table_item *item)
 {
     bool had = false;
-    int rc = myco_table_put(
-        staging->table, item->key, item->value, item->version, item->expires_ms, &had);
+    int rc = myco_table_put(staging->table, item->key, item->value, myco_table_marked_version(item),
+        item->expires_ms, &had);
     return rc == 0 && had ? MYCO_EPROTO : rc;
 }
 
@@ -239,6 +241,8 @@ static int read_item(struct myco__staging *staging, struct myco_reader *at)
     if (myco_read_left(&reader) < ITEM_FIXED + staging->typed) return MORE;
     uint8_t kind = staging->typed ? myco_read_u8(&reader) : 0;
     item.version = myco_read_u64(&reader);
+    item.loaded = (item.version & MYCO_VERSION_LOADED) != 0;
+    item.version &= ~MYCO_VERSION_LOADED;
     item.expires_ms = myco_read_u64(&reader);
     int rc = read_sized(&reader, MYCO_KEY_SIZE_MAX, &item.key);
     if (rc == 0)

@@ -35,7 +35,16 @@ struct myco_table_item {
     uint64_t expires_ms; /* wall clock; 0: never */
     uint32_t *hint;      /* how it was used; NULL: none is kept. For the functions below */
     struct myco_container *container; /* in place of the value, which is empty then; or NULL */
+    bool loaded;                      /* A loader stored it, so write-behind skips it. */
 };
+
+/* Added to the version that is given to myco_table_put(), it marks the entry as loaded. */
+#define MYCO_VERSION_LOADED (UINT64_C(1) << 63)
+
+static inline uint64_t myco_table_marked_version(const struct myco_table_item *item)
+{
+    return item->version | (item->loaded ? MYCO_VERSION_LOADED : 0);
+}
 
 /* Writer. ENOMEM, ETOOBIG (key, value) leave the table as it was. Replaces; `had` (may be NULL)
  * says whether the key was there. */

@@ -92,7 +92,8 @@ static inline void myco__entry_item(const struct myco__entry *entry, struct myco
     const uint8_t *key = myco__entry_key(entry);
     item->key = myco_bytes(key, head.key_size);
     item->value = myco_bytes(key + head.key_size, head.value_size);
-    item->version = entry->version;
+    item->version = entry->version & ~MYCO_VERSION_LOADED;
+    item->loaded = (entry->version & MYCO_VERSION_LOADED) != 0;
     item->expires_ms = head.expires_ms;
     item->hint = myco__entry_hint(entry);
     item->container = myco__entry_container(entry);
@@ -303,7 +304,7 @@ static inline bool myco_table_glance(const struct myco_table *table, struct myco
     const uint8_t *body = (const uint8_t *)(entry + 1) + (hinted ? 4 : 0);
     item->key = myco_bytes(body, key.size);
     item->value = myco_bytes(body + key.size, (size_t)(entry->packed >> 52));
-    item->version = entry->version;
+    item->version = entry->version & ~MYCO_VERSION_LOADED;
     item->expires_ms = 0;
     item->hint = hinted ? (uint32_t *)(entry + 1) : NULL;
     item->container = NULL;

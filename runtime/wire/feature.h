@@ -94,6 +94,7 @@
         "returning a job unused, schedules that push jobs, and cron ranges that wrap around")      \
     X(POLICY_TRAITS, 33, 1, "policy_traits",                                                       \
         "placement policies that fail closed or measure shards")                                   \
+    X(BACKING, 58, 1, "backing", "write-behind backlogs, load leases and invalidation")            \
     X(POLICY_IF, 56, 1, "policy_if", "compare-and-set for policies")
 
 enum myco_feature {

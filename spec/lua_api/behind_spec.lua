@@ -56,4 +56,55 @@ describe("write-behind", function()
     assert.is_true(#seen <= 2, "what was done came again")
     assert.matches("users.mirror", tostring(again), 1, true)
   end)
+
+  --- Starts a writer, and returns it with the list of "KIND KEY" that it receives.
+  local function record(source)
+    local seen = {}
+    return assert(source:write_behind("record", function(batch)
+      for _, change in ipairs(batch) do seen[#seen + 1] = change.kind .. " " .. change.key end
+    end, { every = "20ms" })), seen
+  end
+
+  it("delivers a durable septum's expiry after the put", function()
+    local events = assert(node.mycel:septum("events", { kind = "durable", hyphae = 1 }))
+    local _ <close>, seen = record(events)
+    assert(events:put("a", 1, { ttl = "1ms" }))
+    wait_until(function() return #seen == 2 end)
+    assert.same({ "put a", "expire a" }, seen)
+  end)
+
+  it("delivers deletions of uncached keys, and shows watches only the kinds that they know", function()
+    local cache = assert(node.mycel:septum("rows", { kind = "cache", hyphae = 1 }))
+    local watched = {}
+    local _ <close> = assert(cache:watch("", function(event)
+      watched[#watched + 1] = event.kind .. " " .. event.key
+    end))
+    local _ <close>, seen = record(cache)
+    local loader <close> = assert(cache:loader(function() return "row" end))
+    assert.is_false(cache:del("a"))
+    assert.equal(0, cache:del_many { "b" })
+    assert(cache:commit { { "del", "c" } })
+    assert.equal("row", (loader:get("d")))
+    assert.is_true(cache:invalidate("d"))
+    assert.is_false(cache:invalidate("d"))
+    wait_until(function() return #seen == 3 end)
+    assert.equal(0, cache:count())
+    assert(cache:put("e", 1))
+    wait_until(function() return #seen >= 4 and #watched >= 6 end)
+    assert.same({ "del a", "del b", "del c", "put e" }, seen)
+    assert.same({ "del a", "del b", "del c", "put d", "del d", "put e" }, watched)
+  end)
+
+  it("delivers an emptied collection as a deletion, and removes a writer", function()
+    local sets = assert(node.mycel:septum("sets", { kind = "cache", hyphae = 2, types = "yes" }))
+    local writer, seen = record(sets)
+    assert(sets:set("s"):add("x"))
+    wait_until(function() return #seen == 1 end)
+    assert(sets:set("s"):del("x"))
+    wait_until(function() return #seen == 2 end)
+    assert.same({ "edit s", "del s" }, seen)
+    writer:close()
+    assert.is_true(sets:remove_write_behind("record"))
+    assert.is_false(sets:remove_write_behind("record"))
+  end)
 end)

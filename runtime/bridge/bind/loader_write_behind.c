@@ -184,6 +184,41 @@ static int written(lua_State *L)
     return 0;
 }
 
-const luaL_Reg myco__bind_backing[] = {{"loader", loader_open}, {"loader_get", loader_get},
-    {"loaded", loaded}, {"load_failed", load_failed}, {"write_behind", write_behind},
-    {"written", written}, {NULL, NULL}};
+/* ── Invalidation and removal ── */
+
+static int push_existed(lua_State *L, const void *payload)
+{
+    const struct myco_result *result = payload;
+    if (result->status && result->status != MYCO_ENOTFOUND)
+        return myco__push_failed_result(L, result);
+    lua_pushboolean(L, result->status == 0);
+    return 1;
+}
+
+static void on_dropped(const struct myco_result *result, void *data)
+{
+    myco__call_finish(data, push_existed, result);
+}
+
+/* invalidate(septum, key, callback): whether the key was cached. */
+static int invalidate(lua_State *L)
+{
+    struct myco_septum *septum = myco__check_septum(L, 1);
+    struct myco_slice key = myco__check_slice(L, 2);
+    struct myco__call *call = myco__call_new(L, 3);
+    return myco__started(L, myco_invalidate_async(septum, key, on_dropped, call), call);
+}
+
+/* behind_remove(septum, name, callback): whether the writer existed. */
+static int behind_remove(lua_State *L)
+{
+    struct myco_septum *septum = myco__check_septum(L, 1);
+    const char *name = myco__check_text(L, 2);
+    struct myco__call *call = myco__call_new(L, 3);
+    return myco__started(L, myco_behind_remove_async(septum, name, on_dropped, call), call);
+}
+
+const luaL_Reg myco__bind_backing[] = {{"invalidate", invalidate}, {"behind_remove", behind_remove},
+    {"loader", loader_open}, {"loader_get", loader_get}, {"loaded", loaded},
+    {"load_failed", load_failed}, {"write_behind", write_behind}, {"written", written},
+    {NULL, NULL}};

@@ -320,6 +320,7 @@ void myco_state_definitions(const struct myco_state *state, struct myco_buf *out
     }
     myco__septa_define(state, out);
     myco__streams_define(state, out);
+    myco__writers_define(state, out);
     myco__guards_define(state, out);
 }
 
@@ -370,7 +371,7 @@ static int apply_init(struct myco__apply *apply)
     restore_septa(apply, &apply->in);
     while (myco_read_left(&apply->in) && !apply->in.bad)
         if (!myco__septa_restore(apply) && !myco__streams_restore(apply) &&
-            !myco__guards_restore(apply))
+            !myco__writers_restore(apply) && !myco__guards_restore(apply))
             myco__apply_policy(apply);
     myco__guards_tell(state);
     return 0;
@@ -410,6 +411,7 @@ int myco_state_apply(
     case MYCO_COMMAND_SEPTUM_DELETE: return myco__apply_septum_delete(&apply);
     case MYCO_COMMAND_SEPTUM_RESTORE: return myco__apply_septum_restore(&apply);
     case MYCO_COMMAND_STORE: return myco__apply_store(&apply);
+    case MYCO_COMMAND_WRITER: return myco__apply_writer(&apply);
     case MYCO_COMMAND_SUBJECTS: return myco__apply_subjects(&apply);
     case MYCO_COMMAND_PLACE: myco__sets_place(state, &apply.in); return 0;
     case MYCO_COMMAND_PLACED: return myco__apply_placed(&apply);

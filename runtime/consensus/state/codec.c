@@ -42,6 +42,7 @@ static const struct section sections[] = {
     {MYCO_FEATURE_COMPARE_REPLICAS, myco__restarts_save, myco__restarts_load},
     {MYCO_FEATURE_TIMING, myco__lease_length_save, myco__lease_length_load},
     {MYCO_FEATURE_RESERVED_OFFSETS, myco__offsets_save, myco__offsets_load},
+    {MYCO_FEATURE_BACKING, myco__writers_save, myco__writers_load},
 };
 
 static void save_sections(const struct myco_state *state, struct myco_buf *out)

@@ -110,6 +110,14 @@ void myco__streams_define(const struct myco_state *state, struct myco_buf *out);
 bool myco__streams_restore(struct myco__apply *apply);
 void myco__streams_save(const struct myco_state *state, struct myco_buf *out);
 void myco__streams_load(struct myco_state *state, struct myco_reader *in);
+
+/* writers.c */
+int myco__apply_writer(struct myco__apply *apply);
+void myco__writers_free(struct myco_septum_record *septum);
+void myco__writers_define(const struct myco_state *state, struct myco_buf *out);
+bool myco__writers_restore(struct myco__apply *apply);
+void myco__writers_save(const struct myco_state *state, struct myco_buf *out);
+void myco__writers_load(struct myco_state *state, struct myco_reader *in);
 void myco__septa_define(const struct myco_state *state, struct myco_buf *out);
 bool myco__septa_restore(struct myco__apply *apply);
 void myco__septa_save(const struct myco_state *state, struct myco_buf *out);

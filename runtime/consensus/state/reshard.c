@@ -34,6 +34,8 @@ const char *myco_reshard_obstacle(const struct myco_septum_record *septum, uint3
     if (septum->options.types && (septum->options.hyphae == 1 || shards == 1))
         return "a septum with types=yes and one shard can be a Redis database, which cannot be "
                "split: copy the keys instead";
+    if (septum->writer_count)
+        return "it has write-behind writers: let them finish, close and remove them, then reshard";
     return NULL;
 }
 

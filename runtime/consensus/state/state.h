@@ -22,6 +22,7 @@
 #include "consensus/state/reshard.h"
 #include "consensus/state/septum.h"
 #include "consensus/state/sharding.h"
+#include "consensus/state/writers.h"
 #include "store/shard.h"
 #include "wire/feature.h"
 
@@ -70,6 +71,7 @@
     X(SEPTUM_DELETE, 42, DELETION)         /* it is gone, with all that was in it; its id stays */ \
     X(SEPTUM_SHARDED, 114, SHARDING)       /* creates a septum with a sharding table */            \
     X(RESHARD, 115, RESHARD)               /* starts, advances or cancels a resharding */          \
+    X(WRITER, 109, BACKING)                /* registers or removes a write-behind writer */        \
     X(RING, 28, KEYRING)                   /* the ring of gossip's keys, a compare-and-set */      \
     X(CAMPAIGN_WITH, 29, CAMPAIGN_OPTIONS) /* stands, with a priority and labels */                \
     X(LOCK, 30, LOCKS)                     /* asks for a lock, or comes to a barrier */            \
@@ -159,6 +161,8 @@ struct myco_septum_record {
     struct myco_reshard *reshard; /* Owned. NULL unless a resharding is in progress. */
     char reshard_error[128];      /* Why the last resharding was cancelled, or "". */
     struct myco_septum_source source;
+    struct myco_writer *writers; /* Owned. */
+    uint32_t writer_count;
     char *subjects; /* owned; of a stream: "orders.> invoices.*" are kept in it; NULL: none */
 };
 

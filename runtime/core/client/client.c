@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "core/backup/backup.h"
 #include "core/bus/messages.h"
+#include "core/client/backing.h"
 #include "core/client/batch.h"
 #include "core/client/client_internal.h"
 #include "core/client/near_cache.h"
@@ -60,7 +61,7 @@ static bool tells_version(const struct core_op *op)
     return op->where == CORE_OP_SENT &&
            (op->what == MYCO_REQUEST_GET || op->what == MYCO_REQUEST_PUT ||
                op->what == MYCO_REQUEST_DEL || op->what == MYCO_REQUEST_CHANGE ||
-               op->what == MYCO_REQUEST_COMMIT);
+               op->what == MYCO_REQUEST_COMMIT || (op->what == MYCO_REQUEST_BACKING && op->writes));
 }
 
 void core_op_finish(struct core_op *op, const struct myco_result *result)
@@ -248,7 +249,9 @@ static bool store_value(struct core_op *op, const struct myco_septum_options *op
 {
     struct myco_buf room = {0};
     struct myco_slice stored;
-    if (op->what != MYCO_REQUEST_PUT || op->is_stored || !options->compressed) return true;
+    bool fills = op->what == MYCO_REQUEST_BACKING && op->limit == CORE_BACKING_FILL;
+    if ((op->what != MYCO_REQUEST_PUT && !fills) || op->is_stored || !options->compressed)
+        return true;
     int rc = core_store_value(options, myco_buf_as_slice(&op->value), &room, &stored);
     op->is_stored = true;
     myco_buf_move(&op->value, &room);
@@ -309,6 +312,7 @@ static void attempt(struct core_op *op)
     uint64_t primary = hypha->set.primary;
     if (!primary || hypha->from_store) return;
     if (core_op_writes(op) && hypha->set.in_sync_count < septum->options.min_in_sync) return;
+    if (!myco_list_empty(&core->ask->registrations) && core_registrations_delay(op)) return;
     if (op->what == MYCO_REQUEST_GET) core_gate_led(core, septum, op->hypha, primary);
     if (primary == core->identity.id)
         core_op_here(op);

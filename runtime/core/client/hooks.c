@@ -20,6 +20,7 @@ static void open(struct myco_core *core)
     myco_list_init(&core->ask->near);
     myco_list_init(&core->ask->loaders);
     myco_list_init(&core->ask->behinds);
+    myco_list_init(&core->ask->registrations);
     myco_list_init(&core->ask->searches);
     myco_timer_init(&core->ask->retry, core->env, retry, core);
     /* What was asked before a restart may be answered after it: no number comes twice. */

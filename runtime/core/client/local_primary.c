@@ -8,6 +8,7 @@
 #include "core/redis/redis.h"
 #include "core/reshard/reshard.h"
 #include "core/schedule/timed.h"
+#include "core/serve/backing.h"
 #include "core/serve/direct_reads.h"
 #include "core/serve/key_update.h"
 #include "core/serve/serve.h"
@@ -186,6 +187,13 @@ static int import(struct core_op *op, struct core_hypha *copy)
         copy, myco_buf_as_slice(&op->key), myco_buf_as_slice(&op->value), &token);
 }
 
+static int backing(struct core_op *op, struct core_hypha *copy)
+{
+    struct core_token token = {.answered = answered, .op = op, .number = &op->token};
+    return core_serve_backing(copy, op->limit, myco_buf_as_slice(&op->key),
+        myco_buf_as_slice(&op->value), &op->put, &token);
+}
+
 /* ── by kind ── */
 
 struct kind {
@@ -208,6 +216,7 @@ void core_op_here(struct core_op *op)
         [MYCO_REQUEST_STREAM] = {stream, true},
         [MYCO_REQUEST_TIMED] = {timed},
         [MYCO_REQUEST_IMPORT] = {import},
+        [MYCO_REQUEST_BACKING] = {backing, true},
         [MYCO_REQUEST_TRACE] = {trace, true},
         [MYCO_REQUEST_REDIS] = {redis, true}};
     const struct kind *kind = &kinds[op->what];

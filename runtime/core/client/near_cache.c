@@ -231,6 +231,7 @@ static bool in_copy(struct core_hypha *copy, const struct myco_septum_record *se
         result->message = myco_strerror(MYCO_ENOTFOUND);
         return true;
     }
+    if (core_idle_report_due(copy, &item)) return false;
     /* The primary explains why a collection cannot be read with a get. */
     if (core_flatten(&item, &op->plain) || item.container) return false;
     answer_item(&item, now, result);
@@ -244,7 +245,11 @@ static bool in_table(struct part *part, const struct core_op *op, struct myco_re
     if (!part->live || !part->table || !core_reads_fresh(part->near->core->reads)) return false;
     if (!myco_table_find(part->table, myco_buf_as_slice(&op->key), &item)) return false;
     if (item.version < op->version_min || (item.expires_ms && item.expires_ms <= now)) return false;
-    myco_table_touch(part->table, &item);
+    const struct myco_septum_record *septum = myco_state_septum(op->core->state, op->septum);
+    uint64_t report_ms = core_idle_report_ms(&septum->options);
+    bool reports = report_ms && (uint64_t)myco_table_idle(part->table, &item) * 1000 >= report_ms;
+    if (reports || !report_ms) myco_table_touch(part->table, &item);
+    if (reports) return false;
     answer_item(&item, now, result);
     return true;
 }
@@ -335,7 +340,9 @@ void core_near_tick(struct myco_core *core)
         }
         for (uint32_t i = 0; i < near->count; i++) {
             struct myco_table *table = near->parts[i].table;
-            if (table) myco_table_sweep(table, now, SWEPT, expire, table);
+            if (!table) continue;
+            myco_table_hints(table, true, (uint32_t)(now / 1000));
+            myco_table_sweep(table, now, SWEPT, expire, table);
         }
     }
     MYCO_METRIC_SET(core->env->metrics, NEAR_BYTES, bytes);

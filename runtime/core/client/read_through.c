@@ -7,12 +7,18 @@
  *
  * Who loads says so in the cache `_loads`, where the claim lives as long as it is renewed: so the
  * others go on soon after its node died. Nothing rests on claims: when there can be none, or one is
- * lost, a key is perhaps loaded twice, and the first value that is stored is the one. */
+ * lost, a key is perhaps loaded twice, and the first value that is stored is the one.
+ *
+ * A look that misses gets a lease from the primary (serve/backing.c), which a write to the key
+ * cancels. A result answers only the callers who were waiting when it was last known to be current.
+ * For those who came later, the load starts again. */
 #include "core/client/read_through.h"
 
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/parse_units.h"
+#include "core/client/backing.h"
 #include "core/client/client_internal.h"
 #include "core/client/op.h"
 
@@ -43,6 +49,7 @@ struct core_loader {
 struct ask {
     struct myco_list link; /* loader->asks, then load->asks */
     struct core_loader *loader;
+    uint64_t number; /* Its position among those who joined the load, from 1. */
     struct myco_buf key;
     myco_result_cb cb;
     void *data;
@@ -57,6 +64,13 @@ struct load {
     uint64_t hash, deadline_ms, version; /* version: of `value`; 0: another was stored before */
     bool claimed, may_load;              /* may_load: it is claimed, or can't be */
     bool stored;
+    bool uses_leases;
+    uint64_t lease;
+    uint64_t joined;  /* The number of callers so far. */
+    uint64_t asked;   /* `joined` when the request in progress was sent. */
+    uint64_t covered; /* The callers up to this number may receive the host's result. */
+    int status;       /* The host's result: 0 or ENOTFOUND. */
+    char message[160];
     bool ends; /* all are being told, and who tells them frees it */
     struct myco_list asks;
     struct myco_timer timer;
@@ -214,19 +228,58 @@ static void hand_over(struct load *load)
     loader->cb(&load->given, loader->data);
 }
 
+/* Answers the callers up to `last`. Returns false if that ended the load. */
+static bool answer_up_to(struct load *load, uint64_t last, const struct myco_result *result)
+{
+    if (last == load->joined || !load->uses_leases) {
+        end(load, result);
+        return false;
+    }
+    load->ends = true;
+    while (!myco_list_empty(&load->asks)) {
+        struct ask *ask = MYCO_CONTAINER(load->asks.next, struct ask, link);
+        if (ask->number > last) break;
+        tell_ask(ask, result);
+    }
+    if (myco_list_empty(&load->asks)) {
+        end(load, result);
+        return false;
+    }
+    drop_claim(load);
+    load->ends = load->stored = load->may_load = false;
+    load->deadline_ms = myco_now_ms(load->loader->core->env) + load->loader->options.timeout_ms;
+    return true;
+}
+
+static void answer_own(struct load *load)
+{
+    struct myco_result own = {.status = load->status,
+        .message = load->message,
+        .value = myco_buf_as_slice(&load->value),
+        .version = load->version};
+    if (answer_up_to(load, load->covered, &own)) claim(load);
+}
+
 static void looked(const struct myco_result *result, void *data)
 {
     struct load *load = data;
-    struct myco_result own = {
-        .message = "", .value = myco_buf_as_slice(&load->value), .version = load->version};
-    if (load->loader->closed || result->status != MYCO_ENOTFOUND)
+    bool is_absent = result->status == MYCO_ENOTFOUND;
+    bool is_deleted = is_absent && load->uses_leases && !result->count;
+    if (load->loader->closed || (result->status && !is_absent)) {
         end(load, result);
-    else if (load->stored) /* and gone again */
-        end(load, &own);
-    else if (load->may_load)
+    } else if (!is_absent || is_deleted) {
+        struct myco_result answer = *result;
+        if (is_deleted) answer.message = "";
+        if (answer_up_to(load, load->asked, &answer)) look(load);
+    } else if (load->stored) { /* and gone again */
+        answer_own(load);
+    } else if (load->may_load) {
+        load->lease = result->version;
+        load->covered = load->asked;
         hand_over(load);
-    else
+    } else {
         claim(load);
+    }
 }
 
 /* What was loaded may still be stored when time is over. */
@@ -239,8 +292,13 @@ static unsigned step_ms(const struct load *load)
  * just stored, and it would be loaded again. */
 static void look(struct load *load)
 {
-    struct core_op *op = core_op_new(
-        load->loader->core, MYCO_REQUEST_GET, load->loader->septum, step_ms(load), looked, load);
+    struct core_loader *loader = load->loader;
+    load->uses_leases = myco_state_feature(loader->core->state, MYCO_FEATURE_BACKING);
+    struct core_op *op = load->uses_leases ? core_backing_op(loader->core, CORE_BACKING_LEASE,
+                                                 loader->septum, 0, step_ms(load), looked, load)
+                                           : core_op_new(loader->core, MYCO_REQUEST_GET,
+                                                 loader->septum, step_ms(load), looked, load);
+    load->asked = load->joined;
     load->stage = LOOKS;
     op->keyed = op->at_primary = true;
     myco_buf_bytes(&op->key, load->key.data, load->key.size);
@@ -258,7 +316,26 @@ static void stored(const struct myco_result *result, void *data)
     }
     load->stored = true;
     load->version = result->status ? 0 : result->version;
-    look(load);
+    if (!result->status) load->covered = load->asked;
+    if (!result->status && load->status)
+        answer_own(load);
+    else
+        look(load);
+}
+
+/* Stores the value, or if there is none, checks that the key was not written during the load. */
+static void redeem_lease(struct load *load, uint64_t ttl_ms)
+{
+    struct core_loader *loader = load->loader;
+    struct core_op *op =
+        core_backing_op(loader->core, load->status ? CORE_BACKING_RELEASE : CORE_BACKING_FILL,
+            loader->septum, load->lease, step_ms(load), stored, load);
+    load->stage = STORES;
+    load->asked = load->joined;
+    op->put.ttl_ms = ttl_ms ? ttl_ms : loader->options.ttl_ms;
+    myco_buf_bytes(&op->key, load->key.data, load->key.size);
+    myco_buf_bytes(&op->value, load->value.data, load->value.size);
+    core_op_start(op);
 }
 
 void core_load_answer(struct myco_load *given, int status, const char *message,
@@ -267,9 +344,14 @@ void core_load_answer(struct myco_load *given, int status, const char *message,
     struct load *load = MYCO_CONTAINER(given, struct load, given);
     struct core_loader *loader = load->loader;
     myco_timer_stop(&load->timer);
+    myco_buf_clear(&load->value);
     myco_buf_bytes(&load->value, value.data, value.size);
+    load->status = status;
+    myco_text_copy(load->message, sizeof load->message, status && message ? message : "");
     if (load->stage == OVER) {
         free_load(load);
+    } else if (load->uses_leases && !load->value.failed && (!status || status == MYCO_ENOTFOUND)) {
+        redeem_lease(load, ttl_ms);
     } else if (status || load->value.failed) {
         fail(load, status ? status : MYCO_ENOMEM, message);
     } else {
@@ -351,6 +433,7 @@ static void first_looked(const struct myco_result *result, void *data)
     struct load *load = myco_map_get(&loader->by_hash, hash);
     if (!load || !is_of(load, &ask->key)) load = new_load(loader, &ask->key, hash);
     myco_list_remove(&ask->link);
+    ask->number = ++load->joined;
     myco_list_append(&load->asks, &ask->link);
     begin_next(loader);
 }

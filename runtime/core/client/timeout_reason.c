@@ -3,6 +3,7 @@
 
 #include "core/backup/backup.h"
 #include "core/client/op.h"
+#include "core/serve/backing.h"
 #include "core/serve/serve.h"
 
 bool core_op_writes(const struct core_op *op)
@@ -79,5 +80,11 @@ int core_op_why(const struct core_op *op, char *message, size_t size)
     snprintf(message, size, "%s", op->message); /* of the last refusal */
     bool ours = septum && septum->hyphae[op->hypha].set.primary == core->identity.id;
     if (ours && core_op_writes(op)) core_object_ready(core, septum, message, size);
+    if (ours && core_op_writes(op))
+        core_limits_why(core, op->septum, op->hypha, MYCO_EFULL, message, size);
+    bool invalidates = op->what == MYCO_REQUEST_BACKING && op->limit == CORE_BACKING_INVALIDATE;
+    if (!*message && invalidates && septum && septum->writer_count)
+        snprintf(message, size,
+            "write-behind has not written the key yet, or its shard is unavailable: retry later");
     return *message ? MYCO_EUNAVAILABLE : why_waiting(op, septum, message, size);
 }

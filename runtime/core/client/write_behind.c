@@ -1,6 +1,11 @@
 /* Write-behind: committed changes of a septum, handed to the host in batches, on the one node that
  * leads the election for it.
  *
+ * The changes come from the shards' backlogs (backlog_reader.c). While a member is too old for those,
+ * they come from a watch instead, whose position is stored in the septum `write-behind`. After an
+ * upgrade, the writer first delivers what lies between that position and the start of the backlogs,
+ * and then replaces the position with a marker. With a watch, the stages are:
+ *
  *     RESTS ─▶ BEGINS ─position, watch─▶ GATHERS ─▶ WRITES (the host) ─▶ KEEPS the position ─┐
  *                                           ▲ └ missed some ─▶ SCANS ─▶ WRITES ─▶ … ─▶ KEEPS ─┤
  *                                           └─────────────────────────────────────────────────┘
@@ -15,11 +20,14 @@
 
 #include "base/err.h"
 #include "base/hash.h"
+#include "core/client/backing.h"
 #include "core/client/client_internal.h"
 #include "core/internal.h"
 
 #define POSITIONS      "write-behind"
 #define POSITIONS_SPEC "kind=durable hyphae=1"
+#define IN_BACKLOGS    "backlog" /* The marker. No watch token looks like it. */
+#define STARTING_MS    20
 #define ELECTION       "write-behind." /* SEPTUM.NAME */
 #define RETRY_MS       200
 #define RETRY_MS_MAX   30000
@@ -38,6 +46,7 @@ struct core_behind {
     myco_batch_cb cb;
     void *data;
     struct myco_campaign *campaign;
+    struct core_registration *registration; /* NULL once it is closed. */
     struct myco_list duties; /* oldest first; some may be over, with a batch at the host */
     struct duty *duty;       /* the present one, or NULL */
 };
@@ -57,6 +66,8 @@ struct duty {
     bool under_way; /* an operation, or a batch with the host, comes back */
     bool over;      /* nobody wants it any more */
     uint64_t positions;
+    enum { FROM_LOG, REST_OF_LOG, FROM_BACKLOGS } source;
+    struct core_backlog_reader *reader;
     struct core_watch *watch;
     bool missed, broken; /* what the watch said */
     struct changes queue, batch;
@@ -147,6 +158,8 @@ static void stop_watching(struct duty *duty)
 {
     if (duty->watch) myco_core_unwatch(duty->watch);
     duty->watch = NULL;
+    core_backlog_reader_free(duty->reader);
+    duty->reader = NULL;
     duty->missed = duty->broken = false;
 }
 
@@ -197,9 +210,15 @@ static bool wait_for_more(struct duty *duty)
     return !enough;
 }
 
+static void read_backlogs(struct duty *duty);
+
 static void gather(struct duty *duty)
 {
     duty->stage = GATHERS;
+    if (duty->source != FROM_LOG) {
+        read_backlogs(duty);
+        return;
+    }
     if (wait_for_more(duty)) myco_core_watch_resume(duty->watch);
 }
 
@@ -213,7 +232,10 @@ static struct myco_fence fence_of(const struct duty *duty)
 static void take_token(struct duty *duty)
 {
     myco_buf_clear(&duty->token);
-    myco_core_watch_token(duty->watch, &duty->token);
+    if (duty->source == FROM_LOG)
+        myco_core_watch_token(duty->watch, &duty->token);
+    else
+        myco_buf_bytes(&duty->token, IN_BACKLOGS, strlen(IN_BACKLOGS));
 }
 
 static void kept(const struct myco_result *result, void *data)
@@ -287,7 +309,19 @@ static void deliver(struct duty *duty)
         begin_again(duty, "the watch was closed");
         return;
     }
+    if (duty->source == FROM_LOG && !core_registration_uses_log(duty->behind->registration)) {
+        begin_again(duty, "all members now support write-behind backlogs");
+        return;
+    }
     take_token(duty);
+    if (duty->source == REST_OF_LOG) {
+        myco_core_unwatch(duty->watch);
+        duty->watch = NULL;
+        if (!duty->missed && !duty->queue.count) {
+            keep(duty);
+            return;
+        }
+    }
     duty->given.resync = duty->missed;
     if (duty->missed) {
         duty->missed = false;
@@ -317,10 +351,56 @@ void core_batch_answer(struct myco_batch *batch, int status, const char *message
     duty->pause_ms = RETRY_MS;
     duty->given.resync = false;
     free_changes(&duty->batch);
-    if (duty->cursor.size)
+    if (duty->reader)
+        core_backlog_reader_written(duty->reader);
+    else if (duty->cursor.size)
         scan(duty);
     else
         keep(duty);
+}
+
+/* ── From the backlogs ── */
+
+static void on_backlog_change(const struct myco_change_event *event, void *data)
+{
+    add(&((struct duty *)data)->batch, event);
+}
+
+static void on_backlog_batch(void *data)
+{
+    hand_over(data);
+}
+
+static void on_backlog_failed(const char *reason, void *data)
+{
+    begin_again(data, reason);
+}
+
+static void read_backlogs(struct duty *duty)
+{
+    struct core_behind *behind = duty->behind;
+    struct core_backlog_events events = {
+        on_backlog_change, on_backlog_batch, on_backlog_failed, duty};
+    duty->source = FROM_BACKLOGS;
+    duty->reader = core_backlog_reader_new(behind->core, behind->septum,
+        core_registration_id(behind->registration), &behind->options, &events);
+    if (!duty->reader) begin_again(duty, "the writer is not registered");
+}
+
+/* Nothing that is older than the backlogs is still being written, and a shard retains about one page
+ * of its log. So the first answer of every shard completes the rest of the log. */
+static bool on_rest_of_log(const struct myco_watch_page *page, void *data)
+{
+    struct duty *duty = data;
+    duty->broken |= page->status && page->status != MYCO_ECOMPACTED;
+    duty->missed |= page->status == MYCO_ECOMPACTED;
+    for (size_t i = 0; i < page->count; i++)
+        if (!core_registration_covers(duty->behind->registration, &page->events[i]))
+            add(&duty->queue, &page->events[i]);
+    if (!page->ready && !duty->broken) return true;
+    duty->stage = GATHERS;
+    myco_timer_start(&duty->timer, 0, 0);
+    return false;
 }
 
 /* ── beginning ── */
@@ -354,11 +434,28 @@ static void found(const struct myco_result *result, void *data)
         begin_again(duty, result->message);
         return;
     }
-    duty->watch = myco_core_watch(
-        behind->core, behind->septum, behind->options.prefix, result->value, on_page, duty, &err);
+    bool is_marked = result->value.size == strlen(IN_BACKLOGS) &&
+                     memcmp(result->value.data, IN_BACKLOGS, result->value.size) == 0;
+    bool has_position = !result->status && !is_marked;
+    duty->source = core_registration_uses_log(behind->registration) ? FROM_LOG
+                   : has_position                                   ? REST_OF_LOG
+                                                                    : FROM_BACKLOGS;
+    if (duty->source == FROM_BACKLOGS) {
+        take_token(duty);
+        (is_marked ? gather : keep)(duty);
+        return;
+    }
+    if (duty->source == REST_OF_LOG && !core_registration_complete(behind->registration)) {
+        duty->stage = RESTS;
+        myco_timer_start(&duty->timer, RETRY_MS, 0);
+        return;
+    }
+    duty->watch = myco_core_watch(behind->core, behind->septum, behind->options.prefix,
+        has_position ? result->value : myco_bytes(NULL, 0),
+        duty->source == FROM_LOG ? on_page : on_rest_of_log, duty, &err);
     if (!duty->watch)
         begin_again(duty, err.message);
-    else if (!result->status)
+    else if (has_position && duty->source == FROM_LOG)
         gather(duty);
 }
 
@@ -385,6 +482,9 @@ static void on_timer(void *data)
         deliver(duty);
     } else if (duty->stage == WRITES) {
         hand_over(duty);
+    } else if (!core_registration_id(duty->behind->registration) &&
+               !core_registration_uses_log(duty->behind->registration)) {
+        myco_timer_start(&duty->timer, STARTING_MS, 0);
     } else if (alone) {
         duty->stage = BEGINS;
         duty->under_way = true;
@@ -398,7 +498,7 @@ static void on_duty(const struct myco_duty *said, void *data)
 {
     struct core_behind *behind = data;
     if (behind->duty && (!said->held || said->epoch != behind->duty->epoch)) end_duty(behind->duty);
-    if (!said->held || behind->duty) return;
+    if (!said->held || behind->duty || !behind->registration) return;
     struct duty *duty = myco_alloc(sizeof *duty);
     duty->behind = behind;
     duty->epoch = said->epoch;
@@ -442,6 +542,7 @@ struct core_behind *core_behind_new(struct myco_core *core, uint64_t septum_id, 
     behind->data = data;
     myco_list_init(&behind->duties);
     myco_list_append(&core->ask->behinds, &behind->link);
+    behind->registration = core_registration_new(core, septum_id, name, behind->options.prefix);
     behind->campaign = myco_core_campaign(core, behind->election, on_duty, behind);
     return behind;
 }
@@ -450,6 +551,8 @@ void core_behind_free(struct core_behind *behind)
 {
     myco_core_resign(behind->campaign);
     if (behind->duty) end_duty(behind->duty);
+    core_registration_free(behind->registration);
+    behind->registration = NULL;
     behind->closed = true;
     free_if_over(behind);
 }
@@ -460,6 +563,8 @@ void core_behinds_stop(struct myco_core *core)
 {
     MYCO_LIST_EACH (link, &core->ask->behinds) {
         struct core_behind *behind = MYCO_CONTAINER(link, struct core_behind, link);
+        core_registration_free(behind->registration);
+        behind->registration = NULL;
         if (behind->duty) end_duty(behind->duty);
     }
 }

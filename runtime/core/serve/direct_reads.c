@@ -52,6 +52,7 @@
 #include "base/mem.h"
 #include "core/internal.h"
 #include "core/serve/direct_reads.h"
+#include "core/serve/serve.h"
 #include "core/serve/value_compression.h"
 #include "core/shards/replicas.h"
 #include "env/quick_clock.h"
@@ -226,7 +227,12 @@ void core_gate_lend(struct myco_core *core, uint64_t septum, uint32_t hypha,
     struct myco_table *table, enum core_gate_kind kind, uint64_t kept_ms)
 {
     struct core_gate *gate = gate_of(core, septum, hypha);
-    if (gate) open_gate(core->reads, gate, table, kind, kept_ms, 0);
+    const struct myco_septum_record *record = myco_state_septum(core->state, septum);
+    uint64_t report_ms = record ? core_idle_report_ms(&record->options) : 0;
+    /* A read that is due to be reported goes to the loop, like one of an entry that may be idle. */
+    if (gate)
+        open_gate(
+            core->reads, gate, table, kind, kept_ms, report_ms ? report_ms + IDLE_SLACK_MS : 0);
 }
 
 void core_gate_shut(struct myco_core *core, uint64_t septum, uint32_t hypha)
@@ -478,7 +484,7 @@ static inline int end(const struct core_reads *reads, const struct reading *read
         status = judge(reads, reading, moment->now_ns, value);
     if (status)
         myco_value_release(value);
-    else
+    else if (reading->kind == CORE_GATE_PRIMARY || !LOOK(&reading->gate->idle_ms))
         myco_table_visited(reading->table, item->hint, (uint32_t)(moment->now_ns >> 4));
     return status;
 }

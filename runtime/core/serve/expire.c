@@ -11,6 +11,7 @@
  * batch waits for the commit of the previous one, so that they never fill the shard's write queue.
  * Steps and batches both grow with the write rate. */
 #include "core/redis/redis.h"
+#include "core/serve/backlog.h"
 #include "core/serve/maintenance.h"
 #include "core/serve/serve.h"
 #include "core/shards/active.h"
@@ -74,7 +75,7 @@ static bool collect(const struct myco_table_item *item, void *data)
     uint64_t deadline = deadline_ms(sample, item);
     expiry->pass_next_ms = smaller(expiry->pass_next_ms, deadline);
     sample->seen++;
-    if (deadline > sample->now_ms) return true;
+    if (deadline > sample->now_ms || core_backlog_holds(sample->copy, item)) return true;
     sample->expired++;
     myco_buf_slice(&sample->keys, item->key);
     myco_buf_u64(&sample->keys, item->version);
@@ -214,7 +215,7 @@ void core_expire_tick(struct core_hypha *copy)
     if (!is_current(copy)) {
         core_expire_reset(copy);
         expiry->epoch = myco_hypha_set(copy->hypha)->epoch;
-        expiry->idle_ms = septum->options.idle_ms;
+        expiry->idle_ms = core_idle_limit_ms(&septum->options);
     }
     if (!may_expire(copy)) return;
     expiry->buckets_due += buckets_per_tick(copy, &septum->options);

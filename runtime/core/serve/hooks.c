@@ -3,6 +3,8 @@
 
 #include "core/internal.h"
 #include "core/member/idle_sleep.h"
+#include "core/serve/backing.h"
+#include "core/serve/backlog.h"
 #include "core/serve/direct_reads.h"
 #include "core/serve/hot_keys.h"
 #include "core/serve/serve.h"
@@ -63,6 +65,7 @@ static void gone(struct core_hypha *copy)
 {
     core_gate_close(copy);
     core_watch_gone(copy);
+    core_backlog_gone(copy);
     core_maintenance_gone(copy);
 }
 
@@ -73,6 +76,7 @@ static void close(struct myco_core *core)
     myco_defer_cancel(&core->serve->watch_due);
     MYCO_MAP_EACH (struct core_token, token, &core->serve->tokens) core_token_free(token);
     myco_map_free(&core->serve->tokens);
+    core_leases_close(core);
     core_hot_close(core);
     core_memory_close(core);
     MYCO_MAP_EACH (struct core_use, use, &core->serve->uses) myco_free(use);

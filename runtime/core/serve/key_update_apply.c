@@ -8,6 +8,7 @@
 #include "base/parse_units.h"
 #include "core/inspect/trace.h"
 #include "core/internal.h"
+#include "core/serve/backing.h"
 #include "core/serve/key_update.h"
 #include "core/serve/serve.h"
 #include "core/serve/value_compression.h"
@@ -115,6 +116,7 @@ int core_serve_changed(struct myco_core *core, struct core_hypha *copy,
     MYCO_METRIC_ADD(core->env->metrics, CHANGES, 1);
     rc = core_change_look(core, copy, septum, change, &latest, &world);
     if (rc == 0) core_change_run(core, septum, change, &world, &outcome);
+    if (rc == 0) core_backing_delete_absent(copy, septum, change, &outcome);
     if (rc == 0) rc = core_change_store(septum, &latest, &outcome, &room);
     if (rc == 0) rc = core_give_outcome(core, copy, change->key, &outcome, fence, token);
     myco_buf_free(&outcome.made);

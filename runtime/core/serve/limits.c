@@ -14,10 +14,12 @@
 #include "base/hash.h"
 #include "core/internal.h"
 #include "core/redis/redis.h"
+#include "core/serve/backlog.h"
 #include "core/serve/growth_estimate.h"
 #include "core/serve/hot_keys.h"
 #include "core/serve/serve.h"
 #include "core/serve/value_compression.h"
+#include "core/shards/active.h"
 #include "core/shards/replicas.h"
 #include "store/container.h"
 
@@ -25,6 +27,7 @@
  * more victims is retried. */
 #define VICTIMS_MAX    8192
 #define MS_OF_A_SECOND 1000
+#define IDLE_REPORTS   8 /* for each key and node, in one idle timeout */
 /* Claiming or failing a job makes its record a little larger, and must work on a full node. */
 #define BOOKKEEPING_SIZE_MAX 4096
 
@@ -93,6 +96,19 @@ static void keep_hints(struct core_hypha *copy, const struct myco_septum_options
 
 /* ── idle time ── in whole seconds, never less than what was asked for */
 
+uint64_t core_idle_report_ms(const struct myco_septum_options *options)
+{
+    if (!options->idle_ms || options->read == MYCO_READ_PRIMARY) return 0;
+    uint64_t seconds = options->idle_ms / IDLE_REPORTS / MS_OF_A_SECOND;
+    return (seconds ? seconds : 1) * MS_OF_A_SECOND;
+}
+
+uint64_t core_idle_limit_ms(const struct myco_septum_options *options)
+{
+    uint64_t report_ms = core_idle_report_ms(options);
+    return options->idle_ms + (report_ms ? report_ms + MS_OF_A_SECOND : 0);
+}
+
 static bool is_idle(const struct core_hypha *copy, const struct myco_septum_options *options,
     const struct myco_table_item *item)
 {
@@ -100,7 +116,8 @@ static bool is_idle(const struct core_hypha *copy, const struct myco_septum_opti
     uint64_t now = core_expiry_now(copy);
     uint64_t here = now > copy->used_since_ms ? now - copy->used_since_ms : 0;
     uint64_t idle = (uint64_t)myco_table_idle(myco_hypha_table(copy->hypha), item) * MS_OF_A_SECOND;
-    return (idle < here ? idle : here) >= options->idle_ms + MS_OF_A_SECOND;
+    return (idle < here ? idle : here) >= core_idle_limit_ms(options) + MS_OF_A_SECOND &&
+           !core_backlog_holds(copy, item);
 }
 
 /* Through the log; only this version of it. One that is idle has expired: the time says so. */
@@ -113,17 +130,35 @@ static int drop(
         .key = item->key,
         .expires_ms = expired || idle ? now : 0,
         .if_version = expired ? 0 : item->version,
-        .if_expired = expired};
+        .if_expired = expired,
+        .cache_only = !expired && !idle};
     return core_redis_drop(core, copy, &write);
 }
 
 static int put_again(
     struct myco_table *table, struct myco_slice key, const struct myco_table_item *item)
 {
-    return item->container
-               ? myco_table_put_container(
-                     table, key, item->container, item->version, item->expires_ms, NULL)
-               : myco_table_put(table, key, item->value, item->version, item->expires_ms, NULL);
+    return item->container ? myco_table_put_container(
+                                 table, key, item->container, item->version, item->expires_ms, NULL)
+                           : myco_table_put(table, key, item->value,
+                                 myco_table_marked_version(item), item->expires_ms, NULL);
+}
+
+/* On a replica, an entry's time of last use is that of its last write or forwarded read. */
+bool core_idle_report_due(struct core_hypha *copy, struct myco_table_item *item)
+{
+    struct myco_table *table = myco_hypha_table(copy->hypha);
+    const struct myco_septum_options *options = options_of(copy->core, copy);
+    uint64_t report_ms = core_idle_report_ms(options);
+    if (!report_ms) return false;
+    core_activate(copy); /* Only an active copy's clock advances for readers on other threads. */
+    keep_hints(copy, options);
+    if ((uint64_t)myco_table_idle(table, item) * MS_OF_A_SECOND < report_ms) return false;
+    if (item->hint)
+        myco_table_touch(table, item);
+    else
+        put_again(table, item->key, item); /* If this fails, the next read is forwarded too. */
+    return true;
 }
 
 bool core_limits_find(struct myco_core *core, struct core_hypha *copy, struct myco_slice key,
@@ -188,7 +223,8 @@ static void spare_written_keys(struct round *round)
 struct pick {
     const struct core_hypha *copy;
     const struct myco_map *spared;
-    bool busy; /* A candidate was skipped because a write to it is in flight. */
+    bool busy;      /* A candidate was skipped because a write to it is in flight. */
+    bool unwritten; /* A candidate was skipped because write-behind has yet to write it. */
     bool lru, found;
     uint64_t now_ms, best;
     uint32_t decay_s;
@@ -212,6 +248,10 @@ static bool consider(const struct myco_table_item *item, void *data)
     uint64_t value = worth(pick, item);
     if (pick->found && value <= pick->best) return true;
     if (myco_map_get(pick->spared, spared_id(item->key))) return true;
+    if (core_backlog_holds(pick->copy, item)) {
+        pick->unwritten = true;
+        return true;
+    }
     myco_hypha_latest(pick->copy->hypha, item->key, &latest);
     pick->busy |= latest.version != item->version;
     if (latest.version != item->version) return true; /* something is under way */
@@ -244,8 +284,9 @@ static int evict(struct round *round)
     if (round->victims == VICTIMS_MAX) return MYCO_EFULL;
     if (!round->spared.count) spare_written_keys(round);
     myco_table_sample(table, roll(copy), rule->samples, consider, &pick);
+    copy->backlog_full = !pick.found && pick.unwritten;
     if (!pick.found) {
-        bool later = pick.busy || myco_table_count(table) > round->spared.count ||
+        bool later = pick.busy || pick.unwritten || myco_table_count(table) > round->spared.count ||
                      !myco_hypha_idle(copy->hypha);
         return later ? MYCO_EFULL : MYCO_ENOSPC;
     }
@@ -349,6 +390,10 @@ static int prepare(struct myco_core *core, struct core_hypha *copy,
     const struct myco_septum_options *options, const struct myco_write *write)
 {
     if (write->look || write->op == MYCO_OP_NOOP || !write->key.size) return 0;
+    if (write->op == MYCO_OP_PUT && core_is_tombstone(write->expires_ms)) {
+        core_memory_written(core, write);
+        return 0;
+    }
     size_t size;
     bool large = options->value_max && write->op == MYCO_OP_PUT &&
                  (core_stored_size(options, write->value, &size) || size > options->value_max);
@@ -441,6 +486,10 @@ void core_limits_why(const struct myco_core *core, uint64_t id, uint32_t hypha, 
     const struct myco_septum_options *options = &septum->options;
     if (status == MYCO_ENOMEM && copy)
         core_memory_explain(copy, message, size);
+    else if (status == MYCO_EFULL && copy && copy->backlog_full && septum->writer_count)
+        snprintf(message, size,
+            "%s is full of entries that write-behind has not written yet: check its writers",
+            septum->name);
     else if (status == MYCO_ENOSPC && copy && copy->full && limited(options))
         snprintf(message, size,
             "the septum %s is full in shard %u: delete entries, or raise its limits (pulse septum "

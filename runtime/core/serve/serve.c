@@ -9,6 +9,8 @@
 #include "core/redis/redis.h"
 #include "core/reshard/reshard.h"
 #include "core/schedule/timed.h"
+#include "core/serve/backing.h"
+#include "core/serve/backlog.h"
 #include "core/serve/hot_keys.h"
 #include "core/serve/key_update.h"
 #include "core/serve/serve.h"
@@ -88,10 +90,10 @@ static void count_saving(struct myco_core *core, uint64_t septum, struct saving 
     MYCO_METRIC_ADD(core->env->metrics, COMPRESSION_OUT, saving.stored);
 }
 
-static int give(struct myco_core *core, struct core_hypha *copy, const struct myco_write *write,
-    size_t group, const struct core_token *token)
+static int log_writes(struct myco_core *core, struct core_hypha *copy,
+    const struct myco_septum_record *septum, const struct myco_write *write, size_t group,
+    const struct core_token *token)
 {
-    const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
     char why[160];
     if (core_reshard_blocks(copy, true)) return MYCO_EUNAVAILABLE;
     bool asked = septum && token->answered && !write->look && write->op != MYCO_OP_NOOP;
@@ -116,9 +118,30 @@ static int give(struct myco_core *core, struct core_hypha *copy, const struct my
         core_limits_release(core, &claim);
         myco_map_del(&core->serve->tokens, number);
         myco_free(kept);
-    } else if (saving.stored) {
-        count_saving(core, copy->septum, saving);
+        return rc;
     }
+    if (saving.stored) count_saving(core, copy->septum, saving);
+    if (copy->granted_leases) core_leases_cancel(copy, write, group ? group : 1);
+    return 0;
+}
+
+static int give(struct myco_core *core, struct core_hypha *copy, const struct myco_write *write,
+    size_t group, const struct core_token *token)
+{
+    const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
+    size_t count = group ? group : 1;
+    if (!septum || !septum->writer_count)
+        return log_writes(core, copy, septum, write, group, token);
+
+    struct myco_write *replaced;
+    struct myco_table_item item;
+    struct core_token answer = *token;
+    int rc = core_backlog_prepare(copy, septum, write, count, &replaced);
+    if (replaced && !group && !write->expires_ms)
+        answer.deletes_absent = !core_limits_latest(core, copy, write->key, &item);
+    if (!rc) rc = log_writes(core, copy, septum, replaced ? replaced : write, group, &answer);
+    if (!rc) core_backlog_logged(copy, septum, write, count);
+    myco_free(replaced);
     return rc;
 }
 
@@ -153,6 +176,7 @@ int core_serve_write(struct myco_core *core, struct core_hypha *copy, enum myco_
         .expires_ms = ttl && what == MYCO_REQUEST_PUT ? core_expiry_now(copy) + ttl : 0,
         .if_version = options->if_version,
         .if_absent = options->if_absent,
+        .cache_only = token->loads,
         .fence = myco_str(options->fence.name),
         .fence_epoch = options->fence.epoch};
     MYCO_METRIC_ADD(core->env->metrics, PUTS, 1);
@@ -202,6 +226,7 @@ void core_serve_complete_with(
     if (read && !myco_lease_valid(core->lease)) status = MYCO_EUNAVAILABLE, why = NULL;
     if (core->events.on_trace && !status && !(reply && reply->look))
         core->events.on_trace("ack", number, version, 0, core->events.data);
+    if (!status && token->deletes_absent) status = MYCO_ENOTFOUND, version = 0;
     if (status == MYCO_EFENCED) MYCO_METRIC_ADD(core->env->metrics, FENCED, 1);
     char message[160];
     core_fence_why(token->fence, status, version, message, sizeof message);
@@ -450,7 +475,7 @@ void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice
     bool known = (what >= MYCO_REQUEST_GET && what <= MYCO_REQUEST_LAST) ||
                  what == MYCO_REQUEST_TIMED || what == MYCO_REQUEST_STREAM ||
                  what == MYCO_REQUEST_TRACE || what == MYCO_REQUEST_REDIS ||
-                 what == MYCO_REQUEST_IMPORT;
+                 what == MYCO_REQUEST_IMPORT || what == MYCO_REQUEST_BACKING;
     if (!myco_read_done(&in) || !known) {
         MYCO_METRIC_ADD(core->env->metrics, FRAMES_REFUSED, 1);
         return;
@@ -487,6 +512,9 @@ void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice
     } else if (rc == 0 && what == MYCO_REQUEST_IMPORT) {
         rc = core_serve_import(copy, key, value, &token);
         if (rc == 0) return;
+    } else if (rc == 0 && what == MYCO_REQUEST_BACKING) {
+        rc = core_serve_backing(copy, limit, key, value, &options, &token);
+        if (rc == 0) return;
     } else if (rc == 0 && what == MYCO_REQUEST_TRACE) {
         rc = core_serve_trace(core, copy, key, keys_only, &token);
         if (rc == 0) return;
@@ -501,6 +529,6 @@ void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice
     bool write = what == MYCO_REQUEST_PUT || what == MYCO_REQUEST_DEL ||
                  what == MYCO_REQUEST_CHANGE || what == MYCO_REQUEST_COMMIT ||
                  what == MYCO_REQUEST_TIMED || what == MYCO_REQUEST_STREAM ||
-                 what == MYCO_REQUEST_REDIS;
+                 what == MYCO_REQUEST_REDIS || what == MYCO_REQUEST_BACKING;
     refuse(&token, write ? septum : 0, index, rc, &options.fence);
 }

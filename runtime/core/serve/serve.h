@@ -40,6 +40,8 @@ struct core_token {
     struct core_fence *fence; /* owned; NULL: none */
     struct core_claim claim;  /* limits.c */
     struct core_reply *reply; /* owned; NULL: status and version are the whole answer */
+    bool loads;               /* The put stores a loaded value, which write-behind must skip. */
+    bool deletes_absent; /* A tombstone is logged for an uncached key: the answer is ENOTFOUND. */
 };
 
 /* What a change answers besides its version, computed when it was written. */
@@ -68,8 +70,9 @@ struct core_outcome;
 struct core_serve {
     struct myco_map tokens; /* number → struct core_token */
     uint64_t next_token;
-    struct myco_map uses; /* septum → struct core_use */
-    struct core_hot *hot; /* NULL: nothing was used yet */
+    struct myco_map uses;       /* septum → struct core_use */
+    struct core_hot *hot;       /* NULL: nothing was used yet */
+    struct core_leases *leases; /* NULL until a loader needs one (backing.c). */
     struct myco_deferred watch_due;
     uint32_t parked_count;
     struct core_memory memory;
@@ -181,6 +184,13 @@ void core_fence_refusal(const struct myco_core *core, const struct myco_fence *f
 /* ── limits.c ── */
 
 struct core_use *core_use(struct myco_core *core, uint64_t septum);
+/* A node that reads its own copy of a key forwards one read to the primary in each such period, so
+ * that the key does not expire as idle. Returns 0 if the septum does not need this. */
+uint64_t core_idle_report_ms(const struct myco_septum_options *options);
+/* The idle timeout at the primary, which allows for reads that were not reported. */
+uint64_t core_idle_limit_ms(const struct myco_septum_options *options);
+/* For a read of a replica: whether to forward it. `*item` is invalid afterwards if so. */
+bool core_idle_report_due(struct core_hypha *copy, struct myco_table_item *item);
 /* A read at the primary: false: absent, expired or idle for too long. Counts as a use. */
 bool core_limits_find(struct myco_core *core, struct core_hypha *copy, struct myco_slice key,
     struct myco_table_item *item);

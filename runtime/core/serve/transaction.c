@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "core/client/batch.h"
 #include "core/internal.h"
+#include "core/serve/backing.h"
 #include "core/serve/key_update.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
@@ -69,6 +70,7 @@ static int compute(struct myco_core *core, struct core_hypha *copy,
         step->version = world.item ? world.item->version : 0;
         core_change_run(core, septum, change, &world, &step->outcome);
         judge(change, step);
+        core_backing_delete_absent(copy, septum, change, &step->outcome);
         rc = core_change_store(septum, &step->latest, &step->outcome, &step->room);
         if (rc) return rc;
         commit->refused |= step->refuses;

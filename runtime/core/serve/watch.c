@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "core/internal.h"
+#include "core/serve/backlog.h"
 #include "core/serve/serve.h"
 #include "core/serve/value_compression.h"
 #include "core/shards/replicas.h"
@@ -67,16 +68,27 @@ static int find_patched(
     return found && core_is_paged(item) ? 0 : MYCO_ECOMPACTED;
 }
 
+static enum myco_watch_kind kind_of(const struct myco_write *write)
+{
+    if (write->op == MYCO_OP_DEL) return write->expires_ms ? MYCO_WATCH_EXPIRE : MYCO_WATCH_DEL;
+    if (write->op == MYCO_OP_EDIT) return is_patch(write) ? MYCO_WATCH_PUT : MYCO_WATCH_EDIT;
+    if (write->expires_ms == CORE_TOMBSTONE_DELETED) return MYCO_WATCH_DEL;
+    return write->expires_ms == CORE_TOMBSTONE_EXPIRED ? MYCO_WATCH_EXPIRE : MYCO_WATCH_PUT;
+}
+
 static bool add_record(
     uint64_t epoch, uint64_t offset, uint64_t time_ms, const struct myco_write *write, void *data)
 {
     struct page *page = data;
     if (page->status) return false;
-    bool wanted = write->op != MYCO_OP_NOOP && begins(write->key, page->prefix);
+    bool removes_tombstone = write->op == MYCO_OP_DEL && core_is_tombstone(write->expires_ms);
+    bool wanted =
+        write->op != MYCO_OP_NOOP && !removes_tombstone && begins(write->key, page->prefix);
     bool inside = offset == page->offset; /* of a group, which comes as a whole */
     struct myco_slice value = {NULL, 0};
     size_t size = 0;
-    bool valued = wanted && write->op == MYCO_OP_PUT && !page->keys_only;
+    bool valued =
+        wanted && write->op == MYCO_OP_PUT && kind_of(write) == MYCO_WATCH_PUT && !page->keys_only;
     if (valued) page->status = core_stored_size(page->options, write->value, &size);
     struct myco_table_item item;
     bool patched = wanted && is_patch(write) && !page->keys_only;
@@ -96,11 +108,7 @@ static bool add_record(
     page->epoch = epoch;
     page->offset = offset;
     if (!wanted) return true;
-    bool expired = write->op == MYCO_OP_DEL && write->expires_ms;
-    myco_buf_u8(page->out, write->op == MYCO_OP_PUT || is_patch(write) ? MYCO_WATCH_PUT
-                           : write->op == MYCO_OP_EDIT                 ? MYCO_WATCH_EDIT
-                           : expired                                   ? MYCO_WATCH_EXPIRE
-                                                                       : MYCO_WATCH_DEL);
+    myco_buf_u8(page->out, (uint8_t)kind_of(write));
     myco_buf_u64(page->out, offset);
     myco_buf_u64(page->out, time_ms);
     myco_buf_slice(page->out, write->key);

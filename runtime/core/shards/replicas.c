@@ -8,6 +8,7 @@
 #include "core/client/client_internal.h"
 #include "core/inspect/inspect_internal.h"
 #include "core/inspect/trace.h"
+#include "core/serve/backlog.h"
 #include "core/serve/direct_reads.h"
 #include "core/serve/memory.h"
 #include "core/serve/serve.h"
@@ -141,6 +142,7 @@ static void committed(
     copy->fresh_writes++;
     copy->behind_bytes += write->key.size + write->value.size;
     if (!copy->behind_since_ms) copy->behind_since_ms = myco_now_ms(copy->core->env) + 1;
+    if (copy->backlog) core_backlog_committed(copy, write, offset, time_ms);
     CORE_TELL(committed, copy, write, time_ms);
     if (copy->core->events.on_trace)
         copy->core->events.on_trace("commit", copy->stream, epoch, offset, copy->core->events.data);

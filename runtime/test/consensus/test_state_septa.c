@@ -149,12 +149,19 @@ static void test_kept(void)
     make(state, "plain", "hyphae=2");
     make(state, "carts", "kind=durable hyphae=2 size=1MiB value_size=1k");
     alter(state, "carts", "idle=1m", 0);
+    struct myco_buf writer = {0};
+    state->features_active |= MYCO_FEATURE_BIT(MYCO_FEATURE_BACKING);
+    myco_command_writer_register(
+        &writer, myco_state_septum_named(state, "carts")->id, "db", myco_str("u:"));
+    is_int(apply(state, MYCO_COMMAND_WRITER, &writer), 0, "a write-behind writer is registered");
+    uint64_t writer_id = myco_writer_named(myco_state_septum_named(state, "carts"), "db")->id;
     myco_state_save(state, &bytes);
     is_int(myco_state_load(copy, myco_buf_as_slice(&bytes), &err), 0, "a snapshot is loaded");
     myco_state_save(copy, &again);
     ok(again.size == bytes.size && memcmp(again.data, bytes.data, bytes.size) == 0, "to the byte");
     const struct myco_septum_record *septum = myco_state_septum_named(copy, "carts");
     ok(septum->version == 1 && septum->options.idle_ms == 60000, "options and their version");
+    ok(myco_writer_by_id(septum, writer_id), "the snapshot has the writer");
     myco_state_definitions(state, &definitions);
     struct myco_state *fresh = myco_state_new(&(struct myco_state_events){0});
     struct myco_buf init = {0}, command = {0};
@@ -166,6 +173,9 @@ static void test_kept(void)
     septum = myco_state_septum_named(fresh, "carts");
     ok(septum && septum->options.value_max == 1024 && septum->options.idle_ms == 60000,
         "with the same limits");
+    const struct myco_writer *restored = septum ? myco_writer_by_id(septum, writer_id) : NULL;
+    ok(restored && restored->prefix.size == 2 && myco_state_feature(fresh, MYCO_FEATURE_BACKING),
+        "and the same writer");
     ok(myco_state_feature(fresh, MYCO_FEATURE_SEPTUM_OPTIONS), "and nobody in it is too old");
     myco_state_free(state), myco_state_free(copy), myco_state_free(fresh);
     myco_buf_free(&bytes), myco_buf_free(&again), myco_buf_free(&definitions);

@@ -127,6 +127,10 @@ CLOSER(myco_loader_close)
 CALL(myco_write_behind, 0, SEPTUM, NAME("writer"), NULL, CB(on_batch), DATA, HANDLE(behind), ERR)
 ELSEWHERE(myco_written, "test_api_behind.c")
 CLOSER(myco_behind_close)
+CALL(myco_behind_remove, MYCO_ENOTFOUND, SEPTUM, NAME("absent"), ERR)
+CALL(myco_behind_remove_async, MYCO_ENOTFOUND, SEPTUM, NAME("absent"), DONE(on_result), DATA)
+CALL(myco_invalidate, MYCO_ENOTFOUND, SEPTUM, myco_str("absent"), ERR)
+CALL(myco_invalidate_async, MYCO_ENOTFOUND, SEPTUM, myco_str("absent"), DONE(on_result), DATA)
 
 /* Messages */
 CHECK(myco_msg_header, !myco_msg_header(&MESSAGE, NULL, &(struct myco_slice){0}))

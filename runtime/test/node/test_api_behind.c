@@ -179,20 +179,20 @@ static void test_going_on(struct myco_septum *septum)
     myco_behind_close(behind, NULL, NULL);
 }
 
-/* One that was away for longer than the log goes back is told all that is there. */
+/* A writer that was away for longer than the log goes back still receives every change. */
 static void test_missed(struct myco_septum *septum)
 {
     struct mirror mirror = {0};
     static char large[16 * 1024];
     memset(large, 'x', sizeof large - 1);
+    myco_del(septum, myco_str("u:3"), NULL, &err);
     for (int i = 0; i < 64; i++) put(septum, "u:2", large);
     put(septum, "u:2", "last");
     struct myco_behind *behind = open_behind(septum, "mirror", &mirror);
-    ok(told(&mirror, "u:2", "last") && told(&mirror, "u:3", "three"), "all that is there");
-    is_int(mirror.resyncs, 1, "it hears that it missed some");
+    ok(told(&mirror, "u:2", "last") && told(&mirror, "u:3", ""), "it receives puts and deletions");
     put(septum, "u:8", "eight");
     ok(told(&mirror, "u:8", "eight"), "then it goes on");
-    is_int(mirror.resyncs, 1, "as before");
+    is_int(mirror.resyncs, 0, "without a resync");
     myco_behind_close(behind, NULL, NULL);
 }
 

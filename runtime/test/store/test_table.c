@@ -84,7 +84,7 @@ static size_t random_size(struct fixture *f)
 static bool do_put(struct fixture *f, unsigned number)
 {
     uint8_t key[400];
-    struct model_item item = {true, next_random(f), 0, next_random(f) & 0xff, random_size(f)};
+    struct model_item item = {true, next_random(f) >> 1, 0, next_random(f) & 0xff, random_size(f)};
     if (next_random(f) % 3 == 0) item.expires_ms = f->now_ms + next_random(f) % 5000;
     if (next_random(f) % 100 == 0) item.expires_ms = UINT64_MAX - 1;
     uint8_t *value = myco_alloc(item.size + 1);

@@ -1,0 +1,163 @@
+/* Write-behind writers in the replicated state: registration, removal, snapshots and backups. */
+#include <string.h>
+
+#include "base/mem.h"
+#include "base/parse_units.h"
+#include "consensus/state/internal.h"
+
+#define PSEUDO_KIND "septum_writers" /* In definitions, as in septa.c. */
+
+struct myco_writer *myco_writer_named(const struct myco_septum_record *septum, const char *name)
+{
+    for (uint32_t i = 0; i < septum->writer_count; i++)
+        if (strcmp(septum->writers[i].name, name) == 0) return &septum->writers[i];
+    return NULL;
+}
+
+const struct myco_writer *myco_writer_by_id(const struct myco_septum_record *septum, uint64_t id)
+{
+    for (uint32_t i = 0; i < septum->writer_count; i++)
+        if (septum->writers[i].id == id) return &septum->writers[i];
+    return NULL;
+}
+
+void myco_command_writer_register(
+    struct myco_buf *out, uint64_t septum, const char *name, struct myco_slice prefix)
+{
+    myco_command_writer_remove(out, septum, name);
+    myco_buf_slice(out, prefix);
+}
+
+void myco_command_writer_remove(struct myco_buf *out, uint64_t septum, const char *name)
+{
+    myco_buf_u64(out, septum);
+    myco_buf_str(out, name);
+}
+
+void myco__writers_free(struct myco_septum_record *septum)
+{
+    for (uint32_t i = 0; i < septum->writer_count; i++) myco_buf_free(&septum->writers[i].prefix);
+    myco_free(septum->writers);
+    septum->writers = NULL;
+    septum->writer_count = 0;
+}
+
+static struct myco_writer *add(struct myco_septum_record *septum, uint64_t id, const char *name)
+{
+    septum->writers =
+        myco_realloc(septum->writers, (septum->writer_count + 1) * sizeof *septum->writers);
+    struct myco_writer *writer = &septum->writers[septum->writer_count++];
+    *writer = (struct myco_writer){.id = id};
+    myco_text_copy(writer->name, sizeof writer->name, name);
+    return writer;
+}
+
+static int remove_writer(
+    struct myco__apply *apply, struct myco_septum_record *septum, struct myco_writer *writer)
+{
+    if (!writer)
+        return myco__refuse(
+            apply, MYCO_ENOTFOUND, "the septum has no write-behind writer of that name");
+    myco_buf_free(&writer->prefix);
+    *writer = septum->writers[--septum->writer_count];
+    return 0;
+}
+
+int myco__apply_writer(struct myco__apply *apply)
+{
+    char name[MYCO_WRITER_NAME_MAX + 1];
+    uint64_t id = myco_read_u64(&apply->in);
+    myco_read_str(&apply->in, name, sizeof name);
+    bool registers = myco_read_left(&apply->in) > 0;
+    struct myco_slice prefix = registers ? myco_read_slice(&apply->in) : myco_bytes(NULL, 0);
+    if (!myco_read_done(&apply->in) || prefix.size > MYCO_KEY_SIZE_MAX)
+        return myco__refuse(apply, MYCO_EINVAL, "the command is malformed");
+    struct myco_septum_record *septum = myco_state_septum_current(apply->state, id);
+    if (!septum) return myco__refuse(apply, MYCO_ECLOSED, "the septum was deleted");
+    struct myco_writer *writer = myco_writer_named(septum, name);
+    if (!registers) return remove_writer(apply, septum, writer);
+    if (!writer && septum->writer_count == MYCO_WRITERS_MAX)
+        return myco__refuse(
+            apply, MYCO_ETOOBIG, "the septum already has 16 write-behind writers: remove one");
+    if (!writer) writer = add(septum, myco__state_next_epoch(apply->state), name);
+    myco_buf_clear(&writer->prefix);
+    myco_buf_bytes(&writer->prefix, prefix.data, prefix.size);
+    /* Resharding does not carry cursors, and the database matters more than the new layout. */
+    if (septum->reshard && septum->reshard->phase != MYCO_RESHARD_RETIRE) {
+        myco__reshard_end(apply->state, septum, "a write-behind writer was started on the septum");
+        if (apply->state->events.on_septum)
+            apply->state->events.on_septum(septum, apply->state->events.data);
+    }
+    return 0;
+}
+
+/* ── Encoding ── u8 count, then for each writer: u64 id, str name, slice prefix */
+
+static void write_writers(const struct myco_septum_record *septum, struct myco_buf *out)
+{
+    myco_buf_u8(out, (uint8_t)septum->writer_count);
+    for (uint32_t i = 0; i < septum->writer_count; i++) {
+        myco_buf_u64(out, septum->writers[i].id);
+        myco_buf_str(out, septum->writers[i].name);
+        myco_buf_slice(out, myco_buf_as_slice(&septum->writers[i].prefix));
+    }
+}
+
+static void read_writers(struct myco_septum_record *septum, struct myco_reader *in)
+{
+    uint8_t count = myco_read_u8(in);
+    myco__writers_free(septum);
+    if (count > MYCO_WRITERS_MAX) in->bad = true;
+    for (uint8_t i = 0; i < count && !in->bad; i++) {
+        char name[MYCO_WRITER_NAME_MAX + 1];
+        uint64_t id = myco_read_u64(in);
+        myco_read_str(in, name, sizeof name);
+        struct myco_slice prefix = myco_read_slice(in);
+        if (!in->bad) myco_buf_bytes(&add(septum, id, name)->prefix, prefix.data, prefix.size);
+    }
+}
+
+void myco__writers_save(const struct myco_state *state, struct myco_buf *out)
+{
+    for (uint32_t i = 0; i < state->septum_count; i++) write_writers(state->septa[i], out);
+}
+
+void myco__writers_load(struct myco_state *state, struct myco_reader *in)
+{
+    for (uint32_t i = 0; i < state->septum_count && !in->bad; i++)
+        read_writers(state->septa[i], in);
+}
+
+void myco__writers_define(const struct myco_state *state, struct myco_buf *out)
+{
+    for (uint32_t i = 0; i < state->septum_count; i++) {
+        struct myco_buf source = {0};
+        if (!state->septa[i]->writer_count) continue;
+        write_writers(state->septa[i], &source);
+        myco_buf_str(out, PSEUDO_KIND);
+        myco_buf_str(out, state->septa[i]->name);
+        myco_buf_str(out, "");
+        myco_buf_u64(out, 0);
+        myco_buf_slice(out, myco_buf_as_slice(&source));
+        myco_buf_free(&source);
+    }
+}
+
+bool myco__writers_restore(struct myco__apply *apply)
+{
+    struct myco_reader in = apply->in;
+    char kind[32], name[MYCO_STATE_NAME_MAX + 1], author[MYCO_STATE_NAME_MAX + 1];
+    myco_read_str(&in, kind, sizeof kind);
+    if (in.bad || strcmp(kind, PSEUDO_KIND) != 0) return false;
+    myco_read_str(&in, name, sizeof name);
+    myco_read_str(&in, author, sizeof author);
+    myco_read_u64(&in);
+    struct myco_slice bytes = myco_read_slice(&in);
+    struct myco_reader source = myco_reader(bytes.data, bytes.size);
+    struct myco_septum_record *septum = myco_state_septum_named(apply->state, name);
+    apply->in = in;
+    if (in.bad || !septum) return true;
+    read_writers(septum, &source);
+    myco__restore_feature(apply->state, MYCO_FEATURE_BACKING);
+    return true;
+}

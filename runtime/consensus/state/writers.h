@@ -1,0 +1,28 @@
+/* The write-behind writers of a septum. Every primary must know them, because it may not drop an
+ * entry that one of them has yet to write (core/serve/backlog.h). */
+#ifndef MYCO_CONSENSUS_STATE_WRITERS_H
+#define MYCO_CONSENSUS_STATE_WRITERS_H
+
+#include "base/buf.h"
+
+#define MYCO_WRITERS_MAX     16 /* of one septum */
+#define MYCO_WRITER_NAME_MAX 63
+
+struct myco_septum_record;
+
+struct myco_writer {
+    uint64_t id; /* Never reused, so a removed writer's cursors do not apply to a later one. */
+    char name[MYCO_WRITER_NAME_MAX + 1];
+    struct myco_buf prefix;
+};
+
+/* Returns NULL if the septum has no such writer. */
+struct myco_writer *myco_writer_named(const struct myco_septum_record *septum, const char *name);
+const struct myco_writer *myco_writer_by_id(const struct myco_septum_record *septum, uint64_t id);
+
+/* Bodies of the command WRITER. Registering an existing name changes only its prefix. */
+void myco_command_writer_register(
+    struct myco_buf *out, uint64_t septum, const char *name, struct myco_slice prefix);
+void myco_command_writer_remove(struct myco_buf *out, uint64_t septum, const char *name);
+
+#endif

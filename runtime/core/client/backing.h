@@ -1,0 +1,58 @@
+/* The client side of the requests in core/serve/backing.h. */
+#ifndef MYCO_CORE_CLIENT_BACKING_H
+#define MYCO_CORE_CLIENT_BACKING_H
+
+#include "core/client/op.h"
+#include "core/serve/backing.h"
+
+/* Like core_op_new(). `id` is that of a lease or a writer. */
+struct core_op *core_backing_op(struct myco_core *core, enum core_backing_action action,
+    uint64_t septum, uint64_t id, unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Drops the cached copy of a key. The result is ENOTFOUND if there was none. */
+void core_invalidate(struct myco_core *core, uint64_t septum, struct myco_slice key,
+    unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* ── writer_registration.c ── */
+
+/* Keeps one write-behind writer registered in the replicated state. */
+struct core_registration;
+
+struct core_registration *core_registration_new(
+    struct myco_core *core, uint64_t septum, const char *name, struct myco_slice prefix);
+void core_registration_free(struct core_registration *registration);
+/* Whether the writer must follow the shards' logs, because a member is too old for backlogs. */
+bool core_registration_uses_log(const struct core_registration *registration);
+/* Returns the writer's ID once it is registered, and otherwise 0. */
+uint64_t core_registration_id(const struct core_registration *registration);
+/* Whether every shard has reported the writer's cursor. */
+bool core_registration_complete(const struct core_registration *registration);
+/* Whether a change is newer than the cursor that its shard reported. */
+bool core_registration_covers(
+    const struct core_registration *registration, const struct myco_change_event *event);
+/* Whether a write must wait, because its primary may not know a new writer of this node yet. */
+bool core_registrations_delay(const struct core_op *op);
+void core_writer_remove(
+    struct myco_core *core, uint64_t septum, const char *name, myco_result_cb cb, void *data);
+
+/* ── backlog_reader.c ── */
+
+/* Collects a writer's unwritten changes from all shards. */
+struct core_backlog_reader;
+
+struct core_backlog_events {
+    void (*change)(const struct myco_change_event *event, void *data);
+    /* The preceding changes are one batch. No more follow until core_backlog_reader_written(). */
+    void (*batch)(void *data);
+    /* The reader has stopped, and must be freed. */
+    void (*failed)(const char *reason, void *data);
+    void *data;
+};
+
+struct core_backlog_reader *core_backlog_reader_new(struct myco_core *core, uint64_t septum,
+    uint64_t writer, const struct myco_behind_options *options,
+    const struct core_backlog_events *events);
+void core_backlog_reader_written(struct core_backlog_reader *reader);
+void core_backlog_reader_free(struct core_backlog_reader *reader);
+
+#endif

@@ -1,0 +1,196 @@
+/* Registers a write-behind writer, and then asks each primary whether it knows the writer. Until it
+ * does, this node's writes to that shard wait, so the writer misses nothing that its own node writes
+ * after starting it. */
+#include <string.h>
+
+#include "base/parse_units.h"
+#include "core/client/backing.h"
+
+#define STARTING_MS 20
+#define CHECK_MS    1000
+
+struct shard {
+    struct core_op *op;
+    uint64_t cursor; /* 0 until the primary has answered. */
+};
+
+struct core_registration {
+    struct myco_list link; /* core->ask->registrations */
+    struct myco_core *core;
+    uint64_t septum, id;
+    char name[MYCO_WRITER_NAME_MAX + 1];
+    struct myco_buf prefix;
+    bool submitting, submitted, refused, freed;
+    struct shard *shards;
+    uint32_t shard_count;
+    struct myco_timer timer;
+};
+
+static const struct myco_septum_record *septum_of(const struct core_registration *registration)
+{
+    return myco_state_septum_current(registration->core->state, registration->septum);
+}
+
+/* In a new cluster, a feature that all members have becomes active within moments. */
+bool core_registration_uses_log(const struct core_registration *registration)
+{
+    const struct myco_state *state = registration->core->state;
+    const struct myco_septum_record *septum = septum_of(registration);
+    if (septum && septum->options.stream) return true;
+    if (myco_state_feature(state, MYCO_FEATURE_BACKING)) return false;
+    MYCO_MAP_EACH (struct myco_member_record, member, &state->members)
+        if (!member->left && !(member->features & MYCO_FEATURE_BIT(MYCO_FEATURE_BACKING)))
+            return true;
+    return false;
+}
+
+uint64_t core_registration_id(const struct core_registration *registration)
+{
+    return registration->id;
+}
+
+bool core_registration_complete(const struct core_registration *registration)
+{
+    for (uint32_t i = 0; i < registration->shard_count; i++)
+        if (!registration->shards[i].cursor) return false;
+    return registration->id != 0;
+}
+
+bool core_registration_covers(
+    const struct core_registration *registration, const struct myco_change_event *event)
+{
+    const struct myco_septum_record *septum = septum_of(registration);
+    uint32_t index = septum ? myco_hypha_of(septum, event->key) : UINT32_MAX;
+    return index < registration->shard_count && event->version > registration->shards[index].cursor;
+}
+
+bool core_registrations_delay(const struct core_op *op)
+{
+    if (!core_op_writes(op)) return false;
+    MYCO_LIST_EACH (link, &op->core->ask->registrations) {
+        const struct core_registration *registration =
+            MYCO_CONTAINER(link, struct core_registration, link);
+        if (registration->septum != op->origin || registration->refused) continue;
+        if (core_registration_uses_log(registration)) continue;
+        if (op->what == MYCO_REQUEST_MANY && !core_registration_complete(registration)) return true;
+        if (op->hypha >= registration->shard_count || !registration->shards[op->hypha].cursor)
+            return true;
+    }
+    return false;
+}
+
+static void forget_shards(struct core_registration *registration)
+{
+    for (uint32_t i = 0; i < registration->shard_count; i++)
+        if (registration->shards[i].op) core_op_cancel(registration->shards[i].op);
+    myco_free(registration->shards);
+    registration->shards = NULL;
+    registration->shard_count = 0;
+    registration->id = 0;
+}
+
+/* A shard that fails is asked again by the next check. */
+static void on_opened(const struct myco_result *result, void *data)
+{
+    struct shard *shard = data;
+    shard->op = NULL;
+    if (!result->status) shard->cursor = result->version;
+}
+
+static void open_shards(
+    struct core_registration *registration, const struct myco_septum_record *septum, uint64_t id)
+{
+    if (!registration->id) {
+        registration->id = id;
+        registration->refused = false;
+        registration->shard_count = septum->options.hyphae;
+        registration->shards = myco_alloc(septum->options.hyphae * sizeof *registration->shards);
+    }
+    for (uint32_t i = 0; i < registration->shard_count; i++) {
+        struct shard *shard = &registration->shards[i];
+        if (shard->cursor || shard->op) continue;
+        shard->op = core_backing_op(
+            registration->core, CORE_BACKING_OPEN, septum->id, id, 0, on_opened, shard);
+        shard->op->hypha = i;
+        core_op_start(shard->op);
+    }
+}
+
+static void on_submitted(const struct myco_result *result, void *data)
+{
+    struct core_registration *registration = data;
+    registration->submitting = false;
+    if (registration->freed) {
+        myco_free(registration);
+        return;
+    }
+    if (result->status && !registration->refused)
+        MYCO_WARN(registration->core->env->log, "mycel",
+            "cannot register a write-behind writer; it receives no changes until a retry succeeds",
+            "name=%s reason=\"%s\"", registration->name, result->message);
+    registration->refused = result->status != 0;
+    registration->submitted |= result->status == 0;
+    myco_timer_start(&registration->timer, result->status ? CHECK_MS : 0, 0);
+}
+
+static bool has_prefix(const struct myco_writer *writer, const struct myco_buf *prefix)
+{
+    return writer->prefix.size == prefix->size &&
+           (!prefix->size || memcmp(writer->prefix.data, prefix->data, prefix->size) == 0);
+}
+
+/* The prefix is submitted only once, so nodes that disagree about it do not keep changing it. */
+static void check(void *data)
+{
+    struct core_registration *registration = data;
+    const struct myco_septum_record *septum = septum_of(registration);
+    bool is_active = myco_state_feature(registration->core->state, MYCO_FEATURE_BACKING);
+    bool uses_log = core_registration_uses_log(registration);
+    myco_timer_start(&registration->timer, is_active || uses_log ? CHECK_MS : STARTING_MS, 0);
+    if (!septum || !is_active || uses_log || registration->submitting) return;
+    const struct myco_writer *writer = myco_writer_named(septum, registration->name);
+    if (!writer || writer->id != registration->id) forget_shards(registration);
+    if (writer && (registration->submitted || has_prefix(writer, &registration->prefix))) {
+        registration->submitted = true;
+        open_shards(registration, septum, writer->id);
+        return;
+    }
+    struct myco_buf body = {0};
+    myco_command_writer_register(
+        &body, registration->septum, registration->name, myco_buf_as_slice(&registration->prefix));
+    registration->submitting = true;
+    myco_core_submit(registration->core, MYCO_COMMAND_WRITER, &body, 0, on_submitted, registration);
+}
+
+struct core_registration *core_registration_new(
+    struct myco_core *core, uint64_t septum, const char *name, struct myco_slice prefix)
+{
+    struct core_registration *registration = myco_alloc(sizeof *registration);
+    registration->core = core;
+    registration->septum = septum;
+    myco_text_copy(registration->name, sizeof registration->name, name);
+    myco_buf_bytes(&registration->prefix, prefix.data, prefix.size);
+    myco_list_append(&core->ask->registrations, &registration->link);
+    myco_timer_init(&registration->timer, core->env, check, registration);
+    myco_timer_start(&registration->timer, 0, 0);
+    return registration;
+}
+
+void core_registration_free(struct core_registration *registration)
+{
+    if (!registration) return;
+    myco_list_remove(&registration->link);
+    myco_timer_stop(&registration->timer);
+    forget_shards(registration);
+    myco_buf_free(&registration->prefix);
+    registration->freed = true;
+    if (!registration->submitting) myco_free(registration);
+}
+
+void core_writer_remove(
+    struct myco_core *core, uint64_t septum, const char *name, myco_result_cb cb, void *data)
+{
+    struct myco_buf body = {0};
+    myco_command_writer_remove(&body, septum, name);
+    myco_core_submit(core, MYCO_COMMAND_WRITER, &body, 0, cb, data);
+}

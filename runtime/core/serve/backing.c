@@ -1,0 +1,214 @@
+/* Load leases and invalidation at a shard's primary.
+ *
+ * A load reads the database, and stores the value some time later. If the key is written, deleted or
+ * invalidated in between, that value is outdated. So a miss grants a lease, each such operation
+ * cancels it, and only a load with a valid lease is stored (Nishtala et al., "Scaling Memcache at
+ * Facebook", 2013). Leases are only in memory. Losing one costs a second load. */
+#include "core/serve/backing.h"
+
+#include "base/hash.h"
+#include "core/serve/backlog.h"
+#include "core/serve/key_update.h"
+#include "core/serve/value_compression.h"
+#include "core/shards/replicas.h"
+
+#define LEASES_MAX 65536 /* on one node; a further one replaces the oldest */
+
+struct lease {
+    struct myco_list link;
+    uint64_t slot, id, epoch;
+};
+
+struct core_leases {
+    struct myco_list oldest_first;
+    struct myco_map by_slot;
+};
+
+/* Keys that collide share a lease, so a write to either cancels it. */
+static uint64_t slot_of(const struct core_hypha *copy, struct myco_slice key)
+{
+    return myco_hash(key.data, key.size) + copy->stream;
+}
+
+static void end_lease(struct core_leases *leases, struct lease *lease)
+{
+    myco_map_del(&leases->by_slot, lease->slot);
+    myco_list_remove(&lease->link);
+    myco_free(lease);
+}
+
+static struct lease *find_lease(const struct core_hypha *copy, struct myco_slice key)
+{
+    const struct core_leases *leases = copy->core->serve->leases;
+    return leases ? myco_map_get(&leases->by_slot, slot_of(copy, key)) : NULL;
+}
+
+static uint64_t grant_lease(struct core_hypha *copy, struct myco_slice key)
+{
+    struct core_serve *serve = copy->core->serve;
+    uint64_t epoch = myco_hypha_set(copy->hypha)->epoch;
+    struct lease *lease = find_lease(copy, key);
+    if (lease && lease->epoch == epoch) return lease->id;
+    if (!serve->leases) {
+        serve->leases = myco_alloc(sizeof *serve->leases);
+        myco_list_init(&serve->leases->oldest_first);
+    }
+    struct core_leases *leases = serve->leases;
+    if (!lease && leases->by_slot.count == LEASES_MAX)
+        lease = MYCO_CONTAINER(leases->oldest_first.next, struct lease, link);
+    if (lease) end_lease(leases, lease);
+    lease = myco_alloc(sizeof *lease);
+    lease->slot = slot_of(copy, key);
+    lease->id = myco_random_u64(copy->core->env) | 1;
+    lease->epoch = epoch;
+    myco_list_append(&leases->oldest_first, &lease->link);
+    myco_map_put(&leases->by_slot, lease->slot, lease);
+    copy->granted_leases = true;
+    return lease->id;
+}
+
+static bool is_leased(const struct core_hypha *copy, struct myco_slice key, uint64_t id)
+{
+    struct lease *lease = find_lease(copy, key);
+    return lease && lease->id == id && lease->epoch == myco_hypha_set(copy->hypha)->epoch;
+}
+
+static void cancel_lease(struct core_hypha *copy, struct myco_slice key)
+{
+    struct lease *lease = find_lease(copy, key);
+    if (lease) end_lease(copy->core->serve->leases, lease);
+}
+
+void core_leases_cancel(struct core_hypha *copy, const struct myco_write *writes, size_t count)
+{
+    for (const struct myco_write *write = writes; write < writes + count; write++) {
+        bool is_expiry = write->op == MYCO_OP_DEL && write->expires_ms;
+        if (write->key.size && !write->look && !write->cache_only && !is_expiry)
+            cancel_lease(copy, write->key);
+    }
+}
+
+void core_backing_delete_absent(struct core_hypha *copy, const struct myco_septum_record *septum,
+    const struct myco_change *change, struct core_outcome *outcome)
+{
+    if (change->kind != MYCO_CHANGE_DEL || outcome->status != MYCO_ENOTFOUND) return;
+    if (change->if_present) return;
+    if (copy->granted_leases) cancel_lease(copy, change->key);
+    if (!core_backlog_covers(septum, change->key)) return;
+    outcome->logs = true;
+    outcome->op = MYCO_OP_DEL;
+}
+
+void core_leases_close(struct myco_core *core)
+{
+    struct core_leases *leases = core->serve->leases;
+    if (!leases) return;
+    MYCO_MAP_EACH (struct lease, lease, &leases->by_slot) myco_free(lease);
+    myco_map_free(&leases->by_slot);
+    myco_free(leases);
+    core->serve->leases = NULL;
+}
+
+/* ── Requests ── EFULL makes the caller retry shortly */
+
+static bool has_uncommitted_write(struct core_hypha *copy, struct myco_slice key)
+{
+    struct myco_table_item latest, applied;
+    myco_hypha_latest(copy->hypha, key, &latest);
+    bool found = myco_table_find(myco_hypha_table(copy->hypha), key, &applied);
+    return myco_hypha_locked(copy->hypha) || latest.version != (found ? applied.version : 0);
+}
+
+static bool find_unwritten(
+    const struct core_hypha *copy, struct myco_slice key, struct myco_table_item *item)
+{
+    return myco_table_find(myco_hypha_table(copy->hypha), key, item) &&
+           core_backlog_holds(copy, item);
+}
+
+static int answer_value(struct core_hypha *copy, const struct myco_septum_record *septum,
+    struct myco_table_item *item, const struct core_token *token)
+{
+    struct myco_buf room = {0};
+    uint64_t now_ms = core_expiry_now(copy);
+    struct myco_result result = {.message = "",
+        .version = item->version,
+        .expires_in_ms = item->expires_ms > now_ms ? item->expires_ms - now_ms : 0};
+    int rc = core_flatten(item, &room);
+    if (!rc && item->container)
+        result =
+            (struct myco_result){.status = MYCO_EINVAL, .message = core_type_why(item->container)};
+    else if (!rc && room.size)
+        result.value = item->value;
+    else if (!rc)
+        rc = core_load_value(&septum->options, item->value, &room, &result.value);
+    if (!rc) token->answered(token, &result);
+    myco_buf_free(&room);
+    return rc;
+}
+
+/* While an entry is unwritten, the database is outdated, so the entry answers even if it expired. */
+static int serve_lease(struct core_hypha *copy, const struct myco_septum_record *septum,
+    struct myco_slice key, const struct core_token *token)
+{
+    struct myco_table_item item;
+    struct myco_result miss = {.status = MYCO_ENOTFOUND, .message = ""};
+    if (core_limits_find(copy->core, copy, key, &item))
+        return answer_value(copy, septum, &item, token);
+    if (has_uncommitted_write(copy, key)) return MYCO_EFULL;
+    if (!find_unwritten(copy, key, &item)) {
+        miss.count = 1;
+        miss.version = grant_lease(copy, key);
+    } else if (core_is_tombstone(item.expires_ms)) {
+        miss.count = item.expires_ms == CORE_TOMBSTONE_EXPIRED;
+    } else {
+        return answer_value(copy, septum, &item, token);
+    }
+    token->answered(token, &miss);
+    return 0;
+}
+
+static int serve_fill(struct core_hypha *copy, const struct myco_septum_record *septum,
+    struct myco_slice key, struct myco_slice value, const struct myco_put_options *options,
+    const struct core_token *token)
+{
+    struct myco_put_options put = {.if_absent = true, .ttl_ms = options->ttl_ms};
+    struct core_token fill = *token;
+    if (!is_leased(copy, key, options->if_version)) return MYCO_ECONFLICT;
+    fill.loads = septum->writer_count > 0;
+    int rc = core_serve_write(copy->core, copy, MYCO_REQUEST_PUT, key, value, &put, &fill);
+    if (!rc) cancel_lease(copy, key); /* A fill that is retried still needs its lease. */
+    return rc == MYCO_EFULL ? MYCO_ECONFLICT : rc;
+}
+
+static int serve_invalidate(
+    struct core_hypha *copy, struct myco_slice key, const struct core_token *token)
+{
+    struct myco_table_item item;
+    struct myco_write write = {.op = MYCO_OP_DEL, .key = key, .cache_only = true};
+    if (has_uncommitted_write(copy, key) || find_unwritten(copy, key, &item)) return MYCO_EFULL;
+    cancel_lease(copy, key);
+    return core_give_token(copy->core, copy, &write, token);
+}
+
+int core_serve_backing(struct core_hypha *copy, uint32_t action, struct myco_slice key,
+    struct myco_slice value, const struct myco_put_options *options, const struct core_token *token)
+{
+    const struct myco_septum_record *septum = myco_state_septum(copy->core->state, copy->septum);
+    uint64_t id = options->if_version;
+    if (!septum) return MYCO_EUNAVAILABLE;
+    switch (action) {
+    case CORE_BACKING_LEASE: return serve_lease(copy, septum, key, token);
+    case CORE_BACKING_FILL: return serve_fill(copy, septum, key, value, options, token);
+    case CORE_BACKING_RELEASE:
+        if (!is_leased(copy, key, id)) return MYCO_ECONFLICT;
+        cancel_lease(copy, key);
+        token->answered(token, &(struct myco_result){.message = ""});
+        return 0;
+    case CORE_BACKING_INVALIDATE: return serve_invalidate(copy, key, token);
+    case CORE_BACKING_OPEN: return core_backlog_open(copy, id, token);
+    case CORE_BACKING_READ: return core_backlog_read(copy, id, value, token);
+    case CORE_BACKING_ACKNOWLEDGE: return core_backlog_acknowledge(copy, id, value, token);
+    default: return MYCO_EPROTO;
+    }
+}

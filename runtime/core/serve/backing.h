@@ -1,0 +1,50 @@
+/* Requests to a shard's primary for a septum that caches a database: loads, invalidation and
+ * write-behind. They need the feature `backing`. */
+#ifndef MYCO_CORE_SERVE_BACKING_H
+#define MYCO_CORE_SERVE_BACKING_H
+
+#include "core/serve/serve.h"
+
+#define MYCO_REQUEST_BACKING ((enum myco_request)109)
+
+/* The action travels in a request's `limit`, and the ID of a lease or writer in `if_version`. */
+enum core_backing_action {
+    /* Returns the key's uncompressed value. Otherwise it fails with ENOTFOUND. `count` is then 1 if
+     * the database may have the key, and `version` is a lease, or 0 if a load cannot be stored. */
+    CORE_BACKING_LEASE = 1,
+    /* Stores a loaded value. Fails with ECONFLICT if a write cancelled the lease, or if the shard
+     * has no room at present. */
+    CORE_BACKING_FILL,
+    /* Ends a lease without a value. Fails with ECONFLICT if a write cancelled it. */
+    CORE_BACKING_RELEASE,
+    /* Drops the cached copy of a key. Fails with ENOTFOUND if there is none. */
+    CORE_BACKING_INVALIDATE,
+    /* Succeeds once the primary knows the writer. `version` is its cursor. */
+    CORE_BACKING_OPEN,
+    /* Takes u32 count_max, u32 size_max. Returns the oldest unwritten changes as a page of a watch,
+     * and an enum core_backlog_rest in `count`. */
+    CORE_BACKING_READ,
+    /* Takes the u64 epoch and u64 offset of a page, and moves the writer's cursor there. */
+    CORE_BACKING_ACKNOWLEDGE,
+};
+
+enum core_backlog_rest {
+    CORE_BACKLOG_EMPTY,
+    CORE_BACKLOG_MORE,
+    CORE_BACKLOG_LATER, /* There may be more, but it cannot be delivered yet. */
+};
+
+/* Returns 0 if the token was or will be answered. */
+int core_serve_backing(struct core_hypha *copy, uint32_t action, struct myco_slice key,
+    struct myco_slice value, const struct myco_put_options *options,
+    const struct core_token *token);
+
+/* Cancels the leases on the keys that an application has just written. */
+void core_leases_cancel(struct core_hypha *copy, const struct myco_write *writes, size_t count);
+/* A change that deletes an uncached key computes nothing to log, but the database may have the key.
+ * This cancels its lease, and makes the change log a deletion if a writer follows the key. */
+void core_backing_delete_absent(struct core_hypha *copy, const struct myco_septum_record *septum,
+    const struct myco_change *change, struct core_outcome *outcome);
+void core_leases_close(struct myco_core *core);
+
+#endif

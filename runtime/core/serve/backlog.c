@@ -1,0 +1,467 @@
+/* The write-behind backlog at a shard's primary: see backlog.h.
+ *
+ * To serve a writer in commit order, the primary keeps an index of that writer's unwritten keys. The
+ * index is only in memory. A new primary rebuilds it from the table, a step with each request. */
+#include "core/serve/backlog.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "core/serve/backing.h"
+#include "core/serve/value_compression.h"
+#include "core/shards/replicas.h"
+
+#define CURSOR_NAME_SIZE 32
+#define REBUILD_BUCKETS  4096 /* for each request */
+
+struct pending_key {
+    struct myco_list link;
+    uint64_t version, hash;
+    uint64_t time_ms; /* of the commit, or of the rebuild that found the key */
+    size_t size;
+    char key[];
+};
+
+struct core_backlog_index {
+    struct core_backlog_index *next;
+    uint64_t writer, epoch, prefix_hash;
+    uint64_t walk_at;
+    bool complete;
+    struct myco_list keys; /* In order of version, once the index is complete. */
+    size_t count;
+    struct myco_map by_hash;
+};
+
+/* ── Cursors ── */
+
+static struct myco_slice cursor_name(uint64_t writer, char name[CURSOR_NAME_SIZE])
+{
+    snprintf(name, CURSOR_NAME_SIZE, "_write-behind/%" PRIx64, writer);
+    return myco_str(name);
+}
+
+/* 0 means that nothing was written to the shard since the writer was registered. */
+static uint64_t cursor_of(const struct core_hypha *copy, uint64_t writer)
+{
+    char name[CURSOR_NAME_SIZE];
+    return myco_hypha_fence_latest(copy->hypha, cursor_name(writer, name));
+}
+
+static int start_cursor(struct core_hypha *copy, uint64_t writer)
+{
+    char name[CURSOR_NAME_SIZE];
+    if (cursor_of(copy, writer)) return 0;
+    struct myco_write write = {.op = MYCO_OP_NOOP,
+        .fence = cursor_name(writer, name),
+        .fence_epoch = myco_hypha_offset(copy->hypha) + 1};
+    return myco_hypha_write(copy->hypha, &write, 0);
+}
+
+static bool follows(const struct myco_writer *writer, struct myco_slice key)
+{
+    size_t size = writer->prefix.size;
+    return key.size >= size && (!size || memcmp(key.data, writer->prefix.data, size) == 0);
+}
+
+static const struct myco_septum_record *septum_of(const struct core_hypha *copy)
+{
+    return myco_state_septum(copy->core->state, copy->septum);
+}
+
+bool core_backlog_covers(const struct myco_septum_record *septum, struct myco_slice key)
+{
+    for (uint32_t i = 0; i < septum->writer_count; i++)
+        if (follows(&septum->writers[i], key)) return true;
+    return false;
+}
+
+bool core_backlog_holds(const struct core_hypha *copy, const struct myco_table_item *item)
+{
+    const struct myco_septum_record *septum = septum_of(copy);
+    for (uint32_t i = 0; septum && !item->loaded && i < septum->writer_count; i++) {
+        if (!follows(&septum->writers[i], item->key)) continue;
+        uint64_t cursor = cursor_of(copy, septum->writers[i].id);
+        if (cursor && item->version > cursor) return true;
+    }
+    return false;
+}
+
+/* ── Writes ── */
+
+/* Returns false if the write is to be logged as it is. */
+static bool replace_deletion(const struct core_hypha *copy, const struct myco_septum_record *septum,
+    struct myco_write *write)
+{
+    struct myco_table_item item;
+    bool is_expiry = write->expires_ms != 0;
+    if (write->op != MYCO_OP_DEL || write->look || write->cache_only) return false;
+    if (!core_backlog_covers(septum, write->key)) return false;
+    if (is_expiry) {
+        if (!myco_table_find(myco_hypha_table(copy->hypha), write->key, &item)) return false;
+        if (core_is_tombstone(item.expires_ms)) {
+            write->expires_ms = CORE_TOMBSTONE_DELETED;
+            return true;
+        }
+        if (septum->options.kind == MYCO_SEPTUM_CACHE || item.loaded) return false;
+    }
+    write->op = MYCO_OP_PUT;
+    write->if_absent = false;
+    write->expires_ms = is_expiry ? CORE_TOMBSTONE_EXPIRED : CORE_TOMBSTONE_DELETED;
+    return true;
+}
+
+int core_backlog_prepare(struct core_hypha *copy, const struct myco_septum_record *septum,
+    const struct myco_write *writes, size_t count, struct myco_write **replaced)
+{
+    *replaced = NULL;
+    for (uint32_t i = 0; i < septum->writer_count; i++) {
+        int rc = start_cursor(copy, septum->writers[i].id);
+        if (rc) return rc;
+    }
+    for (size_t i = 0; i < count; i++) {
+        struct myco_write write = writes[i];
+        if (!replace_deletion(copy, septum, &write)) continue;
+        if (!*replaced) {
+            *replaced = myco_try_alloc(count * sizeof *writes);
+            if (!*replaced) return MYCO_ENOMEM;
+            memcpy(*replaced, writes, count * sizeof *writes);
+        }
+        (*replaced)[i] = write;
+    }
+    return 0;
+}
+
+/* If the shard refuses the tombstone, the index still reports the missing key as deleted. */
+void core_backlog_logged(struct core_hypha *copy, const struct myco_septum_record *septum,
+    const struct myco_write *writes, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        struct myco_table_item item;
+        struct myco_write tombstone = {
+            .op = MYCO_OP_PUT, .key = writes[i].key, .expires_ms = CORE_TOMBSTONE_DELETED};
+        if (writes[i].op != MYCO_OP_EDIT || writes[i].look) continue;
+        if (!core_backlog_covers(septum, writes[i].key)) continue;
+        if (myco_hypha_latest(copy->hypha, writes[i].key, &item) || item.container) continue;
+        if (myco_hypha_write(copy->hypha, &tombstone, 0)) return;
+    }
+}
+
+/* ── The index ── */
+
+static struct myco_slice key_of(const struct pending_key *pending)
+{
+    return myco_bytes(pending->key, pending->size);
+}
+
+static void remove_key(struct core_backlog_index *index, struct pending_key *pending)
+{
+    if (myco_map_get(&index->by_hash, pending->hash) == pending)
+        myco_map_del(&index->by_hash, pending->hash);
+    myco_list_remove(&pending->link);
+    index->count--;
+    myco_free(pending);
+}
+
+/* After a hash collision a key can be listed twice. Reads skip the item with the older version. */
+static void append_key(
+    struct core_backlog_index *index, struct myco_slice key, uint64_t version, uint64_t time_ms)
+{
+    uint64_t hash = myco_hash(key.data, key.size);
+    struct pending_key *pending = myco_map_get(&index->by_hash, hash);
+    if (pending && pending->size == key.size && memcmp(pending->key, key.data, key.size) == 0) {
+        myco_list_remove(&pending->link);
+    } else {
+        pending = myco_alloc(sizeof *pending + key.size);
+        pending->hash = hash;
+        pending->size = key.size;
+        memcpy(pending->key, key.data, key.size);
+        myco_map_put(&index->by_hash, hash, pending);
+        index->count++;
+    }
+    pending->version = version;
+    pending->time_ms = time_ms;
+    myco_list_append(&index->keys, &pending->link);
+}
+
+static void free_index(struct core_backlog_index *index)
+{
+    MYCO_LIST_EACH (link, &index->keys) myco_free(MYCO_CONTAINER(link, struct pending_key, link));
+    myco_map_free(&index->by_hash);
+    myco_free(index);
+}
+
+static uint64_t prefix_hash(const struct myco_writer *writer)
+{
+    return writer->prefix.size ? myco_hash(writer->prefix.data, writer->prefix.size) : 0;
+}
+
+static void drop_outdated_indexes(struct core_hypha *copy)
+{
+    const struct myco_septum_record *septum = septum_of(copy);
+    for (struct core_backlog_index **at = &copy->backlog, *index; (index = *at);) {
+        const struct myco_writer *writer = septum ? myco_writer_by_id(septum, index->writer) : NULL;
+        if (writer && index->epoch == myco_hypha_set(copy->hypha)->epoch &&
+            index->prefix_hash == prefix_hash(writer)) {
+            at = &index->next;
+            continue;
+        }
+        *at = index->next;
+        free_index(index);
+    }
+}
+
+static struct core_backlog_index *index_for(
+    struct core_hypha *copy, const struct myco_writer *writer)
+{
+    drop_outdated_indexes(copy);
+    struct core_backlog_index *index = copy->backlog;
+    while (index && index->writer != writer->id) index = index->next;
+    if (index) return index;
+    index = myco_alloc(sizeof *index);
+    index->next = copy->backlog;
+    index->writer = writer->id;
+    index->epoch = myco_hypha_set(copy->hypha)->epoch;
+    index->prefix_hash = prefix_hash(writer);
+    myco_list_init(&index->keys);
+    return copy->backlog = index;
+}
+
+struct rebuild {
+    struct core_backlog_index *index;
+    const struct myco_writer *writer;
+    uint64_t cursor, now_ms;
+};
+
+static bool add_if_unwritten(const struct myco_table_item *item, void *data)
+{
+    const struct rebuild *rebuild = data;
+    if (item->version > rebuild->cursor && !item->loaded && follows(rebuild->writer, item->key))
+        append_key(rebuild->index, item->key, item->version, rebuild->now_ms);
+    return true;
+}
+
+struct sort_item {
+    uint64_t version;
+    size_t position; /* Breaks ties, so that the order does not depend on the C library. */
+    struct myco_list *link;
+};
+
+static int compare_items(const void *left, const void *right)
+{
+    const struct sort_item *a = left, *b = right;
+    if (a->version != b->version) return a->version < b->version ? -1 : 1;
+    return (a->position > b->position) - (a->position < b->position);
+}
+
+static void sort_keys(struct core_backlog_index *index)
+{
+    struct sort_item *items = myco_alloc((index->count + 1) * sizeof *items);
+    for (size_t i = 0; i < index->count; i++) {
+        struct myco_list *link = myco_list_pop(&index->keys);
+        items[i] =
+            (struct sort_item){MYCO_CONTAINER(link, struct pending_key, link)->version, i, link};
+    }
+    qsort(items, index->count, sizeof *items, compare_items);
+    for (size_t i = 0; i < index->count; i++) myco_list_append(&index->keys, items[i].link);
+    myco_free(items);
+}
+
+static void rebuild_some(
+    struct core_hypha *copy, const struct myco_writer *writer, struct core_backlog_index *index)
+{
+    struct rebuild rebuild = {index, writer, cursor_of(copy, writer->id), core_expiry_now(copy)};
+    for (unsigned i = 0; i < REBUILD_BUCKETS && !index->complete; i++) {
+        index->walk_at = myco_table_walk(
+            myco_hypha_table(copy->hypha), index->walk_at, add_if_unwritten, &rebuild);
+        index->complete = index->walk_at == 0;
+        if (index->complete) sort_keys(index);
+    }
+}
+
+void core_backlog_committed(
+    struct core_hypha *copy, const struct myco_write *write, uint64_t offset, uint64_t time_ms)
+{
+    if (write->op == MYCO_OP_DEL || write->cache_only) return;
+    drop_outdated_indexes(copy);
+    for (struct core_backlog_index *index = copy->backlog; index; index = index->next)
+        if (follows(myco_writer_by_id(septum_of(copy), index->writer), write->key))
+            append_key(index, write->key, offset, time_ms);
+}
+
+void core_backlog_gone(struct core_hypha *copy)
+{
+    for (struct core_backlog_index *index; (index = copy->backlog);) {
+        copy->backlog = index->next;
+        free_index(index);
+    }
+}
+
+/* ── Requests ── */
+
+/* EUNAVAILABLE makes the writer retry: this node may not have applied its registration yet. */
+static int find_writer(struct core_hypha *copy, uint64_t id, const struct myco_writer **writer)
+{
+    const struct myco_septum_record *septum = septum_of(copy);
+    *writer = septum ? myco_writer_by_id(septum, id) : NULL;
+    return *writer ? start_cursor(copy, id) : MYCO_EUNAVAILABLE;
+}
+
+int core_backlog_open(struct core_hypha *copy, uint64_t id, const struct core_token *token)
+{
+    const struct myco_writer *writer;
+    int rc = find_writer(copy, id, &writer);
+    if (rc) return rc;
+    token->answered(token, &(struct myco_result){.message = "", .version = cursor_of(copy, id)});
+    return 0;
+}
+
+/* A cache acknowledges a write before its replicas have it. If the database received such a write
+ * and the primary then failed, the next primary would serve an older value indefinitely. */
+static uint64_t replicated_offset(const struct core_hypha *copy)
+{
+    const struct myco_set *set = myco_hypha_set(copy->hypha);
+    uint64_t offset = myco_hypha_committed(copy->hypha);
+    for (uint8_t i = 0; i < set->in_sync_count; i++) {
+        uint64_t held = myco_hypha_held(copy->hypha, set->in_sync[i].node);
+        if (held < offset) offset = held;
+    }
+    return offset;
+}
+
+struct page {
+    struct myco_buf events, room;
+    uint32_t count, count_max, size_max;
+    uint64_t offset; /* The cursor after this page. */
+};
+
+static int add_event(struct page *page, struct core_hypha *copy, const struct pending_key *pending)
+{
+    struct myco_table_item item;
+    struct myco_slice value = {NULL, 0};
+    enum myco_watch_kind kind = MYCO_WATCH_PUT;
+    int rc = 0;
+    bool found = myco_table_find(myco_hypha_table(copy->hypha), key_of(pending), &item);
+    if (found && item.version != pending->version) return 0;
+    if (!found || item.expires_ms == CORE_TOMBSTONE_DELETED) {
+        kind = MYCO_WATCH_DEL;
+    } else if (item.expires_ms == CORE_TOMBSTONE_EXPIRED) {
+        kind = MYCO_WATCH_EXPIRE;
+    } else if (core_is_paged(&item)) {
+        rc = core_flatten(&item, &page->room);
+        value = item.value;
+    } else if (item.container) {
+        kind = MYCO_WATCH_EDIT;
+    } else {
+        rc = core_load_value(&septum_of(copy)->options, item.value, &page->room, &value);
+    }
+    if (rc) return rc;
+    myco_buf_u8(&page->events, (uint8_t)kind);
+    myco_buf_u64(&page->events, pending->version);
+    myco_buf_u64(&page->events, pending->time_ms);
+    myco_buf_slice(&page->events, key_of(pending));
+    myco_buf_slice(&page->events, value);
+    page->count++;
+    return 0;
+}
+
+/* The keys of a transaction share a version, so a page never ends between them. */
+static int fill_page(struct page *page, struct core_hypha *copy, struct core_backlog_index *index,
+    enum core_backlog_rest *rest)
+{
+    uint64_t cursor = page->offset, replicated = replicated_offset(copy);
+    *rest = CORE_BACKLOG_EMPTY;
+    MYCO_LIST_EACH (link, &index->keys) {
+        struct pending_key *pending = MYCO_CONTAINER(link, struct pending_key, link);
+        bool is_full = page->count >= page->count_max || page->events.size >= page->size_max;
+        if (pending->version <= cursor) {
+            remove_key(index, pending);
+            continue;
+        }
+        if (pending->version > replicated || (is_full && pending->version != page->offset)) {
+            *rest = is_full ? CORE_BACKLOG_MORE : CORE_BACKLOG_LATER;
+            break;
+        }
+        int rc = add_event(page, copy, pending);
+        if (rc) return rc;
+        page->offset = pending->version;
+    }
+    return 0;
+}
+
+int core_backlog_read(
+    struct core_hypha *copy, uint64_t id, struct myco_slice limits, const struct core_token *token)
+{
+    struct myco_reader in = myco_reader(limits.data, limits.size);
+    struct page page = {.count_max = myco_read_u32(&in)};
+    page.size_max = myco_read_u32(&in);
+    if (!myco_read_done(&in)) return MYCO_EPROTO;
+    const struct myco_writer *writer;
+    int rc = find_writer(copy, id, &writer);
+    if (rc) return rc;
+    struct core_backlog_index *index = index_for(copy, writer);
+    enum core_backlog_rest rest = CORE_BACKLOG_LATER;
+    page.offset = cursor_of(copy, id);
+    rebuild_some(copy, writer, index);
+    if (index->complete) rc = fill_page(&page, copy, index, &rest);
+
+    struct myco_buf out = {0};
+    myco_buf_u64(&out, index->epoch);
+    myco_buf_u64(&out, page.offset);
+    myco_buf_u32(&out, page.count);
+    myco_buf_bytes(&out, page.events.data, page.events.size);
+    if (out.failed || page.events.failed) rc = MYCO_ENOMEM;
+    struct myco_result result = {.message = "", .value = myco_buf_as_slice(&out), .count = rest};
+    if (!rc) token->answered(token, &result);
+    myco_buf_free(&page.events);
+    myco_buf_free(&page.room);
+    myco_buf_free(&out);
+    return rc;
+}
+
+/* Tombstones count towards a septum's limits, so they go at once. The expiry sweep removes those
+ * that the shard refuses here. */
+static void release_written(
+    struct core_hypha *copy, struct core_backlog_index *index, uint64_t offset)
+{
+    MYCO_LIST_EACH (link, &index->keys) {
+        struct pending_key *pending = MYCO_CONTAINER(link, struct pending_key, link);
+        struct myco_table_item item, latest;
+        if (pending->version > offset) break;
+        struct myco_write removal = {.op = MYCO_OP_DEL,
+            .key = key_of(pending),
+            .expires_ms = CORE_TOMBSTONE_DELETED,
+            .if_expired = true,
+            .cache_only = true};
+        myco_hypha_latest(copy->hypha, removal.key, &latest);
+        if (myco_table_find(myco_hypha_table(copy->hypha), removal.key, &item) &&
+            core_is_tombstone(item.expires_ms) && latest.version == item.version &&
+            !core_backlog_holds(copy, &item) &&
+            core_give_token(copy->core, copy, &removal, &(struct core_token){0}))
+            return;
+        remove_key(index, pending);
+    }
+}
+
+/* Another primary may lack entries that the page contained, so only its own epoch counts. */
+int core_backlog_acknowledge(struct core_hypha *copy, uint64_t id, struct myco_slice position,
+    const struct core_token *token)
+{
+    char name[CURSOR_NAME_SIZE];
+    struct myco_reader in = myco_reader(position.data, position.size);
+    uint64_t epoch = myco_read_u64(&in), offset = myco_read_u64(&in);
+    if (!myco_read_done(&in)) return MYCO_EPROTO;
+    const struct myco_writer *writer;
+    int rc = find_writer(copy, id, &writer);
+    if (rc) return rc;
+    if (epoch != myco_hypha_set(copy->hypha)->epoch) return MYCO_ECONFLICT;
+    struct myco_write write = {
+        .op = MYCO_OP_NOOP, .fence = cursor_name(id, name), .fence_epoch = offset};
+    rc = core_give_token(copy->core, copy, &write, token);
+    if (rc) return rc;
+    copy->backlog_full = false;
+    release_written(copy, index_for(copy, writer), offset);
+    return 0;
+}

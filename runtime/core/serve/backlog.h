@@ -1,0 +1,46 @@
+/* The write-behind backlog of a shard: the entries that a writer has yet to write to its database.
+ *
+ * The backlog is not a separate queue. Each writer has a cursor in each shard, which is stored as a
+ * fence, so it is replicated, moved and backed up with the data. An entry is *unwritten* if its
+ * version is above a cursor and it did not come from a loader. Eviction and expiry skip such
+ * entries. A deletion is logged as a tombstone: an empty value that expired long ago, which no read
+ * can see, and which is removed once it is written. */
+#ifndef MYCO_CORE_SERVE_BACKLOG_H
+#define MYCO_CORE_SERVE_BACKLOG_H
+
+#include "core/serve/serve.h"
+
+/* The expiry times of tombstones. A DEL with CORE_TOMBSTONE_DELETED removes a tombstone. */
+enum { CORE_TOMBSTONE_DELETED = 1, CORE_TOMBSTONE_EXPIRED = 2 };
+
+static inline bool core_is_tombstone(uint64_t expires_ms)
+{
+    return expires_ms == CORE_TOMBSTONE_DELETED || expires_ms == CORE_TOMBSTONE_EXPIRED;
+}
+
+/* Whether a writer follows this key. */
+bool core_backlog_covers(const struct myco_septum_record *septum, struct myco_slice key);
+/* Whether a writer has yet to write this entry of the table. */
+bool core_backlog_holds(const struct core_hypha *copy, const struct myco_table_item *item);
+
+/* Call before logging writes to a septum that has writers. It gives new writers their cursors, and
+ * turns deletions into tombstones. If there are any, `*replaced` is a copy of the writes to use and
+ * free. Otherwise it is NULL. */
+int core_backlog_prepare(struct core_hypha *copy, const struct myco_septum_record *septum,
+    const struct myco_write *writes, size_t count, struct myco_write **replaced);
+/* Call after logging them. It adds a tombstone for each collection that an edit has emptied. */
+void core_backlog_logged(struct core_hypha *copy, const struct myco_septum_record *septum,
+    const struct myco_write *writes, size_t count);
+
+/* The requests of a writer (backing.h). Each returns 0 if the token was or will be answered. */
+int core_backlog_open(struct core_hypha *copy, uint64_t writer, const struct core_token *token);
+int core_backlog_read(struct core_hypha *copy, uint64_t writer, struct myco_slice limits,
+    const struct core_token *token);
+int core_backlog_acknowledge(struct core_hypha *copy, uint64_t writer, struct myco_slice position,
+    const struct core_token *token);
+
+void core_backlog_committed(
+    struct core_hypha *copy, const struct myco_write *write, uint64_t offset, uint64_t time_ms);
+void core_backlog_gone(struct core_hypha *copy);
+
+#endif

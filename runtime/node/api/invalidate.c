@@ -1,0 +1,71 @@
+/* The public calls that invalidate a cached key and remove a write-behind writer. */
+#include "core/client/backing.h"
+#include "node/call.h"
+
+struct named_call {
+    struct node_ask ask;
+    struct myco_septum *septum;
+    size_t size;
+    char name[]; /* A key, or the name of a writer. It ends with a zero. */
+};
+
+static int post(struct myco_septum *septum, struct myco_slice name, struct node_ask ask)
+{
+    struct named_call *call = myco_alloc(sizeof *call + name.size + 1);
+    call->ask = ask;
+    call->septum = septum;
+    call->size = name.size;
+    memcpy(call->name, name.data, name.size);
+    return node_ask(septum->node, &call->ask);
+}
+
+static void begin_invalidate(struct myco *node, struct node_ask *ask)
+{
+    const struct named_call *call = MYCO_CONTAINER(ask, struct named_call, ask);
+    core_invalidate(
+        node->core, call->septum->id, myco_bytes(call->name, call->size), 0, ask->cb, ask->data);
+}
+
+int myco_invalidate_async(
+    struct myco_septum *septum, struct myco_slice key, myco_result_cb cb, void *data)
+{
+    if (key.size == 0) return node_refuse(MYCO_EINVAL, "the key is empty");
+    if (key.size > MYCO_KEY_SIZE_MAX)
+        return node_refuse(MYCO_ETOOBIG, "the key is longer than 64 KiB");
+    return post(septum, key, (struct node_ask){.begin = begin_invalidate, .cb = cb, .data = data});
+}
+
+int myco_invalidate(struct myco_septum *septum, struct myco_slice key, struct myco_err *err)
+{
+    struct node_waiter waiter;
+    int rc = node_refuse_on_loop(septum->node, err);
+    if (rc) return rc;
+    node_waiter_init(&waiter, septum->node, err, NULL);
+    rc = myco_invalidate_async(septum, key, node_waiter_wake, &waiter);
+    return node_waiter_wait(&waiter, rc, "invalidate");
+}
+
+static void begin_remove(struct myco *node, struct node_ask *ask)
+{
+    const struct named_call *call = MYCO_CONTAINER(ask, struct named_call, ask);
+    core_writer_remove(node->core, call->septum->id, call->name, ask->cb, ask->data);
+}
+
+int myco_behind_remove_async(
+    struct myco_septum *septum, const char *name, myco_result_cb cb, void *data)
+{
+    if (!name || !*name || strlen(name) > MYCO_WRITER_NAME_MAX)
+        return node_refuse(MYCO_EINVAL, "the writer's name must have 1 to 63 characters");
+    return post(
+        septum, myco_str(name), (struct node_ask){.begin = begin_remove, .cb = cb, .data = data});
+}
+
+int myco_behind_remove(struct myco_septum *septum, const char *name, struct myco_err *err)
+{
+    struct node_waiter waiter;
+    int rc = node_refuse_on_loop(septum->node, err);
+    if (rc) return rc;
+    node_waiter_init(&waiter, septum->node, err, NULL);
+    rc = myco_behind_remove_async(septum, name, node_waiter_wake, &waiter);
+    return node_waiter_wait(&waiter, rc, "remove write-behind");
+}

@@ -1,0 +1,2 @@
+# A septum in front of a database, on whole nodes in the simulator.
+myco_test(caching LAYERS core)

@@ -1,0 +1,550 @@
+/* A septum with loaders and write-behind on three simulated nodes, checked against a model.
+ *
+ * The model is the list of values that each key has had. A read must return a value that was current
+ * at some time during the read, and the database must end up with the last one.
+ *
+ *     test_caching [FIRST_SEED [COUNT]] */
+#include <stdlib.h>
+
+#include "core/client/backing.h"
+#include "core/client/read_through.h"
+#include "core/client/write_behind.h"
+#include "core/reshard/reshard.h"
+#include "core/serve/direct_reads.h"
+#include "core/serve/key_update.h"
+#include "core_kit.h"
+
+#define KEYS     24
+#define STEPS    400
+#define HISTORY  (STEPS + 8)
+#define LIMIT_MS 60000
+#define EXTERNAL 1000000 /* Values from here on were written directly to the database. */
+
+struct key {
+    char name[8];
+    unsigned history[HISTORY]; /* 0 means absent. */
+    unsigned count, settled;   /* history[settled] is the last write that has completed. */
+    unsigned row;              /* in the database */
+    uint64_t row_version;
+};
+
+struct pending_load {
+    struct myco_load *load;
+    unsigned host, row;
+    uint64_t due_ms;
+};
+
+static struct world {
+    struct core_trio trio;
+    struct myco_sim_random random;
+    uint64_t septum, masked;
+    struct key keys[KEYS];
+    struct core_loader *loaders[CORE_TRIO];
+    struct core_behind *writers[CORE_TRIO];
+    struct myco_batch *batches[CORE_TRIO];
+    struct pending_load loads[CORE_TRIO * 64];
+    unsigned load_count, next_value, violations, reads, delivered;
+    bool database_down, reads_may_lag, memory_short;
+} world;
+
+static unsigned below(unsigned bound)
+{
+    return (unsigned)myco_sim_random_below(&world.random, bound);
+}
+
+static struct myco_core *core_of(unsigned host)
+{
+    return world.trio.nodes[host].core;
+}
+
+static unsigned any_host(void)
+{
+    unsigned host = below(CORE_TRIO);
+    return world.loaders[host] ? host : (host + 1) % CORE_TRIO;
+}
+
+static void violation(const struct key *key, const char *what, unsigned value)
+{
+    if (world.violations++ < 5)
+        printf("# %llu ms: %s: %s %u; the model has %u\n",
+            (unsigned long long)myco_sim_now_ms(world.trio.sim), key->name, what, value,
+            key->history[key->count - 1]);
+}
+
+static unsigned number_of(struct myco_slice text)
+{
+    char digits[16];
+    snprintf(digits, sizeof digits, "%.*s", (int)text.size, text.size ? (char *)text.data : "");
+    return (unsigned)strtoul(digits, NULL, 10);
+}
+
+static struct key *key_of(struct myco_slice name)
+{
+    return &world.keys[number_of(name)];
+}
+
+static bool has_had(const struct key *key, unsigned from, unsigned value)
+{
+    for (unsigned i = from; i < key->count; i++)
+        if (key->history[i] == value) return true;
+    return false;
+}
+
+/* ── The database ── */
+
+static void on_load(struct myco_load *load, void *host)
+{
+    world.loads[world.load_count++] = (struct pending_load){load, (unsigned)(uintptr_t)host,
+        key_of(load->key)->row, myco_sim_now_ms(world.trio.sim) + below(300)};
+}
+
+static void on_batch(struct myco_batch *batch, void *host)
+{
+    world.batches[(uintptr_t)host] = batch;
+}
+
+/* It ignores outdated versions, as the manual recommends for a writer that has lost its election. */
+static void write_batch(const struct myco_batch *batch)
+{
+    for (size_t i = 0; i < batch->count; i++) {
+        const struct myco_change_event *change = &batch->changes[i];
+        struct key *key = key_of(change->key);
+        unsigned value = number_of(change->value);
+        if (value >= EXTERNAL || !has_had(key, 1, value))
+            violation(key, "write-behind delivered", value);
+        world.delivered++;
+        if (change->version <= key->row_version) continue;
+        key->row = value;
+        key->row_version = change->version;
+    }
+}
+
+static void serve_database(void)
+{
+    for (unsigned i = world.load_count; i-- > 0;) {
+        struct pending_load load = world.loads[i];
+        char text[16];
+        if (load.due_ms > myco_sim_now_ms(world.trio.sim)) continue;
+        world.loads[i] = world.loads[--world.load_count];
+        snprintf(text, sizeof text, "%u", load.row);
+        core_load_answer(
+            load.load, load.row ? 0 : MYCO_ENOTFOUND, "", myco_str(load.row ? text : ""), 0);
+    }
+    for (unsigned host = 0; host < CORE_TRIO; host++) {
+        struct myco_batch *batch = world.batches[host];
+        if (!batch || below(4)) continue;
+        world.batches[host] = NULL;
+        if (!world.database_down) write_batch(batch);
+        core_batch_answer(batch, world.database_down ? MYCO_EIO : 0, "the database is down");
+    }
+}
+
+static void run(unsigned ms)
+{
+    for (unsigned passed = 0; passed < ms; passed += 5) {
+        myco_sim_run(world.trio.sim, 5);
+        serve_database();
+    }
+}
+
+/* ── The cluster ── */
+
+struct answer {
+    bool done;
+    int status;
+    uint64_t version;
+    unsigned value;
+    char message[160];
+};
+
+static void on_answer(const struct myco_result *result, void *data)
+{
+    struct answer *answer = data;
+    *answer = (struct answer){true, result->status, result->version, number_of(result->value)};
+    snprintf(answer->message, sizeof answer->message, "%s", result->message);
+}
+
+static int await(struct answer *answer)
+{
+    for (unsigned ms = 0; !answer->done; ms += 5) {
+        if (ms > LIMIT_MS) bail_out("an operation got no answer");
+        run(5);
+    }
+    answer->done = false;
+    return answer->status;
+}
+
+static bool measure_memory(uint64_t configured, struct myco_memory_usage *usage)
+{
+    (void)configured;
+    *usage = (struct myco_memory_usage){
+        .limit = 100 << 20, .used = (world.memory_short ? 73 : 50) << 20, .source = "the test"};
+    return true;
+}
+
+static void on_start(struct myco_sim *sim, unsigned host, void *data)
+{
+    struct myco_addr seed = myco_sim_addr((host + 1) % CORE_TRIO);
+    struct myco_core_options options = {.cluster = "trio",
+        .expect = CORE_TRIO,
+        .features_masked = world.masked,
+        .measure_memory = measure_memory};
+    (void)data;
+    core_kit_start_with(&world.trio.nodes[host], sim, host, options, &world.trio.events);
+    myco_core_join(core_of(host), &seed);
+}
+
+static void on_crash(struct myco_sim *sim, unsigned host, void *data)
+{
+    core_trio_on_crash(sim, host, data);
+    world.loaders[host] = NULL;
+    world.writers[host] = NULL;
+    world.batches[host] = NULL;
+    for (unsigned i = world.load_count; i-- > 0;)
+        if (world.loads[i].host == host) world.loads[i] = world.loads[--world.load_count];
+}
+
+static bool is_healthy(void)
+{
+    for (unsigned host = 0; host < CORE_TRIO; host++) {
+        if (!myco_core_ready(core_of(host))) return false;
+        const struct myco_septum_record *septum =
+            myco_state_septum_current(core_of(host)->state, world.septum);
+        for (uint32_t i = 0; septum && i < septum->options.hyphae; i++)
+            if (septum->hyphae[i].set.in_sync_count < septum->options.copies) return false;
+    }
+    return true;
+}
+
+static void await_health(void)
+{
+    run(2000);
+    for (unsigned ms = 0; !is_healthy(); ms += 100) {
+        if (ms > LIMIT_MS) bail_out("the cluster did not recover");
+        run(100);
+    }
+}
+
+static void start_loader(unsigned host)
+{
+    struct myco_loader_options options = {.ttl_ms = 3000};
+    world.loaders[host] =
+        core_loader_new(core_of(host), world.septum, &options, on_load, (void *)(uintptr_t)host);
+}
+
+static void start_writer(unsigned host)
+{
+    struct myco_behind_options options = {.wait_ms = 100, .count_max = 5};
+    world.writers[host] = core_behind_new(
+        core_of(host), world.septum, "rows", "db", &options, on_batch, (void *)(uintptr_t)host);
+}
+
+static void start_world(uint64_t seed, const char *spec, uint64_t masked)
+{
+    struct myco_sim_options options;
+    struct answer created = {0};
+    world = (struct world){.masked = masked};
+    myco_sim_random_init(&world.random, seed, 1);
+    for (unsigned i = 0; i < KEYS; i++) {
+        struct key *key = &world.keys[i];
+        snprintf(key->name, sizeof key->name, "%u", i);
+        key->history[key->count++] = key->row = i % 2 ? EXTERNAL + i : 0;
+    }
+    world.next_value = KEYS;
+    myco_sim_options_init(&options, seed, CORE_TRIO);
+    options.on_start = on_start;
+    options.on_crash = on_crash;
+    options.data = &world.trio;
+    world.trio.sim = myco_sim_new(&options);
+    for (unsigned host = 0; host < CORE_TRIO; host++) myco_sim_start(world.trio.sim, host);
+    await_health();
+    myco_core_septum(core_of(0), "rows", spec, 5000, on_answer, &created);
+    if (await(&created)) bail_out("cannot create the septum: %s", created.message);
+    world.septum = created.version;
+    await_health();
+    for (unsigned host = 0; host < CORE_TRIO; host++) start_loader(host);
+}
+
+/* ── Operations ── */
+
+enum operation { PUT, PUT_WITH_TTL, DEL, DEL_AS_CHANGE, INVALIDATE };
+
+static struct answer attempt(unsigned host, enum operation operation, const struct key *key)
+{
+    struct answer answer = {0};
+    struct myco_slice name = myco_str(key->name);
+    struct myco_put_options options = {.ttl_ms = operation == PUT_WITH_TTL ? 1 + below(200) : 0};
+    struct myco_change change = {.kind = MYCO_CHANGE_DEL, .key = name};
+    char text[16];
+    snprintf(text, sizeof text, "%u", key->history[key->count - 1]);
+    if (operation == DEL)
+        myco_core_del(core_of(host), world.septum, name, NULL, on_answer, &answer);
+    else if (operation == DEL_AS_CHANGE)
+        myco_core_change(core_of(host), world.septum, &change, 0, NULL, on_answer, &answer);
+    else if (operation == INVALIDATE)
+        core_invalidate(core_of(host), world.septum, name, 0, on_answer, &answer);
+    else
+        myco_core_put(
+            core_of(host), world.septum, name, myco_str(text), &options, on_answer, &answer);
+    await(&answer);
+    return answer;
+}
+
+/* An operation that waits for the database ends its outage. */
+static void insist(unsigned host, enum operation operation, const struct key *key)
+{
+    for (unsigned tries = 0;; tries++) {
+        struct answer answer = attempt(host, operation, key);
+        if (!answer.status || answer.status == MYCO_ENOTFOUND) return;
+        if (tries == 20) bail_out("operation %d on %s: %s", operation, key->name, answer.message);
+        world.database_down = false;
+    }
+}
+
+static void change(unsigned host, enum operation operation, struct key *key)
+{
+    key->history[key->count++] = operation <= PUT_WITH_TTL ? ++world.next_value : 0;
+    insist(host, operation, key);
+    key->settled = key->count - 1;
+}
+
+/* Another application changes a row that has no pending write. */
+static void change_row(struct key *key)
+{
+    insist(any_host(), INVALIDATE, key);
+    key->history[key->count++] = key->row = below(4) ? EXTERNAL + ++world.next_value : 0;
+    insist(any_host(), INVALIDATE, key);
+    key->settled = key->count - 1;
+}
+
+struct read {
+    const struct key *key;
+    unsigned from;
+};
+
+static void on_read(const struct myco_result *result, void *data)
+{
+    struct read *read = data;
+    if (!result->status || result->status == MYCO_ENOTFOUND) {
+        unsigned value = result->status ? 0 : number_of(result->value);
+        world.reads++;
+        if (!has_had(read->key, read->from, value)) violation(read->key, "a read returned", value);
+    }
+    free(read);
+}
+
+static void start_read(unsigned host, const struct key *key)
+{
+    struct read *read = malloc(sizeof *read);
+    *read = (struct read){key, world.reads_may_lag ? 0 : key->settled};
+    core_loader_get(world.loaders[host], myco_str(key->name), on_read, read);
+}
+
+static unsigned outdated_rows(void)
+{
+    unsigned count = 0;
+    for (const struct key *key = world.keys; key < world.keys + KEYS; key++)
+        count += key->row != key->history[key->count - 1];
+    return count;
+}
+
+static bool converges(void)
+{
+    world.database_down = false;
+    for (unsigned ms = 0; outdated_rows() && ms < LIMIT_MS; ms += 100) run(100);
+    for (const struct key *key = world.keys; key < world.keys + KEYS; key++)
+        if (key->row != key->history[key->count - 1]) violation(key, "the row is", key->row);
+    return !world.violations;
+}
+
+/* ── Random histories ── */
+
+/* A cache may lose the writes that its replica has not received, so it gets time to send them. */
+static void crash_or_restart(bool is_cache)
+{
+    for (unsigned host = 0; host < CORE_TRIO; host++) {
+        if (world.loaders[host]) continue;
+        myco_sim_start(world.trio.sim, host);
+        await_health();
+        start_loader(host);
+        start_writer(host);
+        return;
+    }
+    if (is_cache) run(50);
+    myco_sim_crash(world.trio.sim, below(CORE_TRIO), MYCO_SIM_KILL);
+}
+
+static void step(bool is_cache)
+{
+    static unsigned recent;
+    if (below(2)) recent = below(KEYS); /* Half of the steps race with the previous one. */
+    struct key *key = &world.keys[recent];
+    unsigned choice = below(100);
+    if (choice < 40)
+        start_read(any_host(), key);
+    else if (choice < 65)
+        change(any_host(), is_cache && choice < 50 ? PUT_WITH_TTL : PUT, key);
+    else if (choice < 80)
+        change(any_host(), choice < 73 ? DEL : DEL_AS_CHANGE, key);
+    else if (choice < 88)
+        change_row(key);
+    else if (choice < 91)
+        world.database_down = !world.database_down;
+    else if (choice < 94)
+        world.memory_short = is_cache && !world.memory_short;
+    else if (choice < 96)
+        crash_or_restart(is_cache);
+    else
+        run(below(3000));
+    run(below(40));
+}
+
+static void test_history(uint64_t seed)
+{
+    static const char *const specs[] = {"kind=cache hyphae=2 entries=10",
+        "kind=durable hyphae=3 compression=zstd", "kind=cache hyphae=2 idle=1s read=near"};
+    const char *spec = specs[seed % 3];
+    start_world(seed, spec, 0);
+    world.reads_may_lag = strstr(spec, "near") != NULL;
+    for (unsigned host = 0; host < CORE_TRIO; host++) start_writer(host);
+    for (unsigned i = 0; i < STEPS; i++) step(strstr(spec, "cache") != NULL);
+    converges();
+    run(8000);
+    world.reads_may_lag = false;
+    for (unsigned i = 0; i < KEYS; i++) start_read(any_host(), &world.keys[i]);
+    run(8000);
+    ok(converges() && world.reads > STEPS / 4, "seed %llu, %s: %u reads, %u changes delivered",
+        (unsigned long long)seed, spec, world.reads, world.delivered);
+    myco_sim_free(world.trio.sim);
+}
+
+/* ── Scenarios ── */
+
+static void test_slow_load(void)
+{
+    start_world(4, "kind=cache hyphae=1", 0);
+    for (enum operation operation = DEL; operation <= INVALIDATE; operation++) {
+        struct key *key = &world.keys[2 * operation + 1];
+        start_read(0, key);
+        while (!world.load_count) myco_sim_run(world.trio.sim, 1);
+        world.loads[0].due_ms = myco_sim_now_ms(world.trio.sim) + 1000;
+        key->history[key->count++] = key->row = 0;
+        insist(1, operation, key);
+        key->settled = 1;
+        start_read(0, key);
+        run(2000);
+        start_read(2, key);
+        run(1000);
+    }
+    ok(!world.violations && world.reads == 9, "without a writer, a slow load undoes no deletion");
+    myco_sim_free(world.trio.sim);
+}
+
+static int reshard(void)
+{
+    struct answer answer = {0};
+    core_reshard_start(core_of(0), "rows", 4, false, 0, on_answer, &answer);
+    return await(&answer);
+}
+
+static void test_full_and_removed(void)
+{
+    struct answer answer = {0};
+    start_world(1, "kind=cache hyphae=1 entries=4", 0);
+    is_int(reshard(), 0, "a septum without writers can be resharded");
+    start_writer(0);
+    world.database_down = true;
+    for (unsigned i = 0; i < 4; i++) change(0, PUT, &world.keys[i]);
+    const struct myco_septum_record *septum = myco_state_septum_named(core_of(0)->state, "rows");
+    ok(!septum->reshard && !septum->layout && strstr(septum->reshard_error, "write-behind"),
+        "a new writer cancels the resharding");
+    is_int(reshard(), MYCO_EINVAL, "and prevents another");
+    for (unsigned host = 0; host < CORE_TRIO; host++) {
+        answer = attempt(host, PUT, &world.keys[4]);
+        ok(answer.status == MYCO_EUNAVAILABLE && strstr(answer.message, "write-behind"),
+            "a full cache keeps its unwritten entries: %s", answer.message);
+    }
+    is_int(
+        attempt(1, INVALIDATE, &world.keys[0]).status, MYCO_EUNAVAILABLE, "so does invalidation");
+    core_behind_free(world.writers[0]);
+    is_int(attempt(1, PUT, &world.keys[4]).status, MYCO_EUNAVAILABLE, "also for a closed writer");
+    core_writer_remove(core_of(1), world.septum, "db", on_answer, &answer);
+    is_int(await(&answer), 0, "the writer is removed");
+    is_int(attempt(1, PUT, &world.keys[4]).status, 0, "then the cache evicts again");
+    is_int(reshard(), 0, "and can be resharded");
+    myco_sim_free(world.trio.sim);
+}
+
+static void restart(unsigned host)
+{
+    myco_sim_crash(world.trio.sim, host, MYCO_SIM_KILL);
+    myco_sim_start(world.trio.sim, host);
+    await_health();
+    start_loader(host);
+}
+
+static void test_upgrade(void)
+{
+    start_world(2, "kind=durable hyphae=2", MYCO_FEATURE_BIT(MYCO_FEATURE_BACKING));
+    start_writer(0);
+    run(3000);
+    for (unsigned i = 0; i < 4; i++) change(1, PUT, &world.keys[i]);
+    ok(converges(), "write-behind works in a cluster that lacks the feature");
+    world.masked = 0;
+    restart(0);
+    change(1, DEL, &world.keys[0]);
+    change(1, PUT, &world.keys[1]);
+    restart(1);
+    restart(2);
+    start_writer(2);
+    change(2, DEL, &world.keys[5]);
+    change(2, PUT, &world.keys[2]);
+    run(5000);
+    ok(converges(), "changes from before and after the upgrade are delivered");
+    myco_sim_free(world.trio.sim);
+}
+
+/* Reads like myco_get(): on the caller's thread if possible, and otherwise through the loop. */
+static int get(unsigned host, const struct key *key, unsigned *direct)
+{
+    struct answer answer = {0};
+    struct myco_value value = {0};
+    int rc =
+        core_reads_get(core_gates_of(core_of(host), world.septum), myco_str(key->name), &value);
+    if (rc == 0) myco_value_release(&value);
+    *direct += rc == 0;
+    if (rc != MYCO_EUNAVAILABLE) return rc;
+    myco_core_get(core_of(host), world.septum, myco_str(key->name), 0, on_answer, &answer);
+    return await(&answer);
+}
+
+static void test_idle(const char *spec)
+{
+    unsigned misses = 0, direct = 0;
+    start_world(3, spec, 0);
+    unsigned primary = (unsigned)core_trio_primary(&world.trio, world.septum);
+    unsigned reader = (primary + 1) % CORE_TRIO;
+    for (unsigned i = 0; i < 2; i++) change(primary, PUT, &world.keys[i]);
+    for (unsigned i = 0; i < 200; i++) {
+        misses += get(reader, &world.keys[0], &direct) != 0;
+        run(100);
+    }
+    ok(!misses && direct > 100, "%s: a key that is read stays (%u of 200 direct)", spec, direct);
+    is_int(get(primary, &world.keys[1], &direct), MYCO_ENOTFOUND, "one that is not read expires");
+    run(1900);
+    is_int(get(primary, &world.keys[0], &direct), 0, "the idle time counts from the last read");
+    myco_sim_free(world.trio.sim);
+}
+
+int main(int argc, char **argv)
+{
+    uint64_t first = argc > 1 ? strtoull(argv[1], NULL, 10) : 1;
+    uint64_t count = argc > 2 ? strtoull(argv[2], NULL, 10) : 6;
+    for (uint64_t seed = first; seed < first + count; seed++) test_history(seed);
+    test_slow_load();
+    test_full_and_removed();
+    test_upgrade();
+    test_idle("hyphae=1 idle=2s read=local replicas=2");
+    test_idle("hyphae=1 idle=2s read=near replicas=0");
+    return plan_done();
+}

@@ -191,7 +191,7 @@
     X(STORE_UNREACHABLE, "mycorrizal_store_unreachable", GAUGE,                                    \
         "1 while this node's requests to the object store fail")                                   \
     X(STORE_MISMATCH, "mycorrizal_store_mismatch", GAUGE,                                          \
-        "1 while this node's object store or store key is not confirmed to be the cluster's")      \
+        "1 until this node is confirmed to use the cluster's object store and store key")          \
     X(STORE_TAKEN_OVER, "mycorrizal_store_taken_over", GAUGE,                                      \
         "1 while the object store belongs to another cluster")                                     \
     X(STORE_REJECTED, "mycorrizal_store_rejected_nodes", GAUGE,                                    \

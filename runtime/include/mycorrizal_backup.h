@@ -23,43 +23,46 @@ extern "C" {
  * that are still waiting to be loaded from the backup start empty. */
 #define MYCO_LOSS_WITHOUT_STORE 4u
 
-/* Accepts the loss of data, so that shards whose in-sync replicas are all gone become available
- * again. Each shard continues from its most recent surviving replica, or from its backup if the
- * backup is newer. If it has neither, the shard starts empty. Writes that are newer than the chosen
- * copy are lost. New epochs and versions are higher than the lost ones.
+/* Accepts data loss, to make lost shards available again. A shard is lost when all its in-sync
+ * replicas are gone. Each shard continues from its most recent surviving replica, or from its
+ * backup if the backup is newer. A shard that has no replica and no backup starts empty. Writes
+ * that are newer than the chosen copy are lost. Afterwards, the shard uses higher epochs and
+ * versions than any that were lost.
  *
  * `hyphae` is an array of `count` shard numbers of `septum`, at most 512. If `hyphae` is NULL, the
  * call selects all lost shards, up to 512 per call. `reason` is a string of at most 127 bytes, or
- * NULL. It appears in the log and in the events of all nodes.
+ * NULL. The reason appears in the log and in the events of all nodes.
  *
  * `result->value` is a MessagePack array with one report per shard: `{septum, hypha, epoch,
  * in_sync: [{node, state}], copies: [{node, epoch, offset, keys}], goes_on, empty, persisted,
  * certain, accepted}`. `copies` lists the surviving replicas, best first, and `goes_on` names the
  * node whose replica is used. `persisted` is the log offset up to which the shard is backed up in
- * the object store. `certain` means that all in-sync members were removed, have left or were
- * replaced. The report has `from_store` if the backup is used, and `store_error` if the store
- * cannot be read.
+ * the object store. `certain` is true if no in-sync member can return, because each was removed,
+ * has left or was replaced. The report has `from_store` if the backup is used, and `store_error` if
+ * the store cannot be read.
  *
- * Fails with MYCO_EBUSY if an in-sync member is alive. Unless MYCO_LOSS_AWAY is set, it also fails
- * with MYCO_EBUSY if such a member might return. In both cases, the result still contains the
- * reports. Fails with MYCO_ENOTFOUND if the septum does not exist, MYCO_ECONFLICT if a member
- * returned during the call, and MYCO_EUNAVAILABLE if no node can take over the shard or the store
- * cannot be read. Fails with MYCO_EVERSION if any cluster member runs a version that is too old for
- * this feature. A `timeout_ms` of 0 uses the node's default. May be called from any thread. The
- * callback runs once on the event-loop thread, unless the call itself returns an error. */
+ * Fails with MYCO_EBUSY if an in-sync member is alive. Unless MYCO_LOSS_AWAY is set, the call also
+ * fails with MYCO_EBUSY if an in-sync member might return. With MYCO_EBUSY, the result still
+ * contains the reports. Fails with MYCO_ENOTFOUND if the septum does not exist, and with
+ * MYCO_ECONFLICT if a member returned during the call. Fails with MYCO_EUNAVAILABLE if no node can
+ * take over the shard, or if the store cannot be read. Fails with MYCO_EVERSION if any cluster
+ * member runs a version that is too old for this feature. A `timeout_ms` of 0 uses the node's
+ * default. May be called from any thread. The callback runs once on the event-loop thread, unless
+ * the call itself returns an error. */
 MYCO_API int myco_accept_loss_async(struct myco *node, const char *septum, const uint32_t *hyphae,
     unsigned count, unsigned flags, const char *reason, unsigned timeout_ms, myco_result_cb cb,
     void *data);
 
-/* Makes this node's object store the cluster's store. The claim stops any other cluster from
- * writing to the store. All nodes then upload their data again. Use it to reclaim a store, or to
- * finish a move to another store. The call succeeds as soon as the claim is in the consensus log,
- * and does not wait for the uploads.
+/* Claims the object store that this node is configured with, so that the whole cluster uses it.
+ * After the claim, no other cluster can write to the store. All nodes then upload their data again.
+ * Use this function to take a store back from another cluster, or to finish a move to another
+ * store. The call succeeds as soon as the claim is in the consensus log, and does not wait for the
+ * uploads.
  *
  * Fails with MYCO_EINVAL if the node has no store, MYCO_EWRONGCLUSTER if the store belongs to a
- * cluster with another name, and MYCO_EBUSY while shards are being loaded from it or another claim
- * is in progress. Fails with MYCO_EUNAVAILABLE if this node has not joined a cluster yet, or if a
- * shard of a durable septum has no running in-sync replica that could upload it. Fails with
+ * cluster with another name, and MYCO_EBUSY while shards are being loaded from the store or another
+ * claim is in progress. Fails with MYCO_EUNAVAILABLE if this node has not joined a cluster yet, or
+ * if a shard of a durable septum has no running in-sync replica that could upload it. Fails with
  * MYCO_EVERSION if any cluster member runs a version that is too old for this feature. A
  * `timeout_ms` of 0 uses the node's default. May be called from any thread. The callback runs once
  * on the event-loop thread, unless the call itself returns an error. */
@@ -77,9 +80,10 @@ MYCO_API int myco_store_release_async(
 #define MYCO_RESTORE_REPLACE 1u
 
 /* Restores the durable septum `septum` from a backup in the node's object store. The restored
- * septum is called `name`, or keeps its own name if `name` is NULL. `manifest` is the backup's key,
- * as `mycorrizal backup verify --json` prints it. The call succeeds when the septum exists.
- * Operations on it wait until its shards are loaded.
+ * septum is called `name`, or keeps its own name if `name` is NULL. `manifest` is the key of the
+ * backup in the object store, as `mycorrizal backup verify --json` prints it. The call succeeds as
+ * soon as the restored septum has been created. Operations on the septum then wait until its shards
+ * are loaded.
  *
  * Fails with MYCO_ENOTFOUND if the backup lacks the septum, MYCO_ENOTSUP for a cache or a stream,
  * and MYCO_EEXISTS if the name is in use. A `timeout_ms` of 0 uses the node's default. May be
@@ -92,7 +96,8 @@ MYCO_API int myco_restore_septum_async(struct myco *node, const char *manifest, 
  */
 #define MYCO_BACKUP_FULL 1u
 
-/* Mode of myco_backup_async(): only run this node's background check of the backup now. */
+/* Mode of myco_backup_async(): instead of starting a backup, run this node's background check of
+ * the backup now. */
 #define MYCO_BACKUP_CHECK 2u
 
 /* Mode of myco_backup_async(): like MYCO_BACKUP_CHECK, but all nodes read every object of the
@@ -106,7 +111,7 @@ MYCO_API int myco_restore_septum_async(struct myco *node, const char *manifest, 
  *
  * `flags` is 0, MYCO_BACKUP_FULL, MYCO_BACKUP_CHECK or MYCO_BACKUP_VERIFY. MYCO_BACKUP_CHECK and
  * MYCO_BACKUP_VERIFY return no value. To see their findings, call myco_inspect() with the topic
- * `backup`. A `timeout_ms` of 0 waits for as long as there is progress.
+ * `backup`. If `timeout_ms` is 0, the call waits for as long as the backup makes progress.
  *
  * Fails with MYCO_ENOTSUP if the node has no object store, MYCO_EIO if the store fails, and
  * MYCO_EUNAVAILABLE if a shard has no primary. Fails with MYCO_EVERSION if any cluster member runs

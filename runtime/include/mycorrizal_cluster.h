@@ -16,9 +16,9 @@ extern "C" {
  * order:
  *
  * - "install" adds a key. `key` is the 44 characters that `mycorrizal keygen` prints.
- * - "use" makes a key the one that encrypts. `key` is its ID: 16 hexadecimal digits, as in the
- *   topic `keys` of myco_inspect().
- * - "remove" removes the key with that ID.
+ * - "use" selects the key that is used for encryption. `key` is the key's ID: 16 hexadecimal
+ *   digits, as in the topic `keys` of myco_inspect().
+ * - "remove" removes a key. `key` is the key's ID.
  *
  * Returns when the change has been submitted to the consensus log. Fails with MYCO_EINVAL,
  * MYCO_EEXISTS or MYCO_ENOTFOUND if `key` is not valid for the operation. Fails with MYCO_EFULL if
@@ -31,8 +31,8 @@ MYCO_API int myco_keys_change(
 
 /* ── Cluster events ──────────────────────────────────────────────────────────────────────────── */
 
-/* An event that this node observed. The node retains the last 4,096 events in memory, unless its
- * option `events_max` is set. docs/reference/events.md lists the kinds. */
+/* An event that this node observed. The node retains the most recent events in memory. The option
+ * `events_max` sets how many (default: 4,096). docs/reference/events.md lists the kinds. */
 struct myco_event {
     /* Sequence number on this node. It starts at 1 whenever the node starts. */
     uint64_t sequence;
@@ -44,7 +44,7 @@ struct myco_event {
     const char *subject;
     /* A human-readable description. */
     const char *text;
-    /* A MessagePack map from strings to strings or numbers. */
+    /* Details of the event, as a MessagePack map whose values are strings or numbers. */
     struct myco_slice fields;
 };
 
@@ -57,23 +57,23 @@ struct myco_follower;
 
 /* Calls `cb` for each event in order, starting at sequence number `from`. To start with the oldest
  * retained event, pass 0. To receive only new events, pass UINT64_MAX. A gap in the sequence
- * numbers means that events were dropped while the follower was behind. The node need not have
- * joined a cluster.
+ * numbers means that events were dropped before `cb` could receive them. The call works even if the
+ * node has not joined a cluster yet.
  *
  * Fails with MYCO_EFULL if the node already has 256 followers. May be called from any thread. */
 MYCO_API int myco_follow(struct myco *node, uint64_t from, myco_event_cb cb, void *data,
     struct myco_follower **follower, struct myco_err *err);
 
-/* Stops a follower and frees it. After this call, none of the handle's callbacks will start. If
- * `done` is not NULL, it is called on the calling thread before this function returns. A NULL
- * handle is ignored. May be called from any thread. */
+/* Stops a follower and frees it. After this call, none of the handle's callbacks will start. If you
+ * pass a `done` callback, it runs on the calling thread before this function returns. A NULL handle
+ * is ignored. May be called from any thread. */
 MYCO_API void myco_unfollow(struct myco_follower *follower, void (*done)(void *data), void *data);
 
 /* ── Policies ────────────────────────────────────────────────────────────────────────────────── */
 
-/* Activates a policy of the given `kind` in the whole cluster, through consensus. `source` is its
- * Lua source code. `name` and `author` are recorded in the history. `result->version` is the
- * version of the policy.
+/* Activates a policy of the given `kind` in the whole cluster, through consensus. `source` is the
+ * policy's Lua source code. `name` and `author` are recorded in the policy history.
+ * `result->version` is the version of the policy.
  *
  * The node first compiles the policy and runs its examples. If either step fails, the call fails
  * with MYCO_EPOLICY, and the error message gives the reason. A `timeout_ms` of 0 uses the node's
@@ -83,9 +83,9 @@ MYCO_API int myco_policy_apply_async(struct myco *node, const char *kind, const 
     struct myco_slice source, const char *author, unsigned timeout_ms, myco_result_cb cb,
     void *data);
 
-/* Rolls the policy of the given `kind` back to the one that was active before. Each further call
- * goes back one more version, until the built-in policy is active. The restored policy gets a new
- * version number, which is returned in `result->version`.
+/* Rolls back the policy of the given `kind`, so that its previous version is active again. Each
+ * further call goes back one more version, until the built-in policy is active. The restored policy
+ * gets a new version number, which is returned in `result->version`.
  *
  * Fails with MYCO_ENOTFOUND if the built-in policy is already active. A `timeout_ms` of 0 uses the
  * node's default. May be called from any thread. The callback runs once on the event-loop thread,
@@ -100,14 +100,14 @@ MYCO_API int myco_policy_rollback_async(struct myco *node, const char *kind, con
 struct myco_policy_options {
     /* Size of this struct, set by the initialiser. */
     size_t size;
-    /* Author of the change, for the history. At most 63 bytes. */
+    /* Author of the change, which is recorded in the policy history. At most 63 bytes. */
     const char *author;
-    /* Reason for the change, for the history, or NULL. At most 255 bytes. */
+    /* Reason for the change, or NULL. It is recorded in the policy history. At most 255 bytes. */
     const char *reason;
     /* The version to roll back to, or MYCO_POLICY_BUILT_IN. 0 selects the previous version. */
     uint64_t version;
-    /* The version that has failed. If a different version is active, the rollback fails with
-     * MYCO_ECONFLICT. 0 means no condition. */
+    /* The policy version that is being rolled back because it failed. If a different version is
+     * active, the rollback fails with MYCO_ECONFLICT. 0 means no condition. */
     uint64_t failed;
     /* The version that you expect to be active, or MYCO_POLICY_BUILT_IN. If a different version is
      * active, the call fails with MYCO_ECONFLICT. 0 means no condition. */
@@ -154,27 +154,29 @@ MYCO_API int myco_sync_async(struct myco *node, unsigned timeout_ms, myco_result
  * durable data. */
 #define MYCO_REMOVE_FORCE 1u
 
-/* Removes a member permanently. `member` is its name, or its ID as 16 hexadecimal digits. Its vote,
- * shards and leaderships move to other nodes. If the removed node starts again with its old data
- * directory, the cluster rejects it. The cluster remembers the last 1,024 removed IDs.
+/* Removes a member permanently. `member` is its name, or its ID as 16 hexadecimal digits. The
+ * member's shards, leaderships and role as a Raft voter move to other nodes. If the removed node
+ * starts again with its old data directory, the cluster rejects it. The cluster remembers the last
+ * 1,024 removed IDs.
  *
  * Fails with MYCO_ENOTFOUND if there is no such member. Without MYCO_REMOVE_FORCE, fails with
  * MYCO_EBUSY if the member is running or has the last replica of durable data. If any member runs
- * an older version that lacks permanent removal, you can remove only a dead member, and that member
- * may join again. In such a cluster, make the call on the consensus leader. On other nodes, it
- * fails with MYCO_ENOTLEADER. A `timeout_ms` of 0 uses the node's default. May be called from any
- * thread. The callback runs once on the event-loop thread, unless the call itself returns an
- * error. */
+ * an older version that lacks permanent removal, you can remove only a dead member. That member can
+ * then join again. While an older version is running, you must also call this function on the
+ * consensus leader. On other nodes, the call fails with MYCO_ENOTLEADER. A `timeout_ms` of 0 uses
+ * the node's default. May be called from any thread. The callback runs once on the event-loop
+ * thread, unless the call itself returns an error. */
 MYCO_API int myco_remove_async(struct myco *node, const char *member, unsigned flags,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
 /* Flag for myco_drain_async(): make a drained member a normal member again. */
 #define MYCO_DRAIN_UNDO 1u
 
-/* Starts to drain a member. `member` is its name or ID. Its replicas and its vote move to other
- * nodes while it continues to run. The member receives no new replicas or vote, even after a
- * restart. The call completes when the cluster has agreed to the drain. `result->version` is the
- * member's ID. The topics `holdings` and `members` of myco_inspect() show the progress.
+/* Starts to drain a member. `member` is its name or ID. The member keeps running, while its
+ * replicas and its role as a Raft voter move to other nodes. A drained member gets no new replicas
+ * and does not become a voter, even after a restart. The call completes when the cluster has agreed
+ * to the drain. `result->version` is the member's ID. The topics `holdings` and `members` of
+ * myco_inspect() show the progress.
  *
  * Fails with MYCO_ENOTFOUND if there is no such member, MYCO_EUNAVAILABLE if it is not running, and
  * MYCO_EBUSY if too few nodes would remain. Fails with MYCO_EVERSION if any cluster member runs a
@@ -212,9 +214,10 @@ MYCO_API int myco_set_lease_async(
  *
  * If `septum` is NULL, the call traces a message on the subject `key`. The document is `{subject,
  * stream, key, nodes: [{node, answered, took_ns, subscriptions: [{subject, queue, subscribers,
- * waiting, dropped, blocked}]}]}`. `stream` names the stream that stores the subject, or is "".
- * `key` selects the stream's partition, and `took_ns` is the round-trip time. If the document lists
- * several members of a queue group, only one of them would receive a real message.
+ * waiting, dropped, blocked}]}]}`. `stream` names the stream that stores the subject, or is "". The
+ * field `key` is the key that selects the stream's partition. `took_ns` is the round-trip time. If
+ * the document lists several members of a queue group, only one of them would receive a real
+ * message.
  *
  * Fails with MYCO_ENOTFOUND if the septum does not exist. Fails with MYCO_EVERSION if any cluster
  * member runs a version that is too old for this feature. A `timeout_ms` of 0 uses the node's
@@ -225,8 +228,8 @@ MYCO_API int myco_trace_async(struct myco *node, const char *septum, struct myco
 
 /* ── Host functions ──────────────────────────────────────────────────────────────────────────── */
 
-/* An opaque handle for the return value of a host function. It is valid until that function
- * returns. */
+/* An opaque handle for the return value of a host function. The handle is valid until the host
+ * function returns. */
 struct myco_reply;
 
 /* A host function, which is a C function that Lua code and pulse can call. `arguments` is a
@@ -241,19 +244,19 @@ typedef int (*myco_function_cb)(struct myco_slice arguments, struct myco_reply *
 MYCO_API int myco_expose(struct myco *node, const char *name, myco_function_cb cb, void *data);
 
 /* Sets the return value of a host function to one MessagePack value, which is copied. Call it only
- * inside that function. Fails with MYCO_ENOMEM if memory is exhausted. */
+ * inside the host function. Fails with MYCO_ENOMEM if memory is exhausted. */
 MYCO_API int myco_reply_set(struct myco_reply *reply, struct myco_slice msgpack);
 
 /* Calls the host function `name` with a MessagePack array of arguments. The caller must release
  * `*value` with myco_value_release().
  *
  * Returns the function's error code, or MYCO_ENOTFOUND if there is no such function. Call it only
- * on the event-loop thread. Elsewhere, it fails with MYCO_EINVAL. */
+ * on the event-loop thread. On any other thread, the call fails with MYCO_EINVAL. */
 MYCO_API int myco_call(struct myco *node, const char *name, struct myco_slice arguments,
     struct myco_value *value, struct myco_err *err);
 
-/* Calls `cb` with the name of each host function, newest first. All these calls happen before
- * myco_functions() returns. Call it only on the event-loop thread. */
+/* Calls `cb` with the name of each host function, newest first. All calls of `cb` happen before
+ * myco_functions() returns. Call myco_functions() only on the event-loop thread. */
 MYCO_API void myco_functions(
     struct myco *node, void (*cb)(const char *name, void *data), void *data);
 

@@ -20,7 +20,8 @@ struct myco_duty {
     const char *name;
     /* True if this node is the leader now. */
     bool held;
-    /* The fencing token. It increases with every change of leader, and never repeats. */
+    /* The epoch, for use in a fencing token. It increases with every change of leader, and never
+     * repeats. */
     uint64_t epoch;
     /* Name of the leading node, or "" if no leader is known. */
     const char *leader;
@@ -32,8 +33,8 @@ typedef void (*myco_duty_cb)(const struct myco_duty *duty, void *data);
 
 /* Makes this node a candidate in the election `name`, until myco_resign() is called or the node
  * closes. The function does not wait for the outcome. `cb` always runs when the node gains or loses
- * the leadership, and may also run at other times. A loss is reported no later than the end of the
- * node's lease. `cb` may be NULL.
+ * the leadership, and may also run at other times. If the node loses the leadership, `cb` reports
+ * the loss before or when the node's lease ends. `cb` may be NULL.
  *
  * Fails with MYCO_EINVAL unless `name` has 1 to 63 printable characters without spaces. May be
  * called from any thread. */
@@ -47,11 +48,11 @@ struct myco_campaign_options {
     /* Priority of this candidate. The `election` policy decides how strongly a higher priority is
      * preferred. (default: 0) */
     int priority;
-    /* Labels for the policy, such as "zone=a,warm". They override the node's labels. At most 255
-     * bytes. */
+    /* Labels for the `election` policy, such as "zone=a,warm". They override the node's labels. At
+     * most 255 bytes. */
     const char *labels;
-    /* Time in milliseconds that the node waits after losing the leadership before it becomes a
-     * candidate again. If it is 0, the node remains a candidate. */
+    /* After losing the leadership, the node waits this many milliseconds before it becomes a
+     * candidate again. With 0, the node remains a candidate. */
     unsigned cooldown_ms;
 };
 
@@ -71,15 +72,15 @@ MYCO_API int myco_campaign_with(struct myco *node, const char *name,
     const struct myco_campaign_options *options, myco_duty_cb cb, void *data,
     struct myco_election **election, struct myco_err *err);
 
-/* Gives up the leadership, if this node holds it, withdraws the candidacy and frees the handle.
- * After this call, none of the handle's callbacks will start. If `done` is not NULL, it is called
- * on the calling thread before this function returns. A NULL handle is ignored. May be called from
- * any thread. */
+/* Withdraws the candidacy and frees the handle. If this node is the leader, it gives up the
+ * leadership. After this call, none of the handle's callbacks will start. If you pass a `done`
+ * callback, it runs on the calling thread before this function returns. A NULL handle is ignored.
+ * May be called from any thread. */
 MYCO_API void myco_resign(struct myco_election *election, void (*done)(void *data), void *data);
 
 /* Transfers the leadership of the consensus (Raft) group from this node to the voter named `to`. If
  * `to` is NULL, the voter with the longest log is chosen. Returns when the transfer has started.
- * The event `leader.changed` reports its completion, after about one round trip.
+ * The event `leader.changed` reports that the transfer is complete, after about one round trip.
  *
  * If this node is not the leader, the call fails with MYCO_ENOTLEADER, and the error message names
  * the leader. Fails with MYCO_ENOTFOUND if there is no such member or no other voter, MYCO_EINVAL
@@ -115,13 +116,14 @@ MYCO_API int myco_observe(struct myco *node, const char *name, myco_leadership_c
     struct myco_observer **observer, struct myco_err *err);
 
 /* Stops an observer and frees it. Do not call it from the observer's own callback. After this call,
- * none of the handle's callbacks will start. If `done` is not NULL, it is called on the calling
+ * none of the handle's callbacks will start. If you pass a `done` callback, it runs on the calling
  * thread before this function returns. A NULL handle is ignored. May be called from any thread. */
 MYCO_API void myco_unobserve(struct myco_observer *observer, void (*done)(void *data), void *data);
 
-/* Transfers the leadership `name` to the candidate on the node `to`. The call completes when the
- * cluster has agreed. The current leader resigns immediately, and the new one takes over a few
- * milliseconds later. The `election` policy may move the leadership again later.
+/* Transfers the leadership of the election `name` to the candidate on the node `to`. The call
+ * completes when the cluster has agreed to the transfer. The current leader resigns immediately,
+ * and the new leader takes over a few milliseconds later. The `election` policy may move the
+ * leadership again later.
  *
  * Fails with MYCO_ENOTFOUND if the election has no leader, or if `to` is not a candidate. A
  * `timeout_ms` of 0 uses the node's default. May be called from any thread. The callback runs once

@@ -14,8 +14,8 @@ extern "C" {
 /* An opaque handle for a lock that is held or requested. Free it with myco_unlock(). */
 struct myco_lock;
 
-/* Options for myco_lock(). Later versions cannot add members to this struct. myco_lock_with() takes
- * an extensible struct. */
+/* Options for myco_lock(). This struct has no `size` member, so later library versions cannot
+ * extend it. myco_lock_with() takes a struct that can be extended. */
 struct myco_lock_options {
     /* Number of concurrent holders, at most 1,024. A value above 1 makes the lock a semaphore.
      * (default: 1) */
@@ -32,24 +32,25 @@ struct myco_lock_state {
     const char *name;
     /* True if the lock is held now. */
     bool held;
-    /* The fencing token. It increases with every acquisition, and never repeats. */
+    /* The epoch of the lock's fencing token. It increases with every acquisition, and never
+     * repeats. */
     uint64_t epoch;
-    /* The fencing token to pass to other operations. After the lock is released or lost, those
-     * operations reject the token. The token's name is "lock/NAME". For the additional permits of a
-     * semaphore, it is "lock/NAME/SLOT". */
+    /* The fencing token to pass to other operations. After the lock is released or lost, operations
+     * that receive the token reject it. The token's name is "lock/NAME". For each permit of a
+     * semaphore other than the first, the name is "lock/NAME/SLOT". */
     struct myco_fence fence;
     /* The status is 0 while the lock is held. If the lock was acquired and then lost, the status is
      * MYCO_ECLOSED. If the lock could not be acquired, the status is MYCO_EBUSY, MYCO_ETIMEDOUT,
-     * MYCO_EINVAL, MYCO_EFULL, MYCO_EVERSION or MYCO_ECONFLICT. MYCO_ECONFLICT means that others
-     * are using the lock with a different number of permits. */
+     * MYCO_EINVAL, MYCO_EFULL, MYCO_EVERSION or MYCO_ECONFLICT. MYCO_ECONFLICT means that other
+     * callers are using the lock with a different number of permits. */
     int status;
     /* The error message, if `status` is not 0. */
     const char *message;
 };
 
 /* Called once when a lock is acquired or the request fails. It is called again if a held lock is
- * lost, because the node's lease expired or the node is leaving. It runs on the event-loop thread,
- * and `state` is valid until it returns. */
+ * lost, because the node's lease expired or the node is leaving. The callback runs on the
+ * event-loop thread. `state` is valid until the callback returns. */
 typedef void (*myco_lock_cb)(const struct myco_lock_state *state, void *data);
 
 /* Asynchronous form of myco_lock(). `cb` reports whether the lock was acquired. If the lock is lost
@@ -59,13 +60,15 @@ MYCO_API int myco_lock_async(struct myco *node, const char *name,
     const struct myco_lock_options *options, myco_lock_cb cb, void *data, struct myco_lock **lock,
     struct myco_err *err);
 
-/* Acquires a lock. Waiters acquire it in the order of their requests. The lock is not re-entrant: a
- * holder that requests it again waits for itself. On success, the caller must release `*lock` with
- * myco_unlock(). If `cb` is not NULL, it is called when the lock is lost.
+/* Acquires a lock. Waiting callers acquire the lock in the order of their requests. The lock is not
+ * re-entrant: if the holder requests the lock again, that request waits like any other. On success,
+ * the caller must release `*lock` with myco_unlock(). If `cb` is not NULL, it is called when the
+ * lock is lost.
  *
- * A lock depends on its node's lease. If the node fails, the lock becomes free when the lease has
- * certainly expired. A holder that is paused for longer than the lease may still believe that it
- * has the lock. Therefore, pass the fencing token from myco_lock_held() with each write.
+ * A lock depends on its node's lease. If the node fails, the lock becomes free once the cluster is
+ * sure that the lease has expired. A holder that is paused for longer than the lease may still
+ * believe that it has the lock. Therefore, pass the fencing token from myco_lock_held() with each
+ * write.
  *
  * A cluster supports up to 65,536 lock names. Each lock can have up to 4,096 holders and waiters.
  * For the possible errors, see `struct myco_lock_state`. This function blocks. If you call it on
@@ -89,15 +92,15 @@ struct myco_locking_options {
  * its default. */
 #define MYCO_LOCKING_OPTIONS_INIT MYCO_SIZED(struct myco_locking_options)
 
-/* Like myco_lock_async(), with an options struct that later versions can extend. If `options` is
- * NULL, the lock is a mutex. May be called from any thread. */
+/* Like myco_lock_async(), with an options struct that later library versions can extend. If
+ * `options` is NULL, the lock is a mutex. May be called from any thread. */
 MYCO_API int myco_lock_with_async(struct myco *node, const char *name,
     const struct myco_locking_options *options, myco_lock_cb cb, void *data,
     struct myco_lock **lock, struct myco_err *err);
 
-/* Like myco_lock(), with an options struct that later versions can extend. If `options` is NULL,
- * the lock is a mutex. This function blocks. If you call it on the event-loop thread, it fails with
- * MYCO_EBUSY. */
+/* Like myco_lock(), with an options struct that later library versions can extend. If `options` is
+ * NULL, the lock is a mutex. This function blocks. If you call it on the event-loop thread, it
+ * fails with MYCO_EBUSY. */
 MYCO_API int myco_lock_with(struct myco *node, const char *name,
     const struct myco_locking_options *options, myco_lock_cb cb, void *data,
     struct myco_lock **lock, struct myco_err *err);
@@ -107,8 +110,8 @@ MYCO_API int myco_lock_with(struct myco *node, const char *name,
 MYCO_API bool myco_lock_held(struct myco_lock *lock, struct myco_fence *fence);
 
 /* Releases a lock, or stops waiting for it, and frees the handle. After this call, none of the
- * handle's callbacks will start. If `done` is not NULL, it is called on the calling thread before
- * this function returns. A NULL handle is ignored. May be called from any thread. */
+ * handle's callbacks will start. If you pass a `done` callback, it runs on the calling thread
+ * before this function returns. A NULL handle is ignored. May be called from any thread. */
 MYCO_API void myco_unlock(struct myco_lock *lock, void (*done)(void *data), void *data);
 
 /* ── Barriers ────────────────────────────────────────────────────────────────────────────────── */
@@ -123,9 +126,10 @@ MYCO_API int myco_barrier_async(struct myco *node, const char *name, unsigned pa
  * barrier can be used again.
  *
  * Fails with MYCO_ETIMEDOUT after `wait_ms`, and with MYCO_ECONFLICT if other callers wait for a
- * different number of parties. If the node catches up from a consensus snapshot while it waits, it
- * cannot tell whether the barrier was passed, and the call fails with MYCO_EUNKNOWN. This function
- * blocks. If you call it on the event-loop thread, it fails with MYCO_EBUSY. */
+ * different number of parties. Fails with MYCO_EUNKNOWN if the node cannot tell whether the barrier
+ * was passed. This happens if the node falls behind during the wait and catches up from a consensus
+ * snapshot. This function blocks. If you call it on the event-loop thread, it fails with
+ * MYCO_EBUSY. */
 MYCO_API int myco_barrier(
     struct myco *node, const char *name, unsigned parties, unsigned wait_ms, struct myco_err *err);
 

@@ -14,7 +14,8 @@ extern "C" {
 /* Flag for myco_redis(): encode replies as RESP3 instead of RESP2. */
 #define MYCO_REDIS_VERSION_3 1u
 
-/* Flag for myco_redis(): none of the commands writes, so they are answered from committed data. */
+/* Flag for myco_redis(): declares that all the commands are read-only. They are then answered from
+ * committed data. */
 #define MYCO_REDIS_READS 2u
 
 /* Flag for myco_redis(): run the commands as one transaction, like MULTI and EXEC. */
@@ -35,7 +36,7 @@ extern "C" {
 
 /* Flag for myco_redis(), together with MYCO_REDIS_READS: fetch the next piece of a large reply.
  * `commands` contains the reply's ID and an offset, as two little-endian 64-bit numbers.
- * `result->value` is the piece, and `result->count` is 0 for the last one. Fetch the pieces in
+ * `result->value` is the piece, and `result->count` is 0 for the last piece. Fetch the pieces in
  * order. */
 #define MYCO_REDIS_FETCH 64u
 
@@ -43,37 +44,39 @@ extern "C" {
  * DB option of the COPY command needs this number. */
 #define MYCO_REDIS_DATABASE(number) (((number) + 1u) << 8)
 
-/* Runs RESP-encoded Redis commands in order on the primary of a septum with hyphae=1.
+/* Runs RESP-encoded Redis commands in order on the primary of a single-shard septum (hyphae=1).
  * `result->value` contains the RESP replies. `result->count` is the number of bytes at the start of
  * `commands` that were processed. The remaining commands did not run, so submit them again. A
  * `timeout_ms` of 0 uses the node's default.
  *
  * If a single command fails, its reply contains the error, and the status is still 0. If no primary
- * was available before the timeout, no command ran, and the status is MYCO_EUNAVAILABLE. After
- * MYCO_EUNKNOWN, some or all commands may have run. If the septum has several shards or `commands`
- * is malformed, the status is MYCO_EINVAL. If the septum does not exist, the status is
+ * was available before the timeout, no command ran, and the status is MYCO_EUNAVAILABLE. If the
+ * status is MYCO_EUNKNOWN, some or all commands may have run. If the septum has several shards or
+ * `commands` is malformed, the status is MYCO_EINVAL. If the septum does not exist, the status is
  * MYCO_ENOTFOUND.
  *
- * Call it only on the event-loop thread. Elsewhere, it fails with MYCO_EBUSY. `cb` may run before
- * this function returns. */
+ * Call it only on the event-loop thread. On any other thread, the call fails with MYCO_EBUSY. `cb`
+ * may run before this function returns. */
 MYCO_API int myco_redis(struct myco_septum *septum, struct myco_slice commands, unsigned flags,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
-/* If this node is the primary, reads keys like the GET command, without waiting. Returns how many
- * keys it read, counted from the start of `keys`. Use myco_redis() for the remaining keys.
- * `values[i].data` is NULL if the key does not exist. The values are valid until the next call on
- * this node, or until the current callback returns. Call it only on the event-loop thread. */
+/* Reads keys like the GET command, without waiting. This works only if this node is the primary.
+ * Returns the number of keys that were read, counted from the start of `keys`. Use myco_redis() for
+ * the remaining keys. `values[i].data` is NULL if the key does not exist. The values are valid
+ * until the next call on this node, or until the current callback returns. Call it only on the
+ * event-loop thread. */
 MYCO_API size_t myco_redis_peek(struct myco_septum *septum, const struct myco_slice *keys,
     size_t count, struct myco_slice *values);
 
-/* The location of a septum with hyphae=1, as far as this node knows. */
+/* This node's view of where a single-shard septum (hyphae=1) is stored. */
 struct myco_redis_place {
     uint64_t primary;  /* ID of the primary's node, or 0 if no primary is reachable. */
     unsigned replicas; /* Number of replicas that receive each write before it is acknowledged. */
 };
 
-/* Returns the location of a septum with hyphae=1. Call it on the event-loop thread. If you call it
- * on another thread, or if the septum was deleted, all members of the result are 0. */
+/* Returns the primary and the replica count of a single-shard septum (hyphae=1). Call it on the
+ * event-loop thread. If you call it on another thread, or if the septum was deleted, all members of
+ * the result are 0. */
 MYCO_API struct myco_redis_place myco_redis_place(struct myco_septum *septum);
 
 #ifdef __cplusplus

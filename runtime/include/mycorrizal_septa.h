@@ -26,7 +26,7 @@ struct myco_septum;
  * creates it. `spec` contains space-separated options, such as "kind=durable ttl=30d replicas=1
  * hyphae=64 idle=10m size=1GiB". `pulse septum NAME` shows all options. Opening a septum twice
  * returns the same handle. In a cluster that was just bootstrapped, the call waits until the
- * required features are active.
+ * cluster has activated the features that the septum needs.
  *
  * Fails with MYCO_ENOTFOUND if `spec` is NULL and the septum does not exist. Fails with
  * MYCO_EEXISTS if the septum already exists with a different kind, a different number of shards, or
@@ -50,27 +50,28 @@ MYCO_API int myco_septum_async(struct myco *node, const char *name, const char *
 /* Maximum length of a fencing token's name in bytes. */
 #define MYCO_FENCE_NAME_SIZE_MAX 79
 
-/* A fencing token. A leader or lock holder may be replaced without noticing it. The token prevents
- * such a former holder from changing data. Take the epoch from `struct myco_duty` or `struct
+/* A fencing token. A leader or lock holder can lose its role without noticing. The token prevents a
+ * former leader or holder from changing data. Take the epoch from `struct myco_duty` or `struct
  * myco_lock_state`, or use your own number that increases with every new holder.
  *
- * For each token name, a shard records the highest epoch that it has seen in a read or write. This
- * record is as durable as the shard's data. The shard rejects lower epochs with MYCO_EFENCED. If
- * the name belongs to an election or a lock, the epoch is also checked against the cluster's
- * consensus state. Messages accept tokens too: see myco_publish_with() and myco_stream_publish().
- * Uploads to the object store are fenced automatically.
+ * For each token name, a shard records the highest epoch that it has seen in a read or write. The
+ * recorded epoch is as durable as the shard's data. The shard rejects lower epochs with
+ * MYCO_EFENCED. If the name belongs to an election or a lock, the epoch is also checked against the
+ * cluster's consensus state. Messages accept tokens too: see myco_publish_with() and
+ * myco_stream_publish(). Uploads to the object store are fenced automatically.
  *
  * A shard records at most 1,024 token names. An operation that would add another name fails with
- * MYCO_ETOOBIG. A septum of kind cache rejects all tokens with MYCO_ENOTSUP, because it can lose
- * the recorded epochs when its primary fails. Operations with a token fail with MYCO_EVERSION while
- * a member runs a version without fencing. */
+ * MYCO_ETOOBIG. A septum of kind cache rejects all tokens with MYCO_ENOTSUP, because a cache can
+ * lose the recorded epochs when its primary fails. Operations with a token fail with MYCO_EVERSION
+ * while a member runs a version without fencing. */
 struct myco_fence {
     const char *name; /* Name of the election, lock or other resource. NULL means no token. */
     uint64_t epoch;   /* The caller's epoch. It must not be 0. */
 };
 
-/* Options for myco_put() and myco_del(). Zero the members that you do not use. Later versions
- * cannot add members to this struct. For more options, use myco_change(). */
+/* Options for myco_put() and myco_del(). Zero the members that you do not use. This struct has no
+ * `size` member, so later library versions cannot extend it. For more options, use
+ * myco_change(). */
 struct myco_put_options {
     /* Write only if the key has this version (compare-and-set). 0 means no condition. */
     uint64_t if_version;
@@ -80,16 +81,17 @@ struct myco_put_options {
     bool if_absent;
     /* Timeout in milliseconds. 0 uses the node's default. */
     unsigned timeout_ms;
-    /* Optional fencing token, which is copied. */
+    /* Optional fencing token. It is copied. */
     struct myco_fence fence;
 };
 
-/* Options for myco_get_with(). Later versions cannot add members to this struct. For more options,
- * use myco_read(). */
+/* Options for myco_get_with(). This struct has no `size` member, so later library versions cannot
+ * extend it. For more options, use myco_read(). */
 struct myco_get_options {
     /* Timeout in milliseconds. 0 uses the node's default. */
     unsigned timeout_ms;
-    /* Optional fencing token. After this read, the shard rejects older epochs. */
+    /* Optional fencing token. After this read, the shard rejects tokens that have an older
+     * epoch. */
     struct myco_fence fence;
 };
 
@@ -112,21 +114,24 @@ MYCO_API int myco_septum_alter(
 MYCO_API int myco_septum_alter_async(struct myco *node, const char *name, const char *spec,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
-/* Like myco_septum_alter_async(), but fails with MYCO_ECONFLICT unless the options have been
- * changed exactly `version` times. May be called from any thread. The callback runs once on the
- * event-loop thread, unless the call itself returns an error. */
+/* Like myco_septum_alter_async(), but fails with MYCO_ECONFLICT unless `version` is the current
+ * version of the options. The version is the number of times that the options have been changed.
+ * May be called from any thread. The callback runs once on the event-loop thread, unless the call
+ * itself returns an error. */
 MYCO_API int myco_septum_alter_if_async(struct myco *node, const char *name, uint64_t version,
     const char *spec, unsigned timeout_ms, myco_result_cb cb, void *data);
 
-/* Starts to reshard a septum while it serves, to `hyphae` shards and with the active sharding policy.
- * A `hyphae` of 0 keeps the number of shards. The call returns when the cluster has recorded the
- * request, and the cluster then completes it even if this node stops. Handles and watches stay
- * valid. The field `reshard` of the inspection topic "septa/NAME" shows the progress.
+/* Starts to redistribute a septum's keys across `hyphae` shards, using the active sharding policy.
+ * The septum stays available in the meantime. If `hyphae` is 0, the number of shards does not
+ * change. The call returns when the cluster has recorded the request. The cluster then completes
+ * the resharding even if this node stops. Handles and watches stay valid. The field `reshard` of
+ * the inspection topic "septa/NAME" shows the progress.
  *
  * Fails with MYCO_EBUSY if the septum is already being resharded. Fails with MYCO_EINVAL for a
  * stream, an internal septum or a Redis database. Fails with MYCO_ENOTFOUND if the septum does not
- * exist, with MYCO_EPOLICY if the policy fails, and with MYCO_EVERSION if a member is too old. This
- * function blocks. If you call it on the event-loop thread, it fails with MYCO_EBUSY. */
+ * exist, with MYCO_EPOLICY if the policy fails, and with MYCO_EVERSION if a member runs a version
+ * that is too old. This function blocks. If you call it on the event-loop thread, it fails with
+ * MYCO_EBUSY. */
 MYCO_API int myco_septum_reshard(
     struct myco *node, const char *name, uint32_t hyphae, struct myco_err *err);
 
@@ -136,16 +141,16 @@ MYCO_API int myco_septum_reshard(
 MYCO_API int myco_septum_reshard_async(struct myco *node, const char *name, uint32_t hyphae,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
-/* Cancels a resharding, and leaves the septum as it was. Fails with MYCO_ECONFLICT if there is none,
- * or if the new shards already serve. May be called from any thread. The callback runs once on the
- * event-loop thread, unless the call itself returns an error. */
+/* Cancels a resharding, and leaves the septum as it was. Fails with MYCO_ECONFLICT if no resharding
+ * is in progress, or if the new shards are already serving requests. May be called from any thread.
+ * The callback runs once on the event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_septum_reshard_cancel_async(
     struct myco *node, const char *name, unsigned timeout_ms, myco_result_cb cb, void *data);
 
-/* Deletes a septum and all its data on every node. An offline node deletes its replicas when it
- * returns. A new septum with the same name starts empty, and calls with an old handle fail with
- * MYCO_ECLOSED. You can still restore the septum from an earlier backup, for as long as the
- * `persistence` policy retains that backup.
+/* Deletes a septum and all its data on every node. A node that is offline deletes its replicas when
+ * it comes back online. A new septum with the same name starts empty, and calls with an old handle
+ * fail with MYCO_ECLOSED. You can still restore the septum from an earlier backup, for as long as
+ * the `persistence` policy retains that backup.
  *
  * Fails with MYCO_ENOTFOUND if the septum does not exist, and with MYCO_EINVAL if it is a stream or
  * an internal septum. Fails with MYCO_EVERSION if any cluster member runs a version that is too old
@@ -204,19 +209,21 @@ MYCO_API int myco_count_async(
  *
  * The write is acknowledged according to the septum's durability level. By default, a durable
  * septum acknowledges a write once it is on the disk of every in-sync replica. At level `object`,
- * the write must also be in the object store. If that store is unreachable, calls fail with
- * MYCO_EUNKNOWN at first, and with MYCO_EUNAVAILABLE after the node has detected the outage.
+ * the write must also be in the object store. If the object store is unreachable, writes at that
+ * level first fail with MYCO_EUNKNOWN. Once the node has detected the outage, they fail with
+ * MYCO_EUNAVAILABLE.
  *
  * Fails with MYCO_ECONFLICT if a condition does not hold, MYCO_EFENCED if the fencing token is
- * stale, and MYCO_ETOOBIG if the key or value is too large. After MYCO_ETIMEDOUT or
- * MYCO_EUNAVAILABLE, nothing was written. After MYCO_EUNKNOWN, the write may have taken effect.
- * This function blocks. If you call it on the event-loop thread, it fails with MYCO_EBUSY. */
+ * stale, and MYCO_ETOOBIG if the key or value is too large. If the call fails with MYCO_ETIMEDOUT
+ * or MYCO_EUNAVAILABLE, nothing was written. If it fails with MYCO_EUNKNOWN, the write may have
+ * taken effect. This function blocks. If you call it on the event-loop thread, it fails with
+ * MYCO_EBUSY. */
 MYCO_API int myco_put(struct myco_septum *septum, struct myco_slice key, struct myco_slice value,
     const struct myco_put_options *options, uint64_t *version, struct myco_err *err);
 
 /* Reads the value of `key`. If this node is the key's primary, the read runs on the calling thread.
- * Otherwise, it is sent to the primary. The read is linearizable, unless the septum's `read` option
- * allows other nodes to answer.
+ * Otherwise, the read is sent to the primary. The read is linearizable, unless the septum's `read`
+ * option allows other nodes to answer.
  *
  * The caller must release `*value` with myco_value_release(). Fails with MYCO_ENOTFOUND if the key
  * does not exist. This function blocks. If you call it on the event-loop thread, it fails with
@@ -228,8 +235,8 @@ MYCO_API int myco_get(struct myco_septum *septum, struct myco_slice key, struct 
  * myco_value_release().
  *
  * If this node cannot answer on its own, the call fails with MYCO_EUNAVAILABLE. In that case, use
- * myco_get() or myco_get_async(). Until the first myco_get() on the septum, the call always fails
- * in this way. May be called from any thread or callback. */
+ * myco_get() or myco_get_async(). The call always fails with MYCO_EUNAVAILABLE until myco_get() has
+ * been called once on the septum. May be called from any thread or callback. */
 MYCO_API int myco_get_now(
     struct myco_septum *septum, struct myco_slice key, struct myco_value *value);
 
@@ -276,7 +283,7 @@ struct myco_page {
     struct myco_slice cursor;
     /* For each item, the remaining TTL in milliseconds, or 0 if the key does not expire. */
     const uint64_t *expires_in_ms;
-    /* For each item, its `enum myco_type`. */
+    /* The type of each item, as an `enum myco_type`. */
     const uint8_t *types;
 };
 

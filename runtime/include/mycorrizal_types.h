@@ -3,9 +3,9 @@
  *
  * The cost of an edit does not depend on the size of the collection, because only the change is
  * logged and replicated. A collection is created when its first element is added, and deleted when
- * its last element is removed. The delete, expire and put operations apply to the whole collection,
- * so a put replaces it. A get on a collection fails with MYCO_EINVAL, and the error message names
- * the collection's type. */
+ * its last element is removed. The delete, expire and put operations apply to the whole collection.
+ * For example, a put replaces the collection. A get on a collection fails with MYCO_EINVAL, and the
+ * error message names the collection's type. */
 #include <mycorrizal.h> /* Includes this header after the declarations that it needs. */
 
 #ifndef MYCORRIZAL_TYPES_H
@@ -21,13 +21,14 @@ extern "C" {
 enum myco_type {
     /* An ordinary value. */
     MYCO_TYPE_STRING,
-    /* Fields with values. A small hash preserves insertion order. */
+    /* A hash, which maps fields to values. A small hash preserves insertion order. */
     MYCO_TYPE_HASH,
-    /* Values that are addressed by index. */
+    /* A list of values, which are addressed by index. */
     MYCO_TYPE_LIST,
-    /* Unique members. */
+    /* A set of unique members. */
     MYCO_TYPE_SET,
-    /* Members with scores, ordered by score and then by their bytes. */
+    /* A sorted set. Its members are ordered by score, and members with equal scores are ordered
+     * bytewise. */
     MYCO_TYPE_SORTED,
     /* A Redis stream: its entries in ID order, followed by the state of its consumer groups. */
     MYCO_TYPE_STREAM,
@@ -56,9 +57,10 @@ enum myco_edit_kind {
     /* Replaces the value at the index `place` of a list. */
     MYCO_EDIT_SET,
     /* Removes `count` elements from a list or sorted set. The removed range starts at the index
-     * `place`. If `place` is negative, the range ends at that index instead. */
+     * `place`. A negative `place` counts from the end, and is the last index to remove instead of
+     * the first. */
     MYCO_EDIT_REMOVE,
-    /* Removes all elements. If this is the first edit of the call, it also replaces an existing
+    /* Removes all elements. As the first edit of a call, MYCO_EDIT_CLEAR also discards an existing
      * value of another type. */
     MYCO_EDIT_CLEAR,
 };
@@ -70,7 +72,7 @@ struct myco_edit {
     /* The element to add, replace or remove. */
     struct myco_element element;
     /* An index: 0 is the first element, and -1 is the last. An index that is out of range is
-     * treated as the nearest end of the collection. The exception is MYCO_EDIT_SET, which changes
+     * treated as the nearest end of the collection. Unlike the other edits, MYCO_EDIT_SET does
      * nothing if the index is out of range. */
     int64_t place;
     /* The number of elements that MYCO_EDIT_REMOVE removes. */
@@ -92,13 +94,13 @@ struct myco_elements {
 MYCO_API void myco_elements_release(struct myco_elements *elements);
 
 /* Decodes the ID of a Redis stream entry: `id[0]` is a time in milliseconds, and `id[1]` is a
- * sequence number. Returns false if the element is not a stream entry. All entries come before the
- * other elements, so you can stop iterating at that point. */
+ * sequence number. Returns false if the element is not a stream entry. A stream's entries come
+ * before its other elements, so you can stop iterating when the function returns false. */
 MYCO_API bool myco_element_id(const struct myco_element *element, uint64_t id[2]);
 
 /* Iterates over the fields of a Redis stream entry. Set `*rest` to the entry's value before the
- * first call. `*field` receives the next field and its value, and points into the entry. Returns
- * false after the last field. */
+ * first call. `*field` receives the next field and its value. The slices in `*field` point into the
+ * entry. Returns false after the last field. */
 MYCO_API bool myco_element_field(struct myco_slice *rest, struct myco_element *field);
 
 /* The result of myco_edit(). */
@@ -128,22 +130,23 @@ MYCO_API int myco_edit(struct myco_septum *septum, struct myco_slice key, enum m
     const struct myco_edit *edits, size_t count, const struct myco_change_options *options,
     struct myco_edited *edited, struct myco_err *err);
 
-/* Selects elements of a collection. A zeroed query selects all elements from the first one. */
+/* Selects elements of a collection. A zeroed query selects all elements. */
 struct myco_query {
-    /* Fields or members to look up. Missing ones are omitted from the result. */
+    /* Fields or members to look up. The result omits any field or member that does not exist. */
     const struct myco_slice *keys;
-    /* The number of keys. With 0, the query selects a range instead. */
+    /* The number of keys. If it is 0, the query selects a range of elements instead of looking up
+     * keys. */
     size_t key_count;
     /* The index at which the range starts. */
     int64_t from;
     /* Maximum number of elements. 0 means no limit. */
     uint64_t max;
     /* If true, the query selects only the elements of a sorted set whose scores are from `low` to
-     * `high`. `from` is then an index into those elements. */
+     * `high`. `from` then counts from the first element in that score range. */
     bool scored;
-    /* The lowest score. */
+    /* The lowest score to select, if `scored` is true. */
     double low;
-    /* The highest score. */
+    /* The highest score to select, if `scored` is true. */
     double high;
 };
 

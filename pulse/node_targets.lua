@@ -161,7 +161,8 @@ function Targets:send_eval(client, request, on_part)
   if reply.variables then
     self.variables[key] = { client = client, names = reply.variables }
   elseif self.conversing and reply.count == 0 and request.code:match("^%s*local%s") then
-    return nil, "this node runs an older version, which forgets a local after each input; use a global", "ENOTSUP"
+    return nil, "the node runs an older version, in which local variables are lost after each input; use a global "
+      .. "variable", "ENOTSUP"
   end
   return reply
 end

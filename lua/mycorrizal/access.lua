@@ -23,8 +23,8 @@ local STALE <const> = "the token is invalid, expired or revoked"
 local UNKNOWN <const> = "this node has not joined its cluster yet, so it cannot check permissions: connect through "
   .. "its Unix socket, or to another node"
 
-local UNSAID <const> = "this cluster was restored from a backup without access control settings: run "
-  .. "`pulse user set` or `pulse user open` through a node's Unix socket"
+local UNSAID <const> = "this cluster was restored from a backup without access control settings. Connect through a "
+  .. "node's Unix socket, and run `pulse user set` or `pulse user open`"
 
 -- Roles that are there without being made. One of the same name takes the place of all but admin.
 local BUILT_IN <const> = {

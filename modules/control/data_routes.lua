@@ -12,8 +12,8 @@ local BYTES <const>, EVENTS <const> = "application/octet-stream", "text/event-st
 local READING <const> = { body = "4KiB", patience = "70s" } -- it may wait for a change
 local WRITING <const> = { body = "8MiB", patience = "70s" }
 
-local WAIT <const> = "Waits up to this duration, such as 30s, for the data to change from the version given in "
-  .. "If-None-Match (long polling)."
+local WAIT <const> = "Long polling: waits up to this duration, such as 30s, until the data no longer matches the ETag "
+  .. "in If-None-Match."
 local KNOWN <const> = "The ETag of an earlier response. The status is 304 if the data has not changed."
 local ONLY <const> = "The ETag of an earlier response. The request fails with 412 if the value has changed."
 local LAST <const> = "The ID of the last event received. The stream resumes after that event."
@@ -73,7 +73,7 @@ function M.routes(node)
       end,
       who = "user", limits = WRITING, body = "bytes", gives = BYTES, query = {
         wait = "Waits up to this duration, such as 5s, for the first reply from a subscriber, and returns that reply.",
-        id = "A message ID for deduplication. A subscriber that has received this ID does not receive it again.",
+        id = "A message ID for deduplication. Each subscriber receives a message with this ID only once.",
       },
     },
     {

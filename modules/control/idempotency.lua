@@ -28,8 +28,8 @@ local function repeated(found, asked)
   elseif found.status then
     return { status = found.status, headers = found.headers, body = found.body }
   elseif found.is_secret then
-    return problem.new("EEXISTS", "this request has already succeeded. Its response contained a secret, which is "
-      .. "returned only once. To repeat the request, use a new Idempotency-Key")
+    return problem.new("EEXISTS", "this request has already succeeded, but its response contained a secret and cannot "
+      .. "be returned again. To repeat the request, use a new Idempotency-Key")
   elseif loop.wall_ms() - found.begun_ms < PATIENCE_MS then
     return problem.new("EBUSY", "a request with this Idempotency-Key is still in progress: retry in one second", 409,
       { ["Retry-After"] = "1" })

@@ -202,8 +202,9 @@ function M.document(calls, routes, version)
               type = "string", description = "The cursor to pass as `after` for the next page. The last page has none.",
             },
             found = { type = "integer", description = "The total number of matching rows, if `skip` was given." },
-            counts = { type = "object", description = "The number of rows for each value of the `count` field." },
-            sums = { type = "object", description = "The totals of the `sum` fields." },
+            counts = { type = "object", description = "The number of rows for each value of the field named in the "
+              .. "`count` parameter." },
+            sums = { type = "object", description = "The total of each field named in the `sum` parameter." },
           },
         },
         Problem = {

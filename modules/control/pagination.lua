@@ -23,7 +23,8 @@ M.WORDS = {
   q = "Selects the rows that contain all of these words.",
   only = "Selects the rows in which a field has one of the given values. Format: FIELD:VALUE,…",
   sort = "Sorts by this field. Use -FIELD for descending order.",
-  skip = "The number of rows to skip. The response then has the total number of rows in `found`.",
+  skip = "The number of rows to skip. With this parameter, the response also reports the total number of rows in "
+    .. "`found`.",
   fields = "A comma-separated list of the fields to return.", count = "Counts the rows for each value of this field.",
   sum = "A comma-separated list of fields to sum over all matching rows.",
 }

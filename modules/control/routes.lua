@@ -55,7 +55,7 @@ local function for_users(node, who_asks, calls)
         .. "header Last-Event-ID." },
     },
     {
-      "GET", "/watch", "Watches other GET routes: sends their current responses, and sends each again when it changes.",
+      "GET", "/watch", "Streams the responses of other GET routes: first the current response, then each change.",
       function(who, request)
         return watch.answer(node, who, calls, request, function() return who_asks:who(request) ~= nil end)
       end,

@@ -185,7 +185,7 @@ local function write_workflows(out, workflows)
     },
     {
       "buffer_limit_bytes", "gauge", "limit",
-      "Size limit of the workflow's source buffers. Above it, senders are rejected.",
+      "Size limit of the workflow's source buffers. When they are full, new input is rejected.",
     },
     {
       "lost_records_total", "counter", "lost",

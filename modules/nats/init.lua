@@ -161,7 +161,8 @@ return {
     },
     advertise = {
       type = "string", default = "",
-      doc = "Address (HOST:PORT) of this NATS server that the other nodes advertise to their clients.",
+      doc = "Address (HOST:PORT) at which clients can reach this NATS server. The other nodes advertise it to their "
+        .. "clients.",
     },
     certificate = { type = "string", default = "", doc = "TLS certificate file (PEM). Without it, TLS is disabled." },
     key = { type = "string", default = "", doc = "TLS private key file (PEM)." },
@@ -171,7 +172,7 @@ return {
     },
     everybody = {
       type = "boolean", default = false,
-      doc = "Allows clients on other machines to connect with full access while no users exist.",
+      doc = "If no users exist, allows clients on other machines to connect with full access.",
     },
     connections = { type = "integer", default = 10000, doc = "Maximum number of open connections." },
     subscriptions = { type = "integer", default = 65536, doc = "Maximum number of subscriptions per client." },

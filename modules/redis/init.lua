@@ -182,7 +182,7 @@ return {
     },
     everybody = {
       type = "boolean", default = false,
-      doc = "Allows clients on other machines to connect with full access while no users exist.",
+      doc = "If no users exist, allows clients on other machines to connect with full access.",
     },
     events = {
       type = "string", default = "",
@@ -191,7 +191,7 @@ return {
     connections = { type = "integer", default = 10000, doc = "Maximum number of open connections." },
     gather = {
       type = "boolean", default = true,
-      doc = "When many clients are busy, delays each command by up to 50 µs so that commands can be batched.",
+      doc = "Under heavy load, delays each command by up to 50 µs so that commands can be batched.",
     },
     timeout = {
       type = "string", default = "5s", doc = "Maximum time that a command waits for a primary before it fails.",
@@ -202,7 +202,7 @@ return {
     },
     patience = {
       type = "string", default = "60s",
-      doc = "How long a client can stay over the `unread` limit without reading before it is disconnected.",
+      doc = "Timeout after which a client is disconnected if it exceeds the `unread` limit and reads nothing.",
     },
   },
 

@@ -57,7 +57,8 @@ function M.cluster.backup_history_crowded(report, facts)
   report("warning", ("the backup history has %d objects, which is too many, so restore points older than %s are "
     .. "thinned ahead of schedule")
     :format(backup.history_objects, text.show_duration(backup.crowded_window_ms)),
-    "in the persistence policy, upload less often (raise 'every_ms'), or make the steps of 'thin' start earlier")
+    "edit the persistence policy: raise 'every_ms' to upload less often, or lower 'after_ms' in 'thin' to delete old "
+      .. "restore points sooner")
 end
 
 function M.cluster.store_deletes_refused(report, facts)

@@ -52,7 +52,8 @@ function M.node.memory_limit(report, node)
   if not is_full and used < limit * MEMORY_SHARE_MAX then return end
   local usage = ("it uses %s of its memory limit of %s"):format(bytes(used), bytes(limit))
   report(is_full and "problem" or "warning", is_full and usage .. ", and rejects writes" or usage,
-    "delete data, add nodes or raise --memory: caches evict from 70 %, and other writes fail from 75 %")
+    "delete data, add nodes or raise --memory: caches start to evict at 70 % of the limit, and other writes fail at 75 "
+      .. "%")
 end
 
 function M.node.open_files(report, node)

@@ -54,7 +54,7 @@ function M.node.node_dead(report, node, facts)
   if has_failed(facts, node.member) then return end
   if state == "dead" and is_stranding(facts, node.member) then return end
   if state == "dead" and facts.living[node.member.name] then
-    report("warning", "a former node with this name is still a member", "pulse remove " .. node.member.id)
+    report("warning", "an older node with the same name is still a cluster member", "pulse remove " .. node.member.id)
   elseif state == "dead" then
     report("problem", "it is dead", "start it again; if it will not return: pulse remove " .. node.member.name)
   elseif state == "suspect" then

@@ -32,7 +32,7 @@
         "Unix time at which the certificate revocation list must be renewed, or 0 if there is no " \
         "list")                                                                                    \
     X(TLS_KEYS, "mycorrizal_tls_keys_renewed_total", COUNTER,                                      \
-        "times that the TLS session key of an open peer connection was renewed")                   \
+        "TLS session key renewals on open peer connections")                                       \
     X(FRAMES_IN, "mycorrizal_frames_received_total", COUNTER, "frames received from peers")        \
     X(FRAMES_OUT, "mycorrizal_frames_sent_total", COUNTER, "frames sent to peers")                 \
     X(BYTES_IN, "mycorrizal_received_bytes_total", COUNTER, "bytes received from peers")           \
@@ -84,7 +84,7 @@
     X(RAFT_BATCHES, "mycorrizal_consensus_batches_total", COUNTER,                                 \
         "batches of commands that this node appended to the Raft log")                             \
     X(SERVERS_REMOVED, "mycorrizal_consensus_servers_removed_total", COUNTER,                      \
-        "dead servers that this node removed from the consensus group as leader")                  \
+        "dead nodes that this node removed from the consensus group while it was the leader")      \
     X(NAPS, "mycorrizal_naps_total", COUNTER, "times that this node entered idle mode")            \
     X(LEASE_LOST, "mycorrizal_lease_lost_total", COUNTER,                                          \
         "times that this node's lease expired while it was a leader, primary or lock holder")      \
@@ -139,8 +139,7 @@
     X(STREAM_MISSED, "mycorrizal_stream_missed_total", COUNTER,                                    \
         "messages that a stream dropped before a consumer group acknowledged them")                \
     X(STREAM_LAG, "mycorrizal_stream_lag", GAUGE,                                                  \
-        "messages awaiting a consumer group's acknowledgement, in the partitions that this node "  \
-        "leads")                                                                                   \
+        "messages not yet acknowledged by a consumer group, in this node's primary partitions")    \
     X(STREAM_SEGMENTS, "mycorrizal_stream_segments_total", COUNTER,                                \
         "segments of old stream messages uploaded to the object store")                            \
     X(STREAM_LOADS, "mycorrizal_stream_loads_total", COUNTER,                                      \
@@ -155,14 +154,16 @@
     X(MOVED_BYTES, "mycorrizal_moved_bytes_total", COUNTER,                                        \
         "bytes copied to other nodes by rebalancing")                                              \
     X(PROCESSED, "mycorrizal_processed_total", COUNTER,                                            \
-        "entry processor calls that this node ran as primary")                                     \
-    X(LOADS, "mycorrizal_loads_total", COUNTER, "keys requested from the host program's loader")   \
+        "calls of entry processors (Lua functions that update a key) on this node")                \
+    X(LOADS, "mycorrizal_loads_total", COUNTER,                                                    \
+        "keys requested from the application's read-through loader")                               \
     X(JOURNAL_BYTES, "mycorrizal_journal_bytes_total", COUNTER, "bytes appended to the journal")   \
-    X(JOURNAL_SYNCS, "mycorrizal_journal_syncs_total", COUNTER, "group commits of the journal")    \
+    X(JOURNAL_SYNCS, "mycorrizal_journal_syncs_total", COUNTER,                                    \
+        "group commits (batched disk writes) of the journal")                                      \
     X(SHARDS_COMPARING, "mycorrizal_shards_comparing", GAUGE,                                      \
         "primary shards on this node that must be compared with their replicas after a restart")   \
     X(SHARDS_INCOMPLETE, "mycorrizal_shards_incomplete", GAUGE,                                    \
-        "primary shards on this node that lack acknowledged writes")                               \
+        "primary shards on this node that are missing writes already acknowledged to clients")     \
     X(PUBLISHED, "mycorrizal_published_total", COUNTER, "messages published here")                 \
     X(DELIVERED, "mycorrizal_delivered_total", COUNTER, "messages delivered to subscribers here")  \
     X(MESSAGES_FENCED, "mycorrizal_messages_fenced_total", COUNTER,                                \
@@ -195,8 +196,8 @@
     X(STORE_TAKEN_OVER, "mycorrizal_store_taken_over", GAUGE,                                      \
         "1 while the object store belongs to another cluster")                                     \
     X(STORE_REJECTED, "mycorrizal_store_rejected_nodes", GAUGE,                                    \
-        "nodes that this node recently refused to admit because their object store or store key "  \
-        "was wrong")                                                                               \
+        "nodes that this node recently rejected because they had the wrong object store or store " \
+        "key")                                                                                     \
     X(STORE_LOADS_FAILING, "mycorrizal_store_loads_failing", GAUGE,                                \
         "shards that this node currently cannot load from the object store")                       \
     X(STORE_HELD, "mycorrizal_store_held", GAUGE,                                                  \

@@ -546,8 +546,8 @@ static const struct myco_option restore_table[] = {STORE,
         .doc = "time to restore: a UTC time such as 2026-11-22T07:30:00Z, or an age such as 90m; "
                "the newest manifest at or before that time is used"},
     {"to", MYCO_OPTION_TEXT, FIELD(to), .hint = "URL",
-        .doc =
-            "copy the backup to this empty store; a cluster with any name can start from the copy"},
+        .doc = "copy the backup to this empty object store; a new cluster can start from the copy, "
+               "even under a different name"},
     {"to_key", MYCO_OPTION_TEXT, FIELD(to_key), .hint = "FILE",
         .doc = "keys with which to encrypt the copy given by --to",
         .shown = "the keys of --store-key"},

@@ -274,7 +274,7 @@ static int take_over(struct backup_store *store, struct myco_chain *chain, uint6
     myco_chain_take_over(chain, incarnation << 48 | 1, on_chain, &taken);
     wait_for(store, &taken);
     return taken.status ? myco_err_wrap(err,
-                              "cannot take over the backup manifests from the previous cluster")
+                              "cannot take ownership of the backup from the cluster that wrote it")
                         : 0;
 }
 

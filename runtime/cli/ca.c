@@ -20,8 +20,8 @@
 static const struct myco_option ca_table[] = {
     {"dir", MYCO_OPTION_TEXT, 0, sizeof(char *), .hint = "DIR",
         .doc = "TLS directory that contains ca.key",
-        .shown = "the *.tls directory in the current directory that contains ca.key, if there is "
-                 "exactly one"},
+        .shown =
+            "the only *.tls directory that contains ca.key, searched for in the current directory"},
     {0}};
 
 /* The key goes first: until ca.pem has its certificate, it is unused and may be overwritten. */

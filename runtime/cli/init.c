@@ -41,11 +41,11 @@ static const struct myco_option init_table[] = {
     {0}};
 static const struct myco_option token_table[] = {
     {"dir", MYCO_OPTION_TEXT, FIELD(dir), .hint = "DIR", .doc = "directory that contains ca.key",
-        .shown = "the *.tls directory in the current directory that contains ca.key, if there is "
-                 "exactly one"},
+        .shown =
+            "the only *.tls directory that contains ca.key, searched for in the current directory"},
     {"name", MYCO_OPTION_TEXT, FIELD(name), .hint = "NODE",
-        .doc = "allow only the node with this name to use the token; the node can be an existing "
-               "member",
+        .doc = "restrict the token to the node with this name, which can be a new node or an "
+               "existing member",
         .shown = "any one new node"},
     {"user", MYCO_OPTION_TEXT, FIELD(user), .hint = "USER",
         .doc = "issue the token for this user instead of for a node; the user's roles determine "

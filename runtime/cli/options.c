@@ -111,9 +111,9 @@ const struct myco_option myco_run_options[] = {
         .shown = "NAME.tls if it exists, otherwise no TLS"},
     {"tls_mode", MYCO_OPTION_CHOICE_TEXT, NODE(tls_mode), .initial = "require",
         .choices = "require,prefer,accept", .hint = "MODE",
-        .doc = "whether peers must use TLS. To enable TLS in a running cluster, set all nodes to "
-               "'accept', then 'prefer', then 'require'; the first two also admit peers without "
-               "TLS. Modes"},
+        .doc = "whether peers must use TLS. 'accept' and 'prefer' also allow peers without TLS. To "
+               "enable TLS in a running cluster, set all nodes to 'accept', then 'prefer', then "
+               "'require'. Modes"},
     {"token", MYCO_OPTION_TEXT, RUN(token), .secret = true, .check = check_plain, .hint = "TOKEN",
         .doc = "join token. With --join, the node uses it to get a certificate: create it with "
                "`mycorrizal token`. With --control, create it with `pulse daemon invite`"},
@@ -145,16 +145,16 @@ const struct myco_option myco_run_options[] = {
     {"lease", MYCO_OPTION_DURATION, NODE(lease_ms), .initial = "300ms", .min = 50, .max = 60000,
         .doc = "minimum lease duration of a new cluster; change it later with `pulse lease set`"},
     {"no_nap", MYCO_OPTION_BOOL, NODE(no_nap),
-        .doc = "disable idle mode. The first operation after an idle period then does not wait for "
-               "a lease, but an idle node uses several times as much CPU"},
+        .doc = "disable idle mode. This avoids a short delay on the first operation after an idle "
+               "period, but an idle node uses several times as much CPU"},
     {"value_size_max", MYCO_OPTION_SIZE, NODE(value_size_max), .initial = "8MiB", .min = 1024,
         .max = MYCO_VALUE_SIZE_MAX, .doc = "maximum size of one value"},
     {"disk_reserve", MYCO_OPTION_SIZE, NODE(disk_reserve), .initial = "64MiB", .min = 1,
         .doc = "free space to keep on the disk of the data directory; when less is free, streams "
                "reject new messages"},
     {"memory", MYCO_OPTION_SIZE, NODE(memory_max), .min = 1 << 20,
-        .doc = "memory limit of the process; near it, caches evict entries and other writes fail "
-               "(default: 90 % of the cgroup limit or of the machine's memory)"},
+        .doc = "memory limit of the process. Close to the limit, caches evict entries and other "
+               "writes fail (default: 90 % of the cgroup limit or of the machine's memory)"},
     {"script_time", MYCO_OPTION_DURATION, NODE(script_ms), .max = 60000,
         .doc = "CPU time limit for one Redis script", .implied = "5s"},
     {"script_memory", MYCO_OPTION_SIZE, NODE(script_size_max), .initial = "128MiB", .min = 1 << 20,

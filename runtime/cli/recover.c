@@ -238,8 +238,8 @@ static void print_outcome(const struct recover *recover)
     if (!myco_state_feature(recover->state, MYCO_FEATURE_REMOVAL))
         printf("the cluster runs an older version that cannot ban the lost nodes: delete their "
                "data directories\n");
-    printf("then run pulse doctor: shards that are older than their backup stay unavailable until "
-           "you run accept-loss\n");
+    printf("then run pulse doctor: if a shard is older than its backup, it stays unavailable until "
+           "you run `pulse hypha accept-loss`\n");
     print_lost_hyphae(recover, true);
 }
 
@@ -321,7 +321,7 @@ static const struct myco_option table[] = {
     {"lost", MYCO_OPTION_LIST, FIELD(lost_names), .hint = "NAME,…",
         .doc = "names of all other voters; they are banned from rejoining"},
     {"yes", MYCO_OPTION_BOOL, FIELD(yes),
-        .doc = "confirm that the members that do not respond are lost, rather than still running "
+        .doc = "confirm that unresponsive members are permanently lost, and are not still running "
                "behind a network partition"},
     {"dry_run", MYCO_OPTION_BOOL, FIELD(dry_run),
         .doc = "show the node's state and the planned changes without changing anything"},

@@ -130,7 +130,8 @@ void myco_net_close(struct myco_net *net, void (*cb)(void *data), void *data);
     X(CLUSTER, "the peer belongs to another cluster")                                              \
     X(IDENTITY, "connection rejected: the node at this address is not the expected one")           \
     X(SELF, "connection rejected: this node connected to itself")                                  \
-    X(STALE, "connection rejected: the peer is an old process of a node that has since restarted") \
+    X(STALE,                                                                                       \
+        "connection rejected: the peer is an outdated process, and its node has since restarted")  \
     X(TWIN, "connection rejected: two nodes have the same ID")                                     \
     X(TLS, "TLS handshake failed")                                                                 \
     X(NAME, "the peer's certificate is for another name")                                          \

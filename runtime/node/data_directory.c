@@ -70,8 +70,8 @@ static void look_beside(struct myco *node)
         if (size <= 5 || strcmp(entry->d_name + size - 5, ".myco") != 0) continue;
         if (!has_node(entry->d_name)) continue;
         MYCO_WARN(&node->log, "hypha",
-            "starting a new node named after this host, but this directory also has another node's "
-            "data. If the host was renamed, pass the old name as --name",
+            "starting a new node named after this host, although this directory has data of a node "
+            "with another name. If the host was renamed, pass the old name as --name",
             "data=%s name=%.*s", node->data, (int)size - 5, entry->d_name);
         break;
     }
@@ -154,8 +154,8 @@ int node_data_anew(struct myco *node, struct myco_err *err)
             damage.message);
     MYCO_ERROR(&node->log, "hypha",
         "this node's data is corrupted, so it rejoins as a new node and copies data from the "
-        "others. Its directory is unchanged until a quorum admits it. If most nodes are corrupted, "
-        "run `mycorrizal recover` on an intact one",
+        "others. The old data is kept in place until the cluster admits the node. If most nodes "
+        "are corrupted, run `mycorrizal recover` on an intact one",
         "data=%s damage=\"%s\"", node->data, damage.message);
     node->anew = beside(node->data, ".anew");
     node->home = myco_home_read(damaged);

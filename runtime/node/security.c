@@ -51,7 +51,8 @@ int node_check_exposure(
     if (node->tls)
         return myco_err(err, MYCO_EDENIED,
             "listen %s: other machines can reach this address, and tls_mode %s admits peers "
-            "without a certificate. Pass --insecure-network until the mode is 'require'",
+            "without a certificate. Set tls_mode to 'require', or pass --insecure-network while "
+            "you migrate",
             node->listen, mode_names[mode]);
     return myco_err(err, MYCO_EDENIED,
         "listen %s: this address is reachable from other machines, and without TLS peers are not "

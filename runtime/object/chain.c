@@ -185,7 +185,7 @@ static void claim_put(struct chain_task *task)
         myco__chain_finish(task, task->status, task->message, NULL);
     } else if (++task->tries > MYCO_CHAIN_TRIES_MAX) {
         myco__chain_fail(task, MYCO_EUNAVAILABLE,
-            "cannot claim the object store: other clusters are claiming it repeatedly");
+            "cannot claim the object store: other clusters keep claiming it at the same time");
     } else {
         claim_next(task);
     }

@@ -77,7 +77,7 @@
     X(MOVES, 62, 1, "moves", "lossless switching between direct connections and hub nodes")        \
     X(POLICY_HISTORY, 55, 1, "policy_history",                                                     \
         "policy history with reasons, and rollback to any version")                                \
-    X(DRAIN, 38, 1, "drain", "members can be drained, and announce their shutdown")                \
+    X(DRAIN, 38, 1, "drain", "draining nodes, and announcing a graceful shutdown")                 \
     X(TIMING, 40, 1, "timing", "latency is measured, and the lease can be changed")                \
     X(FLEET, 23, 1, "fleet", "policies for the workflows of daemons")                              \
     X(DELETION, 24, 1, "deletion", "permanent deletion of septa and streams")                      \

@@ -111,7 +111,7 @@ enum myco_link_frame {
     X(VERSION, 5, "no protocol version in common")                                                 \
     X(CLUSTER, 6, "sent by another cluster")                                                       \
     X(IDENTITY, 7, "the peer expected another node at this address")                               \
-    X(STALE, 8, "the peer has seen this node restart since this process started")                  \
+    X(STALE, 8, "the peer knows a newer process of this node, so this process is outdated")        \
     X(TWIN, 9, "another node has the same ID")                                                     \
     X(NAME, 96, "the peer's certificate is for another name")                                      \
     X(REVOKED, 97, "the certificate was revoked")

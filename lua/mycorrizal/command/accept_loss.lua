@@ -99,8 +99,8 @@ return {
         "Proceed even if the replicas are only unreachable. Writes that exist only on those replicas are lost.",
       },
       ["without-store"] = {
-        false, "Do not load shards from the backup. Use this to give up the data of shards whose backup cannot be "
-          .. "read.",
+        false, "Do not load shards from the backup. Use this if the backup cannot be read and you accept losing its "
+          .. "data.",
       },
       reason = { "TEXT", "Reason for accepting the loss. It is recorded in the log and in the cluster event." },
     },

@@ -260,17 +260,18 @@ return {
   },
   {
     name = "backup claim", summary = "Makes the object store of this node the backup store of the whole cluster.",
-    doc = "Use this command after another cluster has taken over the store, or to finish moving to a new store. "
-      .. "Afterwards no other cluster can write to the store, and this cluster uploads all its data again.",
+    doc = "Use this command after another cluster has taken over the store, or to finish moving to a new store. This "
+      .. "cluster then uploads all its data again, and other clusters can no longer write to the store.",
     args = {}, flags = { json = { false, "Print JSON." } }, limit = 0, run = claim,
   },
   {
     name = "backup release", summary = "Allows nodes to join with a different object store, or without one.",
-    doc = "Run it before you restart the nodes with another --store, and run pulse backup claim afterwards.",
+    doc = "To change stores, run this command, restart the nodes with the new --store, and then run pulse backup "
+      .. "claim.",
     args = {}, flags = { json = { false, "Print JSON." } }, run = release,
   },
   {
-    name = "restore", summary = "Restores a backup for a new cluster, or one septum into this one.",
+    name = "restore", summary = "Restores a whole backup for a new cluster, or one septum into this cluster.",
     doc = PLACES .. " After a full restore, start all nodes with empty data directories. Restoring in the running "
       .. "cluster's own object store requires --force: that cluster is fenced, and its later writes are lost. With "
       .. "--septum, only that septum (key-value bucket) is restored, into the running cluster.",
@@ -281,7 +282,8 @@ return {
         "TIME",
         "Restore the newest backup made at or before this time, such as 2026-11-22T07:30:00Z, or an age such as 90m.",
       },
-      to = { "URL", "Copy the backup to this empty store. A cluster with any name can start from it." },
+      to = { "URL", "Copy the backup to this empty object store. A new cluster can start from the copy, even under a "
+        .. "different cluster name." },
       ["to-key"] = { "FILE", "Keys that encrypt the copy. (default: the keys of the source)" },
       ["to-plain"] = { false, "Write the copy without encryption." },
       ["skip-missing"] = { false, "If a septum's backup data has expired or is lost, restore the septum empty instead "

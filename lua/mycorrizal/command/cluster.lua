@@ -175,9 +175,9 @@ return {
   {
     name = "metrics history", summary = "Shows the cluster's throughput in the last hour, in 10 s intervals.",
     doc = "RECORDS/S is the number of records that workflows moved per second. MESSAGES/S is the number of messages "
-      .. "delivered per second, and KEY_OPS/S the number of key reads and writes per second. FAILED is the number of "
-      .. "records that failed in the interval. Only nodes with the control module record this history, from the time "
-      .. "they start.",
+      .. "delivered per second. KEY_OPS/S is the number of key reads and writes per second. FAILED is the number of "
+      .. "records that failed in the interval. Only nodes that run the control module record this history, and it "
+      .. "begins when the node starts.",
     args = {}, flags = { json = JSON }, run = history,
   },
 }

@@ -79,7 +79,7 @@ Each node holds its last 4,096 events in memory (option events-max), until it
 restarts. Shard moves with the same cause are combined into one line; --json
 prints them separately. KIND is one of:
 ]] .. "  " .. text.wrap(table.concat(KINDS, " "), 2)
-      .. "\nA prefix such as member selects all of its kinds. Press Ctrl-C to stop --follow.",
+      .. "\nA prefix selects all event kinds that begin with it, such as member. Press Ctrl-C to stop --follow.",
     args = {}, missing = "some nodes did not respond",
     flags = {
       json = { false, "Print one JSON object per line, including the node name." },

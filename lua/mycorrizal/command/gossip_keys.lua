@@ -78,5 +78,5 @@ return {
   command("use", "Makes all nodes encrypt gossip with an installed key.",
     "Install the key first with `pulse keys install`."),
   command("remove", "Removes a gossip encryption key from the keyring of all nodes.",
-    "The key that currently encrypts cannot be removed."),
+    "You cannot remove the key that is currently used for encryption."),
 }

@@ -67,7 +67,7 @@ return {
     client = hot,
   },
   {
-    name = "why", summary = "Shows a key's shard, its replicas, and whether it is backed up.",
+    name = "why", summary = "Shows which shard and replicas hold a key, and whether it is backed up.",
     args = { { "septum" }, { "key" } }, flags = { json = JSON }, missing = "the septum does not exist", run = why,
   },
 }

@@ -257,7 +257,7 @@ return {
   },
   {
     name = "process",
-    summary = "Applies a Lua function to the value of a key, on the key's primary.",
+    summary = "Updates a key's value by running a Lua function on its primary node.",
     doc = [[
 The function runs on the key's primary, and its result is printed. Example:
   pulse process carts u:7 add_item '{"name": "tea", "price": 3}']],

@@ -104,13 +104,13 @@ return {
   {
     name = "members", summary = "Lists the cluster members in detail.",
     doc = "SINCE is the time since this node learned of the member's STATE. LEADS, PRIMARIES and COPIES count the "
-      .. "member's leaderships, primary shards and shard copies. LAG is in Raft log entries, and only the Raft leader "
-      .. "knows it. ADMIN is the address at which pulse connects to the member.",
+      .. "member's leaderships, primary shards and shard copies. LAG is the number of Raft log entries that the member "
+      .. "is behind; only the Raft leader knows it. ADMIN is the address at which pulse connects to the member.",
     args = {}, flags = { json = JSON }, run = members,
   },
   {
     name = "leaders", summary = "Lists the elections with their leaders and candidates.",
-    doc = "SINCE and REASON are known only for changes that happened after this node joined.",
+    doc = "SINCE and REASON are shown only if the leader changed after this node joined the cluster.",
     args = {}, flags = { json = JSON }, run = leaders,
   },
   {

@@ -323,13 +323,14 @@ return {
   },
   {
     name = "policy diff", summary = "Compares a policy file or version with another version.",
-    doc = "policy diff FILE [VERSION] compares the version (default: the active one) with the file.\npolicy diff KIND "
-      .. "VERSION [VERSION] compares the first version with the second (default: the active one).\nVersion 0 is the "
-      .. "built-in policy.",
+    doc = "policy diff FILE [VERSION] compares a stored version (default: the active one) with the file.\npolicy diff "
+      .. "KIND VERSION [VERSION] compares the first version with the second (default: the active one).\nVersion 0 is "
+      .. "the built-in policy.",
     args = {
       { "what", "Policy file, or kind of policy." },
       { "from", "Version to compare from.", optional = true },
-      { "to", "Policy version to compare with. It applies only if WHAT is a policy kind.", optional = true },
+      { "to", "Second policy version to compare. Used only when the first argument is a policy kind, such as "
+        .. "placement.", optional = true },
     },
     flags = { json = JSON },
     missing = "the policies differ", client = compare,

@@ -166,9 +166,9 @@ return {
   },
   {
     name = "sub", summary = "Subscribes to a subject and prints each message on a line.",
-    doc = "When all connected nodes know of the subscription, the command reports that on stderr. --where takes a Lua "
-      .. "expression that can use the variables subject, data and headers, such as 'data.total > 100'. If the message "
-      .. "is JSON text, data is the decoded value.",
+    doc = "The command prints a notice on stderr once the subscription is active on all connected nodes. --where takes "
+      .. "a Lua expression that can use the variables subject, data and headers, such as 'data.total > 100'. If the "
+      .. "message is JSON text, data is the decoded value.",
     args = { { "subject", "Subject to subscribe to. It can contain the wildcards * and >." } },
     flags = {
       json = { false, 'Print one JSON object per message, with "subject", "data" and "headers".' },

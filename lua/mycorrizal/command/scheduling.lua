@@ -152,7 +152,7 @@ return {
       { "subject" },
     },
     flags = {
-      job = { false, "Push a job to the queue that SUBJECT names, instead of publishing a message." },
+      job = { false, "Push a job instead of publishing a message. SUBJECT is then the name of the job queue." },
       json = JSON, fence = FENCE, data = { "DATA", "Data of each published message." },
       missed = {
         "once|skip|all",

@@ -126,16 +126,16 @@ local FLAGS <const> = {
   },
   ["value-size"] = { "BYTES", "Maximum size of one value. (default: the node option value_size_max)" },
   spread = {
-    "LABEL", "Node label, such as region, zone, rack or host. Where possible, replicas are placed on nodes with "
-      .. "different values of this label.",
+    "LABEL", "Node label to spread replicas across, such as region, zone, rack or host. Where possible, each replica "
+      .. "is placed on a node with a different value of this label.",
   },
   eviction = {
     "lfu|lru|none", "Eviction policy of a full cache. With 'none', a full cache rejects writes. (default: lfu)",
   },
   read = {
     "primary|local|near",
-    "Where reads are served: 'primary' (only the primary), 'local' (also a replica on the calling node) or 'near' "
-      .. "(also that node's near cache).",
+    "Where reads are served. 'primary' always reads from the primary. 'local' can also read from a replica on the "
+      .. "calling node. 'near' can also read from that node's near cache.",
   },
   near = { "BYTES", "Maximum size of each node's near cache, with --read near. (default: 16MiB)" },
   compression = { "none|zstd", "Compression of values in memory, on disk and in the object store. (default: none)" },
@@ -252,13 +252,14 @@ return {
   },
   {
     name = "septum reshard",
-    summary = "Changes the shard count or sharding strategy of a septum while it serves.",
-    doc = "The septum gets the active sharding policy. The command prints the progress, and waits until the old shards "
-      .. "are deleted. The nodes need memory and disk space for a second copy of the septum.",
+    summary = "Changes a septum's shard count or sharding strategy while it is in use.",
+    doc = "The keys are redistributed according to the active sharding policy. The command prints the progress, and "
+      .. "waits until the old shards are deleted. The nodes need memory and disk space for a second copy of the "
+      .. "septum.",
     args = { { "name", names = "septa" } },
     flags = {
       json = JSON, hyphae = { "N", "New number of hyphae (shards). (default: unchanged)", integer = true },
-      ["no-wait"] = { false, "Return when the resharding has started." },
+      ["no-wait"] = { false, "Exit as soon as resharding has started, without waiting for it to finish." },
       cancel = { false, "Cancel the resharding that is in progress." },
     },
     client = reshard_and_wait, run = reshard,

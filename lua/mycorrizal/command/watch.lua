@@ -88,8 +88,8 @@ get a token for the current position.]],
       json = { false, 'Print one JSON object per change, with "kind", "key", "value", "version" and "time_ms".' },
       from = {
         "TOKEN",
-        "Resume from a token that --tokens printed. If the token is too old, the command prints a resync line; each "
-          .. "shard retains about 256 KiB of changes.",
+        "Resume from a token that --tokens printed. Each shard retains about 256 KiB of changes. If the token is older "
+          .. "than those, the command prints a resync line.",
       },
       tokens = {
         false,

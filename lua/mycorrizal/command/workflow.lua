@@ -195,9 +195,9 @@ return {
   },
   {
     name = "workflow restart", summary = "Restarts a workflow, optionally from another position.",
-    doc = "The workflow resumes from its saved position, unless you pass --from. An earlier position delivers records "
-      .. "again, and --from now skips all unread records. `pulse workflow positions` lists the times for which exact "
-      .. "positions are saved.",
+    doc = "The workflow resumes from its saved position, unless you pass --from. If you choose an earlier position, "
+      .. "records are delivered again. With `--from now`, all unread records are skipped. `pulse workflow positions` "
+      .. "lists the times for which exact positions are saved.",
     args = NAME, missing = MISSING, client = restart_if_so, run = there.or_daemons("workflow restart", restart),
     flags = {
       json = JSON, from = {

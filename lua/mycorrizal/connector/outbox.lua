@@ -22,8 +22,8 @@ local NAME_MAX <const> = 63
 --- What an outbox takes at most, as an option of destinations.
 M.BUFFER = {
   type = "size", default = "64MiB", min = 1 << 20,
-  doc = "maximum size of the records that a daemon buffers until the cluster has them; the workflow pauses while the "
-    .. "buffer is full",
+  doc = "maximum size of the records that a daemon buffers while it forwards them to the cluster; the workflow pauses "
+    .. "while the buffer is full",
 }
 
 --- Whether the destination is the daemon's own.

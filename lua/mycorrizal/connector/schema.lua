@@ -23,8 +23,8 @@ M.OPTIONS = {
   },
   key = {
     type = "list",
-    doc = "key columns for upserts, which must have a unique index. A record with an existing key updates that row "
-      .. "(default: records are inserted, and change records use the table's primary key)",
+    doc = "key columns for upserts; they must have a unique index. A record whose key already exists updates that row "
+      .. "(default: ordinary records are inserted, and change records use the table's primary key)",
   },
   changes = {
     type = "boolean", default = true,
@@ -34,8 +34,8 @@ M.OPTIONS = {
   failures = {
     type = "string", choices = { "wait", "keep" },
     doc = "what to do with a record that the table rejects. 'wait' pauses the workflow until the table is fixed. "
-      .. "'keep' stores the record as failed, along with later records that have the same key (default: 'wait' if "
-      .. "there is a key, otherwise 'keep'; change records always wait)",
+      .. "'keep' stores the record as failed, and does the same with later records that have the same key. Change "
+      .. "records always use 'wait' (default: 'wait' if there is a key, otherwise 'keep')",
   },
   create = { type = "boolean", default = false, doc = "create the table if it does not exist" },
   columns = {
@@ -151,7 +151,8 @@ local function create(self, batch, ...)
   self.made = true
   local _, _, types = self.library.rows({}):take(batch, false, ...)
   if #M.typed(types) == 0 then
-    return nil, "cannot create the table: no record has a non-null field from which to infer a column type", "ENOTFOUND"
+    return nil, "cannot create the table: no column types can be inferred, because all fields of the records are "
+      .. "null", "ENOTFOUND"
   end
   self.log("info", ("creating table %s"):format(self.options.table))
   return self.create(types)

@@ -145,7 +145,7 @@ function M.recorded_kit(answers)
     end
     local found = answers[table.concat(words, " ")]
     if found == nil then
-      return nil, table.concat(words, " ") .. ": the policy's example defines no response for this call", "ENOTFOUND"
+      return nil, table.concat(words, " ") .. ": the policy's example has no mock response for this call", "ENOTFOUND"
     end
     return found
   end

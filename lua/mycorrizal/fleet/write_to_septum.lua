@@ -56,8 +56,7 @@ local function keep(self, key, record)
   end)
   if is_ours and done then return true end
   self.held[key] = nil
-  return nil, code and tostring(message) or "another control node has taken over the writing of this daemon's "
-    .. "forwarded records",
+  return nil, code and tostring(message) or "another control node now handles this daemon's forwarded records",
     code or "EBUSY"
 end
 

@@ -25,14 +25,13 @@ local OPTIONS <const> = {
   url = { type = "string", required = true, address = true, doc = "URL to poll, starting with http:// or https://" },
   every = { type = "duration", default = "1m", min = 0.1, doc = "polling interval" },
   by = { type = "string", doc = "field whose value increases with each new record, such as an ID or a timestamp" },
-  since = { type = "string", doc = "query parameter that sends the server the highest value of the `by` field read so "
-    .. "far" },
+  since = { type = "string", doc = "name of the query parameter in which to send the highest `by` value read so far" },
   next = {
     type = "string",
     doc = "response field, such as meta.next, that holds the URL or the cursor of the next page (default: use the Link "
       .. "header)",
   },
-  page = { type = "string", doc = "query parameter that sends the server the cursor from the `next` field" },
+  page = { type = "string", doc = "name of the query parameter in which to send the next page's cursor (see `next`)" },
   headers = {
     type = "table", default = {}, address = true, doc = 'additional request headers, such as { ["X-Shop"] = "berlin" }',
   },

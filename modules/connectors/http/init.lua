@@ -56,8 +56,8 @@ local OPTIONS <const> = {
   number = { type = "string", doc = "field in which to store each record's position in its request (1, 2, …)" },
   challenge = {
     type = "string",
-    doc = "request field whose value is returned as the response, without storing the request. Some webhook senders "
-      .. "use this to verify an endpoint",
+    doc = "field used for webhook verification: if a request has this field, the connector replies with its value and "
+      .. "does not store the request",
   },
   body = {
     type = "size", default = "10MiB", min = 1, doc = "maximum size of a request body, before and after decompression",

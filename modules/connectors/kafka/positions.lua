@@ -22,8 +22,8 @@ local COMPACT <const> = { { "cleanup.policy", "compact" }, { "segment.bytes", "1
 
 M.OPTION = {
   type = "string", default = "mycorrizal-positions",
-  doc = "topic that stores workflow positions; it must be compacted and have one partition, and is created if it "
-    .. "does not exist",
+  doc = "Kafka topic in which to store workflow positions. It must be compacted and have one partition. It is created "
+    .. "if it does not exist",
 }
 
 ---@class connectors.kafka.positions

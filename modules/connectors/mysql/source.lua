@@ -18,9 +18,9 @@ local MARGIN_MIN <const> = 0.2 -- so old may be what the server says of transact
 local OPTIONS <const> = {
   margin = {
     type = "duration", default = "5s",
-    doc = "how long to wait for rows that are committed late. Set it to the longest time between a transaction "
-      .. "computing its `by` value and its first write. If the user has the PROCESS privilege, the source also waits "
-      .. "for open transactions",
+    doc = "how long to wait for rows that are committed late. Set it to the longest delay between the moment a "
+      .. "transaction computes its `by` value and its first write. If the user has the PROCESS privilege, the source "
+      .. "also waits for open transactions",
   },
 }
 for _, more in ipairs { server.OPTIONS, rows.OPTIONS } do

@@ -6,8 +6,8 @@ local M <const> = {}
 
 M.OPTION = {
   type = "boolean", default = false,
-  doc = "run the destination tables' triggers and foreign key checks when applying change records. They always run if "
-    .. "the user may not set session_replication_role",
+  doc = "run the destination tables' triggers and foreign key checks when applying change records. They can be skipped "
+    .. "only if the database user is allowed to set session_replication_role",
 }
 
 local ALLOW <const> = "the destination tables' triggers and foreign keys apply to change records, because this user "

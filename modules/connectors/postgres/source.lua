@@ -17,8 +17,8 @@ local ROWS_FIRST <const>, ROWS_MOST <const> = 16, 50000
 local OPTIONS <const> = {
   margin = {
     type = "duration", default = "5s",
-    doc = "how long to wait for rows that are committed late. Set it to the longest time between a transaction "
-      .. "computing its `by` value and its first write. The source also waits for open transactions",
+    doc = "how long to wait for rows that are committed late. Set it to the longest delay between the moment a "
+      .. "transaction computes its `by` value and its first write. The source also waits for open transactions",
   },
 }
 for _, more in ipairs { server.OPTIONS, rows.OPTIONS } do

@@ -15,7 +15,7 @@ source.options = {
   memory = MEMORY,
   every = {
     type = "duration", default = 0,
-    doc = "minimum time between two starts of the program, which is restarted after it exits (at least 1 s)",
+    doc = "minimum interval between starts of the program (at least 1 s); the program is restarted whenever it exits",
   },
   position = {
     type = "string",

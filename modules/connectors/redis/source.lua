@@ -23,7 +23,8 @@ M.options = {
   },
   list = { type = "string", doc = "Redis list to read; elements are removed from the list as they are read" },
   keys = {
-    type = "string", doc = "pattern of keys, such as user:*, whose values are read each time the workflow runs",
+    type = "string", doc = "pattern of the keys to read, such as user:*; their values are read on each run of the "
+      .. "workflow",
   },
   id = { type = "string", doc = "field in which to store the stream entry's ID or the key" },
 }

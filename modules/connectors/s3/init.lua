@@ -19,8 +19,8 @@ source.options = {
   every = { type = "duration", default = "1m", doc = "interval between checks for new objects" },
   late = {
     type = "duration", default = "24h",
-    doc = "how long to keep checking for objects whose upload finished late, after newer objects were read. Each "
-      .. "object in this period adds 16 bytes to the stored position",
+    doc = "how far back to look for slow uploads, which can appear after newer objects were already read. Each object "
+      .. "in this period adds 16 bytes to the stored position",
   },
   record_max = {
     type = "size", default = 16 << 20, doc = "maximum line length; a longer line becomes a failed record",

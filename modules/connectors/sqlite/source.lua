@@ -20,8 +20,8 @@ local OPTIONS <const> = {
   },
   margin = {
     type = "duration", default = "5s",
-    doc = "how long to wait for rows that are written late, after rows with a higher `by` value. Rowids always "
-      .. "increase, so they need no margin",
+    doc = "how long to wait for rows that are written out of `by` order. This is not needed for rowids, which always "
+      .. "increase",
   },
 }
 for name, option in pairs(rows.OPTIONS) do OPTIONS[name] = option end

@@ -161,7 +161,7 @@ return {
     time = { type = "string", doc = "field that contains the record's timestamp (default: the time of arrival)" },
     late = {
       type = "duration", default = "5s",
-      doc = "how long to wait for late records: a record's time can be this far behind the newest time seen",
+      doc = "how long to wait for late records, measured back from the newest timestamp seen",
     },
     groups = {
       type = "integer", min = 1, max = 50000, default = 10000,

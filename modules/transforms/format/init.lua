@@ -8,7 +8,8 @@ return {
         .. "for two decimal places",
     },
     zone = {
-      type = "string", doc = "UTC offset in which to format times, such as +01:00 (default: each time's own offset)",
+      type = "string", doc = "UTC offset in which to format times, such as +01:00 (default: the offset that each value "
+        .. "already has)",
     },
   },
   examples = {

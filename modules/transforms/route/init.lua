@@ -1,6 +1,6 @@
 return {
   name = "route",
-  doc = "Evaluates conditions in order and stores the name of the first match in a field.",
+  doc = "Assigns each record to the first route whose condition matches, and stores the route's name in a field.",
   options = {
     routes = {
       type = "list", required = true,

@@ -82,7 +82,8 @@ static int make_apply(lua_State *L, struct record_engine *engine, lua_Integer nu
     int given = lua_gettop(L);
     size_t count;
     if (lua_getfield(L, given, "call") != LUA_TFUNCTION)
-        return myco_err(err, MYCO_EINVAL, "step %d, apply: call must be a function", (int)number);
+        return myco_err(
+            err, MYCO_EINVAL, "step %d, apply: the option 'call' must be a function", (int)number);
     int result = move_function(L, engine, number, function, err);
     if (result) return result;
     lua_newtable(L);

@@ -59,7 +59,7 @@ static int ordered_next(lua_State *L)
         found = lua_rawequal(L, 2, -1);
         lua_pop(L, 1);
     }
-    if (!found) return luaL_error(L, "next: the key is not in the table");
+    if (!found) return luaL_error(L, "invalid key passed to next(): the key is not in the table");
     if (lua_rawgeti(L, 3, i + 1) == LUA_TNIL) return 1;
     lua_pushvalue(L, -1);
     lua_rawget(L, 1);

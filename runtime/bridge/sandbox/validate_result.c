@@ -230,7 +230,8 @@ static void check_numbers(
         lua_geti(L, -1, i);
         lua_Integer number = lua_tointegerx(L, -1, &is_integer);
         if (!is_integer || number < least || number > members)
-            luaL_error(L, "%s: item %d is not a valid member number", field, (int)i);
+            luaL_error(
+                L, "%s: item %d is not a valid index into the list of members", field, (int)i);
         lua_pop(L, 1);
     }
 }

@@ -174,7 +174,7 @@ static void pack(struct packing *packing, int index, const char *name)
 {
     lua_State *L = packing->L;
     struct myco_buf *out = packing->out;
-    luaL_checkstack(L, 16, "a workflow function uses too many variables from outside its body");
+    luaL_checkstack(L, 16, "a workflow function uses too many outer variables (upvalues)");
     if (++packing->depth > DEPTH_MAX || out->size > SIZE_MAX_ALL) out->failed = true;
     if (out->failed) return;
     switch (lua_type(L, index)) {
@@ -222,8 +222,8 @@ static uint8_t peek(const struct unpacking *unpacking)
 static void push_object(lua_State *L, uint64_t number)
 {
     if (lua_rawgeti(L, OBJECTS, (lua_Integer)number) == LUA_TNIL)
-        luaL_error(L, "a variable that the workflow function uses from outside its body is no "
-                      "longer available");
+        luaL_error(L,
+            "the workflow function uses an outer variable (upvalue) that is no longer available");
 }
 
 static void unpack_table(lua_State *L, struct unpacking *unpacking)
@@ -299,7 +299,7 @@ static void unpack_c(lua_State *L, struct unpacking *unpacking)
 static void unpack(lua_State *L, struct unpacking *unpacking)
 {
     struct myco_reader *from = &unpacking->from;
-    luaL_checkstack(L, 16, "a workflow function uses too many variables from outside its body");
+    luaL_checkstack(L, 16, "a workflow function uses too many outer variables (upvalues)");
     switch (myco_read_u8(from)) {
     case 't': lua_pushboolean(L, 1); break;
     case 'f': lua_pushboolean(L, 0); break;

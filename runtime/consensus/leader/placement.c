@@ -228,8 +228,8 @@ static uint32_t place_septum(
         place_again_in(council, council->options.placement->measure_ms);
     if (refused)
         MYCO_WARN(council->options.env->log, "policy",
-            "the placement policy allows no available node for some shards; they stay where they "
-            "are, or unplaced, until an allowed node joins",
+            "the placement policy allows no available node for some shards; they are not placed or "
+            "moved until an allowed node joins",
             "septum=%s count=%u", septum->name, refused);
     msgpack_unpacked_destroy(&doc);
     myco_buf_free(&world);

@@ -224,8 +224,8 @@ static bool has_regressed(struct myco_rlog *log, uint64_t id, uint64_t term)
 static bool end_term(struct myco_rlog *log, const struct from *from, struct raft_message *result)
 {
     MYCO_WARN(log->env->log, "consensus",
-        "a server has lost log entries that it had acknowledged; the leader steps down, so that "
-        "the next leader sends them again",
+        "a server has lost log entries that it had acknowledged; the leader is stepping down so "
+        "that a new leader can resend them",
         "server=%016llx", (unsigned long long)from->id);
     result->append_entries_result.term++;
     return step_message(log, from, result) == 0;

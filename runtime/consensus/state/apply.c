@@ -391,7 +391,7 @@ int myco_state_apply(
     if (apply.sender && apply.head.kind != MYCO_COMMAND_JOIN && apply.head.sequence) {
         if (apply.sender->generation != apply.head.generation)
             return myco__refuse(&apply, MYCO_EDENIED,
-                "the command is outdated: it was sent before its node's last restart");
+                "the command is outdated: the node that sent it has restarted since");
         result->repeated = myco__member_seen(apply.sender, apply.head.sequence);
         if (result->repeated)
             return myco__refuse(&apply, MYCO_EEXISTS, "the command has already been applied");

@@ -225,8 +225,8 @@ static int cancel(struct myco__apply *apply, struct myco_septum_record *septum)
     myco_read_str(&apply->in, reason, sizeof reason);
     if (apply->in.bad) return myco__refuse(apply, MYCO_EINVAL, "the command is malformed");
     if (septum->reshard->phase == MYCO_RESHARD_RETIRE)
-        return myco__refuse(
-            apply, MYCO_ECONFLICT, "the new shards already serve: reshard again to go back");
+        return myco__refuse(apply, MYCO_ECONFLICT,
+            "the new shards are already in use: to undo the change, reshard again");
     myco__reshard_end(apply->state, septum, reason);
     return 0;
 }

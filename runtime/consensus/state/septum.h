@@ -70,7 +70,7 @@ struct myco_septum_options {
         "Kind of septum: a cache may lose entries; a durable septum retains every acknowledged "   \
         "write")                                                                                   \
     X(0, level, CHOICE, "auto", 0, 0, "auto,memory,replicated,disk,object", NULL,                  \
-        "the replicas' journals were written for the current level",                               \
+        "the replicas' data on disk was written for the current durability level",                 \
         "Durability level at which a write is acknowledged; auto is disk for a durable septum "    \
         "and memory for a cache")                                                                  \
     X(0, hyphae, U64, "64", 1, MYCO_HYPHAE_MAX, NULL, NULL,                                        \
@@ -90,7 +90,7 @@ struct myco_septum_options {
     X(3, entries, U64, "0", 0, 0, NULL, NULL, NULL,                                                \
         "Maximum total number of entries, divided among the shards; 0 means no limit")             \
     X(4, value_size, SIZE, "0", 0, MYCO_VALUE_SIZE_MAX, NULL, NULL, NULL,                          \
-        "Maximum size of a value; 0 uses the limit of the nodes")                                  \
+        "Maximum size of a value; 0 uses the node option value_size_max")                          \
     X(5, eviction, CHOICE, "auto", 0, 0, "auto,lfu,lru,none", NULL, NULL,                          \
         "Eviction policy of a full cache: evict the least frequently used entries (lfu or auto), " \
         "evict the least recently used (lru), or reject writes (none). A full durable septum "     \
@@ -108,8 +108,8 @@ struct myco_septum_options {
         "on the nodes")                                                                            \
     X(48, key, U64, "0", 0, 32, NULL, NULL,                                                        \
         "messages with the same key would be split between two partitions",                        \
-        "Streams only: position of the subject token, counted from 1, to use as the partition "    \
-        "key of messages that have no key; 0 uses the whole subject")                              \
+        "Streams only: which subject token (1 for the first) is the partition key of a message "   \
+        "that has no key; 0 uses the whole subject")                                               \
     X(50, keep, CHOICE, "newest", 0, 0, "newest,unread", NULL, NULL,                               \
         "Streams only: which messages to retain. 'newest' retains the newest messages within the " \
         "limits ttl, size and entries. 'unread' retains each message until all readers have read " \

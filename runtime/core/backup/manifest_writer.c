@@ -283,8 +283,8 @@ static void taken_over(int status, const char *message, struct myco_manifest *ma
                 "backups have stopped: the object store belongs to a newer cluster", "error=\"%s\"",
                 message);
         else
-            persist_failed(
-                persist, "cannot take over writing the backup manifests; retrying", message);
+            persist_failed(persist,
+                "cannot take over as the node that coordinates backups; retrying", message);
         return;
     }
     myco_manifest_free(&persist->manifest);
@@ -332,8 +332,8 @@ static void written(int status, const char *message, void *data)
     persist->fenced = true;
     persist->took_over = false;
     MYCO_WARN(core->env->log, "mycel",
-        "this node stopped coordinating backups: another leader took over the manifests",
-        "error=\"%s\"", message);
+        "this node stopped coordinating backups: another node has taken over", "error=\"%s\"",
+        message);
 }
 
 static bool has_resharded(const struct myco_septum_record *septum, void *data)

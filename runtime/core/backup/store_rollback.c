@@ -32,8 +32,8 @@ static void fail_for_shard(const struct core_hypha *copy)
     struct myco_core *core = copy->core;
     if (core->failed) return;
     MYCO_ERROR(core->env->log, "mycel",
-        "a shard's backup contains writes that none of its replicas has", "septum=%s hypha=%u",
-        myco_state_septum(core->state, copy->septum)->name, copy->index);
+        "a shard's backup contains writes that are missing from all of its replicas",
+        "septum=%s hypha=%u", myco_state_septum(core->state, copy->septum)->name, copy->index);
     fail(core);
 }
 
@@ -76,7 +76,7 @@ static void report_unknown_septa(struct myco_core *core, const struct myco_manif
     if (count)
         MYCO_WARN(core->env->log, "mycel",
             "the backup made before `mycorrizal recover` contains septa that this cluster does not "
-            "have. If you need them, run `pulse restore --septum` with a time before the recovery",
+            "have. To get them back, run `pulse restore --septum` with a time before the recovery",
             "shards=%u", count);
 }
 

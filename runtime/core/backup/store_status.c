@@ -104,12 +104,13 @@ bool core_store_problem(struct myco_core *core, char *why, size_t size)
         break;
     case UNCONFIRMED:
         myco_text_copy(why, size,
-            "the node that coordinates backups has not confirmed this node's object store");
+            "the node that coordinates backups has not confirmed that this node uses the cluster's "
+            "object store");
         break;
     default:
         if (!store->vacancy.waiting || core->state->cluster) return false;
-        myco_text_copy(
-            why, size, "waiting to confirm that the object store's previous cluster has stopped");
+        myco_text_copy(why, size,
+            "waiting to confirm that the cluster that used this object store before has stopped");
     }
     return true;
 }

@@ -74,7 +74,8 @@ static void on_marker(int status, const char *message, struct myco_buf *bytes, v
     } else {
         if (!vacancy->waiting)
             MYCO_INFO(store->core->env->log, "mycel",
-                "waiting to confirm that the object store's previous cluster has stopped",
+                "waiting to confirm that the cluster that used this object store before has "
+                "stopped",
                 "cluster_id=%016" PRIx64 " wait_ms=%d", vacancy->marker.cluster, QUIET_MS);
         vacancy->waiting = true;
         store_succeeded(store, &store->reads);

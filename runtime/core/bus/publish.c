@@ -56,8 +56,8 @@ int myco_core_publish(
     struct myco_core *core, const struct myco_msg *msg, size_t *receivers, struct myco_err *err)
 {
     if (core->messages->lines.count && myco_map_get(&core->messages->lines, key_of(msg->subject)))
-        return myco_err(
-            err, MYCO_EFULL, "other publishers are waiting on this subject; retry later");
+        return myco_err(err, MYCO_EFULL,
+            "other publishers are already waiting for buffer space on this subject; retry later");
     return publish(core, myco_bus_publish_message, msg, receivers, err);
 }
 

@@ -115,8 +115,8 @@ static void look_again(struct myco_core_lock *lock)
     lock->entered = false;
     if (lock->kind == MYCO_LOCK_BARRIER)
         end(lock, MYCO_EUNKNOWN,
-            "the barrier's outcome is unknown: this node fell behind, and missed whether the "
-            "barrier was released");
+            "the barrier's outcome is unknown: this node fell behind the cluster, and cannot tell "
+            "whether the barrier was released");
     else
         end(lock, MYCO_ECLOSED, "the cluster revoked this node's lock");
 }

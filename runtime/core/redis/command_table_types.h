@@ -115,7 +115,7 @@
 
 #define REDIS_COMBINED(X)                                                                          \
     X(lcs, -3, REDIS_READ, 1, 2, 1, string,                                                        \
-        "Returns the longest sequence that two values have in common")                             \
+        "Returns the longest common subsequence of two strings")                                   \
     X(lmpop, -4, REDIS_WRITE, 0, 0, 0, list,                                                       \
         "Removes and returns elements of the first non-empty list")                                \
     X(sort, -2, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, generic,                                       \
@@ -140,9 +140,9 @@
 #define REDIS_BITS(X)                                                                              \
     X(bitcount, -2, REDIS_READ, 1, 1, 1, bitmap, "Returns how many bits of a value are set")       \
     X(bitfield, -2, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, bitmap,                                    \
-        "Reads and changes numbers of any width within a value")                                   \
+        "Reads and changes integer bit fields in a string")                                        \
     X(bitfield_ro, -2, REDIS_READ | REDIS_FAST, 1, 1, 1, bitmap,                                   \
-        "Reads numbers of any width within a value")                                               \
+        "Reads integer bit fields from a string")                                                  \
     X(bitop, -4, REDIS_WRITE | REDIS_GROWS, 2, -1, 1, bitmap,                                      \
         "Stores the result of a bitwise operation on values")                                      \
     X(bitpos, -3, REDIS_READ, 1, 1, 1, bitmap,                                                     \

@@ -115,9 +115,10 @@ static void on_answer(const struct myco_result *result, void *data)
     /* ECLOSED: this node is leaving, or the new shards were discarded. Either ends the attempt. */
     sender->has_lost_round |= status != 0;
     if (status && status != MYCO_ECLOSED && !is_transient)
-        sender->failure = status == MYCO_ENOMEM    ? no_memory
-                          : status == MYCO_ETOOBIG ? "a new shard would have over 1,024 fence names"
-                                                   : myco_strerror(status);
+        sender->failure = status == MYCO_ENOMEM ? no_memory
+                          : status == MYCO_ETOOBIG
+                              ? "a new shard would have to track over 1,024 fencing token names"
+                              : myco_strerror(status);
     myco_buf_free(&request->entries);
     myco_free(request);
     sender->core->reshard->requests--;

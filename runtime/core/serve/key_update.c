@@ -84,7 +84,7 @@ int core_change_check(const struct myco_change *change, size_t value_size_max, c
     else if (change->key.size == 0)
         *why = "the key is empty";
     else if (!valued && change->value.size)
-        *why = "a value was given for a kind of change that takes no value";
+        *why = "a value was given, but this kind of change does not take one";
     else if (change->kind != MYCO_CHANGE_PROCESS && change->processor)
         *why = "only a change of kind PROCESS can have a processor";
     else if (change->if_absent && change->if_present)

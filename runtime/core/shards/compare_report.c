@@ -42,13 +42,13 @@ void core_compare_measure(struct myco_core *core)
     if (waiting && !compare->reported_waiting)
         MYCO_WARN(core->env->log, "mycel",
             "some shards are unavailable until their replicas have been compared: start the nodes "
-            "that are down. `pulse doctor` names them",
+            "that are down. Run `pulse doctor` for details",
             "shards=%u", waiting);
     if (incomplete && !compare->reported_incomplete)
         MYCO_ERROR(core->env->log, "mycel",
-            "some shards are unavailable because their in-sync replicas lack acknowledged writes: "
-            "restore the data directory, or run `pulse hypha accept-loss`. `pulse doctor` names "
-            "them",
+            "some shards are unavailable because their in-sync replicas lack acknowledged writes. "
+            "Run `pulse doctor` to list them. Then restore the data directory, or run `pulse hypha "
+            "accept-loss`",
             "shards=%u", incomplete);
     compare->reported_waiting = waiting > 0;
     compare->reported_incomplete = incomplete > 0;

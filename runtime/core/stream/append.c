@@ -313,8 +313,8 @@ static int judge_numbered(struct core_part *part, struct append *ask, struct cor
     struct myco_slice bytes = myco_bytes(key.bytes, key.size);
     if (mark < ask->after)
         return answer_after(part, token, &no_fence, bytes, mark, MYCO_ECONFLICT,
-            "cannot append: the stream lacks messages with earlier sequence numbers from this "
-            "producer; send those first");
+            "cannot append: earlier messages from this producer are missing from the stream (gap "
+            "in the sequence numbers); send those first");
     if (mark >= ask->upto) return answer_after(part, token, &no_fence, bytes, mark, 0, "");
     while (ask->count && ask->messages->number <= mark) ask->messages++, ask->count--;
     if (is_too_large(part, ask)) return MYCO_ETOOBIG;

@@ -60,8 +60,8 @@ static int write_messages(const struct myco_stream *stream, uint64_t after, uint
 {
     for (size_t i = 0; i < count; after = messages[i++].number) {
         if (messages[i].number <= after || messages[i].number > upto)
-            return node_refuse(
-                MYCO_EINVAL, "the messages' sequence numbers must increase from `after` to `upto`");
+            return node_refuse(MYCO_EINVAL, "the messages' sequence numbers must increase, and "
+                                            "must lie in the range from `after` to `upto`");
         int rc = write_message(stream, &messages[i], out);
         if (rc) return rc;
     }

@@ -2,8 +2,7 @@
 
 return {
   kind = "assignment",
-  doc = "A workflow runs on the connected daemon with the highest `preferred` label, and returns to it after an "
-    .. "outage.",
+  doc = "A workflow runs on the connected daemon with the highest `preferred` label, and moves back after an outage.",
   options = {
     away_ms = { type = "integer", default = 600000, doc = "how long a daemon can be offline before its workflow moves "
       .. "to another daemon" },

@@ -3,7 +3,7 @@
 
 return {
   kind = "authz",
-  doc = "Besides the permissions of their roles, users have full access to septa, streams and subjects named USER.*.",
+  doc = "In addition to their roles, users get full access to the septa, streams and subjects named USER.*.",
 
   allow = function(world)
     local rights = { "mycel:*:" .. world.user .. ".*", "cytoplasm:*:" .. world.user .. ".*" }

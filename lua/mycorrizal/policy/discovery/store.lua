@@ -40,8 +40,8 @@ return {
   kind = "discovery",
   doc = "Nodes find each other through objects under discovery/ in the object store. Outdated objects are removed.",
   options = {
-    stale = { type = "integer", default = 5, doc = "age at which a node's discovery object is removed as outdated, as "
-      .. "a multiple of the interval `every`" },
+    stale = { type = "integer", default = 5, doc = "number of `every` intervals after which a node's discovery object "
+      .. "is considered outdated and removed" },
   },
 
   discover = function(world, options)

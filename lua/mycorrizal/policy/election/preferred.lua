@@ -8,7 +8,7 @@ end
 
 return {
   kind = "election",
-  doc = "The highest priority wins. Ties go to labelled nodes, then the current leader, then the fewest leaderships.",
+  doc = "The highest priority wins. Ties favour labelled nodes, then the current leader, then nodes that lead least.",
   options = { label = { type = "string", default = "preferred", doc = "label that marks the preferred leaders" } },
 
   elect = function(world, options)

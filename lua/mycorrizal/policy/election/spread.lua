@@ -13,8 +13,7 @@ end
 
 return {
   kind = "election",
-  doc = "The leader does not change while it is a candidate. A new leader is chosen by priority, then fewest "
-    .. "leaderships.",
+  doc = "A leader stays while it is a candidate. Its successor has the highest priority, then the fewest leaderships.",
 
   elect = function(world)
     local best

@@ -13,8 +13,7 @@ end
 
 return {
   kind = "election",
-  doc = "The leader does not change while it is a candidate. A new leader is chosen by priority, and a hash breaks "
-    .. "ties.",
+  doc = "A leader stays while it is a candidate. Its successor has the highest priority; a hash breaks ties.",
 
   elect = function(world)
     local best

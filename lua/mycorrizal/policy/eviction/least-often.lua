@@ -2,7 +2,7 @@
 
 return {
   kind = "eviction",
-  doc = "Evicts the least frequently used of 12 sampled entries (LFU); use counts decay by one step per minute.",
+  doc = "Evicts the least frequently used of 12 sampled entries (LFU). Use counts decrease every minute.",
   options = {
     samples = {
       type = "integer", default = 12,

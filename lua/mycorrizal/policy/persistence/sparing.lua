@@ -3,7 +3,7 @@
 
 return {
   kind = "persistence",
-  doc = "Uploads once a minute, mostly snapshots; replaced objects are retained for one minute.",
+  doc = "Uploads once a minute, mostly as full snapshots. Old backup objects are retained for only one minute.",
 
   plan = function()
     return { every_ms = 60000, snapshot_segments = 1, retain_ms = 60000 }

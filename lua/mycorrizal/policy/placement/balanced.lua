@@ -170,9 +170,10 @@ return {
   options = {
     tolerance = {
       type = "number", default = 0.2,
-      doc = "difference between two nodes that is left alone, as a fraction of the mean size or load",
+      doc = "imbalance to tolerate between two nodes, as a fraction of the mean size or load",
     },
-    moves = { type = "integer", default = 16, doc = "most shards of a septum that one evaluation moves for balance" },
+    moves = { type = "integer", default = 16, doc = "maximum number of shards per septum to move in one rebalancing "
+      .. "round" },
   },
 
   place = function(world, options)

@@ -29,7 +29,7 @@ end
 
 return {
   kind = "placement",
-  doc = "Places a septum on the nodes whose `septa` label lists it. Other septa go to nodes that have no such label.",
+  doc = "Places each septum on the nodes that list it in their `septa` label. Unlisted septa go to unlabelled nodes.",
   options = { label = { type = "string", default = "septa", doc = "node label that lists the septa to place on the "
     .. "node" } },
 

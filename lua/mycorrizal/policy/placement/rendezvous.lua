@@ -231,7 +231,7 @@ end
 
 return {
   kind = "placement",
-  doc = "Rendezvous hashing with equal shares. When a node joins, only the shards that it receives move.",
+  doc = "Spreads shards evenly by rendezvous hashing. When a node joins, shards move only to that node.",
 
   place = function(world)
     local members = fit(world.members)

@@ -5,7 +5,8 @@ return {
   doc = "Reserves shards 0, 1, ... for the given key prefixes, and hashes all other keys.",
   options = {
     prefixes = { type = "string", default = "", doc = "comma-separated prefixes; the first one gets shard 0" },
-    septum = { type = "string", default = "", doc = "the only septum to shard in this way; empty means all septa" },
+    septum = { type = "string", default = "", doc = "name of the septum to apply this policy to; empty means all "
+      .. "septa" },
   },
 
   shard = function(world, options)

@@ -4,8 +4,10 @@ return {
   kind = "sharding",
   doc = "Divides the keys into ordered ranges at the given split keys.",
   options = {
-    splits = { type = "string", default = "g,n,t", doc = "comma-separated keys at which a new range starts, in order" },
-    septum = { type = "string", default = "", doc = "the only septum to shard in this way; empty means all septa" },
+    splits = { type = "string", default = "g,n,t", doc = "sorted, comma-separated list of keys; each key starts a new "
+      .. "range" },
+    septum = { type = "string", default = "", doc = "name of the septum to apply this policy to; empty means all "
+      .. "septa" },
   },
 
   shard = function(world, options)

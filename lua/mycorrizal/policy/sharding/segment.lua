@@ -6,7 +6,8 @@ return {
   options = {
     segment = { type = "integer", default = 1, doc = "which segment to hash, counted from 1" },
     separator = { type = "string", default = ":", doc = "the byte between segments" },
-    septum = { type = "string", default = "", doc = "the only septum to shard in this way; empty means all septa" },
+    septum = { type = "string", default = "", doc = "name of the septum to apply this policy to; empty means all "
+      .. "septa" },
   },
 
   shard = function(world, options)

@@ -3,7 +3,7 @@
 
 return {
   kind = "topics",
-  doc = "Stores each message in the stream named by the subject's first token. The second token is the partition key.",
+  doc = "Stores each message in a stream named after the subject's first token. The second token is the partition key.",
   options = {
     areas = { type = "string", default = "orders invoices", doc = "subject prefixes (first tokens) to store, separated "
       .. "by spaces" },

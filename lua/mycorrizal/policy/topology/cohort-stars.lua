@@ -56,8 +56,8 @@ end
 
 return {
   kind = "topology",
-  doc = "Nodes connect to the hub and standby hub of their cohort (group of nodes), and the hubs connect to each "
-    .. "other.",
+  doc = "Nodes form groups (cohorts), each with a hub and a standby hub. Nodes connect to their hubs; hubs "
+    .. "interconnect.",
   options = {
     label = { type = "string", default = "cohort", doc = "node label whose value is the name of the node's cohort" },
     hub = { type = "string", default = "hub", doc = "node label that marks preferred hubs; its value must be "

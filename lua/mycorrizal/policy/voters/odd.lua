@@ -66,8 +66,8 @@ end
 return {
   kind = "voters",
   doc = "Chooses an odd number of voters, spread over zones. A voter is replaced only if that improves the spread.",
-  options = { spread = { type = "string", default = "zone", doc = "node label, such as zone, across whose values the "
-    .. "voters are spread" },
+  options = { spread = { type = "string", default = "zone", doc = "node label to spread the voters across, such as "
+    .. "zone" },
     dead_voter_ms = {
       type = "integer", default = 5000,
       doc = "milliseconds before a dead voter is replaced; at least 1,000",

@@ -11,7 +11,7 @@ local function member(id, slow) return { id = id, name = "node-" .. id, labels =
 
 return {
   kind = "voters",
-  doc = "Chooses three voters, and prefers the current ones. A two-node cluster has one voter, unless both already "
+  doc = "Chooses three voters, preferring the current ones. A two-node cluster gets one voter, unless both already "
     .. "vote.",
 
   choose = function(world)

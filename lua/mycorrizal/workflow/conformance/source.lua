@@ -151,7 +151,8 @@ local function ends_at_stops(place)
   for _, mark in ipairs(again.marks) do
     if mark.count == stop.count then return end
   end
-  error("read() did not end its batch at a destination's stored position (context.stops), as it must", 0)
+  error("read() must end its batch at a destination's stored position (context.stops), but it read past that "
+    .. "position", 0)
 end
 
 local function can_be_cancelled(place)

@@ -53,7 +53,7 @@ export function publish(draft, done) {
     h(
       "p",
       { class: "doc" },
-      "The other daemons are updated if the version works on the first. Otherwise it is rolled back automatically.",
+      "If the version works on the first daemon, the others are updated. If not, it is rolled back automatically.",
     ),
   );
   const file = () => (isNew ? `${name.value}.${draft.file.split(".").pop()}` : draft.file);

@@ -159,7 +159,7 @@ function one(kind, policy, history, leaving) {
         ? version
           ? `Version ${version} is active.`
           : "The default policy is active."
-        : "The policy is modified but not yet applied. Its examples pass.";
+        : "Your changes are not applied yet. The policy’s examples pass.";
     editor.point(line ? [+line[1]] : []);
     tryIt.disabled = !!wrong;
     apply.disabled = !!wrong || isSame;

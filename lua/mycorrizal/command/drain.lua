@@ -28,8 +28,7 @@ local function progress(node, id)
 end
 
 local function describe(status)
-  if status.drained then return ("%s is drained: it holds no data and no vote, and can be "
-    .. "stopped"):format(status.node) end
+  if status.drained then return ("%s is drained: it holds no data and no vote"):format(status.node) end
   if not status.draining then return ("%s accepts data again"):format(status.node) end
   return ("%s still holds %d copies (%d last copies)%s"):format(
     status.node, status.copies, status.last_copies, status.votes and " and a vote" or "")

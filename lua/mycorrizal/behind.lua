@@ -51,12 +51,16 @@ return function(methods)
   local Septum <const> = methods
 
   --- Calls handler(batch) with the committed changes of this septum. If several nodes register the same name, only one
-  --- of them runs the handler. A batch is an ordered list of { kind = "put" | "del" | "expire" | "edit", key =, value
-  --- =, version = }, and contains only the newest change of each key. Delivery is at-least-once. If the handler fails,
-  --- as a job's handler can, the batch is retried. If its node fails, another node resumes after the last completed
-  --- batch. A new writer receives the changes from then on, and the septum keeps each one until it is written.
-  --- Evictions, loaded values and a cache's expiries are not delivered. `batch.resync` can be true only during an
-  --- upgrade: the writer has then missed changes, and receives all current entries instead.
+  --- of them runs the handler. A batch is an ordered list that contains only the newest change of each key. A change
+  --- has a `key`, a `value`, a `version` and a `kind` ("put", "del", "expire" or "edit").
+  ---
+  --- Delivery is at-least-once. If the handler raises an error, or returns nil and a message, the batch is retried. If
+  --- the handler's node fails, another node resumes after the last completed batch. A new writer receives only the
+  --- changes that are made after it starts. The septum retains each change until the writer has written it. Evictions,
+  --- loaded values and expiries in a cache are not delivered.
+  ---
+  --- If `batch.resync` is true, the writer has missed changes, and receives all current entries instead. This can
+  --- happen only during an upgrade.
   ---@param name string
   ---@param handler fun(batch: table)
   ---@param options { prefix: string?, size: integer?, every: number|string? }? `size` is the approximate maximum

@@ -1,8 +1,8 @@
--- The one rule for the functions that a program gives to subscriptions, consumers, workers, watches and servers.
+-- Defines success and failure for the handlers of subscriptions, consumers, workers, watches and servers.
 --
--- A handler has finished when it and all of its child tasks have. It has failed if it raised any value, if a child task
--- failed, if it was cancelled, or if it returned nil or false followed by a message. The caller decides what follows
--- from a failure (a retry, or a reply to the requester), and is never ended by one.
+-- A handler is finished when it has returned and all of its child tasks have ended. It has failed if it raised any
+-- value, if a child task failed, if it was cancelled, or if it returned nil or false followed by a message. A failure
+-- never stops the caller, which decides how to respond (for example with a retry, or a reply to the requester).
 
 local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
@@ -49,7 +49,8 @@ function M.call(name, fn, ...)
   return outcome(name, task.try(fn, ...))
 end
 
---- Like call(), for a failure that is neither retried nor sent to anyone: a returned failure is logged too.
+--- Like call(), but also logs a failure that the handler returns. Use it when failures are neither retried nor reported
+--- to a requester.
 ---@param name any Identifies the handler in the log.
 ---@param fn function
 ---@return true? ok
@@ -62,7 +63,8 @@ function M.notify(name, fn, ...)
   return ok, result, code
 end
 
---- Wraps a handler that C calls outside a task and whose result is a value, so that every failure raises a string.
+--- Wraps a handler so that every failure raises a string. Use it for a handler that C calls outside a task to get a
+--- value.
 ---@param fn fun(...): any, any
 ---@return fun(...): any
 function M.raising(fn)

@@ -362,7 +362,9 @@ function Server:route(method, path, options, handler)
 end
 
 --- Returns the server's current statistics. If several server objects share one address, the statistics cover all of
---- them.
+--- them. `connections` is the number of open connections, and `requests` is the total number of requests. `refused`
+--- counts the connections that were rejected because of the connection limit. `held` is the total size in bytes of the
+--- requests in progress.
 ---@return { connections: integer, requests: integer, refused: integer, held: integer, answered: table } `answered` is
 --- the number of responses by status
 function Server:counts()

@@ -27,8 +27,14 @@ Hypha.__tostring = function(self) return ("hypha %s"):format(self.node.name) end
 local Exposed <const> = {}
 Exposed.__index = Exposed
 
---- Returns the node's status: {name, cluster, id, generation, ready, not_ready, leader, term, commit_index, uptime_ms,
---- version, …}. `not_ready` is a string that states why the node is not ready. It is nil when the node is ready.
+--- Returns the node's status, as a table that includes these fields:
+---
+--- - `name`, `id` and `cluster`: the node's name and ID, and its cluster.
+--- - `generation`: a counter that increases each time the node starts.
+--- - `ready`: true if the node is ready.
+--- - `not_ready`: a string that states why the node is not ready, or nil.
+--- - `leader`, `term` and `commit_index`: the state of the Raft group.
+--- - `uptime_ms` and `version`: the time since the node started, and its library version.
 ---@return table?
 ---@return string? message
 ---@return string? code
@@ -36,7 +42,7 @@ function Hypha:status()
   return self.node:inspect("status")
 end
 
---- Returns the node's metrics as a list of {name, kind, help, value}.
+--- Returns the node's metrics as a list. Each metric has a `name`, a `kind`, a description (`help`) and a `value`.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -52,8 +58,16 @@ function Hypha:hyphae()
   return self.node:inspect("hyphae")
 end
 
---- Returns how this node reaches each other node, either directly or through a hub: {mesh, role, hub, connections,
---- over_hubs, peers = {{name, path = "direct"|"hubs"|"none", via, …}}, …}.
+--- Returns how this node reaches each other node, either directly or through a hub. The result includes these fields:
+---
+--- - `mesh`: true if every node connects to every other node.
+--- - `role` and `hub`: this node's role ("hub" or "leaf"), and the name of its hub.
+--- - `connections`: the number of direct connections.
+--- - `over_hubs`: the number of peers that are reached through hubs.
+--- - `peers`: a list that gives each peer's `name` and `path` ("direct", "hubs" or "none"). `via` is the neighbour that
+---   relays messages to the peer.
+---
+--- The C function myco_inspect() defines the other fields, under the topic `topology`.
 ---@return table?
 ---@return string? message
 ---@return string? code
@@ -64,10 +78,14 @@ end
 local TRACE_READ <const> = 1 -- MYCO_TRACE_READ
 
 --- Traces the path and timing of one operation across nodes, without changing any data. To trace a write, pass
---- { septum = "carts", key = "u:7" }. To trace a read, also set the field `read`. The result is {septum, hypha, level,
---- primary, in_sync, steps = {{step, node, at_ns}, …}}. To trace a message, pass { subject = "orders.7" }. The result
---- is {subject, stream, key, nodes = {{node, answered, took_ns, subscriptions}, …}}. The C function myco_trace_async()
---- documents the steps.
+--- { septum = "carts", key = "u:7" }. To trace a read, also set the field `read`. The result gives the `septum`, its
+--- durability `level`, the key's shard (`hypha`), and the shard's `primary` and `in_sync` replicas. `steps` lists each
+--- step's name (`step`), its `node`, and the nanoseconds since the start of the call (`at_ns`).
+---
+--- To trace a message, pass { subject = "orders.7" }. The result gives the `subject`, the `stream` that stores it, and
+--- the `key` that selects the stream's partition. `nodes` lists each receiving `node`, whether it responded
+--- (`answered`), the round-trip time (`took_ns`), and its matching `subscriptions`. The C function myco_trace_async()
+--- documents the steps and the subscriptions.
 ---@param what { septum: string?, key: string?, read: boolean?, subject: string?, timeout: number|string? }
 ---@return table?
 ---@return string? message

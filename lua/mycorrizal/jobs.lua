@@ -34,9 +34,9 @@ end
 --- error, the job is retried later. It is also retried if the handler returns nil and a message. A queue's jobs are
 --- distributed among its workers on all nodes. By default, a handler has no time limit. Another worker takes over the
 --- job only if this node is unreachable or stalled for longer than the job's timeout. With `limit`, such as "10m", the
---- handler is cancelled after that time and the attempt fails. When the node closes, running handlers have the duration
---- `drain` to finish (default: "5s"). Handlers that take longer are cancelled, and their jobs return to the queue
---- without using up an attempt.
+--- handler is cancelled after that time and the attempt fails. When the node closes, it waits for running handlers to
+--- finish, for up to `drain` (default: "5s"). Handlers that take longer are cancelled, and their jobs return to the
+--- queue without using up an attempt.
 ---@param queue string
 ---@param options { concurrency: integer?, limit: any, drain: any }|(fun(job: myco.job): any, string?)|nil Settings.
 ---@param handler (fun(job: myco.job): any, string?)?
@@ -88,8 +88,8 @@ function Jobs:push(queue, data, options)
   return id, count > 0
 end
 
---- Creates a schedule that pushes a job to `queue` at each time that the cron expression `line` matches, so that one
---- worker in the cluster runs it. The job's ID is "NAME@INSTANT", with INSTANT in milliseconds since 1970. The options
+--- Creates a schedule that pushes a job to `queue` at each time that the cron expression `line` matches. One worker in
+--- the cluster runs each job. The job's ID is "NAME@INSTANT", with INSTANT in milliseconds since 1970. The options
 --- `data` and `missed` are those of cytoplasm:cron(), which describes schedules. The other options are those of push().
 ---@param name string At most 80 bytes.
 ---@param line string
@@ -129,7 +129,7 @@ end
 local STATES <const> = { waiting = 1, running = 2, dead = 4 }
 
 --- Returns up to 1,000 jobs of a queue, or of all queues if `queue` is nil. If you pass `state`, only jobs in that
---- state are returned.
+--- state are returned. The C constant MYCO_LATER_LIST defines the fields of a job.
 ---@param queue string?
 ---@param state "waiting"|"running"|"dead"|nil
 ---@return table[]?
@@ -139,7 +139,8 @@ function Jobs:list(queue, state)
   return later.list(self.node, { verb = "list", queue = queue, states = STATES[state] or 7 })
 end
 
---- Returns the job counts of each queue, as a list of {queue, waiting, running, dead}.
+--- Returns a list that gives each `queue` with its numbers of `waiting`, `running` and `dead` (permanently failed)
+--- jobs.
 ---@return table[]?
 ---@return string? message
 ---@return string? code

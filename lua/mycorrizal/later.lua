@@ -136,7 +136,9 @@ function M.install(methods)
     return true
   end
 
-  --- Returns the pending delayed messages, earliest first, as a list of {id, subject, due_ms, made_ms, size, data}.
+  --- Returns the pending delayed messages, earliest first. Each message has an `id`, a `subject`, the time at which it
+  --- is due (`due_ms`) and the time at which it was created (`made_ms`). `data` is the payload, or nil if the payload's
+  --- `size` exceeds 4 KiB.
   ---@return table[]?
   ---@return string? message
   ---@return string? code
@@ -185,8 +187,14 @@ function M.install(methods)
     }, options or {})
   end
 
-  --- Returns all schedules, as a list of {id, line, subject, due_ms, last_ms, fired, skipped, paused, missed, …}.
-  --- A schedule that pushes jobs also has the field `queue`.
+  --- Returns all schedules, as a list of tables that include these fields:
+  ---
+  --- - `id` and `line`: the schedule's name and its cron expression.
+  --- - `subject`: the subject on which it publishes. A schedule that pushes jobs also has the field `queue`.
+  --- - `due_ms` and `last_ms`: the next scheduled time, and the last one that fired.
+  --- - `fired` and `skipped`: how often the schedule has fired, and how often it has skipped.
+  --- - `paused`: true if the schedule is paused.
+  --- - `missed`: the rule for missed times ("once", "skip" or "all").
   ---@return table[]?
   ---@return string? message
   ---@return string? code

@@ -89,9 +89,9 @@ return function(methods)
     return belongings.add(setmetatable({ septum = self, held = held }, Loader))
   end
 
-  --- Drops the cached copy of a key, so that a loader reads it from the database again. Unlike `del`, it delivers
-  --- nothing to write-behind. If write-behind has yet to write the key, the call waits until it has. Returns true if
-  --- the key was cached, and false if it was not.
+  --- Drops the cached copy of a key, so that a loader reads it from the database again. Unlike `del`, the call does not
+  --- send a deletion to write-behind writers. If the key has a change that is not yet written to the database, the call
+  --- waits for that write. Returns true if the key was cached, and false if it was not.
   ---@param key string
   ---@return boolean?
   ---@return string? message

@@ -36,8 +36,7 @@ local Mycel <const> = {}
 local PAGE_SIZE <const> = 512
 local ATTEMPTS_MAX <const> = 100
 
--- Gets of what this node leads need not wait. So many in a row don't; the next one does, so that a task which only
--- reads lets others have their turn.
+-- A local get need not wait. After this many in a row, a get yields, so that other tasks can run.
 local AT_ONCE_MAX <const> = 64
 local at_once = 0
 
@@ -123,7 +122,8 @@ function Mycel.delete_septum(self, name, options)
   return true
 end
 
---- Returns all septa, as a list of {name, id, kind, hyphae, replicas, ttl_ms, level}.
+--- Returns all septa, as a list. Each entry has the septum's `name`, `id`, `kind`, number of shards (`hyphae`), number
+--- of `replicas`, default TTL (`ttl_ms`) and durability `level`.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -135,13 +135,12 @@ local LOSS_AWAY <const>, LOSS_LOOK <const> = 1, 2 -- MYCO_LOSS_AWAY, MYCO_LOSS_L
 local LOSS_WITHOUT_STORE <const> = 4 -- MYCO_LOSS_WITHOUT_STORE
 
 --- Accepts data loss, to make lost hyphae (shards) available again. A hypha is lost when all its in-sync replicas are
---- permanently gone. The most up-to-date surviving replica becomes the primary. If no replica survives, the hypha
---- starts empty. If a hypha's backup is newer than every replica, the hypha is loaded from the object store. To ignore
---- the backup, set `without_store`. The other options are `septum`, `hyphae` (a list of numbers; default: all lost
---- hyphae of the septum), `look` (dry run), `away` (also include hyphae whose replicas are only unreachable, and might
---- return with their data), `reason` (recorded in the log and the events) and `timeout`. Returns {septum, hypha, epoch,
---- in_sync = {{node, state}}, copies = {{node, epoch, offset, keys}}, goes_on, empty, from_store, store_error,
---- persisted, certain, accepted} for each hypha. Fails with EBUSY if an in-sync replica is running or might return.
+--- permanently gone. It continues from its newest surviving replica, or from its backup if that is newer. With neither,
+--- it starts empty. The options are `septum`, `hyphae` (a list of numbers; default: all lost hyphae), `without_store`
+--- (ignore the backup), `look` (dry run), `away` (include hyphae whose replicas are only unreachable, and might return
+--- with their data), `reason` (recorded in the log and the events) and `timeout`. Returns one report per hypha, in
+--- which `goes_on` names the node that takes over and `empty` is true if no data survives. The C function
+--- myco_accept_loss_async() defines all fields. Fails with EBUSY if an in-sync replica is running or might return.
 ---@param options { septum: string, hyphae: integer[]?, look: boolean?, away: boolean?, without_store: boolean?,
 ---  reason: string?, timeout: any }
 ---@return table[]?
@@ -159,7 +158,8 @@ local BACKUP_FULL <const>, BACKUP_CHECK <const>, BACKUP_VERIFY <const> = 1, 2, 3
 
 --- Backs up now, and waits until the object store holds every acknowledged write. With `full`, all data is uploaded
 --- again and older objects are re-encrypted with the current store key. Without `timeout`, the call waits for as long
---- as the backup makes progress. Returns {time_ms, hyphae, objects, bytes, reencrypted, unreadable}.
+--- as the backup makes progress. Returns a table with the backup's `time_ms`, its numbers of `hyphae`, `objects` and
+--- `bytes`, and the numbers of older objects that were `reencrypted` or found `unreadable`.
 ---@param options { full: boolean?, timeout: any }?
 ---@return table?
 ---@return string? message

@@ -127,9 +127,9 @@ local Observer <const> = {}
 Observer.__index = Observer
 Observer.__tostring = function(self) return ("observer of %s"):format(self.name) end
 
---- Calls handler(leadership) in a task, first with the current leader and then after every change. The argument is
---- {name, leader, epoch, reason}. The parameter `name` is the name of one election, or a prefix pattern such as
---- "jobs.*".
+--- Calls handler(leadership) in a task, first with the current leader and then after every change. The argument is a
+--- table with the election's `name`, its `leader`, the leader's `epoch`, and the `reason` for the change. The parameter
+--- `name` is the name of one election, or a prefix pattern such as "jobs.*".
 ---@param name string
 ---@param handler fun(leadership: table)
 ---@return myco.observer?
@@ -200,8 +200,9 @@ function Nodosum:barrier(name, parties)
   return lock.barrier(self.node, name, parties)
 end
 
---- Returns the locks and barriers in use, as a list of {kind, name, permits, holders = {{node, epoch, fence}},
---- waiters = {node}}.
+--- Returns the locks and barriers in use, as a list. Each entry has a `name` and a `kind` ("lock" or "barrier"). For a
+--- lock, `permits` is the maximum number of holders. `holders` lists each holder's `node`, `epoch` and fencing token
+--- (`fence`). `waiters` lists the names of the waiting nodes.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -269,7 +270,9 @@ local function look(self, topic, options)
   return self.node:inspect(topic)
 end
 
---- Returns the members, as a list of {name, id, addr, state, generation, labels, role, self}.
+--- Returns the members, as a list. Each member has a `name`, `id`, `addr`, `labels` and `state` ("alive", "suspect",
+--- "dead" or "left"). `generation` increases each time the member starts. `role` is its role in the Raft group, such as
+--- "voter" or "standby". `self` is true for this node.
 ---@param options { linearizable: boolean?, timeout: number|string? }? With `linearizable`, the call runs sync() first,
 --- so that the result is up to date.
 ---@return table[]?
@@ -279,7 +282,8 @@ function Nodosum:members(options)
   return look(self, "members", options)
 end
 
---- Returns the elections and their leaders, as a list of {name, leader, epoch, held_here}.
+--- Returns the elections, as a list. Each entry has the election's `name`, its `leader` and the leader's `epoch`.
+--- `held_here` is true if this node is the leader.
 ---@param options { linearizable: boolean?, timeout: number|string? }? With `linearizable`, the call runs sync() first,
 --- so that the result is up to date.
 ---@return table[]?
@@ -304,8 +308,9 @@ end
 
 -- ── Keys of gossip ──
 
---- Returns the gossip encryption keys as a list of {id, seals, version}. The first key in the list is used for
---- encryption. The secret keys themselves are never returned.
+--- Returns the gossip encryption keys as a list. Each entry has the key's `id` and the `version` of the key ring.
+--- `seals` is true for the key that is used for encryption, which is listed first. The secret keys themselves are never
+--- returned.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
@@ -326,9 +331,10 @@ end
 
 -- ── Policies ──
 
---- Returns the last 16 versions of each kind of policy, newest last, as a list of {kind, name, version, author,
---- time_ms, source, reason, restores, failed, current}. If a rollback created the entry, `restores` is the earlier
---- version that was restored. If the rollback was automatic, `failed` is the version that failed.
+--- Returns the last 16 versions of each kind of policy, newest last. Each entry has the policy's `kind`, `name`,
+--- `version` and Lua `source`, and the `author`, `time_ms` and `reason` of the change. `current` is true for the active
+--- version. If a rollback created the entry, `restores` is the earlier version that was restored. If the rollback was
+--- automatic, `failed` is the version that failed.
 ---@return table[]?
 ---@return string? message
 ---@return string? code

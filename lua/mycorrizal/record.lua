@@ -308,7 +308,9 @@ function bulk:close() end
 function batch:failures() end
 
 --- Returns the input text from which a record was parsed, and the position of that text. Use it when one destination
---- rejects a record that other destinations may still accept.
+--- rejects a record that other destinations may still accept. In the result, `line` is the text, `offset` is its byte
+--- offset in the input, and `number` is its line number. If the record was not parsed from text, `line` is the record
+--- as JSON, and `offset` and `number` are nil.
 ---@param row integer
 ---@return { row: integer, line: string, offset: integer?, number: integer? }
 function batch:origin(row) end

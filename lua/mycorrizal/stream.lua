@@ -118,9 +118,10 @@ function Stream:carry(producer, after, messages, options)
 end
 
 --- Returns the highest sequence number that each partition has recorded for a producer (see `stream:carry()`). The
---- result is a list of {partition, number, version}. `number` is 0 if the partition has recorded nothing for this
---- producer. The producer should resume after the lowest `number` in the list. To check whether a recorded number is
---- backed up, compare `version` with the `persisted` field in node:inspect("hyphae").
+--- result is a list with one table per `partition`. In each table, `number` is the sequence number, or 0 if the
+--- partition has recorded nothing for this producer. `version` identifies the log record that stored `number`. The
+--- producer should resume after the lowest `number` in the list. To check whether a recorded number is backed up,
+--- compare `version` with the `persisted` field in node:inspect("hyphae").
 ---@param producer string
 ---@return { partition: integer, number: integer, version: integer }[]?
 ---@return string? message
@@ -233,11 +234,26 @@ function Stream:forget(reader)
   return nil, ("%s has no reader %s"):format(self.name, reader), "ENOTFOUND"
 end
 
---- Returns the state of each partition and its consumer groups: {partition, first, last, bytes (in memory), stored
---- (bytes in the object store), segments, asked (reads that are waiting for messages), first_ms, groups = {{name,
---- floor, lag, given, waiting, held, dead, failures, members}}}. A group has finished all messages up to the offset
---- `floor`. `given` counts its messages in flight, and `waiting` counts those that await another delivery. `held`
---- counts the messages that are held back to preserve the order.
+--- Returns the state of the stream, as a list with one table per partition. A table has these fields:
+---
+--- - `partition`: the partition's number.
+--- - `first` and `last`: the offsets of its oldest and newest messages.
+--- - `first_ms`: the time of its oldest message.
+--- - `bytes`: its size in memory.
+--- - `stored` and `segments`: its size in bytes and its number of segments in the object store.
+--- - `asked`: the number of reads that are waiting for messages.
+--- - `groups`: its consumer groups.
+---
+--- Each consumer group has these fields:
+---
+--- - `name` and `members`: the group's name, and the names of its members' nodes.
+--- - `floor`: the offset up to which the group has finished all messages.
+--- - `lag`: the number of messages that the group has not finished.
+--- - `given`: the number of messages in flight.
+--- - `waiting`: the number of messages that await another delivery.
+--- - `held`: the number of messages that are held back to preserve the order.
+--- - `dead`: the number of dead letters.
+--- - `failures`: the number of failed attempts since the current node began to serve the group.
 ---@return table[]?
 ---@return string? message
 ---@return string? code

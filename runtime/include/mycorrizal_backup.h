@@ -33,13 +33,23 @@ extern "C" {
  * call selects all lost shards, up to 512 per call. `reason` is a string of at most 127 bytes, or
  * NULL. The reason appears in the log and in the events of all nodes.
  *
- * `result->value` is a MessagePack array with one report per shard: `{septum, hypha, epoch,
- * in_sync: [{node, state}], copies: [{node, epoch, offset, keys}], goes_on, empty, persisted,
- * certain, accepted}`. `copies` lists the surviving replicas, best first, and `goes_on` names the
- * node whose replica is used. `persisted` is the log offset up to which the shard is backed up in
- * the object store. `certain` is true if no in-sync member can return, because each was removed,
- * has left or was replaced. The report has `from_store` if the backup is used, and `store_error` if
- * the store cannot be read.
+ * `result->value` is a MessagePack array with one report per shard. A report has these fields:
+ *
+ * - `septum`, `hypha` and `epoch`: the septum's name, the shard's number, and its epoch before the
+ *   call.
+ * - `in_sync`: the shard's in-sync members, each with its name (`node`) and `state` (alive, dead,
+ *   left, removed or replaced).
+ * - `copies`: the surviving replicas, best first, each with its `node`, `epoch`, log `offset` and
+ *   number of `keys`.
+ * - `goes_on`: the name of the node that takes over the shard, or "" if no node can.
+ * - `empty`: true if the shard starts without data.
+ * - `from_store`: true if the shard is loaded from the backup.
+ * - `store_error`: the reason why the object store cannot be read, or "".
+ * - `persisted`: the log offset up to which the shard is backed up in the object store.
+ * - `certain`: true if no in-sync member can return with the data, for example because each was
+ *   removed or replaced.
+ * - `accepted`: true if the call accepted the loss. It is false in a dry run, or if the request was
+ *   rejected.
  *
  * Fails with MYCO_EBUSY if an in-sync member is alive. Unless MYCO_LOSS_AWAY is set, the call also
  * fails with MYCO_EBUSY if an in-sync member might return. With MYCO_EBUSY, the result still
@@ -106,8 +116,13 @@ MYCO_API int myco_restore_septum_async(struct myco *node, const char *manifest, 
 
 /* Starts a backup now, outside the schedule. The backup covers every write to a durable septum that
  * was acknowledged before the call. The call succeeds once these writes are uploaded, and a check
- * has confirmed that the objects exist. `result->value` is the MessagePack map `{time_ms, hyphae,
- * objects, bytes, reencrypted, unreadable}`.
+ * has confirmed that the objects exist. `result->value` is a MessagePack map with these fields:
+ *
+ * - `time_ms`: the time at which the backup was written.
+ * - `hyphae`, `objects` and `bytes`: the number of shards and objects in the backup, and its size.
+ * - `reencrypted`: the number of older objects that a full backup re-encrypted with the current
+ *   key.
+ * - `unreadable`: the number of older objects that a full backup could not read to re-encrypt them.
  *
  * `flags` is 0, MYCO_BACKUP_FULL, MYCO_BACKUP_CHECK or MYCO_BACKUP_VERIFY. MYCO_BACKUP_CHECK and
  * MYCO_BACKUP_VERIFY return no value. To see their findings, call myco_inspect() with the topic

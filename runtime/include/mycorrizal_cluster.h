@@ -205,19 +205,27 @@ MYCO_API int myco_set_lease_async(
 /* Traces the path of one operation through the cluster, with timings. It changes no data and
  * delivers no message. `result->value` is a MessagePack document.
  *
- * If `septum` is not NULL, the call traces a write of `key`. The document is `{septum, hypha,
- * level, primary, in_sync, steps: [{step, node, at_ns}]}`. The steps are "asked", "sent", "taken"
- * (by the primary), "logged", "reached" (a replica), "held" (as the durability level requires),
- * "committed" and "answered". With MYCO_TRACE_READ, the step "found" replaces "logged" and the
- * write steps that follow it. `at_ns` is the time since the start of the call, in nanoseconds.
- * Times on other nodes are estimated from the midpoint of the round trip.
+ * If `septum` is not NULL, the call traces a write of `key`. The document gives the `septum`, its
+ * durability `level`, the key's shard (`hypha`), and the shard's `primary` and `in_sync` replicas.
+ * `steps` is an array that gives each step's name (`step`), `node` and time (`at_ns`). The steps
+ * are "asked", "sent", "taken" (by the primary), "logged", "reached" (a replica), "held" (as the
+ * durability level requires), "committed" and "answered". With MYCO_TRACE_READ, the step "found"
+ * replaces "logged" and the write steps that follow it. `at_ns` is the time since the start of the
+ * call, in nanoseconds. Times on other nodes are estimated from the midpoint of the round trip.
  *
- * If `septum` is NULL, the call traces a message on the subject `key`. The document is `{subject,
- * stream, key, nodes: [{node, answered, took_ns, subscriptions: [{subject, queue, subscribers,
- * waiting, dropped, blocked}]}]}`. `stream` names the stream that stores the subject, or is "". The
- * field `key` is the key that selects the stream's partition. `took_ns` is the round-trip time. If
- * the document lists several members of a queue group, only one of them would receive a real
- * message.
+ * If `septum` is NULL, the call traces a message on the subject `key`. The document has these
+ * fields:
+ *
+ * - `subject`: the traced subject.
+ * - `stream`: the name of the stream that stores the subject, or "".
+ * - `key`: the key that selects the stream's partition.
+ * - `nodes`: the nodes that the message would reach. Each has its name (`node`), whether it
+ *   responded (`answered`), the round-trip time (`took_ns`), and its matching `subscriptions`.
+ *
+ * Each entry of `subscriptions` has a `subject`, a queue group (`queue`), the number of
+ * `subscribers`, and the numbers of `waiting` and `dropped` messages. `blocked` is true if a full
+ * queue is blocking publishers. If the document lists several members of a queue group, only one of
+ * them would receive a real message.
  *
  * Fails with MYCO_ENOTFOUND if the septum does not exist. Fails with MYCO_EVERSION if any cluster
  * member runs a version that is too old for this feature. A `timeout_ms` of 0 uses the node's

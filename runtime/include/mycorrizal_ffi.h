@@ -13,8 +13,8 @@ extern "C" {
 /* ── Initialisers as functions ───────────────────────────────────────────────────────────────── */
 
 /* Initialises `*options` like MYCO_OPTIONS_INIT. `size` is the size of the struct as your program
- * declares it. The function writes exactly that many bytes, so your program continues to work with a
- * newer library, whose struct has more members. */
+ * declares it. The function writes exactly that many bytes, so your program continues to work with
+ * a newer library, whose struct has more members. */
 MYCO_API void myco_options_init(struct myco_options *options, size_t size);
 
 /* Function form of MYCO_SIZED: zeroes `size` bytes, and stores `size` in the first member. */
@@ -78,8 +78,8 @@ MYCO_API struct myco_slice myco_slice_from_str(const char *text);
 MYCO_API unsigned myco_redis_database(unsigned number);
 
 /* Looks up a numeric macro, enum constant or error code of the public headers by its name, such as
- * "MYCO_KEY_SIZE_MAX", "MYCO_LATER_PUSH" or "MYCO_ETIMEDOUT". Returns false if there is none. A
- * constant that equals UINT64_MAX is stored as -1: cast it to uint64_t. */
+ * "MYCO_KEY_SIZE_MAX", "MYCO_LATER_PUSH" or "MYCO_ETIMEDOUT". Returns false if the name is unknown.
+ * A constant that equals UINT64_MAX is stored as -1: cast it to uint64_t. */
 MYCO_API bool myco_constant(const char *name, int64_t *value);
 
 #ifdef __cplusplus

@@ -302,8 +302,8 @@ MYCO_API int myco_scan_async(struct myco_septum *septum, struct myco_slice prefi
     void *data);
 
 /* Blocking form of myco_scan_async(). The caller must release `*page` with myco_page_release().
- * `cursor` points into the previous page, so release that page only after this call. If you call it
- * on the event-loop thread, it fails with MYCO_EBUSY. */
+ * `cursor` points into the previous page, so release that page only after this call. If you call
+ * this function on the event-loop thread, it fails with MYCO_EBUSY. */
 MYCO_API int myco_scan(struct myco_septum *septum, struct myco_slice prefix,
     struct myco_slice cursor, unsigned limit, bool keys_only, unsigned timeout_ms,
     struct myco_page *page, struct myco_err *err);

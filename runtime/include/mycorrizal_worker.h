@@ -19,13 +19,13 @@ struct myco_worker;
 MYCO_API int myco_worker_open(
     struct myco *node, const char *queue, struct myco_worker **worker, struct myco_err *err);
 
-/* Takes the next job. If the queue has none, the call waits for up to `wait_ms`, and then fails with
- * MYCO_ETIMEDOUT. A `wait_ms` of 0 waits without a limit. To run jobs concurrently, call it from
- * several threads.
+/* Takes the next job. If the queue has none, the call waits for up to `wait_ms`, and then fails
+ * with MYCO_ETIMEDOUT. A `wait_ms` of 0 waits without a limit. To run jobs concurrently, call it
+ * from several threads.
  *
  * `*job` is valid until you pass it to myco_job_finish(), or until the node closes. Until then, the
- * library renews the attempt, so a job may run for longer than its timeout. When the node closes, it
- * returns unfinished jobs to their queues, without using up an attempt.
+ * library keeps restarting the attempt's timeout, so a job may run for longer than that timeout.
+ * When the node closes, it returns unfinished jobs to their queues, without using up an attempt.
  *
  * Fails with MYCO_ECLOSED after myco_worker_stop(), and when the node closes. While the queue is
  * unavailable, the call keeps trying, and may exceed `wait_ms` by the node's default timeout. This
@@ -33,26 +33,26 @@ MYCO_API int myco_worker_open(
 MYCO_API int myco_worker_next(struct myco_worker *worker, unsigned wait_ms,
     const struct myco_job **job, struct myco_err *err);
 
-/* Receives the result of myco_worker_next_async(). On failure, `job` is NULL, and `message` is valid
- * until the callback returns. A job stays valid after the callback, until it is finished. */
+/* Receives the result of myco_worker_next_async(). On failure, `job` is NULL, and `message` is
+ * valid until the callback returns. A job stays valid after the callback, until it is finished. */
 typedef void (*myco_job_cb)(
     const struct myco_job *job, int status, const char *message, void *data);
 
-/* Asynchronous form of myco_worker_next(). `cb` must not be NULL. May be called from any thread. The
- * callback runs once on the event-loop thread, unless the call itself returns an error. */
+/* Asynchronous form of myco_worker_next(). `cb` must not be NULL. May be called from any thread.
+ * The callback runs once on the event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_worker_next_async(
     struct myco_worker *worker, unsigned wait_ms, myco_job_cb cb, void *data);
 
 /* Reports the progress of a job from myco_worker_next(), in percent. `note` may be NULL. The call
  * does not wait for the report to be stored. It fails with MYCO_ENOTFOUND once this node knows that
- * the job was cancelled, and with MYCO_EFENCED once it knows that the attempt has timed out. In both
- * cases, stop working and finish the job. May be called from any thread. */
+ * the job was cancelled, and with MYCO_EFENCED once it knows that the attempt has timed out. In
+ * both cases, stop working and finish the job. May be called from any thread. */
 MYCO_API int myco_job_progress(const struct myco_job *job, unsigned percent, const char *note);
 
 /* The outcome of an attempt at a job. */
 enum myco_job_outcome {
-    MYCO_JOB_DONE, /* The job is complete. */
-    MYCO_JOB_RETRY, /* The attempt failed. The job is retried after its backoff, if retries remain. */
+    MYCO_JOB_DONE,    /* The job is complete. */
+    MYCO_JOB_RETRY,   /* The attempt failed. Any remaining retry runs after the backoff. */
     MYCO_JOB_FAIL,    /* The job failed permanently, and is not retried. */
     MYCO_JOB_RELEASE, /* The job returns to its queue, without using up an attempt. */
 };
@@ -60,10 +60,10 @@ enum myco_job_outcome {
 /* Records the outcome of a job from myco_worker_next(), and frees the job. `reason` describes a
  * failure, and may be NULL. The call returns when the outcome is durable.
  *
- * Fails with MYCO_ENOTFOUND if the job was cancelled, and with MYCO_EFENCED if the attempt has timed
- * out. After another error, the job may run again. This function blocks. If you call it on the
- * event-loop thread, it fails with MYCO_EBUSY. The job remains valid only after MYCO_EBUSY and
- * MYCO_EINVAL. */
+ * Fails with MYCO_ENOTFOUND if the job was cancelled, and with MYCO_EFENCED if the attempt has
+ * timed out. After another error, the job may run again. This function blocks. If you call it on
+ * the event-loop thread, it fails with MYCO_EBUSY. The job is freed even if the call fails, unless
+ * the error is MYCO_EBUSY or MYCO_EINVAL. */
 MYCO_API int myco_job_finish(const struct myco_job *job, enum myco_job_outcome outcome,
     const char *reason, struct myco_err *err);
 
@@ -72,8 +72,8 @@ MYCO_API int myco_job_finish(const struct myco_job *job, enum myco_job_outcome o
 MYCO_API int myco_job_finish_async(const struct myco_job *job, enum myco_job_outcome outcome,
     const char *reason, myco_result_cb cb, void *data);
 
-/* Stops taking jobs. Calls that are waiting for a job, and all later ones, fail with MYCO_ECLOSED.
- * A call that is already taking a job may still return it: run that job, or finish it with
+/* Stops taking jobs. Waiting and future calls of myco_worker_next() fail with MYCO_ECLOSED. A call
+ * that is already taking a job may still return it: run that job, or finish it with
  * MYCO_JOB_RELEASE. The handle stays valid, so that you can join your threads before you close it.
  * May be called from any thread. */
 MYCO_API void myco_worker_stop(struct myco_worker *worker);

@@ -171,7 +171,8 @@ function M.workflow(node, workflow, options)
 end
 
 --- Declares that a handler or workflow will fail with an error that contains `message`. Such errors do not fail the
---- test. The test waits for one of them, and fails at its time limit. In `setup`, it only permits the errors.
+--- test. The test waits for a matching error, and fails if none occurs within its time limit. When called in `setup`,
+--- the function permits such errors but does not wait for one.
 ---@param message string Plain text, not a pattern.
 function M.expect_error(message)
   if type(message) ~= "string" then error("cannot expect an error: the argument must be a part of its message", 2) end

@@ -228,7 +228,8 @@ describe("the source http", function()
         [{ header = "x", algorithm = "md17" }] = "signature: unknown algorithm 'md17'",
         [{ header = "x", encoding = "utf-8" }] = "signature.encoding must be hex or base64",
         [{ header = "x", tolerance = "soon" }] = 'signature.tolerance must be a duration, such as "5m"',
-        [{ header = "x", key = "hex" }] = "the option secret must be encoded as hex, because signature.key",
+        [{ header = "x", key = "hex" }] =
+          "the option secret must be encoded as hex, because signature.key is set to that encoding",
       } do
         assert.same({ nil, wanted }, { signatures.new(library, wrong, { "secret" }) })
       end

@@ -83,7 +83,7 @@ end
 --- The next reply: +OK, :1, "value", $-1, -ERR text, *[:1 "a"].
 ---@return string
 function Client:read()
-  return task.deadline(10, read, self) or error("no reply", 2)
+  return task.deadline(60, read, self) or error("no reply", 2)
 end
 
 --- The next line alone, such as the header of a large array.

@@ -15,7 +15,7 @@ function(myco_test name)
   target_link_libraries(test_${name} PRIVATE myco_warnings ${ARG_LIBS})
   myco_test_objects(test_${name} ${ARG_LAYERS})
   add_test(NAME c/${name} COMMAND test_${name})
-  set(seconds 120)
+  set(seconds 360) # only detects hangs: a sanitizer on a busy machine is several times slower
   if(CMAKE_CROSSCOMPILING_EMULATOR) # twenty times slower
     set(seconds 2400)
   endif()

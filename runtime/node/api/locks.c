@@ -209,8 +209,10 @@ struct barrier {
 static void on_barrier(const struct myco_lock_state *state, void *data)
 {
     struct barrier *barrier = data;
+    struct myco_err kept; /* The state's message is freed together with the lock. */
+    myco_text_copy(kept.message, sizeof kept.message, state->message);
     struct myco_result result = {
-        .status = state->status, .message = state->message, .version = state->epoch};
+        .status = state->status, .message = kept.message, .version = state->epoch};
     myco_core_unlock(barrier->lock);
     barrier->cb(&result, barrier->data);
     myco_free(barrier);

@@ -228,7 +228,8 @@ static struct run *new_run(const struct row *row, struct variant variant)
     *run = (struct run){.previous = last_run, .row = row, .variant = variant};
     snprintf(activity, sizeof activity, "Bail out! crashed in or after %s: %s\n", row->name,
         variant.title);
-    return last_run = run;
+    last_run = run;
+    return run;
 }
 
 static void *call(void *data)

@@ -1,7 +1,7 @@
 /* Those who use a cache, or a septum that acknowledges before it is on disks: it may forget what
  * was written last, but a read returns only what somebody once wrote to that key, whole. A cache
- * serves again after healing, whoever of its holders is lost for ever. Whatever is lost, a write gets
- * a higher version than its key ever had, and a version has one value. */
+ * serves again after faults end, whichever of its replicas are permanently lost. Even after a loss,
+ * a write gets a higher version than its key ever had, and each version has one value. */
 #include <stdio.h>
 #include <string.h>
 

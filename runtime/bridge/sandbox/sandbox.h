@@ -51,7 +51,7 @@ struct myco__sandbox *myco__sandbox_of(lua_State *L);
 void myco__sandbox_charge(lua_State *L, double instructions);
 void myco__sandbox_refill(lua_State *L);
 /* After a refill: raises the limits for a large input. Instructions grow with its items, and
- * processor time with the pairs of items that a policy may have to consider. */
+ * CPU time with the pairs of items that a policy may have to consider. */
 void myco__sandbox_allow(lua_State *L, double items, double pairs);
 /* Pushes what the source returns (one value); raises. */
 void myco__sandbox_load(lua_State *L, const char *name, struct myco_slice source);

@@ -120,10 +120,13 @@ static void take_grant(
         extend(lease, deadline);
         return;
     }
-    /* With slow disks, each new grant may name entries that are not committed yet. Replacing the
-     * waiting grant each time would keep a busy cluster's holder waiting permanently. */
-    uint64_t useful_ns = myco_now_ns(lease->env) + length_ns / 4;
-    if (lease->waiting_deadline_ns > useful_ns && index > lease->waiting_index) return;
+    /* A grant that waits for the log is extended like a valid lease, and keeps its index: nothing can
+     * have been taken since it was granted. Otherwise a holder would wait forever on a busy log whose
+     * commits take longer than the lease. */
+    if (myco_now_ns(lease->env) < lease->waiting_deadline_ns && index >= lease->waiting_index) {
+        if (deadline > lease->waiting_deadline_ns) lease->waiting_deadline_ns = deadline;
+        return;
+    }
     lease->waiting_deadline_ns = deadline;
     lease->waiting_index = index;
 }

@@ -19,6 +19,7 @@ usage() { awk 'NR > 1 && !/^#/ { exit } NR > 1 { sub(/^# ?/, ""); print }' "$sel
 if have ccache; then export CMAKE_C_COMPILER_LAUNCHER=${CMAKE_C_COMPILER_LAUNCHER-ccache}; fi
 
 # build PRESET [TARGET…]: configures (once: ninja sees to it later) and builds build/PRESET, quietly unless it fails (1).
+# Builds of one preset take turns, because sections of scripts/test run side by side.
 build() {
   local preset=$1 log=build/$1/build.log
   shift
@@ -26,7 +27,7 @@ build() {
   if have ccache; then export CMAKE_C_COMPILER_LAUNCHER=ccache CCACHE_BASEDIR=$top CCACHE_NOHASHDIR=1 CCACHE_SLOPPINESS=locale; fi
   mkdir -p "build/$preset"
   if ! { [ -e "build/$preset/build.ninja" ] || cmake --preset "$preset"; } >"$log" 2>&1 ||
-    ! cmake --build --preset "$preset" ${1:+--target "$@"} 2>&1 | ${build_shows:-cat} >>"$log"; then
+    ! flock "build/$preset" cmake --build --preset "$preset" ${1:+--target "$@"} 2>&1 | ${build_shows:-cat} >>"$log"; then
     grep -E 'error|Error|FAILED|undefined|multiple definition' -A 5 "$log" | cut -c 1-300 | head -60 >&2
     say "$(basename "$self"): build/$preset failed, see $log" >&2
     return 1

@@ -177,7 +177,9 @@ local function tell_of_room(self, key, is_there)
 end
 
 local function answer_in_parts(self, key, exchange, response)
-  exchange:begin(response.status or 200, header_lines(response.headers))
+  -- Without this header, nginx holds the parts back until its buffer is full.
+  local unbuffered <const> = (response.headers or {})["X-Accel-Buffering"] and "" or "X-Accel-Buffering: no\r\n"
+  exchange:begin(response.status or 200, header_lines(response.headers) .. unbuffered)
   response.body(function(bytes)
     local is_free = exchange:send(bytes)
     if is_free == false then return self:wait_for_room(key) end

@@ -20,7 +20,7 @@ local WRONG_MAX <const>, WRONG_MS <const> = 10, 60000 -- credentials of one clie
 
 ---@class control.sessions
 ---@field private node myco.node
----@field private secure boolean whether the server speaks TLS
+---@field private public_origin string? The origin of the option public_url.
 ---@field private septum myco.septum?
 ---@field private known table<string, { name: string, since: integer?, until_ms: number }> by hash of a credential
 ---@field private known_count integer
@@ -106,22 +106,29 @@ local function cookie_of(request)
   return (request.headers.cookie or ""):match("%f[%w]" .. COOKIE .. "=(%x+)")
 end
 
-local function set_cookie(self, value, life_s)
-  return ("%s=%s; Path=/; Max-Age=%d; HttpOnly; SameSite=Strict%s"):format(
-    COOKIE, value, life_s, self.secure and "; Secure" or "")
+-- Without a Path attribute, the cookie belongs to the directory of /api/v1/session as the client sees it. Other
+-- applications behind the same proxy therefore never receive it. The Origin header reveals TLS at an unknown proxy.
+local function set_cookie(request, value, life_s)
+  local is_https <const> = request.is_https or (request.headers.origin or ""):find "^https://"
+  return ("%s=%s; Max-Age=%d; HttpOnly; SameSite=Strict%s"):format(COOKIE, value, life_s, is_https and "; Secure" or "")
 end
 
--- What a page of another site sent.
-local function is_foreign(request)
+-- Whether another site's page sent the request. A proxy may rewrite Host, so comparing Origin with it comes last.
+-- Browsers send Sec-Fetch-Site only to HTTPS and loopback addresses. Elsewhere, the page identifies itself with
+-- X-Requested-With, which another site could send only after a CORS preflight that this server never approves.
+local function is_foreign(self, request)
   local origin, site = request.headers.origin, request.headers["sec-fetch-site"]
-  if site and site ~= "same-origin" and site ~= "none" then return true end
-  return origin ~= nil and origin:match("^%a+://(.*)$") ~= request.headers.host
+  if site then return site ~= "same-origin" and site ~= "none" end
+  if not origin or origin == self.public_origin or request.headers["x-requested-with"] == "mycorrizal" then
+    return false
+  end
+  return origin:match("^%a+://(.*)$") ~= (request.public_host or request.headers.host)
 end
 
 local function of_session(self, request, client)
   local secret = cookie_of(request)
   if not secret then return nil, unauthorized(self.node.access.STRANGER, "EDENIED") end
-  if request.method ~= "GET" and is_foreign(request) then
+  if request.method ~= "GET" and is_foreign(self, request) then
     return nil, problem.new("EDENIED", "cross-site request rejected: the request came from another site's page")
   end
   local septum, message, code = open(self)
@@ -156,7 +163,7 @@ function Sessions:begin(request)
   if type(given) ~= "table" or type(given.token) ~= "string" then
     return problem.new("EINVAL", 'the request body must contain a token: {"token": "…"}')
   end
-  if is_foreign(request) then
+  if is_foreign(self, request) then
     return problem.new("EDENIED", "cross-site request rejected: the request came from another site's page")
   end
   local found, refusal = take_first(self, given.token), nil
@@ -170,7 +177,7 @@ function Sessions:begin(request)
     { name = found.name, since = found.since, is_first = found.is_first })
   if not version then return problem.new(code, message) end
   return {
-    headers = { ["Set-Cookie"] = set_cookie(self, secret, LIFE_S), ["Content-Type"] = "application/json" },
+    headers = { ["Set-Cookie"] = set_cookie(request, secret, LIFE_S), ["Content-Type"] = "application/json" },
     body = json.encode { name = found.name } .. "\n",
   }
 end
@@ -184,14 +191,14 @@ function Sessions:finish(request)
     local done, message, code = septum:del("session/" .. core.digest(secret))
     if done == nil then return problem.new(code, message) end
   end
-  return { headers = { ["Set-Cookie"] = set_cookie(self, "", 0) } }
+  return { headers = { ["Set-Cookie"] = set_cookie(request, "", 0) } }
 end
 
 ---@param node myco.node
----@param secure boolean
+---@param public_origin string?
 ---@return control.sessions
-function M.new(node, secure)
-  return setmetatable({ node = node, secure = secure, known = {}, known_count = 0, wrong = {} }, Sessions)
+function M.new(node, public_origin)
+  return setmetatable({ node = node, public_origin = public_origin, known = {}, known_count = 0, wrong = {} }, Sessions)
 end
 
 return M

@@ -21,7 +21,7 @@ local EVERY_MS <const> = 500
 local PAUSE_MS <const>, PAUSE_MAX_MS <const> = 100, 1000 -- between two looks,
 local SHARE <const> = 4 -- and so many times as long as the processor was at work meanwhile
 local SESSION_EVERY_MS <const> = 10000 -- it is seen whether who asks is still signed in
-local SILENCE_MS <const> = 15000 -- without a word, before a sign of life
+local SILENCE_MS <const> = 8000 -- before a keep-alive comment; proxies may close a stream that is idle for 20 s
 
 ---@class control.watched
 ---@field word string as it was asked for

@@ -26,7 +26,7 @@ local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
-local HOLD_MS <const>, HOLD_BRIEFLY_MS <const> = 25000, 1000
+local HOLD_MS <const>, HOLD_BRIEFLY_MS <const> = 15000, 1000 -- below the 20 s idle timeout of strict proxies
 local TICK_MS <const> = 500
 local NO_LABELS <const> = {}
 

@@ -18,6 +18,7 @@ local json <const> = require "mycorrizal.json"
 local once <const> = require "control.idempotency"
 local openapi <const> = require "control.openapi"
 local page <const> = require "control.page"
+local proxies <const> = require "control.reverse_proxy"
 local rates <const> = require "control.rate_limit"
 local routes <const> = require "control.routes"
 local sessions <const> = require "control.authentication"
@@ -26,9 +27,9 @@ local traced <const> = require "control.tracing"
 
 local API <const> = "/api/v1"
 
-local function serve(node, server, scheme, who_asks, rate)
+local function serve(node, server, proxy, who_asks, rate)
   local function route(method, path, handle, limits)
-    local handler <const> = traced.handler(node.traces, scheme, API .. path, function(request)
+    local handler <const> = traced.handler(node.traces, API .. path, function(request)
       local who, refusal = who_asks:who(request)
       if who then refusal = rate:refusal(who) end
       return refusal or handle(who, request)
@@ -54,7 +55,11 @@ local function serve(node, server, scheme, who_asks, rate)
   server:route("GET", "/page/*file", function(request) return page.answer(request.params.file, request) end)
   local document
   server:route("GET", API .. "/openapi.json", function()
-    document = document or json.encode(openapi.document(calls, others, require("mycorrizal").version)) .. "\n"
+    if not document then
+      local description <const> = openapi.document(calls, others, require("mycorrizal").version)
+      description.servers = { { url = proxy.path .. API } }
+      document = json.encode(description) .. "\n"
+    end
     return { headers = { ["Content-Type"] = "application/json" }, body = document }
   end)
 end
@@ -90,6 +95,15 @@ return {
     },
     certificate = { type = "string", default = "", doc = "TLS certificate file (PEM). Without it, TLS is disabled." },
     key = { type = "string", default = "", doc = "TLS private key file (PEM)." },
+    trusted_proxies = {
+      type = "string", default = "",
+      doc = "IP addresses or CIDR ranges of reverse proxies, separated by commas. Only these may name the real client "
+        .. "in X-Forwarded-For, X-Forwarded-Proto and X-Forwarded-Host.",
+    },
+    public_url = {
+      type = "string", default = "",
+      doc = "URL at which users reach the web page through a reverse proxy, such as https://example.com/myco.",
+    },
     webhook = {
       type = "string", default = "",
       doc = "URL to notify when a health check finds a problem, and when the problem is resolved.",
@@ -112,19 +126,23 @@ return {
     local has_tls = options.certificate ~= ""
     local fine, wrong, why = findings.check(options)
     if not fine then return nil, wrong, why end
+    local proxy
+    proxy, wrong, why = proxies.new(options)
+    if not proxy then return nil, wrong, why end
     local server, message, code = http.serve {
       connections = 5000, requests = 5000, -- each daemon has one
       listen = options.listen, certificate = has_tls and options.certificate or nil,
       key = has_tls and options.key or nil,
     }
     if not server then return nil, message, code end
-    local who_asks = sessions.new(node, has_tls)
+    local who_asks = sessions.new(node, proxy.origin)
     local scheme <const> = has_tls and "https" or "http"
-    serve(node, server, scheme, who_asks, rates.new(options.rate))
+    serve(node, proxy:wrap(server), proxy, who_asks, rates.new(options.rate))
     local address = ("%s://%s%s"):format(scheme, server.address, API)
     core.note("control", "listening on " .. address)
     local tasks <const> = {
-      task.start(greet, node, address, who_asks), task.start(report, node, options), task.start(history.keep, node),
+      task.start(greet, node, proxy.url and proxy.url .. API or address, who_asks), task.start(report, node, options),
+      task.start(history.keep, node),
     }
     return {
       address = server.address,

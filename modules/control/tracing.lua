@@ -5,17 +5,17 @@ local M <const> = {}
 
 --- A handler that does the same, in a span while traces are on.
 ---@param traces myco.traces
----@param scheme "http"|"https"
 ---@param route string "/api/v1/values/:septum/*key"
----@param handle fun(request: myco.http.request): myco.http.answer
----@return fun(request: myco.http.request): myco.http.answer
-function M.handler(traces, scheme, route, handle)
+---@param handle fun(request: control.request): myco.http.answer
+---@return fun(request: control.request): myco.http.answer
+function M.handler(traces, route, handle)
   return function(request)
     if not traces.on then return handle(request) end
     local span <close> = traces:span(request.method .. " " .. route, {
       kind = "server", parent = request.headers,
       attributes = {
-        ["http.request.method"] = request.method, ["http.route"] = route, ["url.scheme"] = scheme,
+        ["http.request.method"] = request.method, ["http.route"] = route,
+        ["url.scheme"] = request.is_https and "https" or "http",
         ["url.path"] = request.path, ["client.address"] = request.client,
         ["user_agent.original"] = request.headers["user-agent"],
       },

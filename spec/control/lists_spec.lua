@@ -117,7 +117,7 @@ describe("workflows wherever they run", function()
     local made, never = table.unpack(last())
     assert.same({ "made", "never", "waiting" }, { made.name, never.name, never.state })
     assert.same({ { "berlin" }, {} }, { made.daemons, never.daemons })
-    -- By itself the daemon says how it is when the cluster told it something, and every 25 s.
+    -- By itself the daemon says how it is when the cluster told it something, and every 15 s.
     local said = "return node.watched and node.watched:now 'berlin' ~= nil"
     helper.wait_until("word of now", 20, function() return fleet:pulse("-e", said):find "true" end)
     watching:kill "sigterm"

@@ -73,7 +73,7 @@ describe("a daemon that is asked", function()
 
   it("hears at once that it was revoked", function()
     start_daemon "{}"
-    helper.wait_until("a call that is held", 30, function() -- up to 25 s, while there is nothing new
+    helper.wait_until("a call that is held", 30, function() -- up to 15 s, while there is nothing new
       local entry = json.decode(select(2, pulse("get", "_fleet", "daemon berlin", "--json")))
       return os.time() * 1000 - (entry.value or entry).seen_ms > 3000
     end)

@@ -81,6 +81,7 @@ function M.new(prefix)
     unset PULSE_CONNECT PULSE_TOKEN MYCORRIZAL_LUA
   ]]):format(self.folder, prefix, prefix, prefix, prefix, prefix))
   self.shell:write(REDIS:format(uv.cwd()))
+  self.shell:write(("PATH=$PATH:/usr/sbin:'%s/build/nginx/usr/sbin'\n"):format(uv.cwd()))
   self.shell:write(STRICT_COMPILERS)
   return self
 end

@@ -3,11 +3,11 @@
 
 local answers <const> = require "mycorrizal.daemon.remote_commands"
 local backoff <const> = require "mycorrizal.backoff"
+local control_url <const> = require "mycorrizal.daemon.control_url"
 local core <const> = require "mycorrizal.core"
 local credentials <const> = require "mycorrizal.daemon.credential"
 local failures <const> = require "mycorrizal.daemon.failed_record_handover"
 local forwarders <const> = require "mycorrizal.daemon.forward_records"
-local http <const> = require "mycorrizal.io.http"
 local json <const> = require "mycorrizal.json"
 local lines <const> = require "mycorrizal.daemon.websocket"
 local loop <const> = require "mycorrizal.io.loop"
@@ -44,7 +44,7 @@ local PAUSE_S <const>, PAUSE_MAX_S <const> = 1, 60
 ---@field private urls string[] of control nodes, the one that is called first
 ---@field private receipts myco.daemon.receipts
 ---@field private failures myco.daemon.failures
----@field private session myco.daemon.line|myco.http.session|nil
+---@field private session myco.daemon.line|myco.daemon.http_session|nil
 ---@field private is_line boolean? it is one, by which all goes
 ---@field private is_mute boolean? a line stood, but nothing came back
 ---@field private packs boolean? the control node reads MessagePack
@@ -87,7 +87,7 @@ function Link:dial(is_urgent)
   local session <const> = self.session ---@type any
   if not session then return nil, "the daemon is not connected to the control plane", "ENOTCONN" end
   if self.is_line then return session:lane(is_urgent) end
-  return http.dial(self.urls[1], ca_of(self))
+  return control_url.dial(self.urls[1], ca_of(self))
 end
 
 -- One line for everything. A control node of the version before has none, and some proxies let none through: then
@@ -101,7 +101,7 @@ local function connect(self)
     session, message, code, is_there = lines.open(url, ("%s/%s/link"):format(API, self.node.name), credential, ca)
   end
   self.is_line = session ~= nil
-  if not session and (is_mute or is_there) then session, message, code = http.dial(url, ca) end
+  if not session and (is_mute or is_there) then session, message, code = control_url.dial(url, ca) end
   self.session = session
   return session, message, code
 end

@@ -137,9 +137,10 @@ end
 -- As many messages as there is credit for, and at least one.
 local function gather(self, page)
   local messages, size = {}, 0
+  local size_max <const> = math.min(self.credit, self.session and self.session.batch_size_max or self.credit)
   for i, kept in ipairs(page) do
     size = size + #kept.data + #kept.subject + #(kept.key or "") + 16
-    if i > 1 and size > self.credit then break end
+    if i > 1 and size > size_max then break end
     messages[i] = { kept.offset, kept.subject, kept.data, kept.key }
   end
   return messages

@@ -2,6 +2,7 @@
 -- (link_messages.lua). What is urgent goes first: news, asks and their answers. Of a backlog little is under way at
 -- once, so that neither the network nor the control node holds more of it before something urgent.
 
+local control_url <const> = require "mycorrizal.daemon.control_url"
 local msgpack <const> = require "mycorrizal.msgpack"
 local pieces <const> = require "mycorrizal.daemon.link_messages"
 local task <const> = require "mycorrizal.task"
@@ -158,9 +159,10 @@ function Line:close()
   for _, each in ipairs(self.tasks) do each:cancel() end
 end
 
----@alias myco.daemon.session myco.daemon.lane|myco.http.session
+---@alias myco.daemon.session myco.daemon.lane|myco.daemon.http_session
 
 ---@class myco.daemon.lane of a line
+---@field batch_size_max nil Proxies do not limit the size of what a WebSocket carries.
 ---@field private line myco.daemon.line
 ---@field private queue myco.daemon.line.call[]
 local Lane <const> = {}
@@ -198,7 +200,8 @@ end
 ---@return string? code
 ---@return boolean? is_there it speaks HTTP, but makes no WebSocket of it
 function M.open(url, target, credential, ca)
-  local socket <const>, message, code, is_there = websocket.open(url, target, credential, ca)
+  local path <const> = control_url.base_path(url) .. target
+  local socket <const>, message, code, is_there = websocket.open(url, path, credential, ca)
   if not socket then return nil, message, code, is_there end
   local self <const> = setmetatable({
     socket = socket, last_id = 0, calls = {}, urgent = {}, backlog = {}, forgotten = {}, under_way = 0,

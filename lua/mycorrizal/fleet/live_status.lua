@@ -1,4 +1,4 @@
--- Daemons whose numbers somebody looks at. A daemon says every 25 s how it is. One that is seen is asked to say it
+-- Daemons whose numbers somebody looks at. A daemon says every 15 s how it is. One that is seen is asked to say it
 -- whenever it changes: by one ask for all who look at this node, which ends soon after nobody does. So what it costs
 -- depends on what is on somebody's screen, and not on how many daemons there are.
 

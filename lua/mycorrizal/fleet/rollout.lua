@@ -11,7 +11,7 @@ local same <const> = require "mycorrizal.deep_equal"
 
 local M <const> = {}
 
-M.AWAY_MS = 60000 -- a daemon calls home every 25 s
+M.AWAY_MS = 60000 -- a daemon calls home every 15 s
 
 ---@class myco.rollout
 ---@field version integer that is tried

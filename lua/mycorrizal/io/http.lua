@@ -75,13 +75,28 @@ local function read_size(reader, size)
   return found
 end
 
+-- Consumes the end of a chunked body, so that the next response on the connection begins with its status line.
+local function skip_trailer(reader)
+  local left = HEAD_MAX
+  repeat
+    local line, message, code = read_until(reader, "\r\n", left)
+    if not line then return nil, message, code end
+    left = left - #line
+  until line == "\r\n"
+  return true
+end
+
 local function read_chunks(reader)
   local parts, total = {}, 0
   while true do
     local line, message, code = read_until(reader, "\r\n", 256)
     local size = line and tonumber(line:match("^%s*(%x+)"), 16)
     if not size then return nil, message or "invalid HTTP response: a chunk has no size", code or "EPROTO" end
-    if size == 0 then return table.concat(parts) end
+    if size == 0 then
+      local ok
+      ok, message, code = skip_trailer(reader)
+      return ok and table.concat(parts), message, code
+    end
     total = total + size
     if total > most_of(reader) then return nil, "the HTTP response is too large", "ETOOBIG" end
     local chunk
@@ -264,6 +279,9 @@ function Session:request(method, target, body, fields)
   self.is_over = response and (self.prefix ~= nil or is_last(response))
   return response, message, code
 end
+
+--- Makes the next request open a new connection.
+function Session:expire() self.is_over = true end
 
 --- Has it take larger bodies.
 ---@param size integer bytes

@@ -1,6 +1,7 @@
 // Calls of the API. Whoever is not signed in, or not any more, signs in over the page, and the call goes on.
 
-const API = "/api/v1";
+/** The path of the API. It is relative to the page, which a reverse proxy may serve below any path. */
+export const API = new URL("../api/v1", import.meta.url).pathname;
 
 /** What the API says is wrong; `code` is as in programs: EINVAL, ENOTFOUND, … */
 export class Problem extends Error {
@@ -57,7 +58,8 @@ export async function call(method, path, body) {
   try {
     response = await fetch(API + path, {
       method,
-      headers: body ? { "Content-Type": "application/json" } : {},
+      // The node recognises its own page by X-Requested-With, because browsers do not let other sites send that header.
+      headers: { "X-Requested-With": "mycorrizal", ...(body && { "Content-Type": "application/json" }) },
       body: body && JSON.stringify(body),
     });
   } catch {

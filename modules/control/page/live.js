@@ -1,7 +1,7 @@
 // What changes, as it changes: one stream of the API for the whole page (GET /watch). Screens say which answers they
 // want; each comes at once, as it was last, and then whenever it is another.
 
-import { get } from "./api.js";
+import { API, get } from "./api.js";
 
 /** @typedef {(body: any, status: number) => void} Hearer */
 
@@ -125,7 +125,7 @@ export async function connect(wasRefused) {
     return;
   }
   stream?.close(); // somebody else was quicker
-  stream = new EventSource(`/api/v1/watch?calls=${encodeURIComponent(open)}`);
+  stream = new EventSource(`${API}/watch?calls=${encodeURIComponent(open)}`);
   stream.onopen = found;
   stream.onmessage = hear;
   stream.onerror = miss;

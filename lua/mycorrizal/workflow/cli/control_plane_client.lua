@@ -1,6 +1,6 @@
 -- A control plane, asked as a node is (pulse.client): what a command says becomes a call of the API.
 
-local http <const> = require "mycorrizal.io.http"
+local control_url <const> = require "mycorrizal.daemon.control_url"
 local json <const> = require "mycorrizal.json"
 local task <const> = require "mycorrizal.task"
 
@@ -21,7 +21,7 @@ local CALLS <const> = {
 
 ---@class myco.remote
 ---@field is_remote true
----@field private session myco.http.session
+---@field private session myco.daemon.http_session
 ---@field private fields table<string, string>
 local Remote <const> = { is_remote = true }
 Remote.__index = Remote
@@ -101,7 +101,7 @@ function Remote:close() self.session:close() end
 ---@return string? message
 ---@return string? code
 function M.connect(url, token, ca)
-  local session, message, code = http.dial(url, ca)
+  local session, message, code = control_url.dial(url, ca)
   if not session then return nil, message, code end
   local self = setmetatable({ session = session, fields = { Authorization = "Bearer " .. token } }, Remote)
   return self

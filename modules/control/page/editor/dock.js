@@ -1,6 +1,6 @@
 // Under the picture: a dry run of samples, records as they pass, the log, and what is wrong.
 
-import { get, path, post } from "../api.js";
+import { API, get, path, post } from "../api.js";
 import { h, fill } from "../dom.js";
 import { clock } from "../numbers.js";
 import { button, state } from "../parts/controls.js";
@@ -237,7 +237,7 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen }) {
           : h("p", { class: "soft" }, taps.length ? "No records contain this text." : "No records have arrived yet."),
       );
     };
-    const stream = new EventSource(`/api/v1${path`/workflows/${draft.name}`}/tap`);
+    const stream = new EventSource(`${API}${path`/workflows/${draft.name}`}/tap`);
     stream.onmessage = (event) => {
       const seen = JSON.parse(event.data);
       if (!seen.steps) return;

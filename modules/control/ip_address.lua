@@ -1,0 +1,69 @@
+-- IP addresses and CIDR ranges. An address is 16 bytes, and an IPv4 address has its IPv4-mapped IPv6 form.
+
+local M <const> = {}
+
+local MAPPED <const> = ("\0"):rep(10) .. "\255\255"
+
+---@class control.ip_range
+---@field address string
+---@field bits integer The length of the prefix.
+
+local function parse_ipv4(text)
+  local parts <const> = { text:match "^(%d%d?%d?)%.(%d%d?%d?)%.(%d%d?%d?)%.(%d%d?%d?)$" }
+  for i, part in ipairs(parts) do
+    if tonumber(part) > 255 then return nil end
+    parts[i] = string.char(tonumber(part) --[[@as integer]])
+  end
+  return parts[1] and table.concat(parts)
+end
+
+-- Parses the groups on one side of "::". Only the end of an address can be in dotted form.
+local function parse_groups(text, is_end)
+  if text == "" then return "" end
+  local bytes = ""
+  for group, next_at in (text .. ":"):gmatch "([^:]*):()" do
+    local part <const> = group:find "^%x%x?%x?%x?$" and (">I2"):pack(tonumber(group, 16))
+      or is_end and next_at > #text + 1 and parse_ipv4(group)
+    if not part then return nil end
+    bytes = bytes .. part
+  end
+  return bytes
+end
+
+--- Returns the 16 bytes of an IPv4 or IPv6 address, or nil if the text is not an address.
+---@param text string
+---@return string?
+function M.parse(text)
+  if #text > 45 then return nil end
+  local ipv4 <const> = parse_ipv4(text)
+  if ipv4 then return MAPPED .. ipv4 end
+  local before <const>, after = text:match "^(.-)::(.*)$"
+  if not before then
+    local bytes <const> = parse_groups(text, true)
+    return bytes and #bytes == 16 and bytes or nil
+  end
+  local head <const>, tail = parse_groups(before, false), parse_groups(after, true)
+  if not head or not tail or #head + #tail > 14 then return nil end
+  return head .. ("\0"):rep(16 - #head - #tail) .. tail
+end
+
+--- Parses a CIDR range such as "10.0.0.0/8", or a single address. Returns nil if the text is neither.
+---@param text string
+---@return control.ip_range?
+function M.parse_range(text)
+  local host <const>, length = text:match "^(.*)/(%d%d?%d?)$"
+  local address <const> = M.parse(host or text)
+  local bits <const> = length and tonumber(length) + (host:find ":" and 0 or 96) or 128
+  return address and bits <= 128 and { address = address, bits = bits } or nil
+end
+
+---@param range control.ip_range
+---@param address string The result of parse().
+---@return boolean
+function M.contains(range, address)
+  local whole <const>, rest = range.bits // 8, range.bits % 8
+  if range.address:sub(1, whole) ~= address:sub(1, whole) then return false end
+  return rest == 0 or (range.address:byte(whole + 1) ~ address:byte(whole + 1)) >> 8 - rest == 0
+end
+
+return M

@@ -35,6 +35,7 @@ static bool read_size(struct http_body *body, const uint8_t *line, size_t size)
 /* A line that came whole; false: it is wrong. */
 static bool take_line(struct http_body *body, const uint8_t *line, size_t size)
 {
+    if (memchr(line, '\r', size)) return false; /* a bare CR (RFC 9112, 2.2) */
     switch (body->state) {
     case HTTP_BODY_CHUNK_SIZE:
         if (!read_size(body, line, size)) return false;

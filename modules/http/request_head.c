@@ -30,6 +30,11 @@ size_t http_head_end(
             refuse(refusal, 400, "the request line and headers must end with CRLF");
             return 0;
         }
+        /* A proxy may read a bare CR differently, and see other headers (RFC 9112, 2.2). */
+        if (memchr(bytes + at, '\r', line_end - 1 - at)) {
+            refuse(refusal, 400, "the request line or a header contains a CR without an LF");
+            return 0;
+        }
         at = line_end + 1;
         if (line_end >= 3 && bytes[line_end - 2] == '\n') return at;
     }

@@ -108,6 +108,10 @@ describe("the HTTP server", function()
       serve { head = 1000 }
       for bytes, status in pairs {
         ["hello\r\n\r\n"] = 400, ["GET / HTTP/1.1\r\n\r\n"] = 400, ["\22\3\1\2"] = 400,
+        ["GET / HTTP/1.1\r_Host: x\r\n\r\n"] = 400,
+        ["POST /echo HTTP/1.1\r\nHost: x\r\nX: a\r_Content-Length: 1\r\n\r\nx"] = 400,
+        ["POST /echo HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n1;a\rb\r\nx\r\n0\r\n\r\n"] = 400,
+        ["POST /echo HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nX: a\rb\r\n\r\n"] = 400,
         ["GET /" .. ("x"):rep(1000)] = 431, ["GET / HTTP/3.1\r\n\r\n"] = 505,
       } do
         local connection <close> = assert(stream.connect(server.address))

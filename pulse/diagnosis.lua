@@ -45,6 +45,7 @@ local TOPICS <const> = {
 ---@field workflows table[]?
 ---@field daemons table[]?
 ---@field rollouts table[]?
+---@field published table[]?
 ---@field unread table<string, string>? the error of each topic that could not be read
 ---@field alive table<string, boolean>? by node id; set by findings()
 ---@field living table<string, boolean>? by node name, which a former node may share; set by findings()

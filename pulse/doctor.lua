@@ -65,9 +65,9 @@ local function inspect(client, topic, unread)
 end
 
 -- What is known of daemons lies in a septum that looking does not make. None, too, where who asks may not see them.
-local function ask_fleet(client, septa, command)
+local function ask_fleet(client, septa, command, name)
   for _, septum in ipairs(septa) do
-    if septum.name == "_fleet" then
+    if septum.name == (name or "_fleet") then
       local reply = client:request { op = "command", name = command, args = {}, flags = {} }
       return reply and reply.result.value or {}
     end
@@ -114,6 +114,7 @@ local function gather(context)
     hyphae = inspect(client, "hyphae", unread) or {}, septa = septa, workflows = workflows, daemons = daemons,
     rollouts = ask_fleet(client, septa, "workflow rollouts"), policies = inspect(client, "policies", unread) or {},
     holdings = inspect(client, "holdings", unread), unread = unread,
+    published = ask_fleet(client, septa, "workflow published", "definitions"),
   }
 end
 

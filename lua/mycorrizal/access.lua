@@ -5,12 +5,14 @@
 --     METHOD   read, write, manage (make, change and remove what others use), run (eval only); or *
 --     NAME     what it is done to: a septum, subject, stream, election, kind of policy …; orders.* and orders.> are all
 --              that begin with orders. – and * is all, but for names that begin with _: those take the role admin
+--
+-- No wildcard matches the system's own state: see access/system_state.lua.
 
 local core <const> = require "mycorrizal.core"
-local listing <const> = require "mycorrizal.shard_listing"
 local loop <const> = require "mycorrizal.io.loop"
 local msgpack <const> = require "mycorrizal.msgpack"
 local policies <const> = require "mycorrizal.policies"
+local revocation <const> = require "mycorrizal.access.revocation"
 local right <const> = require "mycorrizal.access.right"
 local task <const> = require "mycorrizal.task"
 
@@ -39,9 +41,11 @@ local BUILT_IN <const> = {
 ---@field from string "socket", an address, or the node by way of which they come
 ---@field all boolean? may do everything: has the role admin, or is the node's own user
 ---@field since integer? which life of a user of that name they logged in as
+---@field rights string[]? on a daemon: the permissions of the user for whom the control plane asks
 
 ---@class myco.access
 ---@field node myco.node
+---@field revocation myco.revocation
 ---@field private known boolean? this node knows who may do what
 ---@field private secured boolean? the cluster has certificates or a user
 ---@field private documents table<string, table> users and roles, as last read
@@ -119,15 +123,6 @@ local function stands(self, who)
   return not who.since or who.since == user.since
 end
 
--- A stream is a septum, too. What is in it takes the rights on streams, whichever way it is asked for.
-local function is_stream(node, name)
-  local septum = listing.septum(node, name)
-  for _, option in ipairs(septum and septum.options or {}) do
-    if option.option == "stream" then return option.value == "yes" end
-  end
-  return false
-end
-
 -- The rights of a user, compiled: {rights, all = has the role admin}.
 local function rights_of(self, name)
   if self.rights[name] then return self.rights[name] end
@@ -139,7 +134,7 @@ local function rights_of(self, name)
   end
   if not compiled.all then texts = refine(self, name, roles, texts) end
   for _, text in ipairs(texts) do compiled[#compiled + 1] = right.parse(text) end
-  self.rights[name] = compiled
+  self.rights[name], compiled.texts = compiled, texts
   return compiled
 end
 
@@ -149,6 +144,17 @@ end
 function Access:is_secured()
   refresh(self)
   return self.secured or not self.known
+end
+
+local function decide(self, who, system, method, name, group)
+  if who.all or not self:is_secured() then return true end
+  if not self.known then return nil, UNKNOWN, "EUNAVAILABLE" end
+  if not who.name then return nil, self.unsaid and not self.certified and UNSAID or self.STRANGER, "EDENIED" end
+  if not stands(self, who) then return nil, DENIED, "EDENIED" end
+  if not system then return true end
+  local rights = rights_of(self, who.name)
+  if rights.all or right.covers_on(self.node, rights, system, method, name, group) then return true end
+  return nil, DENIED, "EDENIED"
 end
 
 --- true, or nil, message, code. The message is the same whether or not there is what they ask for. Without `system`:
@@ -162,16 +168,20 @@ end
 ---@return string? message
 ---@return string? code
 function Access:may(who, system, method, name, group)
-  if who.all or not self:is_secured() then return true end
-  if not self.known then return nil, UNKNOWN, "EUNAVAILABLE" end
-  if not who.name then return nil, self.unsaid and not self.certified and UNSAID or self.STRANGER, "EDENIED" end
-  if not stands(self, who) then return nil, DENIED, "EDENIED" end
-  if not system then return true end
-  local rights = rights_of(self, who.name)
-  if rights.all then return true end
-  if system == "mycel" and is_stream(self.node, name) then system = "cytoplasm" end
-  if right.covers(rights, system, method, name or "", group) then return true end
-  return nil, DENIED, "EDENIED"
+  local allowed <const>, message, code = decide(self, who, system, method, name, group)
+  if not allowed then return nil, message, code end
+  self.revocation:passed(who, system, method, name, group)
+  return true
+end
+
+--- Returns a user's permissions, for work that another thread or a daemon does for that user. nil means all.
+---@param who myco.who
+---@return string[]?
+function Access:delegate(who)
+  if who.all or not self:is_secured() then return who.rights end
+  if not self:may(who) then return {} end
+  local rights <const> = rights_of(self, who.name)
+  return not rights.all and rights.texts or nil
 end
 
 --- Whether there may be something that they may do this to: what is not even that need not be offered.
@@ -364,7 +374,9 @@ end
 ---@param node myco.node
 ---@return myco.access
 function M.new(node)
-  return setmetatable({ node = node, documents = {}, rights = {} }, Access)
+  local self <const> = setmetatable({ node = node, documents = {}, rights = {} }, Access)
+  self.revocation = revocation.new(self)
+  return self
 end
 
 return M

@@ -28,6 +28,17 @@ function M.cluster.workflow_failed(report, facts)
   end
 end
 
+function M.cluster.workflow_permissions(report, facts)
+  for _, publication in ipairs(facts.published or {}) do
+    if publication.would_be_refused then
+      report("warning", ("the workflow %s was published by an older version and still runs, but would be refused "
+        .. "now: %s"):format(publication.name, publication.would_be_refused),
+        "review it with `pulse workflow source " .. publication.name .. "`, and then remove it, or publish it again as "
+          .. "a user who has the permissions that it needs", { workflow = publication.name })
+    end
+  end
+end
+
 function M.cluster.daemon_offline(report, facts)
   for _, daemon in ipairs(facts.daemons or {}) do
     if daemon.state == "away" then

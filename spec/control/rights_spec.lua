@@ -10,7 +10,8 @@ describe("who may change one workflow", function()
   setup(function()
     node, api, stop = control.start()
     local function own(...) return helper.pulse(node, { ... }) end
-    own("role", "set", "orders-team", "--", "hypha:read:workflows", "hypha:manage:workflows/orders")
+    own("role", "set", "orders-team", "--", "hypha:read:workflows", "hypha:manage:workflows/orders",
+      "cytoplasm:write:made")
     local credential = own("user", "set", "ada", "--role", "orders-team").out
     api.credential = credential:match "%S+"
     pulse = own

@@ -9,6 +9,7 @@ local M <const> = {}
 ---@field api string its address
 ---@field jar string file of cookies
 ---@field credential string? shown with each request
+---@field said fun(pattern: string): string waits for a match in the log
 local Control <const> = {}
 Control.__index = Control
 

@@ -1,5 +1,8 @@
 -- A right as it is written, SYSTEM:METHOD:NAME, and what it covers: see access.lua.
 
+local listing <const> = require "mycorrizal.shard_listing"
+local system_state <const> = require "mycorrizal.access.system_state"
+
 local M <const> = {}
 
 local SYSTEMS <const> = {
@@ -45,10 +48,36 @@ end
 ---@param group string? who may do it to this may do it to all in it
 ---@return boolean
 function M.covers(rights, system, method, name, group)
+  if name:find("\0", 1, true) then return false end -- the C API would use only the part before the NUL
+  -- A permission with a group is for a feature, such as the failed records of a workflow, and not for stored data.
+  local protection <const> = not group and system_state.protection(system, method, name)
+  if protection == "sealed" then return false end
   for _, right in ipairs(rights) do
-    if is_for(right, system, method) and (fits(right, name) or group and fits(right, group)) then return true end
+    local applies <const> = is_for(right, system, method) and not (protection and right.prefix)
+    if applies and (fits(right, name) or group and fits(right, group)) then return true end
   end
   return false
+end
+
+local function is_stream(node, name)
+  local septum = listing.septum(node, name)
+  for _, option in ipairs(septum and septum.options or {}) do
+    if option.option == "stream" then return option.value == "yes" end
+  end
+  return false
+end
+
+--- Like covers(), for the objects of a node. A stream is stored as a septum, but always needs a cytoplasm permission.
+---@param node myco.node
+---@param rights table[]
+---@param system string
+---@param method string
+---@param name string?
+---@param group string?
+---@return boolean
+function M.covers_on(node, rights, system, method, name, group)
+  if system == "mycel" and is_stream(node, name) then system = "cytoplasm" end
+  return M.covers(rights, system, method, name or "", group)
 end
 
 --- Whether one of them covers it for some name.

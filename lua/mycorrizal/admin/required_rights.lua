@@ -50,7 +50,7 @@ local COMMANDS <const> = {
   ["failed list"] = "mycel:read =failed/workflow", ["failed show"] = "mycel:read =failed/key",
   ["failed reasons"] = "mycel:read =failed/workflow",
   ["failed edit"] = "mycel:write =failed/key", ["failed retry"] = "mycel:write =failed/key",
-  ["failed discard"] = "mycel:write =failed/key", ["failed try"] = "mycel:write =failed/key",
+  ["failed discard"] = "mycel:write =failed/key", ["failed try"] = "mycel:read =failed/key, mycel:write =failed/key",
   ["workflow list"] = "hypha:read =workflows", ["workflow show"] = "hypha:read =workflows/name",
   ["workflow log"] = "hypha:read =workflows/name", ["workflow start"] = "hypha:manage =workflows/name",
   ["workflow restart"] = "hypha:manage =workflows/name", ["workflow positions"] = "hypha:read =workflows/name",

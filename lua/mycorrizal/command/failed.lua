@@ -204,7 +204,7 @@ local function try(context, args, flags)
   if not told then return code == "ENOTFOUND" and { missing = message } or nil, message, code end
   record.record = flags.edit or record.record
   told.failed, told.records = record, MADE_MAX
-  return tried.run(context.node, told)
+  return tried.run(context, told)
 end
 
 local STEP <const> = { "STEP", "Select only records that failed at this step." }

@@ -64,13 +64,15 @@ local function reach(node, told)
 end
 
 --- Tries it: a command's result.
----@param node myco.node
+---@param context { node: myco.node, who: myco.who }
 ---@param told table of find(), with what else requests.lua is told
 ---@return table?
 ---@return string? message
 ---@return string? code
-function M.run(node, told)
-  told.size_max = SIZE_MAX
+function M.run(context, told)
+  local node <const> = context.node
+  told.size_max, told.rights = SIZE_MAX, node.access:delegate(context.who)
+  if told.given and node.workflows then told.reach = select(2, node.workflows:reach()) end
   local done, answer, message, code = true, nil, nil, nil
   if not told.given then done, message, code = reach(node, told) end
   if done then answer, message, code = tries.of(node):run(told) end

@@ -101,7 +101,9 @@ function M.ask_daemon(context, daemon, what)
   local flags <const> = {}
   for name, value in pairs(what.flags) do flags[name] = name ~= "daemon" and value or nil end
   local result
-  result, message, code = fleet:ask(daemon, { what = what.what, args = what.args, flags = flags }, context.emit)
+  result, message, code = fleet:ask(daemon, {
+    what = what.what, args = what.args, flags = flags, rights = context.node.access:delegate(context.who),
+  }, context.emit)
   if not result and code == "ENOTFOUND" then return { missing = message } end
   return result, message, code
 end

@@ -4,6 +4,8 @@ local expected <const> = require "mycorrizal.command.if_version"
 local fleets <const> = require "mycorrizal.fleet.daemon_registry"
 local folder <const> = require "mycorrizal.workflow.cli.apply_export"
 local judged <const> = require "mycorrizal.workflow.definition.validate"
+local listing <const> = require "mycorrizal.shard_listing"
+local permissions <const> = require "mycorrizal.workflow.definition.permissions"
 local plans <const> = require "mycorrizal.workflow.definition.plan"
 local publications <const> = require "mycorrizal.workflow.definition.published"
 local text <const> = require "mycorrizal.text"
@@ -60,8 +62,13 @@ local function put(published, context, args, flags)
   if not plan then return nil, judged.text(judgement.problems), "EINVAL" end
   local allowed, why, code = context.may("hypha", "manage", "workflows/" .. plan.name, "workflows")
   if not allowed then return nil, why, code end -- its text may name another one than its file
+  local grant
+  grant, why, code = permissions.grant(context, plan)
+  if not grant then return nil, why, code end
   local before = published:get(plan.name)
+  -- Publishing the same text again takes over a workflow whose publisher lacks a permission.
   local is_same = before ~= nil and before.source == source and before.file == file
+    and not permissions.objection(context.node, before)
   if flags["dry-run"] or is_same then
     local what = is_same and "unchanged" or before and "would change" or "would be new"
     return { value = { name = plan.name, version = before and before.version, what = what } }
@@ -70,6 +77,7 @@ local function put(published, context, args, flags)
   fresh, why, code = publish(published, context, before, {
     name = plan.name, file = file, source = source, note = flags.note, on = plan.on, into = plans.into(plan),
     author = not context.who.all and context.who.name or nil, near = plans.nearness(plan) == "machine",
+    grant = grant, is_forced = true,
   }, { if_version = math.tointeger(flags["if-version"]), to = flags.to, at_once = flags["at-once"] })
   if not fresh then return nil, why, code end
   return { value = { name = plan.name, version = fresh.version, what = before and "changed" or "new" } }
@@ -91,7 +99,17 @@ local function as_rows(list)
   return { value = value, rows = rows, columns = { "name", "version", "time", "author", "note" } }
 end
 
-local function list(published) return as_rows(published:list()) end
+local function list(published, context)
+  local found <const> = published:list()
+  local result <const> = as_rows(found)
+  for i, publication in ipairs(found) do
+    if not publication.grant then
+      result.value[i].would_be_refused = permissions.objection(context.node, publication)
+      listing.pause()
+    end
+  end
+  return result
+end
 
 local function versions(published, _, args)
   local found = published:versions(args.name)
@@ -126,10 +144,15 @@ local function rollback(published, context, args, flags)
     end
   end
   if not before then return nil, MISSING, "ENOTFOUND" end
-  local fresh
+  local judgement <const> = judged.of(before.file, before.source)
+  if not judgement.plan then return nil, judged.text(judgement.problems), "EINVAL" end
+  local grant, fresh
+  grant, message, code = permissions.grant(context, judgement.plan)
+  if not grant then return nil, message, code end
   fresh, message, code = publish(published, context, now, {
     name = args.name, file = before.file, source = before.source, on = before.on, near = before.near,
-    into = before.into,
+    into = plans.into(judgement.plan), grant = grant,
+    is_forced = now and permissions.objection(context.node, now) ~= nil,
     author = not context.who.all and context.who.name or nil,
     note = flags.note or ("rollback to version %d"):format(before.version),
   }, { if_version = now and now.version or 0, at_once = true })

@@ -86,7 +86,7 @@ local function try(context, args, flags)
   if not told then return code == "ENOTFOUND" and { missing = message } or nil, message, code end
   told.given = flags.given
   told.records = math.max(1, math.min(flags.records or RECORDS, RECORDS_MAX))
-  return tried.run(context.node, told)
+  return tried.run(context, told)
 end
 
 -- A text that says by labels for which daemons it is, one of those tries.

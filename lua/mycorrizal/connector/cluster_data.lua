@@ -1,6 +1,8 @@
 -- Streams and septa of the cluster that workflows write to: as they are, or made when they are absent. And those that
 -- they read, which on a daemon are its own.
 
+local system_state <const> = require "mycorrizal.access.system_state"
+
 local M <const> = {}
 
 --- Whether a source is the daemon's own.
@@ -34,6 +36,47 @@ function M.add_read(steps, parts)
     if reads and not reader.options.here then parts[#parts + 1] = "from " .. reads(reader.options) end
   end
   return parts
+end
+
+---@class myco.workflow.use
+---@field step myco.workflow.step
+---@field method "read"|"write"
+---@field kind "stream"|"septum"
+---@field name string
+---@field is_internal boolean it is part of the system's own state
+
+--- Returns every stream and septum that the steps name, including lookups and the local ones of a daemon.
+---@param steps myco.workflow.step[]
+---@return myco.workflow.use[]
+function M.uses(steps)
+  local found <const> = {}
+  local function add(step, method, side, options)
+    for _, kind in ipairs(side and side.is_inside and { "stream", "septum" } or {}) do
+      local name <const> = options[kind]
+      if type(name) == "string" then
+        found[#found + 1] = {
+          step = step, method = method, kind = kind, name = name, is_internal = system_state.is_internal(name),
+        }
+      end
+    end
+  end
+  for _, reader in ipairs(readers(steps)) do add(reader.step, "read", reader.side, reader.options) end
+  for _, step in ipairs(steps) do
+    if step.role == "destination" then add(step, "write", step.side, step.options) end
+  end
+  return found
+end
+
+--- Calls wrong() for each step that names the system's own state.
+---@param steps myco.workflow.step[]
+---@param wrong fun(step: myco.workflow.step, message: string)
+function M.check_system_state(steps, wrong)
+  for _, use in ipairs(M.uses(steps)) do
+    if use.is_internal then
+      wrong(use.step, ("%s: a workflow cannot use the %s %s, because that name is reserved for the system's own state. "
+        .. "Choose another name"):format(use.step.name, use.kind, use.name))
+    end
+  end
 end
 
 --- What daemons can't read of their cluster: changes of a septum. Calls wrong() for each.

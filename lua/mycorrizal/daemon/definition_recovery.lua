@@ -24,6 +24,10 @@ local function digest_of(secret, publication)
     table.sort(words)
     text[#text + 1] = json.encode(words)
   end
+  local grant <const> = publication.grant
+  if grant ~= nil then
+    text[#text + 1] = type(grant) == "table" and json.encode { grant.publisher or "", grant.permissions } or "?"
+  end
   return core.digest(secret .. core.digest(secret .. json.encode(text)))
 end
 
@@ -91,7 +95,7 @@ function M.take(fleet, given, daemon)
       .. "again"):format(daemon))
     return nil, "the workflow definition was not published by this control plane", "EDENIED"
   end
-  local publication = { on = given.on, into = given.into }
+  local publication = { on = given.on, into = given.into, grant = given.grant }
   for _, name in ipairs(SEALED) do publication[name] = given[name] end
   local done
   done, message, code = fleet.published:recall(publication)

@@ -107,7 +107,7 @@ local function run(self, ask)
   local may <const>, message, code = remotes.may(self.link.node.remote, ask.what, name)
   if not may then return nil, message, code end
   local definition <const> = assert(self.owner.commands.find(ask.what))
-  local who <const> = { all = true, from = "the control plane" }
+  local who <const> = { all = true, from = "the control plane", rights = ask.rights }
   local client <const> = self.owner.commands.connect(self.link.node, who)
   return client:run(definition, ask.args or {}, ask.flags or {}, true, function(item)
     self:put(item)

@@ -158,7 +158,7 @@ function Fleet:follow(changed)
   told, message, code = tolds.follow(self.septum, self.published, function()
     if steward then steward:wake() end
     changed()
-  end)
+  end, self.node)
   if not told then return nil, message, code end
   steward, message, code = stewards.start(self.node, self.septum, told)
   if not steward then return nil, message, code end

@@ -4,6 +4,7 @@
 local core <const> = require "mycorrizal.core"
 local follow <const> = require "mycorrizal.prefix_follower"
 local json <const> = require "mycorrizal.json"
+local permissions <const> = require "mycorrizal.workflow.definition.permissions"
 local rollouts <const> = require "mycorrizal.fleet.rollout"
 
 local M <const> = {}
@@ -13,6 +14,7 @@ local M <const> = {}
 ---@field rollouts table<string, myco.rollout>
 ---@field private early table<string, myco.workflow.publication> whose roll-outs were not heard of yet
 ---@field owners table<string, myco.assignment>
+---@field private node myco.node? while it follows the cluster
 ---@field private last { text: string, digest: string }? most daemons are told the same
 local Told <const> = {}
 Told.__index = Told
@@ -46,9 +48,14 @@ function Told:is_for_one(name)
   return not publication.near or rollout ~= nil and rollout.state ~= "done" and not rollout.before.near
 end
 
-local function with_owner(publication, owner)
+local function copy(publication)
   local given = {}
   for name, value in pairs(publication) do given[name] = value end
+  return given
+end
+
+local function with_owner(publication, owner)
+  local given = copy(publication)
   given.epoch, given.home, given.kept = owner.epoch, owner.home, owner.kept
   return given
 end
@@ -66,6 +73,11 @@ function Told:to(daemon)
       publication = has_it and with_owner(publication, owner) or nil
     end
     if publication then
+      local refusal <const> = self.node and permissions.refusal(self.node, publication)
+      if refusal then
+        publication = copy(publication)
+        publication.refusal, versions[#versions + 1] = refusal, name .. " " .. refusal
+      end
       found[name] = publication
       local brought = publication.epoch and owner.brought
       versions[#versions + 1] = ("%s %d %d%s"):format(
@@ -134,17 +146,26 @@ local function new() return setmetatable({ publications = {}, early = {}, rollou
 ---@param septum myco.septum
 ---@param published myco.workflow.published
 ---@param changed fun()
+---@param node myco.node
 ---@return myco.daemon.told?
 ---@return string? message
 ---@return string? code
-function M.follow(septum, published, changed)
-  local self = new()
+function M.follow(septum, published, changed, node)
+  local self, is_watching = new(), false
+  self.node = node
+  local function watch_permissions(publication)
+    if is_watching or not permissions.is_revocable(publication) then return end
+    is_watching = true
+    node.access.revocation:watch(changed)
+  end
   local function settle()
+    for _, rollout in pairs(self.rollouts) do watch_permissions(rollout.before) end
     for name, publication in pairs(self.early) do take(self, name, publication) end
     changed()
   end
   local done, message, code = published:follow(function(name, publication)
     take(self, name, publication)
+    watch_permissions(publication)
     changed()
   end)
   if done then done, message, code = M.keep(septum, "rollout ", self.rollouts, settle) end

@@ -7,6 +7,7 @@
 local into_septum <const> = require "mycorrizal.fleet.write_to_septum"
 local into_stream <const> = require "mycorrizal.fleet.write_to_stream"
 local loop <const> = require "mycorrizal.io.loop"
+local permissions <const> = require "mycorrizal.workflow.definition.permissions"
 local persisted <const> = require "mycorrizal.fleet.backup_confirmation"
 
 local M <const> = {}
@@ -47,7 +48,7 @@ local function fits(wanted, labels)
   return true
 end
 
--- The labels of all workflows that write to a part of the cluster, or read it, or did: what waits may be of a former
+-- All workflows that write to a part of the cluster, or read it, or did: what waits may be of a former
 -- version.
 local function named(self)
   if self.named then return self.named end
@@ -55,7 +56,8 @@ local function named(self)
   for _, publication in self.fleet.published.septum:scan() do
     for _, into in ipairs(publication.on and publication.into or {}) do
       found[into] = found[into] or {}
-      table.insert(found[into], publication.on)
+      publication.source = nil -- not needed here, and large
+      table.insert(found[into], publication)
     end
   end
   self.named = found
@@ -63,8 +65,8 @@ local function named(self)
 end
 
 local function check_right(self, daemon, part, does)
-  for _, on in ipairs(named(self)[part] or {}) do
-    if fits(on, daemon.labels) then return true end
+  for _, publication in ipairs(named(self)[part] or {}) do
+    if fits(publication.on, daemon.labels) and not permissions.refusal(self.node, publication) then return true end
   end
   return nil, ("access denied: no workflow assigned to daemon %s %s %s")
     :format(daemon.name, does, part:gsub("^from ", "")), "EDENIED"

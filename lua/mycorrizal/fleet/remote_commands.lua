@@ -135,7 +135,7 @@ end
 
 --- Has a daemon answer something. In a task.
 ---@param daemon { name: string, at: string? } its entry
----@param what { what: string, args: table, flags: table }
+---@param what { what: string, args: table, flags: table, rights: string[]? }
 ---@param on_item fun(item: table)
 ---@return table? result
 ---@return string? message
@@ -146,7 +146,7 @@ function Asks:ask(daemon, what, on_item)
   local ask <const> = { daemon = daemon.name, parts = {} }
   local _ <close> = setmetatable({}, { __close = function() self.asked[id] = nil end })
   self.asked[id] = ask
-  local told = { id = id, what = what.what, args = what.args, flags = what.flags }
+  local told = { id = id, what = what.what, args = what.args, flags = what.flags, rights = what.rights }
   local taken, message, code = self.node.cytoplasm:request(("_asks.%s.ask"):format(daemon.at or "none"),
     { daemon = daemon.name, ask = told }, { timeout = ANSWER })
   if code == "ENORESPONDERS" then message = ("the daemon %s is offline"):format(daemon.name) end

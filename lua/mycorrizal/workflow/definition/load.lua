@@ -23,6 +23,7 @@ local M <const> = {}
 ---@field source string
 ---@field content table
 ---@field places myco.workflow.place?
+---@field is_unchecked boolean? it was published before workflows had permissions: see permissions.lua
 
 local GLOBALS <const> = {
   "assert", "error", "ipairs", "next", "pairs", "pcall", "rawequal", "rawget", "rawlen", "rawset", "select",

@@ -338,9 +338,9 @@ function M.read(definition, connected, reach)
   end
   if #reading.problems == 0 or #reading.steps > 0 then connect(reading) end
   for _, step in ipairs(reading.steps) do settle(reading, step) end
-  if fields.on then
-    inside.check_for_daemons(reading.steps, function(step, message) wrong(reading, message, step.index) end)
-  end
+  local function wrong_step(step, message) wrong(reading, message, step.index) end
+  if fields.on then inside.check_for_daemons(reading.steps, wrong_step) end
+  if not definition.is_unchecked then inside.check_system_state(reading.steps, wrong_step) end
   if #reading.problems == 0 then check_ways(reading) end
   for _, step in ipairs(#reading.problems == 0 and reading.steps or {}) do
     local option, why = nil, nil

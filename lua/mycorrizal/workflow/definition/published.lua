@@ -19,6 +19,8 @@ local SIZE_MAX <const> = 256 * 1024
 ---@field source string
 ---@field version integer
 ---@field author string?
+---@field grant myco.workflow.grant? nil if an older version published it
+---@field refusal string? on a daemon: why the control plane does not let it run now
 ---@field note string?
 ---@field time_ms integer
 ---@field on table<string, any>? labels of the daemons that run it; without them nodes of the cluster do
@@ -106,10 +108,10 @@ local function keep(self, before)
   return true
 end
 
---- Puts a definition in force. The same again changes nothing.
+--- Puts a definition in force. The same again changes nothing, unless `is_forced` is set.
 ---@param name string
 ---@param fresh { file: string, source: string, author: string?, note: string?, on: table?, near: boolean?,
---- into: string[]?, rolls_out: boolean? }
+--- into: string[]?, rolls_out: boolean?, grant: myco.workflow.grant?, is_forced: boolean? }
 ---@param if_version integer? only in the place of this one; 0: of none
 ---@return myco.workflow.publication?
 ---@return string? message
@@ -123,7 +125,8 @@ function Published:put(name, fresh, if_version)
   if if_version and if_version ~= (before and before.version or 0) then
     return nil, before and has_changed(before) or M.not_there(name), "ECONFLICT"
   end
-  if before and before.source == fresh.source and before.file == fresh.file then return before end
+  local is_same <const> = before and before.source == fresh.source and before.file == fresh.file
+  if is_same and not fresh.is_forced then return before end
   local done, message
   if before then
     done, message, code = keep(self, before)
@@ -131,7 +134,7 @@ function Published:put(name, fresh, if_version)
   end
   local publication = {
     name = name, file = fresh.file, source = fresh.source, author = fresh.author, note = fresh.note, on = fresh.on,
-    near = fresh.near, into = fresh.into, rolls_out = fresh.rolls_out,
+    near = fresh.near, into = fresh.into, rolls_out = fresh.rolls_out, grant = fresh.grant,
     version = (before and before.version or self:last_version(name)) + 1, time_ms = math.floor(loop.wall_ms()),
   }
   local where = before and { if_version = version } or { if_absent = true }
@@ -149,6 +152,7 @@ function Published:take(publication)
   local before, version, code = self.septum:get(publication.name)
   if not before and code then return nil, tostring(version), code end
   local is_same = before and before.version == publication.version and before.epoch == publication.epoch
+    and before.refusal == publication.refusal
   if is_same and before.source == publication.source and not before.is_leaving then return true end
   local done, message
   done, message, code = self.septum:put(publication.name, publication)

@@ -51,6 +51,7 @@ end
 ---@field folder string? where it lies; nil: it was published, or comes from who asks
 ---@field connections table?
 ---@field reach string?
+---@field rights string[]? the permissions of the user who asks; nil means all
 ---@field given string?
 ---@field failed table? a record that failed
 ---@field records integer

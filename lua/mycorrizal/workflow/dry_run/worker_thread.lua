@@ -1,10 +1,11 @@
 -- Tries workflows on a thread beside the node: started by requests.lua, which tells it what to try.
 --
 --     told     { id =, file =, source =, folder =, connections =, reach =, given =, failed =,
---                records =, size_max = }
+--                records =, size_max =, rights = }
 --              { verb = "leave" }
 --     tells    { id =, answer = { records =, messages = } } or { id =, message =, code = }
 
+local authorize <const> = require "mycorrizal.workflow.dry_run.authorize"
 local connections <const> = require "mycorrizal.workflow.definition.named_connections"
 local definitions <const> = require "mycorrizal.workflow.definition.load"
 local nodes <const> = require "mycorrizal.node"
@@ -31,6 +32,8 @@ end
 local function try(node, told)
   local plan, message, code = read(told)
   if not plan then return nil, message, code end
+  local allowed <const>, refusal, reason = authorize(node, plan, told)
+  if not allowed then return nil, refusal, reason end
   local records, messages, is_there = {}, {}, false
   local options <const> = {
     records = told.records, size_max = told.size_max, given = told.given, failed = told.failed,

@@ -198,6 +198,7 @@ local function why_not(self)
   local is_leaving = leaves(self)
   if is_leaving and not self.leaving and not has_to_drain(self) then return "left" end
   if self.leaving or self.halted then return "stopped" end
+  if self.origin.refusal then return "wrong" end
   if self.is_paused(self.name) then return "paused" end
   if not is_leaving and not self.near and not (self.duty and self.duty.held) then return "elsewhere" end
   return nil
@@ -304,7 +305,7 @@ local function advance(self)
     withdraw(self)
   end
   if reason then
-    enter(self, reason)
+    enter(self, reason, reason == "wrong" and self.origin.refusal or nil)
   elseif self.ended and self.ended.epoch == (self.duty and self.duty.epoch) and self.ended.drains == leaves(self) then
     enter(self, self.ended.status, self.ended.message)
   elseif self.plan.schedule and not self.due_ms then

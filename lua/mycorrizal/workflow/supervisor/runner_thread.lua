@@ -13,6 +13,7 @@ local duties <const> = require "mycorrizal.workflow.supervisor.lifecycle"
 local loop <const> = require "mycorrizal.io.loop"
 local nodes <const> = require "mycorrizal.node"
 local origins <const> = require "mycorrizal.workflow.definition.origin"
+local permissions <const> = require "mycorrizal.workflow.definition.permissions"
 local publications <const> = require "mycorrizal.workflow.definition.published"
 local stores <const> = require "mycorrizal.workflow.engine.state_store"
 local task <const> = require "mycorrizal.task"
@@ -32,6 +33,7 @@ local COLLECT_AT_PERCENT <const> = 120 -- of what was in use after the last time
 ---@field private hurry_ms number until then somebody looks
 ---@field private took_ms number to say how all are, the last time
 ---@field private stop_tick fun()?
+---@field private stop_review fun()?
 ---@field private is_leaving boolean?
 ---@field redirect fun(plan: myco.workflow.plan) is applied to the workflows that a control plane assigns
 local Runner <const> = {}
@@ -166,6 +168,13 @@ function Runner:remove(duty)
   self:report()
 end
 
+-- Stops or resumes each workflow whose publisher has lost or regained a permission.
+function Runner:review()
+  for _, duty in ipairs(self.duties) do
+    if origins.review(duty.origin) then duty:wake() end
+  end
+end
+
 -- A name belongs to one runner of each node; one that is in its configuration, to that.
 function Runner:follow(told)
   local published, message, code = publications.open(self.node)
@@ -183,8 +192,12 @@ function Runner:follow(told)
       found[name] = nil
       if known then task.start(self.remove, self, known.duty) end
     else
-      local origin = known and known.origin or origins.published(name, told.reach, self.redirect)
+      local origin = known and known.origin or origins.published(name, told.reach, self.redirect, self.node)
       local what = origins.take(origin, publication)
+      if known and origins.review(origin) then known.duty:wake() end
+      if permissions.is_revocable(publication) and not self.stop_review and not self.is_leaving then
+        self.stop_review = self.node.access.revocation:watch(function() self:review() end)
+      end
       if not what then return end
       if known and what == "leaving" then return known.duty:wake() end
       if known then return origin.changed() end
@@ -196,6 +209,7 @@ end
 function Runner:leave(finish)
   local leaving = {}
   self.is_leaving = true
+  if self.stop_review then self.stop_review() end
   if self.stop_tick then self.stop_tick() end
   for i, duty in ipairs(self.duties) do leaving[i] = task.spawn(duty.leave, duty) end
   for _, each in ipairs(leaving) do each:join() end

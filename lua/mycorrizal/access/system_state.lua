@@ -1,0 +1,47 @@
+-- The names under which Mycorrizal stores and coordinates its own state. Permissions and workflows both use this list.
+-- Begin the name of a new system septum with an underscore, and add it here.
+
+local M <const> = {}
+
+-- A septum is "sealed" if no permission allows changing it as data. The two that are only "reserved" have names that an
+-- application may already use, so a permission with the exact name still applies to them.
+local SEPTA <const> = {
+  definitions = "sealed", failed = "sealed", positions = "reserved", workflows = "reserved",
+  _answers = "sealed", _daemon = "sealed", _failed = "sealed", _findings = "sealed", _fleet = "sealed",
+  _loads = "sealed", _nats = "sealed", _services = "sealed", _sessions = "sealed", _timed = "sealed",
+  ["_redis-functions"] = "sealed", ["_redis-scripts"] = "sealed",
+}
+
+-- The buffers of listening sources, and the outboxes of daemons.
+local function is_system_stream(name)
+  return name:find "^workflow:[^:]*:" or name:find "^to:streams:" or name:find "^to:septa:"
+end
+
+local function is_system_election(name)
+  return name == "fleet" or name == "control.findings" or name:find "^workflow%."
+end
+
+--- Returns how a name is protected from an operation, or nil for an ordinary name. No wildcard matches a protected
+--- name.
+---@param system string
+---@param method string
+---@param name string
+---@return "reserved"|"sealed"|nil
+function M.protection(system, method, name)
+  if system == "nodosum" then return method == "write" and is_system_election(name) and "reserved" or nil end
+  if system ~= "mycel" and system ~= "cytoplasm" then return nil end
+  if is_system_stream(name) then return method == "read" and "reserved" or "sealed" end
+  -- A subject may have the name of a system septum. A stream may not, because streams and septa share their names.
+  if system == "cytoplasm" and method ~= "manage" then return nil end
+  return SEPTA[name] and (method == "read" and "reserved" or SEPTA[name])
+end
+
+--- Returns whether a stream or septum is out of the reach of workflows.
+---@param name string
+---@return boolean
+function M.is_internal(name)
+  name = name:match "^[^\0]*" -- the C API ends a name at its first NUL
+  return name:find "^_" ~= nil or M.protection("mycel", "read", name) ~= nil
+end
+
+return M

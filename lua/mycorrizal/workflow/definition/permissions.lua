@@ -1,0 +1,137 @@
+-- The permissions that a workflow needs on streams and septa, and whether its publisher has them.
+--
+-- A publication stores a grant: the publisher, and the permissions that the definition needed when it was published.
+-- A definition is a program, and can name something else each time that it is evaluated, so the machine that runs it
+-- compares its plan with the grant. The cluster compares the grant with the publisher's current roles.
+-- A publication without a grant comes from a version that had no such checks. It keeps running, and doctor reports it.
+
+local cluster_data <const> = require "mycorrizal.connector.cluster_data"
+local core <const> = require "mycorrizal.core"
+local validate <const> = require "mycorrizal.workflow.definition.validate"
+
+local M <const> = {}
+
+local CACHED_MAX <const> = 10000
+
+---@class myco.workflow.grant
+---@field publisher string? nil for the owner of a node, and in a cluster without users
+---@field permissions string[] such as "cytoplasm:read:orders"
+
+local function permission_of(use)
+  return ("%s:%s:"):format(use.kind == "stream" and "cytoplasm" or "mycel", use.method) .. use.name
+end
+
+local function describe(use)
+  return ("step '%s' %s the %s %s"):format(
+    use.step.name, use.method == "read" and "reads" or "writes to", use.kind, use.name)
+end
+
+--- Checks the streams and septa that a plan names.
+---@param plan myco.workflow.plan
+---@param may fun(system: string, method: string, name: string): true?
+---@param only_lookups boolean? the sources and destinations will not be opened
+---@return true?
+---@return string? message
+---@return string? code
+function M.check(plan, may, only_lookups)
+  for _, use in ipairs(cluster_data.uses(plan.steps)) do
+    local permission <const> = permission_of(use)
+    if (use.step.role == "transform" or not only_lookups) and not may(permission:match "^(%a+):(%a+):(.*)$") then
+      return nil, ("permission denied: in workflow %s, %s, which requires the permission %s"):format(
+        plan.name, describe(use), permission), "EDENIED"
+    end
+  end
+  return true
+end
+
+--- Returns the grant with which the caller of a command can publish a plan.
+---@param context { who: myco.who, may: function }
+---@param plan myco.workflow.plan
+---@return myco.workflow.grant?
+---@return string? message
+---@return string? code
+function M.grant(context, plan)
+  local allowed <const>, message, code = M.check(plan, context.may)
+  if not allowed then return nil, message, code end
+  local permissions <const> = {}
+  for i, use in ipairs(cluster_data.uses(plan.steps)) do permissions[i] = permission_of(use) end
+  return { publisher = not context.who.all and context.who.name or nil, permissions = permissions }
+end
+
+--- Returns why a plan is not the one that was published under this name and grant, or nil if it is.
+---@param plan myco.workflow.plan
+---@param name string
+---@param grant myco.workflow.grant
+---@return string?
+function M.deviation(plan, name, grant)
+  local remedy <const> = "A definition must produce the same names each time that it is evaluated"
+  if plan.name ~= name then
+    return ("the workflow was published as %s, but now has the name %s. %s"):format(name, plan.name, remedy)
+  end
+  local granted <const> = {}
+  for _, permission in ipairs(grant.permissions) do granted[permission] = true end
+  for _, use in ipairs(cluster_data.uses(plan.steps)) do
+    if not granted[permission_of(use)] then
+      return ("%s, which it did not do when the workflow was published. %s"):format(describe(use), remedy)
+    end
+  end
+end
+
+local function missing(node, publisher, permissions)
+  local who <const> = { name = publisher, from = "a workflow" }
+  for _, permission in ipairs(publisher and permissions or {}) do
+    local _, _, code = node.access:may(who, permission:match "^(%a+):(%a+):(.*)$")
+    if code == "EDENIED" then
+      return ("the user %s, who published the workflow, does not have the permission %s"):format(publisher, permission)
+    end
+  end
+end
+
+local function judge(node, publication)
+  local grant <const> = publication.grant
+  if grant then return missing(node, grant.publisher, grant.permissions) end
+  local permissions <const> = {}
+  for i, use in ipairs(cluster_data.uses(validate.of(publication.file, publication.source).steps)) do
+    if use.is_internal then return describe(use) .. ", which is reserved for the system's own state" end
+    permissions[i] = permission_of(use)
+  end
+  return missing(node, publication.author, permissions)
+end
+
+local caches <const> = setmetatable({}, { __mode = "k" }) -- by node
+
+--- Returns why a publication would be refused now, or nil. The result is cached until permissions change.
+---@param node myco.node
+---@param publication myco.workflow.publication
+---@return string?
+function M.objection(node, publication)
+  local version <const>, cache = core.access_version(node.handle), caches[node]
+  if not cache or cache.version ~= version or cache.count >= CACHED_MAX then
+    cache = { version = version, count = 0, results = {} }
+    caches[node] = cache
+  end
+  local key <const> = ("%s %s %s"):format(publication.name, publication.version, publication.time_ms)
+  if cache.results[key] == nil then
+    cache.results[key], cache.count = judge(node, publication) or false, cache.count + 1
+  end
+  return cache.results[key] or nil
+end
+
+--- Returns whether a publication depends on the permissions of a user.
+---@param publication myco.workflow.publication?
+---@return boolean
+function M.is_revocable(publication)
+  local grant <const> = publication and publication.grant
+  return grant ~= nil and grant.publisher ~= nil and grant.permissions[1] ~= nil
+end
+
+--- Returns why a publication must not run now, or nil.
+---@param node myco.node a node of the cluster in which it was published
+---@param publication myco.workflow.publication
+---@return string?
+function M.refusal(node, publication)
+  local objection <const> = M.is_revocable(publication) and M.objection(node, publication)
+  return objection and objection .. ". Grant the permission, or publish the workflow again as a user who has it" or nil
+end
+
+return M

@@ -178,8 +178,7 @@ end
 local function keep_secret(definition, value)
   if not (definition.secret and value and value[definition.secret]) then return true end
   local done, message = files.keep_private(1)
-  return done, ("the %s was not written, because the output file's permissions could not be restricted to your user: "
-    .. "%s"):format(
+  return done, ("the %s was not written, because the output file could not be made private to your user: %s"):format(
     definition.secret, message)
 end
 

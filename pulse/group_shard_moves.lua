@@ -41,7 +41,7 @@ local function as_event(group)
   if group.parts == 1 then return first end
   for _, counted in pairs(group.counts) do count = math.max(count, counted) end
   local septa, to = list(group.septa, "septa"), list(group.to, "nodes")
-  local text = ("%d shards of %s assigned to primary %s"):format(count, septa, to)
+  local text = ("%d shards of %s now have their primary on %s"):format(count, septa, to)
   if group.from[1] then
     text = ("%d shards of %s moved from %s to %s: %s"):format(
       count, septa, list(group.from, "nodes"), to, cause_of(first))

@@ -161,7 +161,7 @@ function Targets:send_eval(client, request, on_part)
   if reply.variables then
     self.variables[key] = { client = client, names = reply.variables }
   elseif self.conversing and reply.count == 0 and request.code:match("^%s*local%s") then
-    return nil, "the node runs an older version, in which local variables are lost after each input; use a global "
+    return nil, "the node runs an older version, whose REPL forgets local variables after each input; use a global "
       .. "variable", "ENOTSUP"
   end
   return reply

@@ -75,7 +75,8 @@ local LEAVING <const> = { quit = true, q = true, bye = true, logout = true }
 local function hint_at_command(code)
   local word = code:match("^%s*(%a+)%s*$")
   if LEAVING[word] then return "to leave pulse, type exit or press Ctrl-D" end
-  return word and definitions.find(word) and ("to run the pulse command, type :%s"):format(word)
+  return word and definitions.find(word) and ("to run a pulse command in the REPL, start it with a colon: type :%s")
+    :format(word)
 end
 
 local function write_results(to, reply, code)
@@ -328,7 +329,7 @@ local function converse(state, as_json)
       if ensure_connected(state) then
         M.evaluate(state.targets, code, as_json)
       else
-        io.stderr:write("the input was not run\n")
+        io.stderr:write("the code that you entered was not run\n")
       end
     end
   end

@@ -38,7 +38,8 @@ function M.of(options)
   if type(fence.duty) == "table" then fence = fence.duty end
   local name, epoch = fence.fence or fence.name, fence.epoch
   if type(name) ~= "string" or math.type(epoch) ~= "integer" then
-    error("fence must be a duty, a lock, { name =, epoch = }, or \"NAME:EPOCH\"", 3)
+    error("the option `fence` must be a leadership (duty) object, a lock object, a table with `name` and `epoch`, or a "
+      .. "string \"NAME:EPOCH\"", 3)
   end
   return name, epoch
 end

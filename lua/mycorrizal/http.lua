@@ -226,7 +226,9 @@ end
 
 local function answer(self, key, exchange, response, what)
   if response == nil then response = {} end
-  if type(response) ~= "table" then error("a handler must return { status =, headers =, body = }", 0) end
+  if type(response) ~= "table" then
+    error("an HTTP handler must return a table with the fields status, headers and body", 0)
+  end
   if response.later then return answer_later(self, key, exchange, response.later, what) end
   if response.socket then return talk(self, key, exchange, response.socket) end
   if response.listener then

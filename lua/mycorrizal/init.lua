@@ -36,7 +36,8 @@ local running = false
 local function turn_until_ended(started)
   while started.status == "running" do
     if not loop.turn() and started.status == "running" then
-      error("the task is waiting for an event that cannot occur: no timers or connections are open", 4)
+      error("deadlock: the task is waiting for an event that cannot occur, because no timers or connections are "
+        .. "open", 4)
     end
   end
 end
@@ -47,7 +48,8 @@ end
 ---@return any ... the results of fn; an error in fn is raised again
 function M.run(fn, ...)
   if task.current() then return fn(...) end
-  if running then error("the event loop is already running: in a callback, use start() from mycorrizal.task", 2) end
+  if running then error("cannot block here, because the event loop is already running: in a callback, use start() from "
+    .. "mycorrizal.task", 2) end
   running = true
   local started = task.start(fn, ...)
   started.joined = true -- its error is raised here

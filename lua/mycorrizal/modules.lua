@@ -109,7 +109,7 @@ local function run(node, running, kind, state)
   local handle, message, code = kind.start(node, running.options, state)
   if handle == nil and message then return fail(node, running, ("%s (%s)"):format(message, code)) end
   if type(handle) ~= "table" or type(handle.stop) ~= "function" then
-    return fail(node, running, "start() must return a handle with a function 'stop'")
+    return fail(node, running, "the module's start() function must return a handle with a function 'stop'")
   end
   running.handle = handle
   if running.status == "stopped" then return stop_handle(running) end

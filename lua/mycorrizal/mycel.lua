@@ -311,7 +311,7 @@ function Septum:update(key, change, options)
     if failed ~= "ECONFLICT" and failed ~= "EEXISTS" then return nil, message, failed end
     task.sleep(math.random() * 0.001 * math.min(attempt, 20))
   end
-  return nil, ("cannot update '%s': it was changed concurrently in each of %d attempts"):format(key, ATTEMPTS_MAX),
+  return nil, ("cannot update '%s': all %d attempts conflicted with concurrent writes"):format(key, ATTEMPTS_MAX),
     "ECONFLICT"
 end
 

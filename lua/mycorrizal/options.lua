@@ -52,7 +52,8 @@ local function find_scheme(place)
   local found
   for _, scheme in ipairs(SCHEMES) do
     if place[scheme] ~= nil and found then
-      error(("join: one discovery source cannot be both '%s' and '%s'"):format(found, scheme), 0)
+      error(("join: one discovery source cannot be both '%s' and '%s'; list them as separate sources")
+        :format(found, scheme), 0)
     end
     if place[scheme] ~= nil then found = scheme end
   end

@@ -333,7 +333,7 @@ function batch:column(field, as_json) end
 --- Copies fields from the records of `other` into this batch's records, and overwrites fields that have the same name.
 --- Both batches must belong to the same engine.
 ---@param other myco.record.batch
----@param rows table<integer, integer> Maps each row of this batch to a row of `other`.
+---@param rows table<integer, integer> Keys are row numbers in this batch, and values are row numbers in `other`.
 ---@param anew? boolean Replace all fields of each record, instead of merging the fields of both records.
 function batch:take(other, rows, anew) end
 

@@ -191,7 +191,7 @@ return function(methods)
       if refused.code ~= "ECONFLICT" then return nil, refused.message, refused.code end
       task.sleep(math.random() * 0.001 * math.min(attempt, 20))
     end
-    return nil, ("the transaction on '%s' conflicted with concurrent writes in each of %d attempts")
+    return nil, ("the transaction on '%s' failed: all %d attempts conflicted with concurrent writes")
       :format(key, ATTEMPTS_MAX), "ECONFLICT"
   end
 end

@@ -11,7 +11,8 @@
 static inline struct rec_batch *connector_batch(lua_State *L, int index)
 {
     struct record_batch *owned = *(struct record_batch **)luaL_checkudata(L, index, MYCO_LUA_BATCH);
-    luaL_argcheck(L, !owned->is_busy, index, "the batch is in use by a read in progress");
+    luaL_argcheck(
+        L, !owned->is_busy, index, "the batch cannot be used while it is being filled by a read");
     return &owned->batch;
 }
 

@@ -122,7 +122,8 @@ function Catalog:find(name)
   local record <const> = listing.septum(self.node, own)
   if not record or Catalog.name_of(record) ~= name then return nil end
   if record.hyphae == 1 then return self:open(record) end
-  refusal.raise("bad_request", "%s has %d shards or partitions, but JetStream sequence numbers require exactly one",
+  refusal.raise("bad_request",
+    "%s has %d shards or partitions, but JetStream clients can use it only if it has exactly one",
     own, record.hyphae)
 end
 

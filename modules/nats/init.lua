@@ -172,7 +172,7 @@ return {
     },
     everybody = {
       type = "boolean", default = false,
-      doc = "If no users exist, allows clients on other machines to connect with full access.",
+      doc = "Allows clients on other machines to connect with full access while the cluster has no users.",
     },
     connections = { type = "integer", default = 10000, doc = "Maximum number of open connections." },
     subscriptions = { type = "integer", default = 65536, doc = "Maximum number of subscriptions per client." },

@@ -309,7 +309,9 @@ function Bucket:purge(request)
   local key <const>, count = request.filter and key_of(self, request.filter), 0
   if request.seq then raise("bad_request", "purging by 'seq' is not supported in key-value buckets") end
   if key then return cut(self, key, request.keep or 0) end
-  if request.keep then raise("bad_request", "in a key-value bucket, 'keep' requires a filter for a single key") end
+  if request.keep then
+    raise("bad_request", "when purging a key-value bucket, the option 'keep' requires a filter for a single key")
+  end
   for _, entry in ipairs(self:list({ request.filter }, 0, { keys_only = true, only_last = true })) do
     count = count + cut(self, key_of(self, entry.subject), 0)
   end

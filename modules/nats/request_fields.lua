@@ -66,7 +66,7 @@ local TIME <const> = {
 local SUBJECT <const> = { fits = wire.is_subject, is = "a subject without wildcards" }
 local PATTERN <const> = { fits = function(value) return wire.is_subject(value, true) end, is = "a subject" }
 local PATTERNS <const> = { fits = are_subjects, is = "a list of subjects" }
-local METADATA <const> = { fits = are_texts, is = "an object with string values, of at most 16 KiB" }
+local METADATA <const> = { fits = are_texts, is = "a JSON object of at most 16 KiB whose values are all strings" }
 local COUNT <const> = integer(1, math.maxinteger)
 local LIMIT <const> = integer(-1, math.maxinteger, -1)
 local TIMER <const> = integer(1, TIMER_MAX)

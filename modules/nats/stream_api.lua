@@ -197,7 +197,8 @@ end
 
 local function entry_for(request, query)
   if (query.last_by_subj ~= nil) == ((query.seq or query.next_by_subj) ~= nil) then
-    raise("bad_request", "specify either last_by_subj, or seq and/or next_by_subj")
+    raise("bad_request",
+      "the request must select a message either with last_by_subj, or with seq, next_by_subj or both")
   end
   return request.source:get(query) or raise "no_message"
 end

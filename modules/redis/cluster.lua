@@ -29,8 +29,8 @@ function M.septa(node, count)
   end
   for _, septum in ipairs(node:inspect "septum_names" or {}) do
     if septum.name:sub(1, #PREFIX) == PREFIX and not is_ours[septum.name] then
-      return nil, ("cannot change the option 'shards': the existing septum %s was not created with shards = "
-        .. "%d"):format(septum.name, count)
+      return nil, ("cannot change the option 'shards' after the first start: the existing septum %s was not created "
+        .. "with shards = %d"):format(septum.name, count)
     end
   end
   return names

@@ -164,15 +164,17 @@ return {
     },
     shards = {
       type = "integer", default = 16,
-      doc = "Number of septa that hold the Redis Cluster keys, from 1 to 64. It cannot be changed later.",
+      doc = "Number of septa (buckets) across which the Redis Cluster keys are distributed, from 1 to 64. It cannot be "
+        .. "changed later.",
     },
     databases = {
       type = "string", default = "redis*",
-      doc = "Comma-separated names of the septa for databases 0, 1 and so on. NAME* is short for NAME0 to NAME15.",
+      doc = "Comma-separated names of the septa (buckets) that store Redis databases 0, 1 and so on. NAME* is short "
+        .. "for NAME0 to NAME15.",
     },
     septum = {
-      type = "string", default = "kind=durable types=yes", doc = "Options with which the septum of a new database is "
-        .. "created.",
+      type = "string", default = "kind=durable types=yes", doc = "Options for the septum (bucket) that is created when "
+        .. "a Redis database is first used.",
     },
     certificate = { type = "string", default = "", doc = "TLS certificate file (PEM). Without it, TLS is disabled." },
     key = { type = "string", default = "", doc = "TLS private key file (PEM)." },
@@ -182,7 +184,7 @@ return {
     },
     everybody = {
       type = "boolean", default = false,
-      doc = "If no users exist, allows clients on other machines to connect with full access.",
+      doc = "Allows clients on other machines to connect with full access while the cluster has no users.",
     },
     events = {
       type = "string", default = "",
@@ -198,11 +200,13 @@ return {
     },
     unread = {
       type = "string", default = "32MiB",
-      doc = "Maximum size of a client's unread replies. Above it, the server stops reading its commands.",
+      doc = "Maximum size of the replies that a client has not read yet. Above this size, the server stops reading "
+        .. "that client's commands.",
     },
     patience = {
       type = "string", default = "60s",
-      doc = "Timeout after which a client is disconnected if it exceeds the `unread` limit and reads nothing.",
+      doc = "Timeout after which a client is disconnected if its unread replies exceed the `unread` limit and it reads "
+        .. "none of them.",
     },
   },
 

@@ -255,7 +255,8 @@ int myco_s3_process(const char *command, struct myco_s3_credentials *out, struct
         if (answer.size < ANSWER_MAX) myco_buf_bytes(&answer, part, got);
     myco_buf_u8(&answer, 0);
     int status = pclose(from);
-    int rc = status != 0 ? myco_err(err, MYCO_EDENIED, "the command exited with status %d",
+    int rc = status != 0 ? myco_err(err, MYCO_EDENIED,
+                               "the credential_process command exited with status %d",
                                WIFEXITED(status) ? WEXITSTATUS(status) : status)
                          : myco_s3_credentials_read((const char *)answer.data, out, err);
     explicit_bzero(part, sizeof(part));

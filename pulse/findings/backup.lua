@@ -8,9 +8,9 @@ local M <const> = { node = {}, cluster = {} }
 local BEHIND_MAX_MS <const> = 60000
 
 local MISMATCHES <const> = {
-  other_store = "its object store is not the cluster's store",
-  other_key = "its store key is not the cluster's key",
-  no_store = "it has no object store, but the cluster has one",
+  other_store = "the node's object store is not the cluster's store",
+  other_key = "the node's object store encryption key is not the cluster's key",
+  no_store = "the node has no object store, but the cluster has one",
 }
 local SAME_OPTIONS <const> = "with the same --store and --store-key as the other nodes"
 
@@ -51,7 +51,7 @@ end
 
 function M.cluster.store_released(report, facts)
   if not any_store(facts, "released") or #nodes_in_state(facts, "none") > 0 then return end
-  report("warning", "the object store was released (pulse backup release), so nodes can join with any store",
+  report("warning", "nodes can join with any object store, because `pulse backup release` was run",
     "when all nodes run with the intended --store, run pulse backup claim")
 end
 
@@ -60,10 +60,10 @@ function M.node.store_mismatch(report, node, facts)
   if not mismatch then return end
   local advice = "restart it " .. SAME_OPTIONS
   if not nodes_in_state(facts, "ok")[1] then
-    advice = "restart it with the cluster's --store and --store-key. If the store was emptied or replaced on purpose, "
-      .. "run pulse backup claim on a node that has the right store"
+    advice = "restart the node with the cluster's --store and --store-key. If the store was emptied or replaced on "
+      .. "purpose, run pulse backup claim on a node that has the right store"
   end
-  report("problem", "its data is not backed up: " .. mismatch, advice)
+  report("problem", "the node's data is not backed up: " .. mismatch, advice)
 end
 
 -- Before a store is bound, nodes with and without one can be members together.
@@ -72,7 +72,7 @@ function M.node.store_missing(report, node, facts)
   for _, other in ipairs(facts.nodes) do
     local state = store_of(other).state
     if state and state ~= "none" then
-      return report("problem", ("its data is not backed up: it has no object store, but %s has one")
+      return report("problem", ("the node's data is not backed up: it has no object store, but %s has one")
         :format(other.member.name), "restart it " .. SAME_OPTIONS)
     end
   end
@@ -80,8 +80,8 @@ end
 
 function M.node.store_keys_differ(report, node)
   if store_of(node).state ~= "keys_differ" then return end
-  report("warning", "its store keys differ from those of the node that coordinates backups (the leader of mycel), so "
-    .. "they cannot read each other's uploads",
+  report("warning", "this node and the node that coordinates backups have different store keys, so they cannot read "
+    .. "each other's uploads",
     "finish the key rotation: restart every node with the same --store-key file")
 end
 
@@ -97,10 +97,10 @@ function M.node.store_load_failing(report, node)
   for _, load in ipairs(store_of(node).failing_loads or {}) do
     if not reported[load.septum] then
       reported[load.septum] = true
-      report("problem", ("%s: hypha %d cannot be loaded from the object store: %s")
+      report("problem", ("%s: hypha (shard) %d cannot be loaded from the object store: %s")
         :format(load.septum, load.hypha, load.error),
-        ("repair the store or put the object back; loading then resumes automatically. To give up the data instead, "
-          .. "run pulse hypha accept-loss %s --all-lost --without-store"):format(load.septum))
+        ("repair the object store or restore the missing object; loading then resumes automatically. To accept the "
+          .. "loss of the data instead, run pulse hypha accept-loss %s --all-lost --without-store"):format(load.septum))
     end
   end
 end
@@ -110,15 +110,15 @@ function M.node.backup_stalled(report, node, facts)
   local store = store_of(node)
   if store.state ~= "ok" and store.state ~= "unconfirmed" or store.reason == "" then return end
   if nodes_in_state(facts, "unreachable")[1] or nodes_in_state(facts, "taken_over")[1] then return end
-  report("problem", "its data is not backed up: " .. store.reason,
-    "check that the node that coordinates backups (the leader of mycel in `pulse leaders`) is running and has the "
-      .. "cluster's --store and --store-key")
+  report("problem", "the node's data is not backed up: " .. store.reason,
+    "check that the node that coordinates backups is running, and has the cluster's --store and --store-key. `pulse "
+      .. "leaders` shows that node as the leader of 'mycel'")
 end
 
 function M.node.backup_behind(report, node)
   local behind_ms = node.said and node.said.metrics.mycorrizal_store_behind_ms or 0
   if behind_ms < BEHIND_MAX_MS then return end
-  report("warning", ("its uploads to the object store are %s behind"):format(text.show_duration(behind_ms)),
+  report("warning", ("the node's uploads to the object store are %s behind"):format(text.show_duration(behind_ms)),
     "check that the node can reach the store: pulse events --all --kind store")
 end
 

@@ -37,8 +37,9 @@ function M.cluster.backup_damaged(report, facts)
     counts[hypha.septum] = (counts[hypha.septum] or 0) + 1
   end
   for septum, count in pairs(counts) do
-    report("problem", ("%s: the newest backup of %d hyphae is damaged, and has not been replaced yet")
-      :format(septum, count), "start the nodes that hold them (see `pulse hyphae`), then run pulse backup now --full")
+    report("problem", ("%s: the newest backup of %d hyphae (shards) is damaged, and has not been replaced yet")
+      :format(septum, count),
+        "start the nodes that hold these shards (see `pulse hyphae`), then run pulse backup now --full")
   end
 end
 
@@ -54,11 +55,11 @@ end
 function M.cluster.backup_history_crowded(report, facts)
   local backup = leader_of(facts)
   if (backup.crowded_window_ms or 0) == 0 then return end
-  report("warning", ("the backup history has %d objects, which is too many, so restore points older than %s are "
-    .. "thinned ahead of schedule")
+  report("warning", ("the backup history has %d objects, which is too many, so some restore points older than %s are "
+    .. "being deleted early")
     :format(backup.history_objects, text.show_duration(backup.crowded_window_ms)),
-    "edit the persistence policy: raise 'every_ms' to upload less often, or lower 'after_ms' in 'thin' to delete old "
-      .. "restore points sooner")
+    "edit the persistence policy. To upload less often, raise 'every_ms'. To delete old restore points sooner, lower "
+      .. "the 'after_ms' values in its 'thin' list")
 end
 
 function M.cluster.store_deletes_refused(report, facts)
@@ -81,7 +82,7 @@ end
 function M.node.backup_check_failing(report, node, facts)
   local reason = backup_of(node).check_error or ""
   if reason == "" or is_store_down(facts) then return end
-  report("warning", "it cannot check the backup or delete expired objects: " .. reason,
+  report("warning", "the node cannot check the backup or delete expired objects: " .. reason,
     "allow the node to list and read the object store (s3:ListBucket, s3:GetObject)")
 end
 
@@ -106,12 +107,12 @@ function M.node.stream_segments_lost(report, node)
   local segment, covered = newest_of_partition(backup.lost_segments)
   -- A node lists only some of its lost segments, and they can belong to several partitions.
   local again = covered < backup.lost_segment_count
-    and "More segments are lost, so repeat this until doctor reports none. " or ""
+    and "Other messages are lost too, so repeat these steps until `pulse doctor` reports no more losses. " or ""
   local more = backup.lost_segment_count > 1 and (" (and %d more)"):format(backup.lost_segment_count - 1) or ""
   report("problem", ("stream %s has lost messages %d to %d of partition %d: their only copy, %s, %s%s")
     :format(segment.stream, segment.first, segment.last, segment.partition, segment.object, segment.damage, more),
-    ("put the object back from an older version or a copy of the bucket. %sTo give up these and all earlier messages, "
-      .. "run pulse stream trim %s %d --partition %d")
+    ("restore the object from an earlier S3 version or from a copy of the bucket. %sTo discard the lost messages and "
+      .. "all earlier ones instead, run pulse stream trim %s %d --partition %d")
       :format(again, segment.stream, segment.last + 1, segment.partition))
 end
 

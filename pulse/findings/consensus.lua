@@ -37,8 +37,9 @@ function M.cluster.no_leader(report, facts)
   end
   local advice = "start " .. table.concat(names, ", ")
   if any_replaced then
-    advice = advice .. " with the former data directories, because a node with a new directory is not the same voter. "
-      .. "If those are lost, stop all nodes and run mycorrizal recover on a voter that has its data"
+    advice = advice .. " with the former data directories: a node with a new directory does not count as the same "
+      .. "voter. If the directories are lost, stop all nodes and run mycorrizal recover on a voter that still has its "
+      .. "data"
   end
   report("problem", ("%s; %d of %d voters are unreachable"):format(finding, #names, voters), advice)
 end

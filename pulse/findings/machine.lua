@@ -16,14 +16,14 @@ local function bytes(count) return text.show_count(count, 1024) .. "B" end
 function M.node.clock_skew(report, node, facts)
   local skew_ms = node.clock_ms and node.clock_ms - facts.clock_ms
   if not skew_ms or math.abs(skew_ms) - node.doubt_ms < SKEW_MAX_MS then return end
-  report("warning", ("its clock is %s %s the other nodes"):format(
+  report("warning", ("the node's clock is %s %s the other nodes"):format(
     text.show_duration(math.abs(skew_ms)), skew_ms > 0 and "ahead of" or "behind"),
     "synchronize the clocks, for example with chrony: TTLs, cron and object store signatures depend on them")
 end
 
 function M.node.event_loop_lag(report, node)
   if not node.said or not node.said.status.slow then return end
-  report("problem", ("its event loop lags by %d ms (p99), so other nodes lead instead"):format(
+  report("problem", ("the node's event loop lags by %d ms (p99), so other nodes take over its leader roles"):format(
     node.said.status.lag_p99_ms), "give the node more CPU, or shorten the host program's callbacks; `pulse top` shows "
       .. "the lag")
 end
@@ -32,16 +32,16 @@ function M.node.disk_space(report, node)
   local free, total = node.said and node.said.disk_free, node.said and node.said.disk_total
   if not free or free >= DISK_FREE_MIN or free >= total * DISK_SHARE_MIN then return end
   report(free < DISK_FREE_MIN // 10 and "problem" or "warning",
-    ("its disk has %s free of %s"):format(bytes(free), bytes(total)),
+    ("the node's disk has %s free of %s"):format(bytes(free), bytes(total)),
     "free some disk space: a node with a full disk rejects writes")
 end
 
 function M.node.data_files_lost(report, node)
   local metrics = node.said and node.said.metrics or {}
   if metrics.mycorrizal_data_files_lost ~= 1 then return end
-  report("problem", "its journal or consensus log was deleted or replaced, so its writes are not durable",
-    "stop only this node with SIGTERM, which hands over its data, and start it again. If it is the only node, first "
-      .. "add a node to receive the data")
+  report("problem", "the node's journal or consensus log was deleted or replaced, so its writes are not durable",
+    "restart only this node, and stop it with SIGTERM so that it first hands its data over to other nodes. If it is "
+      .. "the only node, first add a node to receive the data")
 end
 
 function M.node.memory_limit(report, node)
@@ -50,7 +50,7 @@ function M.node.memory_limit(report, node)
   if not limit or limit == 0 then return end
   local is_full = metrics.mycorrizal_memory_full == 1
   if not is_full and used < limit * MEMORY_SHARE_MAX then return end
-  local usage = ("it uses %s of its memory limit of %s"):format(bytes(used), bytes(limit))
+  local usage = ("the node uses %s of its memory limit of %s"):format(bytes(used), bytes(limit))
   report(is_full and "problem" or "warning", is_full and usage .. ", and rejects writes" or usage,
     "delete data, add nodes or raise --memory: caches start to evict at 70 % of the limit, and other writes fail at 75 "
       .. "%")
@@ -61,9 +61,9 @@ function M.node.open_files(report, node)
   if not most then return end
   local advice <const> = "raise the limit to 65536 (ulimit -n, or LimitNOFILE= for systemd), and restart the node"
   if open > most * FILES_SHARE_MAX then
-    report("problem", ("it uses %d of %d file descriptors"):format(open, most), advice)
+    report("problem", ("the node uses %d of %d file descriptors"):format(open, most), advice)
   elseif most < FILES_MIN then
-    report("warning", ("it can open only %d files and connections"):format(most), advice)
+    report("warning", ("the node can open only %d files and connections"):format(most), advice)
   end
 end
 

@@ -21,13 +21,13 @@ local function is_stranding(facts, member)
 end
 
 local function give_up_advice(name)
-  return ("pulse remove %s --force, then pulse hypha accept-loss SEPTUM --all-lost"):format(name)
+  return ("run `pulse remove %s --force`, then `pulse hypha accept-loss SEPTUM --all-lost`"):format(name)
 end
 
 function M.node.node_unresponsive(report, node)
   if not is_running(node.member) or node.said then return end
-  report("problem", "it does not respond to pulse: " .. node.failed,
-    "check whether the node is overloaded or paused, or runs without Lua")
+  report("problem", "the node does not respond to pulse: " .. node.failed,
+    "check whether the node is overloaded or paused, or was started with --no-lua")
 end
 
 -- Without a leader every node waits for the same reason, which the rule no_leader reports.
@@ -35,8 +35,8 @@ function M.node.node_not_ready(report, node, facts)
   local status = node.said and node.said.status
   if not status or not status.not_ready then return end
   if facts.voters and not facts.voters.leader and facts.voters.servers[1] then return end
-  report(status.leader and "warning" or "problem", "it is not ready: " .. status.not_ready,
-    "if this persists, read its log, and check its --join, --expect, --cluster and --store options")
+  report(status.leader and "warning" or "problem", "the node is not ready: " .. status.not_ready,
+    "if this persists, read the node's log, and check its --join, --expect, --cluster and --store options")
 end
 
 local function has_failed(facts, member)
@@ -45,8 +45,9 @@ end
 
 function M.node.node_failed(report, node, facts)
   if not has_failed(facts, node.member) then return end
-  report("problem", "it stopped because of a fatal error: " .. node.member.failure,
-    "read its log, fix the cause and start it again; if it will not return: pulse remove " .. node.member.name)
+  report("problem", "the node stopped because of a fatal error: " .. node.member.failure,
+    "read the node's log, fix the cause and start the node again. If it is permanently lost, run: pulse "
+      .. "remove " .. node.member.name)
 end
 
 function M.node.node_dead(report, node, facts)
@@ -56,9 +57,10 @@ function M.node.node_dead(report, node, facts)
   if state == "dead" and facts.living[node.member.name] then
     report("warning", "an older node with the same name is still a cluster member", "pulse remove " .. node.member.id)
   elseif state == "dead" then
-    report("problem", "it is dead", "start it again; if it will not return: pulse remove " .. node.member.name)
+    report("problem", "the node is dead",
+      "start the node again. If it is permanently lost, run: pulse remove " .. node.member.name)
   elseif state == "suspect" then
-    report("warning", "it does not answer pings", "check its machine and the network to it")
+    report("warning", "the node does not answer pings", "check the node's machine and its network connection")
   end
 end
 
@@ -68,9 +70,10 @@ function M.cluster.data_stranded(report, facts)
   for _, node in ipairs(facts.nodes) do
     local member = node.member
     if is_stranding(facts, member) then
-      local finding = member.state == "dead" and "it is dead, and holds" or "it stopped without handing over"
-      report("problem", ("%s the last copy of %d hyphae"):format(finding, holding_of(facts, member).last_copies),
-        "start it again with its data directory; if that is lost: " .. give_up_advice(member.id),
+      local finding = member.state == "dead" and "the node is dead, and holds the last copy of %d hyphae (shards)"
+        or "the node stopped without handing over the last copy of %d hyphae (shards)"
+      report("problem", finding:format(holding_of(facts, member).last_copies),
+        "start the node again with its data directory. If that directory is lost, " .. give_up_advice(member.id),
         { node = member.name })
     end
   end
@@ -89,14 +92,14 @@ function M.node.node_draining(report, node, facts)
   local holding, undo = holding_of(facts, member), ("pulse drain %s --undo"):format(member.name)
   local copies = holding.copies + holding.joining
   if not has_receiver(facts) then
-    report("warning", "its drain cannot finish, because no other running node can take its data",
+    report("warning", "the node's drain cannot finish, because no other running node can take its data",
       "start or add a node, or cancel the drain: " .. undo)
   elseif copies > 0 or member.role == "voter" then
-    report("warning", ("it is being drained, and still holds %d copies"):format(copies),
+    report("warning", ("the node is being drained, and still holds %d copies of shards"):format(copies),
       ("run `pulse drain %s` to wait until the drain finishes, or cancel the drain: %s"):format(member.name, undo))
   else
-    report("warning", "it is drained, and stores no data",
-      ("stop it and run pulse remove %s, or return it to service: %s"):format(member.name, undo))
+    report("warning", "the node is drained, and stores no data",
+      ("stop the node and run `pulse remove %s`, or return it to service with: %s"):format(member.name, undo))
   end
 end
 

@@ -35,7 +35,7 @@ end
 
 M.node.replicas_not_compared = rule_for("waiting",
   "this node has restarted, and must first compare its data with the replicas on $nodes",
-  "start $nodes; if a node is lost for good, remove it with pulse remove")
+  "start $nodes. If a node is permanently lost, remove it with `pulse remove`")
 
 M.node.journal_incomplete = rule_for("incomplete",
   "acknowledged writes are missing from the journal on $nodes, and no other replica is in sync",
@@ -43,8 +43,9 @@ M.node.journal_incomplete = rule_for("incomplete",
   .. "copy or backup: pulse hypha accept-loss $septum --all-lost")
 
 M.node.replicas_diverged = rule_for("diverged",
-  "the replica on $nodes has acknowledged writes that this primary lacks, because a data directory was rolled back",
-  "if you need those writes, first copy the data directory of $nodes. Then discard the writes: pulse hypha accept-loss "
-  .. "$septum --all-lost")
+  "the replica on $nodes has acknowledged writes that this primary lacks, because a data directory was replaced by an "
+    .. "older copy",
+  "if you need those writes, first make a copy of the data directory of $nodes. Then discard the writes with: pulse "
+  .. "hypha accept-loss $septum --all-lost")
 
 return M

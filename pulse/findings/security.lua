@@ -29,10 +29,10 @@ local function expiry_rule(metric, subject, consequence, advice)
 end
 
 M.node.certificate_expiry = expiry_rule(
-  "mycorrizal_certificate_expires_seconds", "its certificate", "new connections fail", RENEW)
-M.node.ca_expiry = expiry_rule("mycorrizal_ca_expires_seconds", "its CA certificate", "new connections fail",
+  "mycorrizal_certificate_expires_seconds", "the node's certificate", "new connections fail", RENEW)
+M.node.ca_expiry = expiry_rule("mycorrizal_ca_expires_seconds", "the node's CA certificate", "new connections fail",
   "rotate the CA: run `mycorrizal ca prepare` on the machine that has ca.key, and follow its instructions")
-M.node.admin_token_expiry = expiry_rule("mycorrizal_admin_token_expires_seconds", "its admin.token",
+M.node.admin_token_expiry = expiry_rule("mycorrizal_admin_token_expires_seconds", "the node's admin.token",
   "logins with it fail",
   "run `mycorrizal renew --only admin-token` on the machine that has ca.key, and replace all copies of the token")
 
@@ -41,7 +41,7 @@ function M.node.revocation_list_expiry(report, node, facts)
   if not days or days >= LIST_DAYS then return end
   local state = days < 0 and "has expired, so newer revocations have no effect"
     or ("expires in %d days"):format(days // 1)
-  report("warning", "its certificate revocation list (crl.pem) " .. state, NEW_LIST)
+  report("warning", "the node's certificate revocation list (crl.pem) " .. state, NEW_LIST)
 end
 
 function M.node.no_tls(report, node)
@@ -49,7 +49,7 @@ function M.node.no_tls(report, node)
   local host = said and said.listen:match("^%[?(.-)%]?:%d+$")
   if not said or not host or host:match("^127%.") or host == "::1" then return end
   if said.metrics.mycorrizal_certificate_expires_seconds > 0 then return end
-  report("warning", ("it listens on %s without TLS"):format(host),
+  report("warning", ("the node listens on %s without TLS"):format(host),
     "give the nodes certificates (--tls): anyone who can reach this address can read and change all data")
 end
 
@@ -58,7 +58,8 @@ function M.cluster.users_not_restored(report, facts)
     if node.said and node.said.access_unsaid then
       return report("problem", "the cluster was restored from a backup without users, so access is possible only "
         .. "through each node's Unix socket",
-        "create the users again (pulse user set), or confirm that there were none (pulse user open)")
+        "create the users again with `pulse user set`. If the cluster had no users, turn off the login requirement "
+          .. "with `pulse user open`")
     end
   end
 end
@@ -66,15 +67,15 @@ end
 function M.node.tls_files_rejected(report, node)
   local tls = security_of(node).tls
   if not tls or tls.rejected == "" then return end
-  report("warning", "it rejected its new TLS files and still uses the previous ones: " .. tls.rejected,
+  report("warning", "the node rejected its new TLS files and still uses the previous ones: " .. tls.rejected,
     ("correct the files in %s before the node is restarted"):format(tls.directory))
 end
 
 function M.node.tls_optional(report, node)
   local tls = security_of(node).tls
   if not tls or tls.mode == "require" then return end
-  report("warning", ("its tls_mode is %s, so it admits peers without a certificate"):format(tls.mode),
-    ("once no node has %s, set tls_mode to %s on every node, and send SIGHUP"):format(
+  report("warning", ("the node's tls_mode is %s, so it admits peers without a certificate"):format(tls.mode),
+    ("make sure that no node still has %s, then set tls_mode to %s on every node, and send SIGHUP"):format(
       tls.mode == "accept" and "TLS disabled" or "the mode accept", tls.mode == "accept" and "prefer" or "require"))
 end
 
@@ -94,7 +95,7 @@ function M.node.tls_handshake(report, node, facts)
   local failure = (security_of(node).tls or {}).failure
   if not failure or failure.age_ms > RECENT_MS then return end
   local peer = peer_at(facts, failure.addr)
-  report("problem", ("its TLS handshake with %s fails: %s"):format(peer, failure.reason),
+  report("problem", ("the node's TLS handshake with %s fails: %s"):format(peer, failure.reason),
     "check that both nodes have the same ca.pem, and run `mycorrizal renew` for the node whose certificate is rejected")
 end
 
@@ -104,10 +105,10 @@ function M.node.gossip_key(report, node, facts)
   local peer, alive = peer_at(facts, rejected.addr)
   if alive then return end -- a starting node tries all its keys
   if not rejected.encrypted then
-    return report("problem", ("it rejects gossip from %s, which has no gossip key"):format(peer),
+    return report("problem", ("the node rejects gossip from %s, which has no gossip key"):format(peer),
       "restart that node with a copy of this node's key file (--key, or gossip.key in its TLS directory)")
   end
-  report("problem", ("it rejects gossip from %s, which uses a different gossip key"):format(peer),
+  report("problem", ("the node rejects gossip from %s, which uses a different gossip key"):format(peer),
     "copy the key file (--key, or gossip.key) from a working member to the node that cannot join, and send it SIGHUP")
 end
 
@@ -115,22 +116,23 @@ end
 function M.node.gossip_key_file(report, node)
   local security = security_of(node)
   if security.tls or (security.key_file_error or "") == "" then return end
-  report("warning", "its key file lacks the current gossip key, so it could not rejoin after losing its data "
-    .. "directory: "
-    .. security.key_file_error, "replace the key file with the file `keys` from its data directory, and send SIGHUP")
+  report("warning",
+    "the node's key file lacks the current gossip key, so the node could not rejoin after losing its data directory: "
+    .. security.key_file_error, "replace the node's gossip key file with the file named `keys` in its data directory, "
+    .. "and send SIGHUP")
 end
 
 function M.node.reload_failed(report, node)
   local message = security_of(node).reload_error or ""
   if message == "" then return end
-  report("warning", "its last reload failed and changed nothing: " .. message,
+  report("warning", "the node's last reload failed and changed nothing: " .. message,
     "correct the error, and send SIGHUP again")
 end
 
 function M.node.restart_pending(report, node)
   local options = security_of(node).restart_needed or ""
   if options == "" then return end
-  report("warning", "it needs a restart to apply changes to: " .. options,
+  report("warning", "the node needs a restart to apply changes to: " .. options,
     "restart the node, or undo the changes and send SIGHUP again")
 end
 

@@ -5,39 +5,44 @@ local M <const> = { node = {}, cluster = {} }
 
 local NAMES_MAX <const> = 4
 
--- For each reason in the topic `health`: the end of the finding, and the advice. $ names are replaced.
+-- For each reason in the topic `health`: the finding and the advice. $ names are replaced.
 local OBSTACLES <const> = {
   no_primary = {
-    "are not served: they have no primary",
-    "start the nodes that hold them (see `pulse hyphae`); if those nodes are lost: pulse hypha accept-loss $septum",
+    "$shards are not served: they have no primary",
+    "start the nodes that hold these shards (see `pulse hyphae`). If those nodes are permanently lost, run: pulse "
+      .. "hypha accept-loss $septum",
   },
   primary_down = {
-    "are not served: their primary, $primary, is down",
-    "start $primary; if it is lost: pulse remove $primary --force, then pulse hypha accept-loss $septum --all-lost",
+    "$shards are not served: their primary node, $primary, is down",
+    "start $primary. If that node is permanently lost, run `pulse remove $primary --force`, then `pulse hypha "
+      .. "accept-loss $septum --all-lost`",
   },
   primary_removed = {
-    "are not served: their primary, $primary, was removed",
-    "pulse hypha accept-loss $septum --all-lost",
+    "$shards are not served: their primary node, $primary, was removed",
+    "to accept the data loss and make the shards available again, run: pulse hypha accept-loss $septum --all-lost",
   },
   primary_replaced = {
-    "are not served: their primary was an earlier node named $primary, and the current one has a new data directory",
-    "restart $primary with its former data directory; if that is lost: pulse hypha accept-loss $septum --all-lost",
+    "$shards are not served: their primary node, $primary, was restarted with a new data directory and no longer has "
+      .. "their data",
+    "restart $primary with its former data directory. If that directory is lost, run: pulse hypha accept-loss $septum "
+      .. "--all-lost",
   },
   primary_unreachable = {
-    "are not served on $node: it has no connection to their primary, $primary",
+    "$shards are not served on $node: that node has no connection to their primary, $primary",
     "check the network, the firewall and the certificates between $node and $primary",
   },
   loading = {
-    "are not served until they are loaded from the object store",
-    "wait; if this persists, check the store: pulse events --all --kind store",
+    "$shards are not served until they are loaded from the object store",
+    "wait for loading to finish. If it does not, check the object store with: pulse events --all --kind store",
   },
   not_serving = {
-    "are not served: their primary, $primary, has no lease or waits for its replicas",
+    "$shards are not served: their primary node, $primary, has no valid lease or is waiting for its replicas",
     "check that $primary can reach the leader and the replicas: see `pulse voters` and `pulse hyphae`",
   },
   too_few_in_sync = {
-    "reject writes: they have fewer in-sync replicas than min_in_sync",
-    "start the missing nodes or add nodes; to accept the risk: pulse septum alter $septum min_in_sync=1",
+    "$shards reject writes: they have fewer in-sync replicas than min_in_sync",
+    "start the missing nodes, or add nodes. To allow writes with a single copy instead, run: pulse septum alter "
+      .. "$septum min_in_sync=1",
   },
 }
 
@@ -112,9 +117,9 @@ function M.cluster.shards_unavailable(report, facts)
   local totals = shard_counts(facts)
   for _, group in pairs(group_obstacles(facts)) do
     local subject, septum = summarize(group.shards, totals)
-    local names <const> = { septum = septum, primary = group.primary, node = group.node }
+    local names <const> = { shards = subject, septum = septum, primary = group.primary, node = group.node }
     local finding, advice = table.unpack(OBSTACLES[group.reason])
-    report("problem", subject .. " " .. finding:gsub("%$(%a+)", names), (advice:gsub("%$(%a+)", names)))
+    report("problem", (finding:gsub("%$(%a+)", names)), (advice:gsub("%$(%a+)", names)))
   end
 end
 
@@ -127,8 +132,8 @@ function M.cluster.under_replicated(report, facts)
     end
   end
   if not next(shards) then return end
-  report("warning", summarize(shards, shard_counts(facts)) .. " have too few in-sync replicas",
-    "wait until they are replicated; if the cluster has too few nodes, start or add some")
+  report("warning", ("%s have too few in-sync replicas"):format((summarize(shards, shard_counts(facts)))),
+    "wait until the shards are replicated. If the cluster has too few nodes, start or add nodes")
 end
 
 local FAILURE_ADVICE <const> = {
@@ -154,7 +159,7 @@ end
 
 function M.node.check_incomplete(report, node)
   if not node.health_failed then return end
-  report("warning", "doctor could not check its shards: " .. node.health_failed,
+  report("warning", "doctor could not check the node's shards: " .. node.health_failed,
     "resolve that error, and run doctor again")
 end
 

@@ -17,19 +17,22 @@ function M.node.disk_hung(report, node)
   local timing = timing_of(node)
   if not timing then return end
   if timing.disk_wait_ms >= HUNG_MS then
-    report("problem", ("its disk has not completed a write for %s"):format(text.show_duration(timing.disk_wait_ms)),
-      "repair or reattach the volume of its data directory; if that is not possible, kill the node and replace it")
+    report("problem", ("the node's disk has not completed a write for %s")
+      :format(text.show_duration(timing.disk_wait_ms)),
+      "repair or reattach the volume that holds the node's data directory. If that is not possible, kill the node and "
+        .. "replace it")
   elseif timing.disk_hung then
-    report("warning", "its disk hung a few seconds ago, so other nodes lead instead",
-      "check the volume of its data directory, and the kernel log. The node can lead again after 10s without a hang")
+    report("warning", "the node's disk hung a few seconds ago, so other nodes take over its leader roles",
+      "check the volume that holds the node's data directory, and the kernel log. The node can be a leader again once "
+        .. "its disk has worked for 10 s")
   end
 end
 
 function M.node.disk_slow(report, node)
   local timing = timing_of(node)
   if not timing or timing.fsync_us < SLOW_FSYNC_US or timing.disk_hung then return end
-  report("warning", ("an fsync takes %d ms on its disk, which slows down durable writes and failover"):format(
-    timing.fsync_us // 1000), "move its data directory to a faster volume, or reduce other I/O on that volume")
+  report("warning", ("an fsync takes %d ms on the node's disk, which slows down durable writes and failover"):format(
+    timing.fsync_us // 1000), "move the node's data directory to a faster volume, or reduce other I/O on that volume")
 end
 
 function M.node.lease_lost(report, node)
@@ -42,7 +45,7 @@ function M.node.lease_lost(report, node)
     advice = ("%s; to tolerate longer pauses: pulse lease set %dms"):format(
       advice, math.min(2 * timing.lease_ms, LEASE_MAX_MS))
   end
-  report("warning", ("it has lost its lease %s %s"):format(
+  report("warning", ("the node has lost its lease %s %s"):format(
     lost == 1 and "once" or lost .. " times", timing and "recently" or "since it started"), advice)
 end
 
@@ -58,11 +61,11 @@ function M.cluster.network_slow(report, facts)
     end
   end
   if not slowest then return end
-  report("warning", ("long round trips have raised the lease from %d ms to %d ms, which slows down failover. The "
-    .. "longest round trip is now %d ms, between %s and "
-    .. "%s"):format(slowest.timing.lease_minimum_ms, slowest.timing.lease_ms,
+  report("warning", ("network latency has raised the lease from %d ms to %d ms, which slows down failover. The longest "
+    .. "round trip is now %d ms, between %s and %s"):format(slowest.timing.lease_minimum_ms, slowest.timing.lease_ms,
     slowest.peer.round_trip_us // 1000, slowest.name, slowest.peer.name),
-    ("check the network; if this latency is expected: pulse lease set %dms"):format(slowest.timing.lease_ms))
+    ("check the network. If this latency is expected, accept the longer lease with: pulse lease set %dms")
+      :format(slowest.timing.lease_ms))
 end
 
 return M

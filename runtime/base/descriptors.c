@@ -15,8 +15,9 @@ static int fill_standard(struct myco_err *err)
         if (fcntl(standard, F_GETFD) >= 0) continue;
         int fd = open("/dev/null", O_RDWR); /* The lowest free number, inherited like any stdio. */
         if (fd < 0)
-            return myco_err_sys(
-                err, errno, "cannot open /dev/null in place of the closed descriptor %d", standard);
+            return myco_err_sys(err, errno,
+                "cannot open /dev/null to replace the closed standard file descriptor %d",
+                standard);
         if (fd > STDERR_FILENO) close(fd); /* Another thread was faster. */
     }
     return 0;

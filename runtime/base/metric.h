@@ -15,7 +15,7 @@
     X(ADMIN_TOKEN_EXPIRES, "mycorrizal_admin_token_expires_seconds", GAUGE,                        \
         "Unix time at which admin.token expires, or 0 if the TLS directory has no such file")      \
     X(TLS_FILES_REJECTED, "mycorrizal_tls_files_rejected", GAUGE,                                  \
-        "1 if the files in the TLS directory were rejected and the previous ones are in use")      \
+        "1 if the node rejected its new TLS files and still uses the previous ones")               \
     X(TLS_OPTIONAL, "mycorrizal_tls_optional", GAUGE,                                              \
         "1 if this node has a certificate but still accepts peers without TLS")                    \
     X(TLS_FAILURES, "mycorrizal_peer_tls_failures_total", COUNTER,                                 \
@@ -85,7 +85,8 @@
         "batches of commands that this node appended to the Raft log")                             \
     X(SERVERS_REMOVED, "mycorrizal_consensus_servers_removed_total", COUNTER,                      \
         "dead nodes that this node removed from the consensus group while it was the leader")      \
-    X(NAPS, "mycorrizal_naps_total", COUNTER, "times that this node entered idle mode")            \
+    X(NAPS, "mycorrizal_naps_total", COUNTER,                                                      \
+        "times that this node entered its low-CPU idle mode")                                      \
     X(LEASE_LOST, "mycorrizal_lease_lost_total", COUNTER,                                          \
         "times that this node's lease expired while it was a leader, primary or lock holder")      \
     X(LEASE_MS, "mycorrizal_lease_ms", GAUGE, "current length of a node lease")                    \
@@ -119,12 +120,15 @@
         "operations that timed out, or failed for lack of a primary, memory or space")             \
     X(GETS, "mycorrizal_gets_total", COUNTER, "gets served as primary")                            \
     X(GETS_ASKED, "mycorrizal_gets_asked_total", COUNTER,                                          \
-        "remote reads sent directly from the calling thread, bypassing the event loop")            \
-    X(NEAR_BYTES, "mycorrizal_near_bytes", GAUGE, "bytes in this node's near cache")               \
+        "reads that an application thread sent directly to another node, bypassing the event "     \
+        "loop")                                                                                    \
+    X(NEAR_BYTES, "mycorrizal_near_bytes", GAUGE,                                                  \
+        "bytes in this node's near cache, which holds values recently read from other nodes")      \
     X(COMPRESSION_IN, "mycorrizal_compression_in_bytes_total", COUNTER,                            \
-        "bytes of values written to compressed septa on this primary, before compression")         \
+        "uncompressed bytes that this node wrote, as primary, to septa (buckets) with "            \
+        "compression")                                                                             \
     X(COMPRESSION_OUT, "mycorrizal_compression_out_bytes_total", COUNTER,                          \
-        "bytes of values written to compressed septa on this primary, after compression")          \
+        "compressed bytes that this node wrote, as primary, to septa (buckets) with compression")  \
     X(EVICTIONS, "mycorrizal_evictions_total", COUNTER, "entries evicted from full caches")        \
     X(PUTS, "mycorrizal_puts_total", COUNTER, "puts and deletes that this node served as primary") \
     X(STREAM_APPENDS, "mycorrizal_stream_appends_total", COUNTER,                                  \
@@ -143,7 +147,7 @@
     X(STREAM_SEGMENTS, "mycorrizal_stream_segments_total", COUNTER,                                \
         "segments of old stream messages uploaded to the object store")                            \
     X(STREAM_LOADS, "mycorrizal_stream_loads_total", COUNTER,                                      \
-        "segments that were read from the object store, for consumers and replays")                \
+        "segments of old stream messages that were read back from the object store")               \
     X(MESSAGES_LOST, "mycorrizal_messages_lost_total", COUNTER,                                    \
         "messages from peers that were lost when a connection broke")                              \
     X(CHANGES, "mycorrizal_changes_total", COUNTER,                                                \
@@ -161,11 +165,12 @@
     X(JOURNAL_SYNCS, "mycorrizal_journal_syncs_total", COUNTER,                                    \
         "group commits (batched disk writes) of the journal")                                      \
     X(SHARDS_COMPARING, "mycorrizal_shards_comparing", GAUGE,                                      \
-        "primary shards on this node that must be compared with their replicas after a restart")   \
+        "shards on this node that are waiting to be compared with their replicas after a restart") \
     X(SHARDS_INCOMPLETE, "mycorrizal_shards_incomplete", GAUGE,                                    \
         "primary shards on this node that are missing writes already acknowledged to clients")     \
     X(PUBLISHED, "mycorrizal_published_total", COUNTER, "messages published here")                 \
-    X(DELIVERED, "mycorrizal_delivered_total", COUNTER, "messages delivered to subscribers here")  \
+    X(DELIVERED, "mycorrizal_delivered_total", COUNTER,                                            \
+        "messages delivered to subscribers on this node")                                          \
     X(MESSAGES_FENCED, "mycorrizal_messages_fenced_total", COUNTER,                                \
         "messages dropped on this node because their fencing token was stale")                     \
     X(MESSAGES_REPEATED, "mycorrizal_messages_repeated_total", COUNTER,                            \
@@ -192,7 +197,8 @@
     X(STORE_UNREACHABLE, "mycorrizal_store_unreachable", GAUGE,                                    \
         "1 while this node's requests to the object store fail")                                   \
     X(STORE_MISMATCH, "mycorrizal_store_mismatch", GAUGE,                                          \
-        "1 until this node is confirmed to use the cluster's object store and store key")          \
+        "1 until this node has verified that it uses the same object store and encryption key as " \
+        "the cluster")                                                                             \
     X(STORE_TAKEN_OVER, "mycorrizal_store_taken_over", GAUGE,                                      \
         "1 while the object store belongs to another cluster")                                     \
     X(STORE_REJECTED, "mycorrizal_store_rejected_nodes", GAUGE,                                    \
@@ -223,7 +229,8 @@
     X(BACKUP_HISTORY_LOST, "mycorrizal_backup_history_lost_objects", GAUGE,                        \
         "backup objects that were found to be lost since the last full backup")                    \
     X(BACKUP_SEGMENTS_LOST, "mycorrizal_backup_lost_segments", GAUGE,                              \
-        "missing or corrupted segments of this node's primary stream partitions")                  \
+        "missing or corrupted segments of archived stream messages, in the partitions for which "  \
+        "this node is the primary")                                                                \
     X(BACKUP_UNDELETED, "mycorrizal_backup_undeleted_objects", GAUGE,                              \
         "expired objects that could not be deleted")                                               \
     X(BACKUP_HISTORY_OBJECTS, "mycorrizal_backup_history_objects", GAUGE,                          \
@@ -236,9 +243,10 @@
     X(EVENTS_CONSENSUS, "mycorrizal_events_consensus_total", COUNTER, "consensus group events")    \
     X(EVENTS_LEASE, "mycorrizal_events_lease_total", COUNTER, "lease and event-loop events")       \
     X(EVENTS_HYPHA, "mycorrizal_events_hypha_total", COUNTER,                                      \
-        "recorded events about shards and their primaries")                                        \
+        "cluster events recorded about changes to shards and their primaries")                     \
     X(EVENTS_CLUSTER, "mycorrizal_events_cluster_total", COUNTER,                                  \
-        "recorded events about septa, policies, features and keys")                                \
+        "cluster events recorded about changes to septa (buckets), policies, features and gossip " \
+        "keys")                                                                                    \
     X(EVENTS_WORKFLOW, "mycorrizal_events_workflow_total", COUNTER, "workflow events")             \
     X(LUA_ERRORS, "mycorrizal_lua_errors_total", COUNTER, "errors raised in Lua tasks")            \
     X(POLICY_REFUSED, "mycorrizal_policy_refused_total", COUNTER,                                  \

@@ -98,8 +98,8 @@ static int check_elements(const struct myco_option *option, const char *value, s
     while (*value != '\0') {
         size_t size = strcspn(value, ",");
         if (size == 0 || size >= sizeof element || value[size + (value[size] == ',')] == ',') {
-            return myco_err(
-                err, MYCO_EINVAL, "\"%.60s\" has an element that is empty or too long", value);
+            return myco_err(err, MYCO_EINVAL,
+                "the list \"%.60s\" has an element that is empty or too long", value);
         }
         memcpy(element, value, size);
         element[size] = '\0';

@@ -48,7 +48,7 @@ static void set_text(lua_State *L, const char *name, const char *text)
 static int take_function(lua_State *L, const char *name)
 {
     if (lua_getfield(L, -1, name) != LUA_TFUNCTION)
-        luaL_error(L, "mycorrizal.start did not provide the function '%s'", name);
+        luaL_error(L, "the library's Lua module mycorrizal.start lacks the function '%s'", name);
     return luaL_ref(L, LUA_REGISTRYINDEX);
 }
 

@@ -50,7 +50,9 @@ static const char *find_scheme(lua_State *L, int table)
         bool there = lua_getfield(L, table, schemes[i]) != LUA_TNIL;
         lua_pop(L, 1);
         if (there && found)
-            luaL_error(L, "one discovery source cannot be both '%s' and '%s'", found, schemes[i]);
+            luaL_error(L,
+                "one discovery source cannot be both '%s' and '%s'; list them as separate sources",
+                found, schemes[i]);
         if (there) found = schemes[i];
     }
     if (!found)

@@ -21,7 +21,7 @@ int myco_lua_conflict_check(struct myco_err *err)
         first.dli_fbase == lua_5_4.dli_fbase)
         return 0;
     return myco_err(err, MYCO_ENOTSUP,
-        "cannot start Lua 5.4: another Lua version in %.80s overrides its functions; link that Lua "
+        "cannot start Lua 5.4: it conflicts with another Lua version in %.80s. Link that Lua "
         "statically with -Wl,--exclude-libs,ALL, or set the option no_lua",
         first.dli_fname);
 }

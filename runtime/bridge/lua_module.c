@@ -36,8 +36,8 @@ static bool is_ours(const void *caller, Dl_info *its)
 static int refuse(lua_State *L, const Dl_info *its)
 {
     static const char message[] =
-        "mycorrizal needs Lua 5.4, but this interpreter is another version: run programs with "
-        "lua5.4 or mycorrizal lua, and specs with lua5.4 /usr/bin/busted FILE";
+        "mycorrizal needs Lua 5.4, but this interpreter is another version. Run programs with "
+        "`lua5.4` or `mycorrizal lua`, and run tests with `lua5.4 /usr/bin/busted FILE`";
     int (*raise)(lua_State *, const char *, ...) = NULL;
     void *lua = dlopen(its->dli_fname, RTLD_LAZY | RTLD_NOLOAD);
     void *address = dlsym(lua ? lua : RTLD_DEFAULT, "luaL_error");

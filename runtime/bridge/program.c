@@ -68,8 +68,8 @@ static void run_loop(struct program *program)
     while (!program->done && uv_run(program->state.loop, UV_RUN_DEFAULT)) continue;
     if (program->done) return;
     fprintf(stderr,
-        "mycorrizal: %s is waiting for an event that cannot occur: no timers or connections are "
-        "open\n",
+        "mycorrizal: deadlock: %s is waiting for an event that cannot occur, because no timers or "
+        "connections are open\n",
         program->script);
     program->status = 1;
 }

@@ -43,8 +43,8 @@ static void on_count(lua_State *L, lua_Debug *event)
     }
     if (now > state->guard.slice_end_ns + STUCK_NS && myco_cpu_ns() > state->guard.stuck_at_ns) {
         lua_sethook(L, on_count, LUA_MASKCOUNT, 1);
-        luaL_error(L, "the code ran for too long in a place where it cannot be paused, such as a "
-                      "callback from C");
+        luaL_error(L, "the Lua code ran for too long without yielding, in a context that cannot be "
+                      "paused, such as a callback from C");
     }
 }
 

@@ -242,7 +242,7 @@ static void check_sections(struct backup *backup, const struct myco_manifest *ma
             if (inside && myco_crc32c(0, bytes->data + section->at, section->size) == section->crc)
                 continue;
             backup->damaged++;
-            fprintf(stderr, "damaged: %s, hypha %u of septum %llu: %s\n",
+            fprintf(stderr, "damaged: object %s, which holds hypha (shard) %u of septum %llu: %s\n",
                 manifest->objects[object].key, hypha->hypha, (unsigned long long)hypha->septum,
                 inside ? "the checksum does not match" : "the object is too short");
         }
@@ -326,8 +326,8 @@ static void check_complete(struct backup *backup, const struct myco_manifest *ma
         const struct myco_septum_record *septum = myco_state_septum(state, shard->septum);
         backup->damaged++;
         fprintf(stderr,
-            "missing: shard %u of septum %s was not uploaded after a claim of the store (pulse "
-            "backup claim)\n",
+            "missing: shard %u of septum %s was not uploaded again after `pulse backup claim` took "
+            "over the store\n",
             shard->hypha, septum ? septum->name : "(deleted)");
     }
     myco_state_free(state);
@@ -338,8 +338,8 @@ static int count_repairable(struct backup *backup, int status, const struct myco
 {
     if (!myco_chain_is_unreadable(status)) return status;
     count_damage(backup, status, err->message);
-    fprintf(stderr, "to repair this, run `pulse backup now --full`, or if the cluster is lost, "
-                    "`mycorrizal restore --at 0s --force`\n");
+    fprintf(stderr, "to repair the backup, run `pulse backup now --full`. If the cluster is lost, "
+                    "run `mycorrizal restore --at 0s --force` instead\n");
     return 0;
 }
 

@@ -84,7 +84,7 @@ int backup_check_missing(
         } else if (!is_uploaded) {
             rc = myco_err(err, MYCO_ENOTFOUND,
                 "nothing was restored: the restore point is incomplete, because septum %.64s was "
-                "not uploaded after a claim of the store. Choose another time, or pass "
+                "not uploaded again after `pulse backup claim`. Choose another time, or pass "
                 "--skip-missing to restore that septum empty",
                 name);
         } else {

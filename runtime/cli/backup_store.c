@@ -95,7 +95,8 @@ static int claim_above(struct backup_store *store, struct myco_chain *chain, uin
         myco_chain_claim(chain, cluster, on_chain, &answer);
         wait_for(store, &answer);
         if (answer.status)
-            return myco_err_wrap(err, "cannot claim the store for the restored cluster");
+            return myco_err_wrap(
+                err, "cannot make the restored cluster the owner of the object store");
         *incarnation = claim.incarnation;
         myco_manifest_free(&claim);
     }
@@ -243,8 +244,8 @@ static int check_position(
     myco_free(list);
     if (rc || !myco_chain_position_before(last, position)) return rc;
     myco_manifest_key(key, position.epoch, position.sequence);
-    return myco_err(err, MYCO_ECORRUPT,
-        "the newest manifests of the backup, up to at least %s, are missing", key);
+    return myco_err(
+        err, MYCO_ECORRUPT, "the newest manifests of the backup are missing, including %s", key);
 }
 
 int backup_check_marker(struct backup_store *store, uint64_t newest_epoch, struct myco_err *err)

@@ -21,7 +21,7 @@ static const struct myco_option ca_table[] = {
     {"dir", MYCO_OPTION_TEXT, 0, sizeof(char *), .hint = "DIR",
         .doc = "TLS directory that contains ca.key",
         .shown =
-            "the only *.tls directory that contains ca.key, searched for in the current directory"},
+            "the *.tls directory that contains ca.key, if the current directory has exactly one"},
     {0}};
 
 /* The key goes first: until ca.pem has its certificate, it is unused and may be overwritten. */
@@ -47,8 +47,9 @@ static int prepare(const char *dir, const struct myco_ca *ca, struct myco_err *e
             myco_secret_exists(dir, NEXT_KEY) ? "switch" : "finish");
     if (myco_secret_exists(dir, "crl.pem"))
         return myco_err(err, MYCO_EEXISTS,
-            "%s/crl.pem would reject certificates of a new CA. Revoke the nodes that it lists with "
-            "`pulse revoke`, then remove crl.pem from every node",
+            "cannot rotate the CA while %s/crl.pem exists, because nodes would reject the new CA's "
+            "certificates. Revoke the nodes that it lists with `pulse revoke`, then remove crl.pem "
+            "from every node",
             dir);
     int rc = add_new_ca(dir, err);
     if (rc == 0)

@@ -35,7 +35,7 @@ static const struct myco_option install_options[] = {
         .doc = "name of this daemon, unique within the control plane", .shown = "the host name"},
     {"user", MYCO_OPTION_TEXT, AT(user), .hint = "USER",
         .doc = "system user that runs the daemon; created if it does not exist",
-        .shown = "mycorrizal, or the current user if you are not root"},
+        .shown = "the user 'mycorrizal', or the current user if you are not root"},
     {"print", MYCO_OPTION_BOOL, AT(print), .doc = "print the files instead of installing them"},
     {0}};
 

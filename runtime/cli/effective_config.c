@@ -71,5 +71,8 @@ int myco_told_expose(
     struct myco *node, const struct myco_run_options *options, struct myco_err *err)
 {
     int rc = myco_expose(node, "program.options", tell, (void *)(uintptr_t)options);
-    return rc ? myco_err(err, rc, "cannot register the service program.options") : 0;
+    return rc ? myco_err(err, rc,
+                    "cannot make the node's options available to `pulse config` (service "
+                    "program.options)")
+              : 0;
 }

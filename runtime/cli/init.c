@@ -37,12 +37,12 @@ static const struct myco_option init_table[] = {
         .shown = "the host name"},
     {"dir", MYCO_OPTION_TEXT, FIELD(dir), .hint = "DIR",
         .doc = "directory in which to create the files",
-        .shown = "NAME.tls, which `mycorrizal run` uses automatically"},
+        .shown = "the directory NAME.tls, which `mycorrizal run` uses automatically"},
     {0}};
 static const struct myco_option token_table[] = {
     {"dir", MYCO_OPTION_TEXT, FIELD(dir), .hint = "DIR", .doc = "directory that contains ca.key",
         .shown =
-            "the only *.tls directory that contains ca.key, searched for in the current directory"},
+            "the *.tls directory that contains ca.key, if the current directory has exactly one"},
     {"name", MYCO_OPTION_TEXT, FIELD(name), .hint = "NODE",
         .doc = "restrict the token to the node with this name, which can be a new node or an "
                "existing member",

@@ -89,13 +89,13 @@ const struct myco_option myco_run_options[] = {
         .doc = "address that other nodes connect to, if it differs from --listen"},
     {"admin", MYCO_OPTION_TEXT, NODE(admin), .check = check_addr, .hint = "HOST:PORT",
         .doc = "TCP address on which to accept connections from pulse",
-        .shown = "only a Unix socket in the data directory"},
+        .shown = "no TCP port; pulse connects through a Unix socket in the data directory"},
     {"join", MYCO_OPTION_LIST, NODE(join), .check = myco_join_check, .hint = "HOST:PORT,…",
         .doc = "addresses or discovery sources through which to find the cluster: HOST:PORT, "
                "dns:NAME, srv:NAME, multicast:GROUP:PORT, consul:URL, store:, policy:FILE.lua"},
     {"expect", MYCO_OPTION_U64, NODE(expect), .hint = "N", .max = 4096,
         .doc = "bootstrap a new cluster once N new nodes have found each other",
-        .shown = "1 without --join; with --join, never bootstrap"},
+        .shown = "1 if --join is not given; otherwise, the node only joins an existing cluster"},
     {"data", MYCO_OPTION_TEXT, NODE(data), .hint = "DIR",
         .doc = "directory in which this node stores its data", .shown = "NAME.myco"},
     {"no_rejoin", MYCO_OPTION_BOOL, NODE(no_rejoin),
@@ -108,15 +108,15 @@ const struct myco_option myco_run_options[] = {
     {"tls", MYCO_OPTION_TEXT, NODE(tls), .hint = "DIR",
         .doc = "directory with ca.pem, node.pem and node.key for TLS between nodes, as created by "
                "`mycorrizal init`",
-        .shown = "NAME.tls if it exists, otherwise no TLS"},
+        .shown = "the directory NAME.tls if it exists; otherwise, TLS is disabled"},
     {"tls_mode", MYCO_OPTION_CHOICE_TEXT, NODE(tls_mode), .initial = "require",
         .choices = "require,prefer,accept", .hint = "MODE",
         .doc = "whether peers must use TLS. 'accept' and 'prefer' also allow peers without TLS. To "
                "enable TLS in a running cluster, set all nodes to 'accept', then 'prefer', then "
                "'require'. Modes"},
     {"token", MYCO_OPTION_TEXT, RUN(token), .secret = true, .check = check_plain, .hint = "TOKEN",
-        .doc = "join token. With --join, the node uses it to get a certificate: create it with "
-               "`mycorrizal token`. With --control, create it with `pulse daemon invite`"},
+        .doc = "join token. Create it with `mycorrizal token` for a node that uses --join, or with "
+               "`pulse daemon invite` for a daemon that uses --control"},
     {"control", MYCO_OPTION_LIST, RUN(control), .check = check_control, .hint = "URL,…",
         .doc = "run this node as a daemon of the control plane at this URL, which assigns "
                "workflows to it"},
@@ -186,7 +186,7 @@ int myco_run_options_from_config(
 {
     const struct myco_option *option = myco_options_find(myco_run_options, name);
     if (option != NULL && strcmp(option->name, "config") == 0) {
-        return myco_err(err, MYCO_EINVAL, "option 'config' is only valid on the command line");
+        return myco_err(err, MYCO_EINVAL, "the option 'config' is only valid on the command line");
     }
     bool module = option != NULL && strcmp(option->name, "module") == 0;
     if (module || (option != NULL && strcmp(option->name, "script") == 0)) {

@@ -71,8 +71,8 @@ static void compare(struct reload *reload)
         if (applies) adopt(reload, i);
     }
     if (reload->running->declared != reload->fresh->declared)
-        add_name(reload->restart_needed,
-            "declarations (septa, policies, modules, workflows, connections or remote)");
+        add_name(reload->restart_needed, "the configuration of septa, policies, modules, "
+                                         "workflows, connections or remote access");
 }
 
 static int apply(struct myco *node, void *data)

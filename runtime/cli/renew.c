@@ -24,8 +24,8 @@ struct renew_options {
 
 static const struct myco_option renew_table[] = {
     {"dir", MYCO_OPTION_TEXT, FIELD(dir), .hint = "DIR", .doc = "TLS directory of the node",
-        .shown = "NAME.tls if --name is given; otherwise the only *.tls directory in the current "
-                 "directory"},
+        .shown = "the directory NAME.tls if --name is given; otherwise, the only *.tls directory "
+                 "in the current directory"},
     {"ca", MYCO_OPTION_TEXT, FIELD(ca), .hint = "DIR",
         .doc = "directory that contains ca.key and ca.pem", .shown = "the value of --dir"},
     {"name", MYCO_OPTION_TEXT, FIELD(name), .hint = "NODE",
@@ -38,7 +38,7 @@ static const struct myco_option renew_table[] = {
         .doc = "token from `mycorrizal token --name NODE`, for --join"},
     {"only", MYCO_OPTION_CHOICE_TEXT, FIELD(only), .choices = "certificate,admin-token",
         .hint = "WHAT", .doc = "renew only this item",
-        .shown = "the certificate, and admin.token if it exists"},
+        .shown = "renew the certificate, and also admin.token if it exists"},
     {"ttl", MYCO_OPTION_DURATION, FIELD(ttl_ms), .min = 1000, .max = MYCO_CA_DAYS * DAY_S * 1000,
         .doc = "validity period; cannot be combined with --join",
         .shown = "825d for a certificate, 365d for a token"},

@@ -286,21 +286,23 @@ static void receive_plain(
     struct myco__header header;
     struct myco_reader reader = myco_reader(opening->plain.data, opening->plain.size);
     if (!myco__decode_header(&reader, &header)) {
-        refuse(swim, &from->addr, "not a gossip datagram, or an unsupported version");
+        refuse(swim, &from->addr,
+            "the UDP packet is not a gossip datagram, or has an unsupported version");
     } else if (header.cluster != swim->cluster) {
         refuse(swim, &from->addr, "sent by another cluster");
     } else if (!well_formed(reader)) {
         refuse(swim, &from->addr, "malformed");
     } else if (opening->how == MYCO_OPENED &&
                (header.id != opening->id || header.generation != opening->generation)) {
-        refuse(
-            swim, &from->addr, "the datagram was encrypted by a node other than its stated sender");
+        refuse(swim, &from->addr,
+            "the gossip datagram was encrypted by a node other than its stated sender");
     } else if (header.id == swim->self.pub.id) {
         receive_own(swim, from, &header, reader);
     } else {
         const struct myco__member *sender = myco__member_get(swim, header.id);
         if (sender && sender->pub.generation > header.generation) {
-            refuse(swim, &from->addr, "the datagram was sent before its sender's last restart");
+            refuse(swim, &from->addr,
+                "the gossip datagram is outdated: it was sent before its sender's last restart");
             tell_elder(swim, from, sender, reader);
             return;
         }
@@ -324,12 +326,13 @@ static void receive(struct myco_swim *swim, struct myco__path *from, struct myco
     case MYCO_OPENED_UNSEALED:
         MYCO_METRIC_ADD(swim->env->metrics, GOSSIP_UNSEALED, 1);
         warn(swim, &from->addr,
-            "not encrypted, but this node requires encryption: check that the sender has the "
-            "gossip key");
+            "a gossip datagram is not encrypted, but this node requires encryption: check that the "
+            "sender has the gossip key");
         break;
     case MYCO_OPENED_FOREIGN:
         MYCO_METRIC_ADD(swim->env->metrics, GOSSIP_FOREIGN, 1);
-        warn(swim, &from->addr, "encrypted with a key that this node does not have");
+        warn(swim, &from->addr,
+            "a gossip datagram is encrypted with a key that this node does not have");
         break;
     case MYCO_OPENED_REPLAYED: MYCO_METRIC_ADD(swim->env->metrics, GOSSIP_REPLAYED, 1); break;
     }

@@ -10,9 +10,11 @@
 #include "net/net.h"
 #include "wire/frame.h"
 
-_Static_assert(MYCO_LANE_COUNT == MYCO_FRAME_LANES, "the lanes are those of the wire");
+_Static_assert(MYCO_LANE_COUNT == MYCO_FRAME_LANES,
+    "the network layer and the wire format must have the same number of traffic lanes");
 /* NOLINTNEXTLINE(misc-redundant-expression): that both come to the same is what it says */
-_Static_assert(MYCO_MESSAGE_SIZE_MAX == MYCO_FRAME_MESSAGE_MAX, "the limit is that of the wire");
+_Static_assert(MYCO_MESSAGE_SIZE_MAX == MYCO_FRAME_MESSAGE_MAX,
+    "the network layer and the wire format must have the same maximum message size");
 
 #define MYCO__READ_SIZE      (64 * 1024)
 #define MYCO__LANES          (MYCO_LANE_COUNT + 1) /* with the link's own, which goes first */

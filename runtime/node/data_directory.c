@@ -70,8 +70,9 @@ static void look_beside(struct myco *node)
         if (size <= 5 || strcmp(entry->d_name + size - 5, ".myco") != 0) continue;
         if (!has_node(entry->d_name)) continue;
         MYCO_WARN(&node->log, "hypha",
-            "starting a new node named after this host, although this directory has data of a node "
-            "with another name. If the host was renamed, pass the old name as --name",
+            "starting a new node named after this host, although the current directory has the "
+            "data of a node with another name. If the host was renamed, pass the old name as "
+            "--name",
             "data=%s name=%.*s", node->data, (int)size - 5, entry->d_name);
         break;
     }
@@ -149,8 +150,8 @@ int node_data_anew(struct myco *node, struct myco_err *err)
     if (node->options.no_rejoin || !node->join || node->anew) return damage.code;
     if (is_fixed(node->data))
         return myco_err(err, damage.code,
-            "%.160s; a mount point or symbolic link cannot be moved aside: empty it to join as a "
-            "new node",
+            "%.160s; the data directory is a mount point or symbolic link, so it cannot be moved "
+            "aside: empty it to join as a new node",
             damage.message);
     MYCO_ERROR(&node->log, "hypha",
         "this node's data is corrupted, so it rejoins as a new node and copies data from the "

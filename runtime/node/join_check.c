@@ -88,7 +88,8 @@ static const struct {
         "multicast:GROUP:PORT, such as multicast:239.7.9.46:7946"},
     {"consul", "address ca dc tag token_file ", consul_ok,
         "consul:http://HOST:PORT/SERVICE or consul:https://HOST:PORT/SERVICE"},
-    {"store", "stale ", store_ok, "store: with nothing after it, which uses the option store"},
+    {"store", "stale ", store_ok,
+        "just 'store:', without an address, because it uses the node's object store"},
     {"policy", NULL, policy_ok, "policy:FILE.lua"},
 };
 #define SOURCE_COUNT (sizeof sources / sizeof *sources)
@@ -124,8 +125,8 @@ static int check_options(size_t source, const char *text, struct myco_err *err)
             return myco_err(err, MYCO_EINVAL, "'%.*s' is not OPTION=VALUE", (int)size, at);
         if (known && !listed(COMMON, at, name) && !listed(known, at, name))
             return myco_err(err, MYCO_EINVAL,
-                "%s: has no option '%.*s'; valid options: " COMMON "%s", sources[source].scheme,
-                (int)name, at, known);
+                "the discovery source '%s:' has no option '%.*s'; valid options: " COMMON "%s",
+                sources[source].scheme, (int)name, at, known);
         at += size;
     }
     return 0;

@@ -50,9 +50,9 @@ int node_check_exposure(
     if (loopback || insecure_network || (node->tls && mode == MYCO_TLS_REQUIRE)) return 0;
     if (node->tls)
         return myco_err(err, MYCO_EDENIED,
-            "listen %s: other machines can reach this address, and tls_mode %s admits peers "
-            "without a certificate. Set tls_mode to 'require', or pass --insecure-network while "
-            "you migrate",
+            "cannot listen on %s: other machines can reach this address, and tls_mode %s admits "
+            "peers without a certificate. Set tls_mode to 'require', or pass --insecure-network "
+            "while you migrate",
             node->listen, mode_names[mode]);
     return myco_err(err, MYCO_EDENIED,
         "listen %s: this address is reachable from other machines, and without TLS peers are not "
@@ -225,7 +225,9 @@ static int write_key_file(
         return myco_err(err, MYCO_EDENIED, "%s is read-only", node->key);
     if (is_same_file(path, node->store_key))
         return myco_err(err, MYCO_EDENIED,
-            "%s also holds the keys of the object store, so it is not rewritten", node->key);
+            "the gossip key file %s is not updated, because it also holds the keys of the object "
+            "store",
+            node->key);
     char *slash = strrchr(path, '/');
     const char *folder = slash == path ? "/" : path, *name = slash + 1;
     *slash = '\0';
@@ -268,8 +270,8 @@ void node_keys_store(const struct myco_keys *keys, void *data)
     MYCO_METRIC_SET(&node->metrics, KEY_FILE_STALE, stale);
     if (stale)
         MYCO_WARN(&node->log, "gossip",
-            "could not update the gossip key file: replace it with the file `keys` from the data "
-            "directory",
+            "could not update the gossip key file: replace it with the file named `keys` in the "
+            "data directory",
             "error=\"%s\"", err.message);
 }
 

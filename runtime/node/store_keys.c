@@ -62,7 +62,7 @@ static int add(struct myco_store_keys *keys, char *line, unsigned number, struct
     if (!myco_seal_key_parse(&key, myco_str(line)))
         return myco_err(err, MYCO_EINVAL,
             "line %u is not a key: expected 44 characters, as printed by `mycorrizal keygen`, or "
-            "the word plain",
+            "the word 'plain'",
             number);
     for (unsigned i = 0; i < keys->count; i++)
         if (memcmp(&keys->keys[i], &key, sizeof key) == 0)

@@ -413,7 +413,8 @@ static int read_body(struct myco_catalog *catalog, struct myco_slice body, struc
     read_drops(&in, catalog);
     if (!is_delta) read_checkpoints(&in, catalog);
     if (manifest->definitions.failed)
-        return myco_err(err, MYCO_ENOMEM, "not enough memory for the manifest's definitions");
+        return myco_err(
+            err, MYCO_ENOMEM, "not enough memory for the cluster settings in the backup manifest");
     const char *fault = myco_read_done(&in) ? myco__manifest_fault(manifest) : "malformed body";
     if (fault) return myco_err(err, MYCO_ECORRUPT, "manifest: %s", fault);
     if (is_delta) remove_unused(catalog);

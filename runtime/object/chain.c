@@ -91,7 +91,7 @@ static void write_fenced(struct chain_task *task)
             task->found.sealed_by);
     } else {
         snprintf(message, sizeof(message),
-            "manifest %s was written by another node in the same backup epoch", task->key);
+            "cannot write the backup manifest %s: another node has already written it", task->key);
     }
     myco__chain_finish(task, MYCO_EFENCED, message, NULL);
 }
@@ -185,7 +185,8 @@ static void claim_put(struct chain_task *task)
         myco__chain_finish(task, task->status, task->message, NULL);
     } else if (++task->tries > MYCO_CHAIN_TRIES_MAX) {
         myco__chain_fail(task, MYCO_EUNAVAILABLE,
-            "cannot claim the object store: other clusters keep claiming it at the same time");
+            "cannot take ownership of the object store: other clusters keep trying to do so at the "
+            "same time");
     } else {
         claim_next(task);
     }

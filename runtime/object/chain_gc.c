@@ -146,7 +146,9 @@ int myco__chain_stage(struct chain_task *task, struct myco_err *err)
     myco_map_free(&committed);
     myco_map_free(&named);
     return key ? myco_err(err, MYCO_EINVAL,
-                     "the manifest refers to %.150s, which was already marked for deletion", key)
+                     "the backup manifest refers to the object %.150s, which was already marked "
+                     "for deletion",
+                     key)
                : 0;
 }
 

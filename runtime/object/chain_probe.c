@@ -9,7 +9,7 @@
 #include "object/chain_private.h"
 
 #define KEY  "probe"
-#define TEXT "Whoever puts this again, if it is absent, has to be refused.\n"
+#define TEXT "This object tests conditional writes: a second PUT with If-None-Match must fail.\n"
 
 static void probe(struct chain_task *task, chain_step answered)
 {

@@ -228,7 +228,8 @@ static void before_seal_read(struct chain_task *task)
     if (!readable(task, task->seal_sequence - 1)) return;
     if (task->found.seal) {
         myco__chain_fail(task, MYCO_ECORRUPT,
-            "the backup is corrupt: %s marks the end of an epoch, but no manifest precedes it",
+            "the backup is corrupt: the end marker %s exists, but the manifests before it are "
+            "missing",
             task->key);
         return;
     }
@@ -374,8 +375,8 @@ void myco_chain_take_over(struct myco_chain *chain, uint64_t epoch, myco_chain_c
     struct chain_task *task = myco__chain_task(chain, cb, NULL, data);
     task->epoch = epoch;
     if (epoch == 0 || epoch < chain->epoch) {
-        myco__chain_fail_later(
-            task, MYCO_EINVAL, "the backup epoch must be at least 1 and must increase");
+        myco__chain_fail_later(task, MYCO_EINVAL,
+            "the backup epoch must be at least 1, and greater than the previous epoch");
         return;
     }
     if (chain->taking_over || chain->writing) {

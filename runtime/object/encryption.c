@@ -177,7 +177,7 @@ __attribute__((format(printf, 3, 4))) static void fail(
 {
     char message[250];
     va_list args;
-    int size = snprintf(message, sizeof message, "%.100s ", get->key);
+    int size = snprintf(message, sizeof message, "%.100s: ", get->key);
     va_start(args, format);
     vsnprintf(message + size, sizeof message - (size_t)size, format, args);
     va_end(args);
@@ -189,7 +189,8 @@ static void give_plain(struct get *get, struct myco_buf *bytes)
 {
     if (!get->store->keys.plain) {
         fail(get, MYCO_EDENIED,
-            "is not encrypted: while you migrate the store to encryption, add the line \"plain\" "
+            "the object is not encrypted: while you migrate the store to encryption, add the line "
+            "\"plain\" "
             "to the store keys");
         return;
     }
@@ -207,10 +208,12 @@ static const struct myco_seal_key *take_head(struct get *get, struct myco_slice 
     myco_object_is_sealed(bytes, &id);
     const struct myco_seal_key *key = key_named(get->store, id);
     if (get->head[4] != VERSION)
-        fail(get, MYCO_EVERSION, "is encrypted in unknown format %u", get->head[4]);
+        fail(get, MYCO_EVERSION, "the object is encrypted in unknown format %u", get->head[4]);
     else if (!key)
         fail(get, MYCO_EDENIED,
-            "is encrypted with key %016" PRIx64 ", which is not among this node's store keys", id);
+            "the object is encrypted with key %016" PRIx64
+            ", which is not among this node's store keys",
+            id);
     else
         return key;
     return NULL;
@@ -232,7 +235,7 @@ static void open_and_give(struct get *get, const struct myco_seal_key *key, uint
         return;
     }
     myco_buf_free(&plain);
-    fail(get, MYCO_ECORRUPT, "is corrupted: it failed authentication");
+    fail(get, MYCO_ECORRUPT, "the object is corrupted: it failed authentication");
 }
 
 static void got_whole(int status, const char *message, struct myco_buf *bytes, void *data)
@@ -251,7 +254,7 @@ static void got_whole(int status, const char *message, struct myco_buf *bytes, v
     if (!key) return;
     struct myco_slice rest = myco_bytes(bytes->data + HEAD_SIZE, bytes->size - HEAD_SIZE);
     if (rest.size < MYCO_SEAL_TAG_SIZE)
-        fail(get, MYCO_ECORRUPT, "is corrupted: it is truncated");
+        fail(get, MYCO_ECORRUPT, "the object is corrupted: it is truncated");
     else
         open_and_give(get, key, 0, rest, true);
 }

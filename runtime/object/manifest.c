@@ -333,9 +333,10 @@ int myco_manifest_decode(
     if (!manifest->seal) read_body(&reader, manifest);
     const char *fault = NULL;
     if (manifest->definitions.failed)
-        status = myco_err(err, MYCO_ENOMEM, "out of memory for the manifest's definitions");
+        status = myco_err(
+            err, MYCO_ENOMEM, "out of memory for the cluster settings in the backup manifest");
     else if (!myco_read_done(&reader))
-        fault = "unexpected data follows the last field";
+        fault = "the backup manifest has unexpected data after its last field";
     else
         fault = myco__manifest_fault(manifest);
     if (fault != NULL) status = myco_err(err, MYCO_ECORRUPT, "manifest: %s", fault);

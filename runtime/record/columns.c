@@ -79,7 +79,7 @@ bool rec_columns_fit(struct rec_columns *columns, struct rec_batch *batch, struc
         struct myco_slice name = rec_key(batch, &cell);
         rec_fail(batch, row,
             "the output has no column %.*s, because its columns were taken from the first record: "
-            "list all columns in `columns`",
+            "list all columns in the option `columns`",
             (int)name.size, (const char *)name.data);
         return false;
     }

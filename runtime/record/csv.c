@@ -107,7 +107,7 @@ static void read_cells(struct csv *csv, struct rec_batch *batch, struct rec_row 
             [REC_MONTH_FIRST] = "date with the month first",
             [REC_DECIMAL_COMMA] = "number with a decimal comma",
             [REC_DECIMAL_POINT] = "number with a decimal point"};
-        rec_fail(batch, row, "%.*s: %.*s is not a %s, which is this column's format",
+        rec_fail(batch, row, "column %.*s: %.*s is not a %s, which is this column's format",
             (int)name.size, (const char *)name.data, (int)(cell->size > 40 ? 40 : cell->size),
             (const char *)batch->data + cell->at, whats[reading]);
         return;
@@ -334,7 +334,8 @@ static int set_reading(struct csv *csv, const struct rec_option *option, struct 
     int reading = rec_reading_find(option->value);
     if (!column || column > csv->width || reading < 0)
         return myco_err(err, MYCO_EINVAL,
-            "read: %.*s = \"%.*s\" must map a column number to dmy, mdy, comma or point",
+            "invalid entry %.*s = \"%.*s\" in the option `read`: it must map a column number to "
+            "dmy, mdy, comma or point",
             (int)option->key.size, (const char *)digits, (int)option->value.size,
             (const char *)option->value.data);
     csv->columns[column - 1].reading = (uint8_t)reading;
@@ -350,7 +351,7 @@ struct options {
 static int check_letter(const char *value, struct myco_err *err)
 {
     if (strlen(value) == 1 && !strchr("\n\r\"", *value)) return 0;
-    return myco_err(err, MYCO_EINVAL, "must be one character, such as ;");
+    return myco_err(err, MYCO_EINVAL, "the value must be one character, such as ';'");
 }
 
 static const struct myco_option single[] = {
@@ -363,7 +364,7 @@ static const struct myco_option single[] = {
     {"trim", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct options, trim),
         .doc = "whether each separator is followed by a space"},
     {"quotes_all", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct options, quotes_all),
-        .doc = "whether all fields are quoted; if so, an empty quoted field is read as null"},
+        .doc = "whether all CSV fields are quoted; if so, an empty quoted field is read as null"},
     {0}};
 static const char *const several[] = {"columns", "read", NULL};
 

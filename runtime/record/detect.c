@@ -83,7 +83,7 @@ static int read_style(struct rec_sniff *sniff, struct myco_err *err)
     const char *separator = given(sniff, "separator", text);
     if (separator) style->separator = (uint8_t)*separator;
     if (separator && (strlen(separator) != 1 || strchr("\r\n\"", *separator)))
-        return myco_err(err, MYCO_EINVAL, "separator must be one character, such as ;");
+        return myco_err(err, MYCO_EINVAL, "separator must be one character, such as ';'");
     const char *quote = given(sniff, "quote", text);
     style->quote = quote ? (uint8_t)*quote : '"';
     const char *escape = given(sniff, "escape", text);

@@ -217,8 +217,8 @@ static int ask_order(const struct rec_example *date, const char *column, struct 
     unsigned first = 1, second = 1;
     sscanf(date->text, "%u%*c%u", &first, &second);
     return myco_err(err, MYCO_EINVAL,
-        "column %s, row %llu: %s could be %u %s or %u %s; set dates = \"dmy\" (day first) or "
-        "\"mdy\"",
+        "column %s, row %llu: the date %s could be %u %s or %u %s; set dates = \"dmy\" (day first) "
+        "or \"mdy\" (month first)",
         column, (unsigned long long)date->line, date->text, first, months[(second - 1) % 12],
         second, months[(first - 1) % 12]);
 }
@@ -226,8 +226,8 @@ static int ask_order(const struct rec_example *date, const char *column, struct 
 static int ask_decimal(const struct rec_example *number, const char *column, struct myco_err *err)
 {
     return myco_err(err, MYCO_EINVAL,
-        "column %s, row %llu: %s could have a decimal or a thousands separator; set decimal = "
-        "\".\" or decimal = \",\"",
+        "column %s, row %llu: the number %s is ambiguous, because its separator could mark "
+        "decimals or thousands; set decimal = \".\" or decimal = \",\"",
         column, (unsigned long long)number->line, number->text);
 }
 

@@ -49,8 +49,8 @@ __attribute__((format(printf, 3, 4))) static uint16_t wrong(
         myco_err(parser->err, MYCO_EINVAL, "column %zu, at `%.*s`: %s", column(parser, at),
             left < 24 ? left : 24, at, sentence);
     else
-        myco_err(
-            parser->err, MYCO_EINVAL, "column %zu, at the end: %s", column(parser, at), sentence);
+        myco_err(parser->err, MYCO_EINVAL, "column %zu, at the end of the expression: %s",
+            column(parser, at), sentence);
     return 0;
 }
 
@@ -147,9 +147,9 @@ static bool accept(struct parser *parser, const char *sign)
     return true;
 }
 
-static void demand(struct parser *parser, const char *sign, const char *why)
+static void demand(struct parser *parser, const char *sign, const char *message)
 {
-    if (!accept(parser, sign)) wrong(parser, parser->at, "expected `%s` %s", sign, why);
+    if (!accept(parser, sign)) wrong(parser, parser->at, "%s", message);
 }
 
 /* ── Values ── */
@@ -234,7 +234,8 @@ static size_t read_name(struct parser *parser, char name[FIELD_MAX])
     name[size] = '\0';
     if (parser->at + 1 < parser->end && *parser->at == '-' && in_name(parser->at[1]) && size)
         return wrong(parser, begin,
-            "put a field name that contains - in backticks, or put spaces around - to subtract");
+            "a hyphen is ambiguous here: put the field name in backticks, or put spaces around - "
+            "to subtract");
     if (size == 0 || is_keyword(begin, size)) wrong(parser, begin, "expected a value");
     return size;
 }
@@ -293,7 +294,7 @@ static uint16_t call(struct parser *parser, const char *begin, const char *name)
             last = operand;
             count++;
         } while (accept(parser, ","));
-        demand(parser, ")", "after the function's arguments");
+        demand(parser, ")", "expected `)` after the function's arguments");
     }
     if (count < function->least || count > function->most)
         return wrong(parser, begin, "%s() takes %d argument%s%s, not %d", name, function->least,
@@ -314,7 +315,7 @@ static uint16_t value(struct parser *parser)
         return number_constant(parser);
     if (accept(parser, "(")) {
         uint16_t node = either(parser);
-        demand(parser, ")", "to close the `(`");
+        demand(parser, ")", "expected `)` to close the `(`");
         return node;
     }
     if (accept_word(parser, "true"))
@@ -356,7 +357,8 @@ static uint16_t calculated(
         if (parser->failed) return 0;
         if (sign->op == REC_OP_ADD &&
             (node_at(parser, left)->kind == REC_TEXT || node_at(parser, right)->kind == REC_TEXT))
-            return wrong(parser, at, "+ only adds numbers; join strings with concat(a, b)");
+            return wrong(
+                parser, at, "the operator + only adds numbers; join strings with concat(a, b)");
         expect(parser, left, REC_NUMBER, sign->text);
         expect(parser, right, REC_NUMBER, sign->text);
         left = join(parser, sign->op, REC_NUMBER, left, right, at);
@@ -395,7 +397,8 @@ static void expect_alike(struct parser *parser, uint16_t left, uint16_t right, c
 
 static uint16_t among(struct parser *parser, uint16_t left, const char *at)
 {
-    demand(parser, "(", "to start the list, as in: country in ('DE', 'AT')");
+    demand(
+        parser, "(", "expected `(` after `in` to start the list, as in: country in ('DE', 'AT')");
     uint16_t last = left, node = add(parser, REC_OP_IN, REC_TRUTH, at);
     if (!node) return 0;
     node_at(parser, node)->first = left;
@@ -406,7 +409,7 @@ static uint16_t among(struct parser *parser, uint16_t left, const char *at)
         node_at(parser, last)->next = element;
         last = element;
     } while (accept(parser, ","));
-    demand(parser, ")", "after the values of `in`");
+    demand(parser, ")", "expected `)` after the values of `in`");
     return node;
 }
 
@@ -502,7 +505,8 @@ static void parse(struct parser *parser, bool condition)
     uint16_t root = either(parser);
     skip_space(parser);
     if (!parser->failed && parser->at < parser->end)
-        wrong(parser, parser->at, "unexpected text; is `and`, `or` or an operator missing?");
+        wrong(parser, parser->at,
+            "unexpected text in the expression; is `and`, `or` or an operator missing?");
     if (!parser->failed && condition) expect(parser, root, REC_TRUTH, "a condition");
     parser->expr->root = root;
 }

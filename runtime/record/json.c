@@ -52,11 +52,12 @@ static const uint8_t *skip_escape(const uint8_t *at)
 
 static const uint8_t *string_wrong(struct rec_json *json, const uint8_t *at)
 {
-    if (*at == '\\') return wrong(json, at, "an escape such as \\n or \\u00e9");
+    if (*at == '\\') return wrong(json, at, "expected an escape such as \\n or \\u00e9");
     bool ends =
         (*at == '\n' && json->in_line) || (!*at && at == json->batch->data + json->batch->input);
-    return wrong(
-        json, at, ends ? "the end of a string" : "an escaped control character such as \\u0000");
+    return wrong(json, at,
+        ends ? "expected the end of a string"
+             : "expected an escaped control character such as \\u0000");
 }
 
 /* A string with escapes, from the first on. */
@@ -87,20 +88,22 @@ static inline const uint8_t *read_fraction(struct rec_json *json, const uint8_t 
     *type = REC_DECIMAL;
     if (*at == '.') {
         const uint8_t *end = rec_scan_digits(at + 1);
-        if (end == at + 1) return wrong(json, end, "a digit after the decimal point");
+        if (end == at + 1) return wrong(json, end, "expected a digit after the decimal point");
         at = end;
     }
     if (*at != 'e' && *at != 'E') return at;
     at += at[1] == '+' || at[1] == '-' ? 2 : 1;
     const uint8_t *end = rec_scan_digits(at);
-    return end > at ? end : wrong(json, end, "a digit in the exponent");
+    return end > at ? end : wrong(json, end, "expected a digit in the exponent");
 }
 
 static inline const uint8_t *read_number(struct rec_json *json, const uint8_t *at, uint8_t *type)
 {
     const uint8_t *first = at + (*at == '-'), *end = rec_scan_digits(first);
-    if (end == first) return wrong(json, first, first > at ? "a digit" : "a value");
-    if (*first == '0' && end > first + 1) return wrong(json, first, "a number without a leading 0");
+    if (end == first)
+        return wrong(json, first, first > at ? "expected a digit" : "expected a value");
+    if (*first == '0' && end > first + 1)
+        return wrong(json, first, "expected a number without a leading 0");
     *type = REC_INTEGER;
     if (*end != '.' && *end != 'e' && *end != 'E') return end;
     return read_fraction(json, end, type);
@@ -109,7 +112,7 @@ static inline const uint8_t *read_number(struct rec_json *json, const uint8_t *a
 static const uint8_t *read_word(
     struct rec_json *json, const uint8_t *at, const char *word, size_t size)
 {
-    return memcmp(at, word, size) == 0 ? at + size : wrong(json, at, "a value");
+    return memcmp(at, word, size) == 0 ? at + size : wrong(json, at, "expected a value");
 }
 
 static const uint8_t *read_simple(struct rec_json *json, const uint8_t *at, uint8_t *type)
@@ -126,11 +129,11 @@ static const uint8_t *read_simple(struct rec_json *json, const uint8_t *at, uint
 static const uint8_t *read_inner_key(struct rec_json *json, const uint8_t *at)
 {
     uint8_t flags;
-    if (*at != '"') return wrong(json, at, "a quoted field name");
+    if (*at != '"') return wrong(json, at, "expected a quoted field name");
     if (!(at = read_string(json, at + 1, &flags))) return NULL;
     at++;
     SKIP_SPACE(json, at);
-    if (*at != ':') return wrong(json, at, "\":\"");
+    if (*at != ':') return wrong(json, at, "expected \":\"");
     at++;
     SKIP_SPACE(json, at);
     return at;
@@ -145,7 +148,8 @@ static const uint8_t *read_nested(struct rec_json *json, const uint8_t *at)
     for (;;) {
         bool is_map = *at == '{';
         if (is_map || *at == '[') {
-            if (depth == REC_DEPTH_MAX) return wrong(json, at, "at most 1,024 levels of nesting");
+            if (depth == REC_DEPTH_MAX)
+                return wrong(json, at, "expected at most 1,024 levels of nesting");
             uint64_t bit = 1ull << (depth % 64), *word = &maps[depth / 64];
             *word = is_map ? *word | bit : *word & ~bit;
             depth++;
@@ -166,7 +170,8 @@ static const uint8_t *read_nested(struct rec_json *json, const uint8_t *at)
             is_map = maps[(depth - 1) / 64] >> ((depth - 1) % 64) & 1;
             if (*at == ',') break;
             if (*at != (is_map ? '}' : ']'))
-                return wrong(json, at, is_map ? "\",\" or \"}\"" : "\",\" or \"]\"");
+                return wrong(
+                    json, at, is_map ? "expected \",\" or \"}\"" : "expected \",\" or \"]\"");
             at++;
             if (--depth == 0) return at;
         }
@@ -212,7 +217,7 @@ static const uint8_t *read_later(
     struct rec_json *json, const uint8_t *data, const uint8_t *at, struct rec_cell *cell)
 {
     at = skip_space(json, at);
-    if (*at <= ' ') return wrong(json, at, "a value");
+    if (*at <= ' ') return wrong(json, at, "expected a value");
     return read_value(json, data, at, cell);
 }
 
@@ -249,7 +254,7 @@ static const uint8_t *learn_key(
     uint8_t plain[REC_NAME_MAX];
     struct myco_slice name = {at, size};
     if (json->high && rec_utf8_size(at, size) < size)
-        return wrong(json, at + rec_utf8_size(at, size), "valid UTF-8");
+        return wrong(json, at + rec_utf8_size(at, size), "expected valid UTF-8");
     *id = REC_NO_ID;
     if (size > sizeof plain) return at;
     if (escaped) name = (struct myco_slice){plain, rec_unescape(plain, name)};
@@ -260,13 +265,13 @@ static const uint8_t *learn_key(
 static const uint8_t *read_key(struct rec_json *json, const uint8_t *at, uint16_t *id)
 {
     uint8_t flags;
-    if (*at != '"') return wrong(json, at, "a quoted field name");
+    if (*at != '"') return wrong(json, at, "expected a quoted field name");
     const uint8_t *end = read_string(json, at + 1, &flags);
     if (!end || !learn_key(json, at + 1, (size_t)(end - at - 1), flags & REC_ESCAPED, id))
         return NULL;
     at = end + 1;
     SKIP_SPACE(json, at);
-    return *at == ':' ? at + 1 : wrong(json, at, "\":\"");
+    return *at == ':' ? at + 1 : wrong(json, at, "expected \":\"");
 }
 
 /* ── Objects ── */
@@ -298,7 +303,7 @@ static __attribute__((noinline)) const uint8_t *read_lead(
     const uint8_t *key = sign + 1, *at;
     uint32_t before = json->shape;
     if (cell - (batch->cells + batch->cell_count) == REC_FIELDS_MAX)
-        return wrong(json, key, "at most 65,472 fields");
+        return wrong(json, key, "expected at most 65,472 fields");
     SKIP_SPACE(json, key);
     cell->key = (uint32_t)(key - batch->data);
     const struct rec_shape *known = known_shape(keys, &keys->shapes[before], key);
@@ -390,7 +395,7 @@ static inline const uint8_t *read_fields(struct rec_json *json, const uint8_t *a
     struct rec_batch *batch = json->batch;
     for (uint32_t count = 0;; count++) {
         if (!rec_cells_reserve(batch, count + CELLS_MORE + 1))
-            return wrong(json, at, "a record that fits in memory");
+            return wrong(json, at, "expected a record that fits in memory");
         struct rec_cell *first = batch->cells + batch->cell_count;
         struct rec_cell *cell = read_expected(json, &at, first + count, first + count + CELLS_MORE);
         if (!at) return NULL;
@@ -399,7 +404,7 @@ static inline const uint8_t *read_fields(struct rec_json *json, const uint8_t *a
         SKIP_SPACE(json, sign);
         if (count && *sign != ',') {
             json->count = count;
-            return *sign == '}' ? sign + 1 : wrong(json, sign, "\",\" or \"}\"");
+            return *sign == '}' ? sign + 1 : wrong(json, sign, "expected \",\" or \"}\"");
         }
         if (!(at = read_lead(json, at, sign, cell)) || !(at = read_other(json, at, cell)))
             return NULL;
@@ -412,13 +417,13 @@ uint32_t rec_json_object(struct rec_json *json, uint32_t from)
     json->high = 0;
     json->shape = REC_EMPTY;
     json->count = 0;
-    if (*brace != '{') return wrong(json, brace, "an object {…}"), 0;
+    if (*brace != '{') return wrong(json, brace, "expected an object {…}"), 0;
     SKIP_SPACE(json, at);
     at = *at == '}' ? at + 1 : read_fields(json, brace);
     if (!at) return 0;
     size_t size = (size_t)(at - brace);
     if (json->high && rec_utf8_size(brace, size) < size)
-        return wrong(json, brace + rec_utf8_size(brace, size), "valid UTF-8"), 0;
+        return wrong(json, brace + rec_utf8_size(brace, size), "expected valid UTF-8"), 0;
     return (uint32_t)(at - data);
 }
 
@@ -449,6 +454,6 @@ void rec_json_explain(const struct rec_json *json, char *text, size_t size)
         snprintf(place, sizeof place, "byte %llu of the input", (unsigned long long)byte);
     else
         snprintf(place, sizeof place, "column %u", column);
-    snprintf(text, size, "line %llu, %s: expected %s, found %s",
+    snprintf(text, size, "line %llu, %s: %s, found %s",
         (unsigned long long)rec_line_number(batch, json->wrong), place, json->expected, what);
 }

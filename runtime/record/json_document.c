@@ -163,7 +163,7 @@ static bool read_other(struct going *going)
     uint32_t from = going->at, end = pass_value(going);
     char reason[256];
     if (!end) return stop_or_wait(going);
-    stop(going, from, "an object {…}");
+    stop(going, from, "expected an object {…}");
     rec_json_explain(&going->json, reason, sizeof reason);
     struct rec_row *row = add_row(going, from, end);
     if (row) rec_fail(going->batch, row, "%s", reason);
@@ -186,7 +186,8 @@ static uint32_t follow(const struct json_document *document, uint32_t rest, stru
 static bool open_level(struct going *going, int kind)
 {
     struct json_document *document = going->document;
-    if (document->depth == LEVELS_MAX) return stop(going, going->at, "a path of at most 64 levels");
+    if (document->depth == LEVELS_MAX)
+        return stop(going, going->at, "expected a path of at most 64 levels");
     document->levels[document->depth++] = (struct level){kind, document->rest};
     document->next = FIRST;
     going->at++;
@@ -209,7 +210,8 @@ static bool read_value(struct going *going)
     if (is_aim && byte == '[' && !in_records) return open_level(going, RECORDS);
     if (in_records) return read_other(going);
     if (byte == '{' && document->rest != BESIDE) return open_level(going, MAP);
-    if (is_aim || !level) return stop(going, going->at, "an object {…} or a list of objects");
+    if (is_aim || !level)
+        return stop(going, going->at, "expected an object {…} or a list of objects");
     uint32_t end = pass_value(going);
     if (!end) return stop_or_wait(going);
     going->at = end;
@@ -222,12 +224,13 @@ static bool read_key(struct going *going)
     struct json_document *document = going->document;
     struct rec_batch *batch = going->batch;
     struct rec_cell key;
-    if (batch->data[going->at] != '"') return stop(going, going->at, "a quoted field name");
+    if (batch->data[going->at] != '"')
+        return stop(going, going->at, "expected a quoted field name");
     uint32_t end = rec_json_value(&going->json, going->at, &key);
     if (!end) return stop_or_wait(going);
     end = rec_json_space(&going->json, end);
     if (end >= batch->input || batch->data[end] != ':') {
-        stop(going, end, "\":\"");
+        stop(going, end, "expected \":\"");
         return stop_or_wait(going);
     }
     uint8_t plain[REC_NAME_MAX];
@@ -259,7 +262,7 @@ static bool close_level(struct going *going)
     }
     bool is_in_vain = document->is_whole && document->is_bare && document->path_size;
     if (document->depth == 1 && is_in_vain)
-        return stop(going, going->at, "records at the configured path");
+        return stop(going, going->at, "expected records at the configured path");
     if (--document->depth == 0) {
         going->at = end;
         begin_document(document);
@@ -290,7 +293,8 @@ static bool read_behind(struct going *going)
         return true;
     }
     if (byte == (level->kind == RECORDS ? ']' : '}')) return close_level(going);
-    return stop(going, going->at, level->kind == RECORDS ? "\",\" or \"]\"" : "\",\" or \"}\"");
+    return stop(going, going->at,
+        level->kind == RECORDS ? "expected \",\" or \"]\"" : "expected \",\" or \"}\"");
 }
 
 static bool read_first(struct going *going)
@@ -373,14 +377,14 @@ static bool read_all(struct going *going)
         if (going->at >= batch->input) {
             going->is_cut = !going->is_end;
             if (!going->is_end || (is_known && !may_end(document)))
-                return stop(going, going->at, "the rest of the document");
+                return stop(going, going->at, "expected the rest of the document");
             going->at = batch->input;
             use_up(going);
             return true;
         }
         if (!is_known && !(is_known = find_way(going))) {
             going->is_cut = !going->is_end;
-            return stop(going, going->at, "the rest of the document");
+            return stop(going, going->at, "expected the rest of the document");
         }
         batch->searched = going->at + 1;
         if (!read_next(going)) break;
@@ -416,7 +420,7 @@ static int parse(
 
 static const struct myco_option options_of[] = {
     {"path", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct json_document, path),
-        .doc = "path to the list of records, such as data.items"},
+        .doc = "path to the list of records in the JSON document, such as data.items"},
     {0}};
 
 static void free_document(struct rec_parser *parser)

@@ -40,8 +40,8 @@ int rec_pattern_make(struct rec_reader **reader, struct rec_keys *keys, struct r
     static const char *const several[] = {"pattern", NULL};
     int result = rec_options_read(options, NULL, NULL, several, err);
     if (result == 0)
-        result = rec_options_need(
-            options, "pattern", "a regular expression with named groups, (?<name>…)", err);
+        result = rec_options_need(options, "pattern",
+            "specify a regular expression with named groups, such as (?<name>…)", err);
     if (result < 0) return result;
     size_t cursor = 0, named = 0;
     struct pattern *pattern = myco_alloc(sizeof *pattern);

@@ -67,14 +67,14 @@ static int read_columns(
     struct form *form, struct rec_keys *keys, struct rec_options options, struct myco_err *err)
 {
     const struct rec_option *option;
-    int result = rec_options_need(options, "columns", "the column names, in order", err);
+    int result = rec_options_need(options, "columns", "specify the column names, in order", err);
     for (size_t cursor = 0; !result && (option = rec_options_next(options, "columns", &cursor));) {
         form->ids[form->count] = rec_declare(keys, option->value);
         if (form->ids[form->count++] == REC_NO_ID)
             result = myco_err(err, MYCO_EINVAL, "there are too many distinct field names");
     }
     if (!result && strlen(form->settings.separator) != 1)
-        result = myco_err(err, MYCO_EINVAL, "separator must be one character, such as ;");
+        result = myco_err(err, MYCO_EINVAL, "separator must be one character, such as ';'");
     form->style =
         (struct rec_csv_style){.separator = (uint8_t)*form->settings.separator, .quote = '"'};
     return result;

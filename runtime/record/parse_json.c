@@ -17,8 +17,8 @@ struct form {
 
 static const char *explain(struct form *form, const struct rec_json *json, uint32_t begin)
 {
-    snprintf(form->wrong, sizeof form->wrong, "invalid JSON: expected %s at character %u",
-        json->expected, json->wrong - begin + 1);
+    snprintf(form->wrong, sizeof form->wrong, "invalid JSON: %s at character %u", json->expected,
+        json->wrong - begin + 1);
     return form->wrong;
 }
 
@@ -38,7 +38,7 @@ static bool ends(struct rec_json *json, uint32_t at, uint32_t begin, uint32_t si
     if (!at) return false;
     at = rec_json_space(json, at);
     json->wrong = at;
-    json->expected = "the end of the string";
+    json->expected = "expected the end of the string";
     return at == begin + size;
 }
 

@@ -43,7 +43,7 @@ static int make(const char *name, const char *wrong, struct rec_parse_form **for
     }                                                                                              \
     const struct rec_parse_kind rec_parse_##name = {#name, make_##name}
 
-KIND(logfmt, "not in logfmt format, such as level=info msg=\"started\"");
+KIND(logfmt, "the line is not in logfmt format, such as level=info msg=\"started\"");
 KIND(syslog, "not a valid syslog line");
-KIND(access, "not a valid line of a web server access log");
-KIND(pattern, "the pattern does not match");
+KIND(access, "the line is not a valid line of a web server access log");
+KIND(pattern, "the line does not match the pattern");

@@ -22,9 +22,9 @@ static const char *value(struct rec_parse_form *own, struct rec_batch *batch, st
     if (!form->settings.pattern
             ? !rec_moment_read(&moment, said)
             : !rec_moment_parse(&moment, myco_str(form->settings.pattern), said))
-        return form->settings.pattern
-                   ? "the value does not match the time pattern"
-                   : "not a recognised time format; set `pattern` to describe it";
+        return form->settings.pattern ? "the value does not match the time pattern"
+                                      : "the value is not in a recognised time format; set "
+                                        "`pattern` to describe its format";
     if (form->settings.zone && !moment.zone && moment.date && moment.time)
         moment = rec_moment_in(moment, form->offset);
     *cell = rec_text_copied(batch, myco_bytes(written, rec_moment_write(&moment, written)));

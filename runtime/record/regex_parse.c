@@ -176,7 +176,8 @@ static void add_ascii(struct parser *parser, const struct class *class)
 static void add_to(struct parser *parser, struct class *class, unsigned from, unsigned to)
 {
     if (class->count == RANGES_MAX)
-        wrong(parser, parser->at, "too many ranges in one character class");
+        wrong(parser, parser->at,
+            "the regular expression has too many ranges in one character class");
     else
         class->ranges[class->count++] = (struct range){from, to};
 }
@@ -340,7 +341,7 @@ static void name_group(struct parser *parser, struct rec_group *group)
 {
     const char *begin = parser->at, *end = memchr(begin, '>', (size_t)(parser->end - begin));
     if (!end || end == begin) {
-        wrong(parser, begin, "the group name has no closing >");
+        wrong(parser, begin, "a group name in the regular expression has no closing >");
         return;
     }
     group->name = (size_t)(begin - parser->text);
@@ -386,7 +387,7 @@ static void one(struct parser *parser)
         negate(parser, &class);
         add_class(parser, &class);
     } else if (strchr("*+?", *begin)) {
-        wrong(parser, begin, "there is nothing to repeat before %c", *begin);
+        wrong(parser, begin, "the quantifier %c has nothing to repeat", *begin);
     } else if (accept(parser, "\\")) {
         if (parser->at < parser->end && add_known(parser, &class, *parser->at)) {
             parser->at++;
@@ -482,8 +483,10 @@ static void repeated(struct parser *parser)
         else if (!times(parser, &least, &most))
             return;
         if (again)
-            wrong(parser, sign, "a repetition cannot be repeated directly; enclose it in (?: )");
-        if (*at == '^' || *at == '$') wrong(parser, sign, "there is nothing to repeat");
+            wrong(parser, sign,
+                "one quantifier cannot follow another; enclose the first "
+                "in (?: )");
+        if (*at == '^' || *at == '$') wrong(parser, sign, "a quantifier has nothing to repeat");
         bool lazy = accept(parser, "?");
         if (!parser->failed) repeat(parser, begin, least, most, lazy);
         again = true;

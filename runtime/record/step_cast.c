@@ -199,7 +199,7 @@ static const struct myco_option table[] = {REC_OTHERWISE_OPTION(struct cast), {0
 static const struct rec_change change = {.kind = &rec_step_cast,
     .size = sizeof(struct cast),
     .table = table,
-    .need = "the fields and their types, such as { cents = \"integer\" }",
+    .need = "specify the fields and their types, such as { cents = \"integer\" }",
     .value = cast,
     .ready = ready};
 

@@ -74,7 +74,7 @@ static int make(struct rec_step **step, struct rec_keys *keys, const struct rec_
     int result = rec_options_read(given, NULL, NULL, several, err);
     if (!result)
         result = rec_options_need(given, "fields",
-            "the fields and their expressions, such as { euros = \"cents / 100\" }", err);
+            "specify the fields and their expressions, such as { euros = \"cents / 100\" }", err);
     if (result) return result;
     struct compute *compute = myco_alloc(sizeof *compute + count * sizeof *compute->formulas);
     compute->step = (struct rec_step){&rec_step_compute, run, free_compute};

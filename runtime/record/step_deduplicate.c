@@ -124,7 +124,7 @@ static int configure(
     int result = rec_options_read(given, table, step, several, err);
     if (!result)
         result = rec_options_need(
-            given, "by", "the fields that identify a record, such as { \"id\" }", err);
+            given, "by", "specify the fields that identify a record, such as { \"id\" }", err);
     if (result) return result;
     step->refs = myco_alloc(given.count * sizeof *step->refs);
     for (size_t cursor = 0; !result && (name = rec_options_next(given, "by", &cursor));)
@@ -134,7 +134,8 @@ static int configure(
     step->ring = myco_try_alloc(step->within * sizeof *step->ring);
     step->table = myco_try_alloc(step->table_size * sizeof *step->table);
     if (!step->ring || !step->table)
-        return myco_err(err, MYCO_ENOMEM, "out of memory for remembering %u records", step->within);
+        return myco_err(err, MYCO_ENOMEM,
+            "out of memory for remembering %u records for deduplication", step->within);
     memset(step->table, 0, step->table_size * sizeof *step->table);
     return result;
 }

@@ -33,7 +33,7 @@ static int make(struct rec_step **step, struct rec_keys *keys, const struct rec_
     int result = rec_options_read(given, NULL, NULL, several, err);
     if (!result)
         result = rec_options_need(
-            given, "fields", "the fields to remove, such as { \"password\" }", err);
+            given, "fields", "specify the fields to remove, such as { \"password\" }", err);
     if (result) return result;
     struct drop *drop = myco_alloc(sizeof *drop + count * sizeof *drop->refs);
     drop->step = (struct rec_step){&rec_step_drop, run, free_drop};

@@ -42,7 +42,8 @@ static int make(struct rec_step **step, struct rec_keys *keys, const struct rec_
     size_t cursor = 0;
     int result = rec_options_read(given, NULL, NULL, several, err);
     if (!result)
-        result = rec_options_need(given, "where", "a condition, such as \"status == 'paid'\"", err);
+        result = rec_options_need(
+            given, "where", "specify a condition, such as \"status == 'paid'\"", err);
     if (result) return result;
     struct filter *filter = myco_alloc(sizeof *filter);
     filter->step = (struct rec_step){&rec_step_filter, run, free_filter};

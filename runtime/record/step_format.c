@@ -242,7 +242,7 @@ static int make(struct rec_step **step, struct rec_keys *keys, const struct rec_
     int result = rec_options_read(given, table, format, several, err);
     if (!result)
         result = rec_options_need(given, "fields",
-            "the fields and their templates, such as { label = \"{name} ({city})\" }", err);
+            "specify the fields and their templates, such as { label = \"{name} ({city})\" }", err);
     if (!result) result = read_all(format, keys, given, err);
     if (result)
         free_format(&format->step);

@@ -53,7 +53,7 @@ static const struct myco_option table[] = {
 static const struct rec_change change = {.kind = &rec_step_hash,
     .size = sizeof(struct hash),
     .table = table,
-    .need = "the fields to hash, such as { \"email\" }",
+    .need = "specify the fields to hash, such as { \"email\" }",
     .value = hash,
     .ready = ready,
     .free = free_hash};

@@ -56,7 +56,7 @@ static int make(struct rec_step **step, struct rec_keys *keys, const struct rec_
     int result = rec_options_read(given, NULL, NULL, several, err);
     if (!result)
         result = rec_options_need(
-            given, "fields", "the fields to keep, such as { \"id\", \"name\" }", err);
+            given, "fields", "specify the fields to keep, such as { \"id\", \"name\" }", err);
     if (result) return result;
     struct keep *keep = myco_alloc(sizeof *keep + count * sizeof *keep->ids);
     keep->step = (struct rec_step){&rec_step_keep, run, free_keep};

@@ -23,8 +23,8 @@ static int ready(struct rec_changer *changer, struct rec_options given, struct m
         uint32_t kind = rec_hide_kind(option->value);
         if (!kind)
             return myco_err(err, MYCO_EINVAL,
-                "what: unknown kind '%.*s'; valid kinds: " REC_HIDE_KINDS, (int)option->value.size,
-                (const char *)option->value.data);
+                "the option `what` has an unknown kind '%.*s'; valid kinds: " REC_HIDE_KINDS,
+                (int)option->value.size, (const char *)option->value.data);
         step->kinds |= kind;
     }
     return 0;
@@ -33,7 +33,7 @@ static int ready(struct rec_changer *changer, struct rec_options given, struct m
 static const struct rec_change change = {.kind = &rec_step_mask,
     .size = sizeof(struct mask),
     .list = "what",
-    .need = "the fields to mask, such as { \"message\" }",
+    .need = "specify the fields to mask, such as { \"message\" }",
     .value = mask,
     .ready = ready};
 

@@ -148,7 +148,8 @@ static int make_form(
         if (strcmp(kinds[i]->name, parse->options.as) == 0)
             return kinds[i]->make(&parse->form, keys, given, err);
     return myco_err(err, MYCO_EINVAL,
-        "as: unknown format '%s'; valid formats: json, logfmt, pattern, csv, time, access, syslog",
+        "the option `as` has an unknown format '%s'; valid formats: json, logfmt, pattern, csv, "
+        "time, access, syslog",
         parse->options.as);
 }
 
@@ -158,9 +159,10 @@ static int configure(struct parse *parse, struct rec_keys *keys, struct rec_opti
 {
     int result = rec_options_read(own, table, &parse->options, NULL, err);
     if (!result)
-        result = rec_options_need(own, "field", "field that contains the string to parse", err);
+        result = rec_options_need(
+            own, "field", "specify the field that contains the string to parse", err);
     if (!result)
-        result = rec_options_need(own, "as", "the format of the string, such as json", err);
+        result = rec_options_need(own, "as", "specify the format of the string, such as json", err);
     if (!result) result = rec_ref_init(&parse->from, keys, myco_str(parse->options.field), err);
     if (!result && parse->options.into)
         result = rec_place_init(&parse->into, keys, myco_str(parse->options.into), err);

@@ -185,8 +185,8 @@ static int make(struct rec_step **step, struct rec_keys *keys, const struct rec_
     struct rec_options given = {options, count};
     int result = rec_options_read(given, NULL, NULL, several, err);
     if (!result)
-        result =
-            rec_options_need(given, "fields", "old and new names, such as { ts = \"time\" }", err);
+        result = rec_options_need(
+            given, "fields", "specify the old and new field names, such as { ts = \"time\" }", err);
     if (!result && count > RENAMES_MAX)
         result = myco_err(err, MYCO_EINVAL, "one step can rename at most %d fields", RENAMES_MAX);
     if (result) return result;

@@ -110,7 +110,7 @@ static int make(struct rec_step **step, struct rec_keys *keys, const struct rec_
     int result = rec_options_read(given, table, router, several, err);
     if (!result)
         result = rec_options_need(
-            given, "routes", "a list of routes, such as { \"large: cents > 10000\" }", err);
+            given, "routes", "specify a list of routes, such as { \"large: cents > 10000\" }", err);
     if (!result) result = read_all(router, keys, given, err);
     if (result)
         free_router(&router->step);

@@ -60,8 +60,7 @@ static int make(struct rec_step **step, struct rec_keys *keys, const struct rec_
     sample->step = (struct rec_step){&rec_step_sample, run, free_sample};
     int result = rec_options_read(given, table, sample, NULL, err);
     if (!result)
-        result =
-            rec_options_need(given, "one_in", "sampling ratio N: keep one in every N records", err);
+        result = rec_options_need(given, "one_in", "specify N to keep one in every N records", err);
     if (!result && sample->by) result = rec_ref_init(&sample->ref, keys, myco_str(sample->by), err);
     if (result)
         free_sample(&sample->step);

@@ -57,8 +57,8 @@ static int make(struct rec_step **step, struct rec_keys *keys, const struct rec_
     struct rec_options given = {options, count};
     int result = rec_options_read(given, NULL, NULL, several, err);
     if (!result)
-        result = rec_options_need(
-            given, "fields", "the fields and their values, such as { env = \"prod\" }", err);
+        result = rec_options_need(given, "fields",
+            "specify the fields and their values, such as { env = \"prod\" }", err);
     if (result) return result;
     struct set *set = myco_alloc(sizeof *set + count * sizeof *set->constants);
     set->step = (struct rec_step){&rec_step_set, run, free_set};

@@ -133,7 +133,8 @@ static int make(struct rec_step **step, struct rec_keys *keys, const struct rec_
     struct split *split = myco_alloc(sizeof *split);
     split->step = (struct rec_step){&rec_step_split, run, free_split};
     int result = rec_options_read(given, table, split, NULL, err);
-    if (!result) result = rec_options_need(given, "field", "field that contains the list", err);
+    if (!result)
+        result = rec_options_need(given, "field", "specify the field that contains the list", err);
     if (!result) result = rec_ref_init(&split->ref, keys, myco_str(split->field), err);
     if (!result && split->into)
         result = rec_place_init(&split->place, keys, myco_str(split->into), err);

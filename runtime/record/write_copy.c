@@ -57,11 +57,13 @@ static const char *put_value(
     case REC_INTEGER:
     case REC_DECIMAL: myco_buf_bytes(out, text.data, text.size); return NULL;
     case REC_BYTES: put_bytes(out, text); return NULL;
-    case REC_UNCHANGED: return "is unchanged, so the change record does not contain its value";
+    case REC_UNCHANGED:
+        return "the update did not change this column, so the change record does not contain its "
+               "value";
     default:
         return put_text(out, text)
                    ? NULL
-                   : "contains a NUL character (\\u0000), which PostgreSQL cannot store";
+                   : "the value contains a NUL character (\\u0000), which PostgreSQL cannot store";
     }
 }
 
@@ -89,7 +91,7 @@ static void put_row(
         const char *wrong = put_value(out, batch, value);
         at = rec_room_begin(out, 0);
         if (!wrong) continue;
-        rec_fail(batch, row, "%s %s", copy->columns.refs[i].name, wrong);
+        rec_fail(batch, row, "%s: %s", copy->columns.refs[i].name, wrong);
         out->size = begin;
         return;
     }

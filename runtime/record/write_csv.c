@@ -79,7 +79,9 @@ static void put_row(
         if (i) myco_buf_u8(out, csv->separator);
         put_value(csv, out, batch, value);
         if (value.type != REC_UNCHANGED) continue;
-        rec_fail(batch, row, "%s is unchanged, so the change record does not contain its value",
+        rec_fail(batch, row,
+            "%s: the update did not change this column, so the change record does not contain its "
+            "value",
             csv->columns.refs[i].name);
         out->size = begin;
         return;
@@ -103,7 +105,7 @@ static void write_all(struct rec_writer *writer, struct myco_buf *out, struct re
 static int check_separator(const char *value, struct myco_err *err)
 {
     if (strlen(value) == 1 && !strchr("\"\r\n", *value)) return 0;
-    return myco_err(err, MYCO_EINVAL, "must be one character, such as ;");
+    return myco_err(err, MYCO_EINVAL, "the value must be one character, such as ';'");
 }
 
 static const struct myco_option table[] = {
@@ -112,7 +114,7 @@ static const struct myco_option table[] = {
     {"header", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct settings, header), .initial = "true",
         .doc = "write the column names in the first line"},
     {"strict", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct settings, strict),
-        .doc = "fail a record that has fields other than the columns"},
+        .doc = "treat a record as failed if it has a field that is not one of the columns"},
     {0}};
 
 static void free_csv(struct rec_writer *writer)

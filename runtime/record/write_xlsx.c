@@ -111,7 +111,7 @@ static void put_text(struct myco_buf *out, enum style style, struct myco_slice t
 static const char *put_short(struct myco_buf *out, struct myco_slice text)
 {
     if (text.size > TEXT_MAX && utf16_size(text) > TEXT_MAX)
-        return "is too long for an Excel cell, which holds at most 32767 characters";
+        return "the value is too long for an Excel cell, which holds at most 32767 characters";
     put_text(out, PLAIN, text);
     return NULL;
 }
@@ -207,7 +207,9 @@ static const char *put_value(
     case REC_NULL: put(out, "<c/>"); return NULL;
     case REC_TRUE: put(out, "<c t=\"b\"><v>1</v></c>"); return NULL;
     case REC_FALSE: put(out, "<c t=\"b\"><v>0</v></c>"); return NULL;
-    case REC_UNCHANGED: return "is unchanged, so the change record does not contain its value";
+    case REC_UNCHANGED:
+        return "the update did not change this column, so the change record does not contain its "
+               "value";
     case REC_INTEGER:
     case REC_DECIMAL:
         if (!is_kept(value, text, &style)) break;
@@ -242,7 +244,7 @@ static void put_row(
         struct rec_cell value = rec_columns_value(&sheet->columns, i, batch, row);
         const char *reason = put_value(out, batch, value, sheet->has_codes[i]);
         if (!reason) continue;
-        rec_fail(batch, row, "%s %s", sheet->columns.refs[i].name, reason);
+        rec_fail(batch, row, "%s: %s", sheet->columns.refs[i].name, reason);
         out->size = begin;
         return;
     }
@@ -283,7 +285,7 @@ static const struct myco_option table[] = {
     {"header", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct settings, header), .initial = "true",
         .doc = "write the column names in the first row"},
     {"strict", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct settings, strict),
-        .doc = "fail a record that has fields other than the columns"},
+        .doc = "treat a record as failed if it has a field that is not one of the columns"},
     {0}};
 
 static void free_sheet(struct rec_writer *writer)

@@ -165,7 +165,7 @@ static int check_inventory(struct myco_journal *journal, struct myco_reader *in,
         if (in->bad || found >= covers || found >= trimmed) continue;
         return myco_err(err, MYCO_ECORRUPT, "%s: the snapshot is %s",
             myco__snapshot_path(journal, id, snapshot),
-            found == 0 ? "missing" : "older than the journal requires");
+            found == 0 ? "missing" : "older than the version that the journal requires");
     }
     return in->bad ? myco_err(err, MYCO_ECORRUPT, "%s: corrupted at offset 0: bad checksum", path)
                    : 0;

@@ -164,7 +164,8 @@ static int segment_tail(struct walk *walk, struct myco_slice bytes, uint64_t seq
 {
     const uint8_t *tail = (const uint8_t *)bytes.data + walk->end;
     if (all_zeros(tail, bytes.size - walk->end)) return 0; /* written ahead */
-    if (!walk->is_last) return damaged(walk, walk->end, "invalid record in a completed segment");
+    if (!walk->is_last)
+        return damaged(walk, walk->end, "the journal has an invalid record in a completed segment");
     uint64_t mark = myco__watermark_search(bytes, walk->end, walk->nonce);
     if (mark >= sequence)
         return damaged(

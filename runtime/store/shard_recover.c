@@ -245,7 +245,8 @@ static int import_record(struct myco_hypha *hypha, struct myco_slice bytes, stru
     if (known || !myco__hypha_record_follows(log, record)) {
         myco__hypha_record_free(record);
         if (known) return 0;
-        return myco_err(err, MYCO_ECORRUPT, "the backup lacks the records after offset %llu",
+        return myco_err(err, MYCO_ECORRUPT,
+            "the backup lacks the shard's log records after offset %llu",
             (unsigned long long)log->applied);
     }
     rc = push_loaded(hypha, record);
@@ -361,8 +362,8 @@ static int check_restore(const struct myco_hypha *hypha, uint64_t offset, struct
 {
     const struct myco__log *log = &hypha->log;
     if (offset < log->last)
-        return myco_err(
-            err, MYCO_EINVAL, "cannot restore a shard to an offset before its current one");
+        return myco_err(err, MYCO_EINVAL,
+            "cannot restore a shard: the backup ends before the shard's current log offset");
     if (offset > MYCO__OFFSET_MAX)
         return myco_err(err, MYCO_EINVAL, "cannot restore a shard: the offset is too large");
     if (!started(hypha)) return 0;

@@ -187,7 +187,8 @@ struct myco_table *myco__table_shell(struct myco_domain *domain)
 
 struct myco_table *myco_table_new(struct myco_domain *domain)
 {
-    _Static_assert(sizeof(struct myco_table) <= 288, "an empty table costs less than 300 bytes");
+    _Static_assert(sizeof(struct myco_table) <= 288,
+        "the struct of an empty table must take less than 300 bytes");
     return myco__table_shell(domain);
 }
 

@@ -14,7 +14,9 @@
 static int check_token(
     const char *at, size_t from, size_t to, size_t size, bool wildcards, struct myco_err *err)
 {
-    if (to == from) return myco_err(err, MYCO_EINVAL, "subject has an empty token");
+    if (to == from)
+        return myco_err(err, MYCO_EINVAL,
+            "the subject has an empty token (a leading, trailing or doubled dot)");
     for (size_t i = from; i < to; i++) {
         unsigned char c = (unsigned char)at[i];
         if (c <= ' ' || c == 0x7f) {
@@ -22,8 +24,10 @@ static int check_token(
         }
         if (c != '*' && c != '>') continue;
         if (to - from > 1) {
-            return myco_err(
-                err, MYCO_EINVAL, "in a subject, the wildcard %c must be a whole token", c);
+            return myco_err(err, MYCO_EINVAL,
+                "in a subject, the wildcard %c must be a whole token, with nothing else between "
+                "the dots",
+                c);
         }
         if (!wildcards) return myco_err(err, MYCO_EINVAL, "subject must not have wildcards");
         if (c == '>' && to != size) {

@@ -98,7 +98,7 @@ static void report(struct myco_timed_outcome *out, const struct myco_timed_ask *
         refuse(out, MYCO_EFENCED,
             is->state == MYCO_JOB_RUNNING
                 ? "this attempt to run the job is no longer valid: another attempt is in progress"
-                : "this attempt of the job has timed out");
+                : "this attempt to run the job has timed out");
     } else if (ask->verb == MYCO_TIMED_DONE) {
         out->op = MYCO_TIMED_DEL;
     } else if (ask->verb == MYCO_TIMED_FAIL) {

@@ -23,79 +23,101 @@
 /* X(symbol, bit, built, "name", "what it is") */
 #define MYCO_FEATURES(X)                                                                           \
     X(FEATURES, 0, 1, "features",                                                                  \
-        "negotiation of features, which are stored in snapshots (format 2)")                       \
-    X(TAIL, 1, 1, "tail", "non-voting nodes receive the consensus log from a neighbouring node")   \
-    X(RELAY, 2, 1, "relay", "relaying of messages through hub nodes")                              \
-    X(FENCES, 3, 1, "fences", "fencing tokens for septa and subjects")                             \
-    X(LOCKS, 4, 1, "locks", "distributed locks")                                                   \
-    X(KEYRING, 5, 1, "keyring", "gossip encryption keys and key rotation")                         \
+        "Lets nodes with different versions agree on which features to use")                       \
+    X(TAIL, 1, 1, "tail", "Lets non-voting nodes receive the Raft log from a nearby node")         \
+    X(RELAY, 2, 1, "relay",                                                                        \
+        "Lets hub nodes relay messages between nodes that are not directly connected")             \
+    X(FENCES, 3, 1, "fences",                                                                      \
+        "Adds fencing tokens, which reject writes from a former leader or lock holder")            \
+    X(LOCKS, 4, 1, "locks", "Adds distributed locks")                                              \
+    X(KEYRING, 5, 1, "keyring", "Adds cluster-wide rotation of the gossip encryption keys")        \
     X(PUSH_PULL, 6, 1, "push_pull",                                                                \
-        "gossip over TCP: full member lists, and probes when UDP fails")                           \
-    X(EVENTS, 7, 0, "events", "cluster events")                                                    \
-    X(CAMPAIGN_OPTIONS, 8, 1, "campaign_options", "options for election candidates")               \
-    X(BARRIER_READ, 9, 0, "barrier_read", "linearizable reads of the replicated state")            \
-    X(REMOVAL, 10, 1, "removal", "permanent removal of members")                                   \
-    X(ACCEPT_LOSS, 11, 1, "accept_loss", "an operator can accept the loss of a shard's data")      \
+        "Lets nodes exchange member lists over TCP, and probe over TCP when UDP fails")            \
+    X(EVENTS, 7, 0, "events", "Adds cluster events")                                               \
+    X(CAMPAIGN_OPTIONS, 8, 1, "campaign_options", "Adds options for election candidates")          \
+    X(BARRIER_READ, 9, 0, "barrier_read",                                                          \
+        "Adds linearizable reads of the cluster's replicated state")                               \
+    X(REMOVAL, 10, 1, "removal", "Lets members be removed permanently")                            \
+    X(ACCEPT_LOSS, 11, 1, "accept_loss",                                                           \
+        "Lets an operator accept the loss of a shard's data, so that it serves again")             \
     X(OPERATIONS, 12, 1, "operations",                                                             \
-        "counters, appends, batches and other operations on the primary")                          \
-    X(TOPIC_FENCES, 13, 1, "topic_fences", "fencing tokens on published messages")                 \
+        "Adds atomic counters, appends and batches to the key-value store")                        \
+    X(TOPIC_FENCES, 13, 1, "topic_fences", "Adds fencing tokens to published messages")            \
     X(OBJECT_LEVEL, 14, 1, "object_level",                                                         \
-        "septa that acknowledge a write once it is in the object store")                           \
+        "Adds level=object, which acknowledges a write once it is in the object store")            \
     X(CACHE_FORGET, 16, 1, "cache_forget",                                                         \
-        "a cache shard restarts empty when all its replicas are lost")                             \
+        "Restarts a cache shard empty when all of its replicas are lost")                          \
     X(SEPTUM_OPTIONS, 20, 1, "septum_options",                                                     \
-        "septum limits, and changing the options of a septum")                                     \
-    X(GROUPS, 21, 1, "groups", "transactions: several writes to one shard in one record")          \
+        "Adds size limits for septa (buckets), and lets their options be changed")                 \
+    X(GROUPS, 21, 1, "groups",                                                                     \
+        "Adds transactions, which write several keys of one shard atomically")                     \
     X(PROCESSORS, 22, 1, "processors",                                                             \
-        "entry processors: named Lua functions that update a value on its primary")                \
-    X(STREAMS, 34, 1, "streams", "durable streams and their consumers")                            \
+        "Adds Lua functions that update a key's value atomically on its primary node")             \
+    X(STREAMS, 34, 1, "streams", "Adds durable streams and consumer groups")                       \
     X(STREAM_FENCES, 35, 1, "stream_fences",                                                       \
-        "fencing tokens for streams, delayed messages, schedules and jobs")                        \
-    X(TIERS, 47, 1, "tiers", "tiered storage of old stream messages in the object store")          \
-    X(KEYED, 48, 1, "keyed", "streams that are partitioned and ordered by a token of the subject") \
+        "Adds fencing tokens to streams, delayed messages, schedules and jobs")                    \
+    X(TIERS, 47, 1, "tiers",                                                                       \
+        "Lets streams move old messages to the object store (tiered storage)")                     \
+    X(KEYED, 48, 1, "keyed",                                                                       \
+        "Lets a stream use one part of the message subject as its partition key")                  \
     X(READERS, 50, 1, "readers",                                                                   \
-        "retention of stream messages until read, trimming, and batch appends")                    \
+        "Lets streams retain messages until they are read, and adds trimming and batch appends")   \
     X(PRODUCERS, 53, 1, "producers",                                                               \
-        "deduplication of stream messages by producer sequence number")                            \
+        "Lets streams drop duplicate messages by the producer's sequence number")                  \
     X(TALLIES, 49, 1, "tallies",                                                                   \
-        "subscribers are notified when a broken connection loses messages")                        \
+        "Notifies subscribers when messages are lost because a connection broke")                  \
     X(QUESTIONS, 59, 1, "questions",                                                               \
-        "immediate redelivery when the reply to a consumer's fetch is lost")                       \
+        "Redelivers stream messages immediately if they were lost on the way to a consumer")       \
     X(STORE_IDENTITY, 41, 1, "store_identity",                                                     \
-        "nodes verify that they use the same object store, and can load shards from it")           \
-    X(TIMED, 42, 1, "timed", "delayed messages, schedules, jobs and message IDs")                  \
-    X(COMPRESSION, 43, 1, "compression", "compression of septum values")                           \
-    X(ROLLING, 27, 1, "rolling", "rolling restarts: a stopping node finishes its requests first")  \
-    X(SHARDING, 45, 1, "sharding", "policies that map keys to shards")                             \
-    X(RESHARD, 46, 1, "reshard", "the shards of a septum can be changed while it serves")          \
-    X(TRACE, 57, 1, "trace", "tracing of one operation across nodes, with timings")                \
-    X(HEADERS, 30, 1, "headers", "message headers, and an error for requests without responders")  \
-    X(CREDIT, 31, 1, "credit", "flow control for subscriptions")                                   \
-    X(ACCESS, 51, 1, "access", "replicated users, roles and used tokens")                          \
-    X(GUARDS, 52, 1, "guards", "users, roles and keys are restored from the object store")         \
-    X(PATIENCE, 61, 1, "patience", "each gossip ping announces when the next one is due")          \
-    X(MOVES, 62, 1, "moves", "lossless switching between direct connections and hub nodes")        \
+        "Checks that all nodes use the same object store, and lets them load shards from it")      \
+    X(TIMED, 42, 1, "timed",                                                                       \
+        "Adds delayed messages, cron schedules, jobs and message deduplication")                   \
+    X(COMPRESSION, 43, 1, "compression", "Adds compression of stored values")                      \
+    X(ROLLING, 27, 1, "rolling",                                                                   \
+        "Lets a stopping node finish its requests first, for rolling restarts")                    \
+    X(SHARDING, 45, 1, "sharding", "Adds sharding policies, which decide how keys map to shards")  \
+    X(RESHARD, 46, 1, "reshard",                                                                   \
+        "Lets a septum (bucket) change its number of shards while it is in use")                   \
+    X(TRACE, 57, 1, "trace",                                                                       \
+        "Adds `pulse trace`, which times each step of an operation across nodes")                  \
+    X(HEADERS, 30, 1, "headers",                                                                   \
+        "Adds message headers, and returns an error if no subscriber exists for a request")        \
+    X(CREDIT, 31, 1, "credit", "Adds flow control for subscriptions")                              \
+    X(ACCESS, 51, 1, "access",                                                                     \
+        "Replicates users and roles, and remembers which join tokens have been used")              \
+    X(GUARDS, 52, 1, "guards", "Includes users, roles and gossip keys in backups and restores")    \
+    X(PATIENCE, 61, 1, "patience",                                                                 \
+        "Lets each node announce when it will send its next gossip ping")                          \
+    X(MOVES, 62, 1, "moves",                                                                       \
+        "Prevents message loss when traffic switches between a direct and a relayed connection")   \
     X(POLICY_HISTORY, 55, 1, "policy_history",                                                     \
-        "policy history with reasons, and rollback to any version")                                \
-    X(DRAIN, 38, 1, "drain", "draining nodes, and announcing a graceful shutdown")                 \
-    X(TIMING, 40, 1, "timing", "latency is measured, and the lease can be changed")                \
-    X(FLEET, 23, 1, "fleet", "policies for the workflows of daemons")                              \
-    X(DELETION, 24, 1, "deletion", "permanent deletion of septa and streams")                      \
-    X(REDIS, 36, 1, "redis", "Redis commands that run on the primary")                             \
-    X(TYPES, 25, 1, "types", "hashes, lists, sets and sorted sets as values")                      \
-    X(COMPARE_REPLICAS, 39, 1, "compare_replicas", "replicas are compared after a restart")        \
+        "Records the history of each policy, and allows a rollback to any version")                \
+    X(DRAIN, 38, 1, "drain", "Adds `pulse drain`, and lets nodes announce a graceful shutdown")    \
+    X(TIMING, 40, 1, "timing",                                                                     \
+        "Measures disk and network latency, and lets the lease duration change at run time")       \
+    X(FLEET, 23, 1, "fleet",                                                                       \
+        "Adds policies that assign workflows to daemons and roll out new versions")                \
+    X(DELETION, 24, 1, "deletion", "Lets septa (buckets) and streams be deleted permanently")      \
+    X(REDIS, 36, 1, "redis", "Adds Redis commands, which run on the primary node of their keys")   \
+    X(TYPES, 25, 1, "types", "Lets a key hold a hash, list, set or sorted set")                    \
+    X(COMPARE_REPLICAS, 39, 1, "compare_replicas",                                                 \
+        "Compares a node's data with its replicas after a restart, to detect lost writes")         \
     X(RESERVED_OFFSETS, 54, 1, "reserved_offsets",                                                 \
-        "key versions do not repeat after a shard has lost its log")                               \
+        "Prevents a key's version number from being reused after a shard loses data")              \
     X(LARGE_WRITES, 37, 1, "large_writes",                                                         \
-        "writes that span several records, string edits and key copies")                           \
+        "Adds large atomic writes, partial updates of strings, and copying of keys")               \
     X(BACKUP_HISTORY, 44, 1, "backup_history",                                                     \
-        "incremental backup manifests, and `pulse backup now`")                                    \
+        "Adds incremental backup manifests and the command `pulse backup now`")                    \
     X(JOB_CONTROL, 60, 1, "job_control",                                                           \
-        "returning a job unused, schedules that push jobs, and cron ranges that wrap around")      \
+        "Lets workers hand back unstarted jobs, and lets cron schedules create jobs and use "      \
+        "ranges such as FRI-MON")                                                                  \
     X(POLICY_TRAITS, 33, 1, "policy_traits",                                                       \
-        "placement policies that fail closed or measure shards")                                   \
-    X(BACKING, 58, 1, "backing", "write-behind backlogs, load leases and invalidation")            \
-    X(POLICY_IF, 56, 1, "policy_if", "compare-and-set for policies")
+        "Lets placement policies use the size and load of shards, and opt out of automatic "       \
+        "rollback")                                                                                \
+    X(BACKING, 58, 1, "backing",                                                                   \
+        "Adds durable write-behind queues, coordinated cache loading and cache invalidation")      \
+    X(POLICY_IF, 56, 1, "policy_if",                                                               \
+        "Lets a policy change require a specific current version (compare-and-set)")
 
 enum myco_feature {
 #define X(symbol, bit, built, name, doc) MYCO_FEATURE_##symbol = bit,

@@ -86,14 +86,20 @@ void myco_frames_free(struct myco_frames *frames);
 
 /* X(symbol, number, what) — numbers are for ever. */
 #define MYCO_LINK_FRAMES(X)                                                                        \
-    X(HELLO, 1, "identifies the sender; the first frame in either direction")                      \
-    X(READY, 2, "u64 session: the sender requests a link to this peer; can be part of HELLO")      \
-    X(ACCEPT, 3, "sent by the node with the lower ID to choose this connection for all traffic")   \
-    X(PING, 4, "keepalive on an idle connection; both sides send it, and it has no reply")         \
+    X(HELLO, 1, "the first frame on a connection, which identifies the sender")                    \
+    X(READY, 2,                                                                                    \
+        "asks the peer to use this connection; it contains a 64-bit session number, and can be "   \
+        "part of the HELLO frame")                                                                 \
+    X(ACCEPT, 3,                                                                                   \
+        "tells the peer that this connection was chosen for all traffic; the node with the lower " \
+        "ID sends it")                                                                             \
+    X(PING, 4, "keeps an idle connection alive; both nodes send it, and neither replies")          \
     X(GOODBYE, 5, "u8 reason: the last frame")                                                     \
-    X(ENROL, 96, "sent instead of HELLO by a node that has a token, to request a certificate")     \
+    X(ENROL, 96,                                                                                   \
+        "requests a certificate; a new node with a join token sends it as its first frame")        \
     X(ENROLLED, 97, "the answer to ENROL")                                                         \
-    X(KEYS_REQUEST, 98, "sent instead of HELLO, over mTLS, to request the gossip keys")            \
+    X(KEYS_REQUEST, 98,                                                                            \
+        "requests the gossip keys; a node sends it as its first frame on an mTLS connection")      \
     X(KEYS_REPLY, 99, "the reply to KEYS_REQUEST")
 
 enum myco_link_frame {

@@ -46,11 +46,13 @@ describe("the contract of connectors", function()
   end
 
   for _, name in ipairs {
-    "declares its functions and options", "returns all records unchanged, then ends",
-      "returns records that arrive later",
-    "resumes from each position", "orders its positions", "ends a batch at a destination's position",
-    "can be cancelled, and releases its resources", "respects backpressure", "does not block the event loop",
-    "waits while the external system is unreachable",
+    "the connector declares its functions and options",
+    "the source returns all records unchanged, then reports the end",
+    "the source returns records that arrive after it has started",
+    "the source resumes from each position", "the source orders its positions",
+    "the source ends a batch at each position that a destination has stored",
+    "the source can be cancelled, and releases its resources", "the source respects backpressure",
+    "the connector does not block the event loop", "the connector waits while the external system is unreachable",
   } do
     it("is held to by postgres-changes: " .. name, function()
       local found = conformance.source(new_place, name)

@@ -181,24 +181,24 @@ end
 describe("the checks of connectors", function()
   assert(record.engine())
   finds("destination", new_destination, {
-    ["the position is stored first"] = "survives a crash at any point",
-    ["the position is stored after a while"] = "survives a crash at any point",
-    ["the position is forgotten"] = "resumes after a restart",
-    ["an error is swallowed"] = "waits while the external system is unreachable",
-    ["it gives up at once"] = "waits while the external system is unreachable",
-    ["the loop is held up"] = "does not block the event loop",
-    ["numbers are rounded"] = "preserves values exactly",
-    ["an older owner writes"] = "rejects a stale owner",
-    ["what it can't hold is dropped"] = "reports records that it cannot store",
-    ["something stays open"] = "releases its resources on close",
+    ["the position is stored first"] = "the destination survives a crash at any point",
+    ["the position is stored after a while"] = "the destination survives a crash at any point",
+    ["the position is forgotten"] = "the destination resumes after a restart",
+    ["an error is swallowed"] = "the connector waits while the external system is unreachable",
+    ["it gives up at once"] = "the connector waits while the external system is unreachable",
+    ["the loop is held up"] = "the connector does not block the event loop",
+    ["numbers are rounded"] = "the destination preserves values exactly",
+    ["an older owner writes"] = "the destination rejects writes from an outdated instance",
+    ["what it can't hold is dropped"] = "the destination reports records that it cannot store",
+    ["something stays open"] = "the destination releases its resources when it is closed",
   })
   finds("source", new_source, {
-    ["its position lies behind"] = "resumes from each position",
-    ["its position lies ahead"] = "resumes from each position",
-    ["a stop is overrun"] = "ends a batch at a destination's position",
-    ["it reads all ahead"] = "respects backpressure",
-    ["it can't be cancelled"] = "can be cancelled, and releases its resources",
-    ["numbers are rounded"] = "returns all records unchanged, then ends",
-    ["what is no record is dropped"] = "reports invalid input as failed records",
+    ["its position lies behind"] = "the source resumes from each position",
+    ["its position lies ahead"] = "the source resumes from each position",
+    ["a stop is overrun"] = "the source ends a batch at each position that a destination has stored",
+    ["it reads all ahead"] = "the source respects backpressure",
+    ["it can't be cancelled"] = "the source can be cancelled, and releases its resources",
+    ["numbers are rounded"] = "the source returns all records unchanged, then reports the end",
+    ["what is no record is dropped"] = "the source reports invalid input as failed records",
   })
 end)

@@ -104,7 +104,8 @@ end)
 -- What it tells is of the moment: nobody feeds it, and nothing can be read again.
 check("machine", function()
   local of_fed <const> = {
-    ["returns all records unchanged, then ends"] = true, ["returns records that arrive later"] = true,
+    ["the source returns all records unchanged, then reports the end"] = true,
+    ["the source returns records that arrive after it has started"] = true,
   }
   return all_but(of_fed, "source", function()
     return {
@@ -116,7 +117,7 @@ end)
 
 -- That it leaves the loop free takes 20,000 records to show, and so as many files: a minute.
 check("documents, as a source,", function()
-  return all_but({ ["does not block the event loop"] = true }, "source", function()
+  return all_but({ ["the connector does not block the event loop"] = true }, "source", function()
     local folder <const> = helper.new_folder()
     return {
       side = require("connectors.documents").source, options = { path = { folder } }, id = "name", many = 200,
@@ -219,8 +220,9 @@ end)
 
 -- Of a record it keeps a name and a content, and no other values: documents_spec.lua has every byte.
 check("documents, as a destination,", function()
-  return all_but({ ["preserves values exactly"] = true, ["does not block the event loop"] = true }, "destination",
-    function()
+  return all_but({
+    ["the destination preserves values exactly"] = true, ["the connector does not block the event loop"] = true,
+  }, "destination", function()
     local folder <const> = helper.new_folder()
     return {
       side = require("connectors.documents").destination, options = { path = folder, name = "id", content = "name" },

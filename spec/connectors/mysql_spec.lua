@@ -298,7 +298,7 @@ describe("mysql", function()
     assert.matches("cannot identify rows", why { table = "t" }, 1, true)
     assert.matches("the column 'att' does not exist: did you mean 'at'?",
       why { table = "t", by = "att", key = { "id" } }, 1, true)
-    assert.matches("some rows have a null at", why { table = "t", key = { "at" } }, 1, true)
+    assert.matches("some rows have NULL in the column at", why { table = "t", key = { "at" } }, 1, true)
     assert.matches("there is no table 'tt': did you mean 't'?", why { table = "tt" }, 1, true)
     server:ask("\ndelimiter //\n"
       .. "create function w() returns int modifies sql data begin delete from t; return 1; end //")

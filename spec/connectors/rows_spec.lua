@@ -164,7 +164,7 @@ describe("rows of PostgreSQL", function()
     assert.matches("cannot identify rows", why { table = "t" }, 1, true)
     assert.matches("the column 'att' does not exist: did you mean 'at'?",
       why { table = "t", by = "att", key = { "id" } }, 1, true)
-    assert.matches("some rows have a null at", why { table = "t", key = { "at" } }, 1, true)
+    assert.matches("some rows have NULL in the column at", why { table = "t", key = { "at" } }, 1, true)
     assert.matches("there is no table 'tt': did you mean 't'?", why { table = "tt" }, 1, true)
     assert.matches('the stored position is for "t by id"', why({ table = "t", by = "at", key = { "id" } },
       { positions = { rows = { offset = 1, key = { "1" }, of = "t by id" } } }), 1, true)

@@ -86,7 +86,7 @@ describe("objects of S3", function()
       place.away = function() s3.fault = function() return "busy" end end
       place.back = function() s3.fault = function() end end
       return place
-    end, "waits while the external system is unreachable"))
+    end, "the connector waits while the external system is unreachable"))
   end)
 
   -- Opens a source, and takes batches until `enough(ids, batch)`, or the end.
@@ -263,7 +263,7 @@ describe("objects of S3", function()
       place.away = function() s3.fault = function() return "busy" end end
       place.back = function() s3.fault = function() end end
       return place
-    end, "waits while the external system is unreachable"))
+    end, "the connector waits while the external system is unreachable"))
   end)
 
   it("have each record once, over a network that loses answers", function()

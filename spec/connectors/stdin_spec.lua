@@ -36,7 +36,7 @@ describe("standard input", function()
   it("ends with a question when two readings are possible", function()
     local status, out, said = run [[printf 'n;due\n1;05/02/2023\n']]
     assert.equal("", out)
-    assert.matches('row 2: 05/02/2023 could be 5 February or 2 May; set dates = "dmy"', said, 1, true)
+    assert.matches('row 2: the date 05/02/2023 could be 5 February or 2 May; set dates = "dmy"', said, 1, true)
     assert.equal(1, status)
   end)
 

@@ -97,7 +97,7 @@ describe("a source that listens with a certificate", function()
       ['certificate = "%s/localhost/node.pem", key = "%s/sensor/node.key"'] =
         "sensor/node.key: the key does not match the certificate",
       ['certificate = "in.lua"'] = "in.lua: the data is not in PEM format",
-      ['key = "node.key"'] = "the options key and clients require the option certificate",
+      ['key = "node.key"'] = "the TLS options `key` and `clients` require the option `certificate`",
     } do
       local place = helper.new_folder()
       helper.write(place .. "/in.lua", ('return { { "tcp", %s }, { "stdout" } }'):format(what:gsub("%%s", folder)))

@@ -62,7 +62,7 @@ describe("a webhook", function()
       end
     end)
     cluster:stop(leader, "sigkill")
-    local dead = helper.wait_until("its death", 30, function() return find("finding.began", "it is dead") end)
+    local dead = helper.wait_until("its death", 30, function() return find("finding.began", "node is dead") end)
     assert.equal(leader, dead.body.data.node)
     local ids = {}
     for _, one in ipairs(heard) do

@@ -49,11 +49,11 @@ local function rejected_node(name, reason, args_of)
 end
 
 local FAULTS = {
-  rejected_node("a node with a mistyped store", "its object store is not", function(cluster)
+  rejected_node("a node with a mistyped store", "the node's object store is not", function(cluster)
     return store_args(cluster, "stroe")
   end),
-  rejected_node("a node without a store", "it has no object store", function() return {} end),
-  rejected_node("a node with another store key", "its store key is not", function(cluster)
+  rejected_node("a node without a store", "the node has no object store", function() return {} end),
+  rejected_node("a node with another store key", "the node's object store encryption key is not", function(cluster)
     local key = helper.write(cluster.folder .. "/other.key", helper.run({ "keygen" }).out)
     assert(os.execute("chmod 600 " .. key))
     return { "--store-key", key, table.unpack(store_args(cluster)) }

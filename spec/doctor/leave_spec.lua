@@ -67,7 +67,7 @@ local FAULTS = {
         assert.not_equal(0, removed.status)
         return removed.err:find "holds the last copy"
       end)
-      assert.matches("^start it again", finding.advice)
+      assert.matches("^start the node again", finding.advice)
       cluster:start { "c" }
     end,
     verify = has_all_keys,
@@ -83,12 +83,12 @@ local FAULTS = {
   },
   {
     name = "a dead node that never returns", nodes = FOUR, prepare = septum(1), inject = kill_c,
-    code = "node_dead", finding = "^it is dead$", metric = DEAD, repair = follow_advice, verify = has_all_keys,
+    code = "node_dead", finding = "^the node is dead$", metric = DEAD, repair = follow_advice, verify = has_all_keys,
   },
   {
     name = "a dead node, until a node with a new name replaces it", nodes = FOUR,
     start = function(cluster) cluster:start { "a", "b", "c" } end, prepare = septum(1), inject = kill_c,
-    code = "node_dead", finding = "^it is dead$", metric = DEAD,
+    code = "node_dead", finding = "^the node is dead$", metric = DEAD,
     repair = function(cluster) cluster:start { "d" } end, verify = has_all_keys,
   },
   {

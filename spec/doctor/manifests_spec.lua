@@ -139,11 +139,11 @@ describe("pulse doctor, on several lost segments,", function()
   end
 
   it("advises one trim for all of a partition", function()
-    assert.matches("bucket%. To give up .* trim events 30 %-%-partition 0$", advice(3))
+    assert.matches("bucket%. To discard .* trim events 30 %-%-partition 0$", advice(3))
   end)
 
   it("advises repeating the trim if it does not cover them all", function()
-    assert.matches("repeat this until doctor reports none.* trim events 30 %-%-partition 0$", advice(4))
+    assert.matches("until `pulse doctor` reports no more losses.* trim events 30 %-%-partition 0$", advice(4))
   end)
 end)
 
@@ -152,7 +152,7 @@ it("pulse doctor reports a history that is thinned ahead of schedule", function(
   local backup, found = { leader = true, history_objects = 300000, crowded_window_ms = 7200000 }, nil
   local rule = require("pulse.findings.backup_upkeep").cluster.backup_history_crowded
   rule(function(_, finding) found = finding end, { nodes = { { said = { backup = backup } } } })
-  assert.matches("has 300000 objects, which is too many, so restore points older than 2h", found)
+  assert.matches("has 300000 objects, which is too many, so some restore points older than 2h", found)
 end)
 
 describe("pulse doctor, on an S3 store that works in part,", function()

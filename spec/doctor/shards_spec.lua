@@ -56,7 +56,7 @@ local FAULTS = {
       helper.remove(cluster.nodes.c.data)
       cluster:start { "c" }
     end,
-    code = "shards_unavailable", finding = "an earlier node named c", metric = UNAVAILABLE,
+    code = "shards_unavailable", finding = "c, was restarted with a new data directory", metric = UNAVAILABLE,
     repair = function(cluster, finding)
       assert.matches("pulse hypha accept%-loss carts %-%-all%-lost$", finding.advice)
       helper.wait_until("the lost node's lease to expire", 30, function()

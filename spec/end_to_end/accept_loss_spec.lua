@@ -67,7 +67,7 @@ describe("accept-loss", function()
     assert.equal(0, cluster:pulse("c", "put", "orders", "new", "2").status)
     local early = cluster:pulse("c", "hypha", "accept-loss", "orders", "0", "--yes")
     assert.equal(2, early.status, early.out)
-    assert.is_truthy(early.err:find("an in-sync replica is alive", 1, true), early.err)
+    assert.is_truthy(early.err:find("it has a running in-sync replica", 1, true), early.err)
 
     -- c and d are a majority only once b does not count any more
     helper.wait_until("three voters", 15, function()

@@ -66,7 +66,7 @@ describe("after a gossip key rotation", function()
     for _, name in ipairs({ "a", "b", "c" }) do cluster:wait_ready(name) end
     cluster:stop("c")
     local key, warnings = secured.rotate_key(cluster, { "a", "b" })
-    assert.matches("c is not running, and the removed key may be the only one", warnings)
+    assert.matches("c is not running, and may have no gossip key other than the one that was removed", warnings)
     await_key_file(paths.b, key)
     assert.equal(old, secured.read(paths.b .. ".orig"))
 

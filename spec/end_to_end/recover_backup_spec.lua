@@ -95,7 +95,7 @@ describe("a recovered node that is older than the backup", function()
     matrix.fill(cluster, "c", "fresh", 2)
     restore()
     assert.same({ 2, 20 }, { count "fresh", count "orders" })
-    assert.matches("septa that this cluster does not have", cluster:log("c"), 1, true)
+    assert.matches("that this cluster no longer has", cluster:log("c"), 1, true)
   end)
 
   it("stops if it served before it could read the backup", function()

@@ -45,7 +45,7 @@ describe("scale-in", function()
   it("drains a node, so that it can be killed", function()
     start { "a", "b", "c" }
     local drained = cluster:pulse("a", "drain", "c")
-    assert.equal("c is drained: it holds no data and no vote\n", drained.out, drained.err)
+    assert.equal("c is drained: it holds no data and is not a Raft voter\n", drained.out, drained.err)
     assert.matches("c still holds %d+ copies", drained.err)
     cluster:stop("c", "sigkill")
     assert_all_keys()

@@ -169,7 +169,7 @@ describe("a cluster with a backup", function()
     wipe()
     shell("mv store/m manifests")
     cluster:spawn("a")
-    not_ready "manifests %(m/%) are missing"
+    not_ready "manifests %(.-m/%) are missing"
     shell("mv manifests store/m")
     assert.equal(10, count())
   end)
@@ -182,7 +182,7 @@ describe("a cluster with a backup", function()
     wipe()
     shell("rm -r store/m && mv older store/m")
     cluster:spawn("a")
-    not_ready "newest manifests %(m/%) are missing"
+    not_ready "newest manifests %(objects under m/%) are missing"
     assert.equal(0, helper.run({ "restore", "--at", "0s", "--force", "--store", store() }).status)
     assert.equal(10, count())
   end)
@@ -210,7 +210,7 @@ describe("a cluster with a backup", function()
     wipe()
     shell("mv store/m manifests")
     cluster:spawn("a", { args = { "--store", store(), "--timeout", "1s" } })
-    not_ready "manifests %(m/%) are missing"
+    not_ready "manifests %(.-m/%) are missing"
     for _, words in ipairs {
       { "get", "orders", "k1" }, { "septum", "create", "early" }, { "septum", "orders" },
       { "septum", "delete", "orders", "--yes" }, { "stream", "create", "log" }, { "why", "orders", "k1" },
@@ -219,7 +219,7 @@ describe("a cluster with a backup", function()
     } do
       local ran <const> = cluster:pulse("a", table.unpack(words))
       assert.not_equal(0, ran.status, words[1])
-      assert.matches("manifests (m/) are missing", ran.err, 1, true)
+      assert.matches("manifests %(.-m/%) are missing", ran.err)
     end
     shell("mv manifests store/m") -- This late change of the store is not the work of a running cluster.
     cluster:wait_ready("a")

@@ -55,7 +55,7 @@ describe("a connection", function()
     end
     refuses("unknown connection 'warehose': did you mean warehouse?", "warehose")
     refuses("the connection 'other' is for the postgres connector", "other")
-    refuses("path cannot be set in a step that uses a connection: set it in the connection 'warehouse'", "warehouse",
-      ', path = "mine.db"')
+    refuses("path cannot be set in a step that uses a named connection: set it in the connection 'warehouse'",
+      "warehouse", ', path = "mine.db"')
   end)
 end)

@@ -37,7 +37,8 @@ describe("a record that a table with a key refuses", function()
   local function failed()
     local list = {}
     for i, record in ipairs(json.decode(pulse("failed", "list", "--json")) or {}) do
-      local held = record.reason == "held back to preserve the order, because an earlier record with id 7 failed"
+      local held = record.reason
+        == "this record was held back to preserve the order, because an earlier record with id 7 failed"
       list[i] = { json.decode(record.record).name, held and "held" or "refused", record.key }
     end
     return list

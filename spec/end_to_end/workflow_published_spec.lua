@@ -65,7 +65,7 @@ describe("a workflow that is published", function()
     local function refuses(sentence, text)
       assert.matches(sentence, apply(text).err)
     end
-    refuses("path cannot be set in a step that uses a connection: set it in the connection 'out'",
+    refuses("path cannot be set in a step that uses a named connection: set it in the connection 'out'",
       'return { { "generate" }, { "file", connection = "out", path = "/etc/passwd" } }')
     refuses("cannot use env or secret",
       'return { { "generate" }, { "file", path = env "HOME" } }')

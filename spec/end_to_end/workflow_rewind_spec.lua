@@ -71,6 +71,6 @@ describe("a workflow that goes back", function()
     define '{ "http", listen = "127.0.0.1:0" }'
     status, message = run("--from", "1h", "--yes")
     assert.equal(1, status)
-    assert.matches("http cannot rewind to a time: received records are deleted", message, 1, true)
+    assert.matches("http cannot rewind to a time: this source deletes records", message, 1, true)
   end)
 end)

@@ -61,6 +61,6 @@ describe("a workflow from a table", function()
     append "05/02/2023\n"
     local status, out, said = run()
     assert.same({ 1, "" }, { status, out })
-    assert.matches('row 2: 05/02/2023 could be 5 February or 2 May; set dates = "dmy"', said, 1, true)
+    assert.matches('row 2: the date 05/02/2023 could be 5 February or 2 May; set dates = "dmy"', said, 1, true)
   end)
 end)

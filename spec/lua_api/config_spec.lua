@@ -63,7 +63,7 @@ describe("a configuration file", function()
       ["'10.0.0.1'"] = "'10.0.0.1' is not HOST:PORT", ["{ dsn = 'x' }"] =
         "config.lua:2: join: a discovery source must have",
       ["{ dns = 'x', srv = 'y' }"] = "both 'dns' and 'srv'", ["{ dns = 'a b' }"] = "is not dns:NAME",
-      ["{ dns = 'x', color = 1 }"] = "dns: has no option 'color'; valid options: every timeout port server",
+      ["{ dns = 'x', color = 1 }"] = "source 'dns:' has no option 'color'; valid options: every timeout port server",
       ["{ dns = print or type }"] = "the table contains a function", ["'multicast:10.0.0.1:5'"] =
         "is not multicast:GROUP:PORT",
       ["'consul:ftp://x/y'"] = "is not consul:http", ["{ store = true }"] = "the option store is not set",

@@ -187,7 +187,7 @@ describe("JetStream", function()
       { "STREAM.CREATE.KV_b", "", "single subject $KV.b.>" }, { "STREAM.INFO.KV__nats", "", "stream not found" },
       { "STREAM.INFO.KV_wide", "", "64 shards" }, { "STREAM.INFO.\xff", "", "stream not found" },
       { "STREAM.SNAPSHOT.there", "", "STREAM.SNAPSHOT.there is not supported" },
-      { "STREAM.MSG.GET.there", "", "either last_by_subj" }, { "STREAM.MSG.DELETE.there", '{"seq":9}', "no message" },
+      { "STREAM.MSG.GET.there", "", "with last_by_subj" }, { "STREAM.MSG.DELETE.there", '{"seq":9}', "no message" },
       { "STREAM.UPDATE.there", '{"retention":"interest"}', "retention cannot be updated" },
       { "CONSUMER.INFO.there", "", "consumer not found" },
       { "CONSUMER.CREATE.there", '{"stream_name":"there","config":{"opt_start_seq":1}}', "must be used together" },

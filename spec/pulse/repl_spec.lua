@@ -32,7 +32,7 @@ describe("pulse -e", function()
       ['mycel.carts.get("u:7")'] = "^call the method with a colon: mycel.carts:get",
       ['mycel.carts.put("u:7", "tea")'] = "^call the method with a colon: mycel.carts:put",
       ['print(1) nodosum.lock "x"'] = "call the method with a colon: nodosum:lock",
-      top = "^to run the pulse command, type :top",
+      top = "^to run a pulse command in the REPL, start it with a colon: type :top",
       quit = "^to leave pulse, type exit or press Ctrl%-D",
     } do
       assert.matches(hint, helper.pulse(node, { "-e", code }).err)
@@ -297,7 +297,7 @@ describe("the conversation", function()
     terminal:type_line("'not' .. 'run'")
     terminal:await("reconnecting")
     terminal:press("C-c")
-    terminal:await("the input was not run")
+    terminal:await("entered was not run")
     terminal:type_line("mycel.carts:count(prefix)")
     node = helper.start_node(folder)
     terminal:await("reconnected to api-1")

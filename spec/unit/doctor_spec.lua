@@ -33,45 +33,46 @@ local function healthy()
 end
 
 local CASES <const> = {
-  ["it is dead"] = function(facts) facts.nodes[2].member.state, facts.nodes[2].said = "dead", nil end,
-  ["its clock is 3s ahead of the other nodes"] = function(facts) facts.nodes[2].clock_ms = NOW_MS + 3000 end,
-  ["its event loop lags by 90 ms (p99), so other nodes lead instead"] = function(facts)
+  ["the node is dead"] = function(facts) facts.nodes[2].member.state, facts.nodes[2].said = "dead", nil end,
+  ["the node's clock is 3s ahead of the other nodes"] = function(facts) facts.nodes[2].clock_ms = NOW_MS + 3000 end,
+  ["the node's event loop lags by 90 ms (p99), so other nodes take over its leader roles"] = function(facts)
     facts.nodes[2].said.status = { slow = true, lag_p99_ms = 90, version = "0.1.0" }
   end,
-  ["it has lost its lease 3 times since it started"] = function(facts)
+  ["the node has lost its lease 3 times since it started"] = function(facts)
     facts.nodes[2].said.metrics.mycorrizal_lease_lost_total = 3
   end,
-  ["its disk has 50.0MB free of 100GB"] = function(facts) facts.nodes[2].said.disk_free = 50 << 20 end,
-  ["it uses 700MB of its memory limit of 1.0GB"] = function(facts)
+  ["the node's disk has 50.0MB free of 100GB"] = function(facts) facts.nodes[2].said.disk_free = 50 << 20 end,
+  ["the node uses 700MB of its memory limit of 1.0GB"] = function(facts)
     local metrics = facts.nodes[2].said.metrics
     metrics.mycorrizal_memory_used_bytes, metrics.mycorrizal_memory_limit_bytes = 700 << 20, 1 << 30
   end,
-  ["it uses 800MB of its memory limit of 1.0GB, and rejects writes"] = function(facts)
+  ["the node uses 800MB of its memory limit of 1.0GB, and rejects writes"] = function(facts)
     local metrics = facts.nodes[2].said.metrics
     metrics.mycorrizal_memory_used_bytes, metrics.mycorrizal_memory_limit_bytes = 800 << 20, 1 << 30
     metrics.mycorrizal_memory_full = 1
   end,
-  ["it can open only 1024 files and connections"] = function(facts) facts.nodes[2].said.files_max = 1024 end,
-  ["its certificate expires in 7 days"] = function(facts)
+  ["the node can open only 1024 files and connections"] = function(facts) facts.nodes[2].said.files_max = 1024 end,
+  ["the node's certificate expires in 7 days"] = function(facts)
     facts.nodes[2].said.metrics.mycorrizal_certificate_expires_seconds = NOW_MS // 1000 + 7 * 86400 + 60
   end,
-  ["its certificate revocation list (crl.pem) has expired, so newer revocations have no effect"] = function(facts)
+  ["the node's certificate revocation list (crl.pem) has expired, so newer revocations have no effect"] =
+  function(facts)
     facts.nodes[2].said.metrics.mycorrizal_crl_expires_seconds = NOW_MS // 1000 - 60
   end,
-  ["its certificate revocation list (crl.pem) expires in 2 days"] = function(facts)
+  ["the node's certificate revocation list (crl.pem) expires in 2 days"] = function(facts)
     facts.nodes[2].said.metrics.mycorrizal_crl_expires_seconds = NOW_MS // 1000 + 2 * 86400 + 60
   end,
-  ["it listens on 0.0.0.0 without TLS"] = function(facts) facts.nodes[2].said.listen = "0.0.0.0:7946" end,
-  ["its uploads to the object store are 5m behind"] = function(facts)
+  ["the node listens on 0.0.0.0 without TLS"] = function(facts) facts.nodes[2].said.listen = "0.0.0.0:7946" end,
+  ["the node's uploads to the object store are 5m behind"] = function(facts)
     facts.nodes[2].said.metrics.mycorrizal_store_behind_ms = 300000
   end,
-  ["it does not respond to pulse: connection refused"] = function(facts)
+  ["the node does not respond to pulse: connection refused"] = function(facts)
     facts.nodes[2].said, facts.nodes[2].failed = nil, "connection refused"
   end,
 }
 
 local CLUSTER_CASES <const> = {
-  ["carts: 1 of 1 hyphae are not served on b: it has no connection to their primary, a"] = function(facts)
+  ["carts: 1 of 1 hyphae are not served on b: that node has no connection to their primary, a"] = function(facts)
     local obstacle = {
       septum = "carts", reason = "primary_unreachable", primary = "a", primary_id = "id-a", shards = 1,
     }

@@ -30,7 +30,7 @@ describe("hyphae that moved", function()
   end)
 
   it("much later are another line, and the first primaries are no move", function()
-    assert.same({ " one: placement", " one: placement", " 5 shards of carts assigned to primary n1, n2" }, lines {
+    assert.same({ " one: placement", " one: placement", " 5 shards of carts now have their primary on n1, n2" }, lines {
       moved(1, nil, "carts", "n2", "n1", 8, "placement"), moved(60000, nil, "carts", "n2", "n1", 8, "placement"),
       moved(60001, nil, "carts", nil, "n1", 2, "placement"), moved(60002, nil, "carts", nil, "n2", 3, "placement"),
     })

@@ -23,7 +23,7 @@ describe("CSV", function()
     assert.equal("id,name\n1,Ada\n2,Bo\n3,\n5,\n", batch:write "csv")
     assert.same({
       "the output has no column city, because its columns were taken from the first record: list all columns "
-        .. "in `columns`",
+        .. "in the option `columns`",
     }, reasons())
   end)
 
@@ -47,7 +47,8 @@ describe("CSV", function()
 
   it("refuses what is no separator", function()
     local writer, message, code = record.engine():writer("csv", { separator = "::" })
-    assert.same({ nil, "option separator: must be one character, such as ;", "EINVAL" }, { writer, message, code })
+    assert.same({ nil, "option separator: the value must be one character, such as ';'", "EINVAL" },
+      { writer, message, code })
   end)
 end)
 
@@ -59,6 +60,6 @@ describe("COPY", function()
       {"id":3,"t":"\\N","n":12345678901234567890123,"ok":false}
     ]]
     assert.equal("1\ta\\tb\\\\c\\nd\\r\t\\N\tt\n3\t\\\\N\t12345678901234567890123\tf\n", batch:write "copy")
-    assert.same({ "t contains a NUL character (\\u0000), which PostgreSQL cannot store" }, reasons())
+    assert.same({ "t: the value contains a NUL character (\\u0000), which PostgreSQL cannot store" }, reasons())
   end)
 end)

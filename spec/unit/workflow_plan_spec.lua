@@ -63,7 +63,8 @@ describe("a workflow's definition", function()
       .. 'set connection = "NAME"'
     assert.same({
       "orders.lua:3: enrich: from: " .. wanted, "orders.lua:4: exec: " .. wanted,
-      "orders.lua:5: enrich-2: from: http only receives records from senders and cannot be used for lookups",
+      "orders.lua:5: enrich-2: from: http cannot be used for lookups, because it only receives records that senders "
+        .. "push to it",
     }, problems)
   end)
 

@@ -62,14 +62,14 @@ local function accept_loss(context, args, flags)
   if #seen == 0 then return report(seen, "no hypha of " .. args.septum .. " is lost") end
   if flags["dry-run"] then
     local unread = seen[1].store_error ~= "" and "; the backup cannot be read: " .. seen[1].store_error or ""
-    return report(seen, "nothing was changed; accepting the loss would discard any writes that the NEW_PRIMARY node "
-      .. "does not have" .. unread)
+    return report(seen, "nothing was changed. If you accept the loss, any writes that are missing on the node in the "
+      .. "NEW_PRIMARY column are discarded" .. unread)
   end
   options.look = false
   local done
   done, message, code = context.node.mycel:accept_loss(options)
   if not done then return nil, message, code end
-  return report(done, "any writes that the NEW_PRIMARY node does not have are now lost")
+  return report(done, "any writes that were missing on the node in the NEW_PRIMARY column are now lost")
 end
 
 ---@type myco.command[]
@@ -102,7 +102,8 @@ return {
         false, "Do not load shards from the backup. Use this if the backup cannot be read and you accept losing its "
           .. "data.",
       },
-      reason = { "TEXT", "Reason for accepting the loss. It is recorded in the log and in the cluster event." },
+      reason = { "TEXT",
+        "Your reason for accepting the data loss. It is recorded in the log and in the cluster event." },
     },
   },
 }

@@ -149,7 +149,8 @@ return {
       json = JSON, ["if-version"] = IF_VERSION,
       role = { "ROLE,…", "Roles of the user. They replace the current roles.", names = "roles" },
       secret = { false, "Issue a new credential, and end the sessions that used the old one." },
-      ["no-secret"] = { false, "Create no credential. The user logs in with a token from `mycorrizal token --user`." },
+      ["no-secret"] = { false,
+        "Do not create a credential for the user, who then logs in with a token from `mycorrizal token --user`." },
     },
     run = user_set,
   },
@@ -160,7 +161,7 @@ return {
       yes = { false, "Confirm removing the last user of a cluster that has no certificates." },
     },
     run = remove("user") },
-  { name = "user open", summary = "Turns off the login requirement. Use it after restoring an old backup.",
+  { name = "user open", summary = "Turns off the login requirement after you restore a backup without users.",
     doc = "Backups from older versions contain no users or roles. After restoring one, only the account that runs a "
       .. "node has access, through the node's Unix socket. After this command, anyone who can reach an admin port has "
       .. "full access, as in a new cluster without certificates. To require a login instead, create a user with `pulse "

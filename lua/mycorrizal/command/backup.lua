@@ -110,8 +110,8 @@ local function look(word)
     if status ~= 0 and store.own then
       local checked, why, failure = context.node.mycel:backup_check { everything = true, timeout = "1s" }
       context.emit({ note = (checked or failure == "ETIMEDOUT")
-        and "the cluster is checking its newest backup. If the nodes still have the damaged data, they upload it "
-          .. "again; see pulse doctor"
+        and "the cluster is now checking its newest backup. The nodes upload any damaged data again if they still have "
+          .. "it; run `pulse doctor` to see the progress"
         or "the repair could not be started: " .. why })
     end
     local result = show(context, out, flags)
@@ -123,8 +123,8 @@ end
 -- `mycorrizal restore` knows a cluster by what it wrote lately; this one lives for certain, however quiet it is.
 local function is_safe(context, store, flags)
   if not store.own or flags.to or flags.force then return true end
-  return nil, ("cannot restore: the cluster of node %s is using this object store. Restore to another store with --to. "
-    .. "Or pass --force to block that cluster's writes, and then restart all nodes with empty data "
+  return nil, ("cannot restore: the cluster of node %s is using this object store. Either restore to another store "
+    .. "with --to, or pass --force to block that cluster's writes. After --force, restart all nodes with empty data "
     .. "directories"):format(context.node.name), "EBUSY"
 end
 
@@ -192,11 +192,12 @@ local function verify_claimed(context)
   local status, out, complaints = run_beside(command_line({ "backup", "verify" }, store, {}, {}))
   if status == 0 then return true end
   if not status or out == "" then
-    return nil, ("the store is claimed, but its backup cannot be verified: %s. Run pulse backup verify")
+    return nil, ("this cluster now owns the object store, but the backup in it cannot be verified: %s. Run pulse "
+      .. "backup verify")
       :format(status and table.concat(complaints, "; ") or out), status and "EIO" or complaints
   end
-  return nil, ("the store is claimed, but its backup is incomplete. Copy any missing objects under t/ from the "
-    .. "previous store, and keep that store until pulse backup verify succeeds:\n%s")
+  return nil, ("this cluster now owns the object store, but the backup in it is incomplete. Copy any missing objects "
+    .. "under t/ from the previous store, and keep that store until pulse backup verify succeeds:\n%s")
     :format(table.concat(complaints, "\n", 1, math.min(#complaints, LISTED_MAX))), "ECORRUPT"
 end
 
@@ -210,7 +211,8 @@ local function claim(context)
   end)
   if uploaded then uploaded, why, failure = node.mycel:backup_now() end
   if not uploaded then
-    return nil, ("the store is claimed, but its backup is incomplete: %s. See pulse doctor, then run pulse backup now")
+    return nil, ("this cluster now owns the object store, but the backup in it is incomplete: %s. See pulse doctor, "
+      .. "then run pulse backup now")
       :format(why), failure
   end
   ok, message, code = verify_claimed(context)
@@ -229,7 +231,8 @@ end
 
 local function with_store(flags)
   flags.store = { "URL", "Object store, as file:DIR or s3://…. (default: the node's object store)" }
-  flags["store-key"] = { "FILE", "Key file of an encrypted object store, or env:NAME, as for `mycorrizal run`." }
+  flags["store-key"] = { "FILE", "Key of an encrypted object store: the path of a key file, or env:NAME to read the "
+    .. "key from an environment variable." }
   return flags
 end
 
@@ -284,12 +287,13 @@ return {
       },
       to = { "URL", "Copy the backup to this empty object store. A new cluster can start from the copy, even under a "
         .. "different cluster name." },
-      ["to-key"] = { "FILE", "Keys that encrypt the copy. (default: the keys of the source)" },
+      ["to-key"] = { "FILE",
+        "Encryption keys for the copy that --to creates. (default: the keys of the original store)" },
       ["to-plain"] = { false, "Write the copy without encryption." },
       ["skip-missing"] = { false, "If a septum's backup data has expired or is lost, restore the septum empty instead "
         .. "of failing." },
       septum = { "NAME", "Restore only this septum, into the running cluster." },
-      as = { "NAME", "With --septum: the name of the restored septum. (default: its own name)" },
+      as = { "NAME", "New name for the septum that --septum restores. (default: its original name)" },
       force = {
         false,
         "Restore even if a cluster is using the store, and block that cluster's writes. With --septum, replace the "

@@ -23,8 +23,8 @@ end
 return {
   {
     name = "backup now", summary = "Uploads all acknowledged writes, and waits until the object store has them.",
-    doc = "With --full, all data is uploaded again, and every object that has an older store key is re-encrypted. "
-      .. "The older keys can be removed afterwards.",
+    doc = "With --full, all data is uploaded again, and objects that were encrypted with an older key are "
+      .. "re-encrypted. You can then remove the older keys.",
     args = {}, limit = 0, run = backup_now,
     flags = {
       full = { false, "Upload all data again, and re-encrypt older objects to complete a key "

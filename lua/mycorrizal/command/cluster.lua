@@ -136,9 +136,9 @@ return {
   },
   {
     name = "hyphae", summary = "Lists the hyphae (shards) of all septa and the nodes that hold them.",
-    doc = "The command queries all nodes. KEYS and BYTES come from the primary if it responds. IN_SYNC lists the "
-      .. "up-to-date replicas, and JOINING those that are catching up. MOVING shows the nodes that are receiving a "
-      .. "full copy of the shard, and their progress.",
+    doc = "The command queries all nodes. The columns KEYS and BYTES come from the shard's primary. IN_SYNC lists the "
+      .. "up-to-date replicas, and JOINING lists the replicas that are catching up. MOVING shows the nodes that are "
+      .. "receiving a full copy of the shard, and their progress.",
     args = {},
     flags = {
       json = JSON, septum = { "SEPTUM", "Show only the shards of this septum (key-value bucket).", names = "septa" },

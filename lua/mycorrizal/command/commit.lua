@@ -46,7 +46,8 @@ Quote each CHANGE as one shell word:
 If a check fails, no change is applied. All keys must be in the same hypha
 (shard). To ensure that, give them the same hash tag between { and }:
   pulse commit carts 'put {u:7}.cart book' 'incr {u:7}.items']],
-    args = { { "septum" }, { "change", "Changes to apply, in the forms listed above.", rest = true } },
+    args = { { "septum" }, { "change",
+      "Changes to apply atomically. The command's description lists their syntax.", rest = true } },
     flags = {
       json = { false, "Print JSON, including the result of each change." },
       fence = require("mycorrizal.command.flags").fence,

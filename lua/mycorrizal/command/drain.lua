@@ -28,9 +28,9 @@ local function progress(node, id)
 end
 
 local function describe(status)
-  if status.drained then return ("%s is drained: it holds no data and no vote"):format(status.node) end
+  if status.drained then return ("%s is drained: it holds no data and is not a Raft voter"):format(status.node) end
   if not status.draining then return ("%s accepts data again"):format(status.node) end
-  return ("%s still holds %d copies (%d last copies)%s"):format(
+  return ("%s still holds %d shard copies (%d of them exist on no other node)%s"):format(
     status.node, status.copies, status.last_copies, status.votes and " and a vote" or "")
 end
 
@@ -39,10 +39,13 @@ local function wait_until_drained(context, id)
   while true do
     local status, message, code = progress(context.node, id)
     if not status or status.drained then return status, message, code end
-    if not status.draining then return nil, ("drain: the drain of %s was undone"):format(status.node), "ECONFLICT" end
+    if not status.draining then
+      return nil, ("drain: the drain of %s was cancelled with --undo"):format(status.node), "ECONFLICT"
+    end
     local line = describe(status)
     if status.state ~= "alive" and status.state ~= "suspect" then
-      return nil, ("drain: %s, but it is down. Start it again, and the drain continues"):format(line), "EUNAVAILABLE"
+      return nil, ("drain: %s, but the node is down. Start the node again, and the drain continues")
+        :format(line), "EUNAVAILABLE"
     end
     if line ~= reported then context.emit { note = line } end
     reported = line

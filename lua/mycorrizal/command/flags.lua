@@ -2,13 +2,12 @@
 return {
   json = { false, "Print JSON." },
   ["if-version"] = {
-    "N", "Make the change only if the current version is N. With 0, the change is made only if the object does not "
-      .. "exist yet.",
+    "N", "Make the change only if the current version is N. An object that does not exist has version 0.",
     integer = true,
   },
   fence = {
-    "NAME:EPOCH", "Fencing token. NAME is an election or lock. The operation is rejected if the cluster has seen a "
-      .. "newer epoch for NAME.", fence = true,
+    "NAME:EPOCH", "Fencing token, where NAME is the name of an election or lock. The operation is rejected if the "
+      .. "cluster has seen a newer epoch of that election or lock.", fence = true,
   },
   first = { "DAEMON", "Daemon that runs the new version first (the canary). The other daemons are updated only after "
     .. "the version works there." },

@@ -30,8 +30,9 @@ local function warn_about_absent_members(context)
   if not members then return nil, message, code end
   for _, member in ipairs(members) do
     if member.state ~= "alive" then
-      context.emit({ note = ("warning: %s is not running, and the removed key may be the only one that it has. Before "
-        .. "you start that node, replace its key file with the key file of a running node."):format(member.name) })
+      context.emit({ note = ("warning: node %s is not running, and may have no gossip key other than the one that was "
+        .. "removed. Before you start that node, replace its key file with the key file of a running "
+        .. "node."):format(member.name) })
     end
   end
   return true

@@ -103,20 +103,21 @@ end
 return {
   {
     name = "members", summary = "Lists the cluster members in detail.",
-    doc = "SINCE is the time since this node learned of the member's STATE. LEADS, PRIMARIES and COPIES count the "
-      .. "member's leaderships, primary shards and shard copies. LAG is the number of Raft log entries that the member "
-      .. "is behind; only the Raft leader knows it. ADMIN is the address at which pulse connects to the member.",
+    doc = "SINCE is the time since this node learned of the member's STATE. LEADS is the number of elections that the "
+      .. "member leads. PRIMARIES and COPIES count its primary shards and its shard copies. LAG is the number of Raft "
+      .. "log entries that the member is behind; only the Raft leader knows it. ADMIN is the address at which pulse "
+      .. "connects to the member.",
     args = {}, flags = { json = JSON }, run = members,
   },
   {
     name = "leaders", summary = "Lists the elections with their leaders and candidates.",
-    doc = "SINCE and REASON are shown only if the leader changed after this node joined the cluster.",
+    doc = "The columns SINCE and REASON are filled in only if the leader changed after this node joined the cluster.",
     args = {}, flags = { json = JSON }, run = leaders,
   },
   {
     name = "voters", summary = "Shows the Raft group's leader and each member's replication progress.",
-    doc = "MATCH (the last replicated log entry), LAG and LAST_SEEN come from the leader if it is reachable, and "
-      .. "otherwise from this node.",
+    doc = "MATCH is the last log entry that was replicated to the member. The columns MATCH, LAG and LAST_SEEN come "
+      .. "from the leader, or from this node if the leader is unreachable.",
     args = {}, flags = { json = JSON }, client = voters,
   },
 }

@@ -17,7 +17,7 @@ delivered per second. BEHIND is the data not yet uploaded to the object store.]]
     args = {
       {
         "view",
-        "nodes, leaders, septa (key-value buckets) or hyphae (shards). (default: nodes)",
+        "View to show: nodes, leaders, septa (key-value buckets) or hyphae (shards). (default: nodes)",
         optional = true, values = { "nodes", "leaders", "septa", "hyphae" },
       },
     },

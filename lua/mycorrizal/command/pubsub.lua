@@ -195,8 +195,8 @@ return {
   },
   {
     name = "topics", summary = "Lists the subscribed subjects and the nodes that subscribe to them.",
-    doc = "WAITING and DROPPED count the messages of this node's own subscriptions. Both numbers grow when a handler "
-      .. "is too slow.",
+    doc = "The columns WAITING and DROPPED count the queued and dropped messages of this node's own subscriptions. "
+      .. "Both numbers grow when a subscriber is too slow.",
     args = {},
     flags = { json = JSON, all = { false, "Include internal subjects, such as those that receive replies." } },
     run = topics,

@@ -152,11 +152,13 @@ return {
       { "subject" },
     },
     flags = {
-      job = { false, "Push a job instead of publishing a message. SUBJECT is then the name of the job queue." },
+      job = { false, "Add a job to a queue instead of publishing a message. The SUBJECT argument is then the name of "
+        .. "the job queue." },
       json = JSON, fence = FENCE, data = { "DATA", "Data of each published message." },
       missed = {
         "once|skip|all",
-        "How to handle runs that were missed during an outage: fire once, skip them, or fire all. (default: once)",
+        "What to do about runs that were missed during an outage: run once, skip them, or run all of them. (default: "
+          .. "once)",
       },
     },
     run = add_cron,

@@ -126,8 +126,8 @@ local FLAGS <const> = {
   },
   ["value-size"] = { "BYTES", "Maximum size of one value. (default: the node option value_size_max)" },
   spread = {
-    "LABEL", "Node label to spread replicas across, such as region, zone, rack or host. Where possible, each replica "
-      .. "is placed on a node with a different value of this label.",
+    "LABEL", "Node label that identifies a failure domain, such as region, zone, rack or host. Where possible, the "
+      .. "replicas of a shard are placed in different failure domains.",
   },
   eviction = {
     "lfu|lru|none", "Eviction policy of a full cache. With 'none', a full cache rejects writes. (default: lfu)",
@@ -135,9 +135,9 @@ local FLAGS <const> = {
   read = {
     "primary|local|near",
     "Where reads are served. 'primary' always reads from the primary. 'local' can also read from a replica on the "
-      .. "calling node. 'near' can also read from that node's near cache.",
+      .. "calling node. 'near' can also read from the calling node's local cache of recently read values.",
   },
-  near = { "BYTES", "Maximum size of each node's near cache, with --read near. (default: 16MiB)" },
+  near = { "BYTES", "Maximum size of each node's local read cache, which `--read near` enables. (default: 16MiB)" },
   compression = { "none|zstd", "Compression of values in memory, on disk and in the object store. (default: none)" },
   ["compression-min"] = { "BYTES", "Minimum size of a value to compress, with --compression zstd. (default: 1KiB)" },
   types = { "no|yes", "Whether values can also be hashes, lists, sets and sorted sets. (default: no)" },

@@ -311,7 +311,7 @@ return {
       count = { "N", "Maximum number of messages to fetch. (default: 1)", integer = true },
       wait = { "TIME", "Time to wait if no message is available. (default: do not wait)", duration = true },
       from = { "OFFSET", "Offset at which a new group starts. (default: the start of the stream)", integer = true },
-      since = { "TIME", "If the group is new, start with the messages that were stored this long ago, such as "
+      since = { "TIME", "Where a new consumer group starts, given as the age of the messages, such as "
         .. "10m.", duration = true },
       keep = { false, "Do not acknowledge the messages, so that they are delivered to the group again." },
     },

@@ -8,7 +8,7 @@ local function ms(ns) return ("%.3f ms"):format(ns / 1000000) end
 
 local SAYS <const> = {
   asked = "requested", sent = "sent to the primary", taken = "received by the primary", found = "looked up in memory",
-  logged = "logged and sent to the replicas", reached = "received by the replica",
+  logged = "written to the primary's log and sent to the replicas", reached = "received by the replica",
   committed = "committed on all in-sync replicas",
   answered = "replied",
 }
@@ -89,7 +89,8 @@ local function trace_subject(context, subject, flags)
   local report, message, code = context.node.hypha:trace({ subject = subject })
   if not report then return nil, message, code end
   local where = #report.nodes == 1 and "1 node" or ("%d nodes"):format(#report.nodes)
-  local head = ("a message on %s from %s is delivered to %s"):format(subject, context.node.name, where)
+  local head = ("a message on the subject %s, published on node %s, is delivered to %s")
+    :format(subject, context.node.name, where)
   if report.stream ~= "" then
     local kept
     kept, message, code = trace_key(context, report.stream, report.key, { timeout = flags.timeout })

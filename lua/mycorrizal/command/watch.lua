@@ -88,13 +88,13 @@ get a token for the current position.]],
       json = { false, 'Print one JSON object per change, with "kind", "key", "value", "version" and "time_ms".' },
       from = {
         "TOKEN",
-        "Resume from a token that --tokens printed. Each shard retains about 256 KiB of changes. If the token is older "
-          .. "than those, the command prints a resync line.",
+        "Resume watching from a token that --tokens printed. Each shard retains about 256 KiB of recent changes. If "
+          .. "the token is older than that, the command prints `resync` to show that changes were missed.",
       },
       tokens = {
         false,
-        "Also print resume tokens, as lines of the form `token TOKEN`. The command can then print more than --count "
-          .. "changes, because it finishes the current batch.",
+        "Also print tokens from which a later watch can resume, as lines of the form `token TOKEN`. With this option, "
+          .. "the command may print a few more changes than --count.",
       },
       count = { "N", "Exit after this many changes.", integer = true },
       timeout = { "TIME", "Exit after this duration.", duration = true },

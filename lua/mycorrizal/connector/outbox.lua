@@ -29,7 +29,8 @@ M.BUFFER = {
 --- Whether the destination is the daemon's own.
 M.HERE = {
   type = "boolean", default = false,
-  doc = "if the workflow runs on a daemon, use that daemon's own stream or septum instead of the cluster's",
+  doc = "if the workflow runs on a daemon, use the daemon's local stream or septum (bucket) instead of the one in the "
+    .. "cluster",
 }
 
 ---@class myco.daemon.outbox

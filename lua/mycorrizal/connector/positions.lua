@@ -15,9 +15,9 @@ local M <const> = {}
 
 M.OPTION = {
   type = "string",
-  doc = "name under which the destination stores the workflow's position. Set it so that the workflow can resume even "
-    .. "if its data directory is lost. If several instances use the same name, only the one started last can write "
-    .. "(default: a separate name for each data directory, so the workflow can run on many machines)",
+  doc = "fixed name under which the destination stores the workflow's position, so that the workflow can resume after "
+    .. "losing its data directory. If several instances use the same name, only the newest can write (default: each "
+    .. "data directory has its own name)",
 }
 
 ---@class myco.workflow.kept.owner

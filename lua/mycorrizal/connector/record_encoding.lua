@@ -6,8 +6,8 @@ local M <const> = {}
 
 M.OPTION = {
   type = "string", choices = { "table", "json" }, default = "table",
-  doc = "form in which records are passed. 'table' passes a Lua table, in which null becomes nil and numbers that Lua "
-    .. "would round become strings. 'json' passes the line of JSON unchanged",
+  doc = "format of the records: 'table' for a Lua table, or 'json' for the unchanged line of JSON. In a Lua table, "
+    .. "null becomes nil, and a number that Lua cannot represent exactly becomes a string",
 }
 
 --- Each record: its fields, its number in the batch, and what is stored or sent of it.

@@ -64,7 +64,7 @@ end
 local function plain(self)
   if self.plain then return self.plain end
   if not self.options.table then
-    return nil, "the option `table` is required, because these records are not change records and do not name a table",
+    return nil, "the option `table` is required: only change records (CDC) carry their own table name",
       "EINVAL"
   end
   local options = {}

@@ -126,7 +126,7 @@ end
 local function open_tls(options, context)
   if not options.certificate then
     if not options.key and not options.clients then return false end
-    return nil, "the options key and clients require the option certificate", "EINVAL"
+    return nil, "the TLS options `key` and `clients` require the option `certificate`", "EINVAL"
   end
   local files <const> = {
     certificate = place(context, options.certificate), key = place(context, options.key),

@@ -113,7 +113,7 @@ function Hash:incr(field, delta, options)
     if code ~= "ECONFLICT" then return nil, message, code end
     task.sleep(math.random() * 0.001 * math.min(attempt, 20))
   end
-  return nil, ("cannot update '%s': it was changed concurrently in each of %d attempts"):format(self.key, ATTEMPTS_MAX),
+  return nil, ("cannot update '%s': all %d attempts conflicted with concurrent writes"):format(self.key, ATTEMPTS_MAX),
     "ECONFLICT"
 end
 

@@ -134,14 +134,14 @@ end
 function Entries.edits_of(whole, edits)
   local state <const> = type(whole.state) == "string" and text.from_hex(whole.state)
   if not state or type(whole.entries) ~= "table" then
-    return nil, "a stream must have the fields entries and state", "EINVAL"
+    return nil, "a Redis stream value must have the fields 'entries' and 'state'", "EINVAL"
   end
   local kept <const> = unpack_pairs(state)
   for i = 2, #kept, 2 do edits[#edits + 1] = { kind = "put", key = kept[i - 1], value = kept[i] } end
   for _, entry in ipairs(whole.entries) do
     local ms, number = tostring(type(entry) == "table" and entry.id):match "^(%d+)%-(%d+)$"
     if not ms or type(entry.fields) ~= "table" then
-      return nil, "each stream entry must have an id and fields", "EINVAL"
+      return nil, "each stream entry must have 'id' and 'fields'", "EINVAL"
     end
     local key <const> = ENTRY .. ID:pack(number_of(ms), number_of(number))
     edits[#edits + 1] = { kind = "put", key = key, value = pack_pairs(entry.fields) }

@@ -64,12 +64,15 @@ local function check_policy(policy)
   if type(policy) ~= "table" then return ("returns a %s, not a policy"):format(type(policy)) end
   for field, value in pairs(policy) do
     if not FIELDS[field] then
-      return ("has an unknown field '%s' (known: kind, doc, options, discover, serve, leave, examples)"):format(
+      return ("the discovery policy has an unknown field '%s' (known: kind, doc, options, discover, serve, leave, "
+        .. "examples)"):format(
         tostring(field))
     end
     if type(value) ~= FIELDS[field] then return ("the field %s has the wrong type (%s)"):format(field, type(value)) end
   end
-  if policy.kind ~= "discovery" then return ("is of kind '%s', not 'discovery'"):format(tostring(policy.kind)) end
+  if policy.kind ~= "discovery" then
+    return ("the policy is of kind '%s', not 'discovery'"):format(tostring(policy.kind))
+  end
   if not policy.doc or policy.doc == "" then return "the field 'doc' is missing" end
   if not policy.discover then return "has no function 'discover'" end
   for name, option in pairs(policy.options or {}) do
@@ -186,7 +189,7 @@ function M.run_examples(name, policy)
     if type(expect) ~= "function" then expect = function(answer) return same(answer, example.expect) end end
     local good, holds = pcall(expect, found)
     if not good then return refuse(tostring(holds)) end
-    if holds == false then return refuse("the result does not match the example's field 'expect'") end
+    if holds == false then return refuse("the policy's result does not match the 'expect' value of its example") end
   end
   return true
 end

@@ -52,8 +52,8 @@ local function open_database(self, number)
   local target <const> = targets.open(self.context.client, self.septa[number])
   local count <const> = target:call "DBSIZE"
   if count > 0 and not self.replaces then
-    stop.now(("the septum %s already has %d keys: pass --replace to replace its contents with database %d, which "
-      .. "deletes all other keys"):format(
+    stop.now(("the septum %s already has %d keys: pass --replace to overwrite them with the contents of Redis database "
+      .. "%d"):format(
       target.septum, count, number), "EEXISTS")
   end
   return databases.new(self.source, number, target, self.context.note)
@@ -133,12 +133,14 @@ local function follow(self)
     if not is_caught_up and behind_ms <= CAUGHT_UP_MS then
       is_caught_up = true
       context.show({ caught_up = true, behind_ms = behind_ms },
-        "caught up. To switch over, stop all writers to the Redis server, then press Ctrl-C")
+        "the import has caught up. To switch over, stop all writers to the Redis server, then press Ctrl-C")
     elseif is_caught_up and behind_ms > BEHIND_MS then
       is_caught_up = false
       context.show({ caught_up = false, behind_ms = behind_ms }, "the import has fallen behind by " .. behind)
     end
-    if count > 0 then tell_progress(self, ("following changes, %s behind: %d keys changed"):format(behind, count)) end
+    if count > 0 then
+      tell_progress(self, ("following changes on the Redis server, %s behind: %d keys changed"):format(behind, count))
+    end
     task.sleep(ROUND_EVERY)
   end
 end

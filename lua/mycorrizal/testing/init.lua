@@ -175,7 +175,9 @@ end
 --- the function permits such errors but does not wait for one.
 ---@param message string Plain text, not a pattern.
 function M.expect_error(message)
-  if type(message) ~= "string" then error("cannot expect an error: the argument must be a part of its message", 2) end
+  if type(message) ~= "string" then
+    error("cannot check for an expected error: pass part of the error message as the argument", 2)
+  end
   table.insert(scopes.current("expect_error").expected, { text = message })
 end
 

@@ -25,7 +25,8 @@ local OPTIONS <const> = {
   url = { type = "string", required = true, address = true, doc = "URL to poll, starting with http:// or https://" },
   every = { type = "duration", default = "1m", min = 0.1, doc = "polling interval" },
   by = { type = "string", doc = "field whose value increases with each new record, such as an ID or a timestamp" },
-  since = { type = "string", doc = "name of the query parameter in which to send the highest `by` value read so far" },
+  since = { type = "string", doc = "query parameter that tells the API where to resume; it is set to the highest value "
+    .. "read so far in the `by` field" },
   next = {
     type = "string",
     doc = "response field, such as meta.next, that holds the URL or the cursor of the next page (default: use the Link "

@@ -84,7 +84,9 @@ function M.read(options, context)
   end
   if options.user then
     settings["sasl.username"], settings["sasl.mechanisms"] = options.user, options.mechanism
-    if not options.password_file then return nil, "user: password_file must also be set", "EINVAL" end
+    if not options.password_file then
+      return nil, "the option `user` also requires the option `password_file`", "EINVAL"
+    end
     local message, code
     settings["sasl.password"], message, code = passwords.read(options.password_file, context)
     if not settings["sasl.password"] then return nil, message, code end

@@ -60,7 +60,8 @@ local function read_all(client, own, last, patience_ms)
       local done, message, code = client:wait(1000)
       if not done then return nil, message, code end
       if loop.now_ms() - began_ms > patience_ms then
-        return nil, "waiting for another producer's open transaction in the positions topic to end", "EBUSY"
+        return nil, "waiting for another Kafka producer to finish its transaction on the topic that stores workflow "
+          .. "positions", "EBUSY"
       end
     end
   end

@@ -32,8 +32,8 @@ M.options = {
   offset = { type = "string", doc = "field in which to store the message offset" },
   as = {
     type = "string", choices = { "json", "text" }, default = "json",
-    doc = "message format. With 'json', a JSON message becomes the record's fields, and any other message goes into "
-      .. "the field `value`. With 'text', every message goes into `value`",
+    doc = "message format. 'json' parses each message into the record's fields; a message that is not JSON is stored "
+      .. "in the field `value`. 'text' stores every message in `value`",
   },
   group = { type = "string", doc = "consumer group to commit offsets to, so that monitoring tools can show the lag" },
 }

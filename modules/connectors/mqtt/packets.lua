@@ -55,7 +55,7 @@ local USER <const>, SUBSCRIPTION <const> = 0x26, 0x0B
 -- Those that have a name here, and those that a sender gave names to; nil: none. And what follows them.
 local function read_properties(bytes, at)
   local size <const>, from = read_size(bytes, at)
-  if not size then error("the MQTT packet lacks its property length", 0) end
+  if not size then error("malformed MQTT packet: the property length is missing", 0) end
   local stop <const>, properties, named = from + size, nil, {}
   at = from
   while at < stop do

@@ -122,7 +122,8 @@ int my_fill(lua_State *L, const struct my_answer *answer)
     struct rec_batch *batch = connector_batch(L, 2);
     lua_Integer apart = luaL_checkinteger(L, 3);
     luaL_checktype(L, 4, LUA_TTABLE);
-    luaL_argcheck(L, apart >= 0 && apart <= answer->column_count, 3, "column count out of range");
+    luaL_argcheck(L, apart >= 0 && apart <= answer->column_count, 3,
+        "the number of columns in the MySQL result is out of range");
     uint32_t count = answer->column_count - (uint32_t)apart;
     struct page_field *fields =
         lua_newuserdatauv(L, (answer->column_count + 1) * sizeof *fields, 0);

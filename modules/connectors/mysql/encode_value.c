@@ -96,8 +96,10 @@ static enum rows_verdict write_integer(
         myco_buf_bytes(out, whole, length);
         return ROWS_WRITTEN;
     }
-    myco_buf_printf(reason, "%.*s%s is %s", shown(text), (const char *)text.data, rest(text),
-        has_fraction ? "not an integer, which the column requires" : "out of range for the column");
+    myco_buf_printf(reason,
+        has_fraction ? "%.*s%s is not an integer, which the column requires"
+                     : "%.*s%s is out of range for the column",
+        shown(text), (const char *)text.data, rest(text));
     return ROWS_TOO_WIDE;
 }
 
@@ -244,7 +246,9 @@ static enum rows_verdict write_value(struct myco_buf *out, struct rec_batch *bat
     case MY_BYTES: return write_bytes(out, text);
     case MY_FIXED:
         if (text.size >= (size_t)column->size) return write_bytes(out, text);
-        myco_buf_printf(reason, "the value has %zu bytes, and the column would pad it to %d",
+        myco_buf_printf(reason,
+            "the value has %zu bytes, and MySQL would pad it to the column's fixed size of %d "
+            "bytes",
             text.size, column->size);
         return ROWS_REFUSED;
     case MY_DATE:

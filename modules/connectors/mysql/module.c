@@ -142,7 +142,8 @@ static int write_rows(lua_State *L)
     lua_Integer from = luaL_checkinteger(L, 4), to = luaL_checkinteger(L, 5), at = from;
     lua_Integer size = luaL_checkinteger(L, 6), most = luaL_checkinteger(L, 7);
     luaL_argcheck(L, size > 0 && (to - from + 1) % size == 0, 6,
-        "the number of rows is not a multiple of the group size");
+        "cannot split the rows into equal groups: the row count is not a multiple of the group "
+        "size");
     rows_text(L, &my_format, 3, from, to); /* what could raise does so here */
     for (int i = 0; i < PARTS; i++) {
         lua_rawgeti(L, 2, i + 1);

@@ -10,7 +10,8 @@ local M <const> = {}
 -- A row that must be there and is not: the server finds fewer, and does not mind.
 local MISSING <const> = {
   code = 0, state = "23000",
-  message = "cannot apply the update: the row does not exist, and the change does not contain all of its columns",
+  message = "cannot apply the update: the row does not exist, and the change record lacks the columns needed to insert "
+    .. "it",
 }
 local DIVIDED <const> = 1365 -- statement.lua's way of asking
 

@@ -74,8 +74,10 @@ static enum rows_verdict write_integer(
     char whole[NUMBER_WHOLE_MAX];
     size_t size = number_whole(text, whole);
     if (number_is_too_large(text, bytes) || number_scale(text) > 0) {
-        myco_buf_printf(reason, "%.*s%s is %s for the type %s", shown, (const char *)text.data,
-            rest, number_scale(text) > 0 ? "not an integer, as required" : "too large", type);
+        myco_buf_printf(reason,
+            number_scale(text) > 0 ? "%.*s%s is not an integer, as required for the type %s"
+                                   : "%.*s%s is too large for the type %s",
+            shown, (const char *)text.data, rest, type);
         return ROWS_TOO_WIDE;
     }
     if (!size) return write_text(out, text, reason); /* the server says what is wrong with it */

@@ -6,13 +6,13 @@ local M <const> = {}
 
 M.OPTION = {
   type = "boolean", default = false,
-  doc = "run the destination tables' triggers and foreign key checks when applying change records. They can be skipped "
-    .. "only if the database user is allowed to set session_replication_role",
+  doc = "whether the destination's triggers and foreign key checks run when change records are applied. Turning them "
+    .. "off requires permission to set session_replication_role",
 }
 
-local ALLOW <const> = "the destination tables' triggers and foreign keys apply to change records, because this user "
-  .. "may not set session_replication_role. To bypass them on PostgreSQL 15 or later, ask a superuser to run: grant "
-  .. "set on parameter session_replication_role to %s"
+local ALLOW <const> = "the destination's triggers and foreign key checks run for change records, because this user may "
+  .. "not set session_replication_role. To bypass them on PostgreSQL 15 or later, ask a superuser to run: grant set on "
+  .. "parameter session_replication_role to %s"
 
 --- What a transaction begins with that does changes again; "" where nothing is to be said.
 ---@param session connectors.postgres.session

@@ -224,7 +224,7 @@ end
 --- After the answer "copy": there shall be no rows. The server answers with an error.
 function Session:refuse()
   if not enter(self) then return end
-  local done, message = self.pq:put_end("the client cancelled the copy")
+  local done, message = self.pq:put_end("the client cancelled the COPY command")
   if done then done, message = flush(self) end
   self.busy = false
   if not done then self.why = message end

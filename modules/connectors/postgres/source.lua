@@ -17,8 +17,8 @@ local ROWS_FIRST <const>, ROWS_MOST <const> = 16, 50000
 local OPTIONS <const> = {
   margin = {
     type = "duration", default = "5s",
-    doc = "how long to wait for rows that are committed late. Set it to the longest delay between the moment a "
-      .. "transaction computes its `by` value and its first write. The source also waits for open transactions",
+    doc = "safety margin for rows that are committed late. It must cover the longest time between a transaction "
+      .. "setting a row's `by` column and making its first write. The source also waits for open transactions",
   },
 }
 for _, more in ipairs { server.OPTIONS, rows.OPTIONS } do
@@ -49,7 +49,7 @@ local function check_null(session, from, names)
   local some, failed = session:ask(("select 1 from %s where %s limit 1"):format(from, table.concat(conditions, " or ")))
   if not some then return nil, trouble.explain(failed) end
   if not some[1] then return true end
-  return nil, ("some rows have a null %s: the columns in `key` must not be null"):format(
+  return nil, ("some rows have NULL in the column %s: the columns in `key` must not be null"):format(
     table.concat(names, " or ")), "EINVAL"
 end
 

@@ -125,7 +125,7 @@ end
 ---@return string?
 function M.reason(group, failed)
   if failed.state ~= MISSING or group.what ~= "update" and group.what ~= "move" then return nil end
-  return "cannot apply the update: the row does not exist, and the change does not contain all of its columns"
+  return "cannot apply the update: the row does not exist, and the change record lacks the columns needed to insert it"
 end
 
 return M

@@ -31,8 +31,8 @@ destination.options = {
   memory = MEMORY,
   answers = {
     type = "boolean", default = false,
-    doc = "keep the program running, and expect one reply line per record; to reject a record, the program replies "
-      .. "with a quoted string",
+    doc = "keep the program running, and wait for one line of reply to each record. The program rejects a record by "
+      .. "replying with the reason as a JSON string",
   },
   timeout = {
     type = "duration", default = "10s",

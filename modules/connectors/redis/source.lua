@@ -26,7 +26,8 @@ M.options = {
     type = "string", doc = "pattern of the keys to read, such as user:*; their values are read on each run of the "
       .. "workflow",
   },
-  id = { type = "string", doc = "field in which to store the stream entry's ID or the key" },
+  id = { type = "string", doc = "field in which to store the ID of the Redis stream entry, or the name of the Redis "
+    .. "key" },
 }
 for name, option in pairs(servers.options) do M.options[name] = option end
 

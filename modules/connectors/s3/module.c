@@ -85,7 +85,7 @@ static size_t read_pairs(
 static struct line_body *check_body(lua_State *L, int index)
 {
     struct line_body **body = luaL_checkudata(L, index, BODY);
-    luaL_argcheck(L, *body, index, "the request body is closed");
+    luaL_argcheck(L, *body, index, "the body of this S3 request has already been closed");
     return *body;
 }
 
@@ -93,7 +93,7 @@ static struct line_body *check_body(lua_State *L, int index)
 static int new_body(lua_State *L)
 {
     lua_Integer size = luaL_checkinteger(L, 1);
-    luaL_argcheck(L, size > 0, 1, "the size must be positive");
+    luaL_argcheck(L, size > 0, 1, "the size of an S3 request body must be positive");
     struct line_body **body = lua_newuserdatauv(L, sizeof *body, 0);
     *body = NULL;
     luaL_setmetatable(L, BODY);

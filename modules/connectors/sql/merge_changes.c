@@ -399,8 +399,8 @@ static void put_row(struct effect *effect, const struct key *key)
         add(effect, partial ? ROWS_UPDATE : ROWS_PUT, rows->has, key);
     } else if (sent->what == ROWS_DELETE && partial) {
         if (!rows->about[CHANGE_COPYING])
-            refuse(effect, "cannot apply the update: the row was deleted, and the change does not "
-                           "contain all of its columns");
+            refuse(effect, "cannot apply the update: the row was deleted, and the change record "
+                           "lacks the columns needed to insert it again");
     } else if (sent->what == ROWS_DELETE || has_all(rows, rows->sets[sent->set].has)) {
         if (sent->what == ROWS_DELETE || !partial) sent->what = ROWS_PUT;
         sent->may_miss =

@@ -525,7 +525,8 @@ static int source_row(lua_State *L)
 {
     const struct rows *rows = check(L);
     lua_Integer number = luaL_checkinteger(L, 2);
-    luaL_argcheck(L, number >= 1 && number <= rows->sent_count, 2, "row number out of range");
+    luaL_argcheck(L, number >= 1 && number <= rows->sent_count, 2,
+        "the row number is outside the batch of records");
     lua_pushinteger(L, (lua_Integer)rows->sent[number - 1].row + 1);
     return 1;
 }
@@ -541,8 +542,8 @@ struct myco_slice rows_text(
     lua_State *L, const struct rows_format *format, int index, lua_Integer from, lua_Integer to)
 {
     const struct rows *rows = luaL_checkudata(L, index, format->type);
-    luaL_argcheck(
-        L, from >= 1 && from <= to && to <= rows->sent_count, index, "row number out of range");
+    luaL_argcheck(L, from >= 1 && from <= to && to <= rows->sent_count, index,
+        "the row number is outside the batch of records");
     size_t begin = rows->sent[from - 1].at;
     size_t end = to < rows->sent_count ? rows->sent[to].at : rows->text.size;
     return (struct myco_slice){rows->text.data + begin, end - begin};

@@ -152,14 +152,16 @@ int sq_fill(lua_State *L, const struct sq_answer *answer)
 {
     struct rec_batch *batch = connector_batch(L, 2);
     lua_Integer apart = luaL_checkinteger(L, 3);
-    luaL_argcheck(L, apart >= 0 && apart <= answer->column_count, 3, "column count out of range");
+    luaL_argcheck(L, apart >= 0 && apart <= answer->column_count, 3,
+        "the number of columns in the MySQL result is out of range");
     uint32_t count = answer->column_count - (uint32_t)apart;
     struct page_field *fields = lua_newuserdatauv(L, (count + 1) * sizeof *fields, 0);
     struct myco_reader values = myco_reader(answer->values.data, answer->values.size);
     read_fields(myco_reader(answer->columns.data, answer->columns.size), fields, count);
     page_learn(fields, count, batch->keys);
     lua_Integer of_gone = luaL_optinteger(L, 4, count);
-    luaL_argcheck(L, of_gone >= 0 && of_gone <= count, 4, "column count out of range");
+    luaL_argcheck(L, of_gone >= 0 && of_gone <= count, 4,
+        "the number of columns in the MySQL result is out of range");
     lua_pushinteger(L, answer->row_count);
     lua_createtable(L, (int)apart, 0);
     for (uint32_t row = 0; row < answer->row_count; row++) {

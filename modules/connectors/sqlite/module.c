@@ -65,7 +65,7 @@ static int ask(lua_State *L)
 static int ask_page(lua_State *L)
 {
     lua_Integer size = luaL_checkinteger(L, 3);
-    luaL_argcheck(L, size > 0, 3, "the size must be positive");
+    luaL_argcheck(L, size > 0, 3, "the size of an S3 request body must be positive");
     sq_page(check(L), luaL_checkstring(L, 2), (size_t)size);
     return 0;
 }
@@ -103,7 +103,7 @@ static int write_rows(lua_State *L)
     const char *sql = luaL_checkstring(L, 2);
     lua_Integer from = luaL_checkinteger(L, 4), to = luaL_checkinteger(L, 5);
     lua_Integer columns = luaL_checkinteger(L, 6), size = luaL_checkinteger(L, 7);
-    luaL_argcheck(L, size > 0, 7, "the size must be positive");
+    luaL_argcheck(L, size > 0, 7, "the size of an S3 request body must be positive");
     struct myco_slice rows = rows_text(L, &sq_format, 3, from, to);
     if (!sq_write(database, sql, rows, (uint32_t)((to - from + 1) / size),
             (uint32_t)(columns * size), lua_toboolean(L, 8)))

@@ -20,8 +20,8 @@ local OPTIONS <const> = {
   },
   margin = {
     type = "duration", default = "5s",
-    doc = "how long to wait for rows that are written out of `by` order. This is not needed for rowids, which always "
-      .. "increase",
+    doc = "how long to wait for rows that are written late, with a lower value in the `by` column than rows already "
+      .. "read. This is not needed for rowids, which always increase",
   },
 }
 for name, option in pairs(rows.OPTIONS) do OPTIONS[name] = option end
@@ -86,7 +86,7 @@ local function check_null(session, from, names)
     ("select 1 from %s where %s limit 1"):format(from, table.concat(conditions, " or ")))
   if not some then return nil, message, code end
   if not some[1] then return true end
-  return nil, ("some rows have a null %s: the columns in `key` must not be null"):format(
+  return nil, ("some rows have NULL in the column %s: the columns in `key` must not be null"):format(
     table.concat(names, " or ")), "EINVAL"
 end
 

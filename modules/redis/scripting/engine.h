@@ -12,7 +12,8 @@
 #include "base/buf.h"
 #include "core/redis/script_engine.h"
 
-_Static_assert(LUA_VERSION_NUM == 501, "scripts of Redis' clients are written for Lua 5.1");
+_Static_assert(LUA_VERSION_NUM == 501,
+    "Redis scripts require Lua 5.1: build this module with the Lua 5.1 headers");
 
 /* What scripts may set of cjson; each begins with the defaults. */
 struct engine_json {

@@ -90,7 +90,7 @@ void engine_push_reply(lua_State *L, struct myco_reader *in)
     int64_t number = 0;
     char sign = (char)myco_read_u8(in);
     struct myco_slice line = in->bad ? myco_str("") : read_line(in);
-    luaL_checkstack(L, 4, "the reply is nested too deeply");
+    luaL_checkstack(L, 4, "the command's reply is nested too deeply to pass to the script");
     bool counts = sign && strchr(":$=*~%", sign) && myco_resp_number(line, &number);
     if (sign == '+' || sign == '-' || sign == '(') {
         lua_pushlstring(L, line.data, line.size);

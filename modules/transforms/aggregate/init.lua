@@ -50,7 +50,8 @@ function destination.write(self, batch)
   self.came_ms = loop.now_ms()
   local failures = self.windows:add(batch, math.floor(loop.wall_ms()))
   if failures then return true, failures end
-  return nil, ("more than %d groups are open: increase `groups`, or shorten `every`"):format(self.options.groups),
+  return nil, ("more than %d aggregation groups are open: increase the option `groups`, or shorten the time window "
+    .. "(`every`)"):format(self.options.groups),
     "EINVAL"
 end
 
@@ -161,7 +162,7 @@ return {
     time = { type = "string", doc = "field that contains the record's timestamp (default: the time of arrival)" },
     late = {
       type = "duration", default = "5s",
-      doc = "how long to wait for late records, measured back from the newest timestamp seen",
+      doc = "how long a window stays open for late records, measured by the records' timestamps",
     },
     groups = {
       type = "integer", min = 1, max = 50000, default = 10000,

@@ -9,7 +9,7 @@ return {
     },
     call = {
       type = "function", required = true,
-      doc = "function to call; this is faster than a step function that receives the whole record",
+      doc = "Lua function to call with the values of the selected fields",
     },
   },
   examples = {

@@ -72,7 +72,8 @@ return {
       doc = 'lookup source, written like a source step, such as { "file", path = "users.csv" } or { "septum", septum '
         .. '= "users" }',
     },
-    key = { type = "string", doc = "field of the lookup source to match against (default: the same name as `by`)" },
+    key = { type = "string", doc = "field in the lookup table that must match the value (default: the field with the "
+      .. "name given in `by`)" },
     fields = { type = "list", doc = "fields of the matching record to add (default: all fields)" },
     into = {
       type = "string",

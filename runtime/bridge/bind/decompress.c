@@ -25,9 +25,9 @@ static int unpack_next(lua_State *L)
     struct myco_err err = {0};
     size_t taken = 0;
     luaL_argcheck(L, *unpack != NULL, 1, "the object is closed");
-    luaL_argcheck(
-        L, from >= 1 && (size_t)from <= packed.size + 1, 3, "the position is out of range");
-    luaL_argcheck(L, size > 0 && size <= INT32_MAX, 4, "the size is out of range");
+    luaL_argcheck(L, from >= 1 && (size_t)from <= packed.size + 1, 3,
+        "the start position is outside the compressed data");
+    luaL_argcheck(L, size > 0 && size <= INT32_MAX, 4, "the size in bytes is out of range");
     packed = myco_bytes((const char *)packed.data + from - 1, packed.size - (size_t)from + 1);
     int rc = rec_unpack_next(*unpack, packed, &taken, (size_t)size, &out, &err);
     if (rc == 0) {

@@ -125,7 +125,7 @@ static struct myco_put_options check_put_options(lua_State *L, int first)
     struct myco_put_options options = {0};
     options.if_version = (uint64_t)luaL_optinteger(L, first, 0);
     lua_Integer ttl_ms = luaL_optinteger(L, first + 1, 0);
-    luaL_argcheck(L, ttl_ms >= 0, first + 1, "milliseconds must not be negative");
+    luaL_argcheck(L, ttl_ms >= 0, first + 1, "the TTL in milliseconds must not be negative");
     options.ttl_ms = (uint64_t)ttl_ms;
     options.if_absent = lua_toboolean(L, first + 2);
     options.timeout_ms = myco__optional_ms(L, first + 3);

@@ -52,8 +52,9 @@ bool myco__is_apart(lua_State *L, struct myco *node)
 int myco__refuse_apart(lua_State *L, const char *what)
 {
     const char *message = lua_pushfstring(L,
-        "%s is not supported when the node runs on its own thread, which cannot call this "
-        "program's functions. Open the node without `thread`, or use a node script",
+        "%s is not supported when the node runs on its own thread, because that thread cannot call "
+        "this program's Lua functions. Open the node without the option `thread`, or use a node "
+        "script",
         what);
     return myco__push_failure(L, MYCO_ENOTSUP, message);
 }

@@ -99,7 +99,8 @@ static int policies_shards_of(lua_State *L)
     if (myco_sharding_compile(myco_buf_as_slice(result), septum.options.hyphae, table, &err))
         return myco__push_err(L, &err);
     for (int i = 1; i <= count; i++) {
-        luaL_argcheck(L, lua_rawgeti(L, 3, i) == LUA_TSTRING, 3, "must be a list of strings");
+        luaL_argcheck(
+            L, lua_rawgeti(L, 3, i) == LUA_TSTRING, 3, "the argument must be a list of strings");
         lua_pop(L, 1);
     }
     lua_createtable(L, count, 0); /* Nothing below can raise an error and leak the table. */

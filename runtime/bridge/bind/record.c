@@ -32,7 +32,7 @@ static int make_engine(lua_State *L)
         memory = luaL_optinteger(L, -1, 0);
         lua_getfield(L, 1, "batch_ms");
         batch_ms = luaL_optinteger(L, -1, 0);
-        luaL_argcheck(L, memory >= 0, 1, "memory must not be negative");
+        luaL_argcheck(L, memory >= 0, 1, "the option `memory` must not be negative");
         luaL_argcheck(L, batch_ms >= 0 && batch_ms <= INT32_MAX, 1, "batch_ms is out of range");
     }
     struct record_engine *engine = lua_newuserdatauv(L, sizeof *engine, 1);
@@ -129,7 +129,7 @@ static int parser_parse(lua_State *L)
     struct rec_batch *batch = &myco__check_record_batch(L, 2)->batch;
     struct myco_err err = {0};
     luaL_argcheck(L, myco__engine_of(L, 1) == myco__engine_of(L, 2), 2,
-        "the object belongs to another record engine");
+        "the object was created by a different record.engine()");
     if (parser->parse(parser, batch, lua_toboolean(L, 3), &err)) return myco__push_err(L, &err);
     lua_pushinteger(L, batch->row_count);
     return 1;

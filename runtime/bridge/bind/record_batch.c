@@ -57,8 +57,8 @@ static int batch_fill(lua_State *L)
 {
     struct rec_batch *batch = check(L);
     struct myco_slice bytes = myco__check_slice(L, 2);
-    luaL_argcheck(
-        L, !batch->row_count, 1, "the batch still has records: call turn() before adding input");
+    luaL_argcheck(L, !batch->row_count, 1,
+        "cannot add input to a batch that still has records: call batch:turn() first to empty it");
     uint8_t *room =
         bytes.size <= batch->size_max ? rec_batch_room(batch, (uint32_t)bytes.size) : NULL;
     if (!room)
@@ -87,7 +87,7 @@ static struct rec_batch *check_spare(lua_State *L)
 {
     struct rec_batch *batch = check(L), *spare = &myco__check_record_batch(L, 2)->batch;
     luaL_argcheck(L, spare != batch && !spare->input && !spare->row_count, 2,
-        "the spare batch must be a different, empty batch");
+        "the batch passed as the spare must be empty, and must not be this batch");
     return spare;
 }
 
@@ -101,8 +101,8 @@ static int batch_lend(lua_State *L)
 static int batch_borrow(lua_State *L)
 {
     struct rec_batch *spare = check_spare(L);
-    luaL_argcheck(
-        L, !check(L)->row_count, 1, "the batch still has records: call turn() before adding input");
+    luaL_argcheck(L, !check(L)->row_count, 1,
+        "cannot add input to a batch that still has records: call batch:turn() first to empty it");
     rec_batch_borrow(check(L), spare);
     return 0;
 }
@@ -166,7 +166,7 @@ static int batch_copy(lua_State *L)
         is_given ? myco__check_record_batch(L, 2) : myco__push_batch(L, lua_gettop(L));
     if (is_given) {
         luaL_argcheck(L, copy->batch.keys == batch->keys && &copy->batch != batch, 2,
-            "must be a different batch of the same record engine");
+            "the argument must be another batch from the same record.engine()");
         lua_settop(L, 2);
     }
     if (rec_batch_copy(&copy->batch, batch)) return luaL_error(L, "out of memory");

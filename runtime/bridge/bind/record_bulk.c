@@ -219,7 +219,7 @@ static int make_bulk(lua_State *L)
 {
     int fd = (int)luaL_checkinteger(L, 1);
     lua_Integer size = luaL_checkinteger(L, 2);
-    luaL_argcheck(L, size >= 0, 2, "the size is out of range");
+    luaL_argcheck(L, size >= 0, 2, "the size in bytes is out of range");
     struct bulk **made = lua_newuserdatauv(L, sizeof(struct bulk *), 0);
     *made = NULL;
     int own = fcntl(fd, F_DUPFD_CLOEXEC, 0);

@@ -62,7 +62,7 @@ int myco__batch_take(lua_State *L)
     struct rec_batch *other = &myco__check_record_batch(L, 2)->batch;
     luaL_checktype(L, 3, LUA_TTABLE);
     luaL_argcheck(L, other != batch && other->keys == batch->keys, 2,
-        "must be a different batch of the same record engine");
+        "the argument must be another batch from the same record.engine()");
     bool is_anew = lua_toboolean(L, 4);
     for (lua_pushnil(L); lua_next(L, 3); lua_pop(L, 1)) {
         struct rec_row *row = check_row(L, -2, batch);

@@ -74,9 +74,9 @@ int myco__batch_read(lua_State *L)
     struct record_batch *owned = myco__check_record_batch(L, 1);
     int fd = (int)luaL_checkinteger(L, 2);
     lua_Integer offset = luaL_optinteger(L, 3, -1), size = luaL_checkinteger(L, 4);
-    luaL_argcheck(L, size > 0 && size <= UINT32_MAX / 2, 4, "the size is out of range");
+    luaL_argcheck(L, size > 0 && size <= UINT32_MAX / 2, 4, "the size in bytes is out of range");
     luaL_argcheck(L, !owned->batch.row_count, 1,
-        "the batch still has records: call turn() before adding input");
+        "cannot add input to a batch that still has records: call batch:turn() first to empty it");
     uint8_t *room = rec_batch_room(&owned->batch, (uint32_t)size);
     if (!room)
         return myco__push_failure(L, MYCO_ENOMEM, "the input exceeds the size limit of a batch");
@@ -103,9 +103,9 @@ int myco__batch_read_now(lua_State *L)
     struct rec_batch *batch = &myco__check_record_batch(L, 1)->batch;
     int fd = (int)luaL_checkinteger(L, 2);
     lua_Integer offset = luaL_checkinteger(L, 3), size = luaL_checkinteger(L, 4);
-    luaL_argcheck(L, size > 0 && size <= UINT32_MAX / 2, 4, "the size is out of range");
-    luaL_argcheck(
-        L, !batch->row_count, 1, "the batch still has records: call turn() before adding input");
+    luaL_argcheck(L, size > 0 && size <= UINT32_MAX / 2, 4, "the size in bytes is out of range");
+    luaL_argcheck(L, !batch->row_count, 1,
+        "cannot add input to a batch that still has records: call batch:turn() first to empty it");
     uint8_t *room = rec_batch_room(batch, (uint32_t)size);
     if (!room) return 0;
     struct iovec to = {room, (size_t)size};
@@ -195,7 +195,7 @@ void myco__write_batch(
     }
     struct lua_writer *writer = luaL_checkudata(L, index, MYCO_LUA_WRITER);
     luaL_argcheck(L, myco__engine_of(L, index) == myco__engine_of(L, 1), index,
-        "the object belongs to another record engine");
+        "the object was created by a different record.engine()");
     writer->writer->write(writer->writer, out, batch);
 }
 

@@ -132,8 +132,8 @@ static int steps_run(lua_State *L)
     struct lua_steps *steps = luaL_checkudata(L, 1, MYCO_LUA_STEPS);
     struct rec_batch *batch = &myco__check_record_batch(L, 2)->batch;
     struct record_engine *engine = myco__engine_of(L, 1);
-    luaL_argcheck(
-        L, engine == myco__engine_of(L, 2), 2, "the object belongs to another record engine");
+    luaL_argcheck(L, engine == myco__engine_of(L, 2), 2,
+        "the object was created by a different record.engine()");
     lua_Integer first = luaL_optinteger(L, 3, 1);
     lua_Integer last = luaL_optinteger(L, 4, (lua_Integer)steps->count);
     luaL_argcheck(L, first >= 1, 3, "the step number is out of range");

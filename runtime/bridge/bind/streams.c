@@ -152,7 +152,7 @@ static int stream_carry(lua_State *L)
     unsigned timeout_ms = myco__optional_ms(L, 6);
     if (count > MYCO_STREAM_NUMBERED_MAX)
         return myco__push_failure(
-            L, MYCO_EINVAL, "carry() accepts at most 1,023 messages per call");
+            L, MYCO_EINVAL, "stream:carry() accepts at most 1,023 messages per call");
     struct myco_stream_numbered *messages = lua_newuserdatauv(L, (count + 1) * sizeof *messages, 0);
     memset(messages, 0, (count + 1) * sizeof *messages);
     lua_newtable(L);

@@ -48,10 +48,12 @@ struct myco_policy_traits myco__contract_traits(lua_State *L, int policy)
 static void check_no_unknown_field(lua_State *L, int policy, int kind)
 {
     for (lua_pushnil(L); lua_next(L, policy); lua_pop(L, 1)) {
-        if (lua_type(L, -2) != LUA_TSTRING) luaL_error(L, "has a field whose name is not a string");
+        if (lua_type(L, -2) != LUA_TSTRING)
+            luaL_error(L, "the policy has a field whose name is not a string");
         const char *field = myco__text(L, -2);
         if (!known_field(field, kind))
-            luaL_error(L, "has an unknown field '%s' (known: kind, doc, options, %s, examples%s)",
+            luaL_error(L,
+                "the policy has an unknown field '%s' (known: kind, doc, options, %s, examples%s)",
                 field, myco_policy_function(kind),
                 kind == MYCO_POLICY_PLACEMENT ? ", fail_closed, measure_ms" : "");
     }
@@ -132,7 +134,8 @@ static void check_function(lua_State *L, int policy, int kind)
     if (kind != MYCO_POLICY_PROCESSOR) {
         if (type != LUA_TFUNCTION) luaL_error(L, "has no function '%s'", name);
     } else {
-        if (type != LUA_TTABLE) luaL_error(L, "has no table of functions '%s'", name);
+        if (type != LUA_TTABLE)
+            luaL_error(L, "the policy has no table of functions named '%s'", name);
         for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1))
             if (lua_type(L, -2) != LUA_TSTRING || !lua_isfunction(L, -1))
                 luaL_error(L, "the table '%s' must contain only functions with string keys", name);

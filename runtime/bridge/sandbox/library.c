@@ -33,7 +33,8 @@ static void push_ordered_keys(lua_State *L, int index)
 {
     size_t count;
     if (!myco__push_sorted_keys(L, index, &count))
-        luaL_error(L, "cannot iterate in a deterministic order: a key is a table or a function");
+        luaL_error(L, "a policy cannot iterate over a table whose keys include tables or "
+                      "functions, because the order would not be deterministic");
     myco__sandbox_charge(L, (double)count * (8 + 4 * log2((double)count + 1))); /* sorted */
 }
 
@@ -59,7 +60,8 @@ static int ordered_next(lua_State *L)
         found = lua_rawequal(L, 2, -1);
         lua_pop(L, 1);
     }
-    if (!found) return luaL_error(L, "invalid key passed to next(): the key is not in the table");
+    if (!found)
+        return luaL_error(L, "invalid key passed to Lua's next(): the key is not in the table");
     if (lua_rawgeti(L, 3, i + 1) == LUA_TNIL) return 1;
     lua_pushvalue(L, -1);
     lua_rawget(L, 1);

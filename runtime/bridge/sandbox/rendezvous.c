@@ -154,7 +154,8 @@ int myco__sandbox_rendezvous(lua_State *L)
     luaL_argcheck(L, lua_getfield(L, WORLD, "septum") == LUA_TSTRING, WORLD, "has no septum");
     lua_getfield(L, WORLD, "hyphae");
     lua_Integer shards = lua_tointeger(L, -1);
-    luaL_argcheck(L, shards >= 1 && shards <= MYCO_HYPHAE_MAX, WORLD, "has no valid shard count");
+    luaL_argcheck(L, shards >= 1 && shards <= MYCO_HYPHAE_MAX, WORLD,
+        "the policy's input has no valid shard count");
     lua_pop(L, 1);
     lua_newtable(L);
     lua_newtable(L);

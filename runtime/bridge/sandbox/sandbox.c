@@ -28,11 +28,11 @@ static bool allocation_allowed(
     if (fresh_string && sandbox->strings_limited && after > MYCO_SANDBOX_STRING_MAX + 64)
         sandbox->exceeded = "created a string longer than 16 KiB";
     else if (sandbox->used - before + after > MYCO_SANDBOX_MEMORY_MAX)
-        sandbox->exceeded = "used more than 16 MiB of memory";
+        sandbox->exceeded = "the policy used more than 16 MiB of memory";
     else if (sandbox->refusals > REFUSALS_MAX && after > before)
         return false;
     else if (after > before && sandbox->allocated + after - before > MYCO_SANDBOX_CHURN_MAX)
-        sandbox->exceeded = "allocated more than 64 MiB in total";
+        sandbox->exceeded = "the policy allocated more than 64 MiB in total";
     else
         return true;
     sandbox->refusals++;
@@ -84,7 +84,7 @@ void myco__sandbox_charge(lua_State *L, double instructions)
     struct myco__sandbox *sandbox = myco__sandbox_of(L);
     if (instructions >= (double)sandbox->budget) {
         sandbox->budget = 0;
-        luaL_error(L, "exceeded its budget of %d instructions", (int)sandbox->granted);
+        luaL_error(L, "the policy exceeded its budget of %d instructions", (int)sandbox->granted);
     }
     sandbox->budget -= (long)instructions;
     sandbox->unseen += instructions;
@@ -154,7 +154,7 @@ static const char *sentence(struct myco__sandbox *sandbox, int status)
 {
     if (status == LUA_ERRMEM) return sandbox->exceeded ? sandbox->exceeded : "out of memory";
     if (lua_type(sandbox->L, -1) == LUA_TSTRING) return lua_tostring(sandbox->L, -1);
-    return "raised an error that is not a string";
+    return "the policy raised an error that is not a string";
 }
 
 int myco__sandbox_run(

@@ -60,8 +60,9 @@ static void check_ids(lua_State *L, size_t count, int known, int seen, const cha
             luaL_error(L, "%s contains a %s, not an id", what, luaL_typename(L, -1));
         lua_pushvalue(L, -1);
         if (lua_rawget(L, known) == LUA_TNIL)
-            luaL_error(
-                L, "%s names '%s', which is not in the policy's input", what, lua_tostring(L, -2));
+            luaL_error(L,
+                "in the policy's result, %s names '%s', which is not in the policy's input", what,
+                lua_tostring(L, -2));
         lua_pop(L, 1);
         lua_pushvalue(L, -1);
         if (lua_rawget(L, seen) != LUA_TNIL)
@@ -81,8 +82,8 @@ static void check_placement(lua_State *L, int world, int answer)
     lua_pushvalue(L, answer);
     size_t count = list_size(L, "the result");
     if ((lua_Integer)count != hyphae)
-        luaL_error(L, "the policy returned placements for %d hyphae instead of %d", (int)count,
-            (int)hyphae);
+        luaL_error(L, "the policy returned placements for %d hyphae (shards) instead of %d",
+            (int)count, (int)hyphae);
     for (lua_Integer h = 1; h <= hyphae; h++) {
         const char *what = lua_pushfstring(L, "hypha %d", (int)h);
         lua_newtable(L);
@@ -142,7 +143,8 @@ static void check_voters(lua_State *L, int world, int answer)
     int known = lua_gettop(L);
     lua_newtable(L); /* one set for both: nobody is voter and stand-by */
     if (!lua_istable(L, answer))
-        luaL_error(L, "the result is a %s, not {voters, standbys}", luaL_typename(L, answer));
+        luaL_error(L, "the policy returned a %s, not a table with the fields voters and standbys",
+            luaL_typename(L, answer));
     check_voter_list(L, answer, "voters", known, known + 1, members > 0, voters_max);
     check_voter_list(L, answer, "standbys", known, known + 1, 0, standbys_max);
     lua_getfield(L, answer, "dead_voter_ms");
@@ -187,15 +189,20 @@ static void check_thinning(lua_State *L, int answer)
     if (lua_getfield(L, answer, "thin") == LUA_TNIL) return;
     size_t count = list_size(L, "thin");
     if (count > THINNING_STEPS_MAX)
-        luaL_error(L, "'thin' has %d steps, but the maximum is %d", (int)count, THINNING_STEPS_MAX);
+        luaL_error(L, "the policy's retention schedule 'thin' has %d steps, but the maximum is %d",
+            (int)count, THINNING_STEPS_MAX);
     for (size_t i = 1; i <= count; i++) {
         if (lua_geti(L, -1, (lua_Integer)i) != LUA_TTABLE)
-            luaL_error(L, "step %d of 'thin' is not {after_ms, every_ms}", (int)i);
+            luaL_error(L,
+                "step %d of the policy's retention schedule 'thin' must be a table with after_ms "
+                "and every_ms",
+                (int)i);
         check_range(L, lua_gettop(L), "after_ms", 0, 3650 * DAY_MS);
         check_range(L, lua_gettop(L), "every_ms", 1000, 3650 * DAY_MS);
         lua_getfield(L, -1, "after_ms");
         if (lua_tointeger(L, -1) <= after_ms)
-            luaL_error(L, "the steps of 'thin' are not in ascending order of after_ms");
+            luaL_error(L, "the steps of the policy's retention schedule 'thin' are not in "
+                          "ascending order of after_ms");
         after_ms = lua_tointeger(L, -1);
         lua_pop(L, 2);
     }
@@ -205,7 +212,7 @@ static void check_persistence(lua_State *L, int world, int answer)
 {
     (void)world;
     if (!lua_istable(L, answer))
-        luaL_error(L, "the result is a %s, not a table", luaL_typename(L, answer));
+        luaL_error(L, "the policy's result is a %s, not a table", luaL_typename(L, answer));
     bool other = check_persistence_also(L, answer);
     lua_getfield(L, answer, "every_ms");
     bool every = !other || !lua_isnil(L, -1);
@@ -262,7 +269,9 @@ static void check_topology(lua_State *L, int world, int answer)
 {
     lua_Integer members = (lua_Integer)push_ids(L, world, "members");
     if (!lua_istable(L, answer))
-        luaL_error(L, "the result is a %s, not {hubs, standbys} or {mesh = true}",
+        luaL_error(L,
+            "the policy returned a %s, not a table with the fields hubs and standbys, or {mesh = "
+            "true}",
             luaL_typename(L, answer));
     lua_getfield(L, answer, "mesh");
     if (lua_toboolean(L, -1)) return;
@@ -274,7 +283,7 @@ static void check_topology(lua_State *L, int world, int answer)
 static void check_balance(lua_State *L, int world, int answer)
 {
     if (!lua_istable(L, answer))
-        luaL_error(L, "the result is a %s, not a table", luaL_typename(L, answer));
+        luaL_error(L, "the policy's result is a %s, not a table", luaL_typename(L, answer));
     check_range(L, answer, "at_once", 1, 1000);
     check_range(L, answer, "bytes_per_s", 64 * 1024, 1LL << 40);
     check_optional(L, answer, "share", 1, 100);
@@ -282,10 +291,13 @@ static void check_balance(lua_State *L, int world, int answer)
     size_t count = list_size(L, "order");
     lua_getfield(L, world, "septa");
     if (count > lua_rawlen(L, -1))
-        luaL_error(L, "the policy's 'order' lists more septa than the cluster has");
+        luaL_error(L, "the list 'order' in the policy's result has more septa (buckets) than the "
+                      "cluster has");
     for (size_t i = 1; i <= count; i++)
         if (lua_geti(L, -2, (lua_Integer)i) != LUA_TSTRING)
-            luaL_error(L, "'order' contains a %s, not the name of a septum", luaL_typename(L, -1));
+            luaL_error(L,
+                "the list 'order' in the policy's result contains a %s, not the name of a septum",
+                luaL_typename(L, -1));
         else
             lua_pop(L, 1);
 }
@@ -295,7 +307,7 @@ static void check_eviction(lua_State *L, int world, int answer)
     static const char *const algorithms[] = {"lfu", "lru", "none"};
     (void)world;
     if (!lua_istable(L, answer))
-        luaL_error(L, "the result is a %s, not a table", luaL_typename(L, answer));
+        luaL_error(L, "the policy's result is a %s, not a table", luaL_typename(L, answer));
     bool known = false;
     lua_getfield(L, answer, "algorithm");
     for (int i = 0; i < 3 && lua_type(L, -1) == LUA_TSTRING; i++)
@@ -317,10 +329,11 @@ static void check_slow_subscriber(lua_State *L, int world, int answer)
     static const char *const words[] = {"block", "drop_oldest", "drop_newest", "disconnect", NULL};
     (void)world;
     if (lua_type(L, answer) != LUA_TSTRING)
-        luaL_error(L, "the result is a %s, not a string", luaL_typename(L, answer));
+        luaL_error(L, "the policy's result is a %s, not a string", luaL_typename(L, answer));
     for (int i = 0; words[i]; i++)
         if (strcmp(words[i], myco__text(L, answer)) == 0) return;
-    luaL_error(L, "the result '%s' is not one of block, drop_oldest, drop_newest, disconnect",
+    luaL_error(L,
+        "the policy's result '%s' is not one of block, drop_oldest, drop_newest, disconnect",
         lua_tostring(L, answer));
 }
 
@@ -364,10 +377,12 @@ static void check_topics(lua_State *L, int world, int answer)
 {
     (void)world;
     if (!lua_istable(L, answer))
-        luaL_error(L, "the result is a %s, not {streams = {…}}", luaL_typename(L, answer));
+        luaL_error(L, "the policy's result is a %s, not a table of the form {streams = {…}}",
+            luaL_typename(L, answer));
     lua_getfield(L, answer, "streams");
     size_t count = list_size(L, "streams");
-    if (count > TOPICS_MAX) luaL_error(L, "the result has more than %d streams", TOPICS_MAX);
+    if (count > TOPICS_MAX)
+        luaL_error(L, "the policy's result has more than %d streams", TOPICS_MAX);
     for (size_t i = 1; i <= count; i++) {
         lua_geti(L, -1, (lua_Integer)i);
         check_topic(L, (int)i);
@@ -380,19 +395,20 @@ static void check_queue(lua_State *L, int world, int answer)
 {
     push_ids(L, world, "members");
     if (!lua_istable(L, answer))
-        luaL_error(
-            L, "the result is a %s, not a table of weights by member id", luaL_typename(L, answer));
+        luaL_error(L, "the policy's result is a %s, not a table that maps member IDs to weights",
+            luaL_typename(L, answer));
     for (lua_pushnil(L); lua_next(L, answer); lua_pop(L, 1)) {
         int is_integer;
         lua_Integer weight = lua_tointegerx(L, -1, &is_integer);
         if (lua_type(L, -2) != LUA_TSTRING)
-            luaL_error(L, "the keys of the result must be member ids");
+            luaL_error(L, "in the table that the policy returns, the keys must be member ids");
         if (!is_integer || weight < 0 || weight > 1000)
             luaL_error(
                 L, "the weight of '%s' must be an integer from 0 to 1000", lua_tostring(L, -2));
         lua_pushvalue(L, -2);
         if (lua_rawget(L, -4) == LUA_TNIL)
-            luaL_error(L, "the result names '%s', which is not a member", lua_tostring(L, -3));
+            luaL_error(
+                L, "the policy's result names '%s', which is not a member", lua_tostring(L, -3));
         lua_pop(L, 1);
     }
 }
@@ -405,7 +421,8 @@ static void check_authz(lua_State *L, int world, int answer)
     (void)world;
     lua_pushvalue(L, answer);
     size_t count = list_size(L, "the result");
-    if (count > RIGHTS_MAX) luaL_error(L, "the result has more than %d permissions", RIGHTS_MAX);
+    if (count > RIGHTS_MAX)
+        luaL_error(L, "the policy's result has more than %d permissions", RIGHTS_MAX);
     for (size_t i = 1; i <= count; i++) {
         lua_geti(L, -1, (lua_Integer)i);
         const char *right = lua_type(L, -1) == LUA_TSTRING ? myco__text(L, -1) : "";
@@ -423,10 +440,11 @@ static void check_assignment(lua_State *L, int world, int answer)
     push_ids(L, world, "daemons");
     if (lua_isnil(L, answer)) return;
     if (lua_type(L, answer) != LUA_TSTRING)
-        luaL_error(L, "the result is a %s, not the id of a daemon", luaL_typename(L, answer));
+        luaL_error(
+            L, "the policy's result is a %s, not the id of a daemon", luaL_typename(L, answer));
     lua_pushvalue(L, answer);
     if (lua_rawget(L, -2) == LUA_TNIL)
-        luaL_error(L, "the result names '%s', which is not in the policy's input",
+        luaL_error(L, "the policy's result names '%s', which is not in the policy's input",
             lua_tostring(L, answer));
 }
 
@@ -434,12 +452,13 @@ static void check_rollout(lua_State *L, int world, int answer)
 {
     (void)world;
     if (!lua_istable(L, answer))
-        luaL_error(L, "the result is a %s, not {next = \"wait\"}", luaL_typename(L, answer));
+        luaL_error(L, "the policy's result is a %s, not a table such as {next = \"wait\"}",
+            luaL_typename(L, answer));
     lua_pushvalue(L, answer);
     const char *next = text_field(L, "next", false);
     const char *reason = text_field(L, "reason", true);
     if (strcmp(next, "wait") != 0 && strcmp(next, "on") != 0 && strcmp(next, "back") != 0)
-        luaL_error(L, "'next' must be 'wait', 'on' or 'back'");
+        luaL_error(L, "in the rollout policy's result, 'next' must be 'wait', 'on' or 'back'");
     if (strcmp(next, "back") == 0 && !*reason) luaL_error(L, "next = \"back\" requires a reason");
 }
 
@@ -450,10 +469,11 @@ static void check_sharding(lua_State *L, int world, int answer)
     const char *why;
     lua_Integer shards = world_integer(L, world, "hyphae", -1);
     if (shards < 1 || shards > MYCO_HYPHAE_MAX)
-        luaL_error(L, "the input field 'hyphae' must be from 1 to %d", MYCO_HYPHAE_MAX);
+        luaL_error(L, "the policy's input field 'hyphae' (the shard count) must be from 1 to %d",
+            MYCO_HYPHAE_MAX);
     int rc = myco__msgpack_pack(L, answer, &result, &why)
                  ? myco_sharding_compile(myco_buf_as_slice(&result), (uint32_t)shards, &table, &err)
-                 : myco_err(&err, MYCO_EPOLICY, "the result cannot be encoded: %s", why);
+                 : myco_err(&err, MYCO_EPOLICY, "the policy's result cannot be encoded: %s", why);
     myco_buf_free(&result);
     myco_buf_free(&table);
     if (rc) luaL_error(L, "%s", err.message);

@@ -34,8 +34,8 @@ static int admits_loss(
         const char *name = somebody(council, set);
         if (name)
             return myco_err(err, MYCO_EBUSY,
-                "%s has an in-sync replica of shard %u, and that node is still reachable or its "
-                "lease has not expired",
+                "the shard is not lost: %s has an in-sync replica of shard %u, and that node is "
+                "still reachable or its lease has not expired",
                 name, loss.index);
     }
     return 0;

@@ -138,8 +138,9 @@ static int save(struct myco_bootstrap *bootstrap)
     myco_buf_free(&out);
     if (rc)
         MYCO_ERROR(bootstrap->options.env->log, "nodosum",
-            "cannot write the bootstrap file 'pledge' in the data directory", "error=%s",
-            myco_strerror(rc));
+            "cannot write the file 'pledge', which records the forming of a new cluster, in the "
+            "data directory",
+            "error=%s", myco_strerror(rc));
     return rc;
 }
 
@@ -149,13 +150,17 @@ static int load(struct myco_bootstrap *bootstrap, struct myco_err *err)
     struct myco_file *file;
     int rc = disk->ops->open(disk, "pledge", 0, &file, err);
     if (rc == MYCO_ENOTFOUND) return 0;
-    if (rc) return myco_err_wrap(err, "cannot open the bootstrap file 'pledge'");
+    if (rc)
+        return myco_err_wrap(
+            err, "cannot open the file 'pledge', which records the forming of a new cluster");
     uint8_t bytes[8 + 8 + 1 + 4 + 8 * EXPECT_MAX + 4];
     size_t got = 0;
     rc = disk->ops->read(file, 0, bytes, sizeof bytes, &got);
     disk->ops->close(file);
     if (rc)
-        return myco_err(err, rc, "cannot read the bootstrap file 'pledge': %s", myco_strerror(rc));
+        return myco_err(err, rc,
+            "cannot read the file 'pledge', which records the forming of a new cluster: %s",
+            myco_strerror(rc));
     struct pledge *pledge = &bootstrap->pledge;
     struct myco_reader in = myco_reader(bytes, got);
     pledge->nonce = myco_read_u64(&in);

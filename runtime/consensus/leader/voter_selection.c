@@ -13,7 +13,8 @@
 #define YOUNG_MS     2000
 #define SLOW_MS      10000
 
-_Static_assert(VOTERS_MAX + STANDBYS_OLD <= MYCO_RLOG_SERVERS_MAX, "all that a policy may name");
+_Static_assert(VOTERS_MAX + STANDBYS_OLD <= MYCO_RLOG_SERVERS_MAX,
+    "the consensus group must have room for the maximum number of voters and standbys");
 
 enum myco_role myco__role_in(const struct myco_log_server *servers, size_t count, uint64_t id)
 {
@@ -211,7 +212,7 @@ static bool is_stable(struct myco_council *council, const struct myco_council_gr
         keeps(council, &again, group->servers, group->count))
         return true;
     MYCO_WARN(council->options.env->log, "policy",
-        "the voters policy gives a different result on each evaluation; the current voters are "
+        "the policy that chooses the voters is not deterministic, so the current voters are "
         "unchanged",
         "kind=voters");
     return false;

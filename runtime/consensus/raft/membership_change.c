@@ -85,7 +85,8 @@ static void settle_promotion(struct myco_rlog *log)
     if (progress == RAFT_CATCH_UP_RUNNING) return;
     log->promoting = 0;
     if (progress != RAFT_CATCH_UP_FINISHED) {
-        MYCO_WARN(log->env->log, "consensus", "a server could not catch up to become a voter",
+        MYCO_WARN(log->env->log, "consensus",
+            "a node could not become a voter, because it did not catch up with the consensus log",
             "server=%016llx", (unsigned long long)id);
         return;
     }

@@ -41,8 +41,9 @@ static int step_message(
     int code = myco__rlog_step(log, &event);
     if (code != 0)
         myco__rlog_fail(log, myco__rlog_code(code), "message from server %s: %s", from->address,
-            code == RAFT_SHUTDOWN ? "its log has a conflicting committed entry"
-                                  : raft_strerror(code));
+            code == RAFT_SHUTDOWN
+                ? "the sender's consensus log conflicts with an entry that is already committed"
+                : raft_strerror(code));
     return code;
 }
 

@@ -254,7 +254,8 @@ static int apply_grant(struct myco__apply *apply)
     if (!election) return myco__refuse(apply, MYCO_ETOOBIG, "too many elections");
     const struct myco_member_record *member = myco_state_member(apply->state, node);
     if (election->epoch != before)
-        return myco__refuse(apply, MYCO_ECONFLICT, "the election's epoch has changed");
+        return myco__refuse(
+            apply, MYCO_ECONFLICT, "the request is outdated: the election's epoch has changed");
     if (!node) {
         election->holder = election->holder_generation = 0;
     } else {

@@ -15,7 +15,7 @@ static int claim(struct myco__apply *apply, uint64_t incarnation)
     struct myco_state *state = apply->state;
     if (incarnation <= state->incarnation)
         return myco__refuse(
-            apply, MYCO_ECONFLICT, "another request claimed the object store first");
+            apply, MYCO_ECONFLICT, "another node took ownership of the object store first");
     state->incarnation = incarnation;
     state->store = (struct myco_store_record){.bound = incarnation, .claimed = incarnation};
     const struct myco_election_record *found = myco_state_election(state, "mycel");

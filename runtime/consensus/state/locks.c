@@ -197,7 +197,8 @@ int myco__apply_lock(struct myco__apply *apply)
     if (lock->count >= MYCO_LOCK_ENTRIES_MAX)
         return myco__refuse(apply, MYCO_EFULL, "too many callers are waiting for the lock");
     if (myco_lock_entry(lock, apply->head.node, apply->head.generation, ticket))
-        return myco__refuse(apply, MYCO_EEXISTS, "the lock request's ticket is already in use");
+        return myco__refuse(
+            apply, MYCO_EEXISTS, "a request for the lock with the same ID already exists");
     if (try && lock->held >= permits)
         return myco__refuse(apply, MYCO_EBUSY, "the lock is already held");
     add(lock, (struct myco_lock_entry){apply->head.node, apply->head.generation, ticket, 0, 0});

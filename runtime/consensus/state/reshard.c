@@ -29,13 +29,14 @@ const char *myco_reshard_obstacle(const struct myco_septum_record *septum, uint3
         return "the number of shards must be from 1 to 4096";
     if (septum->name[0] == '_') return "the septum is reserved for the cluster's internal use";
     if (septum->options.stream)
-        return "a stream cannot be resharded, because order and offsets are per partition: create "
-               "a stream with the partition count you need";
+        return "a stream cannot be resharded, because each partition has its own order and "
+               "offsets: create a new stream with the partition count you need";
     if (septum->options.types && (septum->options.hyphae == 1 || shards == 1))
-        return "a septum with types=yes and one shard can be a Redis database, which cannot be "
-               "split: copy the keys instead";
+        return "this septum may be a Redis database (types=yes, one shard), which cannot be split: "
+               "copy the keys to a new septum instead";
     if (septum->writer_count)
-        return "it has write-behind writers: let them finish, close and remove them, then reshard";
+        return "the septum has write-behind writers: let them finish, close and remove them, then "
+               "reshard";
     return NULL;
 }
 

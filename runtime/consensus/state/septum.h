@@ -66,13 +66,14 @@ struct myco_septum_options {
  * place; the others are for ever. fixed: why it can't change later, NULL: it can. */
 #define MYCO_SEPTUM_OPTIONS(X)                                                                     \
     X(0, kind, CHOICE, "cache", 0, 0, "cache,durable", NULL,                                       \
-        "existing data was written with the durability guarantees of the current kind",            \
+        "the existing data was stored with the guarantees of the septum's current kind (cache or " \
+        "durable)",                                                                                \
         "Kind of septum: a cache may lose entries; a durable septum retains every acknowledged "   \
         "write")                                                                                   \
     X(0, level, CHOICE, "auto", 0, 0, "auto,memory,replicated,disk,object", NULL,                  \
-        "the replicas' data on disk was written for the current durability level",                 \
-        "Durability level at which a write is acknowledged; auto is disk for a durable septum "    \
-        "and memory for a cache")                                                                  \
+        "the existing data was stored for the septum's current durability level",                  \
+        "Durability level that a write must reach before it is acknowledged. 'auto' means 'disk' " \
+        "for a durable septum and 'memory' for a cache")                                           \
     X(0, hyphae, U64, "64", 1, MYCO_HYPHAE_MAX, NULL, NULL,                                        \
         "existing keys would map to different shards", "Number of shards")                         \
     X(0, replicas, U64, "1", 0, MYCO_COPIES_MAX - 1, NULL, NULL, NULL,                             \
@@ -92,12 +93,12 @@ struct myco_septum_options {
     X(4, value_size, SIZE, "0", 0, MYCO_VALUE_SIZE_MAX, NULL, NULL, NULL,                          \
         "Maximum size of a value; 0 uses the node option value_size_max")                          \
     X(5, eviction, CHOICE, "auto", 0, 0, "auto,lfu,lru,none", NULL, NULL,                          \
-        "Eviction policy of a full cache: evict the least frequently used entries (lfu or auto), " \
-        "evict the least recently used (lru), or reject writes (none). A full durable septum "     \
-        "always rejects writes. A full stream drops its oldest messages (auto) or rejects new "    \
-        "ones (none)")                                                                             \
+        "What a full cache does: 'lfu' or 'auto' evicts the least frequently used entries, 'lru' " \
+        "evicts the least recently used, and 'none' rejects writes. A full durable septum always " \
+        "rejects writes. A full stream drops its oldest messages with 'auto', and rejects new "    \
+        "ones with 'none'")                                                                        \
     X(30, stream, CHOICE, "no", 0, 0, "no,yes", NULL,                                              \
-        "keys and stream messages are stored differently",                                         \
+        "a key-value septum and a stream store their data in different formats",                   \
         "Makes the septum a stream: entries are messages, shards are partitions, and the options " \
         "'ttl', 'size' and 'entries' limit retention")                                             \
     X(31, dedupe, DURATION, "0", 0, 0, NULL, NULL, NULL,                                           \
@@ -108,18 +109,20 @@ struct myco_septum_options {
         "on the nodes")                                                                            \
     X(48, key, U64, "0", 0, 32, NULL, NULL,                                                        \
         "messages with the same key would be split between two partitions",                        \
-        "Streams only: which subject token (1 for the first) is the partition key of a message "   \
-        "that has no key; 0 uses the whole subject")                                               \
+        "Streams only: which dot-separated part of the subject (1 for the first) is the "          \
+        "partition key for messages that have no key; 0 uses the whole subject")                   \
     X(50, keep, CHOICE, "newest", 0, 0, "newest,unread", NULL, NULL,                               \
         "Streams only: which messages to retain. 'newest' retains the newest messages within the " \
         "limits ttl, size and entries. 'unread' retains each message until all readers have read " \
         "it, and rejects new messages when the stream is full")                                    \
     X(25, read, CHOICE, "primary", 0, 0, "primary,local,near", NULL, NULL,                         \
-        "Where reads are served. 'primary' reads are linearizable; 'local' also uses a replica "   \
-        "on the calling node; 'near' also uses that node's near cache. Local and near reads can "  \
-        "be stale by milliseconds, or by up to 5 s during a network failure")                      \
+        "Where reads are served. 'primary' reads are linearizable. 'local' can read from a "       \
+        "replica on the calling node. 'near' can also read from that node's cache of recently "    \
+        "read values. Local and near reads can be stale by milliseconds, or by up to 5 s during "  \
+        "a network failure")                                                                       \
     X(26, near, SIZE, "0", 0, 0, NULL, NULL, NULL,                                                 \
-        "Maximum size of each node's near cache in bytes, with read=near; 0 means 16 MiB")         \
+        "Maximum size in bytes of each node's local read cache, which read=near enables; 0 means " \
+        "16 MiB")                                                                                  \
     X(20, spread, CHOICE, "none", 0, 0, MYCO_SPREADS, NULL, NULL,                                  \
         "Node label, such as zone. Where possible, a shard's replicas are placed on nodes with "   \
         "different values of this label")                                                          \

@@ -209,8 +209,8 @@ static void check_hold(struct core_persist *persist, uint64_t key, struct source
     }
     if (missing)
         MYCO_WARN(persist->core->env->log, "mycel",
-            "new restore points may lack messages or jobs that moved between shards, because the "
-            "receiving shard has not been backed up for five minutes; run pulse doctor",
+            "a shard has not been backed up for five minutes, so new restore points may lack "
+            "messages or jobs that recently moved to that shard; run pulse doctor",
             "source=%s target=%s shard=%u", name_of(persist, key), name_of(persist, missing),
             (unsigned)(uint32_t)missing);
     source->is_ready = true;

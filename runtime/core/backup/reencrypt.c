@@ -32,7 +32,7 @@ static void on_resealed(int status, const char *message, void *data)
         myco_err(&reseal->err, status, "re-encrypt %.80s: %.150s", request->key, message);
     else if (status == 0 && is_in_newest(reseal->persist, request->key))
         myco_err(&reseal->err, MYCO_ECONFLICT,
-            "a node just uploaded %.80s with an old key: make the new key the first one in "
+            "a node just uploaded %.80s with an old encryption key: put the new key first in "
             "--store-key, restart every node, then repeat the command",
             request->key);
     myco_free(request);

@@ -28,7 +28,7 @@ static int submit(const struct restore *restore, const struct myco_manifest *man
     struct myco_buf body = {0};
     if (!saved) return myco_err(err, MYCO_ENOTFOUND, "the backup has no septum with this name");
     if (saved->options.kind != MYCO_SEPTUM_DURABLE)
-        return myco_err(err, MYCO_ENOTSUP, "it is a cache, and caches are not backed up");
+        return myco_err(err, MYCO_ENOTSUP, "the septum is a cache, and caches are not backed up");
     if (saved->options.stream || (old && old->options.stream))
         return myco_err(err, MYCO_ENOTSUP,
             "a single stream cannot be restored or replaced. Restore the backup to another store "
@@ -39,7 +39,8 @@ static int submit(const struct restore *restore, const struct myco_manifest *man
             restore->name);
     if (saved->sharding && !myco_state_feature(restore->core->state, MYCO_FEATURE_SHARDING))
         return myco_err(err, MYCO_EVERSION,
-            "it has a sharding policy, which a member does not support yet: see pulse features");
+            "the septum has a sharding policy, which a node with an older version does not support "
+            "yet: see pulse features");
     struct myco_septum_source source = {saved->id, manifest->epoch, manifest->sequence};
     myco_command_septum_restore(&body, restore->name, &saved->options, &source, old ? old->id : 0);
     bool has_layout =
@@ -78,7 +79,8 @@ void core_restore_septum(struct myco_core *core, const char *manifest, const cha
     struct myco_err err = {0};
     uint64_t epoch = 0, sequence = 0;
     if (!myco_manifest_key_parse(manifest, &epoch, &sequence) || !epoch)
-        myco_err(&err, MYCO_EINVAL, "\"%.60s\" is not the key of a manifest", manifest);
+        myco_err(
+            &err, MYCO_EINVAL, "\"%.60s\" is not the object name of a backup manifest", manifest);
     else if (name[0] == '_')
         myco_err(&err, MYCO_EINVAL,
             "the name %.63s is reserved for the cluster's internal use. Choose another with --as",

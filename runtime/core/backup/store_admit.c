@@ -46,8 +46,8 @@ void store_file_save(struct core_store *store)
     myco_buf_free(&out);
     if (rc)
         MYCO_WARN(store->core->env->log, "mycel",
-            "cannot write the file 'store' in the data directory: the node can start again only "
-            "while the object store is reachable",
+            "cannot write the file 'store' in the data directory; until it is written, this node "
+            "can restart only while the object store is reachable",
             "error=%s", myco_strerror(rc));
 }
 

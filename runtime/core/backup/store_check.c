@@ -149,8 +149,8 @@ static void on_proof_deleted(int status, const char *message, void *data)
     if (store->stopped) return;
     if (status)
         MYCO_WARN(store->core->env->log, "mycel",
-            "cannot delete a temporary object under proof/ in the object store", "error=\"%s\"",
-            message);
+            "cannot delete a temporary test object (prefix proof/) from the object store",
+            "error=\"%s\"", message);
     conclude(store, store->run.verdict);
 }
 

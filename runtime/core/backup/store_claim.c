@@ -23,7 +23,8 @@ static void reply(myco_result_cb cb, void *data, int status, const char *message
 static void finish(struct store_claim *claim, int status, const char *message)
 {
     struct myco_err err = {0};
-    if (status) myco_err(&err, status, "cannot claim the object store: %.200s", message);
+    if (status)
+        myco_err(&err, status, "cannot take ownership of the object store: %.200s", message);
     claim->store->claiming = false;
     reply(claim->cb, claim->data, status, err.message);
     myco_free(claim);
@@ -55,7 +56,8 @@ static void on_claimed(int status, const char *message, struct myco_manifest *ma
     struct myco_core *core = claim->store->core;
     struct myco_buf bytes = {0};
     char key[64];
-    if (status == MYCO_EWRONGCLUSTER) message = "it belongs to a cluster with another name";
+    if (status == MYCO_EWRONGCLUSTER)
+        message = "the object store belongs to a cluster with another name";
     if (status) {
         finish(claim, status, message);
     } else if (manifest->incarnation <= core->state->incarnation) {
@@ -106,7 +108,7 @@ static int check_claim(struct myco_core *core, struct myco_err *err)
     if (!myco_state_feature(core->state, MYCO_FEATURE_STORE_IDENTITY))
         return myco_err(err, MYCO_EVERSION, "a member runs an older version: see pulse features");
     if (core->store_check->claiming)
-        return myco_err(err, MYCO_EBUSY, "another claim is in progress");
+        return myco_err(err, MYCO_EBUSY, "another `pulse backup claim` is in progress");
     if (loading)
         return myco_err(err, MYCO_EBUSY,
             "septum %s is still being loaded from the store: wait, or see pulse doctor", loading);
@@ -117,7 +119,7 @@ void core_store_claim(struct myco_core *core, unsigned timeout_ms, myco_result_c
 {
     struct myco_err err = {0};
     if (check_claim(core, &err)) {
-        myco_err_wrap(&err, "cannot claim the object store");
+        myco_err_wrap(&err, "cannot take ownership of the object store");
         reply(cb, data, err.code, err.message);
         return;
     }

@@ -75,8 +75,9 @@ static void report_unknown_septa(struct myco_core *core, const struct myco_manif
         count += myco_state_septum_gone(core->state, manifest->hyphae[i].septum);
     if (count)
         MYCO_WARN(core->env->log, "mycel",
-            "the backup made before `mycorrizal recover` contains septa that this cluster does not "
-            "have. To get them back, run `pulse restore --septum` with a time before the recovery",
+            "the backup from before `mycorrizal recover` contains septa (buckets) that this "
+            "cluster no longer has. To get them back, run `pulse restore --septum` with a time "
+            "before the recovery",
             "shards=%u", count);
 }
 

@@ -38,7 +38,7 @@ void store_failed(struct core_store *store, struct store_failure *failure, const
 void store_succeeded(struct core_store *store, struct store_failure *failure)
 {
     if (failure->since_ms)
-        MYCO_INFO(store->core->env->log, "mycel", "the object store passes its check again", NULL);
+        MYCO_INFO(store->core->env->log, "mycel", "the object store check succeeds again", NULL);
     failure->since_ms = 0;
 }
 
@@ -110,7 +110,8 @@ bool core_store_problem(struct myco_core *core, char *why, size_t size)
     default:
         if (!store->vacancy.waiting || core->state->cluster) return false;
         myco_text_copy(why, size,
-            "waiting to confirm that the cluster that used this object store before has stopped");
+            "another cluster used this object store before; waiting to confirm that it has "
+            "stopped");
     }
     return true;
 }

@@ -74,7 +74,7 @@ static void on_marker(int status, const char *message, struct myco_buf *bytes, v
     } else {
         if (!vacancy->waiting)
             MYCO_INFO(store->core->env->log, "mycel",
-                "waiting to confirm that the cluster that used this object store before has "
+                "another cluster used this object store before; waiting to confirm that it has "
                 "stopped",
                 "cluster_id=%016" PRIx64 " wait_ms=%d", vacancy->marker.cluster, QUIET_MS);
         vacancy->waiting = true;

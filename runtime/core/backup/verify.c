@@ -261,7 +261,7 @@ static void on_piece(int status, const char *message, struct myco_buf *bytes, vo
         damage = "is corrupted";
     else if (status == MYCO_EDENIED && persist->store->ops->reseal)
         damage = "cannot be read with this node's store keys";
-    else if (failed(persist, status, "read an object", message))
+    else if (failed(persist, status, "cannot read an object", message))
         return;
     else
         damage = take_piece(&verify->reading, bytes);
@@ -323,7 +323,7 @@ static void read_next(struct core_persist *persist)
 static void on_segments(
     int status, const char *message, const struct myco_object_info *infos, size_t count, void *data)
 {
-    if (failed(data, status, "list the segments of streams", message)) return;
+    if (failed(data, status, "cannot list archived stream messages", message)) return;
     compare(data, 't', infos, count);
     read_next(data);
 }
@@ -347,7 +347,7 @@ static void on_data(
     int status, const char *message, const struct myco_object_info *infos, size_t count, void *data)
 {
     struct core_persist *persist = data;
-    if (failed(persist, status, "list the data objects", message)) return;
+    if (failed(persist, status, "cannot list the data objects", message)) return;
     compare(persist, 'd', infos, count);
     if (still_leads(persist)) myco_chain_audit(persist->chain, "d/", infos, count);
     if (may_delete(persist))
@@ -367,7 +367,7 @@ static void on_claim(int status, const char *message, struct myco_manifest *repl
 {
     struct core_persist *persist = data;
     struct myco_env *env = persist->core->env;
-    if (chain_failed(persist, status, "check the cluster's claim on the store", message)) return;
+    if (chain_failed(persist, status, "cannot check who owns the object store", message)) return;
     verify_of(persist)->claim_due_ms = myco_now_ms(env) + CLAIM_MS;
     if (replaced) {
         MYCO_METRIC_ADD(env->metrics, BACKUP_DAMAGE_FOUND, 1);
@@ -382,7 +382,7 @@ static void list_data(int status, const char *message, void *data)
 {
     struct core_persist *persist = data;
     const struct persist_verify *verify = verify_of(persist);
-    if (chain_failed(persist, status, "maintain the manifests", message)) return;
+    if (chain_failed(persist, status, "cannot maintain the manifests", message)) return;
     bool is_due = verify->depth != PERSIST_BACKGROUND ||
                   myco_now_ms(persist->core->env) >= verify->claim_due_ms;
     if (is_due && still_leads(persist))
@@ -427,7 +427,7 @@ static void on_manifests(
     struct myco_core *core = persist->core;
     uint64_t took_ms = myco_now_ms(core->env) - verify->asked_ms;
     verify->asked_ms = verify->list_ms = 0;
-    if (failed(persist, status, "list the manifests", message)) return;
+    if (failed(persist, status, "cannot list the manifests", message)) return;
     verify->manifest_pages = (unsigned)(count / MYCO_OBJECT_BATCH_MAX) + 1;
     verify->list_ms = took_ms / verify->manifest_pages;
     compare(persist, 'm', infos, count);

@@ -132,7 +132,7 @@ static void bound(const struct myco_result *result, void *data)
     if (result->status) {
         core->messages->topics_at_ms = myco_now_ms(core->env) + AGAIN_MS;
         MYCO_WARN(core->env->log, "policy",
-            "cannot create or change a stream as the topics policy specifies",
+            "cannot create or change a stream that the 'topics' policy requires",
             "kind=topics stream=%s error=\"%s\"", topics->items[topics->at].name, result->message);
     }
     topics->at++;

@@ -86,9 +86,10 @@ static bool may_delete(struct search *search, const struct myco_septum_record *s
         myco_err(&err, MYCO_ENOTFOUND, "there is no %s %s", search->stream ? "stream" : "septum",
             search->name);
     else if (septum->options.stream != search->stream)
-        myco_err(&err, MYCO_EINVAL, "%s is %s", search->name,
-            search->stream ? "a septum, not a stream"
-                           : "a stream, and must be deleted as a stream");
+        myco_err(&err, MYCO_EINVAL,
+            search->stream ? "%s is a septum, not a stream"
+                           : "%s is a stream, and must be deleted as a stream",
+            search->name);
     else
         return true;
     struct myco_result refused = {.status = err.code, .message = err.message};

@@ -54,11 +54,12 @@ static int why_waiting(
     const struct myco_set *set = septum ? &septum->hyphae[op->hypha].set : NULL;
     const char *why = !set || !set->primary ? "no primary"
                       : myco_shard_incomplete(&septum->hyphae[op->hypha])
-                          ? "its replicas lack acknowledged writes; run pulse doctor"
+                          ? "the shard's replicas lack acknowledged writes; run pulse doctor"
                       : set->primary == op->core->identity.id
-                          ? "its primary, this node, is not ready yet"
-                      : !core_is_up(op->core, set->primary) ? "its primary is unreachable"
-                                                            : "its primary is not ready yet";
+                          ? "this node is the shard's primary, but is not ready yet"
+                      : !core_is_up(op->core, set->primary)
+                          ? "its primary is unreachable"
+                          : "the shard's primary is not ready yet";
     snprintf(message, size, "shard %u of %s: %s (%u in sync)", op->hypha,
         septum ? septum->name : "?", why, set ? set->in_sync_count : 0u);
     return MYCO_EUNAVAILABLE;
@@ -85,6 +86,7 @@ int core_op_why(const struct core_op *op, char *message, size_t size)
     bool invalidates = op->what == MYCO_REQUEST_BACKING && op->limit == CORE_BACKING_INVALIDATE;
     if (!*message && invalidates && septum && septum->writer_count)
         snprintf(message, size,
-            "write-behind has not written the key yet, or its shard is unavailable: retry later");
+            "the key's last change has not reached the database yet (write-behind), or its shard "
+            "is unavailable: retry later");
     return *message ? MYCO_EUNAVAILABLE : why_waiting(op, septum, message, size);
 }

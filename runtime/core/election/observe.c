@@ -126,8 +126,8 @@ void myco_core_transfer(struct myco_core *core, const char *name, const char *to
     } else if (strcmp(name, "nodosum") == 0) {
         rc = MYCO_EINVAL;
         snprintf(message, sizeof message,
-            "cannot transfer 'nodosum' like an ordinary election: its leader is always the leader "
-            "of the consensus group");
+            "cannot transfer 'nodosum' like an ordinary election, because that name stands for the "
+            "Raft leadership");
     }
     if (rc) {
         struct myco_result refused = {.status = rc, .message = message};

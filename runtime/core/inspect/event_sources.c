@@ -105,7 +105,8 @@ static const char *why_dead(
     const struct myco_core *core, const struct myco_member *now, const struct myco_member *was)
 {
     if (core->member->refused == now->id) return "its port refuses connections";
-    if (was->state == MYCO_MEMBER_SUSPECT) return "it did not respond before the suspicion timeout";
+    if (was->state == MYCO_MEMBER_SUSPECT)
+        return "the node was suspected of failure, and did not respond in time";
     return "another node reported the failure";
 }
 
@@ -251,7 +252,7 @@ void witness_election(struct myco_core *core, const struct myco_election_record 
         myco_text_copy(known->reason, sizeof known->reason,
             is_nodosum(election) ? "the consensus leader changed"
             : election->candidate_count > 1
-                ? "the election had no leader, and the policy chose among the candidates"
+                ? "the election had no leader, so the election policy chose one of the candidates"
                 : "the election had no leader and only one candidate");
     }
     known->node = election->holder;
@@ -423,8 +424,9 @@ void witness_lease(struct myco_core *core, bool valid)
     chronicle_number(&note, "primaries", primaries);
     chronicle_number(&note, "leads", leads);
     chronicle_tell(core->look->chronicle, &note,
-        valid ? "this node's lease is valid again: it serves %u shards and %u elections"
-              : "this node's lease expired: it has stopped serving %u shards and %u elections",
+        valid ? "this node's lease is valid again: it serves %u shards and leads %u elections"
+              : "this node's lease expired: it has stopped serving %u shards and leading %u "
+                "elections",
         primaries, leads);
 }
 

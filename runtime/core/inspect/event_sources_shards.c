@@ -45,7 +45,7 @@ void witness_difference(struct myco_core *core, const char *name, const char *di
     struct chronicle_note note = chronicle_note(MYCO_EVENT_SEPTUM_DIFFERS, name);
     chronicle_field(&note, "differences", differences);
     chronicle_tell(core->look->chronicle, &note,
-        "%s was opened with different options, which are ignored: it still has %s", name,
+        "%s was opened with different options, which are ignored: its options remain %s", name,
         differences);
 }
 
@@ -125,7 +125,8 @@ void witness_loss(struct myco_core *core, const struct myco_septum_record *septu
     chronicle_field(&note, "node", witness_name(core, node));
     chronicle_field(&note, "reason", reason);
     chronicle_tell(core->look->chronicle, &note,
-        "%u %s of %s resumed without the last in-sync replicas; data loss was accepted on %s: %s",
+        "%u %s of %s resumed without the last in-sync replicas; an operator accepted the data loss "
+        "on node %s: %s",
         count, count == 1 ? "shard" : "shards", septum->name, witness_name(core, node),
         *reason ? reason : "no reason was given");
 }

@@ -96,9 +96,9 @@ static void report_problem(struct myco_core *core, const char *cause, const char
 static void report_failure(struct myco_core *core, int status, const char *message)
 {
     if (status == MYCO_EWRONGCLUSTER)
-        report_problem(core, "it belongs to a cluster with another name",
-            "Delete this node's data directory, and start it with that cluster's --cluster or with "
-            "another --store");
+        report_problem(core, "the object store belongs to a cluster with another name",
+            "Delete this node's data directory. Then start the node with the other cluster's name "
+            "as --cluster, or with a different --store");
     else if (status == MYCO_ECORRUPT)
         report_problem(core, message,
             "Put the intact manifest back, or choose an earlier restore point with `mycorrizal "
@@ -169,8 +169,8 @@ static void on_owner(int status, const char *message, struct myco_manifest *owne
     if (owner && owner->cluster && owner->cluster != birth->core->identity.cluster)
         status = MYCO_EWRONGCLUSTER;
     if (status == MYCO_ECORRUPT) {
-        report_problem(
-            birth->core, message, "The store holds no backup, so you can delete that object");
+        report_problem(birth->core, message,
+            "The object store holds no backup, so you can safely delete the unreadable object");
         end_birth(birth, true);
     } else if (status) {
         took_over(status, message, NULL, birth);
@@ -188,9 +188,10 @@ static void on_data(int status, const char *message, void *data)
 {
     struct core_birth *birth = data;
     if (status == MYCO_EEXISTS) {
-        report_problem(birth->core, "it holds backup data, but its manifests (m/) are missing",
-            "Put the manifests back, or repeat the `restore --to` that was interrupted. To start "
-            "an empty cluster instead, use another --store, or delete d/ and t/ from this one");
+        report_problem(birth->core,
+            "the store holds backup data, but its manifests (the objects under m/) are missing",
+            "Restore the manifests, or repeat the interrupted `restore --to`. To start an empty "
+            "cluster instead, use another --store, or delete all objects under d/ and t/");
         end_birth(birth, true);
     } else if (status) {
         took_over(status, message, NULL, birth);
@@ -207,7 +208,7 @@ static void on_latest(int status, const char *message, struct myco_manifest *man
     } else if (!manifest) {
         myco_chain_check_empty(birth->chain, on_data, birth);
     } else if (core_store_had_newer(birth->core, manifest)) {
-        report_problem(birth->core, "its newest manifests (m/) are missing",
+        report_problem(birth->core, "the backup's newest manifests (objects under m/) are missing",
             "Put the manifests back. To accept the loss of the later writes instead, run "
             "`mycorrizal restore --at 0s --force`");
         end_birth(birth, true);

@@ -116,8 +116,8 @@ static void announce(struct myco_core *core)
         chronicle_note(hung ? MYCO_EVENT_DISK_HUNG : MYCO_EVENT_DISK_RECOVERED, core->name);
     if (hung)
         chronicle_tell(core->look->chronicle, &note,
-            "this node's disk has not completed a write for %d s: other nodes take over its "
-            "leaderships; check the disk",
+            "this node's disk has not completed a write for %d s, so other nodes take over its "
+            "leader roles; check the disk",
             HUNG_MS / 1000);
     else
         chronicle_tell(core->look->chronicle, &note, "this node's disk completes writes again");

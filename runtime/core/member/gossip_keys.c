@@ -435,8 +435,8 @@ static void replace_unreadable_ring(struct myco_core *core, uint64_t now_ms)
     keys->publish_at_ms = now_ms + CHANGE_MS;
     if (propose(core, &keys->known, &err) == 0)
         MYCO_WARN(core->env->log, "gossip",
-            "the cluster's stored gossip key ring contains none of this node's keys; replacing it "
-            "with the keys in use",
+            "the cluster's stored gossip key ring contains none of this node's keys; replacing the "
+            "stored keys with the keys in use",
             "version=%llu", (unsigned long long)core->state->ring.version);
     else
         MYCO_ERROR(core->env->log, "gossip", "could not replace the stored key ring",

@@ -395,8 +395,8 @@ static void depart(struct myco_core *core)
     } else if (!anybody_stays(core)) {
         if (leaves_visitors(core))
             MYCO_WARN(core->env->log, "hypha",
-                "stopped without leaving the cluster: only transient nodes remain, and they are "
-                "waiting for a voter to return",
+                "stopped without leaving the cluster: the remaining nodes are transient and cannot "
+                "vote, so they wait for a voter to return",
                 NULL);
         farewell(core);
     } else if (core_hyphae_awaited(core)) {

@@ -149,7 +149,7 @@ static void say(struct myco_core *core)
     chronicle_number(&note, "limit_ms", core->state->lease_ms / 4);
     if (core->member->lag.slow)
         chronicle_tell(core->look->chronicle, &note,
-            "this node's event loop lags by %u ms (p99): other nodes take over its leaderships "
+            "this node's event loop lags by %u ms (p99), so other nodes take over its leader roles "
             "until it recovers",
             core->member->lag.p99_ms);
     else

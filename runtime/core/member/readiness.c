@@ -84,8 +84,9 @@ static bool log_is_stalled(struct myco_core *core, char *why, size_t size)
 {
     if (myco_rlog_stalled_ms(core->log) < STALL_MS) return false;
     snprintf(why, size,
-        "this node's consensus log ends at entry %llu, and the leader is not sending the rest. If "
-        "its data directory is an older copy, run `pulse transfer nodosum OTHER` on another node",
+        "this node lacks the consensus log after entry %llu, and the leader is not sending it. If "
+        "its data directory is an older copy, change the leader: run `pulse transfer nodosum "
+        "VOTER` on another node",
         (unsigned long long)myco_rlog_last_index(core->log));
     return true;
 }

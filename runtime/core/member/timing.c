@@ -82,12 +82,13 @@ static bool lease_too_short(struct myco_core *core)
 static bool find_obstacle(struct myco_core *core, bool unleased, char *why, size_t size)
 {
     if (core_disk_hangs(core))
-        snprintf(why, size, "its disk does not complete writes");
+        snprintf(why, size, "this node's disk does not complete writes");
     else if (lease_too_short(core))
-        snprintf(why, size, "the lease of %u ms has not adapted to round trips of %u ms yet",
+        snprintf(why, size,
+            "the lease of %u ms is still too short for network round trips of %u ms",
             core->state->lease_ms, leader_rtt_ms(core));
     else if (unleased)
-        snprintf(why, size, "the leader has not granted it a lease");
+        snprintf(why, size, "the leader has not granted this node a lease");
     else
         return false;
     return true;

@@ -11,7 +11,8 @@
 #define NAME_SIZE_MAX 24
 #define INDEX_SIZE    1024 /* a power of two, some times the number of commands */
 
-_Static_assert(REDIS_COMMAND_COUNT * 2 < INDEX_SIZE, "names are found at their place, or near it");
+_Static_assert(REDIS_COMMAND_COUNT * 2 < INDEX_SIZE,
+    "the command hash table must be more than twice as large as the number of commands");
 
 const struct redis_name redis_names[REDIS_COMMAND_COUNT] = {
 #define X(name, arity, flags, first, last, step, family, doc)                                      \

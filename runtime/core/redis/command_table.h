@@ -69,7 +69,7 @@ enum redis_flag {
     X(strlen, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, string, "Returns the length of a value")        \
     X(substr, 4, REDIS_READ, 1, 1, 1, string, "Returns a part of a value")                         \
     X(copy, -3, REDIS_WRITE | REDIS_GROWS, 1, 2, 1, generic,                                       \
-        "Copies the value of a key to another")                                                    \
+        "Copies the value of a key to another key")                                                \
     X(dbsize, 1, REDIS_READ | REDIS_FAST | REDIS_WHOLE, 0, 0, 0, server,                           \
         "Returns the number of keys")                                                              \
     X(del, -2, REDIS_WRITE, 1, -1, 1, generic, "Deletes keys")                                     \
@@ -179,7 +179,7 @@ enum redis_flag {
     X(sunsubscribe, -1, 0, 1, -1, 1, pubsub, "Unsubscribes from shard channels")                   \
     X(unsubscribe, -1, 0, 0, 0, 0, pubsub, "Unsubscribes from channels")                           \
     X(wait, 3, 0, 0, 0, 0, generic,                                                                \
-        "Returns the number of replicas that have the acknowledged writes")                        \
+        "Returns the number of replicas that have received the acknowledged writes")               \
     X(watch, -2, REDIS_FAST, 1, -1, 1, transactions,                                               \
         "Aborts the next transaction if any of the given keys changes")
 

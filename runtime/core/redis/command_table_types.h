@@ -28,7 +28,7 @@
     X(hvals, 2, REDIS_READ, 1, 1, 1, hash, "Returns all values of a hash")                         \
     X(lindex, 3, REDIS_READ, 1, 1, 1, list, "Returns the list element at an index")                \
     X(linsert, 5, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, list,                                        \
-        "Inserts a value before or after another")                                                 \
+        "Inserts an element into a list, before or after a given element")                         \
     X(llen, 2, REDIS_READ | REDIS_FAST, 1, 1, 1, list, "Returns the length of a list")             \
     X(lmove, 5, REDIS_WRITE | REDIS_GROWS, 1, 2, 1, list,                                          \
         "Moves an element from one list to another")                                               \
@@ -68,7 +68,8 @@
         "Removes and returns random members of a set")                                             \
     X(srandmember, -2, REDIS_READ, 1, 1, 1, set, "Returns random members of a set")                \
     X(srem, -3, REDIS_WRITE | REDIS_FAST, 1, 1, 1, set, "Removes members from a set")              \
-    X(sscan, -3, REDIS_READ, 1, 1, 1, set, "Iterates over the members with a cursor")              \
+    X(sscan, -3, REDIS_READ, 1, 1, 1, set,                                                         \
+        "Iterates over the members of a set or sorted set with a cursor")                          \
     X(sunion, -2, REDIS_READ, 1, -1, 1, set, "Returns the union of sets")                          \
     X(sunionstore, -3, REDIS_WRITE | REDIS_GROWS, 1, -1, 1, set, "Stores the union of sets")       \
     X(zadd, -4, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, sorted_set,                       \
@@ -110,7 +111,8 @@
         "Returns the members in a score range, in reverse order")                                  \
     X(zrevrank, -3, REDIS_READ | REDIS_FAST, 1, 1, 1, sorted_set,                                  \
         "Returns the rank of a member in reverse order")                                           \
-    X(zscan, -3, REDIS_READ, 1, 1, 1, sorted_set, "Iterates over the members with a cursor")       \
+    X(zscan, -3, REDIS_READ, 1, 1, 1, sorted_set,                                                  \
+        "Iterates over the members of a set or sorted set with a cursor")                          \
     X(zscore, 3, REDIS_READ | REDIS_FAST, 1, 1, 1, sorted_set, "Returns the score of a member")
 
 #define REDIS_COMBINED(X)                                                                          \
@@ -119,8 +121,9 @@
     X(lmpop, -4, REDIS_WRITE, 0, 0, 0, list,                                                       \
         "Removes and returns elements of the first non-empty list")                                \
     X(sort, -2, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, generic,                                       \
-        "Sorts the elements of a key, and returns or stores them")                                 \
-    X(sort_ro, -2, REDIS_READ, 1, 1, 1, generic, "Returns the elements of a key, sorted")          \
+        "Sorts a list, set or sorted set, and returns or stores the result")                       \
+    X(sort_ro, -2, REDIS_READ, 1, 1, 1, generic,                                                   \
+        "Returns the elements of a list, set or sorted set in sorted order")                       \
     X(zdiff, -3, REDIS_READ, 0, 0, 0, sorted_set, "Returns the difference of sorted sets")         \
     X(zdiffstore, -4, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, sorted_set,                              \
         "Stores the difference of sorted sets")                                                    \
@@ -144,16 +147,16 @@
     X(bitfield_ro, -2, REDIS_READ | REDIS_FAST, 1, 1, 1, bitmap,                                   \
         "Reads integer bit fields from a string")                                                  \
     X(bitop, -4, REDIS_WRITE | REDIS_GROWS, 2, -1, 1, bitmap,                                      \
-        "Stores the result of a bitwise operation on values")                                      \
+        "Performs a bitwise operation on strings, and stores the result")                          \
     X(bitpos, -3, REDIS_READ, 1, 1, 1, bitmap,                                                     \
         "Returns the position of the first set or clear bit")                                      \
     X(getbit, 3, REDIS_READ | REDIS_FAST, 1, 1, 1, bitmap, "Returns a bit of a value")             \
     X(setbit, 4, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, bitmap,                                       \
-        "Sets a bit of a value, and returns the previous bit")                                     \
+        "Sets one bit in a string, and returns the bit's previous value")                          \
     X(pfadd, -2, REDIS_WRITE | REDIS_FAST | REDIS_GROWS, 1, 1, 1, hyperloglog,                     \
         "Adds elements to a HyperLogLog")                                                          \
     X(pfcount, -2, REDIS_READ, 1, -1, 1, hyperloglog,                                              \
-        "Returns the approximate number of distinct elements")                                     \
+        "Returns the approximate number of distinct elements in a HyperLogLog")                    \
     X(pfmerge, -2, REDIS_WRITE | REDIS_GROWS, 1, -1, 1, hyperloglog, "Merges HyperLogLog values")
 
 #define REDIS_PLACES(X)                                                                            \
@@ -166,9 +169,9 @@
     X(georadius_ro, -6, REDIS_READ, 1, 1, 1, geo,                                                  \
         "Returns the locations within a radius of a point")                                        \
     X(georadiusbymember, -5, REDIS_WRITE | REDIS_GROWS, 1, 1, 1, geo,                              \
-        "Returns or stores the locations within a radius of a member")                             \
+        "Returns or stores the locations within a radius of a member of a geospatial index")       \
     X(georadiusbymember_ro, -5, REDIS_READ, 1, 1, 1, geo,                                          \
-        "Returns the locations within a radius of a member")                                       \
+        "Returns the locations within a radius of a member of a geospatial index")                 \
     X(geosearch, -7, REDIS_READ, 1, 1, 1, geo, "Returns the locations within a circle or a box")   \
     X(geosearchstore, -8, REDIS_WRITE | REDIS_GROWS, 1, 2, 1, geo,                                 \
         "Stores the locations within a circle or a box")

@@ -194,8 +194,9 @@ static void explain(const struct redis_call *call, enum redis_outcome outcome, b
             "ERR %s took more than %llu ms (node option script_time), and none of its writes were "
             "applied",
             call->command == REDIS_DO_library ? "FUNCTION LOAD timeout: the library"
-            : call->run->atomic ? "the script, with the earlier scripts of the transaction,"
-                                : "the script",
+            : call->run->atomic
+                ? "the script, together with the earlier scripts in the same transaction,"
+                : "the script",
             (unsigned long long)limit_ms(core, compiles));
     else
         myco_resp_error(call->out,

@@ -2,7 +2,8 @@
 #include "core/reshard/reshard.h"
 #include "core/serve/serve.h"
 
-_Static_assert(MYCO_FENCES_MAX <= MYCO_GROUP_MAX, "all fences fit into one request");
+_Static_assert(MYCO_FENCES_MAX <= MYCO_GROUP_MAX,
+    "the maximum number of fencing tokens in a shard must fit into one request");
 
 /* Returns the number of entries, or 0 if they are malformed. */
 static size_t read_entries(struct myco_slice entries, struct myco_write *writes)

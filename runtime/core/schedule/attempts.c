@@ -136,7 +136,8 @@ static void finish(void *data)
     core_attempts_close(core);
     if (attempts->open.count)
         MYCO_WARN(core->env->log, "cytoplasm",
-            "could not return running jobs to their queues, so their attempts will time out",
+            "could not return running jobs to their queues; they will be retried after their "
+            "timeout",
             "jobs=%u", (unsigned)attempts->open.count);
     done(core);
 }

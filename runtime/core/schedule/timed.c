@@ -269,8 +269,8 @@ static int check_capacity(
             "(pulse septum alter _timed entries=N)",
             (int)queue.size, (const char *)queue.data);
     return myco_err(err, MYCO_ENOSPC,
-        "cannot store the %s: the septum _timed is full in shard %u. Cancel some, or raise the "
-        "limit (pulse septum alter _timed entries=N)",
+        "cannot store the %s: the internal septum _timed is full in shard %u. Cancel pending "
+        "items, or raise the limit (pulse septum alter _timed entries=N)",
         kind == MYCO_TIMED_CRON ? "schedule" : "delayed message", copy->index);
 }
 

@@ -146,5 +146,7 @@ void core_elements_compute(const struct myco_change *change, const struct core_c
     }
     out->answer = myco_buf_as_slice(&out->made);
     out->count = container->count;
-    if (in.bad) refuse(out, MYCO_EINVAL, "this query is not supported for the key's type");
+    if (in.bad)
+        refuse(out, MYCO_EINVAL,
+            "this kind of read is not supported for the type of value that the key holds");
 }

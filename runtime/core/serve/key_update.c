@@ -86,7 +86,7 @@ int core_change_check(const struct myco_change *change, size_t value_size_max, c
     else if (!valued && change->value.size)
         *why = "a value was given, but this kind of change does not take one";
     else if (change->kind != MYCO_CHANGE_PROCESS && change->processor)
-        *why = "only a change of kind PROCESS can have a processor";
+        *why = "a processor function can be set only in a change of kind PROCESS";
     else if (change->if_absent && change->if_present)
         *why = "if_absent and if_present are mutually exclusive";
     else if (change->kind == MYCO_CHANGE_EDIT && !myco_edits_public(change->value))
@@ -274,8 +274,9 @@ static void compute_kind(const struct myco_change *change, const struct core_cha
         return;
     }
     if (change->kind >= MYCO_CHANGE_EDIT && !world->types) {
-        refuse(
-            out, MYCO_EINVAL, "the septum supports only plain values: create one with types=yes");
+        refuse(out, MYCO_EINVAL,
+            "the septum supports only plain values: for hashes, lists and sets, create a septum "
+            "with types=yes");
         return;
     }
     switch (change->kind) {

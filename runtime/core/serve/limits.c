@@ -488,7 +488,8 @@ void core_limits_why(const struct myco_core *core, uint64_t id, uint32_t hypha, 
         core_memory_explain(copy, message, size);
     else if (status == MYCO_EFULL && copy && copy->backlog_full && septum->writer_count)
         snprintf(message, size,
-            "%s is full of entries that write-behind has not written yet: check its writers",
+            "%s is full of changes that have not been written to the database yet: check its "
+            "write-behind writers",
             septum->name);
     else if (status == MYCO_ENOSPC && copy && copy->full && limited(options))
         snprintf(message, size,

@@ -244,8 +244,8 @@ static void take_backup(struct core_loss *loss, const struct myco_manifest *mani
             persist_manifest_shard(manifest, loss->septum, lost->loss.index);
         if (persist_manifest_awaits(manifest, loss->septum, lost->loss.index))
             snprintf(loss->store_error, sizeof loss->store_error,
-                "shard %u was not uploaded after a claim of the store; try an earlier restore "
-                "point",
+                "shard %u was not uploaded again after `pulse backup claim`; try an earlier "
+                "restore point",
                 lost->loss.index);
         if (!shard) continue;
         lost->persisted = shard->sections[shard->section_count - 1].to;
@@ -265,7 +265,8 @@ static void on_backup(int status, const char *message, struct myco_manifest *man
         if (status)
             myco_text_copy(loss->store_error, sizeof loss->store_error, message);
         else if (!manifest || !persist_manifest_is_ours(read.core, manifest))
-            strcpy(loss->store_error, "the store holds no current manifest of this cluster");
+            strcpy(loss->store_error,
+                "the object store holds no current backup manifest of this cluster");
         else
             take_backup(loss, manifest);
     }
@@ -280,7 +281,7 @@ static void read_backup(struct core_loss *loss, const struct myco_septum_record 
         return;
     if (!core_store_usable(core)) {
         if (!core_store_problem(core, loss->store_error, sizeof loss->store_error))
-            strcpy(loss->store_error, "this node is still checking its store");
+            strcpy(loss->store_error, "this node is still checking its object store");
         return;
     }
     struct backup_read *read = myco_alloc(sizeof *read);
@@ -434,8 +435,8 @@ static int objection(const struct core_loss *loss, const struct myco_septum_reco
         unsigned index = lost->loss.index;
         if (lost->alive) {
             snprintf(message, size,
-                "shard %u of %s is not lost: an in-sync replica is alive, or the shard is not "
-                "waiting for one",
+                "shard %u of %s is not lost: it has a running in-sync replica, or does not need "
+                "one",
                 index, septum->name);
             return MYCO_EBUSY;
         }
@@ -465,7 +466,7 @@ static int objection(const struct core_loss *loss, const struct myco_septum_reco
     if (!loss->store_error[0]) return 0;
     snprintf(message, size,
         "cannot read the backup of %s from the object store (%.90s): retry when the store works, "
-        "or give up the backup with --without-store",
+        "or pass --without-store to continue without the backup",
         septum->name, loss->store_error);
     return MYCO_EUNAVAILABLE;
 }

@@ -96,8 +96,8 @@ void core_compare_distrust_journal(struct myco_core *core)
     int rc = core->journal ? myco_journal_mark_incomplete(core->journal) : 0;
     if (rc)
         MYCO_ERROR(core->env->log, "mycel",
-            "cannot mark the journal as incomplete on disk: if this node restarts, it will not "
-            "know that writes are missing",
+            "cannot record on disk that the journal is incomplete: if this node restarts, it will "
+            "not know that writes are missing",
             "error=\"%s\"", myco_strerror(rc));
 }
 

@@ -41,14 +41,14 @@ void core_compare_measure(struct myco_core *core)
     }
     if (waiting && !compare->reported_waiting)
         MYCO_WARN(core->env->log, "mycel",
-            "some shards are unavailable until their replicas have been compared: start the nodes "
-            "that are down. Run `pulse doctor` for details",
+            "some shards are unavailable after a restart, until their data is compared with the "
+            "replicas on nodes that are down. Start those nodes. Run `pulse doctor` for details",
             "shards=%u", waiting);
     if (incomplete && !compare->reported_incomplete)
         MYCO_ERROR(core->env->log, "mycel",
-            "some shards are unavailable because their in-sync replicas lack acknowledged writes. "
-            "Run `pulse doctor` to list them. Then restore the data directory, or run `pulse hypha "
-            "accept-loss`",
+            "some shards are unavailable because acknowledged writes are missing from their "
+            "replicas. Run `pulse doctor` to list the shards. Then restore the data directory, or "
+            "run `pulse hypha accept-loss`",
             "shards=%u", incomplete);
     compare->reported_waiting = waiting > 0;
     compare->reported_incomplete = incomplete > 0;
@@ -114,6 +114,7 @@ bool core_compare_delays_ready(struct myco_core *core, char *why, size_t size)
         count += comparison->unverified && !is_incomplete(comparison);
     }
     if (count)
-        snprintf(why, size, "%u shards have not been compared with their replicas yet", count);
+        snprintf(why, size,
+            "%u shards are waiting to be compared with their replicas after a restart", count);
     return count > 0;
 }

@@ -192,8 +192,7 @@ int myco_access_async(
     struct myco_access_change wanted;
     int rc = NODE_GIVEN(wanted, myco_access_change, given, myco_err_said());
     if (rc) return rc;
-    if (!wanted.name)
-        return node_refuse(MYCO_EINVAL, "the name of the access control document is missing");
+    if (!wanted.name) return node_refuse(MYCO_EINVAL, "the name of the user or role is missing");
     struct change_post *change = myco_alloc(sizeof *change);
     *change = (struct change_post){.post.run = run_change,
         .cb = cb ? cb : node_ignore_result,
@@ -208,7 +207,8 @@ int myco_access_async(
         if (wanted.secret.size) memcpy(change->secret, wanted.secret.data, wanted.secret.size);
     }
     rc = ok ? node_post(node, &change->post)
-            : node_refuse(MYCO_EINVAL, "the name, the secret or the document is too long");
+            : node_refuse(
+                  MYCO_EINVAL, "the name, secret or definition of the user or role is too long");
     if (rc == 0) return 0;
     myco_buf_free(&change->document);
     myco_free(change);

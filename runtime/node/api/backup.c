@@ -58,7 +58,8 @@ int myco_restore_septum_async(struct myco *node, const char *manifest, const cha
     if (strlen(manifest) >= 64 || strlen(septum) > MYCO_STATE_NAME_MAX ||
         strlen(name) > MYCO_STATE_NAME_MAX)
         return node_refuse(MYCO_ETOOBIG,
-            "cannot restore a septum: a name or the manifest's key is longer than %d bytes",
+            "cannot restore a septum: its name or the name of the backup manifest is longer than "
+            "%d bytes",
             MYCO_STATE_NAME_MAX);
     struct request *request = new_request(begin_restore, timeout_ms, cb, data);
     request->flags = flags;

@@ -41,7 +41,8 @@ static int check_consume(
             "consume: group name '%.80s' must be 1 to 63 printable characters without spaces",
             name);
     if (options->dead_letters && !myco__state_name_ok(options->dead_letters))
-        return myco_err(err, MYCO_EINVAL, "consume: dead_letters is not a valid stream name");
+        return myco_err(err, MYCO_EINVAL,
+            "consume: the value of the option dead_letters is not a valid stream name");
     if (options->filter && myco_subject_check(myco_str(options->filter), true, err))
         return myco_err_wrap(err, "consume: invalid filter");
     return 0;

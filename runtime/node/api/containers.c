@@ -51,8 +51,8 @@ int myco_edits_pack(enum myco_type type, const struct myco_edit *edits, size_t c
     if (!written.failed && !myco_edits_right(myco_buf_as_slice(&written))) {
         const char *name = myco_type_name(type);
         myco_buf_free(&written);
-        return myco_err(err, MYCO_EINVAL, "not all of the %zu edits are valid for a %s", count,
-            name && type != MYCO_TYPE_STRING ? name : "container");
+        return myco_err(err, MYCO_EINVAL, "at least one of the %zu edits is not valid for a %s",
+            count, name && type != MYCO_TYPE_STRING ? name : "container");
     }
     int rc = give(&written, bytes);
     return rc ? myco_err(err, rc, "%s", myco_strerror(rc)) : 0;

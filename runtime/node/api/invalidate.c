@@ -55,7 +55,8 @@ int myco_behind_remove_async(
     struct myco_septum *septum, const char *name, myco_result_cb cb, void *data)
 {
     if (!name || !*name || strlen(name) > MYCO_WRITER_NAME_MAX)
-        return node_refuse(MYCO_EINVAL, "the writer's name must have 1 to 63 characters");
+        return node_refuse(
+            MYCO_EINVAL, "the name of a write-behind writer must have 1 to 63 characters");
     return post(
         septum, myco_str(name), (struct node_ask){.begin = begin_remove, .cb = cb, .data = data});
 }

@@ -231,8 +231,8 @@ static void begin_cancel(struct myco *node, struct node_ask *ask)
 int myco_cancel(struct myco *node, const void *data)
 {
     if (!data)
-        return node_refuse(MYCO_EINVAL, "cannot cancel: `data` must be the same non-NULL pointer "
-                                        "that was passed when the operation started");
+        return node_refuse(MYCO_EINVAL, "cannot cancel the operation: pass the same non-NULL "
+                                        "`data` pointer that you passed when you started it");
     struct node_ask *ask = myco_try_alloc(sizeof *ask);
     if (!ask) return MYCO_ENOMEM;
     *ask = (struct node_ask){.begin = begin_cancel, .data = (void *)(uintptr_t)data};

@@ -96,8 +96,8 @@ static void begin_inspect(struct myco *node, struct node_ask *ask)
     if (rc == MYCO_EUNAVAILABLE && strchr(topic, '/') && core_unformed(node->core, &err))
         result.message = err.message;
     if (rc == MYCO_ENOTFOUND)
-        result.message =
-            "unknown topic: use members, leaders, septa, hyphae, policies, status or metrics";
+        result.message = "unknown topic to inspect: use members, leaders, septa, hyphae, policies, "
+                         "status or metrics";
     ask->cb(&result, ask->data);
     myco_buf_free(&out);
 }

@@ -132,7 +132,8 @@ int myco_accept_loss_async(struct myco *node, const char *septum, const uint32_t
     if (count > MYCO_LOSSES_MAX || strlen(septum) > MYCO_STATE_NAME_MAX ||
         strlen(reason) > MYCO_LOSS_REASON_MAX)
         return node_refuse(MYCO_ETOOBIG,
-            "cannot accept the loss: the limits are %d shards and a reason of %d bytes",
+            "cannot accept the data loss: one request can have at most %d shards, and a reason of "
+            "at most %d bytes",
             MYCO_LOSSES_MAX, MYCO_LOSS_REASON_MAX);
     struct losing *lose = myco_try_alloc(sizeof *lose);
     if (!lose) return MYCO_ENOMEM;

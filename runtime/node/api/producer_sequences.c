@@ -60,8 +60,9 @@ static int write_messages(const struct myco_stream *stream, uint64_t after, uint
 {
     for (size_t i = 0; i < count; after = messages[i++].number) {
         if (messages[i].number <= after || messages[i].number > upto)
-            return node_refuse(MYCO_EINVAL, "the messages' sequence numbers must increase, and "
-                                            "must lie in the range from `after` to `upto`");
+            return node_refuse(MYCO_EINVAL,
+                "the messages' sequence numbers must increase, and must be greater than the "
+                "argument `after` and at most `upto`");
         int rc = write_message(stream, &messages[i], out);
         if (rc) return rc;
     }
@@ -79,8 +80,8 @@ int myco_stream_carry_async(struct myco_stream *stream, const char *producer, ui
     if (!upto && count) upto = messages[count - 1].number;
     if (!size || size > MYCO_STREAM_TEXT_MAX) return node_refuse(MYCO_EINVAL, NO_PRODUCER);
     if (!upto || upto < after)
-        return node_refuse(MYCO_EINVAL,
-            "`upto` must be greater than `after`, and there must be at least one message");
+        return node_refuse(MYCO_EINVAL, "the argument `upto` must be greater than `after`, and "
+                                        "there must be at least one message");
     if (count > MYCO_STREAM_NUMBERED_MAX)
         return node_refuse(MYCO_ETOOBIG, "the batch has %zu messages; the limit is %d", count,
             MYCO_STREAM_NUMBERED_MAX);

@@ -41,8 +41,8 @@ static int publish(struct myco *node, const struct myco_msg *msg, struct myco_er
         if (!node->core) return myco_err(err, MYCO_ECLOSED, "the node is closing");
         if (core_bound_to(node->core, msg->subject))
             return myco_err(err, MYCO_EBUSY,
-                "cannot publish without waiting, because a stream stores this subject: use "
-                "myco_publish_async()");
+                "cannot publish without waiting, because messages on this subject must first be "
+                "stored in a stream: use myco_publish_async()");
         return myco_core_publish(node->core, msg, NULL, err);
     }
     struct waiting waiting = {

@@ -90,7 +90,7 @@ static void test_errors(void)
         {"hypha_count=4294967296",
             "option hypha_count: \"4294967296\" is not between 1 and 4294967295"},
         {"tags=a,long", "option tags: \"long\" is no tag"},
-        {"tags=a,,b", "option tags: \"a,,b\" has an element that is empty or too long"},
+        {"tags=a,,b", "option tags: the list \"a,,b\" has an element that is empty or too long"},
         {"fast=maybe",
             "option fast: \"maybe\" is not a boolean: use true, false, yes, no, on, off, 1 or 0"},
         {"fast", "\"fast\" has no value: write fast=…"},

@@ -157,7 +157,7 @@ static void test_contract(void)
 
 static void test_answers(void)
 {
-    refused_body("return nil", "the result is a nil, not a table");
+    refused_body("return nil", "result is a nil, not a table");
     refused_body("return {every_ms = 1, snapshot_segments = 4, retain_ms = 0}",
         "every_ms is 1, but must be from 100 to 86400000");
     refused_body("return {every_ms = 1000.5, snapshot_segments = 4, retain_ms = 0}",
@@ -185,7 +185,7 @@ static void refused_placement(const char *answer, const char *reason)
 static void test_placement_answers(void)
 {
     refused_placement("7", "the result is a number, not a list");
-    refused_placement("{{'a'}}", "returned placements for 1 hyphae instead of 2");
+    refused_placement("{{'a'}}", "returned placements for 1 hyphae (shards) instead of 2");
     refused_placement("{{'a'}, false}", "hypha 2 is a boolean, not a list");
     refused_placement("{{'a'}, {'z'}}", "hypha 2 names 'z', which is not in the policy's input");
     refused_placement("{{'a', 'a'}, {'a'}}", "hypha 1 names 'a' twice");
@@ -240,10 +240,8 @@ static void test_escapes(void)
     refused_body(
         "error(tostring({}) .. tostring(error) .. string.format('%s', {}))", "tablefunctiontable");
     refused_body("error({})", "raised an error that is not a string");
-    refused_body(
-        "for k in pairs({[{}] = 1}) do end " PLAN, "cannot iterate in a deterministic order");
-    refused_body(
-        "for k in next, {[error] = 1} do end " PLAN, "cannot iterate in a deterministic order");
+    refused_body("for k in pairs({[{}] = 1}) do end " PLAN, "order would not be deterministic");
+    refused_body("for k in next, {[error] = 1} do end " PLAN, "order would not be deterministic");
 }
 
 static void test_no_memory_of_the_past(void)

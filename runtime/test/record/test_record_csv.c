@@ -96,21 +96,24 @@ static const struct {
     {"columns that are given: the first row is one", "1,2\n", "1|2¶",
         {OPTION("columns", "", "a"), OPTION("columns", "", "b")}},
     {"dates with the day first", "05/02/2023\n28.2.2023 6:30 PM\n\nn/a\n02/28/2023\n",
-        "2023-02-05¶2023-02-28T18:30:00¶n/a¶<due: 02/28/2023 is not a date with the day first, "
+        "2023-02-05¶2023-02-28T18:30:00¶n/a¶<column due: 02/28/2023 is not a date with the day "
+        "first, "
         "which is this column's format: 02/28/2023>",
         {OPTION("columns", "", "due"), OPTION("read", "1", "dmy")}},
     {"decimal commas", "1.234,50\n12\n-,5\n1 234,5\n1.5\nabc\n",
-        "1234.50¶12¶-0.5¶1234.5¶<n: 1.5 is not a number with a decimal comma, which is this "
+        "1234.50¶12¶-0.5¶1234.5¶<column n: 1.5 is not a number with a decimal comma, which is this "
         "column's format: 1.5>abc¶",
         {OPTION("columns", "", "n"), OPTION("read", "1", "comma"), OPTION("separator", "", ";")}},
     {"an option that is none", "",
         "unknown option 'color'; valid options: separator, quote, escape, trim, quotes_all, "
         "columns, read",
         {OPTION("color", "", "red")}},
-    {"a separator of two letters", "", "option separator: must be one character, such as ;",
+    {"a separator of two letters", "",
+        "option separator: the value must be one character, such as ';'",
         {OPTION("separator", "", "::")}},
     {"a reading of a column that is not there", "",
-        "read: 2 = \"dmy\" must map a column number to dmy, mdy, comma or point",
+        "invalid entry 2 = \"dmy\" in the option `read`: it must map a column number to dmy, mdy, "
+        "comma or point",
         {OPTION("columns", "", "a"), OPTION("read", "2", "dmy")}},
 };
 

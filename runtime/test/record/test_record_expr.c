@@ -170,16 +170,16 @@ int main(void)
             {"if(cents == 0, 1 / cents, 0)", "0"}, {"number('007')", "7"},
             {"number(status)", "!!'paid' is not a number"}, {0}});
     check("what is refused, and where",
-        (struct pair[]){{"", "!column 1, at the end: expected a value"},
-            {"status == ", "!column 11, at the end: expected a value"},
+        (struct pair[]){{"", "!column 1, at the end of the expression: expected a value"},
+            {"status == ", "!column 11, at the end of the expression: expected a value"},
             {"status = and", "!column 10, at `and`: expected a value"},
-            {"status 'paid'",
-                "!column 8, at `'paid'`: unexpected text; is `and`, `or` or an operator missing?"},
+            {"status 'paid'", "!column 8, at `'paid'`: unexpected text in the expression; is "
+                              "`and`, `or` or an operator missing?"},
             {"'é' == 5", "!column 5, at `== 5`: cannot compare text with a number"},
             {"5 and true",
                 "!column 1, at `5 and true`: this value is a number, but and requires a boolean"},
-            {"'a' + 'b'",
-                "!column 5, at `+ 'b'`: + only adds numbers; join strings with concat(a, b)"},
+            {"'a' + 'b'", "!column 5, at `+ 'b'`: the operator + only adds numbers; join strings "
+                          "with concat(a, b)"},
             {"lowr(status)",
                 "!column 1, at `lowr(status)`: unknown function lowr(); did you mean lower()?"},
             {"matches(status, 'a(b')",
@@ -187,11 +187,13 @@ int main(void)
             {"lower()", "!column 1, at `lower()`: lower() takes 1 argument, not 0"},
             {"status == 'paid",
                 "!column 11, at `'paid`: unterminated string: the closing ' is missing"},
-            {"(cents > 1", "!column 11, at the end: expected `)` to close the `(`"},
+            {"(cents > 1",
+                "!column 11, at the end of the expression: expected `)` to close the `(`"},
             {"1 < 2 < 3",
                 "!column 7, at `< 3`: comparisons cannot be chained: join them with `and`"},
-            {"user-agent == 'x'", "!column 1, at `user-agent == 'x'`: put a field name that "
-                                  "contains - in backticks, or put spaces around - to subtract"},
+            {"user-agent == 'x'",
+                "!column 1, at `user-agent == 'x'`: a hyphen is ambiguous here: "
+                "put the field name in backticks, or put spaces around - to subtract"},
             {"cents > 007", "!column 9, at `007`: invalid number"}, {0}});
     struct rec_expr *expr;
     struct myco_err err;

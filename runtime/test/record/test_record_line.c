@@ -118,7 +118,7 @@ static const struct {
         "the pattern has no named group: write each field as (?<name>…)",
         {"pattern", {"", 0}, TEXT("(a)")}},
     {"no pattern", "pattern", "",
-        "pattern is missing: a regular expression with named groups, (?<name>…)"},
+        "pattern is missing: specify a regular expression with named groups, such as (?<name>…)"},
     {"an option too many", "syslog", "", "unknown option 'pattern': no options are accepted here",
         {"pattern", {"", 0}, TEXT("a")}},
 };

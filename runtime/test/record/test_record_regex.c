@@ -46,9 +46,10 @@ static void check_finds(void)
             "10.0.0.1 - bob [now]|10.0.0.1|bob|now"},
         {"a(b", "", "!at character 2 of the pattern: this ( has no closing )"},
         {"é)", "", "!at character 2 of the pattern: this ) has no opening ("},
-        {"*a", "", "!at character 1 of the pattern: there is nothing to repeat before *"},
+        {"*a", "", "!at character 1 of the pattern: the quantifier * has nothing to repeat"},
         {"a**", "",
-            "!at character 3 of the pattern: a repetition cannot be repeated directly; enclose it "
+            "!at character 3 of the pattern: one quantifier cannot follow "
+            "another; enclose the first "
             "in (?: )"},
         {"[a", "", "!at character 1 of the pattern: this [ has no closing ]"},
         {"[z-a]", "",

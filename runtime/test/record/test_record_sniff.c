@@ -113,8 +113,9 @@ static const struct sample samples[] = {
         "ASCII, separator ,, header in row 1, dates month first; columns=due read1=mdy @4",
         {"dates", {"", 0}, TEXT("mdy")}},
     {"nothing shows the order", "a.csv", "n,due\n1,05/02/2023\n",
-        "column due, row 2: 05/02/2023 could be 5 February or 2 May; set dates = \"dmy\" (day "
-        "first) or \"mdy\""},
+        "column due, row 2: the date 05/02/2023 could be 5 February or 2 May; set dates = \"dmy\" "
+        "(day "
+        "first) or \"mdy\" (month first)"},
     {"decimal commas in quotes, with points between thousands", "a.csv",
         "n,a,b\n1,\"1.234,56\",\"-0,35\"\n2,\"12,00\",\"0,00\"\n",
         "ASCII, separator ,, header in row 1, decimal comma; columns=n columns=a columns=b "
@@ -124,7 +125,8 @@ static const struct sample samples[] = {
         "column due: row 2 (28/02/2023) has the day first, but row 3 (02/28/2023) has the month "
         "first; set dates = \"dmy\" or \"mdy\", or \"text\" to keep them as strings"},
     {"thousands or a decimal", "a.csv", "town,people\nBonn,23.824\n",
-        "column people, row 2: 23.824 could have a decimal or a thousands separator; set decimal = "
+        "column people, row 2: the number 23.824 is ambiguous, because its separator could mark "
+        "decimals or thousands; set decimal = "
         "\".\" or decimal = \",\""},
     {"commas between commas may be pairs", "a.csv", "at\n\"12,5\"\n\"3,7\"\n",
         "ASCII, separator ,, header in row 1, numbers with commas kept as strings (set decimal = "
@@ -196,10 +198,11 @@ static void try_far(void)
         "read1=dmy @9",
         "a last row settles all");
     find_out(found, &input, text, unclear, 64 * 1024);
-    ok(strstr(found, "row 2: 05/02/2023 could be"), "without it: %s", found);
+    ok(strstr(found, "row 2: the date 05/02/2023 could be"), "without it: %s", found);
     input.once = true;
     find_out(found, &input, text, at, 64 * 1024);
-    ok(strstr(found, "row 2: 05/02/2023 could be"), "an input that is read once: %s", found);
+    ok(strstr(found, "row 2: the date 05/02/2023 could be"), "an input that is read once: %s",
+        found);
     free(text);
 }
 

@@ -53,7 +53,8 @@ static void test_check(void)
     is_int(check(longest + 1, false), 0, "255 are not");
     struct myco_err err;
     myco_subject_check(myco_str("a..b"), false, &err);
-    is_str(err.message, "subject has an empty token", "the error says why");
+    is_str(err.message, "the subject has an empty token (a leading, trailing or doubled dot)",
+        "the error says why");
 }
 
 static void test_match(void)

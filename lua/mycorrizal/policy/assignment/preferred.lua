@@ -2,7 +2,8 @@
 
 return {
   kind = "assignment",
-  doc = "A workflow runs on the connected daemon with the highest `preferred` label, and moves back after an outage.",
+  doc = "Runs a workflow on the connected daemon whose `preferred` label is highest. The workflow moves back when that "
+    .. "daemon returns from an outage.",
   options = {
     away_ms = { type = "integer", default = 600000, doc = "how long a daemon can be offline before its workflow moves "
       .. "to another daemon" },

@@ -92,7 +92,8 @@ end
 
 return {
   kind = "discovery",
-  doc = "http://AGENT:8500/SERVICE, or https: registers this node with Consul, and finds the other healthy nodes.",
+  doc = "Registers this node with Consul, and finds the other healthy nodes there. The address is "
+    .. "http://AGENT:8500/SERVICE, or https://….",
   options = {
     address = { type = "string", default = "", doc = "HOST:PORT to register with Consul; if empty, the node's "
       .. "advertised address is used" },

@@ -2,7 +2,8 @@
 
 return {
   kind = "discovery",
-  doc = "NAME or NAME:PORT: finds all A and AAAA records of the name; the default port is this node's own port.",
+  doc = "Finds nodes through the A and AAAA records of a DNS name, given as NAME or NAME:PORT. The port defaults to "
+    .. "this node's own.",
   options = {
     port = {
       type = "integer", default = 0,

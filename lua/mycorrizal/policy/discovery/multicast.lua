@@ -30,7 +30,7 @@ end
 
 return {
   kind = "discovery",
-  doc = "GROUP:PORT: finds nodes by querying a multicast group, and replies to the queries of other nodes.",
+  doc = "Finds nodes by querying a multicast group, given as GROUP:PORT, and replies to the queries of other nodes.",
   options = {
     interface = { type = "string", default = "", doc = "address of the network interface to use; if empty, the system "
       .. "chooses one" },

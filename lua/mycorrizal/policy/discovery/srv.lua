@@ -10,7 +10,7 @@ local TARGETS_MAX <const> = 64
 
 return {
   kind = "discovery",
-  doc = "_mycorrizal._tcp.NAME: finds the host and port of every SRV record, and resolves each host.",
+  doc = "Finds nodes through the DNS SRV records of a name, such as _mycorrizal._tcp.example.com.",
   options = {
     server = { type = "string", default = "", doc = "ADDRESS:PORT of a DNS server to use instead of the system's" },
   },

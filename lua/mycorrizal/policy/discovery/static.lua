@@ -3,7 +3,8 @@
 
 return {
   kind = "discovery",
-  doc = "HOST:PORT: resolves the host on every attempt, and contacts all of its addresses.",
+  doc = "Contacts a fixed HOST:PORT. The host name is resolved again for each attempt, and all of its addresses are "
+    .. "tried.",
   options = {
     server = { type = "string", default = "", doc = "ADDRESS:PORT of a DNS server to use instead of the system's" },
   },

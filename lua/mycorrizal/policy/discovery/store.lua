@@ -40,8 +40,8 @@ return {
   kind = "discovery",
   doc = "Nodes find each other through objects under discovery/ in the object store. Outdated objects are removed.",
   options = {
-    stale = { type = "integer", default = 5, doc = "number of `every` intervals after which a node's discovery object "
-      .. "is considered outdated and removed" },
+    stale = { type = "integer", default = 5, doc = "number of missed refreshes after which a node's discovery entry is "
+      .. "removed from the object store" },
   },
 
   discover = function(world, options)

@@ -13,7 +13,8 @@ end
 
 return {
   kind = "election",
-  doc = "A leader stays while it is a candidate. Its successor has the highest priority, then the fewest leaderships.",
+  doc = "Keeps the current leader as long as it is a candidate. Otherwise, elects the candidate with the highest "
+    .. "priority. A tie goes to the node that leads the fewest elections.",
 
   elect = function(world)
     local best

@@ -13,7 +13,8 @@ end
 
 return {
   kind = "election",
-  doc = "A leader stays while it is a candidate. Its successor has the highest priority; a hash breaks ties.",
+  doc = "Keeps the current leader as long as it is a candidate. Otherwise, elects the candidate with the highest "
+    .. "priority. A hash breaks ties.",
 
   elect = function(world)
     local best

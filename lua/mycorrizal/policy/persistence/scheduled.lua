@@ -9,7 +9,7 @@ return {
       .. "new bytes" },
     writes = { type = "integer", default = 1000000, doc = "upload before the scheduled time when a node has this many "
       .. "new writes" },
-    snapshot_segments = { type = "integer", default = 16, doc = "number of uploaded log segments after which a full "
+    snapshot_segments = { type = "integer", default = 16, doc = "number of incremental uploads after which a full "
       .. "snapshot is uploaded" },
     retain_ms = { type = "integer", default = 604800000, doc = "how long restore points are retained" },
   },

@@ -7,7 +7,7 @@ return {
   doc = "Uploads changes every five seconds. Retains restore points for seven days, and thins out the older ones.",
   options = {
     every_ms = { type = "integer", default = 5000, doc = "time between uploads" },
-    snapshot_segments = { type = "integer", default = 16, doc = "number of uploaded log segments after which a full "
+    snapshot_segments = { type = "integer", default = 16, doc = "number of incremental uploads after which a full "
       .. "snapshot is uploaded" },
     retain_ms = { type = "integer", default = 604800000, doc = "how long restore points are retained" },
   },

@@ -39,7 +39,8 @@ end
 
 return {
   kind = "placement",
-  doc = "Assigns each node a contiguous range of shards. Their replicas go to the next nodes in order.",
+  doc = "Assigns each node a contiguous range of shards. The replicas of those shards go to the following nodes in the "
+    .. "list.",
 
   place = function(world)
     local map, lists = {}, successors(world)

@@ -275,7 +275,9 @@ return {
         members = { member("a", 1, "x"), member("b", 1, "x"), member("c", 1, "y") },
       },
       expect = function(map)
-        for _, ids in ipairs(map) do assert(ids[1] == "c" or ids[2] == "c", "expected one replica in zone y") end
+        for _, ids in ipairs(map) do
+          assert(ids[1] == "c" or ids[2] == "c", "policy example failed: expected one replica in zone y")
+        end
       end,
     },
   },

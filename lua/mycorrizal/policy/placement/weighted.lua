@@ -23,7 +23,7 @@ end
 
 return {
   kind = "placement",
-  doc = "Rendezvous hashing in proportion to each node's `weight` label.",
+  doc = "Distributes shards by rendezvous hashing, in proportion to each node's `weight` label.",
   options = { label = { type = "string", default = "weight", doc = "node label that holds the node's weight" } },
 
   place = function(world, options)
@@ -46,7 +46,8 @@ return {
       expect = function(map)
         local count = 0
         for _, ids in ipairs(map) do count = count + (ids[1] == "b" and 1 or 0) end
-        assert(count > 350 and count < 450, "expected about two thirds of 600, got " .. count)
+        assert(count > 350 and count < 450,
+          "policy example failed: expected about 400 of the 600 shards on the heavier node, got " .. count)
       end,
     },
     {

@@ -47,7 +47,7 @@ return {
       expect = function(map)
         for _, ids in ipairs(map) do
           assert(#ids == 2, "expected two replicas")
-          assert(ids[1] == "c" or ids[2] == "c", "expected one replica in zone y")
+          assert(ids[1] == "c" or ids[2] == "c", "policy example failed: expected one replica in zone y")
         end
       end,
     },
@@ -56,7 +56,9 @@ return {
         septum = "carts", hyphae = 8, copies = 2, current = {}, members = { member("a", "x"), member("b", "x") },
       },
       expect = function(map)
-        for _, ids in ipairs(map) do assert(#ids == 2, "expected two replicas even in a single zone") end
+        for _, ids in ipairs(map) do
+          assert(#ids == 2, "policy example failed: expected two replicas even in a single zone")
+        end
       end,
     },
   },

@@ -2,7 +2,7 @@
 
 return {
   kind = "queue",
-  doc = "The least busy member receives the next message; all members have the same weight.",
+  doc = "Sends each message to the least busy member of the queue group.",
 
   weights = function() return {} end,
 

@@ -8,7 +8,7 @@ return {
     label = { type = "string", default = "zone", doc = "label that identifies a node's zone" },
     times = {
       type = "integer", default = 100,
-      doc = "load ratio (local zone to other zones) above which other zones also receive messages",
+      doc = "how many times busier the local zone's subscribers must be before other zones also receive messages",
     },
   },
 

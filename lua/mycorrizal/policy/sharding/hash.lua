@@ -2,7 +2,8 @@
 
 return {
   kind = "sharding",
-  doc = "Hashes the whole key, or only its {tag} if it has one.",
+  doc = "Chooses the shard by hashing the key. If the key contains a {tag}, only the tag is hashed, as in Redis "
+    .. "Cluster.",
 
   shard = function() return { strategy = "hash" } end,
 

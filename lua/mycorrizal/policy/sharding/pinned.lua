@@ -2,9 +2,10 @@
 
 return {
   kind = "sharding",
-  doc = "Reserves shards 0, 1, ... for the given key prefixes, and hashes all other keys.",
+  doc = "Gives each listed key prefix its own shard, starting with shard 0. All other keys are distributed by hash.",
   options = {
-    prefixes = { type = "string", default = "", doc = "comma-separated prefixes; the first one gets shard 0" },
+    prefixes = { type = "string", default = "", doc = "comma-separated key prefixes that each get their own shard, "
+      .. "starting with shard 0" },
     septum = { type = "string", default = "", doc = "name of the septum to apply this policy to; empty means all "
       .. "septa" },
   },

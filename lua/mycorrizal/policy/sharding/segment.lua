@@ -4,7 +4,7 @@ return {
   kind = "sharding",
   doc = "Hashes one segment of the key, so that all keys of a tenant share a shard.",
   options = {
-    segment = { type = "integer", default = 1, doc = "which segment to hash, counted from 1" },
+    segment = { type = "integer", default = 1, doc = "position of the key segment to hash; 1 is the first segment" },
     separator = { type = "string", default = ":", doc = "the byte between segments" },
     septum = { type = "string", default = "", doc = "name of the septum to apply this policy to; empty means all "
       .. "septa" },

@@ -3,7 +3,7 @@
 
 return {
   kind = "slow_subscriber",
-  doc = "A slow queue group makes publishers wait; any other slow subscriber loses its oldest messages.",
+  doc = "Publishers wait for a slow queue group. Any other slow subscriber loses its oldest messages.",
 
   react = function(world) return world.queue ~= "" and "block" or "drop_oldest" end,
 

@@ -3,10 +3,11 @@
 
 return {
   kind = "topics",
-  doc = "Stores each message in a stream named after the subject's first token. The second token is the partition key.",
+  doc = "Stores each message in a stream named after the first part of its subject. The second part is the partition "
+    .. "key: orders.42.paid goes to the stream orders, with the key 42.",
   options = {
-    areas = { type = "string", default = "orders invoices", doc = "subject prefixes (first tokens) to store, separated "
-      .. "by spaces" },
+    areas = { type = "string", default = "orders invoices", doc = "space-separated subject prefixes, such as orders, "
+      .. "whose messages are stored in streams" },
     retain = { type = "string", default = "7d", doc = "retention time of messages" },
     size = { type = "string", default = "4GiB", doc = "maximum size of each stream" },
     message = { type = "string", default = "1MiB", doc = "maximum size of one message" },

@@ -3,11 +3,11 @@
 
 return {
   kind = "topics",
-  doc = "Stores all messages with the listed subject prefixes in one stream, in a single order.",
+  doc = "Stores all messages that have one of the listed subject prefixes in a single ordered stream.",
   options = {
     stream = { type = "string", default = "log", doc = "name of the stream" },
-    areas = { type = "string", default = "orders invoices", doc = "subject prefixes (first tokens) to store, separated "
-      .. "by spaces" },
+    areas = { type = "string", default = "orders invoices", doc = "space-separated subject prefixes, such as orders, "
+      .. "whose messages are stored in streams" },
     retain = { type = "string", default = "90d", doc = "retention time of messages" },
     size = { type = "string", default = "8GiB", doc = "maximum retained size of the stream" },
     replicas = { type = "integer", default = 2, doc = "number of replicas in addition to the primary" },

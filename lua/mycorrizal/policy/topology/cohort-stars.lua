@@ -56,8 +56,8 @@ end
 
 return {
   kind = "topology",
-  doc = "Nodes form groups (cohorts), each with a hub and a standby hub. Nodes connect to their hubs; hubs "
-    .. "interconnect.",
+  doc = "Divides the nodes into groups (cohorts), each with a hub and a standby hub. Each node connects only to the "
+    .. "hubs of its group, and the hubs connect to each other.",
   options = {
     label = { type = "string", default = "cohort", doc = "node label whose value is the name of the node's cohort" },
     hub = { type = "string", default = "hub", doc = "node label that marks preferred hubs; its value must be "
@@ -80,7 +80,8 @@ return {
       given = { members = { member("a", "x"), member("b", "x", "true"), member("c", "y"), member("d", "x") } },
       expect = function(answer)
         assert(answer.hubs[1] == 2 and answer.hubs[2] == 2 and answer.hubs[4] == 2, "expected the preferred hub")
-        assert(answer.hubs[3] == 3 and answer.standbys[3] == 0, "a cohort of one is its own hub")
+        assert(answer.hubs[3] == 3 and answer.standbys[3] == 0,
+          "policy example failed: the only node of a group must be that group's hub")
         assert(answer.standbys[1] == answer.standbys[4] and answer.standbys[1] ~= 2, "expected a different standby")
       end,
     },
@@ -89,7 +90,7 @@ return {
       expect = function(answer)
         local hubs, count = {}, 0
         for _, hub in ipairs(answer.hubs) do
-          assert(answer.hubs[hub] == hub, "a hub is its own hub")
+          assert(answer.hubs[hub] == hub, "policy example failed: a hub must not connect through another hub")
           if not hubs[hub] then hubs[hub], count = true, count + 1 end
         end
         assert(count >= 4 and count <= 12, "about √n hubs")

@@ -41,8 +41,10 @@ return {
       given = { members = { member("a"), member("b", "true"), member("c", "true") } },
       expect = function(answer)
         local hub, standby = answer.hubs[1], answer.standbys[1]
-        assert(hub ~= 1 and standby ~= 1 and hub ~= standby, "expected the two preferred nodes")
-        assert(answer.hubs[2] == hub and answer.hubs[3] == hub, "expected the same hub for all nodes")
+        assert(hub ~= 1 and standby ~= 1 and hub ~= standby,
+          "policy example failed: expected the two preferred nodes to be the hubs")
+        assert(answer.hubs[2] == hub and answer.hubs[3] == hub,
+          "policy example failed: expected the same hub for all nodes")
       end,
     },
     { given = { members = { member("a") } }, expect = { hubs = { 1 }, standbys = { 0 } } },

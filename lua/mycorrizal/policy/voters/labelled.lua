@@ -24,7 +24,8 @@ end
 
 return {
   kind = "voters",
-  doc = "Chooses an odd number of voters from the nodes labelled voter=true, if at least three of those are available.",
+  doc = "Chooses an odd number of Raft voters. If at least three nodes have the label voter=true, only those nodes are "
+    .. "chosen.",
   options = {
     label = { type = "string", default = "voter", doc = 'label that is "true" on the preferred voters' },
     dead_voter_ms = {

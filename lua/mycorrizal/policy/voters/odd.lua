@@ -65,7 +65,8 @@ end
 
 return {
   kind = "voters",
-  doc = "Chooses an odd number of voters, spread over zones. A voter is replaced only if that improves the spread.",
+  doc = "Chooses an odd number of Raft voters, and spreads them across zones. A running voter is replaced only to "
+    .. "improve that spread.",
   options = { spread = { type = "string", default = "zone", doc = "node label to spread the voters across, such as "
     .. "zone" },
     dead_voter_ms = {

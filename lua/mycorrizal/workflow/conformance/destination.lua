@@ -85,7 +85,8 @@ function Runner:insist(to)
   while true do
     local done, message, code = self:write(to)
     if done then return end
-    expect(done ~= false, "write() returned EFENCED although no newer instance of the workflow was writing")
+    expect(done ~= false, "write() returned EFENCED, which means that a newer instance of the workflow has taken over, "
+      .. "but there was no newer instance")
     expect(type(message) == "string" and type(code) == "string",
       "write() failed, but did not return an error message and an error code")
     local patience = self.place.patience or PATIENCE
@@ -209,7 +210,7 @@ local function tells_positions(place)
     runner:insist(i * STEP)
     local positions = runner.side.positions(runner.handle)
     expect(common.same(positions[PART], { offset = i * STEP }),
-      "positions() did not return the position of the last batch written")
+      "the destination's positions() did not return the position of the last batch written")
   end
   runner:close()
   expect_records(place, 3 * STEP)
@@ -244,7 +245,8 @@ local function waits_for_other_side(place)
   if answer then
     expect(type(answer.message) == "string" and answer.message ~= "", "write() failed without an error message")
     expect(answer.code ~= "EINVAL",
-      "write() returned EINVAL for an unreachable destination; EINVAL means an invalid definition and is never retried")
+      "write() returned EINVAL for an unreachable destination: return a retryable error instead, because EINVAL is "
+        .. "never retried")
   end
   place.back()
   writing:cancel()
@@ -262,7 +264,7 @@ local function gives_back_refused(place)
   local _, _, _, kept = runner:write(2, place.refused)
   expect(next(kept), "a record that the destination cannot store was dropped without being reported")
   for _, reason in pairs(kept) do expect(type(reason) == "string" and reason ~= "",
-    "a rejected record has no reason") end
+    "the destination rejected a record without giving a reason") end
   runner:insist(3)
   runner:keep()
   runner:close()
@@ -293,18 +295,18 @@ local function closes(place)
 end
 
 return {
-  { name = "declares its functions and options", run = common.described },
-  { name = "preserves values exactly", run = keeps_values },
-  { name = "resumes after a restart", run = goes_on },
-  { name = "survives a crash at any point", run = survives_interruption },
-  { name = "returns its stored position", run = function(place)
+  { name = "the connector declares its functions and options", run = common.described },
+  { name = "the destination preserves values exactly", run = keeps_values },
+  { name = "the destination resumes after a restart", run = goes_on },
+  { name = "the destination survives a crash at any point", run = survives_interruption },
+  { name = "the destination returns its stored position", run = function(place)
     if place.side.positions then tells_positions(place) end
   end },
-  { name = "rejects a stale owner", run = function(place)
+  { name = "the destination rejects writes from an outdated instance", run = function(place)
     if place.side.positions then refuses_older_owner(place) end
   end },
-  { name = "waits while the external system is unreachable", needs = "away", run = waits_for_other_side },
-  { name = "reports records that it cannot store", needs = "refused", run = gives_back_refused },
-  { name = "does not block the event loop", run = leaves_loop_free },
-  { name = "releases its resources on close", run = closes },
+  { name = "the connector waits while the external system is unreachable", needs = "away", run = waits_for_other_side },
+  { name = "the destination reports records that it cannot store", needs = "refused", run = gives_back_refused },
+  { name = "the connector does not block the event loop", run = leaves_loop_free },
+  { name = "the destination releases its resources when it is closed", run = closes },
 }

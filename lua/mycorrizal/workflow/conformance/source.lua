@@ -49,7 +49,8 @@ function Runner:take()
     expect(not part, "read() failed: %s (%s)", part, to)
     return false
   end
-  expect(type(part) == "string" and type(to) == "table", "read() did not return a part name and a position")
+  expect(type(part) == "string" and type(to) == "table",
+    "read() must return the name of the input part (such as a file or partition) and a position, but did not")
   for row in batch:rows() do self.ids[#self.ids + 1] = math.tointeger(tonumber(row[self.place.id or "id"])) end
   for _, failure in ipairs(batch:failures()) do self.failures[#self.failures + 1] = failure end
   self.first = self.first or batch:json()
@@ -119,7 +120,7 @@ end
 local function goes_on_from_each(place)
   place.feed(1, 300)
   local first = read_all(place, { batch_size = 512 })
-  expect(#first.marks > 1, "all 300 records arrived in one batch although the batch size is 512 bytes")
+  expect(#first.marks > 1, "read() ignored the batch size of 512 bytes, and returned all 300 records in one batch")
   local step = math.max(1, #first.marks // 12)
   for count = step, #first.marks, step do
     local positions, seen = positions_after(first.marks, count)
@@ -134,9 +135,9 @@ local function orders_positions(place)
   for i = 2, #marks do
     if marks[i].part == marks[i - 1].part then
       expect(before(marks[i - 1].to, marks[i].to),
-        "before(a, b) returned false although a is the earlier position of the same part")
+        "the source's before(a, b) returned false, although position a is earlier than position b")
       expect(not before(marks[i].to, marks[i - 1].to),
-        "before(a, b) returned true although a is the later position of the same part")
+        "the source's before(a, b) returned true, although position a is later than position b")
     end
   end
 end
@@ -151,8 +152,7 @@ local function ends_at_stops(place)
   for _, mark in ipairs(again.marks) do
     if mark.count == stop.count then return end
   end
-  error("read() must end its batch at a destination's stored position (context.stops), but it read past that "
-    .. "position", 0)
+  error("read() continued past a position in context.stops: a batch must end at each of those positions", 0)
 end
 
 local function can_be_cancelled(place)
@@ -179,7 +179,8 @@ local function gives_wrong_ones(place)
   local runner = read_all(place)
   expect_ids(runner.ids, 1, 4)
   expect(#runner.failures == 1, "invalid input was dropped instead of being reported as a failed record")
-  expect(runner.failures[1].reason ~= "", "the failed record for invalid input has no reason")
+  expect(runner.failures[1].reason ~= "",
+    "the source reported invalid input as a failed record without giving a reason")
 end
 
 -- Nobody takes what it reads: so it may not go on reading.
@@ -225,17 +226,17 @@ local function again(run)
 end
 
 return {
-  { name = "declares its functions and options", run = common.described },
-  { name = "returns all records unchanged, then ends", run = gives_all },
-  { name = "returns records that arrive later", run = function(place)
+  { name = "the connector declares its functions and options", run = common.described },
+  { name = "the source returns all records unchanged, then reports the end", run = gives_all },
+  { name = "the source returns records that arrive after it has started", run = function(place)
     if not place.finish then gives_what_comes(place) end
   end },
-  { name = "resumes from each position", run = again(goes_on_from_each) },
-  { name = "orders its positions", run = orders_positions },
-  { name = "ends a batch at a destination's position", run = again(ends_at_stops) },
-  { name = "can be cancelled, and releases its resources", run = can_be_cancelled },
-  { name = "reports invalid input as failed records", needs = "feed_wrong", run = gives_wrong_ones },
-  { name = "respects backpressure", run = waits_for_runner },
-  { name = "does not block the event loop", run = leaves_loop_free },
-  { name = "waits while the external system is unreachable", needs = "away", run = waits_for_other_side },
+  { name = "the source resumes from each position", run = again(goes_on_from_each) },
+  { name = "the source orders its positions", run = orders_positions },
+  { name = "the source ends a batch at each position that a destination has stored", run = again(ends_at_stops) },
+  { name = "the source can be cancelled, and releases its resources", run = can_be_cancelled },
+  { name = "the source reports invalid input as failed records", needs = "feed_wrong", run = gives_wrong_ones },
+  { name = "the source respects backpressure", run = waits_for_runner },
+  { name = "the connector does not block the event loop", run = leaves_loop_free },
+  { name = "the connector waits while the external system is unreachable", needs = "away", run = waits_for_other_side },
 }

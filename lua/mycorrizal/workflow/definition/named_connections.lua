@@ -85,7 +85,7 @@ function M.merge(connections, step, given, reach, wrong)
   merged.connection = nil
   for option in pairs(given) do
     if is_owners(options, option) then
-      wrong(option, ("%s cannot be set in a step that uses a connection: set it in the connection '%s'")
+      wrong(option, ("%s cannot be set in a step that uses a named connection: set it in the connection '%s'")
         :format(option, name))
       return merged
     end

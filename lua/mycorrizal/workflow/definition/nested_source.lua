@@ -30,7 +30,8 @@ function M.settle(connected, reach, given, complain)
       type(kind) == "string" and ("'%s'"):format(kind) or "a table without a connector name"))
   end
   if side.listens then
-    return complain(("%s only receives records from senders and cannot be used for lookups"):format(kind))
+    return complain(("%s cannot be used for lookups, because it only receives records that senders push to it")
+      :format(kind))
   end
   local own, is_wrong = {}, false
   for name, value in pairs(given) do

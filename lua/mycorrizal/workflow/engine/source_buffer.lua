@@ -98,7 +98,7 @@ local function say_full(self, is_full, message)
   if is_full == self.is_full then return end
   self.is_full = is_full
   if is_full then return self.context.log("warn", "rejecting senders: " .. message) end
-  self.context.log("info", "the buffer has free space; accepting senders again")
+  self.context.log("info", "the source's buffer has free space; accepting senders again")
 end
 
 local function write(self)
@@ -285,8 +285,9 @@ local function find_start(self)
   local position = self.context.positions[self.part]
   if not position then return self.context.start == "now" and self.now or part.first end
   if position.offset <= part.last + 1 then return math.max(position.offset, part.first) end
-  return nil, ("the source's buffer is an outdated copy: the destinations have received %d messages, but the buffer "
-    .. "has only %d. Restart with --from start"):format(position.offset - 1, part.last), "EINVAL"
+  return nil, ("the source's buffer is out of date, probably because it was restored from a copy: the destinations "
+    .. "have received %d messages, but the buffer has only %d. Restart with --from "
+    .. "start"):format(position.offset - 1, part.last), "EINVAL"
 end
 
 local function listen(self, options)
@@ -350,7 +351,7 @@ function M.side(side)
   out.options = { buffer = BUFFER }
   for name, option in pairs(side.options or {}) do out.options[name] = option end
   out.listen, out.listens = nil, true
-  out.forgets = "received records are deleted after delivery, and senders do not send them again"
+  out.forgets = "this source deletes records after delivery, and its senders do not send them again"
   out.ahead = function(...) return ahead(side, ...) end
   out.open = function(...) return open(side, ...) end
   out.read, out.settled, out.close = read, settled, close

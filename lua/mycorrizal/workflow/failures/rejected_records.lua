@@ -40,7 +40,7 @@ end
 ---@param holds { fields: string[], key: string }
 ---@return string
 function M.reason(holds)
-  return ("held back to preserve the order, because an earlier record with %s %s "
+  return ("this record was held back to preserve the order, because an earlier record with %s %s "
     .. "failed"):format(table.concat(holds.fields, ", "), holds.key)
 end
 

@@ -3,6 +3,7 @@
 --
 --     ETag: "12-5e1f…"    version 12, and a digest of the answer, in which more may change than the version
 --     If-Match: "12-5e1f…"    as --if-version 12 of pulse
+--     If-Match: "12", "13"    only if it has one of these versions; *: only if it exists
 --     If-None-Match: *        as --if-version 0: only if there is none
 
 local core <const> = require "mycorrizal.core"
@@ -10,6 +11,9 @@ local core <const> = require "mycorrizal.core"
 local M <const> = {}
 
 local DIGITS <const> = 32
+local ATTEMPTS_MAX <const> = 16
+local NO_MATCH <const> = "no ETag in If-Match is that of the current version: read the resource again and retry. A "
+  .. "weak ETag, which begins with W/, never matches"
 
 --- The tag of an answer.
 ---@param body string
@@ -20,18 +24,79 @@ function M.tag(body, version)
   return version and ('"%d-%s"'):format(version, digest) or ('"%s"'):format(digest)
 end
 
---- The version that a change is only for; nil: for any.
+-- Splits a header into its entity tags (RFC 9110, section 8.8.3). Returns nil if the header is malformed.
+local function parse(header)
+  local tags <const>, rest = {}, header .. ","
+  while rest:find "[^%s,]" do
+    local weak, tag, after = rest:match '^[%s,]*(W?/?)("[^"%s]*")%s*,()'
+    if not tag or weak ~= "" and weak ~= "W/" then return nil end
+    tags[#tags + 1], rest = { tag = tag, is_weak = weak ~= "" }, rest:sub(after)
+  end
+  return tags
+end
+
+--- Returns true if an If-None-Match header matches a tag. Weak tags match too, because a proxy that compresses a
+--- response weakens its tag.
+---@param header string?
+---@param tag string
+---@return boolean
+function M.is_known(header, tag)
+  for _, known in ipairs(header and parse(header) or {}) do
+    if known.tag == tag then return true end
+  end
+  return header == "*"
+end
+
+---@class control.condition
+---@field versions integer[]? The resource must have one of these versions, where 0 means that it does not exist.
+---@field exists boolean? The resource must exist, in any version.
+
+--- Returns the condition that a request's headers put on a write, or nil without a message if there is none.
 ---@param headers table<string, string>
----@return string?
----@return string? message what is wrong with the headers
-function M.wanted(headers)
-  if headers["if-none-match"] == "*" then return "0" end
-  local match = headers["if-match"]
-  if not match then return nil end
-  local tag = match:match '^%s*W?/?"([%x-]+)"%s*$' or "" -- a proxy that compresses makes weak ones of them
-  local version = tag:match "^(%d+)%-%x+$" or tag:match "^%d+$"
-  if version then return version end
-  return nil, "If-Match must be a single ETag from a GET response, but is: " .. match
+---@return control.condition?
+---@return string? message
+function M.condition(headers)
+  if headers["if-none-match"] == "*" then return { versions = { 0 } } end
+  local header <const> = headers["if-match"]
+  if not header then return nil end
+  if header == "*" then return { exists = true } end
+  local tags <const>, versions <const> = parse(header), {}
+  if not tags then return nil, "If-Match must be * or a list of ETags in double quotes, but is: " .. header end
+  for _, item in ipairs(tags) do
+    local digits <const> = not item.is_weak and (item.tag:match '^"(%d+)%-%x+"$' or item.tag:match '^"(%d+)"$')
+    versions[#versions + 1] = digits and math.tointeger(tonumber(digits)) or nil
+  end
+  return { versions = versions }
+end
+
+local function matches(condition, version)
+  for _, wanted in ipairs(condition.versions or {}) do
+    if wanted == (version or 0) then return true end
+  end
+  return condition.exists and version ~= nil
+end
+
+--- Performs a write if its condition holds, and fails with ECONFLICT otherwise.
+---@param condition control.condition?
+---@param current fun(): integer?, any, any Returns the resource's version, or nil if the resource does not exist.
+---@param write fun(version: integer?): any, string?, string? Writes only if the resource has this version.
+---@return any result
+---@return string? message
+---@return string? code
+function M.write_if(condition, current, write)
+  if not condition then return write(nil) end
+  if condition.versions and #condition.versions == 1 then return write(condition.versions[1]) end
+  local result, message, code, version
+  for _ = 1, ATTEMPTS_MAX do -- Another client can write between the two steps, and the condition may still hold.
+    version, message, code = current()
+    if not version and message then return nil, message, code end
+    if not matches(condition, version) then
+      return nil, condition.exists and "If-Match is *, but the resource does not exist" or NO_MATCH, "ECONFLICT"
+    end
+    result, message, code = write(version or 0)
+    if code ~= "ECONFLICT" then break end
+  end
+  return result, message, code
 end
 
 return M

@@ -2,6 +2,7 @@
 
 local command <const> = require "mycorrizal.command"
 local core <const> = require "mycorrizal.core"
+local current_version <const> = require "control.current_version"
 local fleets <const> = require "mycorrizal.fleet.daemon_registry"
 local inside <const> = require "mycorrizal.admin.local_client"
 local json <const> = require "mycorrizal.json"
@@ -88,16 +89,13 @@ local function unknown(fields, name)
 end
 
 -- "If-Match: …" is --if-version of the command.
-local function read_condition(definition, request, values)
-  if request.method == "GET" then return true end
-  local wanted, message = version.wanted(request.headers)
-  if message then return nil, message, "EINVAL" end
-  if not wanted then return true end
-  if not (definition.flags or {})["if-version"] then
-    return nil, "this resource has no version, so it does not support If-Match or If-None-Match", "EINVAL"
+local function read_condition(definition, request)
+  if request.method == "GET" then return nil end
+  local condition, message = version.condition(request.headers)
+  if condition and not (definition.flags or {})["if-version"] then
+    return nil, "this resource has no version, so it does not support If-Match or If-None-Match"
   end
-  values["if-version"] = wanted
-  return true
+  return condition, message
 end
 
 -- Arguments and flags of the command.
@@ -126,9 +124,6 @@ local function read(call, request)
     local most = math.tointeger(tonumber(values[call.most] or PAGE))
     values[call.most] = most and math.max(1, math.min(most, PAGE_MAX)) or values[call.most]
   end
-  local fine
-  fine, why, code = read_condition(definition, request, values)
-  if not fine then return nil, why, code end
   local args = {}
   for _, argument in ipairs(definition.args) do args[argument[1]], values[argument[1]] = values[argument[1]], nil end
   local ok, message = command.check(definition, args, values)
@@ -199,7 +194,8 @@ local function shown(node, call, request, result)
     return { headers = headers, body = body }
   end
   headers.ETag, headers["Cache-Control"] = version.tag(body, number), "no-cache"
-  if request.headers["if-none-match"] == headers.ETag then return { status = 304, headers = headers } end
+  local is_unchanged <const> = version.is_known(request.headers["if-none-match"], headers.ETag)
+  if is_unchanged then return { status = 304, headers = headers } end
   return { headers = headers, body = body }
 end
 
@@ -212,11 +208,18 @@ end
 function M.to(node, who, call, request)
   local args, flags, code = read(call, request)
   if not args then return problem.new(code, flags --[[@as string]]) end
-  local result, message
-  result, message, code = inside.new(node, who, request.stays):run(
-    assert(command.find(call[3])), args, flags --[[@as table]], call.is_text)
+  ---@cast flags table
+  local definition <const>, client <const> = assert(command.find(call[3])), inside.new(node, who, request.stays)
+  local condition, message = read_condition(definition, request)
+  if message then return problem.new("EINVAL", message) end
+  local function current() return current_version.of(client, call[3], args) end
+  local result
+  result, message, code = version.write_if(condition, current, function(wanted)
+    flags["if-version"] = wanted or flags["if-version"]
+    return client:run(definition, args, flags, call.is_text)
+  end)
   if not result then
-    local is_late = code == "ECONFLICT" and flags["if-version"]
+    local is_late = code == "ECONFLICT" and (condition or flags["if-version"])
     return problem.new(code, message, is_late and 412 or nil)
   end
   return shown(node, call, request, result)

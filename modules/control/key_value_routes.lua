@@ -136,26 +136,29 @@ function Values:get(who, request)
   end)
 end
 
--- The version that a change is for; 0: only if there is none.
-local function condition(request)
-  local wanted <const>, message = version.wanted(request.headers)
+-- Calls write(version) under the condition in the request's headers. Version 0 means that the key must not exist.
+local function write_if(request, septum, key, write)
+  local condition <const>, message = version.condition(request.headers)
   if message then return nil, message, "EINVAL" end
-  return { version = math.tointeger(tonumber(wanted)) }
+  return version.write_if(condition, function()
+    local bytes, number, code = septum:get_bytes(key)
+    if not bytes then return nil, number, code end
+    return number
+  end, write)
 end
 
 function Values:put(who, request)
   return with(self, who, request, "put", function(septum, key)
-    local only, message, code = condition(request)
-    if not only then return nil, message, code end
     local ttl <const> = request.query.ttl
     if ttl then
       local known, why = text.parse_duration(ttl)
       if not known then return nil, "ttl: " .. why, "EINVAL" end
     end
-    local number
-    number, message, code = septum:put(key, request.body, {
-      ttl = ttl, if_absent = only.version == 0 or nil, if_version = only.version ~= 0 and only.version or nil,
-    })
+    local number, message, code = write_if(request, septum, key, function(wanted)
+      return septum:put(key, request.body, {
+        ttl = ttl, if_absent = wanted == 0 or nil, if_version = wanted ~= 0 and wanted or nil,
+      })
+    end)
     if not number then return nil, message, code end
     return answer({ version = number }, { ETag = tag_of(number) })
   end)
@@ -163,11 +166,10 @@ end
 
 function Values:del(who, request)
   return with(self, who, request, "del", function(septum, key)
-    local only, message, code = condition(request)
-    if not only then return nil, message, code end
-    if only.version == 0 then return nil, "If-None-Match: * cannot be used to delete a key", "EINVAL" end
-    local done
-    done, message, code = septum:del(key, { if_version = only.version })
+    local done, message, code = write_if(request, septum, key, function(wanted)
+      if wanted == 0 then return nil, "If-None-Match: * cannot be used to delete a key", "EINVAL" end
+      return septum:del(key, { if_version = wanted })
+    end)
     if done == nil then return nil, message, code end
     if done then return answer({ deleted = true }, {}) end
     return problem.new("ENOTFOUND", ("key not found in septum %s"):format(septum.name))

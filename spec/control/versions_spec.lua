@@ -71,6 +71,18 @@ describe("who changes what another one changed meanwhile", function()
       end
     end)
 
+    it("evaluates *, lists and weak tags in If-Match for " .. name, function()
+      local read, method, change, body = table.unpack(case)
+      local function write(word, header) return (api:ask(method, change, body(word), "-H", "If-Match: " .. header)) end
+      assert.equal(200, (api:ask(method, change, body "80")))
+      assert.equal(200, write("81", "*"))
+      local tag = select(3, api:ask("GET", read)).etag
+      assert.equal(412, write("82", "W/" .. tag))
+      assert.equal(412, write("82", '"other", "999999"'))
+      assert.equal(200, write("82", '"999999", ' .. tag))
+      assert.equal(412, write("83", '"999999", ' .. tag))
+    end)
+
     it("hears so of " .. name .. ", also when both come at the same time", function()
       local read, method, change, body = table.unpack(case)
       assert.equal(200, (api:ask(method, change, body "5")))
@@ -91,6 +103,40 @@ describe("who changes what another one changed meanwhile", function()
     assert.equal("4", found.value)
     assert.equal(200, (api:ask("DELETE", path, nil, "-H", "If-Match: " .. headers.etag)))
     assert.equal(404, (api:ask("GET", path)))
+  end)
+
+  it("creates nothing with If-Match: *", function()
+    for path, body in pairs {
+      ["/users/absent"] = { role = "reader" }, ["/septa/carts/keys/absent"] = { value = "a" },
+      ["/values/carts/absent"] = "a",
+    } do
+      assert.equal(412, (api:ask("PUT", path, body, "-H", "If-Match: *")), path)
+      assert.equal(404, (api:ask("GET", path)), path)
+    end
+    local definition = { path = MADE:format "":gsub("^made", "absent") }
+    assert.equal(412, (api:ask("POST", "/definitions", definition, "-H", "If-Match: *")))
+  end)
+
+  it("evaluates *, lists and weak tags in If-Match for raw values", function()
+    local path <const> = "/values/carts/raw"
+    api:ask("PUT", path, "1")
+    local status, _, headers = api:ask("PUT", path, "2", "-H", "If-Match: *")
+    assert.equal(200, status)
+    assert.equal(412, (api:ask("DELETE", path, nil, "-H", "If-Match: W/" .. headers.etag)))
+    assert.equal(200, (api:ask("DELETE", path, nil, "-H", 'If-Match: "1",' .. headers.etag)))
+  end)
+
+  it("accepts weak tags and lists in If-None-Match", function()
+    local tag = select(3, api:ask("GET", "/roles/admin")).etag
+    assert.equal(304, (api:ask("GET", "/roles/admin", nil, "-H", 'If-None-Match: "other", W/' .. tag)))
+  end)
+
+  it("can find the current version for each call that accepts If-Match", function()
+    local readers = dofile("modules/control/current_version.lua").READERS
+    for _, call in ipairs(dofile "modules/control/api_calls.lua") do
+      local flags = require("mycorrizal.command").find(call[3]).flags or {}
+      assert.is_true(not flags["if-version"] or readers[call[3]] ~= nil, call[3])
+    end
   end)
 
   it("makes only what is not there, if so asked", function()

@@ -1,0 +1,59 @@
+-- Finds the current version of the resource that a command changes. An If-Match header needs it unless the header names
+-- exactly one version. The lookup runs with the caller's permissions.
+
+local command <const> = require "mycorrizal.command"
+
+local M <const> = {}
+
+---@alias control.version_reader fun(run: function, args: table): table?, string?, string?
+
+local function row_of(list_command)
+  return function(run, args)
+    local rows, message, code = run(list_command, {})
+    for _, row in ipairs(rows or {}) do
+      if row.name == args.name then return row end
+    end
+    return nil, message, code
+  end
+end
+
+local function key(run, args) return run("get", { septum = args.septum, key = args.key }, { version = true }) end
+local function workflow(run, args) return run("workflow source", { name = args.name }) end
+
+-- For each command that has the option --if-version: a function that returns the resource, or nil if there is none.
+---@type table<string, control.version_reader>
+M.READERS = {
+  ["user set"] = row_of "user list", ["user remove"] = row_of "user list",
+  ["role set"] = row_of "role list", ["role remove"] = row_of "role list",
+  ["septum alter"] = function(run, args) return run("septum", { name = args.name }) end,
+  put = key, del = key, ["workflow rollback"] = workflow, ["workflow remove"] = workflow,
+  ["workflow apply"] = function(run, args)
+    local planned, message, code = run("workflow apply", { path = args.path }, { ["dry-run"] = true })
+    return planned and planned.version and planned, message, code
+  end,
+  ["policy rollback"] = function(run, args) return run("policy show", { kind = args.kind }) end,
+  ["policy apply"] = function(run, args)
+    local policy, message, code = run("policy check", { file = args.file, options = args.options })
+    if not policy then return nil, message, code end
+    return run("policy show", { kind = policy.kind })
+  end,
+}
+
+--- Returns the version, which is 0 for a built-in role or policy. Returns nil alone if there is no resource.
+---@param client myco.inside
+---@param name string The command that changes the resource.
+---@param args table The arguments of that command.
+---@return integer? version
+---@return string? message
+---@return string? code
+function M.of(client, name, args)
+  local function run(reader, reader_args, flags)
+    local result, message, code = client:run(assert(command.find(reader)), reader_args, flags or {}, true)
+    if not result and code ~= "ENOTFOUND" then return nil, message, code end
+    return result and result.value
+  end
+  local resource, message, code = M.READERS[name](run, args)
+  return resource and (resource.version or 0), message, code
+end
+
+return M

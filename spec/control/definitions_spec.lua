@@ -78,6 +78,20 @@ return {
     assert.matches("count = 1.*count = 2", older.diff)
     assert.equal(404, (api:ask("GET", "/definitions/made/diff?from=7")))
     assert.equal(400, (api:ask("GET", "/definitions/made/diff?from=x")))
-    assert.equal(1, helper.pulse(node, { "workflow", "diff", "made" }).status)
+    local printed = helper.pulse(node, { "workflow", "diff", "made" })
+    assert.same({ 1, found.diff }, { printed.status, printed.out })
+  end)
+
+  it("rejects a policy without a name as bad input", function()
+    for _, action in ipairs { "check", "try", "apply" } do
+      local status, problem = api:ask("POST", "/policies/" .. action, { file = "placement/weighted" })
+      assert.same({ 400, "EINVAL" }, { status, problem.code })
+    end
+  end)
+
+  it("prints a published definition byte for byte", function()
+    local source = "return {\r\n\t{ 'generate', count = 1 },\n  { 'stream', stream = 'exact' },\n}"
+    assert.equal(200, (api:ask("POST", "/definitions", { path = "exact.lua\n" .. source })))
+    assert.equal(source, helper.pulse(node, { "workflow", "source", "exact" }).out)
   end)
 end)

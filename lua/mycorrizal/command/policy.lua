@@ -177,6 +177,9 @@ end
 -- A policy file travels as "NAME\nSOURCE". What is set of its options goes into that, before it is sent.
 local function set_options(args)
   local name, source = args.file:match("^([^\n]*)\n(.*)$")
+  if not name then
+    return nil, "invalid policy file: expected the policy's name, a newline, and then its Lua source", "EINVAL"
+  end
   local given, message, code = settings.read(args.options)
   if not given then return nil, message, code end
   source, message, code = settings.set(name, source, given)

@@ -183,7 +183,7 @@ local function compare(context, args)
   local shown = diff.unified(by_version[from].source, by_version[to].source, names[1], names[2])
   return {
     value = { name = args.name, from = from, to = to, differs = shown ~= "", diff = shown },
-    text = text.printable(shown, true), status = shown ~= "" and 1 or 0,
+    text = text.printable(shown), status = shown ~= "" and 1 or 0,
   }
 end
 

@@ -8,7 +8,6 @@ local listing <const> = require "mycorrizal.shard_listing"
 local permissions <const> = require "mycorrizal.workflow.definition.permissions"
 local plans <const> = require "mycorrizal.workflow.definition.plan"
 local publications <const> = require "mycorrizal.workflow.definition.published"
-local text <const> = require "mycorrizal.text"
 
 local FLAGS <const> = require "mycorrizal.command.flags"
 local JSON <const> = FLAGS.json
@@ -126,7 +125,7 @@ local function source(published, _, args)
   if not found then return nil, message, code end
   local value = shown(found)
   value.source = found.source
-  return { value = value, text = text.printable(found.source, true) }
+  return { value = value, bytes = found.source }
 end
 
 -- ── Back ──

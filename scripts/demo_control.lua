@@ -40,7 +40,8 @@ local function start_nodes(demo)
   demo.cluster = cluster.new(FOLDER, BIN, { "n1", "n2", "n3" })
   demo.urls = {}
   for i, port in ipairs(cluster.free_ports(3)) do
-    local config = ('return { modules = { { "control", listen = "127.0.0.1:%d" } } }'):format(port)
+    -- A daemon that learned the nodes' addresses would bypass the simulated network outage.
+    local config = ('return { modules = { { "control", listen = "127.0.0.1:%d", advertise = "none" } } }'):format(port)
     demo.cluster.nodes[i].args = { "--config", write(("n%d.lua"):format(i), config) }
     demo.urls[i] = ("127.0.0.1:%d"):format(port)
   end

@@ -64,6 +64,10 @@ return {
   { "GET", "/daemons/:name", "daemon show", daemons = "name" },
   { "POST", "/daemons/invitations", "daemon invite" },
   { "DELETE", "/daemons/:name", "daemon revoke" },
+  { "PATCH", "/daemons/:name", "daemon label" },
+  { "POST", "/daemons/:name/remove", "daemon remove" },
+  { "GET", "/invitations", "daemon invitations", by = "id" },
+  { "DELETE", "/invitations/:id", "daemon withdraw" },
   { "GET", "/daemons/:name/log", "daemon log", only = { lines = true } },
 
   { "GET", "/failed", "failed list", by = "key" },

@@ -5,6 +5,7 @@
 --     POST /daemons/NAME/link    {"hello": true?, "known", "about": {…}, "is_brief": true?}
 --                                                       ← {"ticket"?, "lasts_ms"?, "known", "definitions"?, "asks"?}
 --         with "hello" there is a fresh ticket; who shows one that "has_ended" gets that alone
+--         "process" identifies the daemon's process, and "nodes" in the answer lists the URLs of the control nodes
 --         with "has", and {"gives"}: what this control plane may have forgotten,
 --         see mycorrizal.daemon.definition_recovery
 --         with "packs" in the answer the next ones may come as MessagePack, which is read sooner
@@ -16,6 +17,7 @@ local asks <const> = require "mycorrizal.fleet.remote_commands"
 local brought <const> = require "mycorrizal.fleet.failed_record_handover"
 local core <const> = require "mycorrizal.core"
 local credentials <const> = require "mycorrizal.daemon.credential"
+local enrolment <const> = require "mycorrizal.fleet.enrolment"
 local fleets <const> = require "mycorrizal.fleet.daemon_registry"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
@@ -23,11 +25,13 @@ local msgpack <const> = require "mycorrizal.msgpack"
 local problem <const> = require "control.error_response"
 local recalls <const> = require "mycorrizal.daemon.definition_recovery"
 local task <const> = require "mycorrizal.task"
+local upkeep <const> = require "control.fleet_upkeep"
 
 local M <const> = {}
 
 local HOLD_MS <const>, HOLD_BRIEFLY_MS <const> = 15000, 1000 -- below the 20 s idle timeout of strict proxies
 local TICK_MS <const> = 500
+local PROCESS_SIZE_MAX <const> = 64
 local NO_LABELS <const> = {}
 
 ---@class control.link
@@ -36,6 +40,7 @@ local NO_LABELS <const> = {}
 ---@field private opening myco.task? of it
 ---@field private asks myco.asks what is asked of those that hang here
 ---@field private hanging table<control.link.hanging, true>
+---@field private nodes string[]? URLs of the running control nodes, in sorted order
 ---@field private is_timed boolean? somebody looks each second whose answer is due
 local Link <const> = {}
 Link.__index = Link
@@ -75,7 +80,16 @@ local function open_now(self)
   self.asks, message, code = asks.of(self.node)
   if not self.asks then return nil, message, code end
   local done
+  done, message, code = self.node.hypha:watch_services(upkeep.SERVICE, function(offers)
+    self.nodes = {}
+    for i, offer in ipairs(offers) do self.nodes[i] = offer.address end
+    table.sort(self.nodes)
+    wake_all(self)
+  end)
+  if not done then return nil, message, code end
+  local watch <const> = done
   done, message, code = fleet:follow(function() wake_all(self) end)
+  if not done then watch:close() end
   if not done then return nil, message, code end
   self.fleet = fleet
   return fleet
@@ -123,11 +137,14 @@ function Link:join(request)
   local fleet, message, code = open(self)
   if not fleet then return problem.new(code, message) end
   local body = said(request)
-  local ticket
-  ticket, message, code = fleet:join(tostring(body.token), tostring(body.name))
-  if not ticket then return problem.new(code, message) end
+  if type(body.token) ~= "string" or type(body.name) ~= "string" then
+    return problem.new("EINVAL", "cannot enrol the daemon: the fields 'token' and 'name' are required")
+  end
+  local joined
+  joined, message, code = enrolment.join(fleet, body.token, body.name, body.reused == true)
+  if not joined then return problem.new(code, message) end
   core.note("control", ("daemon %s joined the control plane"):format(body.name))
-  return answer_with(ticket, {})
+  return answer_with(joined.ticket, { ephemeral = joined.ephemeral })
 end
 
 -- Who asks, what it was told last, and its fresh ticket.
@@ -139,7 +156,10 @@ local function admit(fleet, request)
   local ticket = (request.headers.authorization or ""):match "^Bearer (%S+)$"
   local body = said(request)
   local about = type(body.about) == "table" and body.about or nil
-  local daemon, fresh, code, has_ended = fleet:admit(request.params.name, ticket or "", about, body.hello == true)
+  local daemon, fresh, code, has_ended = enrolment.admit(fleet, request.params.name, ticket or "", {
+    about = about, hello = body.hello == true,
+    process = type(body.process) == "string" and body.process:sub(1, PROCESS_SIZE_MAX) or nil,
+  })
   if not daemon then return nil, fresh, code end
   body.about = nil
   local takes_failed = daemon.about and daemon.about.takes_failed
@@ -151,14 +171,14 @@ end
 local function tell(self, daemon, known_there, ticket)
   local found, known = self.fleet.told:to(daemon)
   if known == known_there then
-    return answer_with(ticket, { known = known, asks = self.asks:take(daemon.name) })
+    return answer_with(ticket, { known = known, asks = self.asks:take(daemon.name), nodes = self.nodes })
   end
   local failed = daemon.takes_failed and brought.page_for(self.fleet, found)
   if failed then return answer_with(ticket, { known = known_there, failed = failed }) end
   local seals, message, code = recalls.seals(self.fleet, found)
   if not seals then return problem.new(code, message) end
   return answer_with(ticket, {
-    known = known, definitions = found, seals = seals, asks = self.asks:take(daemon.name),
+    known = known, definitions = found, seals = seals, asks = self.asks:take(daemon.name), nodes = self.nodes,
   })
 end
 

@@ -24,6 +24,7 @@ local routes <const> = require "control.routes"
 local sessions <const> = require "control.authentication"
 local task <const> = require "mycorrizal.task"
 local traced <const> = require "control.tracing"
+local upkeep <const> = require "control.fleet_upkeep"
 
 local API <const> = "/api/v1"
 
@@ -93,6 +94,11 @@ return {
       type = "string", default = "127.0.0.1:7949",
       doc = "Listen address, as numeric HOST:PORT. Port 0 selects a free port, which is logged.",
     },
+    advertise = {
+      type = "string", default = "",
+      doc = "URL at which daemons can reach this node when their control node fails, or \"none\". (default: "
+        .. "public_url, or else the listen address)",
+    },
     certificate = { type = "string", default = "", doc = "TLS certificate file (PEM). Without it, TLS is disabled." },
     key = { type = "string", default = "", doc = "TLS private key file (PEM)." },
     trusted_proxies = {
@@ -125,6 +131,7 @@ return {
   start = function(node, options)
     local has_tls = options.certificate ~= ""
     local fine, wrong, why = findings.check(options)
+    if fine then fine, wrong, why = upkeep.check(options.advertise) end
     if not fine then return nil, wrong, why end
     local proxy
     proxy, wrong, why = proxies.new(options)
@@ -143,6 +150,7 @@ return {
     local tasks <const> = {
       task.start(greet, node, proxy.url and proxy.url .. API or address, who_asks), task.start(report, node, options),
       task.start(history.keep, node),
+      task.start(upkeep.run, node, options.advertise ~= "" and options.advertise or proxy.url, scheme, server.address),
     }
     return {
       address = server.address,

@@ -16,7 +16,9 @@ describe("what a daemon forwards", function()
   local cluster, ports, wires, daemon, daemons, written
 
   local function start_node(i)
-    local config = ('return { modules = { { "control", listen = "127.0.0.1:%d" } } }'):format(ports[i])
+    -- Daemons must not learn an address that bypasses the wires.
+    local config = ('return { modules = { { "control", listen = "127.0.0.1:%d", advertise = "none" } } }')
+      :format(ports[i])
     local file = helper.write(("%s/c%d.lua"):format(cluster.folder, i), config)
     cluster:spawn(NODES[i], { args = { "--config", file, "--store", "file:" .. cluster.folder .. "/store" } })
   end

@@ -21,6 +21,7 @@ Control.__index = Control
 ---@return integer status
 ---@return any decoded body
 ---@return table<string, string> headers by their names in lower case
+---@return string body as it was sent
 function Control:ask(method, path, body, ...)
   local words = { "curl", "-sSi", "-m", "30", "-X", method, self.api .. path, "-b", self.jar, "-c", self.jar }
   local function add(...) table.move({ ... }, 1, select("#", ...), #words + 1, words) end
@@ -34,7 +35,7 @@ function Control:ask(method, path, body, ...)
   assert(head, answer.err)
   local headers = {}
   for name, value in head:gmatch "\n([%w-]+): ([^\r]*)" do headers[name:lower()] = value end
-  return tonumber(head:match "^HTTP/1.1 (%d+)"), json.decode(content), headers
+  return tonumber(head:match "^HTTP/1.1 (%d+)"), json.decode(content), headers, content
 end
 
 --- A node's, by its log; `folder` is for cookies.

@@ -66,6 +66,8 @@ local COMMANDS <const> = {
   ["daemon show"] = "hypha:read =daemons", ["daemon follow"] = "hypha:read =daemons",
   ["daemon log"] = "hypha:read =log",
   ["daemon invite"] = "hypha:manage =daemons", ["daemon revoke"] = "hypha:manage =daemons",
+  ["daemon invitations"] = "hypha:read =daemons", ["daemon withdraw"] = "hypha:manage =daemons",
+  ["daemon label"] = "hypha:manage =daemons", ["daemon remove"] = "hypha:manage =daemons",
 
   ["policy list"] = "policy:read", ["policy show"] = "policy:read kind",
   ["policy history"] = "policy:read kind", ["policy diff"] = "policy:read",

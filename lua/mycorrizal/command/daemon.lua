@@ -1,6 +1,8 @@
 -- Commands about daemons: machines elsewhere that run workflows of this cluster.
 
+local enrolment <const> = require "mycorrizal.fleet.enrolment"
 local fleets <const> = require "mycorrizal.fleet.daemon_registry"
+local invitations <const> = require "mycorrizal.fleet.invitations"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
 local logs <const> = require "mycorrizal.daemon.log"
@@ -100,7 +102,8 @@ local function show(fleet, args)
   for _, daemon in ipairs(fleet:list()) do
     if daemon.name == args.name then
       local lines = {
-        ("%s is %s"):format(daemon.name, daemon.state), ("last seen  %s"):format(time_text(daemon.seen_ms)),
+        ("%s is %s%s"):format(daemon.name, daemon.state, daemon.ephemeral and " (ephemeral)" or ""),
+        ("last seen  %s"):format(time_text(daemon.seen_ms)),
         ("version    %s"):format(daemon.version or "-"), ("labels     %s"):format(labels_text(daemon.labels)),
         ("ticket     expires: %s"):format(ticket_text(daemon)), ("via node   %s"):format(daemon.node or "-"),
       }
@@ -115,16 +118,70 @@ local function show(fleet, args)
   return nil, ("daemon %s does not exist; see `pulse daemon list`"):format(args.name), "ENOTFOUND"
 end
 
-local function invite(fleet, _, flags)
+local function parse_labels(words)
   local labels = {}
-  for word in (flags.labels or ""):gmatch "[^,]+" do
+  for word in (words or ""):gmatch "[^,]+" do
     local name, value = word:match "^([%w_.-]+)=(.+)$"
     if not name then return nil, ("invalid label '%s': expected KEY=VALUE"):format(word), "EINVAL" end
     labels[name] = value
   end
-  local token, message, code = fleet:invite(labels, flags.uses or 1, flags.ttl or "1d")
-  if not token then return nil, message, code end
-  return { value = { token = token }, text = token .. "\n" }
+  return labels
+end
+
+local function invite(fleet, _, flags)
+  local labels, message, code = parse_labels(flags.labels)
+  if not labels then return nil, message, code end
+  if flags.uses and flags.uses < 1 then return nil, "--uses must be at least 1", "EINVAL" end
+  local created
+  created, message, code = invitations.create(fleet.septum,
+    { labels = labels, uses = flags.uses or 1, ephemeral = flags.ephemeral }, flags.ttl or "1d")
+  if not created then return nil, message, code end
+  return { value = created, text = created.token .. "\n" }
+end
+
+local function list_invitations(fleet)
+  local found, message, code = invitations.list(fleet.septum)
+  if not found then return nil, message, code end
+  local rows = {}
+  for i, invitation in ipairs(found) do
+    rows[i] = {
+      id = invitation.id, labels = labels_text(invitation.labels), uses = invitation.uses,
+      ephemeral = invitation.ephemeral, expires = invitation.expires_ms and time_text(invitation.expires_ms) or "never",
+    }
+  end
+  return {
+    value = found, rows = rows, columns = { "id", "labels", "uses", "ephemeral", "expires" },
+    headings = { uses = "uses left" },
+  }
+end
+
+local function withdraw(fleet, args)
+  local done, message, code = invitations.withdraw(fleet.septum, args.id)
+  if not done then return nil, message, code end
+  return { value = { withdrawn = args.id }, text = "" }
+end
+
+local function relabel(fleet, args, flags)
+  if not (flags.set or flags.unset or flags.replace) then
+    return nil, "no label changes were given: use --set KEY=VALUE or --unset KEY", "EINVAL"
+  end
+  local set, message, code = parse_labels(flags.set)
+  if not set then return nil, message, code end
+  local unset = {}
+  for key in (flags.unset or ""):gmatch "[^,]+" do
+    if not key:find "^[%w_.-]+$" then return nil, ("invalid label '%s': --unset expects KEY"):format(key), "EINVAL" end
+    unset[#unset + 1] = key
+  end
+  local labels
+  labels, message, code = enrolment.relabel(fleet, args.name, { set = set, unset = unset, replace = flags.replace })
+  if not labels then return nil, message, code end
+  return { value = { name = args.name, labels = labels }, text = labels_text(labels) .. "\n" }
+end
+
+local function remove(fleet, args, flags)
+  local done, message, code = enrolment.remove(fleet, args.name, flags.force)
+  if not done then return nil, message, code end
+  return { value = { removed = args.name }, text = "" }
 end
 
 local function revoke(fleet, args)
@@ -231,8 +288,29 @@ return {
         .. "that run them." },
       uses = { "N", "Number of machines that can use the token. (default: 1)", integer = true },
       ttl = { "DURATION", "Time for which the token is valid. (default: 1d)", duration = true },
+      ephemeral = { false, "Remove each daemon that uses the token after it has been offline for 10 minutes." },
     },
     run = with(invite),
+  },
+  {
+    name = "daemon invitations", summary = "Lists the invitations that machines can still use to enrol as daemons.",
+    doc = "The cluster does not store the tokens, so the list identifies each invitation by an ID.",
+    args = {}, flags = { json = JSON }, run = with(list_invitations),
+  },
+  {
+    name = "daemon withdraw", summary = "Withdraws an invitation, so that its token can no longer be used.",
+    doc = "Daemons that have already enrolled with the token are not affected.",
+    args = { { "id", "ID of the invitation, from `pulse daemon invitations`." } }, flags = { json = JSON },
+    missing = "the invitation does not exist", run = with(withdraw),
+  },
+  {
+    name = "daemon label", summary = "Changes a daemon's labels, and prints the resulting labels.",
+    doc = "The daemon stops the workflows that no longer match its labels, and starts those that now match.",
+    args = { { "name", names = "daemons" } }, missing = MISSING, run = with(relabel),
+    flags = {
+      json = JSON, set = { "KEY=VALUE,…", "Labels to add or change." }, unset = { "KEY,…", "Labels to remove." },
+      replace = { false, "Remove all labels that --set does not name." },
+    },
   },
   {
     name = "daemon log", summary = "Prints the recent log lines of a daemon and its workflows.",
@@ -258,6 +336,12 @@ return {
     name = "daemon revoke", summary = "Revokes a daemon's access to the cluster.",
     doc = "The daemon's workflows keep running until you stop the daemon on its machine.",
     args = { { "name", names = "daemons" } }, flags = { json = JSON }, missing = MISSING, run = with(revoke),
+  },
+  {
+    name = "daemon remove", summary = "Removes a daemon from the cluster's list, and ends its access.",
+    doc = "Workflows that ran only on this daemon move to other daemons. To return, the daemon needs a new token.",
+    args = { { "name", names = "daemons" } }, missing = MISSING, run = with(remove),
+    flags = { json = JSON, force = { false, "Remove the daemon even if it is connected." } },
   },
   {
     name = "workflow move", summary = "Moves a workflow that runs on a single daemon to another daemon.",

@@ -1,13 +1,15 @@
 -- The daemon's half of its link to a control plane. What it is told lies in its own cluster of one, so that it goes on
 -- without the network, and after a restart.
 
+local access <const> = require "mycorrizal.access"
 local answers <const> = require "mycorrizal.daemon.remote_commands"
 local backoff <const> = require "mycorrizal.backoff"
+local control_nodes <const> = require "mycorrizal.daemon.control_nodes"
 local control_url <const> = require "mycorrizal.daemon.control_url"
 local core <const> = require "mycorrizal.core"
-local credentials <const> = require "mycorrizal.daemon.credential"
 local failures <const> = require "mycorrizal.daemon.failed_record_handover"
 local forwarders <const> = require "mycorrizal.daemon.forward_records"
+local identities <const> = require "mycorrizal.daemon.identity"
 local json <const> = require "mycorrizal.json"
 local lines <const> = require "mycorrizal.daemon.websocket"
 local loop <const> = require "mycorrizal.io.loop"
@@ -24,7 +26,6 @@ local M <const> = {}
 
 local API <const> = "/api/v1/daemons"
 local ANSWER <const> = "60s"
-local FORMER <const> = 32 -- tickets that are kept
 local SETTLING_MS <const> = 5000
 local PAUSE_S <const>, PAUSE_MAX_S <const> = 1, 60
 
@@ -41,7 +42,9 @@ local PAUSE_S <const>, PAUSE_MAX_S <const> = 1, 60
 ---@field private left_ms number when it was connected last
 ---@field private waiting fun()[] for the link to stand
 ---@field private published myco.workflow.published
----@field private urls string[] of control nodes, the one that is called first
+---@field private url string of the control node that it uses, or tries next
+---@field private learned myco.daemon.learned?
+---@field private process string random ID of this process
 ---@field private receipts myco.daemon.receipts
 ---@field private failures myco.daemon.failures
 ---@field private session myco.daemon.line|myco.daemon.http_session|nil
@@ -87,13 +90,13 @@ function Link:dial(is_urgent)
   local session <const> = self.session ---@type any
   if not session then return nil, "the daemon is not connected to the control plane", "ENOTCONN" end
   if self.is_line then return session:lane(is_urgent) end
-  return control_url.dial(self.urls[1], ca_of(self))
+  return control_url.dial(self.url, ca_of(self))
 end
 
 -- One line for everything. A control node of the version before has none, and some proxies let none through: then
 -- requests go one by one.
 local function connect(self)
-  local url <const>, ca <const>, is_mute <const> = self.urls[1], ca_of(self), self.is_mute
+  local url <const>, ca <const>, is_mute <const> = self.url, ca_of(self), self.is_mute
   local session, message, code, is_there
   self.is_fresh, self.is_mute, self.packs = true, false, false
   if not is_mute then
@@ -152,18 +155,14 @@ function Link:wait()
   return loop.now_ms() - self.left_ms
 end
 
--- With those before it: a control plane that came back from a backup knows one of these.
-local function keep_ticket(self, given)
-  local identity, message, code = self.own:get "identity"
-  if not identity and code then return nil, message, code end
-  local is_same = identity and identity.name == self.node.name
-  local former = is_same and identity.former or {}
-  if is_same then table.insert(former, 1, identity.ticket) end
-  former[FORMER + 1] = nil
-  local renews_ms = given.lasts_ms and credentials.renews_ms(math.floor(loop.wall_ms()), given.lasts_ms)
-  return self.own:put("identity", {
-    name = self.node.name, ticket = given.ticket, former = former, renews_ms = renews_ms or nil,
-  })
+local function enrolment_sender(self) return function(request) return ask(self, "", request) end end
+
+local function enrol_again(self, refusal)
+  local ticket, message = identities.enrol_again(self.own, self.options.token, enrolment_sender(self))
+  if not ticket then return nil, message and ("%s; enrolling again failed: %s"):format(refusal, message) or refusal end
+  core.note("daemon", "enrolled again with the invitation token")
+  hang_up(self) -- The rejected ticket could not open a WebSocket.
+  return true
 end
 
 -- Asks by a ticket; when that is refused since somebody showed another one, by those before it.
@@ -194,13 +193,7 @@ local function ticket_of(self)
     return nil, "this daemon has not joined a control plane yet: run `pulse daemon invite` on the control plane and "
       .. "pass the result as --token", "EINVAL"
   end
-  local answer
-  answer, message, code = ask(self, "", { token = self.options.token, name = self.node.name })
-  if not answer then return nil, message, code end
-  local done
-  done, message, code = keep_ticket(self, answer)
-  if not done then return nil, message, code end
-  return answer.ticket, false
+  return identities.enrol(self.own, { token = self.options.token, name = self.node.name }, enrolment_sender(self))
 end
 
 -- ── What it says, and is told ──
@@ -288,6 +281,13 @@ local function give_back(self, names, ticket)
   return true
 end
 
+local function learn(self, urls)
+  local learned <const> = control_nodes.learn(self.options.control, self.learned, urls, math.floor(loop.wall_ms()))
+  if not learned then return true end
+  self.learned = learned
+  return self.own:put("control nodes", learned)
+end
+
 local function exchange(self)
   local ticket, is_due, code = ticket_of(self)
   if not ticket then return nil, is_due, code end
@@ -295,11 +295,15 @@ local function exchange(self)
   local answer, message
   answer, message, code = ask_by(self, ("/%s/link"):format(self.node.name), {
     hello = is_fresh or is_due, known = self.known, about = self:about(), is_brief = is_changing(self),
-    has = is_fresh and recalls.has(self.published) or nil,
+    has = is_fresh and recalls.has(self.published) or nil, process = self.process,
   }, ticket)
+  if self.is_refused and (code == "EDENIED" or code == "EFENCED") then return enrol_again(self, message) end
   if not answer then return nil, message, code end
   local done = true
-  if answer.ticket then done, message, code = keep_ticket(self, answer) end
+  if answer.ticket then
+    done, message, code = identities.store_ticket(self.own, self.node.name, self.options.token, answer)
+  end
+  if done and type(answer.nodes) == "table" then done, message, code = learn(self, answer.nodes) end
   if done and answer.has_ended then return true end -- now the fresh one is shown
   if done and answer.definitions then
     self.told_ms = loop.now_ms()
@@ -316,17 +320,21 @@ local function exchange(self)
   return give_receipts(self, answer.ticket or ticket)
 end
 
+-- After a failure the daemon pauses, and then tries each control node once before it pauses again.
 local function live(self)
-  local delays <const> = backoff.new(PAUSE_S, PAUSE_MAX_S, 0.5)
+  local delays <const>, untried = backoff.new(PAUSE_S, PAUSE_MAX_S, 0.5), {}
+  self.learned = self.own:get "control nodes"
   while true do
     local done, message = exchange(self)
     if done then
       delays:reset()
+      untried = {}
     else
       hang_up(self)
-      table.insert(self.urls, table.remove(self.urls, 1)) -- all know the same
       enter(self, self.is_refused and "refused" or "away", message)
-      task.sleep(delays:next())
+      if self.is_refused or not untried[1] then task.sleep(delays:next()) end
+      if not untried[1] then untried = control_nodes.urls(self.options.control, self.learned, self.url) end
+      self.url = table.remove(untried, 1)
     end
   end
 end
@@ -348,12 +356,11 @@ end
 ---@return myco.daemon.link
 function M.start(node, options, commands)
   local self = setmetatable({
-    node = node, options = options, state = "joining", urls = {}, waiting = {}, left_ms = loop.now_ms(),
-    told_ms = loop.now_ms(),
+    node = node, options = options, state = "joining", waiting = {}, left_ms = loop.now_ms(),
+    told_ms = loop.now_ms(), url = options.control:match "[^,]+", process = access.new_secret(),
   }, Link)
   self.answers = answers.new(self, commands)
   self.log = node.remote.log and logs.start(node, node.remote.log)
-  for url in options.control:gmatch "[^,]+" do self.urls[#self.urls + 1] = url end
   self.task = task.start(function()
     node:ready "1h"
     self.own = insist(node.mycel.septum, node.mycel, "_daemon", { kind = "durable", hyphae = 1 })

@@ -17,9 +17,15 @@ M.LASTS_MS = 30 * 24 * 3600 * 1000
 ---@field revoked boolean?
 ---@field at string? the control node where it hangs
 ---@field about table?
+---@field ephemeral boolean? The entry is removed automatically while the daemon is offline.
+---@field process string? Random ID of the process that connected last.
+---@field is_copied boolean? A copy of the data directory presented the ticket, so the ticket must be replaced.
+---@field former_labels table<string, string>[]? Earlier labels, until the daemon has forwarded its backlog.
+---@field drain_ms integer? When the daemon first reported after it was relabelled.
 
-local UNKNOWN <const> = "this daemon was revoked, or is not registered with the control plane"
-local COPIED <const> = "another machine is using a copy of this daemon's data directory: start this daemon with a "
+M.UNKNOWN = "this daemon was revoked, or is not registered with the control plane: to enrol it again, start it with a "
+  .. "new --token from `pulse daemon invite`"
+M.COPIED = "another machine is using a copy of this daemon's data directory: start this daemon with a "
   .. "different --name and a new --token"
 M.ENDED = "the daemon's credential has expired and can only be used to obtain a new one"
 
@@ -31,8 +37,8 @@ M.ENDED = "the daemon's credential has expired and can only be used to obtain a 
 ---@return string? message
 ---@return string? code EFENCED: it was good before another one was shown
 function M.judge(daemon, hash, now_ms)
-  if not daemon or daemon.revoked then return nil, UNKNOWN, "EDENIED" end
-  if hash ~= daemon.ticket and hash ~= daemon.next then return nil, COPIED, "EFENCED" end
+  if not daemon or daemon.revoked then return nil, M.UNKNOWN, "EDENIED" end
+  if hash ~= daemon.ticket and hash ~= daemon.next then return nil, M.COPIED, "EFENCED" end
   local ends_ms <const> = (daemon.ends or {})[hash]
   return ends_ms and now_ms >= ends_ms and "ended" or "good"
 end

@@ -42,6 +42,8 @@ local SENT <const>, SAFE <const> = "sent", "safe" -- readers of the outbox
 ---@field private credit integer
 ---@field private proof any
 ---@field private before integer what was sent under a former identity
+---@field private producer string? the identity under which the cluster counts the messages
+---@field private offered integer? the highest number that was ever sent, whether or not it was acknowledged
 ---@field private is_met boolean? the mark is known
 ---@field private is_known boolean? it was
 ---@field private count integer messages that were sent
@@ -84,6 +86,9 @@ local function ask(self, body)
     return nil, ("the control plane returned HTTP status %d"):format(response.status), "EPROTO"
   end
   if response.status ~= 200 then return nil, answer.detail or answer.title, answer.code end
+  if self.is_met and answer.producer ~= self.producer then
+    return nil, "the daemon has enrolled again, so its position must be determined again", "ECONFLICT"
+  end
   take(self, answer)
   return answer
 end
@@ -101,17 +106,26 @@ end
 
 -- Under a new identity the cluster knows nothing of what came under the former one: this daemon does. A cluster that
 -- came back from its object store meanwhile, and forgot who this is, has what was safe.
+--
+-- The readers' floors lag behind the cluster, so the cluster also reports the mark of the former identity. That mark
+-- counts only up to the last message that this data directory sent: the rest came from another copy of the directory.
 local function meet(self)
-  local answer, message, code = ask(self, {})
-  if not answer then return nil, message, code end
   local key = "sent " .. self.into
   local known, why, which = self.link.own:get(key)
   if not known and which then return nil, tostring(why), which end
+  local offered
+  offered, why, which = self.link.own:get("offered " .. self.into)
+  if not offered and which then return nil, tostring(why), which end
+  local answer, message, code = ask(self, { former = known and known.producer })
+  if not answer then return nil, message, code end
+  self.producer, self.offered = answer.producer, offered or 0
   if not known or known.producer ~= answer.producer then
+    local is_restored <const> = known and known.incarnation ~= answer.incarnation
     local before
-    before, message, code = floor_of(self, known and known.incarnation ~= answer.incarnation and SAFE or SENT)
+    before, message, code = floor_of(self, is_restored and SAFE or SENT)
     if not before then return nil, message, code end
-    known = { producer = answer.producer, before = before }
+    before = math.max(before, math.min(answer.former_mark or 0, self.offered))
+    known = { producer = answer.producer, before = math.max(before, known and not is_restored and known.before or 0) }
   end
   if known.incarnation ~= answer.incarnation then
     local done
@@ -154,6 +168,12 @@ end
 
 local function send(self, page)
   local after, messages = self.mark, gather(self, page)
+  local last <const> = messages[#messages][1]
+  if last > self.offered then
+    local stored, message, code = self.link.own:put("offered " .. self.into, last)
+    if not stored then return nil, message, code end
+    self.offered = last
+  end
   local answer, message, code = ask(self, { after = after, messages = messages, proof = self.proof })
   if not answer then return nil, message, code end
   if answer.mark == after then return nil, "the cluster accepted none of the forwarded records", "EPROTO" end

@@ -2,14 +2,13 @@
 -- `_fleet`, so that every node with the control module is as good as another:
 --
 --     "secret"             by which definitions are known again: definition_recovery.lua
---     "invitation HASH"    { labels =, uses = }                     of a token by which daemons join; it expires
+--     "invitation HASH"    { labels =, uses =, … }                  invitations.lua
 --     "daemon NAME"        { labels =, ticket = HASH, next = HASH, ends =, about = what it said last, … }
 --     "workflow NAME"      { daemon = NAME, epoch =, … }            who runs one that only one may run: assignment.lua
 --     "rollout NAME"       { version =, state =, … }                how far its new version is: rollout.lua
 --
 -- A daemon shows a ticket, and gets a fresh one with each connection, and before its end: credential.lua.
 
-local access <const> = require "mycorrizal.access"
 local asks <const> = require "mycorrizal.fleet.remote_commands"
 local assignments <const> = require "mycorrizal.fleet.assignment"
 local core <const> = require "mycorrizal.core"
@@ -38,34 +37,6 @@ local function now_ms() return math.floor(loop.wall_ms()) end
 
 -- ── Joining ──
 
---- A token by which machines become daemons of this cluster.
----@param labels table<string, string> that they get
----@param uses integer
----@param ttl string|number
----@return string? token
----@return string? message
----@return string? code
-function Fleet:invite(labels, uses, ttl)
-  local token = access.new_secret()
-  local version, message, code = self.septum:put("invitation " .. core.digest(token),
-    { labels = labels, uses = uses }, { ttl = ttl })
-  if not version then return nil, message, code end
-  return token
-end
-
--- What the invitation says, and one use less of it.
-local function use(self, token)
-  local found
-  local _, message, code = self.septum:update("invitation " .. core.digest(token), function(invitation)
-    found = invitation and invitation.uses > 0 and invitation or nil
-    if not found then return nil end
-    return { labels = found.labels, uses = found.uses - 1 }
-  end)
-  if found and not code then return found end
-  return nil, code and message or "the invitation token is invalid or has expired: create a new one with `pulse "
-    .. "daemon invite`", code or "EDENIED"
-end
-
 --- Whether a daemon of this name has such a ticket, even one that ended; or it is an invitation.
 ---@param name string
 ---@param secret string
@@ -74,60 +45,6 @@ function Fleet:knows(name, secret)
   local hash <const> = core.digest(secret)
   local daemon <const> = self.septum:get("daemon " .. name)
   return credentials.judge(daemon, hash, now_ms()) ~= nil or self.septum:get("invitation " .. hash) ~= nil
-end
-
---- Takes in a daemon; its first ticket.
----@param token string
----@param name string
----@return string? ticket
----@return string? message
----@return string? code
-function Fleet:join(token, name)
-  local wrong = publications.wrong_name(name)
-  if wrong then return nil, wrong, "EINVAL" end
-  local before = self.septum:get("daemon " .. name)
-  if before and not before.revoked then
-    return nil, ("a daemon named %s already exists: choose another --name, or revoke the existing daemon"):format(name),
-      "EEXISTS"
-  end
-  local invitation, message, code = use(self, token)
-  if not invitation then return nil, message, code end
-  local ticket = access.new_secret()
-  local hash <const> = core.digest(ticket)
-  local version
-  version, message, code = self.septum:put("daemon " .. name, {
-    name = name, labels = invitation.labels, ticket = hash, ends = { [hash] = now_ms() + credentials.LASTS_MS },
-    joined_ms = now_ms(), seen_ms = now_ms(),
-  })
-  if not version then return nil, message, code end
-  return ticket
-end
-
---- Lets a daemon in that shows a ticket.
----@param name string
----@param ticket string
----@param about table? what it says of itself
----@param wants_fresh boolean it has a new connection, or its ticket ends soon
----@return table? daemon
----@return string? fresh ticket, or a message
----@return string? code
----@return boolean? has_ended what it showed is good for the fresh one alone
-function Fleet:admit(name, ticket, about, wants_fresh)
-  local hash, fresh = core.digest(ticket), wants_fresh and access.new_secret() or nil
-  local state, refusal, reason
-  local daemon, message, code = self.septum:update("daemon " .. name, function(daemon)
-    state, refusal, reason = credentials.judge(daemon, hash, now_ms())
-    if state == "ended" and not fresh then state, refusal, reason = nil, credentials.ENDED, "EDENIED" end
-    if not state then return nil end
-    credentials.show(daemon, hash)
-    if fresh then credentials.give(daemon, core.digest(fresh), now_ms() + credentials.LASTS_MS) end
-    daemon.seen_ms, daemon.at = now_ms(), self.node.id
-    if state == "good" then daemon.about = about or daemon.about end
-    return daemon
-  end)
-  if not state and refusal then return nil, refusal, reason end
-  if not daemon then return nil, tostring(message), code end
-  return daemon, fresh, nil, state == "ended"
 end
 
 --- The daemon that shows this ticket, by another connection.

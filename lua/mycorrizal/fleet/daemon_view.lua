@@ -66,6 +66,7 @@ function M.all(fleet, daemon, nodes)
     workflows = about.workflows or {}, forwards = about.forwards or {}, connections = about.connections,
     failed = about.failed or 0, memory = about.memory, disk_free = about.disk_free,
     lag = lag, rate = state == "connected" and rate or nil, node = nodes[daemon.at],
+    ephemeral = daemon.ephemeral == true,
     joined_ms = daemon.joined_ms, seen_ms = seen_ms, ticket_ends_ms = credentials.ends_ms(daemon), state = state,
   }
 end

@@ -22,7 +22,7 @@ local MANY <const> = 1000
 ---@field private fleet myco.fleet
 ---@field private persisted myco.persisted
 ---@field private named table<string, table[]>? by part of the cluster: nil once something was published
----@field private ways table<string, { take: function, is_safe: function? }> how streams, and septa, are written to
+---@field private ways table<string, { take: function, is_safe: function?, mark_of: function? }> by kind
 ---@field private senders table<string, true> who sent since `since_ms`
 ---@field private sending integer how many did before
 ---@field private since_ms number
@@ -115,12 +115,15 @@ end
 --- Takes in what a daemon sent, and says how it goes on.
 ---@param daemon table of who()
 ---@param into string "streams/orders"
----@param body { after: integer?, messages: table?, proof: any }
+---@param body { after: integer?, messages: table?, proof: any, former: any } `former` is an earlier producer ID.
 ---@return { producer: string, mark: integer, credit: integer, safe: integer, proof: any, incarnation: integer? }?
 ---@return string? message
 ---@return string? code
 function Forwarded:take(daemon, into, body)
   local done, message, code = check_right(self, daemon, into, "writes to")
+  for _, labels in ipairs(daemon.former_labels or {}) do -- Its backlog can be older than its labels.
+    done = done or check_right(self, { name = daemon.name, labels = labels }, into, "writes to")
+  end
   if not done then return nil, message, code end
   local after, messages = body.after or 0, read_messages(body.messages or {}, daemon.name)
   if not messages or math.type(after) ~= "integer" then
@@ -133,12 +136,17 @@ function Forwarded:take(daemon, into, body)
   local mark, versions
   mark, versions, code = way:take(name, producer, after, messages)
   if not mark then return nil, versions --[[@as string]], code end
+  local former_mark -- A septum needs none, because repeated records leave it unchanged.
+  if type(body.former) == "string" and body.former ~= producer and way.mark_of then
+    former_mark, message, code = way:mark_of(name, body.former)
+    if not former_mark then return nil, message, code end
+  end
   local safe, proof = self.persisted:judge(name, body.proof, mark, versions --[[@as function]])
   if way.is_safe then way:is_safe(name, producer, safe) end
   local status = self.node:inspect "status"
   return {
     producer = producer, mark = mark, credit = credit_for(self, daemon.name), safe = safe, proof = proof,
-    incarnation = status and status.incarnation,
+    incarnation = status and status.incarnation, former_mark = former_mark,
   }
 end
 

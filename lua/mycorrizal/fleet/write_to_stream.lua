@@ -48,6 +48,18 @@ function Streams:take(name, producer, after, messages)
   return mark, function() return look(stream, producer) end
 end
 
+--- Returns the number of a producer's last message in a stream that take() has opened.
+---@param name string
+---@param producer string
+---@return integer? mark
+---@return string? message
+---@return string? code
+function Streams:mark_of(name, producer)
+  local versions, mark, code = look(self.streams[name], producer)
+  if not versions then return nil, mark --[[@as string]], code end
+  return mark --[[@as integer]]
+end
+
 ---@param node myco.node
 ---@return myco.forwarded.streams
 function M.new(node) return setmetatable({ node = node, streams = {} }, Streams) end

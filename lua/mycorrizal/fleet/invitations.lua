@@ -1,0 +1,109 @@
+-- Invitations: the tokens with which machines enrol as daemons. The septum `_fleet` stores only a token's digest, under
+-- the key "invitation DIGEST". The first digits of the digest are the invitation's ID, which is not secret.
+
+local access <const> = require "mycorrizal.access"
+local core <const> = require "mycorrizal.core"
+local loop <const> = require "mycorrizal.io.loop"
+
+local M <const> = {}
+
+local PREFIX <const> = "invitation "
+local ID_DIGITS <const> = 16
+local INVALID <const> = "the invitation token is invalid or has expired: create a new one with `pulse daemon invite`"
+
+---@class myco.fleet.invitation
+---@field labels table<string, string> The labels that its daemons get.
+---@field uses integer The number of remaining uses.
+---@field ephemeral boolean? Its daemons are removed automatically after they go offline.
+---@field created_ms integer?
+
+local function now_ms() return math.floor(loop.wall_ms()) end
+local function key_of(token) return PREFIX .. core.digest(token) end
+local function id_of(key) return key:sub(#PREFIX + 1, #PREFIX + ID_DIGITS) end
+
+--- Creates an invitation.
+---@param septum myco.septum
+---@param invitation myco.fleet.invitation
+---@param ttl string|number
+---@return { token: string, id: string }?
+---@return string? message
+---@return string? code
+function M.create(septum, invitation, ttl)
+  local token <const> = access.new_secret()
+  invitation.created_ms = now_ms()
+  local version, message, code = septum:put(key_of(token), invitation, { ttl = ttl })
+  if not version then return nil, message, code end
+  return { token = token, id = id_of(key_of(token)) }
+end
+
+--- Returns the invitation of a token, if the token can still be used.
+---@param septum myco.septum
+---@param token string
+---@return myco.fleet.invitation?
+---@return string? message
+---@return string? code
+function M.find(septum, token)
+  local invitation, message, code = septum:get(key_of(token))
+  if not invitation and code then return nil, tostring(message), tostring(code) end
+  if not invitation or invitation.uses < 1 then return nil, INVALID, "EDENIED" end
+  return invitation
+end
+
+--- Consumes one use of a token.
+---@param septum myco.septum
+---@param token string
+---@return true?
+---@return string? message
+---@return string? code
+function M.use(septum, token)
+  local is_valid
+  local _, message, code = septum:update(key_of(token), function(invitation)
+    is_valid = invitation ~= nil and invitation.uses > 0
+    if not is_valid then return nil end
+    invitation.uses = invitation.uses - 1
+    return invitation
+  end)
+  if code then return nil, tostring(message), code end
+  if not is_valid then return nil, INVALID, "EDENIED" end
+  return true
+end
+
+--- Lists the invitations that can still be used, oldest first.
+---@param septum myco.septum
+---@return table[]?
+---@return string? message
+---@return string? code
+function M.list(septum)
+  local found <const> = {}
+  for key in septum:scan(PREFIX, { keys_only = true }) do
+    local invitation, message, expires_in_ms = septum:get(key)
+    if not invitation and message then return nil, tostring(message), tostring(expires_in_ms) end
+    if invitation and invitation.uses > 0 then
+      found[#found + 1] = {
+        id = id_of(key), labels = invitation.labels, uses = invitation.uses, ephemeral = invitation.ephemeral == true,
+        created_ms = invitation.created_ms, expires_ms = expires_in_ms and now_ms() + expires_in_ms,
+      }
+    end
+  end
+  table.sort(found, function(a, b)
+    if a.created_ms ~= b.created_ms then return (a.created_ms or 0) < (b.created_ms or 0) end
+    return a.id < b.id
+  end)
+  return found
+end
+
+--- Deletes an invitation. Daemons that have already enrolled with it are not affected.
+---@param septum myco.septum
+---@param id string
+---@return true?
+---@return string? message
+---@return string? code
+function M.withdraw(septum, id)
+  local key <const> = #id == ID_DIGITS and septum:scan(PREFIX .. id, { keys_only = true })()
+  local deleted, message, code = false, nil, nil ---@type boolean?, string?, string?
+  if key then deleted, message, code = septum:del(key) end
+  if deleted then return true end
+  return nil, message or "no invitation has this ID; see `pulse daemon invitations`", code or "ENOTFOUND"
+end
+
+return M

@@ -1,0 +1,78 @@
+-- What a control node does for daemons in the background: it advertises its URL, so that daemons can fail over to it,
+-- and it removes ephemeral daemons that have gone offline.
+
+local core <const> = require "mycorrizal.core"
+local enrolment <const> = require "mycorrizal.fleet.enrolment"
+local http <const> = require "mycorrizal.io.http"
+local loop <const> = require "mycorrizal.io.loop"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+M.SERVICE = "mycorrizal-control"
+
+local SWEEP_EVERY <const> = "1m"
+local WILDCARDS <const> = { ["0.0.0.0"] = true, ["[::]"] = true }
+
+--- Advertises the control node's URL as a service. Returns false if there is no URL to advertise.
+---@param node myco.node
+---@param url string? The configured URL, or "none".
+---@param scheme string
+---@param address string The HOST:PORT that the control module listens on.
+---@return myco.service|false|nil
+---@return string? message
+---@return string? code
+local function advertise(node, url, scheme, address)
+  if url == "none" then return false end
+  if not url then
+    local host, port = address:match "^(.*):(%d+)$"
+    if WILDCARDS[host] then
+      for _, member in ipairs(node:inspect "members" or {}) do
+        if member.id == node.id then host = member.addr:match "^(.*):%d+$" or host end
+      end
+    end
+    if WILDCARDS[host] then return false end
+    url = ("%s://%s:%s"):format(scheme, host, port)
+  end
+  return node.hypha:advertise(M.SERVICE, { address = url })
+end
+
+--- Validates the module's option `advertise`.
+---@param option string
+---@return true?
+---@return string? message
+---@return string? code
+function M.check(option)
+  if option == "" or option == "none" then return true end
+  local address, message, code = http.parse_url(option)
+  if not address then return nil, "option advertise: " .. message, code end
+  return true
+end
+
+local function sweep(node)
+  local septum, message, code = node.mycel:septum "_fleet"
+  if not septum then return code == "ENOTFOUND", message end -- No daemon has ever been invited.
+  return enrolment.remove_ephemeral(septum, math.floor(loop.wall_ms()) - enrolment.EPHEMERAL_MS)
+end
+
+--- Runs until its task is cancelled.
+---@param node myco.node
+---@param url string? The configured URL, or "none".
+---@param scheme string
+---@param address string
+function M.run(node, url, scheme, address)
+  node:ready "1h"
+  local service <close>, message = advertise(node, url, scheme, address)
+  if service == nil then core.report("control: cannot advertise this node's URL to daemons: " .. tostring(message)) end
+  task.sleep(enrolment.EPHEMERAL_MS / 1000) -- After an outage of the control plane, daemons need time to reconnect.
+  while true do
+    local ok, done, reason = pcall(sweep, node)
+    if not ok or not done then
+      task.yield() -- Ends the task if the error was its cancellation.
+      core.warned("control", ("cannot remove offline ephemeral daemons: %s; retrying"):format(ok and reason or done))
+    end
+    task.sleep(SWEEP_EVERY)
+  end
+end
+
+return M

@@ -58,7 +58,7 @@ local DEFAULTS <const> = {
 --- The HTTP response that the handler of a route returns.
 ---@class myco.http.answer
 ---@field status integer? HTTP status. (default: 200, or 204 without a body)
----@field headers table<string, string>? The response headers.
+---@field headers table<string, string|string[]>? The response headers. A list of values repeats the header.
 ---@field body string|fun(send: fun(bytes: string): true?)|nil Response body. To stream the body at the client's pace,
 --- pass a function that calls send() for each part. After the client has disconnected, send() returns nil.
 ---@field later (fun(reply: fun(give: fun(): myco.http.answer)): fun())? A function that defers the response. If you set
@@ -145,12 +145,13 @@ end
 
 local function header_lines(headers)
   local lines = {}
-  for name, value in pairs(headers or {}) do
-    value = tostring(value)
-    if not name:find("^[%w_-]+$") or value:find("[%z\1-\8\10-\31\127]") then
-      error(("the header '%s' has an invalid name, or control characters in its value"):format(name), 0)
+  for name, values in pairs(headers or {}) do
+    for _, value in ipairs(type(values) == "table" and values or { values }) do
+      if not name:find("^[%w_-]+$") or tostring(value):find("[%z\1-\8\10-\31\127]") then
+        error(("the header '%s' has an invalid name, or control characters in its value"):format(name), 0)
+      end
+      lines[#lines + 1] = ("%s: %s\r\n"):format(name, value)
     end
-    lines[#lines + 1] = ("%s: %s\r\n"):format(name, value)
   end
   table.sort(lines)
   return table.concat(lines)

@@ -19,6 +19,7 @@ local KNOWN_MS <const>, KNOWN_MAX <const> = 60000, 1000
 local WRONG_MAX <const>, WRONG_MS <const> = 10, 60000 -- credentials of one client
 
 ---@class control.sessions
+---@field single_sign_on control.oidc? It is set if OpenID Connect is configured.
 ---@field private node myco.node
 ---@field private public_origin string? The origin of the option public_url.
 ---@field private septum myco.septum?
@@ -107,10 +108,26 @@ local function cookie_of(request)
 end
 
 -- Without a Path attribute, the cookie belongs to the directory of /api/v1/session as the client sees it. Other
--- applications behind the same proxy therefore never receive it. The Origin header reveals TLS at an unknown proxy.
-local function set_cookie(request, value, life_s)
-  local is_https <const> = request.is_https or (request.headers.origin or ""):find "^https://"
-  return ("%s=%s; Max-Age=%d; HttpOnly; SameSite=Strict%s"):format(COOKIE, value, life_s, is_https and "; Secure" or "")
+-- applications behind the same proxy therefore never receive it.
+local function set_cookie(value, life_s, is_https, path)
+  return ("%s=%s; Max-Age=%d; HttpOnly; SameSite=Strict%s%s"):format(
+    COOKIE, value, life_s, path and "; Path=" .. path or "", is_https and "; Secure" or "")
+end
+
+-- The Origin header reveals TLS even at a proxy that is not trusted.
+local function uses_https(request)
+  return request.is_https or (request.headers.origin or ""):find "^https://" ~= nil
+end
+
+-- Stores a new session, and returns its secret.
+local function store_session(self, user)
+  local septum, message, code = open(self)
+  if not septum then return nil, message, code end
+  local secret <const> = access.new_secret()
+  local version
+  version, message, code = septum:put("session/" .. core.digest(secret),
+    { name = user.name, since = user.since, is_first = user.is_first })
+  return version and secret, message, code
 end
 
 -- Whether another site's page sent the request. A proxy may rewrite Host, so comparing Origin with it comes last.
@@ -144,7 +161,7 @@ local function of_session(self, request, client)
 end
 
 --- Who sent a request; or the answer that refuses it.
----@param request myco.http.request
+---@param request control.request
 ---@return myco.who?
 ---@return myco.http.answer? refusal
 function Sessions:who(request)
@@ -156,7 +173,7 @@ function Sessions:who(request)
 end
 
 --- POST /session {"token": "…"}: begins one.
----@param request myco.http.request
+---@param request control.request
 ---@return myco.http.answer
 function Sessions:begin(request)
   local given = json.decode(request.body)
@@ -169,21 +186,39 @@ function Sessions:begin(request)
   local found, refusal = take_first(self, given.token), nil
   if not found then found, refusal = log_in(self, given.token, request.client) end
   if not found then return refusal --[[@as myco.http.answer]] end
-  local septum, message, code = open(self)
-  if not septum then return problem.new(code, message) end
-  local secret = access.new_secret()
-  local version
-  version, message, code = septum:put("session/" .. core.digest(secret),
-    { name = found.name, since = found.since, is_first = found.is_first })
-  if not version then return problem.new(code, message) end
+  local secret <const>, message, code = store_session(self, found)
+  if not secret then return problem.new(code, message) end
+  local cookie <const> = set_cookie(secret, LIFE_S, uses_https(request))
   return {
-    headers = { ["Set-Cookie"] = set_cookie(request, secret, LIFE_S), ["Content-Type"] = "application/json" },
+    headers = { ["Set-Cookie"] = cookie, ["Content-Type"] = "application/json" },
     body = json.encode { name = found.name } .. "\n",
   }
 end
 
+--- Begins a session for a user whom single sign-on has authenticated, and returns the Set-Cookie header.
+---@param name string
+---@param path string The path of the API, as the browser sees it.
+---@param is_https boolean
+---@return string?
+---@return string? message
+---@return string? code
+function Sessions:create(name, path, is_https)
+  local secret <const>, message, code = store_session(self, { name = name, since = self.node.access:since(name) })
+  if not secret then return nil, message, code end
+  return set_cookie(secret, LIFE_S, is_https, path)
+end
+
+--- Returns the response for a client that has failed to sign in too often, or nil.
+---@param client string
+---@return myco.http.answer?
+function Sessions:lockout(client) return refuse_guessing(self, client) end
+
+--- Counts a failed sign-in towards the client's limit.
+---@param client string
+function Sessions:count_failure(client) count_wrong(self, client) end
+
 --- DELETE /session: ends it.
----@param request myco.http.request
+---@param request control.request
 ---@return myco.http.answer
 function Sessions:finish(request)
   local secret, septum = cookie_of(request), open(self)
@@ -191,7 +226,7 @@ function Sessions:finish(request)
     local done, message, code = septum:del("session/" .. core.digest(secret))
     if done == nil then return problem.new(code, message) end
   end
-  return { headers = { ["Set-Cookie"] = set_cookie(request, "", 0) } }
+  return { headers = { ["Set-Cookie"] = set_cookie("", 0, uses_https(request)) } }
 end
 
 ---@param node myco.node

@@ -15,6 +15,9 @@ local findings <const> = require "control.doctor_webhook"
 local history <const> = require "control.metrics_history"
 local http <const> = require "mycorrizal.http"
 local json <const> = require "mycorrizal.json"
+local oidc <const> = require "control.oidc.sign_in"
+local oidc_routes <const> = require "control.oidc.routes"
+local oidc_settings <const> = require "control.oidc.settings"
 local once <const> = require "control.idempotency"
 local openapi <const> = require "control.openapi"
 local page <const> = require "control.page"
@@ -44,6 +47,7 @@ local function serve(node, server, proxy, who_asks, rate)
     end)
   end
   local others <const> = routes.all(node, who_asks, calls)
+  for _, row in ipairs(oidc_routes.routes(who_asks.single_sign_on)) do others[#others + 1] = row end
   for _, other in ipairs(others) do
     local method, path, _, handle = table.unpack(other)
     if other.who == "user" then
@@ -110,6 +114,29 @@ return {
       type = "string", default = "",
       doc = "URL at which users reach the web page through a reverse proxy, such as https://example.com/myco.",
     },
+    oidc_issuer = {
+      type = "string", default = "", doc = "Issuer URL of an OpenID Connect provider. It enables single sign-on.",
+    },
+    oidc_client_id = { type = "string", default = "", doc = "Client ID of the control plane at the provider." },
+    oidc_client_secret = {
+      type = "string", default = "", doc = "File that contains the client secret. A public client has none.",
+    },
+    oidc_roles = {
+      type = "string", default = "",
+      doc = "GROUP=ROLE pairs, separated by commas. Only members of these groups can use single sign-on.",
+    },
+    oidc_groups_claim = {
+      type = "string", default = "groups",
+      doc = "Claim that lists a user's groups. Use dots for a nested claim, such as realm_access.roles.",
+    },
+    oidc_scopes = {
+      type = "string", default = "openid profile email",
+      doc = "Scopes to request, separated by spaces. Some providers send groups only for the scope `groups`.",
+    },
+    oidc_ca = {
+      type = "string", default = "",
+      doc = "File of CA certificates (PEM) to trust for the provider, instead of the system's.",
+    },
     webhook = {
       type = "string", default = "",
       doc = "URL to notify when a health check finds a problem, and when the problem is resolved.",
@@ -136,6 +163,9 @@ return {
     local proxy
     proxy, wrong, why = proxies.new(options)
     if not proxy then return nil, wrong, why end
+    local sso
+    sso, wrong, why = oidc_settings.read(options, proxy)
+    if sso == nil then return nil, wrong, why end
     local server, message, code = http.serve {
       connections = 5000, requests = 5000, -- each daemon has one
       listen = options.listen, certificate = has_tls and options.certificate or nil,
@@ -143,6 +173,7 @@ return {
     }
     if not server then return nil, message, code end
     local who_asks = sessions.new(node, proxy.origin)
+    who_asks.single_sign_on = sso and oidc.new(node, who_asks, sso) or nil
     local scheme <const> = has_tls and "https" or "http"
     serve(node, proxy:wrap(server), proxy, who_asks, rates.new(options.rate))
     local address = ("%s://%s%s"):format(scheme, server.address, API)

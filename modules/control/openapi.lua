@@ -146,6 +146,9 @@ local function described(route, names)
   if route.talks then
     found["200"], found["101"] = nil, { description = "The connection is upgraded to a WebSocket." }
   end
+  if route.redirects then
+    found["200"], found["303"] = nil, { description = "A redirect to the URL in the Location header." }
+  end
   if route.gives == BYTES then
     found["200"].content = { [BYTES] = ANYTHING, ["application/json"] = ANYTHING }
   elseif route.gives then

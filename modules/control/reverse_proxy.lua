@@ -74,7 +74,7 @@ function Proxy:wrap(server)
     end
     return true
   end
-  return { route = route } --[[@as myco.http.server]]
+  return setmetatable({ route = route }, { __index = server })
 end
 
 -- Returns the origin as browsers write it: in lowercase, and without a default port.

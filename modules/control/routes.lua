@@ -31,6 +31,7 @@ local M <const> = {}
 ---@field headers table<string, string>?
 ---@field gives string?
 ---@field talks boolean? over a WebSocket
+---@field redirects boolean? It responds with status 303, and is meant for a browser's navigation.
 
 local STREAM <const> = "text/event-stream"
 

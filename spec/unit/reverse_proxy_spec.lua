@@ -1,8 +1,6 @@
 -- Which client a request is attributed to, for each form of trusted_proxies and X-Forwarded-For.
 
-local addresses = dofile "modules/control/ip_address.lua"
-local proxies = assert(loadfile("modules/control/reverse_proxy.lua", "t",
-  setmetatable({ require = function() return addresses end }, { __index = _G })))()
+local proxies = require "spec.support.module_part" "control.reverse_proxy"
 
 local function new(trusted, url)
   return proxies.new { trusted_proxies = trusted, public_url = url or "", certificate = "" }

@@ -53,6 +53,10 @@ end
 
 local function user_set(context, args, flags)
   local present = context.node.access:list("user")[args.name]
+  if present and present.document.oidc then
+    return nil, ("cannot change the user %s, whose roles come from single sign-on: change the account's groups at the "
+      .. "identity provider instead"):format(args.name), "ENOTSUP"
+  end
   local roles = flags.role and words(flags.role) or present and present.document.roles or {}
   local ok, message, code = check_roles(context, roles)
   if not ok then return nil, message, code end

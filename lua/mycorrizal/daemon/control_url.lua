@@ -57,7 +57,7 @@ Session.__close = Session.close
 function M.dial(url, ca)
   local connection <const>, message, code = http.dial(url, ca)
   if not connection then return nil, message, code end
-  return setmetatable({ connection = connection, base_path = M.base_path(url), used_ms = loop.now_ms() }, Session)
+  return (setmetatable({ connection = connection, base_path = M.base_path(url), used_ms = loop.now_ms() }, Session))
 end
 
 return M

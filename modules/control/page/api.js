@@ -48,9 +48,10 @@ async function read(response) {
  * @param {string} method
  * @param {string} path below /api/v1
  * @param {object} [body]
+ * @param {boolean} [prompts] whether status 401 opens the sign-in dialog
  * @returns {Promise<any>}
  */
-export async function call(method, path, body) {
+export async function call(method, path, body, prompts = path !== "/session") {
   if (method !== "GET" && path !== "/session" && around.isLost())
     throw new Problem("The page is not connected, so nothing was changed.", "ENOTCONN");
   const own = session;
@@ -65,13 +66,13 @@ export async function call(method, path, body) {
   } catch {
     throw new Problem("The node did not respond. The request may or may not have been applied.", "ENOTCONN");
   }
-  if (response.status !== 401 || path === "/session") return read(response);
+  if (response.status !== 401 || !prompts) return read(response);
   // What was sent before somebody signed in again may be refused after that.
   if (own === session) {
     await around.signIn();
     session++;
   }
-  return call(method, path, body);
+  return call(method, path, body, prompts);
 }
 
 /** @param {string} path */

@@ -1,7 +1,7 @@
 // What changes, as it changes: one stream of the API for the whole page (GET /watch). Screens say which answers they
 // want; each comes at once, as it was last, and then whenever it is another.
 
-import { API, get } from "./api.js";
+import { API, call } from "./api.js";
 
 /** @typedef {(body: any, status: number) => void} Hearer */
 
@@ -117,7 +117,8 @@ export async function connect(wasRefused) {
   open = wish();
   if (!open) return;
   try {
-    if (wasRefused || live.lost != null) await get("/status"); // who has to sign in again does that first
+    // Every role may read /session. If the session has ended, the user signs in again first.
+    if (wasRefused || live.lost != null) await call("GET", "/session", undefined, true);
   } catch {
     lose();
     clearTimeout(retry);

@@ -10,6 +10,7 @@ static const struct {
 } modules[] = {
     {"bucket", "S3", "libcurl4-openssl-dev libexpat1-dev", false},
     {"http", "HTTP", "libwebsockets-dev", false},
+    {"jose", "JOSE", "libcjose-dev libjansson-dev", true},
     {"kafka", "KAFKA", "librdkafka-dev", true},
     {"mysql", "MYSQL", "libmariadb-dev", true},
     {"nats", "NATS", NULL, false},

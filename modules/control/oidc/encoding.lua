@@ -1,0 +1,37 @@
+-- The encodings of OAuth: base64url without padding, and URL-encoded forms.
+
+local base64 <const> = require "mycorrizal.base64"
+
+local M <const> = {}
+
+---@param bytes string
+---@return string
+function M.to_base64url(bytes)
+  return (base64.encode(bytes):gsub("[+/=]", { ["+"] = "-", ["/"] = "_", ["="] = "" }))
+end
+
+--- Returns nil if the text is not base64url.
+---@param text string
+---@return string?
+function M.from_base64url(text)
+  return base64.decode(text:gsub("[_-]", { ["-"] = "+", ["_"] = "/" }) .. ("="):rep(-#text % 4))
+end
+
+--- Percent-encodes a string.
+---@param text string
+---@return string
+function M.escape(text)
+  return (text:gsub("[^%w._~-]", function(char) return ("%%%02X"):format(char:byte()) end))
+end
+
+--- Returns a query string or form body.
+---@param fields table<string, string>
+---@return string
+function M.form(fields)
+  local parts <const> = {}
+  for name, value in pairs(fields) do parts[#parts + 1] = name .. "=" .. M.escape(value) end
+  table.sort(parts)
+  return table.concat(parts, "&")
+end
+
+return M

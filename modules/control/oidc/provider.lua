@@ -1,0 +1,150 @@
+-- The requests to an OpenID Connect provider: discovery, the code exchange, its signing keys and UserInfo.
+
+local base64 <const> = require "mycorrizal.base64"
+local encoding <const> = require "control.oidc.encoding"
+local http <const> = require "mycorrizal.io.http"
+local id_token <const> = require "control.oidc.id_token"
+local json <const> = require "mycorrizal.json"
+local loop <const> = require "mycorrizal.io.loop"
+local settings_module <const> = require "control.oidc.settings"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+local TIMEOUT <const> = "5s"
+local DISCOVERY_TTL_MS <const> = 5 * 60 * 1000
+
+---@class control.oidc.provider
+---@field private settings control.oidc.settings
+---@field private metadata table?
+---@field private expires_ms number When the metadata must be fetched again.
+local Provider <const> = {}
+Provider.__index = Provider
+
+local function exchange(self, url, headers, body)
+  local session <close>, message, code = http.dial(url, self.settings.ca)
+  if not session then return nil, message, code end
+  headers.Accept, headers.Connection = "application/json", "close"
+  return session:request(body and "POST" or "GET", assert(http.parse_url(url)).target, body, headers)
+end
+
+-- Returns the JSON object of a successful response.
+local function fetch(self, url, headers, body)
+  local response, message = task.deadline(TIMEOUT, exchange, self, url, headers or {}, body)
+  if not response then
+    return nil, ("cannot reach the identity provider at %s: %s"):format(url, message), "EUNAVAILABLE"
+  end
+  local value <const> = json.decode(response.body)
+  if response.status == 200 and type(value) == "table" then return value end
+  local name <const> = type(value) == "table" and type(value.error) == "string" and value.error:match "^[%w_]+$"
+  if name == "invalid_grant" then
+    return nil, "the identity provider rejected the authorization code as expired or used: sign in again", "EDENIED"
+  end
+  return nil, ("the identity provider responded at %s with status %d (%s): check the control module's oidc_ options")
+    :format(url, response.status, name or "not the expected JSON"), "EUNAVAILABLE"
+end
+
+local function discover(self)
+  if self.metadata and loop.now_ms() < self.expires_ms then return self.metadata end
+  local issuer <const> = self.settings.issuer
+  local metadata <const>, message, code = fetch(self, issuer:gsub("/$", "") .. "/.well-known/openid-configuration")
+  if not metadata then return nil, message, code end
+  if metadata.issuer ~= issuer then
+    return nil, ("the identity provider's issuer is '%s', but oidc_issuer is '%s': the two must be identical")
+      :format(tostring(metadata.issuer), issuer), "EUNAVAILABLE"
+  end
+  for _, name in ipairs {
+    "authorization_endpoint", "token_endpoint", "jwks_uri", metadata.userinfo_endpoint and "userinfo_endpoint" or nil,
+  } do
+    if not settings_module.is_secure_url(metadata[name]) then
+      return nil, ("the identity provider's %s is missing or is not an https:// URL"):format(name), "EUNAVAILABLE"
+    end
+  end
+  self.metadata, self.expires_ms = metadata, loop.now_ms() + DISCOVERY_TTL_MS
+  return metadata
+end
+
+--- Returns the provider's URL at which the user signs in.
+---@param attempt control.oidc.attempt
+---@return string?
+---@return string? message
+---@return string? code
+function Provider:authorization_url(attempt)
+  local metadata <const>, message, code = discover(self)
+  if not metadata then return nil, message, code end
+  local settings <const>, endpoint = self.settings, metadata.authorization_endpoint
+  return endpoint .. (endpoint:find("?", 1, true) and "&" or "?") .. encoding.form {
+    response_type = "code", client_id = settings.client_id, redirect_uri = settings.redirect_uri,
+    scope = settings.scopes, state = attempt.state, nonce = attempt.nonce, code_challenge = attempt.challenge,
+    code_challenge_method = "S256",
+  }
+end
+
+-- HTTP Basic authentication is the default of the standard.
+local function needs_secret_in_body(metadata)
+  local methods <const>, listed = {}, metadata.token_endpoint_auth_methods_supported
+  for _, method in ipairs(type(listed) == "table" and listed or {}) do methods[method] = true end
+  return methods.client_secret_post and not methods.client_secret_basic
+end
+
+local function redeem(self, metadata, authorization_code, attempt)
+  local settings <const>, headers = self.settings, { ["Content-Type"] = "application/x-www-form-urlencoded" }
+  local fields <const> = {
+    grant_type = "authorization_code", code = authorization_code, redirect_uri = settings.redirect_uri,
+    code_verifier = attempt.verifier,
+  }
+  if settings.client_secret and not needs_secret_in_body(metadata) then
+    local login <const> = encoding.escape(settings.client_id) .. ":" .. encoding.escape(settings.client_secret)
+    headers.Authorization = "Basic " .. base64.encode(login)
+  else
+    fields.client_id, fields.client_secret = settings.client_id, settings.client_secret
+  end
+  local tokens <const>, message, code = fetch(self, metadata.token_endpoint, headers, encoding.form(fields))
+  if tokens and (type(tokens.id_token) ~= "string" or type(tokens.access_token) ~= "string") then
+    return nil, "the identity provider returned no ID token: enable OpenID Connect for this client", "EUNAVAILABLE"
+  end
+  return tokens, message, code
+end
+
+-- Many providers leave the groups and the profile out of the ID token.
+local function add_user_info(self, metadata, access_token, claims)
+  local info <const>, message, code = fetch(self, metadata.userinfo_endpoint,
+    { Authorization = "Bearer " .. access_token })
+  if not info then return nil, message, code end
+  if info.sub ~= claims.sub then
+    return nil, "the identity provider's UserInfo response describes another user than its ID token", "EDENIED"
+  end
+  for name, value in pairs(claims) do info[name] = value end
+  return info
+end
+
+--- Exchanges an authorization code for the verified claims about the user.
+---@param authorization_code string
+---@param attempt control.oidc.attempt
+---@param is_complete fun(claims: table): boolean Whether the ID token's claims suffice, without a UserInfo request.
+---@return table? claims
+---@return string? message
+---@return string? code
+function Provider:identify(authorization_code, attempt, is_complete)
+  local metadata, message, code = discover(self)
+  if not metadata then return nil, message, code end
+  local tokens, published, claims
+  tokens, message, code = redeem(self, metadata, authorization_code, attempt)
+  if not tokens then return nil, message, code end
+  -- Sign-ins are rare, so the keys are not cached. A rotated or withdrawn key takes effect immediately.
+  published, message, code = fetch(self, metadata.jwks_uri)
+  if not published then return nil, message, code end
+  claims, message, code = id_token.verify(tokens.id_token, type(published.keys) == "table" and published.keys or {}, {
+    issuer = self.settings.issuer, client_id = self.settings.client_id, nonce = attempt.nonce,
+    now_s = loop.wall_ms() / 1000,
+  })
+  if not claims or is_complete(claims) or not metadata.userinfo_endpoint then return claims, message, code end
+  return add_user_info(self, metadata, tokens.access_token, claims)
+end
+
+--- The provider is first contacted at a sign-in, so a node starts even while the provider is unreachable.
+---@param settings control.oidc.settings
+---@return control.oidc.provider
+function M.new(settings) return (setmetatable({ settings = settings, expires_ms = 0 }, Provider)) end
+
+return M

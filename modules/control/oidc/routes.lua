@@ -1,0 +1,30 @@
+-- The routes of single sign-on, as rows like those of control/routes.lua. They need no credential.
+
+local problem <const> = require "control.error_response"
+
+local M <const> = {}
+
+local function not_configured()
+  return problem.new("ENOTFOUND", "single sign-on is not configured: set the control module's option oidc_issuer")
+end
+
+---@param oidc control.oidc?
+---@return control.route[]
+function M.routes(oidc)
+  return {
+    {
+      "GET", "/session/oidc", "Starts single sign-on, and redirects the browser to the OpenID Connect provider.",
+      oidc and function(request) return oidc:start(request) end or not_configured, redirects = true,
+    },
+    {
+      "GET", "/session/oidc/callback", "Completes single sign-on, sets a session cookie, and redirects to the page.",
+      oidc and function(request) return oidc:finish(request) end or not_configured, redirects = true,
+      query = {
+        code = "The provider's authorization code.", state = "The value that identifies the sign-in attempt.",
+        iss = "The provider's issuer URL.", error = "The provider's error code, if it did not grant the sign-in.",
+      },
+    },
+  }
+end
+
+return M

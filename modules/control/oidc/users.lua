@@ -1,0 +1,110 @@
+-- Maps a provider's account to a user of the cluster. The user is an ordinary one, so permissions, revocation and the
+-- audit log need nothing special. Its document has the field `oidc`, which identifies the account by issuer and
+-- subject. The name only describes the account: people can often choose their own name at the provider.
+
+local access <const> = require "mycorrizal.access"
+local core <const> = require "mycorrizal.core"
+local json <const> = require "mycorrizal.json"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+local NAME_SIZE_MAX <const> = 48 -- leaves room for the prefix and a suffix within the limit of 63
+local APPLY_TIMEOUT <const> = "5s"
+
+--- Returns the account's groups, or nil if the claim is absent. A name with dots can also select a nested claim.
+---@param claims table
+---@param claim string
+---@return any[]?
+function M.groups_of(claims, claim)
+  local value = claims[claim]
+  if value == nil then
+    value = claims
+    for name in claim:gmatch "[^.]+" do value = type(value) == "table" and value[name] or nil end
+  end
+  if type(value) == "string" then return { value } end
+  return type(value) == "table" and value or nil
+end
+
+--- Returns the account's readable name, or nil if the claims have none.
+---@param claims table
+---@return string?
+function M.label_of(claims)
+  for _, claim in ipairs { "preferred_username", "email" } do
+    if type(claims[claim]) == "string" and claims[claim] ~= "" then return claims[claim] end
+  end
+  return nil
+end
+
+local function roles_of(node, settings, claims)
+  local defined <const>, seen, roles = node.access:list "role", {}, {}
+  for _, group in ipairs(M.groups_of(claims, settings.groups_claim) or {}) do
+    for _, role in ipairs(settings.roles[group] or {}) do
+      if not defined[role] and not access.built_in()[role] then
+        core.warned("control", ("oidc_roles names the role '%s', which does not exist: create it with `pulse role set`")
+          :format(role))
+      elseif not seen[role] then
+        seen[role], roles[#roles + 1] = true, role
+      end
+    end
+  end
+  table.sort(roles)
+  return roles
+end
+
+-- Returns the name for an account, and the user that has this name already.
+local function find(node, account, claims)
+  local users <const> = node.access:list "user"
+  for name, user in pairs(users) do
+    if user.document.oidc == account then return name, user end
+  end
+  local name <const> = "sso." .. (M.label_of(claims) or claims.sub):gsub("[^%w._-]", "_"):sub(1, NAME_SIZE_MAX)
+  return users[name] and name .. "-" .. account:sub(1, 8) or name, nil
+end
+
+-- The cluster has committed the change, but a follower may apply it a moment later.
+local function await_version(node, name, version)
+  while (node.access:list "user"[name] or { version = 0 }).version < version do task.sleep "10ms" end
+  return true
+end
+
+local function store(node, name, user, document, client)
+  local before <const>, after = user and table.concat(user.document.roles, ","), table.concat(document.roles, ",")
+  if before == after then return true end
+  -- Nobody learns this secret. Setting one ends the user's sessions, and invalidates a former user's credential.
+  local secret <const> = (not user or after == "") and access.new_secret() or nil
+  local version <const>, message, code = node.access:set("user", name, document, secret, user and user.version or 0)
+  if not version then return nil, ("cannot store the user %s: %s"):format(name, message), code end
+  node.audit:add({ name = name, from = client },
+    { op = "command", name = "user set", args = { name = name }, flags = { role = after } }, true,
+    { before = before, after = after })
+  return task.deadline(APPLY_TIMEOUT, await_version, node, name, version)
+end
+
+--- Creates or updates the user of an account, with the roles of its groups. An account without roles is rejected, and
+--- loses the roles and sessions that it had.
+---@param node myco.node
+---@param settings control.oidc.settings
+---@param claims table Verified claims.
+---@param client string The client's address.
+---@return string? name
+---@return string? message
+---@return string? code
+function M.admit(node, settings, claims, client)
+  if not node.access:is_known() then
+    return nil, "this node has not loaded the cluster's users yet: retry in a moment", "EUNAVAILABLE"
+  end
+  local account <const> = core.digest(json.encode { settings.issuer, claims.sub })
+  local roles <const> = roles_of(node, settings, claims)
+  local name <const>, user = find(node, account, claims)
+  if user or roles[1] then
+    local done <const>, message, code = store(node, name, user, { roles = roles, by = "oidc", oidc = account }, client)
+    if not done then return nil, message, code end
+  end
+  if roles[1] then return name end
+  return nil, ("the account %s has no role in this cluster, because %s: ask an administrator for access"):format(
+    name:sub(#"sso." + 1), M.groups_of(claims, settings.groups_claim) and "oidc_roles lists none of its groups"
+      or ("the identity provider sent no claim '%s'"):format(settings.groups_claim)), "EDENIED"
+end
+
+return M

@@ -100,6 +100,11 @@ return {
     local entries = assert(cluster:ask("b", "audit", "--refused", "--user", "alice"))
     assert.same({ "alice", "eval", "refused" }, { entries[1].who, entries[1].what, entries[1].outcome })
     assert.matches("via a", entries[1].from, 1, true)
+    local merged = assert(cluster:ask("a", "audit", "--all", "--refused", "--user", "alice"))
+    local nodes = {}
+    for _, entry in ipairs(merged.entries) do nodes[entry.node] = true end
+    assert.is_true(nodes.a and nodes.b)
+    assert.same({}, merged.unreachable)
     local written = local_pulse("a", "audit", "--limit", "100")
     assert.matches("user set +name=alice role=reader +done: %- → reader", written)
     assert.not_matches("wrong", written, 1, true)

@@ -27,6 +27,26 @@ describe("pulse policy", function()
     return json.decode(ran.out)
   end
 
+  it("lists the built-in policies, each with a description", function()
+    local balance = {}
+    for _, row in ipairs(ask("policy", "list", "--built-in")) do
+      assert.is_string(row.doc)
+      if row.kind == "balance" then balance[row.name] = row.default end
+    end
+    assert.same({ careful = false, gentle = true, hurried = false }, balance)
+  end)
+
+  it("reports the options of a policy apart from its source", function()
+    local original = ask("policy", "show", "balance/careful")
+    ask("policy", "apply", "balance/careful", "mib_per_s=9")
+    local active = ask("policy", "show", "balance")
+    local option = active.options[1]
+    assert.same({ "mib_per_s", "integer", 4, 9 }, { option.name, option.type, option.default, option.value })
+    assert.are_not.equal(original.source, active.source)
+    assert.equal(original.source, active.template)
+    ask("policy", "rollback", "balance", "--to", "0")
+  end)
+
   it("checks, applies, shows and takes back a policy", function()
     local path = "lua/mycorrizal/policy/persistence/every-second.lua"
     assert.matches("^persistence/every%-second: ", pulse("policy", "check", path).out)

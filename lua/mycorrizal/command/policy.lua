@@ -1,5 +1,6 @@
 -- Commands about policies: what is in force, its history, checks, and changes.
 
+local built_in <const> = require "mycorrizal.policy.built_in"
 local discovery <const> = require "mycorrizal.discovery.source"
 local declare <const> = require "mycorrizal.apply_config"
 local diff <const> = require "mycorrizal.diff"
@@ -42,7 +43,12 @@ local function row(policy, is_in_force)
   }
 end
 
-local function list(context)
+local function list(context, _, flags)
+  if flags["built-in"] then
+    local rows, why, failure = built_in.list()
+    if not rows then return nil, why, failure end
+    return { value = rows, columns = { "kind", "name", "default", "doc" }, headings = { doc = "description" } }
+  end
   local all, message, code = context.node.nodosum:policies()
   if not all then return nil, message, code end
   local current, out = in_force(all), {}
@@ -72,7 +78,7 @@ end
 local function show_own(kind, name)
   local source, message = declare.find_policy(kind, name)
   if not source then return { missing = message } end
-  return { value = { kind = kind, name = name, source = source }, bytes = source }
+  return { value = settings.explain { kind = kind, name = name, source = source }, bytes = source }
 end
 
 local function show(context, args)
@@ -89,7 +95,7 @@ local function show(context, args)
     }
   end
   policy.source = policy.source or declare.find_policy(policy.kind, policy.name)
-  return { value = policy, bytes = policy.source }
+  return { value = settings.explain(policy), bytes = policy.source }
 end
 
 -- ── History ──
@@ -308,8 +314,8 @@ local SETTING <const> = "Example with an option:\n  "
 ---@type myco.command[]
 return {
   {
-    name = "policy list", summary = "Lists the applied and built-in policies.", args = {}, flags = { json = JSON },
-    run = list,
+    name = "policy list", summary = "Lists the applied and built-in policies.", args = {}, run = list,
+    flags = { json = JSON, ["built-in"] = { false, "List all built-in policies that you can choose from." } },
   },
   {
     name = "policy show", summary = "Prints the source code of the active policy or of an earlier version.",

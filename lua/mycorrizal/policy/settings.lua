@@ -78,6 +78,38 @@ function M.set(name, source, given)
   return FRAME:format(source, set)
 end
 
+-- Reverses M.set(). A source to which no options were added is returned unchanged.
+local function without_settings(source)
+  local head, middle, tail = FRAME:match "^(.-)%%s(.-)%%s(.*)$"
+  while source:sub(1, #head) == head and source:sub(-#tail) == tail do
+    local inner, assignments = source:sub(#head + 1, -#tail - 1):match("^(.*)" .. middle:gsub("%p", "%%%0") .. "(.*)$")
+    if not inner or assignments:gsub("policy%.options%b[]%.default = [^\n]*\n", "") ~= "" then break end
+    source = inner
+  end
+  return source
+end
+
+--- Adds what a form needs to a policy: `template`, which is its source before any option was set, and `options`, a
+--- list of { name, type, doc, default, value }. `default` is the template's value, and `value` is the policy's.
+---@generic T: { name: string, source: string }
+---@param policy T
+---@return T
+function M.explain(policy)
+  local template = without_settings(policy.source)
+  -- A stored version that was rolled back may fail to load. Its source must still be shown.
+  local current = (policies.describe(policy.name, policy.source) or {}).options or {}
+  local original = (policies.describe(policy.name, template) or {}).options or {}
+  policy.template, policy.options = template, {}
+  for i, name in ipairs(names_of(original)) do
+    local option = original[name]
+    policy.options[i] = {
+      name = name, type = option.type, doc = option.doc, default = option.default,
+      value = (current[name] or option).default,
+    }
+  end
+  return policy
+end
+
 --- Options as people write them: `hours=7-19`, each a word.
 ---@param words string[]?
 ---@return table<string, string>?

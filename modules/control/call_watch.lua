@@ -18,6 +18,7 @@ local M <const> = {}
 
 local CALLS_MAX <const> = 16
 local EVERY_MS <const> = 500
+local DENIED_PAUSE <const> = "1m" -- Each denied call adds an entry to the audit log, so it is repeated rarely.
 local PAUSE_MS <const>, PAUSE_MAX_MS <const> = 100, 1000 -- between two looks,
 local SHARE <const> = 4 -- and so many times as long as the processor was at work meanwhile
 local SESSION_EVERY_MS <const> = 10000 -- it is seen whether who asks is still signed in
@@ -84,6 +85,7 @@ local function follow(node, who, watched, wake)
         json.encode(watched.word), found.status or 200, (found.body:gsub("\n$", "")))
       wake()
     end
+    if found.status == 403 then task.sleep(DENIED_PAUSE) end
     rest(node, watched.call, began_ms, 1000 * (os.clock() - began_s), heard)
   end
 end
